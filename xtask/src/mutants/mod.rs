@@ -164,7 +164,9 @@ fn compile(tree: &Path) -> Result<(Vec<trial::Program>, Errors)> {
     let (mut programs, mut errors) = (Vec::new(), Errors::new());
     for line in run.stdout.split(|b| *b == b'\n') {
         let Ok(told) = serde_json::from_slice::<serde_json::Value>(line) else { continue };
-        if let (Some(path), true) = (told["executable"].as_str(), told["profile"]["test"] == true) {
+        // `layout` reads the sources, which have branches here.
+        let is_test = told["profile"]["test"] == true && told["target"]["name"] != "layout";
+        if let (Some(path), true) = (told["executable"].as_str(), is_test) {
             let manifest = PathBuf::from(told["manifest_path"].as_str().unwrap_or_default());
             let folder = manifest.parent().unwrap_or(tree).to_owned();
             programs.push(trial::Program { path: path.into(), folder });
@@ -173,6 +175,9 @@ fn compile(tree: &Path) -> Result<(Vec<trial::Program>, Errors)> {
         if message["level"] == "error" {
             let spans = message["spans"].as_array().map(Vec::as_slice).unwrap_or_default();
             let Some(span) = spans.iter().find(|s| s["is_primary"] == true) else { continue };
+            // An error inside `vec![…]` points into the standard library; the mutant is where the macro is called.
+            let calls = std::iter::successors(Some(span), |span| span["expansion"].get("span"));
+            let span = calls.last().unwrap_or(span);
             let file = PathBuf::from(span["file_name"].as_str().unwrap_or_default());
             let at = span["byte_start"].as_u64().unwrap_or_default() as usize;
             errors.push((file, at, message["rendered"].as_str().unwrap_or_default().to_owned()));
