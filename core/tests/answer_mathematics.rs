@@ -221,3 +221,20 @@ fn keys_of_plain_answers_are_readable() {
     assert_eq!(key("[0, \\infty)"), "[0;inf)");
     assert_eq!(canonical(" \\text{ } "), None);
 }
+
+#[test]
+fn rare_forms_are_read_as_a_reader_would() {
+    for (a, b, same) in [
+        ("(1,23,456)", "(1, 23, 456)", true),
+        ("123,45,678", "12345678", false),
+        (r"2k\pi, where k is an integer", r"2k\pi", true),
+        (r"\frac{x^{1/2}}{y^{1/2}}", r"\sqrt{\frac{x}{y}}", true),
+        (r"x\ne\infty", r"x<\infty", false),
+        (r"0<x=\infty", "x>0", false),
+        ("2 km 300 m", "2 kilometres 300 metres", true),
+        ("2 kg 300 g", "2 kilograms and 300 grams", true),
+        ("2 km 300 m", "2 kg 300 g", false),
+    ] {
+        assert_eq!(canonical_in(a, Notation::Wide) == canonical_in(b, Notation::Wide), same, "{a} and {b}");
+    }
+}

@@ -35,6 +35,9 @@ fn a_checkpoint_comes_back_bit_for_bit() {
     assert_eq!(written.name, "step-000007");
     let manifest = fs::read(dir.path().join("checkpoints/step-000007/MANIFEST.json")).unwrap();
     assert_eq!(written.manifest_sha256, sha256_hex(&manifest));
+    for (name, entry) in serde_json::from_slice::<serde_json::Value>(&manifest).unwrap()["files"].as_object().unwrap() {
+        assert_eq!(entry["bytes"], fs::metadata(dir.path().join("checkpoints/step-000007").join(name)).unwrap().len());
+    }
     let loaded = load(dir.path(), &written, &parts()).unwrap();
     assert_eq!((loaded.weights, loaded.m, loaded.v), (slab(7.0), slab(0.5), slab(0.25)));
     assert_eq!((loaded.state.step, loaded.state.adam_steps), (7, 14));

@@ -103,3 +103,15 @@ pub enum CheckpointError {
     #[error("`{0}` is not the name of a checkpoint (step-NNNNNN)")]
     Name(String),
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_of_one_rank_is_no_failure_of_the_run() {
+        let failed = LearnerError::from(ClientError::RunFailed { url: String::new(), reason: String::new() });
+        let all = [failed, LearnerError::Stopped(String::new()), LearnerError::NotFinite { step: 0 }];
+        assert_eq!(all.map(|e| (e.is_run_failed(), e.ends_all())), [(true, true), (false, true), (false, false)]);
+    }
+}

@@ -245,3 +245,15 @@ pub fn checkpointed(took: Duration, bytes: u64) {
     metric::CHECKPOINT_DURATION_SECONDS.with(["write"]).record(took.as_secs_f64());
     metric::CHECKPOINT_SIZE_BYTES.with([]).set(bytes as f64);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_of_a_phase_add_up() {
+        let mut timer = Timer::default();
+        [2, 3].into_iter().for_each(|seconds| timer.add_time("reduce", Duration::from_secs(seconds)));
+        assert_eq!((timer.phase("reduce"), timer.figures()["reduce_seconds"], timer.phase("other")), (5.0, 5.0, 0.0));
+    }
+}

@@ -95,6 +95,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn threads_are_the_flag_then_the_setting_then_the_cores() {
+        let of = |flag, setting| {
+            let mut config = RunConfig::default();
+            config.learner.threads = setting;
+            Options::try_parse_from(["learner", "--coordinator", "h:9", "--threads", flag]).unwrap().threads(&config)
+        };
+        assert_eq!([of("71", 73), of("0", 73), of("0", 0)], [71, 73, cores()]);
+    }
+
+    #[test]
     fn ranks_that_share_a_command_line_have_names_of_their_own() {
         let of = |more: &[&str], rank, world| {
             let line = ["learner", "--coordinator", "http://127.0.0.1:9"];

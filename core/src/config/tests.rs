@@ -201,3 +201,9 @@ fn a_group_has_at_most_one_rank_a_lane() {
     assert!(set(&["learner.ranks=0"]).unwrap_err().to_string().contains("learner.ranks"));
     assert!(set(&["learner.ranks=2", "learner.reduction=exact"]).unwrap_err().to_string().contains("fixed"));
 }
+
+#[test]
+fn a_key_like_no_other_gets_no_guess() {
+    let said = load(None, &["run.qqqqqqqq=1".into()]).unwrap_err().to_string();
+    assert!(!said.contains("did you mean"), "{said}");
+}

@@ -358,3 +358,12 @@ fn a_line_of_metrics_is_read() {
     let p = Point::of(&new);
     assert_eq!((p.entropy, p.length, p.truncated), (Some(0.3), Some(40.0), Some(1.0)));
 }
+
+#[test]
+fn responses_that_end_at_once_are_told_from_those_without_a_box() {
+    let said = |length: f64| {
+        let step = with(merged(nothing_answered(), json!({ "response_length_mean": length })));
+        verdict(&line(6, &step, &json!({})), &[]).reasons.iter().any(|r| r.text.contains("they end after"))
+    };
+    assert!(said(2.0) && !said(2.5));
+}

@@ -203,3 +203,20 @@ impl Drop for Tee {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_that_came_as_a_difference_is_handed_on_whole_too() {
+        let shelf = Shelf::new(None);
+        shelf.inside().fanout = 1;
+        assert!(shelf.keeps(Stream::Frozen, IN_MEMORY) && !shelf.keeps(Stream::Frozen, IN_MEMORY + 1));
+        let mut tee = shelf.tee(false);
+        tee.begin(Stream::Delta(2, 3), 1, "difference").unwrap();
+        tee.add(&Bytes::from_static(b"x")).unwrap();
+        tee.finish(Some(&Arc::new(PolicyVersion { version: 3, slab: vec![0.0; 5], digest: "whole".into() })));
+        assert_eq!([Stream::Delta(2, 3), Stream::Whole(3)].map(|s| shelf.get(s).unwrap().total), [1, 20]);
+    }
+}

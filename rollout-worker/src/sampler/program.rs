@@ -223,6 +223,12 @@ mod tests {
         assert!(error.contains("`exit 3` ended with exit status: 3 before it answered"), "{error}");
 
         let program = Program::start("X=1 true", 0, URL, &Needs::default()).await.unwrap();
+        for _ in 0..=STARTS {
+            program.answered();
+            program.worked();
+            ended(&program);
+            program.tend().expect("one that works between its ends is not given up");
+        }
         for _ in 1..STARTS {
             program.answered();
             let first = ended(&program);

@@ -135,3 +135,14 @@ fn sentence_end(line: &str) -> usize {
     }
     line.len()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_formula_is_the_whole_answer_unless_the_line_goes_on() {
+        assert_eq!(formula("$x=4$. I hope so"), Some("$x=4$"));
+        assert_eq!(["$3$ and $5$", "$3$ or $5$", "$3$, $5$", r"$3$ \pm 1"].map(formula), [None; 4]);
+    }
+}

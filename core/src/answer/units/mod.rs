@@ -80,7 +80,7 @@ pub(super) fn compound(tokens: &[Token]) -> Option<String> {
         };
         let (unit, tail) = tail.split_first()?;
         let unit = duration_unit(unit.word()?)?;
-        if parts.iter().any(|p| p.ends_with(unit)) {
+        if parts.iter().any(|p| p.ends_with(&format!(" {unit}"))) {
             return None;
         }
         parts.push(format!("{} {unit}", n.trim_start_matches('0')));
