@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::server::TlsStream;
@@ -23,9 +23,14 @@ pub fn may_listen(address: SocketAddr, tls: bool, token: bool, insecure: bool) -
     address.ip().is_loopback() || (tls && token) || insecure
 }
 
+#[allow(deprecated, reason = "ring has no post-quantum key exchange; aws-lc, which has, is a large C library to build")]
+fn provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 /// Has the whole process compute TLS with ring, whatever else its packages brought along; without a choice tonic's servers would end it. The first choice holds.
 pub fn choose_provider() {
-    let _ = ring::default_provider().install_default();
+    let _ = provider().install_default();
 }
 
 /// A certificate or key that cannot be used.
@@ -48,7 +53,7 @@ pub fn server_config(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, PemEr
         return Err(named(cert, &"there is no certificate in it"));
     }
     let secret = PrivateKeyDer::from_pem_file(key).map_err(|e| named(key, &e))?;
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(provider()))
         .with_safe_default_protocol_versions()
         .map_err(|e| named(cert, &e))?
         .with_no_client_auth()

@@ -1,38 +1,49 @@
-//! The shared token of a cluster: read from a file, sent as `Authorization: Bearer …`, compared in constant time.
+//! The shared token of a cluster: read from a file, sent as `Authorization: Bearer …`, compared in constant time. The file may change at any time.
 
 use crate::member::ClientError;
+use crate::watched::{lines, watch};
 use std::path::Path;
-use std::sync::Arc;
+use tokio::sync::watch::Receiver;
+use tonic::metadata::AsciiMetadataValue;
 
 /// Shortest token that is accepted, bytes.
 const SHORTEST: usize = 16;
+const UNFIT: &str = "a token needs at least 16 visible ASCII characters, on a line of its own that does not begin with #; make one with `coordinator certs DIR` or `openssl rand -hex 32`";
 
-/// A secret that every caller must show; cheap to clone. Never printed.
+/// The secrets of which every caller must show one, as headers; cheap to clone. Never printed.
 #[derive(Clone)]
-pub struct Token(Arc<str>);
+pub struct Token(Receiver<Vec<AsciiMetadataValue>>);
 
 impl Token {
-    /// Reads a token file: its trimmed content.
+    /// Reads a token file, a token a line: the first is sent, all are accepted.
     ///
     /// # Errors
-    /// It cannot be read, or is too short to be a secret; the message names `what` and the file.
+    /// It cannot be read, or a line is too short to be a secret; the message names `what` and the file.
     pub fn read(what: &'static str, path: &Path) -> Result<Self, ClientError> {
-        let wrong = |reason: String| ClientError::File { what, path: path.display().to_string(), reason };
-        let text = std::fs::read_to_string(path).map_err(|e| wrong(e.to_string()))?;
-        let token = text.trim();
-        if token.len() < SHORTEST || !token.bytes().all(|b| b.is_ascii_graphic()) {
-            return Err(wrong(format!(
-                "a token needs at least {SHORTEST} visible ASCII characters; make one with `coordinator certs DIR` or `openssl rand -hex 32`"
-            )));
-        }
-        Ok(Self(token.into()))
+        watch(what, path, update).map(Self)
     }
 
-    /// Whether an `authorization` header carries it. Compares hashes: takes as long wherever the first difference is, and tells nothing about lengths.
-    pub fn matches(&self, header: Option<&[u8]>) -> bool {
-        let given = header.and_then(|v| v.strip_prefix(b"Bearer "));
-        given.is_some_and(|given| blake3::hash(given) == blake3::hash(self.0.as_bytes()))
+    /// The `authorization` header to send.
+    pub(crate) fn header(&self) -> Option<AsciiMetadataValue> {
+        self.0.borrow().first().cloned()
     }
+
+    /// Whether an `authorization` header carries one. Compares hashes: takes as long wherever the first difference is, and tells nothing about lengths.
+    pub fn matches(&self, header: Option<&[u8]>) -> bool {
+        let Some(given) = header.map(blake3::hash) else { return false };
+        self.0.borrow().iter().any(|accepted| blake3::hash(accepted.as_bytes()) == given)
+    }
+}
+
+/// A file that is half written shuts nobody out.
+fn update(headers: &mut Vec<AsciiMetadataValue>, text: &str) -> Result<(), &'static str> {
+    let header = |token: &str| {
+        let fit = token.len() >= SHORTEST && token.bytes().all(|b| b.is_ascii_graphic());
+        format!("Bearer {token}").parse().ok().filter(|_| fit)
+    };
+    let read: Option<Vec<_>> = lines(text).map(header).collect();
+    *headers = read.filter(|read| !read.is_empty()).ok_or(UNFIT)?;
+    Ok(())
 }
 
 impl std::fmt::Debug for Token {
@@ -44,6 +55,14 @@ impl std::fmt::Debug for Token {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_comment_is_no_token_and_a_broken_file_changes_nothing() {
+        let mut headers = Vec::new();
+        update(&mut headers, "#0123456789abcdef\nfedcba9876543210\r\n\n# old\n0000000000000000").unwrap();
+        assert!(update(&mut headers, "0123456789abcdef\nhalf").is_err() && update(&mut headers, "").is_err());
+        assert_eq!(headers, ["Bearer fedcba9876543210", "Bearer 0000000000000000"]);
+    }
 
     #[test]
     fn only_the_token_opens() {

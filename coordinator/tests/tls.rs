@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod access;
 #[allow(dead_code)]
 mod fake;
 mod wire;
@@ -25,6 +26,8 @@ enum Fate {
     NoConnection,
     /// Refused for its token.
     NoToken,
+    /// Refused for the role of its certificate.
+    OtherRole,
     /// A service answers, if only that it does not know the caller.
     Answered,
 }
@@ -36,7 +39,12 @@ type Case<'a> = (&'a str, Option<Pair>, &'a str, Option<&'a str>, Fate);
 
 /// What `coordinator certs` makes, in `dir`.
 fn certs(dir: &Path) -> PathBuf {
-    let out = Command::new(env!("CARGO_BIN_EXE_coordinator")).arg("certs").arg(dir).output().unwrap();
+    let out = Command::new(env!("CARGO_BIN_EXE_coordinator"))
+        .arg("certs")
+        .arg(dir)
+        .args(["--worker", "a,b"])
+        .output()
+        .unwrap();
     assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
     let said = String::from_utf8_lossy(&out.stdout).into_owned();
     assert!(said.contains("--token-file") && said.contains("cluster.tls_client_ca"), "it prints the flags: {said}");
@@ -58,6 +66,10 @@ struct Place {
 
 impl Place {
     fn new(listen: &str, http: &str) -> Self {
+        Self::with(&[&format!("cluster.listen={listen}"), &format!("cluster.http={http}")])
+    }
+
+    fn with(more: &[&str]) -> Self {
         let scratch = tempfile::tempdir().unwrap();
         let dir = certs(&scratch.path().join("certs"));
         let other = Authority::new();
@@ -66,14 +78,13 @@ impl Place {
         std::fs::write(&trusted, text(dir.join("coordinator/ca.pem")) + &other.ca).unwrap();
         let own = dir.join("coordinator");
         let sets = [
-            format!("cluster.listen={listen}"),
-            format!("cluster.http={http}"),
+            format!("cluster.tls_revoked={}", own.join("revoked.pem").display()),
             format!("cluster.tls_cert={}", own.join("cert.pem").display()),
             format!("cluster.tls_key={}", own.join("key.pem").display()),
             format!("cluster.tls_client_ca={}", trusted.display()),
             format!("cluster.token_file={}", own.join("token").display()),
         ];
-        let coordinator = Coordinator::start(scratch.path(), &sets.each_ref().map(String::as_str));
+        let coordinator = Coordinator::start(scratch.path(), &[&sets.each_ref().map(String::as_str), more].concat());
         let token = text(own.join("token")).trim().to_owned();
         Self { _scratch: scratch, coordinator, certs: dir, other, token }
     }
@@ -103,6 +114,7 @@ async fn call(channel: Channel, path: &str, token: Option<&str>) -> Fate {
     let mut grpc = tonic::client::Grpc::new(channel);
     let fate = |status: Status| match status.code() {
         Code::Unauthenticated => Fate::NoToken,
+        Code::PermissionDenied if status.message().contains("certificate may not") => Fate::OtherRole,
         // What services say to an empty message.
         Code::PermissionDenied | Code::FailedPrecondition | Code::NotFound | Code::InvalidArgument => Fate::Answered,
         // Made up by the caller's own side, from the error of the connection.

@@ -19,7 +19,7 @@ catalogue! {
     counter COORDINATOR_SENTINEL_TRIPS: "quorum_coordinator_sentinel_trips_total" ["rule"] "1" "Times the run was collapsing or failing for sentinel.patience steps, by the rule of the verdict that says so.";
     gauge COORDINATOR_WORKERS: "quorum_coordinator_workers" ["role", "state"] "1" "Known processes by role and state (ready, suspect = a heartbeat is overdue, lost = gone silent and not back).";
     histogram COORDINATOR_RPC_DURATION_SECONDS: "quorum_coordinator_rpc_duration_seconds" ["method", "code"] "s" "Server-side gRPC latency until the answer begins; Lease, NextBatch and FormGroup wait for work in it.";
-    counter COORDINATOR_RPC_REJECTED: "quorum_coordinator_rpc_rejected_total" ["reason"] "1" "Requests refused before a handler ran (unauthenticated, forbidden, too_large, malformed).";
+    counter COORDINATOR_RPC_REJECTED: "quorum_coordinator_rpc_rejected_total" ["reason"] "1" "Requests refused before a handler ran (unauthenticated, revoked, forbidden, rate, too_large, malformed).";
     histogram COORDINATOR_LEDGER_FSYNC_DURATION_SECONDS: "quorum_coordinator_ledger_fsync_duration_seconds" [] "s" "Time to make a state change durable.";
     gauge COORDINATOR_LEDGER_BYTES: "quorum_coordinator_ledger_bytes" [] "B" "Size of the journal on disk.";
     counter DATA_RECORDS_REJECTED: "quorum_data_records_rejected_total" ["source", "reason"] "1" "Input records set aside before the start (bad_json, bad_value, missing_field, image_count, image_path, image_too_large, image_decode, too_long, unfit).";

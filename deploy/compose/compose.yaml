@@ -37,7 +37,7 @@ services:
       - sh
       - -c
       - >-
-        coordinator certs /etc/quorum --host coordinator --keep
+        coordinator certs /etc/quorum --host coordinator --no-roles --keep
         && cp -f /etc/quorum/member/ca.pem /etc/quorum/member/token /etc/quorum/scrape/
         && chmod 0444 /etc/quorum/scrape/token
     healthcheck: {disable: true}

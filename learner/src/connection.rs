@@ -18,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 /// Longest poll for a batch, and what the answer may take beyond it.
 const POLL: Duration = Duration::from_secs(15);
 const GRACE: Duration = Duration::from_secs(30);
-const BLOB_PATIENCE: Duration = Duration::from_secs(60);
 
 /// A joined learner.
 pub struct Connection {
@@ -210,7 +209,7 @@ impl Connection {
                 Some(bytes) => bytes,
                 None => {
                     let session = &self.session;
-                    self.wait(session.retry("FetchBlob", BLOB_PATIENCE, || fetch_blob(session, hash)))?
+                    self.wait(session.retry("FetchBlob", self.patience, || fetch_blob(session, hash)))?
                 }
             };
             self.images.put(hash.clone(), bytes.clone());
@@ -225,7 +224,10 @@ fn asked() -> LearnerError {
 }
 
 /// One poll: the head, and the items if it is ready.
-async fn poll_batch(session: &Session, step: u64) -> Result<(v1::BatchHead, Vec<v1::BatchItem>), ClientError> {
+///
+/// # Errors
+/// As any call; a stream that breaks off is transient.
+pub async fn poll_batch(session: &Session, step: u64) -> Result<(v1::BatchHead, Vec<v1::BatchItem>), ClientError> {
     const CALL: &str = "NextBatch";
     let link = &session.link;
     let request = v1::NextBatchRequest { caller: Some(session.caller("")), step, wait_seconds: POLL.as_secs_f64() };

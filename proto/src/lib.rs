@@ -9,4 +9,7 @@ pub mod v1 {
 }
 
 /// Version of the contract; a process that speaks another one is refused at Join.
-pub const PROTOCOL_VERSION: u32 = 1;
+pub const PROTOCOL_VERSION: u32 = 2;
+
+/// Most submissions of one `SubmitBatch`.
+pub const SUBMISSIONS: usize = 256;

@@ -5,18 +5,25 @@ use crate::generator::{Generated, Generator, LeasedPrompt};
 use crate::load::LOAD;
 use quorum_cluster::weights::PolicyVersion;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{mpsc, oneshot};
 
 /// Asked between decoding steps whether the batch is still wanted.
 pub type Unwanted = Box<dyn Fn() -> bool + Send + Sync>;
 
-struct Job {
-    weights: Arc<PolicyVersion>,
-    work: Vec<LeasedPrompt>,
+/// Leases of one version that an engine is to answer.
+pub struct Job {
+    pub weights: Arc<PolicyVersion>,
+    pub work: Vec<LeasedPrompt>,
+    /// Takes an answer for each, in order.
+    pub reply: oneshot::Sender<Vec<Generated>>,
     unwanted: Unwanted,
-    dropped: Arc<AtomicBool>,
-    reply: oneshot::Sender<Vec<Generated>>,
+}
+
+impl Job {
+    /// Whether nobody waits for its answers any more.
+    pub fn is_unwanted(&self) -> bool {
+        self.reply.is_closed() || (self.unwanted)()
+    }
 }
 
 /// Handle of the engine thread; the thread ends with its last handle.
@@ -26,18 +33,23 @@ pub struct EngineHandle {
 }
 
 impl EngineHandle {
+    /// A handle whose jobs the caller answers.
+    pub fn with_inbox() -> (Self, mpsc::Receiver<Job>) {
+        let (jobs, inbox) = mpsc::channel(1);
+        (Self { jobs }, inbox)
+    }
+
     /// Starts the thread.
     ///
     /// # Errors
     /// The operating system gives no thread.
     pub fn start(generator: Generator) -> Result<Self, WorkerError> {
-        let (jobs, mut inbox) = mpsc::channel::<Job>(1);
+        let (handle, mut inbox) = Self::with_inbox();
         let serve = move || {
             while let Some(job) = inbox.blocking_recv() {
-                let unwanted = || job.dropped.load(Ordering::Relaxed) || (job.unwanted)();
                 let samples = samples(&job.work);
                 LOAD.began(samples);
-                let answers = generator.answer(&job.weights, &job.work, &unwanted);
+                let answers = generator.answer(&job.weights, &job.work, &|| job.is_unwanted());
                 LOAD.ended(samples);
                 let _ = job.reply.send(answers);
             }
@@ -46,7 +58,7 @@ impl EngineHandle {
             .name("engine".into())
             .spawn(serve)
             .map_err(|source| WorkerError::Start { what: "the engine thread", source })?;
-        Ok(Self { jobs })
+        Ok(handle)
     }
 
     /// Answers a batch of leases. Dropping the future cancels the batch.
@@ -60,8 +72,7 @@ impl EngineHandle {
         unwanted: Unwanted,
     ) -> Result<Vec<Generated>, WorkerError> {
         let (reply, answers) = oneshot::channel();
-        let guard = Dropped(Arc::new(AtomicBool::new(false)));
-        let job = Job { weights, work, unwanted, dropped: guard.0.clone(), reply };
+        let job = Job { weights, work, unwanted, reply };
         let place = self.jobs.reserve().await.map_err(|_| WorkerError::EngineGone)?;
         LOAD.queued(samples(&job.work));
         place.send(job);
@@ -71,13 +82,4 @@ impl EngineHandle {
 
 fn samples(work: &[LeasedPrompt]) -> usize {
     work.iter().map(|w| w.grant.samples.len()).sum()
-}
-
-/// Raises the flag when the waiting future goes away.
-struct Dropped(Arc<AtomicBool>);
-
-impl Drop for Dropped {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }

@@ -6,6 +6,7 @@
 pub mod arrivals;
 mod certainty;
 pub mod engine_actor;
+pub mod engines;
 pub mod error;
 #[cfg(feature = "nccl")]
 pub mod follow;

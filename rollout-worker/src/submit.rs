@@ -1,40 +1,63 @@
-//! Submits one group or failure, again and again until it is answered or the lease is over. The coordinator makes it idempotent.
+//! Submits groups and failures, again and again until they are answered or their leases are over. The coordinator makes it idempotent.
 
+use prost::Message;
 use quorum_cluster::member::{ClientError, Session};
-use quorum_proto::v1::{SubmitOutcome, SubmitReply, SubmitRequest};
+use quorum_proto::SUBMISSIONS;
+use quorum_proto::v1::{SubmitBatchRequest, SubmitOutcome, SubmitReply, SubmitRequest};
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// Bytes of submissions that share a call; beyond them a call more costs nothing worth saving.
+const SHARED: usize = 1 << 18;
 const CALL: Duration = Duration::from_secs(30);
 /// A lease that ran out is still worth one try: nobody else may have answered it.
 const LEAST: Duration = Duration::from_secs(2);
 
-/// Delivers `request` before `deadline`. What becomes of it is logged; nothing here ends the worker.
-pub async fn submit(session: Session, request: SubmitRequest, deadline: Instant) {
-    let (lease, fence, failure) = (request.lease_id, request.fence, request.failure.clone());
+/// Delivers `submissions` before `deadline`. What becomes of each is logged; nothing here ends the worker.
+pub async fn submit(session: &Session, submissions: Vec<SubmitRequest>, deadline: Instant) {
     let patience = deadline.saturating_duration_since(Instant::now()).max(LEAST);
-    let sent = session
-        .retry("Submit", patience, || {
-            let (link, request) = (session.link.clone(), request.clone());
-            async move { link.call("Submit", CALL, link.rollout().submit(request)).await }
-        })
-        .await;
-    match sent {
-        Ok(reply) => log(lease, fence, &failure, &reply),
-        Err(ClientError::Fenced { reason, .. }) => {
-            tracing::info!(lease, reason, "group dropped: the lease belongs to an earlier epoch")
+    let calls = calls(submissions, SHARED.min(session.config.cluster.max_message_bytes / 2));
+    futures::future::join_all(calls.iter().map(|call| deliver(session, call, patience))).await;
+}
+
+/// The submissions in calls of at most `bytes`; one that is larger has a call of its own.
+fn calls(submissions: Vec<SubmitRequest>, bytes: usize) -> Vec<SubmitBatchRequest> {
+    let (mut calls, mut used) = (Vec::<SubmitBatchRequest>::new(), 0);
+    for submission in submissions {
+        let size = submission.encoded_len();
+        used += size;
+        match calls.last_mut().filter(|call| used <= bytes && call.submissions.len() < SUBMISSIONS) {
+            Some(call) => call.submissions.push(submission),
+            None => {
+                calls.push(SubmitBatchRequest { submissions: vec![submission] });
+                used = size;
+            }
         }
-        Err(error) => tracing::warn!(lease, %error, "group lost; its prompt will be given to another worker"),
+    }
+    calls
+}
+
+async fn deliver(session: &Session, call: &SubmitBatchRequest, patience: Duration) {
+    let (link, groups) = (&session.link, call.submissions.len());
+    let attempt = || async { link.call("SubmitBatch", CALL, link.rollout().submit_batch(call.clone())).await };
+    match session.retry("SubmitBatch", patience, attempt).await {
+        Ok(all) => call.submissions.iter().zip(&all.replies).for_each(|(submission, reply)| log(submission, reply)),
+        Err(ClientError::Fenced { reason, .. }) => {
+            tracing::info!(groups, reason, "groups dropped: their leases belong to an earlier epoch")
+        }
+        Err(error) => tracing::warn!(groups, %error, "groups lost; their prompts will be given to another worker"),
     }
 }
 
-fn log(lease: u64, fence: u64, failure: &str, reply: &SubmitReply) {
+fn log(submission: &SubmitRequest, reply: &SubmitReply) {
+    let SubmitRequest { lease_id: lease, fence, failure, .. } = submission;
     let reason = &reply.reason;
     match reply.outcome() {
         SubmitOutcome::Accepted if !failure.is_empty() => {
             tracing::warn!(lease, failure, "prompt reported as unanswerable")
         }
-        SubmitOutcome::Accepted | SubmitOutcome::Duplicate => tracing::debug!(lease, fence, "group accepted"),
+        SubmitOutcome::Accepted => tracing::debug!(lease, fence, "group accepted"),
+        SubmitOutcome::Duplicate => tracing::debug!(lease, fence, "group known already"),
         SubmitOutcome::StaleFence | SubmitOutcome::StaleVersion => {
             tracing::info!(lease, fence, reason, "group dropped: stale")
         }
@@ -45,5 +68,22 @@ fn log(lease: u64, fence: u64, failure: &str, reply: &SubmitReply) {
                 "the coordinator refused a group; do worker and coordinator have the same version?"
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_is_bounded_in_bytes_and_in_number() {
+        let shares = |sizes: &[usize], bytes| {
+            // Two bytes go to the field's tag and length.
+            let sized = |size: &usize| SubmitRequest { failure: "x".repeat(size - 2), ..Default::default() };
+            calls(sizes.iter().map(sized).collect(), bytes).iter().map(|c| c.submissions.len()).collect::<Vec<_>>()
+        };
+        assert_eq!(shares(&[40, 60, 10, 120, 50, 50, 3], 100), [2, 1, 1, 2, 1]);
+        assert_eq!(shares(&[3; 600], SHARED), [256, 256, 88]);
+        assert!(shares(&[], SHARED).is_empty());
     }
 }

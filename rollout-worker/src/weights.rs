@@ -9,7 +9,8 @@ use quorum_core::footprint::LARGE_SLAB;
 use quorum_core::footprint::VERSIONS;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// How long a damaged or interrupted transfer is repeated, besides the time that it takes at `SLOWEST` bytes a second.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,11 +1,11 @@
 //! The worker's life: join, then each engine's rounds of lease → weights → images → generate → submit, until the run ends, the coordinator is gone for good, or it is asked to drain.
 
 use crate::engine_actor::EngineHandle;
+use crate::engines::{EngineSource, Engines, Loaded};
 use crate::error::WorkerError;
-use crate::generator::{Generated, Generator, LeasedPrompt};
+use crate::generator::{Generated, LeasedPrompt};
 use crate::images::Images;
 use crate::metrics;
-use crate::model::Model;
 use crate::options::Options;
 use crate::relay::{Relay, Shelf};
 use crate::submit::submit;
@@ -33,6 +33,8 @@ const GRACE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(300);
 /// Between the end of a run and looking for the next, with `--stay`.
 const NEXT_RUN: Duration = Duration::from_secs(30);
+/// Transfers that may be given up, with nothing sampled between them, before the worker ends.
+const CUT_OFF: u32 = 3;
 
 /// How the outside asks the worker to stop.
 #[derive(Debug, Clone, Default)]
@@ -57,6 +59,19 @@ enum End {
 pub async fn run(options: Options, stop: Stop) -> Result<(), WorkerError> {
     let metrics_address = metrics::start(&options.member.page()).await?;
     metrics::of_worker(&options.caller_id());
+    run_on(Loaded::default(), options, metrics_address, stop).await
+}
+
+/// As [`run`], with other engines than those of the run's model; `metrics_address` is announced, empty = none.
+///
+/// # Errors
+/// As [`run`].
+pub async fn run_on(
+    mut engines: impl EngineSource,
+    options: Options,
+    metrics_address: String,
+    stop: Stop,
+) -> Result<(), WorkerError> {
     let mut relay = Relay::bind(options.relay()).await?;
     let mut join = JoinOptions {
         link: options.member.link(),
@@ -71,7 +86,7 @@ pub async fn run(options: Options, stop: Stop) -> Result<(), WorkerError> {
         world: 1,
         patience: options.member.join_patience(),
     };
-    let mut engines: Option<(Model, Vec<EngineHandle>)> = None;
+    let mut cut_off = 0;
     loop {
         let session = tokio::select! {
             joined = Session::join(&join) => joined,
@@ -82,7 +97,7 @@ pub async fn run(options: Options, stop: Stop) -> Result<(), WorkerError> {
                 joined(&session, &mut join);
                 join.patience = options.member.reconnect_patience();
                 relay.serve(&session)?;
-                serve(session, &options, &relay.shelf, &mut engines, &stop).await
+                serve(session, &options, &relay.shelf, &mut engines, &stop, &mut cut_off).await
             }
             Err(error) => Err(error.into()),
         };
@@ -116,22 +131,36 @@ fn joined(session: &Session, join: &mut JoinOptions) {
     join.config_digest.clone_from(&session.reply.config_digest);
 }
 
-/// One session, from Join to its end.
+/// One session, from Join to its end. `cut_off` counts transfers that were given up since anything was sampled.
 async fn serve(
     session: Session,
     options: &Options,
     shelf: &Shelf,
-    engines: &mut Option<(Model, Vec<EngineHandle>)>,
+    engines: &mut impl EngineSource,
     stop: &Stop,
+    cut_off: &mut u32,
 ) -> Result<End, WorkerError> {
-    let ended = match Serving::start(session, options, shelf, engines).await {
-        Ok(serving) => serving.until_end(stop).await,
-        Err(error) => Err(error),
+    let (ended, sampled) = match Serving::start(session, options, shelf, engines).await {
+        Ok(serving) => (serving.until_end(stop).await, serving.vitals.tokens.load(Ordering::Relaxed) > 0),
+        Err(error) => (Err(error), false),
     };
+    if sampled {
+        *cut_off = 0;
+    }
     match ended {
         Err(WorkerError::Client(error)) if error.is_fenced() => Ok(End::Rejoin(error.to_string())),
+        // A transfer is given up long before a coordinator is: whether that is gone, the next join tells.
+        Err(WorkerError::Client(error)) if is_cut_off_transfer(&error) && *cut_off < CUT_OFF => {
+            *cut_off += 1;
+            tracing::warn!("{error}");
+            Ok(End::Rejoin("a transfer was given up".into()))
+        }
         other => other,
     }
+}
+
+fn is_cut_off_transfer(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unreachable { call: "FetchBlob" | "FetchWeights" | "FetchFrozen", .. })
 }
 
 /// One session at work.
@@ -152,25 +181,14 @@ impl Serving {
         session: Session,
         options: &Options,
         shelf: &Shelf,
-        engines: &mut Option<(Model, Vec<EngineHandle>)>,
+        engines: &mut impl EngineSource,
     ) -> Result<Self, WorkerError> {
         let vitals = Arc::new(Vitals::default());
         let heartbeat = Heartbeat::start(&session, vitals.clone(), options.member.reconnect_patience());
-        let (model, engines) = match engines.take().filter(|(model, _)| model.serves(&session)) {
-            Some(ready) => engines.insert(ready),
-            None => {
-                let model = Model::fetch(&session).await?;
-                let samplers = model.samplers(&session, options, shelf).await?;
-                let start =
-                    |s| EngineHandle::start(Generator::new(model.checkpoint.clone(), session.config.clone(), s));
-                let handles = samplers.into_iter().map(start).collect::<Result<_, _>>()?;
-                engines.insert((model, handles))
-            }
-        };
-        let trainable = model.trainable(&session)?;
+        let Engines { handles, trainable } = engines.engines(&session, options, shelf).await?;
         Ok(Self {
             weights: Mutex::new(WeightStore::new(trainable, shelf.clone()).following(&session, options)),
-            engines: engines.clone(),
+            engines: handles,
             session,
             patience: options.member.reconnect_patience(),
             heartbeat,
@@ -305,7 +323,7 @@ impl Serving {
             let hashes = grant.prompt.as_ref().map_or(&[][..], |p| &p.images);
             match self.images.lock().await.of_prompt(&self.session, hashes).await? {
                 Ok(images) => work.push(LeasedPrompt { grant, images }),
-                Err(error) => self.submit(&grant, Generated::Failure(error.to_string()), received, 0.0),
+                Err(error) => self.submit(vec![(&grant, Generated::Failure(error.to_string()))], received, 0.0),
             }
         }
         let start = Instant::now();
@@ -314,18 +332,29 @@ impl Serving {
         let unwanted = Box::new(move || !ids.is_empty() && ids.iter().all(|id| cancelled.contains(*id)));
         let answers = engine.answer(weights, work.clone(), unwanted).await?;
         let seconds = start.elapsed().as_secs_f64();
-        let mut lost = None;
-        for (work, answer) in work.iter().zip(answers) {
-            match answer {
-                Generated::Lost(reason) => lost = Some(reason),
-                answer => self.submit(&work.grant, answer, received, seconds),
-            }
-        }
+        let lost =
+            answers.iter().find_map(|a| if let Generated::Lost(reason) = a { Some(reason.clone()) } else { None });
+        self.submit(work.iter().map(|w| &w.grant).zip(answers).collect(), received, seconds);
         lost.map_or(Ok(()), |reason| Err(WorkerError::Lost(reason)))
     }
 
-    /// Sends an answer in the background, so that the next lease need not wait for it.
-    fn submit(&self, grant: &v1::LeaseGrant, answer: Generated, received: Instant, seconds: f64) {
+    /// Sends answers in the background, so that the next lease need not wait for them.
+    fn submit(&self, answers: Vec<(&v1::LeaseGrant, Generated)>, received: Instant, seconds: f64) {
+        let longest = answers.iter().map(|(grant, _)| grant.deadline_seconds).fold(0.0, f64::max);
+        let deadline = received + Duration::try_from_secs_f64(longest).unwrap_or(POLL);
+        let all: Vec<_> = answers.into_iter().filter_map(|(grant, a)| self.submission(grant, a, seconds)).collect();
+        let (session, vitals, held) = (self.session.clone(), self.vitals.clone(), all.len() as u32);
+        vitals.leases.fetch_add(held, Ordering::Relaxed);
+        let mut submissions = self.submissions.lock().unwrap_or_else(PoisonError::into_inner);
+        while submissions.try_join_next().is_some() {}
+        submissions.spawn(async move {
+            submit(&session, all, deadline).await;
+            vitals.leases.fetch_sub(held, Ordering::Relaxed);
+        });
+    }
+
+    /// Counts an answer; what the coordinator is told of it, if anything.
+    fn submission(&self, grant: &v1::LeaseGrant, answer: Generated, seconds: f64) -> Option<v1::SubmitRequest> {
         let (group, failure) = match answer {
             Generated::Group(group) => {
                 metrics::group(&group);
@@ -340,21 +369,17 @@ impl Serving {
             }
             Generated::Cancelled | Generated::Lost(_) => {
                 metrics::lost("cancelled", grant.samples.len());
-                return;
+                return None;
             }
         };
-        let request = v1::SubmitRequest {
+        Some(v1::SubmitRequest {
             caller: Some(self.session.caller(format!("{}-{}", grant.lease_id, grant.fence))),
             lease_id: grant.lease_id,
             fence: grant.fence,
             group,
             generate_seconds: seconds,
             failure,
-        };
-        let deadline = received + Duration::try_from_secs_f64(grant.deadline_seconds).unwrap_or(POLL);
-        let mut submissions = self.submissions.lock().unwrap_or_else(PoisonError::into_inner);
-        while submissions.try_join_next().is_some() {}
-        submissions.spawn(submit(self.session.clone(), request, deadline));
+        })
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod support;
 
+use quorum_cluster::certificate::VIEWER_NAME;
 use quorum_cluster::member::{JoinOptions, LinkOptions, Session};
 use quorum_cluster::tls::MEMBER_NAME;
 use quorum_proto::v1;
@@ -27,14 +28,14 @@ struct Files {
     key: String,
 }
 
-fn files() -> Files {
+fn files(name: &str) -> Files {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let key = KeyPair::generate().unwrap();
     let ca = authority.self_signed(&key).unwrap().pem();
     let issuer = Issuer::new(authority, key);
-    let mut member = CertificateParams::new([MEMBER_NAME.to_owned()]).unwrap();
+    let mut member = CertificateParams::new([name.to_owned()]).unwrap();
     member.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
     let key = KeyPair::generate().unwrap();
     Files { ca, cert: member.signed_by(&key, &issuer).unwrap().pem(), key: key.serialize_pem() }
@@ -101,7 +102,7 @@ async fn a_relay_wants_the_certificate_and_the_token() {
         return;
     };
     let scratch = tempfile::tempdir().unwrap();
-    let (right, foreign) = (files(), files());
+    let (right, foreign, viewer) = (files(MEMBER_NAME), files(MEMBER_NAME), files(VIEWER_NAME));
     let write = |name: &str, text: &str| -> PathBuf {
         let path: &Path = scratch.path();
         std::fs::write(path.join(name), text).unwrap();
@@ -115,7 +116,7 @@ async fn a_relay_wants_the_certificate_and_the_token() {
     let link = LinkOptions {
         url: fake.url.clone(),
         token_file: Some(write("token", TOKEN)),
-        tls_ca: Some(write("ca.pem", &right.ca)),
+        tls_ca: Some(write("ca.pem", &(right.ca.clone() + &viewer.ca))),
         tls_cert: Some(write("cert.pem", &right.cert)),
         tls_key: Some(write("key.pem", &right.key)),
     };
@@ -141,6 +142,10 @@ async fn a_relay_wants_the_certificate_and_the_token() {
         let codes = calls(channel(&url, &right.ca, Some(&right)), token).await;
         assert_eq!(codes, [Code::Unauthenticated; 2], "{token:?}");
     }
+    let mut asked = Request::new(v1::FetchWeightsRequest::default());
+    asked.metadata_mut().insert("authorization", format!("Bearer {TOKEN}").parse().unwrap());
+    let refused = RelayClient::new(channel(&url, &right.ca, Some(&viewer))).fetch_weights(asked).await.unwrap_err();
+    assert!(refused.message().contains("viewer"), "{refused}");
     let served = calls(channel(&url, &right.ca, Some(&right)), Some(TOKEN)).await;
     assert!(!no_connection(served) && served.iter().all(|c| *c != Code::Unauthenticated), "all right: {served:?}");
 }

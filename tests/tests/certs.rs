@@ -44,7 +44,7 @@ fn the_printed_commands_work_as_they_are() {
     let out = Command::new(executable("coordinator")).arg("certs").arg(&place).output().expect("coordinator starts");
     let text = String::from_utf8(out.stdout).expect("utf-8");
     let lines: Vec<&str> = text.lines().filter(|l| !l.starts_with('#')).collect();
-    let [coordinator, launching, learner, worker] = lines[..] else { panic!("{text}") };
+    let [coordinator, launching, learner, worker, viewer] = lines[..] else { panic!("{text}") };
     let held = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = held.local_addr().expect("its address").port();
     drop(held);
@@ -59,6 +59,11 @@ fn the_printed_commands_work_as_they_are() {
 
     let members = [(learner, "learner.log"), (worker, "worker.log")];
     let own = shell(coordinator, port, &more("dialled"), &log("dialled.log"));
+    let looks = |_| {
+        std::thread::sleep(Duration::from_millis(200));
+        finish(shell(viewer, port, "", &log("viewer.log")), within).is_some_and(|s| s.success())
+    };
+    assert!((0..100).any(looks), "{}", text_of(&log("viewer.log")));
     let members = members.map(|(line, name)| (shell(line, port, "", &log(name)), name));
     let ended = finish(own, within);
     assert!(ended.is_some_and(|s| s.success()), "{ended:?}\n{}", text_of(&log("dialled.log")));

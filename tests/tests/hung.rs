@@ -1,6 +1,7 @@
 //! A child that hangs (stopped, so that its connections stay open) is noticed by its missing heartbeats, killed and started again; the result is the same.
+//! A coordinator that hangs ends itself.
 
-use quorum_tests::{Cluster, stop};
+use quorum_tests::{Cluster, signal, stop};
 use std::path::Path;
 use std::time::Duration;
 
@@ -31,4 +32,25 @@ fn hung_children_are_replaced_and_the_end_state_is_the_same() {
     let report = cluster.finish(LIMIT);
     assert_eq!(report["weights_sha256"], undisturbed["weights_sha256"]);
     assert!(!dir.join("endpoints.json").exists(), "nobody answers at these addresses any more");
+}
+
+#[test]
+fn a_coordinator_that_stalls_ends_with_its_stacks_and_one_that_was_stopped_goes_on() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path().join("run");
+    let mut cluster = Cluster::fresh(&dir, 1, &["eval.enabled=false", "cluster.stall_seconds=4", "run.steps=10000"]);
+    cluster.wait_for_steps(1, LIMIT);
+    stop(cluster.pid());
+    std::thread::sleep(Duration::from_secs(5));
+    signal(cluster.pid(), libc::SIGCONT);
+    cluster.wait_for_steps(10, LIMIT);
+
+    // A pipe that nobody reads holds whoever opens it, as a file system does that hangs.
+    assert!(std::process::Command::new("mkfifo").arg(dir.join("pipe")).status().unwrap().success());
+    std::fs::rename(dir.join("pipe"), dir.join("timing.jsonl")).unwrap();
+    assert_eq!(cluster.status(LIMIT).code(), Some(1));
+    let log = cluster.log();
+    for word in ["quorum_coordinator::run::", "open", "stood still for 4 s (cluster.stall_seconds)", "--resume"] {
+        assert!(log.contains(word), "{word}: {log}");
+    }
 }

@@ -24,6 +24,15 @@ pub struct Args {
     /// Rollout workers.
     #[arg(long, default_value_t = 1)]
     workers: u32,
+    /// Pages that are open.
+    #[arg(long, default_value_t = 1)]
+    pages: usize,
+    /// They ask for overview, figures and groups without pause, instead of when there is news.
+    #[arg(long)]
+    restless: bool,
+    /// Executable; without it the one beside this executable.
+    #[arg(long)]
+    coordinator: Option<PathBuf>,
     /// Scratch directory; it must not exist.
     #[arg(long, default_value = "runs/watching")]
     dir: PathBuf,
@@ -86,6 +95,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         "pairs": args.pairs,
         "steps": args.steps,
         "workers": args.workers,
+        "pages": args.pages,
+        "restless": args.restless,
         "alone": { "cpu_seconds": mean(&|p| p.0.all), "coordinator_cpu_seconds": mean(&|p| p.0.coordinator), "seconds": mean(&|p| p.0.wall) },
         "watched": { "cpu_seconds": mean(&|p| p.1.all), "coordinator_cpu_seconds": mean(&|p| p.1.coordinator), "seconds": mean(&|p| p.1.wall) },
         "seen_in_a_run": { "scrapes": count(&seen.scrapes), "events": count(&seen.events), "answers": count(&seen.answers), "kilobytes": count(&seen.bytes) / 1000.0 },
@@ -113,12 +124,14 @@ fn once(args: &Args, name: &str, seen: Option<&Arc<Seen>>) -> anyhow::Result<Cos
     sets.extend([format!("run.dir={}", dir.display()), format!("run.steps={}", args.steps)]);
     sets.extend_from_slice(&args.sets);
     let began = Instant::now();
-    let mut coordinator = Coordinator::with(None, &dir, &["--workers", &args.workers.to_string()], &sets)?;
+    let mut coordinator =
+        Coordinator::with(args.coordinator.as_deref(), &dir, &["--workers", &args.workers.to_string()], &sets)?;
     let eyes = match seen {
         Some(seen) => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let address = runtime.block_on(coordinator.address("http"))?;
-            vec![page(address.clone(), seen.clone()), prometheus(address, seen.clone())]
+            let pages = (0..args.pages).map(|_| page(address.clone(), seen.clone(), args.restless));
+            pages.chain([prometheus(address.clone(), seen.clone())]).collect()
         }
         None => Vec::new(),
     };
@@ -132,14 +145,14 @@ fn once(args: &Args, name: &str, seen: Option<&Arc<Seen>>) -> anyhow::Result<Cos
 }
 
 /// What a browser with the page open asks for, until the run ends.
-fn page(address: String, seen: Arc<Seen>) -> JoinHandle<()> {
+fn page(address: String, seen: Arc<Seen>, restless: bool) -> JoinHandle<()> {
     std::thread::spawn(move || {
         // The last answer may break off, because the coordinator ends.
-        let _ = watch(&address, &seen);
+        let _ = watch(&address, &seen, restless);
     })
 }
 
-fn watch(address: &str, seen: &Seen) -> anyhow::Result<()> {
+fn watch(address: &str, seen: &Seen, restless: bool) -> anyhow::Result<()> {
     let ask = |path: &str| -> anyhow::Result<()> {
         let body = get(address, path)?;
         seen.answers.fetch_add(1, Ordering::Relaxed);
@@ -151,6 +164,9 @@ fn watch(address: &str, seen: &Seen) -> anyhow::Result<()> {
     }
     let mut drawn = 0;
     let steps = steps_path(address)?;
+    if restless {
+        return ["/api/v1/run", &steps, "/api/v1/groups"].into_iter().cycle().try_for_each(ask);
+    }
     for line in BufReader::new(request(address, "/api/v1/events")?).lines() {
         let line = line?;
         let Some(data) = line.strip_prefix("data: ") else { continue };

@@ -12,11 +12,12 @@ use process::Coordinator;
 use quorum_cluster::member::{JoinOptions, LinkOptions, Session};
 use quorum_proto::v1::Role;
 use serde::Serialize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally::{Latency, Tally};
+use tempfile::TempPath;
 use tokio::task::JoinSet;
 
 /// Of the bundled training data. A step has none twice.
@@ -28,14 +29,17 @@ pub struct Args {
     /// Simulated rollout workers, each with a connection and heartbeats of its own.
     #[arg(long, default_value_t = 1000)]
     workers: u32,
-    /// Groups of a step; at most as many as the bundled data has questions, 8,000.
+    /// Groups of a step; beyond the 8,000 questions of the bundled data they are made up, without images.
     #[arg(long, default_value_t = 8_000)]
     prompts: u32,
     #[arg(long, default_value_t = 5)]
     steps: u64,
-    /// Groups a worker leases with one call; each is submitted with a call of its own.
+    /// Groups a worker leases with one call, and submits with another.
     #[arg(long, default_value_t = 1)]
     lease: u32,
+    /// Submit each group with a call of its own.
+    #[arg(long)]
+    one_by_one: bool,
     /// Samples of a group.
     #[arg(long, default_value_t = 8)]
     samples: u32,
@@ -144,10 +148,6 @@ fn measure(args: &Args) -> anyhow::Result<Line> {
         args.workers > 0 && args.prompts > 0 && args.lease > 0 && args.samples > 1,
         "counts must be above 0, samples above 1"
     );
-    ensure!(
-        args.prompts <= QUESTIONS,
-        "--prompts must be at most {QUESTIONS}, the questions of the bundled data; take more --steps"
-    );
     ensure!((0.0..1e6).contains(&args.prompt_ms), "--prompt-ms must be between 0 and a million");
     quorum_cluster::listen::raise_file_limit();
     let runtime =
@@ -158,7 +158,9 @@ fn measure(args: &Args) -> anyhow::Result<Line> {
 }
 
 async fn drive(args: &Args) -> anyhow::Result<Line> {
-    let mut coordinator = Coordinator::start(args.coordinator.as_deref(), &args.dir, &settings(args))?;
+    let questions = (args.prompts > QUESTIONS).then(|| made_up_questions(args.prompts)).transpose()?;
+    let sets = settings(args, questions.as_deref());
+    let mut coordinator = Coordinator::start(args.coordinator.as_deref(), &args.dir, &sets)?;
     let url = coordinator.url().await?;
     let tally = Arc::new(Tally::new(args.steps, args.prompts));
     let overflows = process::listen_overflows();
@@ -221,12 +223,12 @@ async fn drive(args: &Args) -> anyhow::Result<Line> {
 
 /// Starts the joined workers, spread over the first moments.
 fn set_out(args: &Args, sessions: Vec<Session>, tally: &Arc<Tally>, began: Instant) -> JoinSet<()> {
-    let pace = (args.rate > 0.0).then(|| Duration::from_secs_f64(f64::from(args.workers * args.lease) / args.rate));
+    let pace = (args.rate > 0.0).then(|| Duration::from_secs_f64(f64::from(args.workers) / args.rate));
     let mut workers = JoinSet::new();
     for (i, session) in (0u32..).zip(sessions) {
         let speed = if i < args.slow.workers { args.slow.speed } else { 1.0 };
         let prompt = Duration::from_secs_f64(args.prompt_ms / speed / 1e3);
-        let own = worker::Worker::new(i, session, tally.clone(), args.lease, args.resend, (pace, prompt), began);
+        let own = worker::Worker::new(i, session, tally.clone(), args, (pace, prompt), began);
         workers.spawn(own.run(f64::from(i) / f64::from(args.workers)));
     }
     workers
@@ -263,7 +265,14 @@ fn options(url: &str, role: Role, caller_id: String) -> JoinOptions {
     }
 }
 
-fn settings(args: &Args) -> Vec<String> {
+fn made_up_questions(n: u32) -> anyhow::Result<TempPath> {
+    let file = tempfile::Builder::new().suffix(".jsonl").tempfile()?.into_temp_path();
+    let lines: String = (0..n).map(|i| format!("{{\"question\": \"What is {i}?\"}}\n")).collect();
+    std::fs::write(&file, lines)?;
+    Ok(file)
+}
+
+fn settings(args: &Args, questions: Option<&Path>) -> Vec<String> {
     let mut sets = vec![
         // Groups are sampled there, and vote on themselves.
         "preset=digits-grpo".into(),
@@ -280,6 +289,7 @@ fn settings(args: &Args) -> Vec<String> {
         "rollout.train_size=0".into(),
         "vote.min_votes=1".into(),
     ];
+    sets.extend(questions.map(|file| format!("data.train={}", file.display())));
     sets.extend(args.sets.iter().cloned());
     sets
 }

@@ -1,12 +1,15 @@
 //! One simulated worker: lease, answer with a made-up group at once or after the time of its prompts, submit.
 
+use super::Args;
 use super::tally::Tally;
 use prost::Message;
 use quorum_cluster::member::{Cancellations, ClientError, Heartbeat, Session, Vitals};
 use quorum_core::answer;
 use quorum_core::vote::vote;
+use quorum_proto::SUBMISSIONS;
 use quorum_proto::v1::{self, Finish, SubmitOutcome};
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// Tokens of a response.
@@ -22,14 +25,18 @@ pub struct Worker {
     session: Session,
     tally: Arc<Tally>,
     capacity: u32,
+    /// Groups that share a call.
+    batch: usize,
     resend: f64,
-    /// Between two leases of this worker; none = at once.
+    /// Between two groups of this worker, on average; none = at once.
     pace: Option<Duration>,
     /// Time that a prompt takes; all of a lease call are answered together.
     prompt: Duration,
     began: Instant,
     /// What every group of this worker says; slot, row and version are filled in.
     group: v1::GroupMsg,
+    /// Bytes of a group, and of its submission.
+    sizes: OnceLock<(usize, usize)>,
 }
 
 impl Worker {
@@ -37,25 +44,27 @@ impl Worker {
         number: u32,
         session: Session,
         tally: Arc<Tally>,
-        capacity: u32,
-        resend: f64,
+        args: &Args,
         (pace, prompt): (Option<Duration>, Duration),
         began: Instant,
     ) -> Self {
         let group = made_up(&session, number);
-        Self { number, session, tally, capacity, resend, pace, prompt, began, group }
+        let (capacity, batch, resend) = (args.lease, if args.one_by_one { 1 } else { SUBMISSIONS }, args.resend);
+        Self { number, session, tally, capacity, batch, resend, pace, prompt, began, group, sizes: OnceLock::new() }
     }
 
     /// Until the run is complete. `phase` in 0..1 spreads the workers over the pace.
     pub async fn run(self, phase: f64) {
-        let heartbeat = Heartbeat::start(&self.session, Arc::new(Vitals::default()), PATIENCE);
-        let (mut step, mut round) = (u64::MAX, 0u32);
+        let vitals = Arc::new(Vitals::default());
+        let heartbeat = Heartbeat::start(&self.session, vitals.clone(), PATIENCE);
+        let (mut step, mut groups) = (u64::MAX, 0u32);
         loop {
-            let due = self.pace.map(|pace| self.began + pace.mul_f64(phase + f64::from(round)));
+            vitals.leases.store(0, Ordering::Relaxed);
+            let due =
+                self.pace.map(|pace| self.began + pace.mul_f64(phase * f64::from(self.capacity) + f64::from(groups)));
             if let Some(due) = due {
                 tokio::time::sleep_until(due.into()).await;
             }
-            round += 1;
             // What is late begins late: the wait counts as latency.
             let began = due.unwrap_or_else(Instant::now);
             let reply = match self.lease().await {
@@ -68,12 +77,14 @@ impl Worker {
                 }
             };
             let Some(first) = reply.leases.first() else { continue };
+            vitals.leases.store(reply.leases.len() as u32, Ordering::Relaxed);
+            groups += reply.leases.len() as u32;
             let opened = std::mem::replace(&mut step, first.step) != first.step;
             self.tally.leased((!opened).then(|| began.elapsed()), reply.encoded_len());
             if !self.sample(&reply.leases, &heartbeat.cancellations()).await {
                 continue;
             }
-            let submissions = reply.leases.iter().map(|grant| self.submit(grant));
+            let submissions = reply.leases.chunks(self.batch).map(|grants| self.submit(grants));
             futures::future::join_all(submissions).await;
         }
     }
@@ -97,7 +108,7 @@ impl Worker {
         link.call("Lease", CALL, link.rollout().lease(request)).await
     }
 
-    async fn submit(&self, grant: &v1::LeaseGrant) {
+    fn submission(&self, grant: &v1::LeaseGrant) -> v1::SubmitRequest {
         let row = grant.prompt.as_ref().map_or(0, |p| p.row);
         let group = v1::GroupMsg {
             step: grant.step,
@@ -106,44 +117,57 @@ impl Worker {
             version: grant.version,
             ..self.group.clone()
         };
-        let group_bytes = group.encoded_len();
-        let request = v1::SubmitRequest {
+        v1::SubmitRequest {
             caller: Some(self.session.caller(format!("{}-{}", grant.lease_id, grant.fence))),
             lease_id: grant.lease_id,
             fence: grant.fence,
             group: Some(group),
             generate_seconds: 0.0,
             ..Default::default()
-        };
-        let twice = (grant.lease_id.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 11) as f64 / (1u64 << 53) as f64;
-        if twice < self.resend {
-            self.tally.resent();
-            tokio::join!(self.deliver(grant, request.clone(), group_bytes), self.deliver(grant, request, group_bytes));
-        } else {
-            self.deliver(grant, request, group_bytes).await;
         }
     }
 
-    async fn deliver(&self, grant: &v1::LeaseGrant, request: v1::SubmitRequest, group_bytes: usize) {
-        let (began, bytes) = (Instant::now(), request.encoded_len());
-        let sent = self
-            .session
-            .retry("Submit", PATIENCE, || {
-                let (link, request) = (self.session.link.clone(), request.clone());
-                async move { link.call("Submit", CALL, link.rollout().submit(request)).await }
-            })
-            .await;
-        match sent.map(|r| (r.outcome(), r.reason)) {
-            Ok((SubmitOutcome::Accepted, _)) => {
-                self.tally.accepted(grant.step, grant.slot, began.elapsed(), group_bytes, bytes + 2);
+    async fn submit(&self, grants: &[v1::LeaseGrant]) {
+        let first = grants.first().map_or(0, |grant| grant.lease_id);
+        let twice = (first.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 11) as f64 / (1u64 << 53) as f64;
+        if twice < self.resend {
+            grants.iter().for_each(|_| self.tally.resent());
+            tokio::join!(self.deliver(grants), self.deliver(grants));
+        } else {
+            self.deliver(grants).await;
+        }
+    }
+
+    async fn call(&self, grants: &[v1::LeaseGrant]) -> Result<Vec<v1::SubmitReply>, ClientError> {
+        let link = &self.session.link;
+        if let (1, [grant]) = (self.batch, grants) {
+            return Ok(vec![link.call("Submit", CALL, link.rollout().submit(self.submission(grant))).await?]);
+        }
+        let request = v1::SubmitBatchRequest { submissions: grants.iter().map(|g| self.submission(g)).collect() };
+        Ok(link.call("SubmitBatch", CALL, link.rollout().submit_batch(request)).await?.replies)
+    }
+
+    async fn deliver(&self, grants: &[v1::LeaseGrant]) {
+        let began = Instant::now();
+        let Ok(replies) = self.session.retry("Submit", PATIENCE, || self.call(grants)).await else {
+            return self.tally.error();
+        };
+        let (group_bytes, bytes) = *self.sizes.get_or_init(|| {
+            let first = grants.first().map(|grant| self.submission(grant)).unwrap_or_default();
+            (first.group.as_ref().map_or(0, Message::encoded_len), first.encoded_len())
+        });
+        for (grant, reply) in grants.iter().zip(replies) {
+            match reply.outcome() {
+                SubmitOutcome::Accepted => {
+                    self.tally.accepted(grant.step, grant.slot, began.elapsed(), group_bytes, bytes + 2)
+                }
+                // Stale: the second worker on the prompt came first, two phases ago.
+                SubmitOutcome::Duplicate | SubmitOutcome::StaleFence => self.tally.duplicate(),
+                outcome => {
+                    eprintln!("worker {}: {outcome:?} {}", self.number, reply.reason);
+                    self.tally.error();
+                }
             }
-            // Stale: the second worker on the prompt came first, two phases ago.
-            Ok((SubmitOutcome::Duplicate | SubmitOutcome::StaleFence, _)) => self.tally.duplicate(),
-            Ok((outcome, reason)) => {
-                eprintln!("worker {}: {outcome:?} {reason}", self.number);
-                self.tally.error();
-            }
-            Err(_) => self.tally.error(),
         }
     }
 }

@@ -2,13 +2,13 @@
 
 use super::Listener;
 use super::permits::{Guest, Permit};
+use crate::network::Duplex;
 use std::future::Future;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
 use tokio_stream::Stream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
@@ -28,7 +28,7 @@ impl Patience {
 
 /// A stream of bytes with a caller at its end.
 pub struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Duplex>,
     permit: Permit,
     /// Whether the caller has asked for nothing yet.
     stranger: bool,
@@ -40,9 +40,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(stream: TcpStream, permit: Permit, patience: Patience) -> Self {
-        // Small answers must not wait for more; without it they are only slower.
-        let _ = stream.set_nodelay(true);
+    pub(super) fn new(stream: Box<dyn Duplex>, permit: Permit, patience: Patience) -> Self {
         let alarm = Box::pin(sleep(patience.greeting));
         Self { stream, permit, stranger: true, over: false, idle: patience.idle, active: Instant::now(), alarm }
     }

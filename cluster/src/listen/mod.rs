@@ -10,12 +10,12 @@ pub use connection::{Connection, Incoming, welcome};
 pub use files::raise_file_limit;
 pub use permits::Guest;
 
+use crate::network::Socket;
 use connection::Patience;
 use permits::Permits;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::net::TcpListener;
 
 /// Time for others to close their descriptors when there is none left.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ pub enum Purpose {
 
 /// A listening socket that outlives any number of callers.
 pub struct Listener {
-    socket: TcpListener,
+    socket: Box<dyn Socket>,
     permits: Permits,
     patience: Patience,
     /// Said once, however long it lasts.
@@ -40,11 +40,11 @@ pub struct Listener {
 
 impl Listener {
     /// Has as many permits as the limit of open files allows now: raise it before.
-    pub fn new(socket: TcpListener, purpose: Purpose) -> Self {
-        Self::with(socket, files::permits(purpose), Patience::USUAL)
+    pub fn new(socket: impl Into<Box<dyn Socket>>, purpose: Purpose) -> Self {
+        Self::with(socket.into(), files::permits(purpose), Patience::USUAL)
     }
 
-    fn with(socket: TcpListener, permits: usize, patience: Patience) -> Self {
+    fn with(socket: Box<dyn Socket>, permits: usize, patience: Patience) -> Self {
         Self { socket, permits: Permits::new(permits), patience, complained: false }
     }
 

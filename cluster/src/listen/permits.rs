@@ -37,7 +37,8 @@ pub(super) struct Permit {
 #[derive(Clone)]
 pub struct Guest {
     number: u64,
-    pub(super) peer: SocketAddr,
+    /// Its address.
+    pub peer: SocketAddr,
     strangers: Strangers,
 }
 

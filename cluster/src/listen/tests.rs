@@ -6,9 +6,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 async fn listener(permits: usize, patience: Patience) -> (Listener, SocketAddr) {
-    let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
-    (Listener::with(socket, permits, patience), address)
+    (Listener::with(socket.into(), permits, patience), address)
 }
 
 /// Reads for as long as the connection lasts.

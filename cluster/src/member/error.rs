@@ -54,6 +54,8 @@ impl ClientError {
             Code::FailedPrecondition => Self::Fenced { url, reason },
             Code::Aborted => Self::RunFailed { url, reason },
             Code::NotFound => Self::Missing { url, what: call.to_owned(), reason },
+            // It was good at Join: the token is being replaced, and the new file may reach one side a minute after the other.
+            Code::Unauthenticated if !matches!(call, "Join" | "Status") => Self::Transient { url, call, reason },
             Code::Unauthenticated if reason.contains("--token-file") => Self::Refused { url, call, reason },
             Code::Unauthenticated => {
                 let reason = format!("{reason}; give --token-file with the coordinator's token");
@@ -112,7 +114,8 @@ mod tests {
         assert!(!sort(Code::PermissionDenied).is_transient());
         let failed = sort(Code::Aborted);
         assert!(failed.is_run_failed() && !failed.is_transient() && !failed.is_fenced(), "{failed}");
-        let token = sort(Code::Unauthenticated).to_string();
+        assert!(sort(Code::Unauthenticated).is_transient());
+        let token = ClientError::from_status("http://x", "Join", &Status::unauthenticated("because")).to_string();
         assert!(token.contains("http://x") && token.contains("--token-file"), "{token}");
     }
 }

@@ -11,11 +11,15 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+/// Newest cancelled leases that are remembered: more than a worker holds at a time.
+const CANCELLED: usize = 4096;
+
 /// What a process reports about itself.
 #[derive(Debug, Default)]
 pub struct Vitals {
     /// Policy version served.
     pub version: AtomicU64,
+    /// Leases that are being answered or submitted; the coordinator takes them back from a worker that says 0.
     pub leases: AtomicU32,
     /// Tokens generated since the start of the process.
     pub tokens: AtomicU64,
@@ -46,7 +50,11 @@ impl Cancellations {
     }
 
     fn extend(&self, leases: Vec<u64>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend(leases);
+        let mut cancelled = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        cancelled.extend(leases);
+        while cancelled.len() > CANCELLED {
+            cancelled.pop_first();
+        }
     }
 }
 
@@ -131,10 +139,12 @@ impl Beater {
     }
 
     async fn beat(&self, tokens: u64, rate: f64, deadline: Duration) -> Result<v1::HeartbeatReply, ClientError> {
+        let running_leases = self.vitals.leases.load(Ordering::Relaxed);
         let request = v1::HeartbeatRequest {
             caller: Some(self.session.caller("")),
             version: self.vitals.version.load(Ordering::Relaxed),
-            running_leases: self.vitals.leases.load(Ordering::Relaxed),
+            running_leases,
+            idle: running_leases == 0,
             tokens_per_second: rate,
             generated_tokens_total: tokens,
             disk_full: self.vitals.disk_full.lock().unwrap_or_else(PoisonError::into_inner).clone(),

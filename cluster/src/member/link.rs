@@ -2,6 +2,7 @@
 
 use super::{ClientError, announced};
 use crate::tls::MEMBER_NAME;
+use crate::token::Token;
 use quorum_proto::v1::cluster_client::ClusterClient;
 use quorum_proto::v1::learner_client::LearnerClient;
 use quorum_proto::v1::relay_client::RelayClient;
@@ -10,7 +11,6 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
@@ -27,7 +27,7 @@ const FIRST_LIMIT: usize = 64 << 20;
 pub struct LinkOptions {
     /// `http://HOST:PORT` or `https://HOST:PORT`; a bare `HOST:PORT` is plain text; `file:PATH` is what the coordinator wrote into PATH.
     pub url: String,
-    /// File whose trimmed content is sent as bearer token.
+    /// File whose first line is sent as bearer token.
     pub token_file: Option<PathBuf>,
     /// PEM of the authority to trust; needed for `https`.
     pub tls_ca: Option<PathBuf>,
@@ -66,12 +66,12 @@ impl LinkOptions {
 
 /// Adds the bearer token to every request.
 #[derive(Clone)]
-pub struct Auth(Option<MetadataValue<Ascii>>);
+pub struct Auth(Option<Token>);
 
 impl Interceptor for Auth {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(value) = &self.0 {
-            request.metadata_mut().insert("authorization", value.clone());
+        if let Some(value) = self.0.as_ref().and_then(Token::header) {
+            request.metadata_mut().insert("authorization", value);
         }
         Ok(request)
     }
@@ -118,9 +118,9 @@ impl Link {
             let config = name.into_iter().fold(config, |config, name| config.domain_name(name));
             endpoint = endpoint.tls_config(config).map_err(|e| address(e.to_string()))?;
         }
-        let auth = Auth(options.token_file.as_deref().map(token).transpose()?);
+        let auth = Auth(options.token_file.as_deref().map(|path| Token::read("token file", path)).transpose()?);
         let options = Arc::new(options.clone());
-        Ok(Self { url, options, channel: endpoint.connect_lazy(), auth, limit: FIRST_LIMIT })
+        Ok(Self { url, options, channel: crate::network::channel(&endpoint), auth, limit: FIRST_LIMIT })
     }
 
     /// A channel to another process of the run, a relay, with the same token and certificates. Beyond loopback it is as safe as the one to the
@@ -134,11 +134,11 @@ impl Link {
         if !secure && self.url.starts_with("https://") && !loopback(url) {
             return Err(address("it is plain text, but the coordinator speaks TLS"));
         }
-        let mut options = LinkOptions { url: url.to_owned(), ..(*self.options).clone() };
+        let mut options = LinkOptions { url: url.to_owned(), token_file: None, ..(*self.options).clone() };
         if !secure {
             (options.tls_ca, options.tls_cert, options.tls_key) = (None, None, None);
         }
-        Ok(Self { limit: self.limit, ..Self::open(&options, secure.then_some(MEMBER_NAME))? })
+        Ok(Self { limit: self.limit, auth: self.auth.clone(), ..Self::open(&options, secure.then_some(MEMBER_NAME))? })
     }
 
     /// The coordinator's address, for messages.
@@ -244,20 +244,6 @@ fn tls(options: &LinkOptions, address: &dyn Fn(String) -> ClientError) -> Result
         }
         _ => Err(address("--tls-cert and --tls-key belong together: give both or neither".into())),
     }
-}
-
-fn token(path: &Path) -> Result<MetadataValue<Ascii>, ClientError> {
-    let problem = |reason: &str| ClientError::File {
-        what: "token file",
-        path: path.display().to_string(),
-        reason: reason.into(),
-    };
-    let text = read("token file", path)?;
-    let text = text.trim();
-    if text.is_empty() {
-        return Err(problem("it is empty; it must hold the coordinator's token"));
-    }
-    format!("Bearer {text}").parse().map_err(|_| problem("a token may hold visible ASCII characters only"))
 }
 
 fn read(what: &'static str, path: &Path) -> Result<String, ClientError> {

@@ -4,6 +4,7 @@ use super::{ClientError, Link, LinkOptions};
 use quorum_core::config::{self, RunConfig};
 use quorum_proto::v1;
 use std::future::Future;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -212,7 +213,7 @@ fn late(url: &str, call: &'static str, patience: Duration, last: ClientError) ->
 /// Doubling pause of attempt `round`, spread by ±25 % so that many processes do not come back together.
 fn pause(who: &str, round: u32) -> Duration {
     let doubled = FIRST_PAUSE.saturating_mul(1 << round.min(16)).min(LONGEST_PAUSE);
-    let spread = quorum_core::seed::Stream::named(who, &[u64::from(std::process::id())]).uniform(u64::from(round));
+    let spread = RandomState::new().hash_one(who) as f64 / u64::MAX as f64;
     doubled.mul_f64(0.75 + 0.5 * spread)
 }
 

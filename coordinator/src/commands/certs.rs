@@ -1,8 +1,10 @@
-//! `coordinator certs`: an authority of its own, certificates for both sides and a token, so that a run can leave the machine in one command.
+//! `coordinator certs`: an authority of its own, certificates for each role and a token, so that a run can leave the machine in one command.
 //! The authority's key is used here and forgotten: no file can make another certificate. To renew, make a new directory.
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use quorum_cluster::certificate::{LEARNER_NAME, VIEWER_NAME, WORKER_NAME};
+use quorum_cluster::foreign::is_id;
 use quorum_cluster::tls::MEMBER_NAME;
 use quorum_core::shell::word;
 use rcgen::{
@@ -24,15 +26,23 @@ const DAY: u64 = 24 * 3600;
 const SECRET: usize = 32;
 /// Names that always reach a coordinator on its own machine.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+const COORDINATOR: &str = "coordinator";
+const REVOKED: &str = "revoked.pem";
 
 #[derive(Debug, Clone, Args)]
 pub struct CertsOptions {
-    /// New directory; `coordinator/` is for the coordinator's machine, `member/` for those of workers and learner.
+    /// New directory; `coordinator/` is for the coordinator's machine, `worker/`, `learner/` and `viewer/` for one role each, `member/` for all roles.
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
     /// Name or address by which workers and learner reach the coordinator; may be repeated. localhost is always among them.
     #[arg(long = "host", value_name = "NAME")]
     pub hosts: Vec<String>,
+    /// Also make `worker-NAME/`, a worker's certificate that can be revoked without the others; may be repeated, or separated by commas.
+    #[arg(long = "worker", value_name = "NAME", value_delimiter = ',')]
+    pub workers: Vec<String>,
+    /// Make only `coordinator/` and `member/`.
+    #[arg(long, conflicts_with = "workers")]
+    pub no_roles: bool,
     /// Days until the certificates expire.
     #[arg(long, default_value_t = 365, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=3650))]
     pub days: u64,
@@ -46,27 +56,63 @@ struct Pair {
     key: String,
 }
 
+/// Somebody who gets a certificate.
+struct Side {
+    folder: String,
+    /// The name that limits it to a role.
+    role: Option<&'static str>,
+}
+
+fn sides(workers: &[String]) -> anyhow::Result<Vec<Side>> {
+    let always = [
+        (COORDINATOR, None),
+        ("member", None),
+        ("learner", Some(LEARNER_NAME)),
+        ("worker", Some(WORKER_NAME)),
+        ("viewer", Some(VIEWER_NAME)),
+    ];
+    let mut sides = Vec::from(always.map(|(folder, role)| Side { folder: folder.into(), role }));
+    for name in workers {
+        ensure!(is_id(name), "--worker {name:?}: a name has letters, digits and any of . _ - : @");
+        let folder = format!("worker-{name}");
+        ensure!(sides.iter().all(|side| side.folder != folder), "--worker {name} is named twice");
+        sides.push(Side { folder, role: Some(WORKER_NAME) });
+    }
+    Ok(sides)
+}
+
 pub(super) fn certs(options: &CertsOptions) -> anyhow::Result<()> {
-    let sides = ["coordinator", "member"].map(|side| options.dir.join(side));
-    let files = || sides.iter().flat_map(|d| ["ca.pem", "cert.pem", "key.pem", "token"].map(|f| d.join(f)));
-    if options.keep && files().all(|f| f.is_file()) {
+    let mut sides = sides(&options.workers)?;
+    sides.retain(|side| side.role.is_none() || !options.no_roles);
+    let files =
+        |side: &Side| ["ca.pem", "cert.pem", "key.pem", "token"].map(|f| options.dir.join(&side.folder).join(f));
+    // Directories that were made before there were roles serve as they are.
+    let needed = sides.iter().filter(|side| side.role.is_none() || side.folder.starts_with("worker-"));
+    if options.keep && needed.flat_map(files).all(|f| f.is_file()) {
         return super::print::show(&format!("{} holds certificates and token already\n", options.dir.display()));
     }
-    if let Some(there) = files().find(|f| f.exists()) {
+    if let Some(there) = sides.iter().flat_map(files).find(|f| f.exists()) {
         anyhow::bail!("{} exists; choose a new directory, or remove the old files to renew them", there.display());
     }
     let hosts = options.hosts.iter().map(|h| host(h)).collect::<anyhow::Result<Vec<_>>>()?;
     let names: Vec<String> = LOCAL.iter().map(|n| (*n).to_owned()).chain(hosts.iter().cloned()).collect();
-    let (ca, [coordinator, member]) = make(&names, options.days)?;
+    let (ca, pairs) = make(&sides, &names, options.days)?;
     let token = secret()?;
-    for (dir, pair) in sides.iter().zip([coordinator, member]) {
-        fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
+    for dir in sides.iter().map(|side| options.dir.join(&side.folder)) {
+        fs::create_dir_all(&dir).with_context(|| dir.display().to_string())?;
+    }
+    for (side, pair) in sides.iter().zip(pairs) {
+        let dir = &options.dir.join(&side.folder);
         write(&dir.join("ca.pem"), &ca, 0o644)?;
         write(&dir.join("cert.pem"), &pair.cert, 0o644)?;
         write(&dir.join("key.pem"), &pair.key, 0o600)?;
         write(&dir.join("token"), &format!("{token}\n"), 0o600)?;
     }
-    super::print::show(&commands(&options.dir, hosts.first().map_or("localhost", String::as_str)))
+    let revoked = options.dir.join(COORDINATOR).join(REVOKED);
+    if !revoked.exists() {
+        write(&revoked, "# Certificates that are refused; add one with `cat cert.pem >> revoked.pem`.\n", 0o644)?;
+    }
+    super::print::show(&commands(&options.dir, hosts.first().map_or("localhost", String::as_str), !options.no_roles))
 }
 
 /// A name or address as clients check it; an IPv6 address may stand in brackets.
@@ -78,8 +124,8 @@ fn host(text: &str) -> anyhow::Result<String> {
     Ok(host.to_owned())
 }
 
-/// The authority's certificate, and those of coordinator and members.
-fn make(names: &[String], days: u64) -> anyhow::Result<(String, [Pair; 2])> {
+/// The authority's certificate, and one for each side; `names` are the coordinator's.
+fn make(sides: &[Side], names: &[String], days: u64) -> anyhow::Result<(String, Vec<Pair>)> {
     let mut params = CertificateParams::default();
     params.distinguished_name = name("Quorum run authority");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -98,10 +144,19 @@ fn make(names: &[String], days: u64) -> anyhow::Result<(String, [Pair; 2])> {
         Ok(Pair { cert: params.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
     };
     let (client, server) = (ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth);
-    let coordinator = signed("quorum coordinator", names, std::slice::from_ref(&server))?;
-    // A member shows it to the coordinator, and serves its own page with it.
-    let member = signed("quorum member", &[MEMBER_NAME.to_owned(), "localhost".into()], &[client, server])?;
-    Ok((ca, [coordinator, member]))
+    let pair = |side: &Side| {
+        let who = format!("quorum {}", side.folder);
+        match side.role {
+            None if side.folder == COORDINATOR => signed(&who, names, std::slice::from_ref(&server)),
+            Some(VIEWER_NAME) => signed(&who, &[VIEWER_NAME.into()], std::slice::from_ref(&client)),
+            // A member shows it to the coordinator, and serves its own page and its relay with it.
+            role => {
+                let names = [MEMBER_NAME, role.unwrap_or("localhost")].map(str::to_owned);
+                signed(&who, &names, &[client.clone(), server.clone()])
+            }
+        }
+    };
+    Ok((ca, sides.iter().map(pair).collect::<anyhow::Result<_>>()?))
 }
 
 fn name(common: &str) -> DistinguishedName {
@@ -139,7 +194,7 @@ fn write(path: &Path, content: &str, mode: u32) -> anyhow::Result<()> {
 }
 
 /// Commands for a shell that use the files.
-fn commands(dir: &Path, host: &str) -> String {
+fn commands(dir: &Path, host: &str, roles: bool) -> String {
     let (own, member) = (dir.join("coordinator"), dir.join("member"));
     let set =
         |key: &str, side: &Path, file: &str| word(&format!("cluster.{key}={}", side.join(file).display())).into_owned();
@@ -150,6 +205,7 @@ fn commands(dir: &Path, host: &str) -> String {
         ("tls_cert", &own, "cert.pem"),
         ("tls_key", &own, "key.pem"),
         ("tls_client_ca", &own, "ca.pem"),
+        ("tls_revoked", &own, REVOKED),
         ("token_file", &own, "token"),
     ]);
     let dialling = sets(&[
@@ -162,20 +218,22 @@ fn commands(dir: &Path, host: &str) -> String {
     } else {
         format!("https://{host}:7070")
     };
-    let flags: String =
-        [("tls-ca", "ca.pem"), ("tls-cert", "cert.pem"), ("tls-key", "key.pem"), ("token-file", "token")]
-            .map(|(flag, file)| format!(" --{flag} {}", word(&member.join(file).display().to_string())))
-            .concat();
+    let dial = |who: &str, program: &str, side: &str| {
+        let side = dir.join(if roles { side } else { "member" });
+        let flags = [("tls-ca", "ca.pem"), ("tls-cert", "cert.pem"), ("tls-key", "key.pem"), ("token-file", "token")]
+            .map(|(flag, file)| format!(" --{flag} {}", word(&side.join(file).display().to_string())));
+        format!("# {who} (copy {} there)\n{program} --coordinator {url}{}\n", side.display(), flags.concat())
+    };
+    let others = dial("the learner's machines", "learner", "learner")
+        + &dial("the workers' machines", "rollout-worker", "worker")
+        + &dial("machines that only look", "coordinator status", "viewer");
     let (own, member) = (own.display(), member.display());
     format!(
         "# the coordinator's machine (keep {own} there)
 coordinator --set cluster.listen=0.0.0.0:7070{listening}
 # the same, with a learner and workers of its own (keep {member} there, too)
 coordinator --workers 1 --set cluster.listen=0.0.0.0:7070{listening}{dialling}
-# every other machine (copy {member} there)
-learner --coordinator {url}{flags}
-rollout-worker --coordinator {url}{flags}
-"
+{others}"
     )
 }
 
@@ -185,7 +243,14 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     fn options(dir: &Path) -> CertsOptions {
-        CertsOptions { dir: dir.to_owned(), hosts: vec!["gpu-7.example".into()], days: 30, keep: false }
+        CertsOptions {
+            dir: dir.to_owned(),
+            hosts: vec!["gpu-7.example".into()],
+            workers: vec!["a".into()],
+            no_roles: false,
+            days: 30,
+            keep: false,
+        }
     }
 
     #[test]
@@ -203,7 +268,7 @@ mod tests {
         assert_eq!(read("coordinator/ca.pem"), read("member/ca.pem"));
         assert_ne!(read("coordinator/key.pem"), read("member/key.pem"));
         let keys = ["coordinator", "member"].map(|d| fs::read_dir(dir.join(d)).unwrap().count());
-        assert_eq!((keys, fs::read_dir(&dir).unwrap().count()), ([4, 4], 2), "the authority's key is not kept");
+        assert_eq!((keys, fs::read_dir(&dir).unwrap().count()), ([5, 4], 6), "the authority's key is not kept");
 
         assert!(certs(&options(&dir)).unwrap_err().to_string().contains("exists"));
         let before = read("member/token");
@@ -247,11 +312,14 @@ mod tests {
                 .to_string();
             assert!(e.contains("--host") && e.contains(odd) && !dir.exists(), "{odd:?}: {e}");
         }
-        let text = commands(Path::new("/x/it's a place"), "fd00::7");
+        let text = commands(Path::new("/x/it's a place"), "fd00::7", true);
         assert!(
-            text.contains("https://[fd00::7]:7070") && text.contains(r"'/x/it'\''s a place/member/ca.pem'"),
+            text.contains("https://[fd00::7]:7070") && text.contains(r"'/x/it'\''s a place/worker/ca.pem'"),
             "{text}"
         );
-        assert!(commands(Path::new("certs"), "h").contains("--tls-ca certs/member/ca.pem "), "no quotes without need");
+        assert!(
+            commands(Path::new("certs"), "h", false).contains("--tls-ca certs/member/ca.pem "),
+            "no quotes without need"
+        );
     }
 }

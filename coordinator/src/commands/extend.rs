@@ -2,6 +2,7 @@
 
 use super::options::RunOptions;
 use crate::ledger::{Ledger, Write};
+use crate::prepare::resume;
 use crate::rundir::{REPORT, RunDir};
 use anyhow::{Context, anyhow, ensure};
 use clap::Args;
@@ -45,6 +46,7 @@ pub(super) fn extend(run: RunOptions, options: &ExtendOptions) -> anyhow::Result
 /// Writes the longer run's configuration: in the ledger, where it counts, then in its file. Cut off between the two, the same command finishes it.
 async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     let place = RunDir::open(dir)?;
+    resume::behind(&resume::stored(dir)?)?;
     let meta = Ledger::inspect(&place.ledger())?.meta;
     let stored = meta
         .get("config")

@@ -19,6 +19,7 @@ use crate::trace;
 use anyhow::{Context, anyhow};
 use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
+use quorum_cluster::watchdog::Watchdog;
 use quorum_core::config::RunConfig;
 use quorum_core::shell;
 use quorum_core::words;
@@ -83,6 +84,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         None => None,
     };
     let (ledger, running) = begin(options, &traces, prepared, sockets, progress.clone(), mirror.clone())?;
+    let watchdog = watch_over(&running.handle, &material.config, &resuming(&dir, options))?;
     let (end, signal) = wait(&running.handle, &mut give_back).await?;
     let over = matches!(end, RunEnd::Complete | RunEnd::Halted(_));
     if let Some(mirror) = mirror {
@@ -97,6 +99,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     running.end(&end).await;
+    drop(watchdog);
     dir.remove(ENDPOINTS);
     drop(ledger);
     progress.close();
@@ -104,6 +107,16 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         conclude(&finish(&material, &dir)?, style);
     }
     cut_short(end, signal, &dir, &resuming(&dir, options))
+}
+
+/// Ends this process if the run's owner stalls; `again` goes on with the run.
+fn watch_over(run: &Handle, config: &RunConfig, again: &str) -> anyhow::Result<Watchdog> {
+    let seconds = config.cluster.stall_seconds;
+    let error = format!(
+        "the coordinator has stood still for {seconds} s (cluster.stall_seconds), its threads as shown above; does the file system of the run directory \
+         answer? Go on with: {again}"
+    );
+    Watchdog::start(run.ticks(), seconds, error).context("cannot start the watchdog")
 }
 
 /// The processes that are to be started here.

@@ -53,6 +53,23 @@ impl Ledger {
     /// # Errors
     /// A file that is no ledger, of another schema, damaged, or not writable.
     pub fn open(path: &Path) -> Result<(Self, History), LedgerError> {
+        let (ledger, history, writer) = Self::open_with_writer(path)?;
+        let write = move || match tokio::runtime::Builder::new_current_thread().enable_time().build() {
+            Ok(runtime) => runtime.block_on(writer),
+            Err(error) => tracing::error!("the ledger's writer cannot start: {error}"),
+        };
+        let thread = std::thread::Builder::new().name("ledger".into()).spawn(write);
+        thread.map_err(|e| LedgerError::Stopped(e.to_string()))?;
+        Ok((ledger, history))
+    }
+
+    /// As `open`, without a thread: the ledger is written while the caller polls the future, which blocks on the disk.
+    ///
+    /// # Errors
+    /// As `open`.
+    pub fn open_with_writer(
+        path: &Path,
+    ) -> Result<(Self, History, impl Future<Output = ()> + Send + use<>), LedgerError> {
         let wrap = |e: rusqlite::Error| schema::explain(path, &e);
         let mut connection = open::open(path)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |d| d.as_secs_f64());
@@ -68,11 +85,7 @@ impl Ledger {
         let (queue, requests) = mpsc::channel(QUEUE);
         let room = Room::default();
         let writer = Writer::new(connection, epoch, path, room.clone());
-        std::thread::Builder::new()
-            .name("ledger".into())
-            .spawn(move || writer.serve(requests))
-            .map_err(|e| LedgerError::Stopped(e.to_string()))?;
-        Ok((Self { queue, path: path.to_path_buf(), room }, history))
+        Ok((Self { queue, path: path.to_path_buf(), room }, history, writer.serve(requests)))
     }
 
     /// Reads a ledger without beginning an epoch.

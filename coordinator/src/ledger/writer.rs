@@ -7,15 +7,16 @@ use quorum_core::metric;
 use rusqlite::{Connection, TransactionBehavior};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
-use tokio::sync::mpsc::error::TryRecvError;
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 /// Most requests that share one transaction.
 const BATCH: usize = 1024;
-/// Between two tries on a full disk, and between two looks at the queue meanwhile.
+/// Between two tries on a full disk.
 const AGAIN: Duration = Duration::from_secs(3);
-const GLANCE: Duration = Duration::from_millis(20);
+/// Least time from one transaction to the next one of answers. On a quick disk each would else hold a few, and their fixed cost take a core.
+const GATHER: Duration = Duration::from_millis(5);
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, LedgerError>>;
 
@@ -47,17 +48,31 @@ pub(super) struct Writer {
     room: Room,
     /// For room; no more than answers that are waited for.
     waiting: Vec<Change>,
+    /// Start of the last transaction.
     tried: Instant,
+    /// When those that wait are tried next.
+    again: Instant,
 }
 
 impl Writer {
     pub(super) fn new(connection: Connection, epoch: u64, path: &Path, room: Room) -> Self {
-        Self { connection, epoch, path: path.into(), room, waiting: Vec::new(), tried: Instant::now() }
+        Self {
+            connection,
+            epoch,
+            path: path.into(),
+            room,
+            waiting: Vec::new(),
+            tried: Instant::now(),
+            again: Instant::now(),
+        }
     }
 
     /// Does what is asked until nobody can ask any more.
-    pub(super) fn serve(mut self, mut requests: mpsc::Receiver<Request>) {
-        while let Some(first) = self.next(&mut requests) {
+    pub(super) async fn serve(mut self, mut requests: mpsc::Receiver<Request>) {
+        while let Some(first) = self.next(&mut requests).await {
+            if matches!(first, Request::Write(Change { patient: true, .. })) && self.tried.elapsed() < GATHER {
+                tokio::time::sleep_until(self.tried + GATHER).await;
+            }
             let mut changes = Vec::new();
             let mut next = Some(first);
             while let Some(request) = next {
@@ -82,19 +97,17 @@ impl Writer {
     }
 
     /// The next request; meanwhile changes that wait for room are tried again.
-    fn next(&mut self, requests: &mut mpsc::Receiver<Request>) -> Option<Request> {
+    async fn next(&mut self, requests: &mut mpsc::Receiver<Request>) -> Option<Request> {
         while !self.waiting.is_empty() {
-            if self.tried.elapsed() >= AGAIN {
-                let waiting = std::mem::take(&mut self.waiting);
-                self.flush(waiting);
+            tokio::select! {
+                biased;
+                () = tokio::time::sleep_until(self.again) => {}
+                request = requests.recv() => return request,
             }
-            match requests.try_recv() {
-                Ok(request) => return Some(request),
-                Err(TryRecvError::Disconnected) => return None,
-                Err(TryRecvError::Empty) => std::thread::sleep(GLANCE),
-            }
+            let waiting = std::mem::take(&mut self.waiting);
+            self.flush(waiting);
         }
-        requests.blocking_recv()
+        requests.recv().await
     }
 
     fn answer(&mut self, request: Request) {
@@ -122,6 +135,9 @@ impl Writer {
         *self.room.lock().unwrap_or_else(PoisonError::into_inner) = full.then(Instant::now);
         for change in changes {
             if full && change.patient {
+                if self.waiting.is_empty() {
+                    self.again = Instant::now() + AGAIN;
+                }
                 self.waiting.push(change);
             } else {
                 (change.note)(result.clone());

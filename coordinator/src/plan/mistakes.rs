@@ -7,6 +7,7 @@ use crate::prepare::unusual::of_data;
 use crate::prepare::{self, RunRequest};
 use crate::service::addresses;
 use crate::{launcher, mirror};
+use quorum_cluster::certificate::Revoked;
 use quorum_cluster::token::Token;
 use quorum_core::config::{self, Examined, RunConfig};
 use quorum_model::{Checkpoint, ModelConfig};
@@ -151,6 +152,9 @@ fn places(config: &RunConfig, setting: Setting, plan: &mut Plan) {
     if !cluster.token_file.is_empty() {
         let token = Token::read("cluster.token_file", Path::new(&cluster.token_file));
         plan.mistakes.extend(token.err().map(|e| e.to_string()));
+    }
+    if !cluster.tls_revoked.is_empty() {
+        plan.mistakes.extend(Revoked::read(Path::new(&cluster.tls_revoked)).err().map(|e| e.to_string()));
     }
     if setting.launched {
         let workers = setting.workers.try_into().unwrap_or(u32::MAX);

@@ -128,6 +128,7 @@ pub async fn prepare(request: &RunRequest, config: RunConfig) -> Result<Prepared
     };
     if let Some(stored) = &stored {
         resume::same_content(stored, &hashes)?;
+        notes.extend(resume::behind(stored)?);
     }
     dir.write(CONFIG, &material.config_toml)?;
     let run_id = match &stored {

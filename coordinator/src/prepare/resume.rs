@@ -1,6 +1,6 @@
 //! What must be the same when a run goes on: settings that determine the result, and the contents of model and data.
 
-use crate::ledger::{Ledger, LedgerError};
+use crate::ledger::{History, Ledger, LedgerError};
 use crate::prepare::error::PrepareError;
 use crate::prepare::fit::{fit, fit_positions};
 use crate::prepare::model::Hashes;
@@ -16,6 +16,8 @@ pub struct Stored {
     pub run_id: String,
     path: PathBuf,
     config: String,
+    /// Committed steps.
+    steps: u64,
     meta: BTreeMap<String, String>,
 }
 
@@ -31,14 +33,37 @@ pub(crate) fn stored(dir: &Path) -> Result<Stored, PrepareError> {
             "run directory {told} was cut off before its run began; start it with `--set run.dir={told}`"
         ))
     };
-    let meta = match Ledger::inspect(&path) {
+    let History { meta, steps, .. } = match Ledger::inspect(&path) {
         Err(LedgerError::Foreign { .. }) if !Ledger::begun(&path)? => return Err(cut_off()),
-        history => history?.meta,
+        history => history?,
     };
     let (Some(run_id), Some(config)) = (meta.get("run_id").cloned(), meta.get("config").cloned()) else {
         return Err(cut_off());
     };
-    Ok(Stored { run_id, config, path: dir.to_path_buf(), meta })
+    Ok(Stored { run_id, config, steps: steps.len() as u64, path: dir.to_path_buf(), meta })
+}
+
+/// Finds a ledger that is older than the rest of its directory, as one is that was copied without its write-ahead log; what is to be said of it.
+///
+/// # Errors
+/// There are checkpoints of later steps, which going on would remove.
+pub(crate) fn behind(stored: &Stored) -> Result<Option<String>, PrepareError> {
+    let (dir, steps) = (&stored.path, stored.steps);
+    let names = std::fs::read_dir(dir.join("checkpoints")).into_iter().flatten().flatten();
+    // That of the open step is written before its commit.
+    let is_later = |name: &String| name.strip_prefix("step-").and_then(|n| n.parse().ok()) > Some(steps + 1);
+    let mut later: Vec<String> =
+        names.filter_map(|entry| entry.file_name().into_string().ok()).filter(is_later).collect();
+    later.sort();
+    let older = format!("the ledger of {} is older than the rest of the run: it ends at step {steps}", dir.display());
+    if !later.is_empty() {
+        return Err(PrepareError::Unfit(format!(
+            "{older}, and checkpoints/ has {}. Put the newest {LEDGER} back together with its {LEDGER}-wal, or move these checkpoints away to do their steps again",
+            later.join(", ")
+        )));
+    }
+    let shown = std::fs::read_to_string(dir.join("metrics.jsonl")).map_or(0, |text| text.lines().count() as u64);
+    Ok((shown > steps).then(|| format!("{older}, metrics.jsonl at step {shown}; the steps between are done again")))
 }
 
 /// Writes the run's configuration anew from the ledger, which has it too.
@@ -180,7 +205,7 @@ mod tests {
         };
         let check = |then: &RunConfig, now: RunConfig| {
             let config = config::to_toml(then).unwrap();
-            let stored = Stored { run_id: "r".into(), path: "p".into(), config, meta: BTreeMap::new() };
+            let stored = Stored { steps: 0, run_id: "r".into(), path: "p".into(), config, meta: BTreeMap::new() };
             same_configuration(&stored, now).map_err(|e| e.to_string())
         };
         let e = check(&of(2, Reduction::Fast), of(4, Reduction::Fast)).unwrap_err();
@@ -193,6 +218,7 @@ mod tests {
     fn a_run_goes_on_under_the_command_that_began_it() {
         let asked = RunConfig::default();
         let stored = |then: &RunConfig| Stored {
+            steps: 0,
             run_id: "r".into(),
             path: "p".into(),
             config: config::to_toml(then).unwrap(),

@@ -21,6 +21,7 @@ use quorum_core::metric;
 use quorum_proto::v1;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
@@ -95,7 +96,16 @@ pub fn start(parts: Parts) -> Handle {
     let (commands, inbox) = mpsc::channel(QUEUE);
     let (changes, changes_seen) = watch::channel(0);
     let (end, end_seen) = watch::channel(None);
-    let handle = Handle { commands, leased: Leased::default(), changes: changes_seen, end: end_seen };
+    let (heartbeats, beats) = mpsc::channel(QUEUE);
+    let ticked = Arc::new(AtomicU64::new(0));
+    let handle = Handle {
+        commands,
+        heartbeats,
+        ticked: ticked.clone(),
+        leased: Leased::default(),
+        changes: changes_seen,
+        end: end_seen,
+    };
     let terms = terms_of(&parts.material);
     metric::COORDINATOR_EPOCH.with([]).set(parts.epoch as f64);
     let mut recovery = parts.recovery;
@@ -128,7 +138,7 @@ pub fn start(parts: Parts) -> Handle {
         changes,
         end,
     };
-    tokio::spawn(actor.run(inbox));
+    tokio::spawn(actor.run(inbox, beats, ticked));
     handle
 }
 
@@ -149,14 +159,19 @@ fn recalled(terms: Terms, recovered: Recovered, material: &Material, dir: &RunDi
 }
 
 impl Actor {
-    async fn run(mut self, mut inbox: mpsc::Receiver<Command>) {
+    async fn run(
+        mut self,
+        mut inbox: mpsc::Receiver<Command>,
+        mut beats: mpsc::Receiver<Command>,
+        ticked: Arc<AtomicU64>,
+    ) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         self.recall_unpaid().await;
         self.react().await;
         self.end_if_lost().await;
         let arrivals = self.answers.arrivals();
-        let (mut open, mut burst) = (true, Vec::with_capacity(BURST));
+        let (mut open, mut burst, mut heard) = (true, Vec::with_capacity(BURST), Vec::new());
         // What is being written is answered before the actor ends.
         while open || self.answers.under_way() {
             tokio::select! {
@@ -167,12 +182,21 @@ impl Actor {
                     }
                 }
                 () = arrivals.wait() => self.recorded().await,
-                _ = ticks.tick() => self.tick().await,
+                1.. = beats.recv_many(&mut heard, QUEUE), if open => {
+                    for heartbeat in heard.drain(..) {
+                        self.handle(heartbeat).await;
+                    }
+                }
+                _ = ticks.tick() => {
+                    ticked.fetch_add(1, Ordering::Relaxed);
+                    self.tick().await;
+                }
             }
         }
     }
 
     async fn handle(&mut self, command: Command) {
+        self.forgive_stall();
         match command {
             Command::Join { id, member, reply } => drop(reply.send(self.join(&id, member))),
             Command::Heartbeat { request, reply } => drop(reply.send(self.heartbeat(request))),

@@ -6,6 +6,8 @@ use crate::questions::check::Checked;
 use crate::state::{Beat, CommitVerdict, Formation, Grant, Meeting, Member, PublishVerdict, Refusal, Task};
 use crate::weights::Published;
 use quorum_proto::v1;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
 
@@ -101,6 +103,9 @@ pub(super) enum Command {
 #[derive(Clone)]
 pub struct Handle {
     pub(super) commands: mpsc::Sender<Command>,
+    /// A queue of their own: behind thousands of submissions a member would look dead.
+    pub(super) heartbeats: mpsc::Sender<Command>,
+    pub(super) ticked: Arc<AtomicU64>,
     pub(super) leased: Leased,
     pub(super) changes: watch::Receiver<u64>,
     pub(super) end: watch::Receiver<Option<RunEnd>>,
@@ -120,7 +125,9 @@ impl Handle {
     async fn ask<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, Status> {
         let (reply, answer) = oneshot::channel();
         let gone = || Status::unavailable("the coordinator is shutting down");
-        self.commands.send(command(reply)).await.map_err(|_| gone())?;
+        let command = command(reply);
+        let queue = if matches!(command, Command::Heartbeat { .. }) { &self.heartbeats } else { &self.commands };
+        queue.send(command).await.map_err(|_| gone())?;
         answer.await.map_err(|_| gone())?.map_err(status_of)
     }
 
@@ -241,6 +248,11 @@ impl Handle {
     /// Ends the run: nothing more is granted. Members of a run that failed are told why; others wait for it to come back.
     pub async fn stop(&self, end: RunEnd) {
         let _ = self.commands.send(Command::Stop { end }).await;
+    }
+
+    /// Rises ten times a second while the owner is not held up.
+    pub fn ticks(&self) -> Arc<AtomicU64> {
+        self.ticked.clone()
     }
 
     /// Rises whenever a long poll may have something new.

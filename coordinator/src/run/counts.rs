@@ -22,7 +22,7 @@ pub(super) fn begin(material: &Material, dir: &RunDir, newest_checkpoint: Option
     for reason in ["deadline", "worker_lost", "drain"] {
         zero(metric::COORDINATOR_LEASES_EXPIRED.with([reason]));
     }
-    for reason in ["unauthenticated", "forbidden", "too_large", "malformed"] {
+    for reason in ["unauthenticated", "revoked", "forbidden", "rate", "too_large", "malformed"] {
         zero(metric::COORDINATOR_RPC_REJECTED.with([reason]));
     }
     for outcome in Outcome::ALL {

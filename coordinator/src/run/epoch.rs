@@ -2,7 +2,7 @@
 
 use crate::state::{Refusal, Seconds};
 use quorum_proto::v1;
-use std::time::{Duration, Instant};
+use tokio::time::Instant;
 
 /// The epoch that this coordinator began.
 #[derive(Debug)]
@@ -29,9 +29,14 @@ impl Epoch {
         self.earlier + self.now()
     }
 
-    /// To be called `every` so often: for how long the caller was held up since the last time.
-    pub(super) fn tick(&mut self, now: Seconds, every: Duration) -> Seconds {
-        now - std::mem::replace(&mut self.ticked, now) - every.as_secs_f64()
+    /// Notes a tick, and says when it is.
+    pub(super) fn tick(&mut self) -> Seconds {
+        self.ticked = self.now();
+        self.ticked
+    }
+
+    pub(super) fn since_tick(&self) -> Seconds {
+        self.now() - self.ticked
     }
 
     /// Whether the caller is of this run and this epoch.

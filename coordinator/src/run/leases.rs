@@ -164,6 +164,7 @@ impl Actor {
 
     /// Books everything that became durable, and answers those who wait for it.
     pub(super) async fn recorded(&mut self) {
+        self.forgive_stall();
         for (Recorded { task, tokens, result }, waiting) in self.answers.take() {
             if let Err(error) = result {
                 // Nothing is answered: the callers see the stream end and ask a later coordinator.

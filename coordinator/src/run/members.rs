@@ -30,6 +30,10 @@ impl Actor {
         let id = &caller.caller_id;
         let beat = self.state.heartbeat(now, id, r.version, r.tokens_per_second, r.generated_tokens_total)?;
         self.pause.hear(id, r.disk_full);
+        if r.idle && self.state.holds_nothing(now, id) {
+            tracing::info!(id, "leases that their worker knows nothing of are given anew");
+            self.wake();
+        }
         Ok(beat)
     }
 

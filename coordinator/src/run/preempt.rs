@@ -2,9 +2,6 @@
 
 use crate::state::Seconds;
 
-/// How long a step is waited for; batch systems kill soon after. Without it the ledger still has every group, and learned steps are replayed.
-const PATIENCE: Seconds = 90.0;
-
 /// Whether the machine must be given back, and what the learner was told.
 #[derive(Debug, Default)]
 pub(super) struct Preempt {
@@ -26,9 +23,9 @@ impl Preempt {
         self.since.is_some()
     }
 
-    /// Whether the next checkpoint was waited for long enough.
-    pub(super) fn overdue(&self, now: Seconds) -> bool {
-        self.since.is_some_and(|since| now - since > PATIENCE)
+    /// Whether the next checkpoint was waited for longer than `patience`. Without it the ledger still has every group, and learned steps are replayed.
+    pub(super) fn overdue(&self, now: Seconds, patience: Seconds) -> bool {
+        self.since.is_some_and(|since| now - since > patience)
     }
 
     /// Whether the open step makes a checkpoint, which is `due` or not by itself; the answer to one step never changes.
@@ -49,11 +46,11 @@ mod tests {
     #[test]
     fn the_next_step_that_is_handed_out_makes_a_checkpoint() {
         let mut preempt = Preempt::default();
-        assert!(!preempt.checkpoint(3, false) && !preempt.overdue(1e9));
+        assert!(!preempt.checkpoint(3, false) && !preempt.overdue(1e9, 90.0));
         preempt.ask(10.0);
         assert!(!preempt.checkpoint(3, false), "other ranks were told so");
         assert!(preempt.checkpoint(4, false) && preempt.asked());
         preempt.ask(99.0);
-        assert!(!preempt.overdue(100.0) && preempt.overdue(100.1), "asked again, it has no more time");
+        assert!(!preempt.overdue(100.0, 90.0) && preempt.overdue(100.1, 90.0), "asked again, it has no more time");
     }
 }

@@ -9,13 +9,19 @@ use crate::state::{Seconds, Waiting};
 const STALL: Seconds = 0.5;
 
 impl Actor {
-    pub(super) async fn tick(&mut self) {
-        let now = self.epoch.now();
-        // A slow disk stops this task: heartbeats and answers that wait in its queue are not late.
-        let stood_still = self.epoch.tick(now, TICK);
+    /// A slow disk or SIGSTOP holds this task up, and nobody else is late for that. To be called before anything notes the time: what is noted after the
+    /// stall would be moved into the future with the rest.
+    pub(super) fn forgive_stall(&mut self) {
+        let stood_still = self.epoch.since_tick() - TICK.as_secs_f64();
         if stood_still > STALL {
             self.state.forgive(stood_still);
+            self.epoch.tick();
         }
+    }
+
+    pub(super) async fn tick(&mut self) {
+        self.forgive_stall();
+        let now = self.epoch.tick();
         let expired = self.state.tick(now);
         self.tell_ended();
         expired.members.iter().for_each(|(id, _)| self.weights.fanout.lose(id));
@@ -27,7 +33,7 @@ impl Actor {
         if let Some(reason) = self.dir.lost().filter(|_| !self.ended()) {
             self.fail(reason).await;
         }
-        if self.preempt.overdue(self.epoch.now()) {
+        if self.preempt.overdue(self.epoch.now(), self.material.config.cluster.preempt_seconds) {
             self.finish(RunEnd::Preempted).await;
         }
         self.look_for_room().await;

@@ -1,23 +1,111 @@
-//! The shared token: every call must carry it.
+//! Who may make which call, and how often. Decided by the head of a call, before its message is read.
 
-use quorum_cluster::listen::welcome;
+use super::error::ServeError;
+use super::observe::Method;
+use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
+use quorum_cluster::certificate::{Holder, Revoked, Roles};
+use quorum_cluster::listen::{Guest, welcome};
 use quorum_cluster::token::Token;
+use quorum_core::config::ClusterSection;
 use quorum_core::metric;
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+use std::path::Path;
+use std::sync::Arc;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// Refuses calls without the token, if there is one.
+/// Allowances that are kept before the unused ones are forgotten.
+const ALLOWANCES: usize = 1 << 16;
+
+/// Whose calls count together.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Allowance {
+    address: IpAddr,
+    key: Option<blake3::Hash>,
+    /// They count apart: a member that is slowed down is not to be lost for it.
+    heartbeats: bool,
+}
+
+/// Refuses calls without the token, with a revoked certificate or one of another role, and those that are too many.
 #[derive(Clone)]
-pub struct Guard(pub Option<Token>);
+pub(super) struct Guard {
+    pub token: Option<Token>,
+    revoked: Option<Revoked>,
+    rate: Option<Arc<DefaultKeyedRateLimiter<Allowance>>>,
+}
+
+impl Guard {
+    pub fn new(cluster: &ClusterSection) -> Result<Self, ServeError> {
+        let [token, revoked] =
+            [&cluster.token_file, &cluster.tls_revoked].map(|f| (!f.is_empty()).then(|| Path::new(f)));
+        Ok(Self {
+            token: token.map(|path| Token::read("cluster.token_file", path)).transpose()?,
+            revoked: revoked.map(Revoked::read).transpose()?,
+            rate: NonZeroU32::new(cluster.calls_per_second).map(|n| Arc::new(RateLimiter::keyed(Quota::per_second(n)))),
+        })
+    }
+
+    fn is_used_up(&self, allowance: &Allowance) -> bool {
+        let Some(rate) = &self.rate else { return false };
+        // The processes of this machine cannot be told apart, and nothing is kept from them.
+        if self.token.is_none() && allowance.address.is_loopback() {
+            return false;
+        }
+        if rate.len() > ALLOWANCES {
+            rate.retain_recent();
+        }
+        rate.check_key(allowance).is_err()
+    }
+}
 
 impl Interceptor for Guard {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let given = request.metadata().get("authorization").map(|v| v.as_bytes());
-        if self.0.as_ref().is_none_or(|token| token.matches(given)) {
-            welcome(&mut request);
-            return Ok(request);
+        if self.token.as_ref().is_some_and(|token| !token.matches(given)) {
+            let reason = "the call carries no valid token: give the process --token-file";
+            return Err(counted("unauthenticated", Status::unauthenticated(reason)));
         }
-        metric::COORDINATOR_RPC_REJECTED.with(["unauthenticated"]).increment(1);
-        Err(Status::unauthenticated("the call carries no valid token: give the process --token-file"))
+        let holder = Holder::of(request.extensions());
+        if self.revoked.as_ref().is_some_and(|revoked| revoked.contains(&holder)) {
+            let reason = "the certificate is revoked (cluster.tls_revoked): give the process another --tls-cert";
+            return Err(counted("revoked", Status::permission_denied(reason)));
+        }
+        let method = request.extensions().get::<Method>().map_or("", |method| method.0);
+        if !may_call(holder.roles, method) {
+            return Err(not_its_role(holder.roles, &format!("call {method}")));
+        }
+        let address = request.extensions().get::<Guest>().map(|guest| guest.peer.ip().to_canonical());
+        let allowance =
+            address.map(|address| Allowance { address, key: holder.key, heartbeats: method == "Heartbeat" });
+        if allowance.is_some_and(|allowance| self.is_used_up(&allowance)) {
+            let reason = "more calls than cluster.calls_per_second allows one caller: try again";
+            return Err(counted("rate", Status::resource_exhausted(reason)));
+        }
+        welcome(&mut request);
+        Ok(request)
     }
+}
+
+/// A call that is not named here is the learner's, who is trusted most.
+fn may_call(roles: Roles, method: &str) -> bool {
+    match method {
+        "Status" => true,
+        "Join" | "Heartbeat" | "Leave" | "FetchBlob" | "FetchWeights" | "FetchFrozen" => roles.take_part(),
+        "LocateWeights" | "ReportWeights" | "BroadcastWeights" => roles.take_part(),
+        "Lease" | "Submit" | "SubmitBatch" => roles.worker,
+        _ => roles.learner,
+    }
+}
+
+/// The refusal of something that a certificate does not allow.
+pub(super) fn not_its_role(roles: Roles, what: &str) -> Status {
+    let reason =
+        format!("a {}'s certificate may not {what}: give the process the --tls-cert of its role", roles.name());
+    counted("forbidden", Status::permission_denied(reason))
+}
+
+pub(super) fn counted(reason: &'static str, status: Status) -> Status {
+    metric::COORDINATOR_RPC_REJECTED.with([reason]).increment(1);
+    status
 }

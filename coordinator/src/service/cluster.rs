@@ -1,9 +1,12 @@
 //! Membership, and what every process fetches.
 
+use super::auth::not_its_role;
 use super::look::Look;
+use super::names::Names;
 use super::{Parts, Shared, entry};
 use crate::state::Member;
 use bytes::Bytes;
+use quorum_cluster::certificate::Holder;
 use quorum_core::metric;
 use quorum_proto::PROTOCOL_VERSION;
 use quorum_proto::v1::cluster_server::Cluster;
@@ -14,7 +17,11 @@ use tonic::{Request, Response, Status};
 const BLOB_PART: usize = 256 << 10;
 
 #[derive(Clone)]
-pub(super) struct ClusterService(pub(super) Shared, pub(super) Look);
+pub(super) struct ClusterService {
+    pub shared: Shared,
+    pub look: Look,
+    pub names: Names,
+}
 
 impl ClusterService {
     fn admit(&self, request: v1::JoinRequest) -> Result<(Role, v1::JoinRequest), Status> {
@@ -26,15 +33,15 @@ impl ClusterService {
             Ok(request) => request,
             Err(reason) => return refuse(reason),
         };
-        let material = &self.0.material;
+        let material = &self.shared.material;
         if request.protocol_version != PROTOCOL_VERSION {
             return refuse(format!(
                 "protocol {} is spoken here, the caller speaks {} (Quorum {}): run processes of one version",
                 PROTOCOL_VERSION, request.protocol_version, request.quorum_version
             ));
         }
-        if !request.run_id.is_empty() && request.run_id != self.0.run_id {
-            return refuse(format!("this is run {}, the caller wants run {}", self.0.run_id, request.run_id));
+        if !request.run_id.is_empty() && request.run_id != self.shared.run_id {
+            return refuse(format!("this is run {}, the caller wants run {}", self.shared.run_id, request.run_id));
         }
         if !request.config_digest.is_empty() && request.config_digest != material.config_digest {
             return refuse(format!(
@@ -57,7 +64,13 @@ impl ClusterService {
 impl Cluster for ClusterService {
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinReply>, Status> {
         let address = request.remote_addr().map(|a| a.ip().to_canonical());
+        let holder @ Holder { roles, .. } = Holder::of(request.extensions());
         let (role, request) = self.admit(request.into_inner())?;
+        match role {
+            Role::Learner if !roles.learner => return Err(not_its_role(roles, "join as a learner")),
+            Role::RolloutWorker if !roles.worker => return Err(not_its_role(roles, "join as a worker")),
+            _ => self.names.claim(&holder, &request.caller_id, |id| self.shared.weights.fanout.knows(id))?,
+        }
         let member = Member {
             rank: request.rank,
             pid: request.pid,
@@ -65,12 +78,12 @@ impl Cluster for ClusterService {
             instruction_set: request.instruction_set,
             ..Member::new(role, 0.0)
         };
-        let joined = self.0.run.join(request.caller_id.clone(), member).await?;
-        self.0.weights.fanout.join(&request.caller_id, request.relay_address, address);
-        let material = &self.0.material;
+        let joined = self.shared.run.join(request.caller_id.clone(), member).await?;
+        self.shared.weights.fanout.join(&request.caller_id, request.relay_address, address);
+        let material = &self.shared.material;
         Ok(Response::new(v1::JoinReply {
-            run_id: self.0.run_id.clone(),
-            epoch: self.0.epoch,
+            run_id: self.shared.run_id.clone(),
+            epoch: self.shared.epoch,
             config_toml: material.config_toml.clone(),
             config_digest: material.config_digest.clone(),
             model_files: material.model_files().to_vec(),
@@ -84,10 +97,11 @@ impl Cluster for ClusterService {
     }
 
     async fn heartbeat(&self, request: Request<v1::HeartbeatRequest>) -> Result<Response<v1::HeartbeatReply>, Status> {
+        self.names.check(&request, &request.get_ref().caller)?;
         let r = request.into_inner();
         let disk_full = entry::reason(&r.disk_full);
         let beat = self
-            .0
+            .shared
             .run
             .heartbeat(v1::HeartbeatRequest { caller: Some(entry::caller(r.caller)), disk_full, ..r })
             .await?;
@@ -96,7 +110,8 @@ impl Cluster for ClusterService {
     }
 
     async fn leave(&self, request: Request<v1::LeaveRequest>) -> Result<Response<v1::LeaveReply>, Status> {
-        self.0.run.leave(entry::caller(request.into_inner().caller)).await?;
+        self.names.check(&request, &request.get_ref().caller)?;
+        self.shared.run.leave(entry::caller(request.into_inner().caller)).await?;
         Ok(Response::new(v1::LeaveReply {}))
     }
 
@@ -108,7 +123,7 @@ impl Cluster for ClusterService {
     ) -> Result<Response<Self::FetchBlobStream>, Status> {
         let hash = request.into_inner().hash;
         let blob = self
-            .0
+            .shared
             .material
             .blob(&hash)
             .ok_or_else(|| Status::not_found(format!("there is no blob {}", entry::name(&hash))))?;
@@ -128,7 +143,7 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::FetchWeightsRequest>,
     ) -> Result<Response<Self::FetchWeightsStream>, Status> {
-        super::weights::version(&self.0, request.into_inner()).await.map(Response::new)
+        super::weights::version(&self.shared, request.into_inner()).await.map(Response::new)
     }
 
     type FetchFrozenStream = Parts<v1::WeightChunk>;
@@ -137,32 +152,39 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::FetchFrozenRequest>,
     ) -> Result<Response<Self::FetchFrozenStream>, Status> {
-        super::weights::frozen(&self.0, request.get_ref()).map(Response::new)
+        super::weights::frozen(&self.shared, request.get_ref()).map(Response::new)
     }
 
     async fn locate_weights(
         &self,
         request: Request<v1::LocateWeightsRequest>,
     ) -> Result<Response<v1::LocateWeightsReply>, Status> {
-        super::weights::locate(&self.0, request.into_inner()).await.map(Response::new)
+        self.names.check(&request, &request.get_ref().caller)?;
+        super::weights::locate(&self.shared, request.into_inner()).await.map(Response::new)
     }
 
     async fn report_weights(
         &self,
         request: Request<v1::ReportWeightsRequest>,
     ) -> Result<Response<v1::ReportWeightsReply>, Status> {
-        super::weights::report(&self.0, request.into_inner()).map(Response::new)
+        self.names.check(&request, &request.get_ref().caller)?;
+        super::weights::report(&self.shared, request.into_inner()).map(Response::new)
     }
 
     async fn broadcast_weights(
         &self,
         request: Request<v1::BroadcastRequest>,
     ) -> Result<Response<v1::BroadcastReply>, Status> {
-        super::weights::broadcast(&self.0, request.into_inner()).await.map(Response::new)
+        self.names.check(&request, &request.get_ref().caller)?;
+        let roles = Holder::of(request.extensions()).roles;
+        if !roles.learner && !request.get_ref().collective_id.is_empty() {
+            return Err(not_its_role(roles, "begin a broadcast"));
+        }
+        super::weights::broadcast(&self.shared, request.into_inner()).await.map(Response::new)
     }
 
     async fn status(&self, _: Request<v1::StatusRequest>) -> Result<Response<v1::StatusReply>, Status> {
-        let status = self.1.status().await.ok_or_else(|| Status::unavailable("the coordinator is shutting down"))?;
+        let status = self.look.status().await.ok_or_else(|| Status::unavailable("the coordinator is shutting down"))?;
         Ok(Response::new(v1::StatusReply { json: status.to_string() }))
     }
 }

@@ -22,12 +22,13 @@ struct Page {
 pub(super) fn router(shared: Shared, look: Look, metrics: PrometheusHandle) -> Router {
     let source = look.source.clone();
     tokio::spawn(source.clone().warm());
-    Router::new()
-        .route("/metrics", get(metrics_page))
+    let figures =
+        Router::new().route("/metrics", get(metrics_page)).route("/status", get(status)).route("/sd", get(discovery));
+    source
+        .snapshots
+        .share(figures)
         .route("/healthz", get(health))
         .route("/readyz", get(ready))
-        .route("/status", get(status))
-        .route("/sd", get(discovery))
         .with_state(Page { shared, look, metrics })
         .merge(crate::web::router(source, Vec::new()))
 }

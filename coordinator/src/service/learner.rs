@@ -137,7 +137,7 @@ impl Learner for LearnerService {
         }
         let Some(upload) = upload else { return no("the upload is empty".into()) };
         // It may have to reach the disk first, and calls of others must not wait for that.
-        let finished = tokio::task::spawn_blocking(move || upload.finish()).await;
+        let finished = quorum_cluster::network::blocking(move || upload.finish()).await;
         let published = match finished.map_err(|e| Status::internal(format!("an upload ended abnormally: {e}")))? {
             Ok(published) => published,
             Err(why) => {

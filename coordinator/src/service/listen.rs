@@ -1,5 +1,6 @@
 //! Binding: loopback unless the run is protected, and clear words when a port is taken.
 
+use quorum_cluster::network::Socket;
 use quorum_cluster::tls::may_listen;
 use quorum_core::config::ClusterSection;
 use std::io;
@@ -37,8 +38,8 @@ impl ListenError {
 
 /// The two listening sockets.
 pub struct Sockets {
-    pub grpc: TcpListener,
-    pub http: TcpListener,
+    pub grpc: Box<dyn Socket>,
+    pub http: Box<dyn Socket>,
 }
 
 /// Binds both addresses. Needs a Tokio runtime.
@@ -48,7 +49,7 @@ pub struct Sockets {
 pub fn bind(cluster: &ClusterSection) -> Result<Sockets, ListenError> {
     let (grpc, http) = addresses(cluster).map_err(ListenError::all)?;
     match (listen("cluster.listen", grpc), listen("cluster.http", http)) {
-        (Ok(grpc), Ok(http)) => Ok(Sockets { grpc, http }),
+        (Ok(grpc), Ok(http)) => Ok(Sockets { grpc: grpc.into(), http: http.into() }),
         (grpc, http) => Err(ListenError::all([grpc.err(), http.err()].into_iter().flatten().collect())),
     }
 }

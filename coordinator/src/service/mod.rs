@@ -8,6 +8,7 @@ mod http;
 mod learner;
 mod listen;
 mod look;
+mod names;
 mod observe;
 mod page;
 mod poll;

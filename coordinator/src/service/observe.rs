@@ -19,6 +19,10 @@ impl<S: NamedService> NamedService for Observed<S> {
     const NAME: &'static str = S::NAME;
 }
 
+/// Name of the method that is called, for interceptors, which see no path.
+#[derive(Clone)]
+pub(super) struct Method(pub &'static str);
+
 type Answering<R> = Pin<Box<dyn Future<Output = Result<Response<R>, Infallible>> + Send>>;
 
 impl<S, B, R> Service<Request<B>> for Observed<S>
@@ -34,9 +38,10 @@ where
         self.0.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<B>) -> Self::Future {
+    fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let began = Instant::now();
         let method = name_of(request.uri().path());
+        request.extensions_mut().insert(Method(method));
         let answer = self.0.call(request);
         Box::pin(async move {
             let answer = answer.await?;
@@ -55,7 +60,7 @@ where
 
 /// Names of the methods that there are: a caller cannot make labels.
 fn name_of(path: &str) -> &'static str {
-    const METHODS: [&str; 17] = [
+    const METHODS: [&str; 18] = [
         "Join",
         "Heartbeat",
         "Leave",
@@ -68,6 +73,7 @@ fn name_of(path: &str) -> &'static str {
         "Status",
         "Lease",
         "Submit",
+        "SubmitBatch",
         "FormGroup",
         "NextBatch",
         "Publish",

@@ -1,17 +1,23 @@
 //! Leases out, groups in. A group is checked here, beside other calls; the actor only decides and records.
 
+use super::names::Names;
 use super::poll::Wait;
 use super::{Shared, entry};
 use crate::questions::check::{self, Checked};
 use crate::run::{Delivery, RunEnd, group_row, status_of};
 use crate::state::{Grant, Refusal, Task};
+use futures::future::join_all;
 use quorum_core::group::Group;
+use quorum_proto::SUBMISSIONS;
 use quorum_proto::v1::rollout_server::Rollout;
 use quorum_proto::v1::{self, SubmitOutcome};
 use tonic::{Request, Response, Status};
 
 #[derive(Clone)]
-pub(super) struct RolloutService(pub(super) Shared);
+pub(super) struct RolloutService {
+    pub shared: Shared,
+    pub names: Names,
+}
 
 /// Why a submission is not kept.
 enum Unfit {
@@ -25,7 +31,7 @@ enum Unfit {
 
 impl RolloutService {
     fn grant(&self, grant: Grant) -> Result<v1::LeaseGrant, Status> {
-        let material = &self.0.material;
+        let material = &self.shared.material;
         let Task { purpose, step, slot } = grant.task;
         let prompt = material.prompt(grant.task).map_err(|e| Status::internal(e.to_string()))?;
         let samples =
@@ -50,21 +56,21 @@ impl RolloutService {
         let message = group.ok_or("neither a group nor a failure was submitted")?;
         let group = Group::try_from(message).map_err(|e| e.to_string())?;
         // The version is judged by the state: a stale one is no malformed group.
-        let answers = check::read(&self.0.material, task, group.version, &group).map_err(|e| e.to_string())?;
+        let answers = check::read(&self.shared.material, task, group.version, &group).map_err(|e| e.to_string())?;
         Ok((group, answers))
     }
 
     /// The group of a submission, checked and paid.
     async fn answer(&self, caller: &v1::Caller, task: Task, submission: v1::SubmitRequest) -> Result<Delivery, Unfit> {
-        let material = &self.0.material;
+        let material = &self.shared.material;
         let (mut group, mut answers) = self.read(task, submission.group).map_err(Unfit::Group)?;
         let (version, row) = (group.version, group.prompt);
         let question = material.record(task).map(|r| r.question.as_str()).unwrap_or_default();
-        let payer = self.0.payer.as_ref().filter(|_| task.purpose.trains());
+        let payer = self.shared.payer.as_ref().filter(|_| task.purpose.trains());
         // A program may take longer than the lease. It is not asked about a group that nobody waits for.
-        let asks = (self.0.reader.is_some() || payer.is_some())
-            && self.0.run.hold(caller, submission.lease_id).await.map_err(Unfit::Call)?;
-        if let Some(reader) = self.0.reader.as_ref().filter(|_| asks) {
+        let asks = (self.shared.reader.is_some() || payer.is_some())
+            && self.shared.run.hold(caller, submission.lease_id).await.map_err(Unfit::Call)?;
+        if let Some(reader) = self.shared.reader.as_ref().filter(|_| asks) {
             let said = reader.answers(task, row, question, &group.completions).await.map_err(Unfit::Program)?;
             (group, answers) = check::voted(material, task, group, said);
         }
@@ -74,7 +80,7 @@ impl RolloutService {
         }
         let row = match &checked {
             Checked::Train(group) => {
-                let set = self.0.run.instruction_set(&caller.caller_id);
+                let set = self.shared.run.instruction_set(&caller.caller_id);
                 let row = group_row(group, &caller.caller_id, &set).map_err(|e| Unfit::Group(e.to_string()))?;
                 Some(Box::new(row))
             }
@@ -90,7 +96,7 @@ impl RolloutService {
         let caller = entry::caller(r.caller.take());
         let (lease, fence) = (r.lease_id, r.fence);
         let reply = |outcome: SubmitOutcome, reason: String| v1::SubmitReply { outcome: outcome.into(), reason };
-        let Some(task) = self.0.run.task_of(&caller, lease).await? else {
+        let Some(task) = self.shared.run.task_of(&caller, lease).await? else {
             return Ok(reply(SubmitOutcome::StaleFence, format!("lease {lease} is not known (any more)")));
         };
         let answer = match r.failure.is_empty() {
@@ -98,16 +104,16 @@ impl RolloutService {
             true => self.answer(&caller, task, r).await,
         };
         let answered = match answer {
-            Ok(answer) => self.0.run.submit(caller, lease, fence, answer).await?,
+            Ok(answer) => self.shared.run.submit(caller, lease, fence, answer).await?,
             Err(Unfit::Program(reason)) => {
                 // The worker did its part. What it sampled is sampled again when the run goes on.
-                self.0.run.stop(RunEnd::Failed(reason.clone())).await;
+                self.shared.run.stop(RunEnd::Failed(reason.clone())).await;
                 return Err(status_of(Refusal::Failed(reason)));
             }
             Err(Unfit::Call(status)) => return Err(status),
             Err(Unfit::Group(reason)) => {
                 let reason = entry::reason(&reason);
-                self.0.run.invalid(caller, lease, fence, reason.clone()).await?;
+                self.shared.run.invalid(caller, lease, fence, reason.clone()).await?;
                 reply(SubmitOutcome::Invalid, reason)
             }
         };
@@ -118,24 +124,49 @@ impl RolloutService {
 #[tonic::async_trait]
 impl Rollout for RolloutService {
     async fn lease(&self, request: Request<v1::LeaseRequest>) -> Result<Response<v1::LeaseReply>, Status> {
+        self.names.check(&request, &request.get_ref().caller)?;
         let r = request.into_inner();
         let caller = entry::caller(r.caller);
         let capacity = r.capacity;
-        let mut wait = Wait::new(&self.0.run, r.wait_seconds);
-        let (mut grants, mut run_complete) = self.0.run.lease(caller.clone(), capacity).await?;
+        let mut wait = Wait::new(&self.shared.run, r.wait_seconds);
+        let (mut grants, mut run_complete) = self.shared.run.lease(caller.clone(), capacity).await?;
         while grants.is_empty() && !run_complete && wait.again().await? {
-            (grants, run_complete) = self.0.run.lease(caller.clone(), capacity).await?;
+            (grants, run_complete) = self.shared.run.lease(caller.clone(), capacity).await?;
         }
         let leases = grants.into_iter().map(|g| self.grant(g)).collect::<Result<_, _>>()?;
         Ok(Response::new(v1::LeaseReply { leases, run_complete }))
     }
 
     async fn submit(&self, request: Request<v1::SubmitRequest>) -> Result<Response<v1::SubmitReply>, Status> {
+        self.names.check(&request, &request.get_ref().caller)?;
         let (service, request) = (self.clone(), request.into_inner());
-        // A caller that gives up takes no group with it that has come.
-        let taken = tokio::spawn(async move { service.take(request).await }).await;
-        taken
-            .unwrap_or_else(|e| Err(Status::internal(format!("a submission ended abnormally: {e}"))))
-            .map(Response::new)
+        to_its_end(async move { service.take(request).await }).await
     }
+
+    async fn submit_batch(
+        &self,
+        request: Request<v1::SubmitBatchRequest>,
+    ) -> Result<Response<v1::SubmitBatchReply>, Status> {
+        self.names.check(&request, request.get_ref().submissions.iter().flat_map(|s| &s.caller))?;
+        let (service, submissions) = (self.clone(), request.into_inner().submissions);
+        if submissions.len() > SUBMISSIONS {
+            let many = submissions.len();
+            return Err(Status::invalid_argument(format!(
+                "{many} submissions in one call; send {SUBMISSIONS} at most"
+            )));
+        }
+        to_its_end(async move {
+            let replies = join_all(submissions.into_iter().map(|submission| service.take(submission))).await;
+            Ok(v1::SubmitBatchReply { replies: replies.into_iter().collect::<Result<_, _>>()? })
+        })
+        .await
+    }
+}
+
+/// A caller that gives up takes no group with it that has come.
+async fn to_its_end<T: Send + 'static>(
+    taking: impl Future<Output = Result<T, Status>> + Send + 'static,
+) -> Result<Response<T>, Status> {
+    let taken = tokio::spawn(taking).await;
+    taken.map_err(|e| Status::internal(format!("a submission ended abnormally: {e}")))?.map(Response::new)
 }

@@ -8,18 +8,17 @@ use super::http;
 use super::learner::LearnerService;
 use super::listen::Sockets;
 use super::look::Look;
+use super::names::Names;
 use super::observe::Observed;
 use super::page;
 use super::rollout::RolloutService;
 use metrics_exporter_prometheus::PrometheusHandle;
 use quorum_cluster::listen::{Incoming, Listener, Purpose};
 use quorum_cluster::tls::choose_provider;
-use quorum_cluster::token::Token;
 use quorum_core::config::ClusterSection;
 use quorum_proto::v1::cluster_server::ClusterServer;
 use quorum_proto::v1::learner_server::LearnerServer;
 use quorum_proto::v1::rollout_server::RolloutServer;
-use std::path::Path;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -28,6 +27,8 @@ use tonic::transport::{Certificate, Identity, ServerTlsConfig};
 
 /// Without keepalive a call hangs for ever after a partition.
 const KEEPALIVE: Duration = Duration::from_secs(10);
+/// Largest message of the calls that carry neither groups nor weights, bytes.
+const SMALL: usize = 1 << 20;
 
 /// Both servers, running.
 pub struct Server {
@@ -66,11 +67,7 @@ pub fn serve(
 ) -> Result<Server, ServeError> {
     let (stop, stopped) = watch::channel(false);
     let look = Look::new(shared);
-    let token = match cluster.token_file.as_str() {
-        "" => None,
-        path => Some(Token::read("cluster.token_file", Path::new(path)).map_err(ServeError::Token)?),
-    };
-    let guard = Guard(token.clone());
+    let guard = Guard::new(cluster)?;
     let limit = cluster.max_message_bytes;
     let mut builder = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
@@ -80,17 +77,19 @@ pub fn serve(
         builder = builder.tls_config(tls(cluster)?).map_err(|e| ServeError::Tls(describe(&e)))?;
     }
     macro_rules! guarded {
-        ($server:ident, $service:expr) => {
+        ($server:ident, $service:expr, $largest:expr) => {
             Observed(InterceptedService::new(
-                $server::new($service).max_decoding_message_size(limit).max_encoding_message_size(limit),
+                $server::new($service).max_decoding_message_size($largest).max_encoding_message_size(limit),
                 guard.clone(),
             ))
         };
     }
+    let names = Names::default();
+    let members = ClusterService { shared: shared.clone(), look: look.clone(), names: names.clone() };
     let router = builder
-        .add_service(guarded!(ClusterServer, ClusterService(shared.clone(), look.clone())))
-        .add_service(guarded!(RolloutServer, RolloutService(shared.clone())))
-        .add_service(guarded!(LearnerServer, LearnerService(shared.clone())));
+        .add_service(guarded!(ClusterServer, members, limit.min(SMALL)))
+        .add_service(guarded!(RolloutServer, RolloutService { shared: shared.clone(), names }, limit))
+        .add_service(guarded!(LearnerServer, LearnerService(shared.clone()), limit));
     let incoming = Incoming::new(Listener::new(sockets.grpc, Purpose::Calls));
     let signal = |mut seen: watch::Receiver<bool>| async move {
         // The sender being gone also means stop.
@@ -104,7 +103,7 @@ pub fn serve(
     });
     let app = http::router(shared.clone(), look.clone(), page);
     let pages =
-        page::serve(Listener::new(sockets.http, Purpose::Pages), app, cluster, token.as_ref(), signal(stopped))?;
+        page::serve(Listener::new(sockets.http, Purpose::Pages), app, cluster, guard.token.as_ref(), signal(stopped))?;
     let http = tokio::spawn(async move {
         if let Err(e) = pages.await {
             tracing::error!("HTTP server: {e}");

@@ -297,9 +297,9 @@ impl Board {
         ids.into_iter().filter_map(|id| Some((id, self.release(id)?.holder))).collect()
     }
 
-    /// Gives every lease more time.
+    /// Gives every lease more time, which does not count against the speed of its holder.
     pub(super) fn extend(&mut self, seconds: Seconds) {
-        self.leases.values_mut().for_each(|l| l.deadline += seconds);
+        self.leases.values_mut().for_each(|l| (l.granted, l.deadline) = (l.granted + seconds, l.deadline + seconds));
     }
 
     /// Live leases of a holder.

@@ -3,6 +3,7 @@
 use super::Seconds;
 use super::lease::{Admission, Grant, Lease};
 use super::members::Refusal;
+use super::phase::MISSED_HEARTBEATS;
 use super::run::RunState;
 use super::speed::{Cost, part};
 use quorum_proto::v1::Role;
@@ -12,6 +13,8 @@ use std::collections::HashSet;
 const FIRST: usize = 2;
 /// A second lease is worth it where the first holder is expected to take this many times as long as the newcomer: measured speeds are no better than that.
 const GAIN: f64 = 1.5;
+/// Least time that a lease is given to reach its worker.
+const UNDER_WAY: Seconds = 5.0;
 
 impl RunState {
     /// Leases for a worker with room for `capacity` prompts. None while the version needed is not in the store.
@@ -63,6 +66,16 @@ impl RunState {
         self.ended.extend(taken.iter().map(|(lease, _)| (*lease, "not delivered")));
     }
 
+    /// A worker says that it holds no lease. Takes back those that have had time to reach it: the reply was lost, and their deadline may be hours away.
+    /// True if there were any.
+    pub fn holds_nothing(&mut self, now: Seconds, id: &str) -> bool {
+        let granted_before = now - UNDER_WAY.max(MISSED_HEARTBEATS * self.terms.heartbeat_seconds);
+        let due_before = granted_before + self.terms.lease_seconds;
+        let taken = self.board.take_back(|_, holder, deadline| deadline < due_before && holder == id);
+        self.ended.extend(taken.iter().map(|(lease, _)| (*lease, "not delivered")));
+        !taken.is_empty()
+    }
+
     /// How many prompts without a lease the worker may take.
     fn first_part(&self, now: Seconds, id: &str, room: usize) -> usize {
         if room <= 1 || self.alone() {
@@ -72,9 +85,9 @@ impl RunState {
         let Some(own) = self.members.get(id).and_then(|m| m.speed.cost()) else {
             return FIRST.min(pending.div_ceil(self.members.count(Role::RolloutWorker))).clamp(1, room);
         };
-        let others = self.members.iter().filter(|(other, _)| *other != id).map(|(_, m)| m.speed);
+        let others = self.members.peers(id).map(|m| m.speed);
         let others: Vec<_> = others.filter_map(|s| Some((s.free - now, s.cost()?))).collect();
-        part(pending, room, own, &others)
+        part(self.members.share_of_peers(pending), room, own, &others)
     }
 
     /// Prompts of the worker that is expected to end last, if this one, which takes `taken` others before, ends earlier with its part of them.

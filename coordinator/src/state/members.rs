@@ -4,6 +4,10 @@ use super::Seconds;
 use super::speed::{Cost, Speed};
 use quorum_proto::v1::Role;
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+
+/// Members that a worker's part is worked out among. With all of a thousand, a lease would cost the owner more than its groups.
+const PEERS: usize = 64;
 
 /// A joined process.
 #[derive(Debug, Clone)]
@@ -122,6 +126,17 @@ impl Members {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &Member)> {
         self.by_id.iter()
+    }
+
+    /// The other members; of many a sample, those that follow by name.
+    pub(super) fn peers(&self, id: &str) -> impl Iterator<Item = &Member> {
+        let after = self.by_id.range::<str, _>((Excluded(id), Unbounded));
+        after.chain(self.by_id.range::<str, _>((Unbounded, Excluded(id)))).map(|(_, m)| m).take(PEERS)
+    }
+
+    /// How many of `prompts` fall to a member and its peers.
+    pub(super) fn share_of_peers(&self, prompts: usize) -> usize {
+        (prompts * (PEERS + 1)).div_ceil(self.by_id.len().max(PEERS + 1))
     }
 
     /// Those of a role; of the workers those that get prompts.

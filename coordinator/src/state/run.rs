@@ -147,7 +147,9 @@ impl RunState {
 
     /// The oldest version that is still to be sampled from and is not in the store: a learner must begin there or before.
     pub fn lacking(&self) -> Option<u64> {
-        (self.needed()..=self.committed).find(|version| !self.has(*version))
+        let mut absent = (self.committed.saturating_sub(self.terms.max_lag)..=self.committed).filter(|v| !self.has(*v));
+        // This is asked at every tick, and `needed` goes through all tasks of the step.
+        absent.find(|version| *version >= self.needed())
     }
 
     /// Opens the phase that follows from what is committed and evaluated; skips phases that are already done.
@@ -336,6 +338,9 @@ impl RunState {
     pub fn forgive(&mut self, seconds: Seconds) {
         self.members.forgive(seconds);
         self.board.extend(seconds);
+        for since in [&mut self.progress_at, &mut self.learner_gone_at, &mut self.workers_gone_at] {
+            *since += seconds;
+        }
     }
 
     /// Takes back what is overdue (INV-7).

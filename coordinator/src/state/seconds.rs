@@ -35,6 +35,56 @@ fn doubled() -> (RunState, Grant, Grant) {
 }
 
 #[test]
+fn a_prompt_whose_group_has_come_gets_no_second_lease() {
+    let mut s = of(2, &["a", "b"]);
+    let [quick, held] = ["a", "b"].map(|id| s.grant(0.0, id, 1).unwrap().remove(0));
+    s.submit(1.0, "a", quick.lease, quick.fence, 0).unwrap();
+    assert!(s.hold(1.0, "b", held.lease) && s.grant(100.0, "a", 1).unwrap().is_empty());
+}
+
+#[test]
+fn a_worker_whose_groups_the_learner_sends_back_again_and_again_is_barred() {
+    let mut s = of(1, &["a"]);
+    let sent_back = [(); 3].map(|()| {
+        let grant = s.grant(0.0, "a", 1).unwrap().remove(0);
+        s.submit(0.0, "a", grant.lease, grant.fence, 0).unwrap();
+        s.recorded(0.0, grant.task);
+        s.reopen(0.0, 0, &[(0, Unusable { worker: "a".into(), reason: "false".into() })]).unwrap()
+    });
+    assert!(matches!(sent_back, [Spoilt::Again, Spoilt::Again, Spoilt::Barred(_)]), "{sent_back:?}");
+    assert_eq!(s.generation(), 1, "one learner has joined");
+}
+
+#[test]
+fn among_hundreds_of_equal_workers_each_gets_its_share() {
+    let names: Vec<String> = (0..300).map(|n| format!("w{n}")).collect();
+    let mut s = of(300 * 9, &names.iter().map(String::as_str).collect::<Vec<_>>());
+    for id in &names {
+        let grant = s.grant(0.0, id, 1).unwrap().remove(0);
+        s.submit(1.0, id, grant.lease, grant.fence, 0).unwrap();
+    }
+    assert_eq!(s.grant(1.0, "w100", 16).unwrap().len(), 8);
+}
+
+#[test]
+fn an_idle_worker_loses_the_leases_that_have_had_time_to_reach_it() {
+    let mut s = of(4, &["a", "b"]);
+    let [_, other, recent] = [(1.0, "a"), (1.0, "b"), (3.0, "a")].map(|(at, id)| s.grant(at, id, 1).unwrap()[0].lease);
+    assert!(!s.holds_nothing(6.0, "a") && s.holds_nothing(6.5, "a"));
+    assert_eq!((s.holds("a"), s.holds("b"), s.counts().1), (vec![recent], vec![other], 2));
+}
+
+#[test]
+fn nobody_is_late_for_a_coordinator_that_stood_still() {
+    let mut s = of(1, &["a"]);
+    let grant = s.grant(0.0, "a", 1).unwrap().remove(0);
+    s.submit(1.0, "a", grant.lease, grant.fence, 0).unwrap();
+    s.recorded(1.0, grant.task);
+    s.forgive(1000.0);
+    assert!(s.late(1060.0, &[]).is_none() && s.late(1062.0, &[]).is_some());
+}
+
+#[test]
 fn the_first_answer_counts_and_the_other_worker_is_told() {
     for slow_first in [true, false] {
         let (mut s, held, second) = doubled();

@@ -8,6 +8,7 @@ mod host;
 mod news;
 mod report;
 pub(crate) mod search;
+mod snapshots;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -66,14 +67,13 @@ pub fn router(source: Arc<Source>, further: Vec<Arc<Source>>) -> Router {
 
 /// The API of one run.
 fn routes(source: Arc<Source>) -> Router {
-    Router::new()
+    let figures = Router::new()
         .route("/run", get(api::run))
         .route("/steps", get(api::steps))
         .route("/steps.csv", get(api::csv))
         .route("/groups", get(api::list))
         .route("/groups/{step}/{slot}", get(api::detail))
-        .route("/prompts/{row}", get(api::prompt))
-        .route("/images/{hash}", get(api::image))
-        .route("/events", get(api::events))
-        .with_state(source)
+        .route("/prompts/{row}", get(api::prompt));
+    let figures = if source.is_live() { source.snapshots.share(figures) } else { figures };
+    figures.route("/images/{hash}", get(api::image)).route("/events", get(api::events)).with_state(source)
 }

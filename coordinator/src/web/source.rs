@@ -2,6 +2,7 @@
 
 use super::columns::Columns;
 use super::news::News;
+use super::snapshots::Snapshots;
 use super::visits::Visits;
 use crate::ledger::{Browser, LedgerError};
 use crate::questions::material::Material;
@@ -70,6 +71,7 @@ pub struct Source {
     columns: Mutex<Columns>,
     visits: Mutex<Visits>,
     readers: Semaphore,
+    pub(crate) snapshots: Arc<Snapshots>,
     news: tokio::sync::Mutex<Option<Arc<News>>>,
     /// What cannot be shown, and why.
     pub(super) note: Option<String>,
@@ -109,6 +111,7 @@ impl Source {
             columns: Mutex::default(),
             visits: Mutex::default(),
             readers: Semaphore::new(READERS),
+            snapshots: Snapshots::new(),
             news: tokio::sync::Mutex::default(),
             note: None,
             halted: None,
@@ -125,7 +128,7 @@ impl Source {
             _ => return Err(ApiError::Busy),
         };
         let source = self.clone();
-        tokio::task::spawn_blocking(move || work(&source))
+        quorum_cluster::network::blocking(move || work(&source))
             .await
             .map_err(|e| ApiError::Bad(format!("the read broke off: {e}")))?
     }

@@ -85,7 +85,7 @@ impl WeightStore {
             (held.published.clone(), held.delta.clone())
         };
         let make = || async move {
-            let made = tokio::task::spawn_blocking(move || Delta::make(&base, &new, precision)).await;
+            let made = quorum_cluster::network::blocking(move || Delta::make(&base, &new, precision)).await;
             made.map_err(|error| tracing::error!(%error, "the thread that makes weight differences ended"))
                 .ok()
                 .flatten()

@@ -69,6 +69,7 @@ pub async fn get(
 ) -> std::io::Result<(u16, String)> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
+    #[allow(deprecated, reason = "ring, as in the processes under test")]
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

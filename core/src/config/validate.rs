@@ -306,6 +306,8 @@ fn cluster(c: &RunConfig, need: &mut Need) {
     for (key, v) in [
         ("heartbeat_seconds", c.cluster.heartbeat_seconds),
         ("join_seconds", c.cluster.join_seconds),
+        ("stall_seconds", c.cluster.stall_seconds),
+        ("preempt_seconds", c.cluster.preempt_seconds),
         ("relay_seconds", c.cluster.relay_seconds),
         ("broadcast_seconds", c.cluster.broadcast_seconds),
     ] {
@@ -329,6 +331,10 @@ fn cluster(c: &RunConfig, need: &mut Need) {
     need(
         c.cluster.tls_client_ca.is_empty() || !c.cluster.tls_cert.is_empty(),
         "cluster.tls_client_ca asks callers for certificates, which needs TLS: set cluster.tls_cert and cluster.tls_key",
+    );
+    need(
+        c.cluster.tls_revoked.is_empty() || !c.cluster.tls_client_ca.is_empty(),
+        "cluster.tls_revoked refuses certificates, but callers are not asked for one: set cluster.tls_client_ca",
     );
 }
 

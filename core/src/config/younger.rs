@@ -26,6 +26,8 @@ const YOUNGER: &[&[Younger]] = &[
         ("cluster.weight_delta", "false"),
         ("cluster.broadcast_seconds", "20.0"),
     ],
+    &[("cluster.tls_revoked", "''"), ("cluster.calls_per_second", "5000")],
+    &[("cluster.stall_seconds", "600.0"), ("cluster.preempt_seconds", "90.0")],
     &[("rollout.repeats", "true")],
     &[("rollout.truncated", "'as_voted'")],
     &[("rollout.refill", "0")],

@@ -133,6 +133,9 @@ pub struct HeartbeatRequest {
     /// What the caller cannot write because a disk is full; it tries again by itself. Empty = nothing.
     #[prost(string, tag = "6")]
     pub disk_full: ::prost::alloc::string::String,
+    /// The caller is neither answering nor submitting any lease. Those that it was granted some heartbeats ago never reached it, and are taken back.
+    #[prost(bool, tag = "7")]
+    pub idle: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatReply {
@@ -478,6 +481,17 @@ pub struct SubmitReply {
     pub outcome: i32,
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SubmitBatchRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub submissions: ::prost::alloc::vec::Vec<SubmitRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SubmitBatchReply {
+    /// In the order of the submissions.
+    #[prost(message, repeated, tag = "1")]
+    pub replies: ::prost::alloc::vec::Vec<SubmitReply>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FormGroupRequest {
@@ -2337,6 +2351,31 @@ pub mod rollout_client {
             req.extensions_mut().insert(GrpcMethod::new("quorum.v1.Rollout", "Submit"));
             self.inner.unary(req, path, codec).await
         }
+        /// Up to 256 of them in one call, answered when all are. After an error any of them may have counted: all are sent again.
+        pub async fn submit_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SubmitBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SubmitBatchReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorum.v1.Rollout/SubmitBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorum.v1.Rollout", "SubmitBatch"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2362,6 +2401,14 @@ pub mod rollout_server {
             &self,
             request: tonic::Request<super::SubmitRequest>,
         ) -> std::result::Result<tonic::Response<super::SubmitReply>, tonic::Status>;
+        /// Up to 256 of them in one call, answered when all are. After an error any of them may have counted: all are sent again.
+        async fn submit_batch(
+            &self,
+            request: tonic::Request<super::SubmitBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SubmitBatchReply>,
+            tonic::Status,
+        >;
     }
     /// Work for rollout workers.
     #[derive(Debug)]
@@ -2511,6 +2558,51 @@ pub mod rollout_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SubmitSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorum.v1.Rollout/SubmitBatch" => {
+                    #[allow(non_camel_case_types)]
+                    struct SubmitBatchSvc<T: Rollout>(pub Arc<T>);
+                    impl<
+                        T: Rollout,
+                    > tonic::server::UnaryService<super::SubmitBatchRequest>
+                    for SubmitBatchSvc<T> {
+                        type Response = super::SubmitBatchReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SubmitBatchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Rollout>::submit_batch(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SubmitBatchSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -7,8 +7,10 @@ mod stash;
 pub use shelf::{Shelf, Tee};
 
 use crate::error::WorkerError;
+use quorum_cluster::certificate::Holder;
 use quorum_cluster::listen::{Incoming, Listener, Purpose, welcome};
 use quorum_cluster::member::{LinkOptions, Session};
+use quorum_cluster::network::{self, Socket};
 use quorum_cluster::tls::{choose_provider, may_listen};
 use quorum_cluster::token::Token;
 use quorum_proto::v1::relay_server::RelayServer;
@@ -16,7 +18,6 @@ use server::{KEEPALIVE, RelayService};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tonic::service::Interceptor;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
@@ -43,11 +44,11 @@ pub struct Relay {
     pub url: String,
     pub shelf: Shelf,
     options: RelayOptions,
-    listener: Option<TcpListener>,
+    listener: Option<Box<dyn Socket>>,
     server: Option<JoinHandle<()>>,
 }
 
-/// Refuses calls without the token, if there is one.
+/// Refuses calls without the token, if there is one, and those of viewers.
 #[derive(Clone)]
 struct Guard(Option<Token>);
 
@@ -56,6 +57,9 @@ impl Interceptor for Guard {
         let given = request.metadata().get("authorization").map(|v| v.as_bytes());
         if self.0.as_ref().is_some_and(|token| !token.matches(given)) {
             return Err(Status::unauthenticated("the call carries no valid token"));
+        }
+        if !Holder::of(request.extensions()).roles.take_part() {
+            return Err(Status::permission_denied("the certificate is a viewer's, who gets no weights"));
         }
         welcome(&mut request);
         Ok(request)
@@ -87,7 +91,7 @@ impl Relay {
         if address.ip().is_unspecified() {
             return Err(wrong("others must be told an address: give this machine's own, e.g. 10.0.0.5:7072".into()));
         }
-        let listener = TcpListener::bind(address).await.map_err(|e| wrong(e.to_string()))?;
+        let listener = network::bind(address).await.map_err(|e| wrong(e.to_string()))?;
         let bound = listener.local_addr().map_err(|e| wrong(e.to_string()))?;
         let url = format!("{}://{bound}", if tls { "https" } else { "http" });
         let shelf = Shelf::new(options.dir.clone());

@@ -246,6 +246,14 @@ impl Rollout for Fake {
         self.inside().submissions.push(request);
         Ok(Response::new(v1::SubmitReply { outcome: v1::SubmitOutcome::Accepted.into(), reason: String::new() }))
     }
+
+    async fn submit_batch(&self, request: Request<v1::SubmitBatchRequest>) -> Reply<v1::SubmitBatchReply> {
+        let mut replies = Vec::new();
+        for submission in request.into_inner().submissions {
+            replies.push(self.submit(Request::new(submission)).await?.into_inner());
+        }
+        Ok(Response::new(v1::SubmitBatchReply { replies }))
+    }
 }
 
 #[tonic::async_trait]

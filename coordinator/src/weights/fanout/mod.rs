@@ -11,7 +11,7 @@ use quorum_proto::v1;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use tokio::time::Instant;
 
 /// A relay that was late or broke off is left alone for this long. One that sent wrong bytes is not used again until it joins anew.
 const REST: Seconds = 60.0;

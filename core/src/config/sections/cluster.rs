@@ -18,6 +18,10 @@ pub struct ClusterSection {
     pub join_seconds: f64,
     /// Seconds the learner may take for one step before the run fails and names it; 0 = as long as the step takes at 250 tokens a second, 1800 at least.
     pub step_seconds: f64,
+    /// Seconds the coordinator itself may stand still, as on a file system that hangs, before it logs the stacks of its threads and ends.
+    pub stall_seconds: f64,
+    /// Seconds that a checkpoint is waited for after SIGUSR1; then the run ends without one. Keep it below the notice that the batch system gives.
+    pub preempt_seconds: f64,
     /// Most prompts that a worker is given at once, for each of its engines. It gets fewer where it would hold up the others, by the time that its answers took.
     pub prompts_per_lease: u32,
     /// Largest gRPC message, bytes.
@@ -34,7 +38,12 @@ pub struct ClusterSection {
     pub tls_member_cert: String,
     /// Its private key, PEM.
     pub tls_member_key: String,
-    /// File with the shared token; empty = none.
+    /// File of certificates, PEM, whose keys are refused; needs `cluster.tls_client_ca`. What is added to it counts within a second. Empty = none.
+    pub tls_revoked: String,
+    /// Calls a second that one caller (an address with its certificate) may make; beyond them it is told to try again. Without a token, callers on
+    /// loopback have no limit. 0 = nobody has.
+    pub calls_per_second: u32,
+    /// File with the shared token; empty = none. It is read again while the run goes on, and may hold further lines with tokens that are accepted, too.
     pub token_file: String,
     /// Allows addresses beyond loopback without TLS and token.
     pub insecure: bool,
@@ -58,6 +67,8 @@ impl Default for ClusterSection {
             heartbeat_seconds: 2.0,
             join_seconds: 60.0,
             step_seconds: 0.0,
+            stall_seconds: 600.0,
+            preempt_seconds: 90.0,
             prompts_per_lease: 16,
             max_message_bytes: 64 << 20,
             tls_cert: String::new(),
@@ -66,6 +77,8 @@ impl Default for ClusterSection {
             tls_client_ca: String::new(),
             tls_member_cert: String::new(),
             tls_member_key: String::new(),
+            tls_revoked: String::new(),
+            calls_per_second: 5000,
             token_file: String::new(),
             insecure: false,
             relay_fanout: 4,

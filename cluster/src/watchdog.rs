@@ -1,0 +1,88 @@
+//! Ends a process whose owner task stands still, and says where each thread stood: no deadline passes while the one who looks at them hangs.
+
+use crate::logging;
+use std::backtrace::Backtrace;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+
+/// Between two looks. Looks are counted, not seconds: a process that was stopped as a whole has not stalled.
+const LOOK: Duration = Duration::from_millis(250);
+/// Time for all threads to say where they are.
+const ANSWER: Duration = Duration::from_secs(1);
+/// After so many seconds the kernel ends a process that hangs even while it says why.
+const LAST_WORDS: u32 = 30;
+
+/// Stacks by thread id.
+static STACKS: Mutex<BTreeMap<i32, Backtrace>> = Mutex::new(BTreeMap::new());
+
+/// Watches until it is dropped.
+pub struct Watchdog {
+    _stop: mpsc::Sender<()>,
+}
+
+impl Watchdog {
+    /// Once `ticks` has not risen for `seconds`: logs all stacks, then `error`, and exits with status 1.
+    ///
+    /// # Errors
+    /// The operating system gives no thread.
+    pub fn start(ticks: Arc<AtomicU64>, seconds: f64, error: String) -> std::io::Result<Self> {
+        let (stop, stopped) = mpsc::channel();
+        let watch = move || {
+            let (mut seen, mut still) = (0, Duration::ZERO);
+            while stopped.recv_timeout(LOOK) == Err(mpsc::RecvTimeoutError::Timeout) {
+                let now = ticks.load(Ordering::Relaxed);
+                still = if std::mem::replace(&mut seen, now) == now { still + LOOK } else { Duration::ZERO };
+                if still.as_secs_f64() > seconds {
+                    end(&error);
+                }
+            }
+        };
+        std::thread::Builder::new().name("watchdog".into()).spawn(watch)?;
+        Ok(Self { _stop: stop })
+    }
+}
+
+fn end(error: &str) -> ! {
+    // SAFETY: takes no pointers.
+    unsafe { libc::alarm(LAST_WORDS) };
+    for (stack, threads) in stacks() {
+        logging::tell(&format!("thread {}:\n{}", threads.join(", "), stack.trim_end()));
+    }
+    logging::fail(error);
+    // SAFETY: takes no pointers. Unlike `exit` it runs nothing that could wait for the thread that hangs.
+    unsafe { libc::_exit(1) }
+}
+
+/// Stacks as text, each with the names of the threads that have it.
+fn stacks() -> BTreeMap<String, Vec<String>> {
+    let tasks = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    let threads: Vec<i32> = tasks.filter_map(|task| task.file_name().to_str()?.parse().ok()).collect();
+    // SAFETY: signals to threads of this process. The handler allocates, and so may deadlock a thread that was allocating; the alarm ends the process then.
+    unsafe {
+        libc::signal(libc::SIGRTMIN(), tell_stack as *const () as libc::sighandler_t);
+        for thread in &threads {
+            libc::syscall(libc::SYS_tgkill, libc::getpid(), *thread, libc::SIGRTMIN());
+        }
+    }
+    std::thread::sleep(ANSWER);
+    let told = STACKS.lock().map(|mut stacks| std::mem::take(&mut *stacks)).unwrap_or_default();
+    let mut stacks: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for thread in threads {
+        let of = |file: &str| std::fs::read_to_string(format!("/proc/self/task/{thread}/{file}")).unwrap_or_default();
+        let silent = || format!("   takes no signal; the kernel holds it in {}", of("wchan"));
+        let stack = told.get(&thread).map_or_else(silent, Backtrace::to_string);
+        stacks.entry(stack).or_default().push(format!("{} ({thread})", of("comm").trim()));
+    }
+    stacks
+}
+
+extern "C" fn tell_stack(_: libc::c_int) {
+    let stack = Backtrace::force_capture();
+    // SAFETY: takes no pointers.
+    let thread = unsafe { libc::gettid() };
+    if let Ok(mut stacks) = STACKS.lock() {
+        stacks.insert(thread, stack);
+    }
+}

@@ -1,0 +1,58 @@
+//! A small file that may change while the process runs. A thread of its own reads it: no call waits for a file system.
+
+use crate::member::ClientError;
+use std::path::Path;
+use std::time::Duration;
+use tokio::sync::watch;
+
+const EVERY: Duration = Duration::from_millis(500);
+
+/// Brings the content up to a file's text, as far as that can be used; the error says what is wrong with it.
+type Update<T> = fn(&mut T, &str) -> Result<(), &'static str>;
+
+/// The content of a file, for as long as anybody holds the receiver; `what` names the file in messages.
+///
+/// # Errors
+/// Anything is wrong with the file now. What is wrong later is logged.
+pub(crate) fn watch<T: Default + Send + Sync + 'static>(
+    what: &'static str,
+    path: &Path,
+    update: Update<T>,
+) -> Result<watch::Receiver<T>, ClientError> {
+    let wrong = |reason: String| ClientError::File { what, path: path.display().to_string(), reason };
+    let (mut content, mut last) = (T::default(), read(path));
+    update(&mut content, &last.clone().map_err(wrong)?).map_err(|reason| wrong(reason.into()))?;
+    let (sender, receiver) = watch::channel(content);
+    let file = path.to_owned();
+    let follow = move || {
+        while !sender.is_closed() {
+            std::thread::sleep(EVERY);
+            let now = read(&file);
+            if now == last {
+                continue;
+            }
+            let mut taken = now.clone().map(drop);
+            now.iter()
+                .for_each(|text| sender.send_modify(|content| taken = update(content, text).map_err(str::to_owned)));
+            match taken {
+                Ok(()) => tracing::info!("{what} {} has changed", file.display()),
+                Err(reason) => tracing::warn!("{what} {}: {reason}; what it said before still holds", file.display()),
+            }
+            last = now;
+        }
+    };
+    // A pipe, as of `<(command)`, can be read only once.
+    if path.is_file() {
+        std::thread::Builder::new().name("watched file".into()).spawn(follow).map_err(|e| wrong(e.to_string()))?;
+    }
+    Ok(receiver)
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into()).map_err(|e| e.to_string())
+}
+
+/// The lines that say something: neither empty nor comments.
+pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+}

@@ -1,0 +1,141 @@
+//! Callers with a genuine certificate and the token: their roles, revocation, a new token, their limits.
+
+use super::{Fate, Place, call, fake, rpcs, text};
+use quorum_cluster::certificate::Revoked;
+use quorum_cluster::member::{Link, LinkOptions};
+use quorum_proto::v1::{self, Role};
+use std::time::Duration;
+use tonic::{Code, Status};
+
+/// Files are read again twice a second.
+const READ_AGAIN: Duration = Duration::from_millis(1500);
+
+fn link(place: &Place, side: &str) -> Link {
+    let file = |name: &str| Some(place.certs.join(side).join(name));
+    let url = format!("https://127.0.0.1:{}", Place::port(&place.coordinator.url));
+    let options = LinkOptions {
+        url,
+        token_file: file("token"),
+        tls_ca: file("ca.pem"),
+        tls_cert: file("cert.pem"),
+        tls_key: file("key.pem"),
+    };
+    Link::new(&options).unwrap()
+}
+
+async fn look(link: &Link) -> Result<(), Status> {
+    link.cluster().status(v1::StatusRequest {}).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_role_makes_its_own_calls_alone() {
+    let place = Place::with(&[]);
+    for (side, own) in
+        [("worker", [".Cluster/", ".Rollout/"]), ("learner", [".Cluster/", ".Learner/"]), ("viewer", ["/Status"; 2])]
+    {
+        let channel = place.channel(Some(place.pair(side)), "localhost");
+        for path in rpcs(&["Cluster", "Rollout", "Learner"]) {
+            let expected = if own.iter().any(|part| path.contains(part)) { Fate::Answered } else { Fate::OtherRole };
+            assert_eq!(call(channel.clone(), &path, Some(&place.token)).await, expected, "{side}: {path}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_passes_for_another() {
+    let place = Place::with(&["cluster.heartbeat_seconds=30"]);
+    let (mut worker, mut learner) = (link(&place, "worker").cluster(), link(&place, "learner").cluster());
+    let joined = learner.join(fake::join(Role::Learner, "l")).await.unwrap().into_inner();
+    worker.join(fake::join(Role::RolloutWorker, "w")).await.unwrap();
+    let named = |id| Some(fake::caller(&joined, id));
+    let heartbeat = v1::HeartbeatRequest { caller: named("l"), ..Default::default() };
+    let broadcast = v1::BroadcastRequest { caller: named("w"), collective_id: vec![1].into(), ..Default::default() };
+    let other = link(&place, "worker-a");
+    let submissions = vec![v1::SubmitRequest { caller: named("w"), ..Default::default() }];
+    for refused in [
+        other.cluster().join(fake::join(Role::RolloutWorker, "w")).await.unwrap_err(),
+        other.rollout().lease(v1::LeaseRequest { caller: named("l"), ..Default::default() }).await.unwrap_err(),
+        other.rollout().submit_batch(v1::SubmitBatchRequest { submissions }).await.unwrap_err(),
+        worker.join(fake::join(Role::Learner, "other")).await.unwrap_err(),
+        worker.join(fake::join(Role::RolloutWorker, "l")).await.unwrap_err(),
+        worker.leave(v1::LeaveRequest { caller: named("l"), reason: String::new() }).await.unwrap_err(),
+        worker.heartbeat(heartbeat.clone()).await.unwrap_err(),
+        worker.broadcast_weights(broadcast).await.unwrap_err(),
+        learner.join(fake::join(Role::RolloutWorker, "other")).await.unwrap_err(),
+    ] {
+        assert!(refused.message().contains("certificate may not"), "{refused}");
+    }
+    learner.heartbeat(heartbeat).await.unwrap();
+    // A machine comes back with a new certificate.
+    worker.leave(v1::LeaveRequest { caller: named("w"), reason: String::new() }).await.unwrap();
+    other.cluster().join(fake::join(Role::RolloutWorker, "w")).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_certificate_is_refused_on_the_connection_that_it_has() {
+    let place = Place::with(&[]);
+    let (a, b, list) =
+        (link(&place, "worker-a"), link(&place, "worker-b"), place.certs.join("coordinator/revoked.pem"));
+    look(&a).await.unwrap();
+    let (certificate, key) = place.pair("worker-a");
+    let both = text(list.clone()) + &place.pair("viewer").0 + "# lost in May\n" + &certificate;
+    // A stray line keeps no certificate from counting, and what is no list lets nobody in again.
+    for (content, is_list) in [
+        (format!("stolen laptop\n{certificate}"), false),
+        (both, true),
+        (key, false),
+        ("AB:CD".into(), false),
+        (certificate[..200].into(), false),
+    ] {
+        std::fs::write(&list, content).unwrap();
+        assert_eq!(Revoked::read(&list).is_ok(), is_list);
+        tokio::time::sleep(READ_AGAIN).await;
+        assert!(look(&a).await.unwrap_err().message().contains("revoked"));
+        look(&b).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_token_changes_while_the_run_goes_on() {
+    let place = Place::with(&[]);
+    let (kept, left_out, new) = (link(&place, "worker-a"), link(&place, "worker-b"), "a-new-token-of-some-length");
+    let write = |side: &str, text: &str| std::fs::write(place.certs.join(side).join("token"), text).unwrap();
+    write("coordinator", &format!("{}\n{new}\n", place.token));
+    write("worker-a", new);
+    tokio::time::sleep(READ_AGAIN).await;
+    look(&kept).await.and(look(&left_out).await).unwrap();
+    write("coordinator", new);
+    tokio::time::sleep(READ_AGAIN).await;
+    look(&kept).await.unwrap();
+    assert_eq!(look(&left_out).await.unwrap_err().code(), Code::Unauthenticated);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flood_of_calls_costs_neither_others_nor_heartbeats() {
+    let place = Place::with(&["cluster.calls_per_second=1", "cluster.heartbeat_seconds=30"]);
+    let flooding = link(&place, "worker-a");
+    let joined = flooding.cluster().join(fake::join(Role::RolloutWorker, "a")).await.unwrap().into_inner();
+    let answers = futures::future::join_all((0..50).map(|_| look(&flooding))).await;
+    assert!(answers.iter().filter(|a| a.as_ref().is_err_and(|e| e.code() == Code::ResourceExhausted)).count() > 40);
+    let heartbeat = v1::HeartbeatRequest { caller: Some(fake::caller(&joined, "a")), ..Default::default() };
+    flooding.cluster().heartbeat(heartbeat).await.unwrap();
+    look(&link(&place, "worker-b")).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_are_no_larger_than_their_call_needs() {
+    let place = Place::with(&["cluster.max_message_bytes=4000000"]);
+    let worker = link(&place, "worker");
+    let leave = v1::LeaveRequest { caller: None, reason: "x".repeat(2_000_000) };
+    assert_eq!(worker.cluster().leave(leave).await.unwrap_err().code(), Code::OutOfRange);
+    // The first is read, and only then refused: it names no run.
+    for (many, bytes, code) in
+        [(1, 2_000_000, Code::PermissionDenied), (3, 2_000_000, Code::OutOfRange), (257, 1, Code::InvalidArgument)]
+    {
+        let submissions = vec![v1::SubmitRequest { failure: "x".repeat(bytes), ..Default::default() }; many];
+        assert_eq!(
+            worker.rollout().submit_batch(v1::SubmitBatchRequest { submissions }).await.unwrap_err().code(),
+            code
+        );
+    }
+}

@@ -1,0 +1,48 @@
+//! The engines of a worker. They outlast its sessions: a model takes minutes to load.
+
+use crate::engine_actor::EngineHandle;
+use crate::error::WorkerError;
+use crate::generator::Generator;
+use crate::model::Model;
+use crate::options::Options;
+use crate::relay::Shelf;
+use quorum_cluster::member::Session;
+
+/// Engines that are ready for the leases of a session.
+pub struct Engines {
+    pub handles: Vec<EngineHandle>,
+    /// Elements of a policy version.
+    pub trainable: usize,
+}
+
+/// Where a worker gets its engines: from the run's model, or from a simulation.
+pub trait EngineSource {
+    /// Asked at the start of each session. Weights that are fetched for them are handed on through `shelf`.
+    fn engines(
+        &mut self,
+        session: &Session,
+        options: &Options,
+        shelf: &Shelf,
+    ) -> impl Future<Output = Result<Engines, WorkerError>> + Send;
+}
+
+/// Engines on the run's model, loaded again only for another one.
+#[derive(Default)]
+pub(crate) struct Loaded(Option<(Model, Vec<EngineHandle>)>);
+
+impl EngineSource for Loaded {
+    async fn engines(&mut self, session: &Session, options: &Options, shelf: &Shelf) -> Result<Engines, WorkerError> {
+        let (model, handles) = match self.0.take().filter(|(model, _)| model.serves(session)) {
+            Some(ready) => self.0.insert(ready),
+            None => {
+                let model = Model::fetch(session).await?;
+                let samplers = model.samplers(session, options, shelf).await?;
+                let start =
+                    |s| EngineHandle::start(Generator::new(model.checkpoint.clone(), session.config.clone(), s));
+                let handles = samplers.into_iter().map(start).collect::<Result<_, _>>()?;
+                self.0.insert((model, handles))
+            }
+        };
+        Ok(Engines { handles: handles.clone(), trainable: model.trainable(session)? })
+    }
+}
