@@ -1,0 +1,63 @@
+//! The real worker with its relay; only its engines are hashes.
+
+use super::{GRPC, PATIENCE, RELAY, url};
+use crate::arithmetic::{WEIGHTS, sample};
+use crate::scenario::Host;
+use crate::world::{work, world};
+use clap::Parser;
+use quorum_cluster::member::Session;
+use quorum_core::RunConfig;
+use quorum_rollout_worker::engine_actor::{EngineHandle, Job};
+use quorum_rollout_worker::engines::{EngineSource, Engines};
+use quorum_rollout_worker::generator::{Generated, LeasedPrompt};
+use quorum_rollout_worker::relay::Shelf;
+use quorum_rollout_worker::worker::{Stop, run_on};
+use quorum_rollout_worker::{Options, WorkerError};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc::Receiver;
+
+/// What a batch of leases takes.
+const BATCH: Duration = Duration::from_millis(300);
+
+pub async fn run(number: u8, engines: usize) -> anyhow::Result<()> {
+    let host = Host::Worker(number);
+    let (coordinator, own, patience) = (url(Host::Coordinator, GRPC), host.address(), PATIENCE.as_secs());
+    let line = format!(
+        "rollout-worker --coordinator {coordinator} --id worker-{number} --relay {own}:{RELAY} --insecure --join-seconds {patience}"
+    );
+    let options = Options::try_parse_from(line.split(' '))?;
+    Ok(run_on(Hashing { host, engines }, options, String::new(), Stop::default()).await?)
+}
+
+struct Hashing {
+    host: Host,
+    engines: usize,
+}
+
+impl EngineSource for Hashing {
+    async fn engines(&mut self, session: &Session, _: &Options, _: &Shelf) -> Result<Engines, WorkerError> {
+        let start = |_| {
+            let (handle, jobs) = EngineHandle::with_inbox();
+            tokio::spawn(engine(self.host, jobs, session.config.clone()));
+            handle
+        };
+        Ok(Engines { handles: (0..self.engines).map(start).collect(), trainable: WEIGHTS })
+    }
+}
+
+async fn engine(host: Host, mut jobs: Receiver<Job>, config: Arc<RunConfig>) {
+    while let Some(job) = jobs.recv().await {
+        work(host, BATCH).await;
+        let answer = |LeasedPrompt { grant, .. }: &LeasedPrompt| {
+            world(|w| w.history.check(|history| history.leased(grant, &job.weights.slab)));
+            match sample(&job.weights.slab, grant, &config) {
+                _ if job.is_unwanted() => Generated::Cancelled,
+                Ok(group) => Generated::Group(group),
+                Err(error) => Generated::Lost(error.to_string()),
+            }
+        };
+        let answers = job.work.iter().map(answer).collect();
+        let _ = job.reply.send(answers);
+    }
+}

@@ -1,0 +1,27 @@
+//! A short search and a thin sweep; `.ci/run` and `.ci/long` do more of both.
+
+use std::process::Command;
+
+fn simulate(line: &str) -> String {
+    let run = Command::new(env!("CARGO_BIN_EXE_simulate")).args(line.split(' ')).output().expect("simulate starts");
+    assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
+    String::from_utf8_lossy(&run.stdout).into_owned()
+}
+
+#[test]
+fn no_fault_breaks_a_promise() {
+    assert!(simulate("search --seeds 60").starts_with("60 runs"));
+}
+
+#[test]
+fn a_kill_at_a_write_breaks_none() {
+    assert!(simulate("sweep 1 --every 13").contains("no violation"));
+}
+
+#[test]
+fn a_seed_goes_the_same_way_each_time() {
+    let figures = || (0..5).map(|seed| simulate(&format!("seed {seed}"))).collect::<Vec<_>>();
+    let first = figures();
+    assert_eq!(first, figures());
+    assert_ne!(first[0], first[1]);
+}
