@@ -116,7 +116,9 @@ pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option
         }
         Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
             let label = record.answer.as_deref().unwrap_or_default();
-            return Ok(Checked::Eval(Graded::grade(&group, answers, label, material.config.vote.notation)));
+            let graded = Graded::grade(&group, answers, label, material.config.vote.notation);
+            let for_a_judge = task.purpose == Purpose::EvalGreedy && material.config.run.steps == 0;
+            return Ok(Checked::Eval(if for_a_judge { graded.with_tail(&group) } else { graded }));
         }
     }
     let taught = material.teacher.of(task.step, record.row);

@@ -13,6 +13,8 @@ use std::sync::OnceLock;
 
 /// Bootstrap resamples of the intervals.
 const RESAMPLES: u64 = 2000;
+/// Characters at the end of a response that a judge sees.
+const TAIL: usize = 1000;
 
 /// How one lease of one question went.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -27,6 +29,9 @@ pub struct Graded {
     /// Samples that hit the length limit.
     pub truncated: u32,
     pub tokens: u64,
+    /// End of the greedy response, for a judge; kept by runs that do nothing but evaluate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tail: Option<String>,
 }
 
 impl Graded {
@@ -44,7 +49,14 @@ impl Graded {
             truncated: group.completions.iter().filter(|c| c.finish == Finish::Length).count() as u32,
             tokens: group.completions.iter().map(|c| c.tokens.len() as u64).sum(),
             answers,
+            tail: None,
         }
+    }
+
+    /// With the end of the group's first response.
+    pub fn with_tail(self, group: &Group) -> Self {
+        let tail = |text: &str| text.chars().skip(text.chars().count().saturating_sub(TAIL)).collect();
+        Self { tail: group.completions.first().map(|c| tail(&c.text)), ..self }
     }
 
     /// Share of the samples that are right.
@@ -65,6 +77,7 @@ impl Graded {
             vote_correct: false,
             truncated: 0,
             tokens: 0,
+            tail: None,
         }
     }
 }
@@ -189,6 +202,11 @@ impl Evaluation {
         })
     }
 
+    /// The end of each greedy response, where it was kept, in slot order.
+    pub fn tails(&self) -> impl Iterator<Item = Option<String>> {
+        self.questions.values().map(|q| q.of(Purpose::EvalGreedy)?.tail.clone())
+    }
+
     /// One JSON line a question, in slot order.
     pub fn lines(&self) -> String {
         let count = |o: Option<&Graded>| o.map(Graded::right);
@@ -251,6 +269,7 @@ mod tests {
 
     fn outcome(correct: &[bool], vote_correct: bool) -> Graded {
         Graded {
+            tail: None,
             correct: correct.to_vec(),
             answers: vec![None; correct.len()],
             vote: None,

@@ -22,6 +22,15 @@ pub(in crate::commands) struct Answered {
     pub vote_answer: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub category: Option<String>,
+    /// End of the greedy response.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub greedy_tail: Option<String>,
+    /// Whether the judge found it right; where it has no verdict, that of the rules counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub judged: Option<bool>,
+    /// The model that judged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub judge: Option<String>,
 }
 
 /// Names of the figures, each with what one question adds to it.
@@ -34,6 +43,9 @@ pub(in crate::commands) const FIGURES: [Figure; 5] = [
     ("vote", |a| f64::from(u8::from(a.vote))),
     ("pass", |a| f64::from(u8::from(a.correct > 0))),
 ];
+
+/// One more, where a judge was asked.
+const JUDGED: Figure = ("judged", |a| f64::from(u8::from(a.judged.unwrap_or(a.greedy))));
 
 /// A mean over questions with its 95 % bootstrap interval; shares of 1, or differences of them.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -58,6 +70,8 @@ pub(in crate::commands) struct Seen {
     pub samples: u32,
     pub temperature: f32,
     pub cool_temperature: f32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub judge: Option<String>,
     pub all: Part,
     pub categories: BTreeMap<String, Part>,
     /// This minus the other evaluation, over the same questions.
@@ -72,7 +86,8 @@ pub(in crate::commands) fn mean_of(values: &[f64]) -> Mean {
 
 fn part(questions: &[&Answered], value: impl Fn(&Answered, fn(&Answered) -> f64) -> f64) -> Part {
     let mean = |of: fn(&Answered) -> f64| mean_of(&questions.iter().map(|a| value(a, of)).collect::<Vec<_>>());
-    Part { n: questions.len(), figures: FIGURES.iter().map(|(name, of)| (*name, mean(*of))).collect() }
+    let judged = questions.iter().all(|a| a.judge.is_some()).then_some(&JUDGED);
+    Part { n: questions.len(), figures: FIGURES.iter().chain(judged).map(|(name, of)| (*name, mean(*of))).collect() }
 }
 
 impl Seen {
@@ -90,6 +105,7 @@ impl Seen {
             samples: eval.samples,
             temperature: eval.temperature,
             cool_temperature: eval.cool_temperature,
+            judge: answers.first().and_then(|a| a.judge.clone()),
             all: part(&answers.iter().collect::<Vec<_>>(), alone),
             categories: by.into_iter().map(|(category, of)| (category, part(&of, alone))).collect(),
             change,
@@ -110,7 +126,12 @@ pub(in crate::commands) fn change(answers: &[Answered], other: &[Answered]) -> a
         answers.len()
     );
     let all: Vec<&Answered> = answers.iter().collect();
-    Ok(part(&all, |a, of| of(a) - before.get(&a.row).map_or(0.0, |b| of(b))))
+    let mut change = part(&all, |a, of| of(a) - before.get(&a.row).map_or(0.0, |b| of(b)));
+    // Two judges differ by more than most models.
+    if answers.iter().zip(other).any(|(a, b)| a.judge != b.judge) {
+        change.figures.remove(JUDGED.0);
+    }
+    Ok(change)
 }
 
 /// Beside `path`, until it is whole.
@@ -159,6 +180,9 @@ mod tests {
             vote: correct > 2,
             vote_answer: Some("7".into()),
             category: Some(category.into()),
+            greedy_tail: None,
+            judged: None,
+            judge: None,
         }
     }
 

@@ -2,6 +2,7 @@
 //! directory that is removed afterwards.
 
 pub(super) mod figures;
+mod judge;
 mod text;
 
 use super::cli::{Dtype, ExportOptions};
@@ -15,6 +16,7 @@ use crate::show::columns;
 use anyhow::{Context, ensure};
 use clap::Args;
 use figures::{Answered, Seen};
+use judge::{Judge, JudgeOptions};
 use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, Precision, load_resolved, preset};
 use std::collections::{HashMap, HashSet};
@@ -43,6 +45,8 @@ pub struct EvalOptions {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    judge: JudgeOptions,
 }
 
 pub(super) fn eval(run: RunOptions, options: &EvalOptions) -> anyhow::Result<()> {
@@ -69,6 +73,7 @@ pub(super) fn eval(run: RunOptions, options: &EvalOptions) -> anyhow::Result<()>
     if let Some(path) = &options.to {
         figures::writable(path)?;
     }
+    let judge = Judge::tried(&options.judge)?;
     let chosen = request.set.iter().any(|set| set.starts_with("train.precision="));
     let (name, asked) = match &options.run_dir {
         Some(run_dir) => exported(run_dir, options.step, (asked, !chosen), &place.0)?,
@@ -80,15 +85,13 @@ pub(super) fn eval(run: RunOptions, options: &EvalOptions) -> anyhow::Result<()>
     // What is unusual about training is not said: nothing is trained.
     run_until(&run, &request, without_steps(&asked, &dir)?, false, |_| false)?;
 
-    let history = Ledger::inspect(&dir.join(LEDGER))?;
-    let evaluation = recover(&history, None)?.evaluations.remove(&0).context("the evaluation is not complete")?;
-    let mut answers: Vec<Answered> = evaluation.lines().lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
-    for answered in &mut answers {
-        answered.category = categories.as_ref().and_then(|by| by.get(&answered.row).cloned());
-    }
-    if let Some(path) = &options.to {
-        figures::write(path, &answers)?;
-    }
+    let mut answers = answers(&dir, categories.as_ref())?;
+    drop(place);
+    // Whatever becomes of the judge, what the rules say is kept and shown.
+    let keep = |answers: &[Answered]| options.to.as_ref().map_or(Ok(()), |path| figures::write(path, answers));
+    keep(&answers)?;
+    let judged =
+        judge.map(|judge| judge.grade(test_data(&asked)?.records(), &mut answers).and_then(|()| keep(&answers)));
     let change = other.map(|other| figures::change(&answers, &other)).transpose();
     let told = change.as_ref().ok().cloned().flatten();
     let seen = Seen::of(name, asked.data.test.clone(), &asked.eval, &answers, told);
@@ -97,7 +100,18 @@ pub(super) fn eval(run: RunOptions, options: &EvalOptions) -> anyhow::Result<()>
     } else {
         text::text(&seen, columns(&console::Term::stdout()))
     })?;
-    change.map(drop)
+    change.and(judged.transpose()).map(drop)
+}
+
+/// What the run in `dir` answered to each question.
+fn answers(dir: &Path, categories: Option<&HashMap<u64, String>>) -> anyhow::Result<Vec<Answered>> {
+    let history = Ledger::inspect(&dir.join(LEDGER))?;
+    let evaluation = recover(&history, None)?.evaluations.remove(&0).context("the evaluation is not complete")?;
+    let read = |(line, greedy_tail)| {
+        let answered: Answered = serde_json::from_str(line)?;
+        Ok(Answered { category: categories.and_then(|by| by.get(&answered.row).cloned()), greedy_tail, ..answered })
+    };
+    evaluation.lines().lines().zip(evaluation.tails()).map(read).collect()
 }
 
 /// The evaluation to compare with, if one was named: it must be of the same questions, asked as often.

@@ -1,0 +1,192 @@
+//! A language model behind an OpenAI-compatible endpoint says whether greedy responses are right. It sees the question: without it, it cannot know
+//! that "B" and "12 cm" are one answer.
+
+use super::figures::Answered;
+use crate::commands::scratch::unless_stopped;
+use anyhow::{Context, anyhow, bail, ensure};
+use clap::Args;
+use quorum_cluster::foreign::printable;
+use quorum_core::parallel::parallel;
+use quorum_data::record::Record;
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Holds the bearer token, if the endpoint wants one. Not `OPENAI_API_KEY`, which would go to whatever address is given.
+const KEY: &str = "QUORUM_JUDGE_KEY";
+const CALL: Duration = Duration::from_secs(120);
+/// Tries after the first, with pauses that double from a second on: they outlast a limit by the minute.
+const RETRIES: u32 = 6;
+/// One response in so many may stay without a verdict.
+const UNDECIDED: usize = 10;
+
+#[derive(Debug, Clone, Args)]
+pub struct JudgeOptions {
+    /// Also have the greedy responses graded by a model behind this OpenAI-compatible address, e.g. `http://127.0.0.1:8000/v1`. It is sent questions,
+    /// labels and the ends of responses, with the key in QUORUM_JUDGE_KEY if that is set.
+    #[arg(long, value_name = "URL", requires = "judge_model")]
+    judge_url: Option<String>,
+    /// Name of that model there.
+    #[arg(long, value_name = "NAME", requires = "judge_url")]
+    judge_model: Option<String>,
+    /// Calls that the judge has at a time.
+    #[arg(long, value_name = "N", default_value_t = 8, requires = "judge_url", value_parser = clap::value_parser!(u8).range(1..))]
+    judge_calls: u8,
+}
+
+/// docs/evaluation.md publishes it: figures of two versions of Quorum compare only while it stays.
+fn prompt(question: &str, label: &str, tail: &str) -> String {
+    format!(
+        "Grade a response against the reference answer. Do not solve the question yourself.
+
+Question:
+{question}
+
+Reference answer:
+{label}
+
+End of the response:
+{tail}
+
+Does the final answer of the response mean the same as the reference answer?
+The letter of an option and its text are the same answer. A response without a final answer is wrong.
+Reply with one word: Yes or No."
+    )
+}
+
+/// After any thinking: the word that stands alone at the end (`Answer: Yes`), or else at the start (`No, it …`, not `No unit is …`).
+fn verdict(reply: &str) -> Option<bool> {
+    let said = reply.rsplit("</think>").next()?.trim().to_lowercase();
+    let of = |word: &str| match word.trim_matches(|c: char| !c.is_alphanumeric()) {
+        "yes" => Some(true),
+        "no" => Some(false),
+        _ => None,
+    };
+    of(said.rsplit(['\n', ':']).next()?).or_else(|| of(said.split(['\n', ',', '.']).next()?))
+}
+
+/// Why the judge, who can be reached, has no verdict on one response: a content filter, a reply in prose.
+struct Undecided(String);
+
+pub(super) struct Judge {
+    agent: ureq::Agent,
+    url: String,
+    model: String,
+    calls: usize,
+}
+
+impl Judge {
+    /// The judge that is named, if any, once it has told a right response from a wrong one.
+    pub fn tried(options: &JudgeOptions) -> anyhow::Result<Option<Self>> {
+        let Some((url, model)) = options.judge_url.as_ref().zip(options.judge_model.clone()) else { return Ok(None) };
+        ensure!(
+            url.starts_with("http://") || url.starts_with("https://"),
+            "--judge-url {url}: give it as http://HOST:PORT/v1, or with https"
+        );
+        quorum_cluster::tls::choose_provider();
+        let agent = ureq::Agent::config_builder().timeout_global(Some(CALL)).http_status_as_error(false).build().into();
+        let url = format!("{}/chat/completions", url.trim_end_matches('/').trim_end_matches("/chat/completions"));
+        let judge = Self { agent, url, model, calls: options.judge_calls.into() };
+        for (tail, right) in [("So there are five.", true), ("So there are six.", false)] {
+            let said = judge.ask(&prompt("What is 2 + 3?", "5", tail), 1)?.map_err(|Undecided(why)| anyhow!(why))?;
+            let called = if said { "right" } else { "wrong" };
+            ensure!(
+                said == right,
+                "--judge-model {} calls {tail:?} a {called} answer to 2 + 3: take a larger model",
+                judge.model
+            );
+        }
+        Ok(Some(judge))
+    }
+
+    /// Gives the answers their verdicts. A few may stay without one, which is said.
+    pub fn grade(self, questions: &[Record], answers: &mut [Answered]) -> anyhow::Result<()> {
+        let by_row: HashMap<u64, &Record> = questions.iter().map(|record| (record.row, record)).collect();
+        let of = |answered: &Answered| {
+            let (record, tail) = (by_row.get(&answered.row)?, answered.greedy_tail.as_ref()?);
+            Some((record.row, prompt(record.question.replace("<image>", "").trim(), record.answer.as_ref()?, tail)))
+        };
+        let (prompts, model) = (answers.iter().map(of).collect::<Vec<_>>(), self.model.clone());
+        quorum_cluster::logging::tell(&format!("{model} judges {} responses", prompts.len()));
+        let verdicts = unless_stopped(move || {
+            let failed = AtomicBool::new(false);
+            let one = |i: usize| {
+                // A question that could not be asked is wrong in every way.
+                let Some((row, prompt)) = prompts[i].as_ref().filter(|_| !failed.load(Ordering::Relaxed)) else {
+                    return Ok(Ok(false));
+                };
+                let said = self.ask(prompt, RETRIES).with_context(|| format!("row {row} is not judged"));
+                said.inspect_err(|_| failed.store(true, Ordering::Relaxed))
+            };
+            parallel(self.calls, prompts.len(), |panic| anyhow!(panic), one)
+        })?;
+        let undecided: Vec<_> =
+            answers.iter().zip(&verdicts).filter_map(|(a, v)| Some((a.row, v.as_ref().err()?))).collect();
+        if let Some((row, Undecided(why))) = undecided.first() {
+            let said = format!("no verdict on {} of {} responses; row {row}: {why}", undecided.len(), answers.len());
+            ensure!(undecided.len() * UNDECIDED <= answers.len(), "{said}; take another --judge-model");
+            quorum_cluster::logging::tell(&format!("{said}; the rules grade these"));
+        }
+        for (answered, verdict) in answers.iter_mut().zip(verdicts) {
+            (answered.judged, answered.judge) = (verdict.ok(), Some(model.clone()));
+        }
+        Ok(())
+    }
+
+    fn ask(&self, prompt: &str, retries: u32) -> anyhow::Result<Result<bool, Undecided>> {
+        let (url, mut answer) = (&self.url, self.post(prompt));
+        for retry in 0..retries {
+            if !matches!(answer, Err(_) | Ok((408 | 429 | 500.., _))) {
+                break;
+            }
+            std::thread::sleep(Duration::from_secs(1 << retry));
+            answer = self.post(prompt);
+        }
+        let (status, body) =
+            answer.map_err(|error| anyhow!("judge at {url} does not answer ({error}); check --judge-url"))?;
+        let reply = serde_json::from_str::<Value>(&body).unwrap_or_default();
+        let reply = reply["choices"][0]["message"]["content"].as_str();
+        let said = format!("judge at {url} answers {status} `{}`", printable(reply.unwrap_or(&body), 300));
+        match status {
+            200 | 400 => Ok(reply.and_then(verdict).ok_or_else(|| Undecided(format!("{said}, neither Yes nor No")))),
+            401 | 403 => bail!("{said}; check {KEY}"),
+            _ => bail!("{said}; check --judge-url and --judge-model"),
+        }
+    }
+
+    /// Status and body.
+    fn post(&self, prompt: &str) -> Result<(u16, String), ureq::Error> {
+        let mut request = self.agent.post(&self.url).content_type("application/json");
+        if let Ok(key) = std::env::var(KEY) {
+            request = request.header("authorization", format!("Bearer {}", key.trim()));
+        }
+        let body =
+            json!({ "model": self.model, "temperature": 0, "messages": [{ "role": "user", "content": prompt }] });
+        let mut answer = request.send(body.to_string())?;
+        Ok((answer.status().as_u16(), answer.body_mut().read_to_string()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_verdict_is_a_whole_word() {
+        for yes in
+            ["Yes", " **yes.**", "Yes, no doubt", "<think>No…</think>\n\nYes", "No unit, but equal.\nAnswer: Yes."]
+        {
+            assert_eq!(verdict(yes), Some(true), "{yes}");
+        }
+        assert_eq!(
+            ["No.", "", "No doubt", "Yesterday", "It says yes"].map(verdict),
+            [Some(false), None, None, None, None]
+        );
+    }
+
+    #[test]
+    fn the_prompt_is_the_published_one() {
+        assert!(include_str!("../../../../docs/evaluation.md").contains(&prompt("{question}", "{label}", "{tail}")));
+    }
+}

@@ -1,0 +1,115 @@
+//! `coordinator eval --judge-url` against a scripted OpenAI-compatible server.
+
+#![allow(clippy::unwrap_used)]
+
+use quorum_tests::coordinator;
+use serde_json::{Value, json};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::path::Path;
+
+/// Serves `reply(prompt)` to who has the key, and is too busy for the fourth call; its address.
+fn judge(reply: fn(&str) -> &'static str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/v1", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for (n, stream) in listener.incoming().enumerate() {
+            let mut stream = BufReader::new(stream.unwrap());
+            let head: Vec<String> =
+                (&mut stream).lines().map(|l| l.unwrap().to_lowercase()).take_while(|l| !l.is_empty()).collect();
+            let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap();
+            let asked: Value = serde_json::from_reader((&mut stream).take(length)).unwrap();
+            assert!(
+                head[0].starts_with("post /v1/chat/completions ")
+                    && asked["model"] == "wise"
+                    && asked["temperature"] == 0
+            );
+            let status = match head.contains(&"authorization: bearer secret".to_owned()) {
+                false => 401,
+                true if n == 3 => 429,
+                true => 200,
+            };
+            let body = json!({"choices": [{"message": {"content": reply(asked["messages"][0]["content"].as_str().unwrap())}}]}).to_string();
+            write!(
+                stream.get_mut(),
+                "HTTP/1.1 {status} X\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
+                body.len()
+            )
+            .unwrap();
+        }
+    });
+    url
+}
+
+/// Whether it succeeds, its figures and what it says.
+fn eval(dir: &Path, url: &str, key: &str, more: &[&str]) -> (bool, Value, String) {
+    let lines: String =
+        (0..10).map(|i| format!("{{\"question\": \"Which is {i}?\", \"answer\": \"label {i}\"}}\n")).collect();
+    std::fs::write(dir.join("test.jsonl"), lines).unwrap();
+    let mut command = coordinator(&[
+        "--config",
+        "tests/configs/small.toml",
+        "--set",
+        "eval.questions=10",
+        "eval",
+        "--json",
+        "--judge-model",
+        "wise",
+        "--judge-url",
+        url,
+    ]);
+    command
+        .arg("--test")
+        .arg(dir.join("test.jsonl"))
+        .args(more)
+        .env("QUORUM_JUDGE_KEY", key)
+        .env("NO_PROXY", "127.0.0.1");
+    let out = command.output().unwrap();
+    (
+        out.status.success(),
+        serde_json::from_slice(&out.stdout).unwrap_or_default(),
+        String::from_utf8_lossy(&out.stderr).into(),
+    )
+}
+
+fn likes_one(prompt: &str) -> &'static str {
+    if prompt.contains("Which is 9?") {
+        "Hard to say"
+    } else if prompt.contains("are five") || prompt.contains("Which is 2?\n\nReference answer:\nlabel 2\n") {
+        "Yes."
+    } else {
+        "No"
+    }
+}
+
+#[test]
+fn the_judge_adds_a_figure_and_its_failure_loses_none() {
+    let dir = tempfile::tempdir().unwrap();
+    let [unjudged, judged] = ["a.jsonl", "b.jsonl"].map(|name| dir.path().join(name).display().to_string());
+    let rambles = judge(|prompt| if prompt.contains("Which is") { "Perhaps" } else { likes_one(prompt) });
+    let (ok, seen, said) = eval(dir.path(), &rambles, "secret", &["--to", &unjudged]);
+    assert!(!ok && said.contains("10 of 10") && said.contains("Perhaps"), "{said}");
+    assert!(seen["all"]["figures"]["greedy"]["mean"] == 0.0 && seen["all"]["figures"]["judged"].is_null(), "{seen}");
+
+    let (ok, seen, said) = eval(dir.path(), &judge(likes_one), "secret", &["--to", &judged, "--against", &unjudged]);
+    assert!(ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && said.contains("1 of 10"), "{seen} {said}");
+    assert!(seen["change"]["figures"]["judged"].is_null() && seen["change"]["n"] == 10, "{seen}");
+    for line in std::fs::read_to_string(judged).unwrap().lines().filter(|line| !line.contains("\"row\":9")) {
+        let line: Value = serde_json::from_str(line).unwrap();
+        assert!(line["judged"] == (line["row"] == 2) && line["greedy_tail"].is_string(), "{line}");
+    }
+}
+
+#[test]
+fn a_judge_of_no_use_is_refused_before_anything_is_sampled() {
+    let dir = tempfile::tempdir().unwrap();
+    for (url, key, word) in [
+        (judge(|_| "Yes"), "secret", "take a larger model"),
+        (judge(likes_one), "guess", "QUORUM_JUDGE_KEY"),
+        ("https://127.0.0.1:1/v1".into(), "secret", "does not answer"),
+        ("localhost:8000".into(), "secret", "http://HOST"),
+    ] {
+        let (ok, seen, said) = eval(dir.path(), &url, key, &[]);
+        assert!(!ok && seen.is_null() && said.contains(word), "{word}: {said}");
+    }
+}
