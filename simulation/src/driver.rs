@@ -6,7 +6,7 @@ use crate::{disk, hosts};
 use anyhow::{Context, anyhow, bail, ensure};
 use quorum_coordinator::ledger::Ledger;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,6 +15,9 @@ const TICK: Duration = Duration::from_millis(20);
 const HANG: Duration = Duration::from_secs(30);
 /// Longest run: one that replays for ever makes progress, too.
 const LONGEST: Duration = Duration::from_secs(7200);
+
+/// What a run leaves that must not depend on faults, each part with its name.
+type EndState = [(&'static str, String); 4];
 
 /// Figures of a run that kept every promise.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -38,14 +41,13 @@ pub struct Figures {
 pub fn judge(scenario: &Scenario) -> anyhow::Result<Figures> {
     let (wanted, _) = run(&scenario.undisturbed()).context("without any fault")?;
     let (found, figures) = run(scenario)?;
-    for name in wanted.keys().chain(found.keys()) {
-        let (wanted, found) = (wanted.get(name), found.get(name));
+    for ((name, wanted), (_, found)) in wanted.iter().zip(&found) {
         ensure!(wanted == found, "D4: {name} is not that of the undisturbed run:\n{found:?}\n{wanted:?}");
     }
     Ok(figures)
 }
 
-fn run(scenario: &Scenario) -> anyhow::Result<(BTreeMap<&'static str, String>, Figures)> {
+fn run(scenario: &Scenario) -> anyhow::Result<(EndState, Figures)> {
     // In memory where there is such a place: the disk that counts is simulated.
     let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
     hosts::write_data(scenario, dir.path())?;
@@ -59,7 +61,7 @@ fn run(scenario: &Scenario) -> anyhow::Result<(BTreeMap<&'static str, String>, F
         ("the count of samples", ledger.samples.to_string()),
         ("metrics.jsonl", std::fs::read_to_string(dir.path().join("run/metrics.jsonl"))?),
     ];
-    Ok((left.into(), figures))
+    Ok((left, figures))
 }
 
 struct Driver<'a> {

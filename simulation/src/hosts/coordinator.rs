@@ -100,7 +100,7 @@ async fn resume(dir: &RunDir) -> anyhow::Result<(Ledger, Recovery)> {
     let recovery = recover(&history, None)?;
     dir.rewrite_metrics(&history.steps)?;
     dir.remove_unnamed_checkpoints(&recovery.checkpoints);
-    let uncommitted = dir.checkpoint(&super::learner::checkpoint_name(history.steps.len() as u64 + 1));
+    let uncommitted = dir.checkpoint(&quorum_learner::checkpoint::name_of(history.steps.len() as u64 + 1));
     ensure!(!uncommitted.exists(), "INV-10: the checkpoint of an uncommitted step is still there");
     Ok((ledger, recovery))
 }

@@ -7,9 +7,9 @@ use crate::world::{work, world};
 use anyhow::{Context, ensure};
 use quorum_cluster::member::{ClientError, Heartbeat, Pulse, Session};
 use quorum_core::digest::{f32_from_le, f32_to_le, slab_digest};
-use quorum_learner::LearnerError;
 use quorum_learner::connection::poll_batch;
 use quorum_learner::publish::publish;
+use quorum_learner::{LearnerError, checkpoint};
 use quorum_proto::v1::{self, BatchState, Role};
 use std::path::Path;
 use std::sync::Arc;
@@ -17,10 +17,6 @@ use std::time::Duration;
 
 const STEP: Duration = Duration::from_millis(400);
 const COMMIT: Duration = Duration::from_secs(60);
-
-pub fn checkpoint_name(version: u64) -> String {
-    format!("step-{version:06}")
-}
 
 pub async fn run() -> anyhow::Result<()> {
     world(|w| w.history.versions.insert(0, start_weights()));
@@ -61,7 +57,7 @@ async fn steps(session: &Session) -> anyhow::Result<()> {
         weights = train(&weights, &items);
         world(|w| w.history.learned((&head, &items), &weights, &session.config))?;
         step += 1;
-        let checkpoint = if head.checkpoint { checkpoint_name(step) } else { String::new() };
+        let checkpoint = if head.checkpoint { checkpoint::name_of(step) } else { String::new() };
         if head.checkpoint {
             std::fs::create_dir_all(checkpoints.join(&checkpoint))?;
             std::fs::write(checkpoints.join(&checkpoint).join("slab"), f32_to_le(&weights))?;
