@@ -2,7 +2,7 @@
 
 #[cfg(feature = "candle")]
 use crate::candle::Call;
-use crate::cpu::generate::generate;
+use crate::cpu::generate::{Decoder, Rollout};
 use crate::cpu::head::Policy;
 use crate::cpu::pool::Pool;
 use crate::cpu::store::Filler;
@@ -126,18 +126,44 @@ impl Engine {
         groups: &[GenRequest],
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<Vec<Vec<Sample>>, EngineError> {
-        let plan = &*self.plan;
+        #[cfg(feature = "candle")]
+        if let Backend::Candle(backend) = &self.backend {
+            let (policies, last) = self.check_requests(groups)?;
+            return backend.generate(self, weights, groups, &policies, last, cancel);
+        }
+        let mut decoder = self.decoder(weights)?;
+        let mut rollouts = decoder.prefill(groups, cancel)?;
+        while !rollouts.iter().all(Rollout::is_done) {
+            decoder.advance(&mut rollouts, cancel)?;
+        }
+        Ok(rollouts.into_iter().map(Rollout::into_samples).collect())
+    }
+
+    /// Whether prompts can join a batch that is under way ([`Engine::decoder`]): on `cpu`.
+    pub fn batches_continuously(&self) -> bool {
+        matches!(self.backend, Backend::Cpu)
+    }
+
+    /// [`Engine::generate`] token by token, with the same bits, for callers who bring new prompts while others are decoded.
+    ///
+    /// # Errors
+    /// A slab of another length, or a device that takes whole batches only.
+    pub fn decoder<'a>(&'a self, weights: &'a [f32]) -> Result<Decoder<'a>, EngineError> {
+        if !self.batches_continuously() {
+            return Err(EngineError::Request("this device decodes whole batches only".into()));
+        }
+        Decoder::new(self, weights)
+    }
+
+    /// Checks all requests; returns their policies and the largest position.
+    pub(crate) fn check_requests(&self, groups: &[GenRequest]) -> Result<(Vec<Policy>, i32), EngineError> {
         let mut last = 0;
         for g in groups {
             check(&g.sampling)?;
-            last = last.max(check_prompt(plan, g.prompt, g.sampling.max_new_tokens as usize)?);
+            last = last.max(check_prompt(&self.plan, g.prompt, g.sampling.max_new_tokens as usize)?);
         }
-        let policies = groups.iter().map(|g| Policy::new(&g.policy, plan.head.n_out)).collect::<Result<Vec<_>, _>>()?;
-        #[cfg(feature = "candle")]
-        if let Backend::Candle(backend) = &self.backend {
-            return backend.generate(self, weights, groups, &policies, last, cancel);
-        }
-        generate((plan, &self.pool, self.threads), weights, groups, policies, last, cancel)
+        let policies = groups.iter().map(|g| Policy::new(&g.policy, self.plan.head.n_out));
+        Ok((policies.collect::<Result<_, _>>()?, last))
     }
 
     /// Log-prob, entropy and self-certainty of given completions: the training forward, no gradient. Bit for bit what [`Engine::generate`] reports.

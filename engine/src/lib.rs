@@ -25,6 +25,7 @@ mod trainer;
 mod types;
 
 pub use alloc::tune_allocator;
+pub use cpu::generate::{Decoder, Rollout};
 pub use cpu::kv::kv_usage_ratio;
 pub use cpu::optim::SquareSum;
 pub use device::{Device, Devices};

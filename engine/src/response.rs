@@ -1,12 +1,13 @@
 //! Responses in the making: whichever backend draws the tokens, they are booked alike.
 
-use crate::types::{GenRequest, Sample};
+use crate::types::Sample;
 use quorum_core::seed::{SampleKey, Stream};
-use quorum_core::types::Finish;
+use quorum_core::types::{Finish, Sampling};
 
 /// One response.
 pub struct Row {
     /// Its prompt's place in the request.
+    #[cfg_attr(not(feature = "candle"), allow(dead_code))]
     pub group: usize,
     pub tokens: Vec<u32>,
     pub finish: Option<Finish>,
@@ -24,24 +25,20 @@ impl Row {
         self.stream.uniform(self.tokens.len() as u64)
     }
 
-    /// Books a drawn token. `of`: the row's group.
-    pub fn push(&mut self, of: &GenRequest, token: u32, logprob: f32) {
+    /// Books a drawn token; one of `stop` ends the response.
+    pub fn push(&mut self, stop: &[u32], sampling: &Sampling, token: u32, logprob: f32) {
         self.tokens.push(token);
         self.logprobs.push(logprob);
-        if of.policy.stop.contains(&token) {
+        if stop.contains(&token) {
             self.finish = Some(Finish::Stop);
-        } else if self.tokens.len() >= of.sampling.max_new_tokens as usize {
+        } else if self.tokens.len() >= sampling.max_new_tokens as usize {
             self.finish = Some(Finish::Length);
         }
     }
 }
 
-/// The samples of every group, from rows in the order of groups and keys.
-pub fn samples(groups: &[GenRequest], rows: impl IntoIterator<Item = Row>) -> Vec<Vec<Sample>> {
-    let mut out: Vec<Vec<Sample>> = groups.iter().map(|g| Vec::with_capacity(g.samples.len())).collect();
-    for row in rows {
-        let finish = row.finish.unwrap_or(Finish::Length);
-        out[row.group].push(Sample { tokens: row.tokens, logprobs: row.logprobs, finish });
+impl From<Row> for Sample {
+    fn from(row: Row) -> Self {
+        Self { tokens: row.tokens, logprobs: row.logprobs, finish: row.finish.unwrap_or(Finish::Length) }
     }
-    out
 }

@@ -6,7 +6,7 @@ mod common;
 
 use common::{Model, bits, model, model_of};
 use quorum_core::types::Finish;
-use quorum_engine::{AdamW, EngineError, GenRequest, PackScores, Sample, Trainer};
+use quorum_engine::{AdamW, EngineError, GenRequest, PackScores, Rollout, Sample, Trainer};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 fn logprobs(samples: &[Vec<Sample>]) -> Vec<Vec<u32>> {
@@ -60,6 +60,30 @@ fn samples_depend_on_nothing_else(m: &Model) {
     }
     let distinct: std::collections::HashSet<_> = together[2].iter().map(|s| &s.tokens).collect();
     assert!(distinct.len() > 1, "samples of a group must differ");
+}
+
+#[test]
+fn prompts_that_join_a_batch_under_way_get_the_same_bits() {
+    for (name, threads) in SHAPES.into_iter().zip([1, 2, 3, 1]) {
+        let m = model_of(name);
+        // Beyond two doublings of a row's keys and values.
+        let mut groups = [m.request(0, 3, 150), m.request(1, 2, 1), m.request(2, 5, 66), m.request(1, 2, 65)];
+        groups.iter_mut().for_each(|g| g.policy.stop.clear());
+        let engine = m.engine(threads);
+        let (mut decoder, mut rollouts) = (engine.decoder(&m.weights).unwrap(), Vec::new());
+        for group in groups.chunks(1) {
+            rollouts.extend(decoder.prefill(group, &|| false).unwrap());
+            (0..3).for_each(|_| decoder.advance(&mut rollouts, &|| false).unwrap());
+        }
+        assert_eq!([rollouts[0].reserved(), rollouts[1].reserved()], [groups[0].prompt.ids.len() + 3 * 150, 0]);
+        while !rollouts.iter().all(Rollout::is_done) {
+            decoder.advance(&mut rollouts, &|| false).unwrap();
+        }
+        let samples: Vec<_> = rollouts.into_iter().map(Rollout::into_samples).collect();
+        assert_eq!(samples, m.generate(1, &groups), "{name}");
+        let scores = engine.score(&m.weights, &m.packs(&groups, &samples), &m.policy()).unwrap();
+        assert_eq!(bits(scores.iter().flat_map(|s| &s.logprobs)), logprobs(&samples), "{name}");
+    }
 }
 
 #[test]

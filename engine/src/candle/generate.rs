@@ -11,7 +11,7 @@ use crate::cpu::kv::KvCount;
 use crate::error::EngineError;
 use crate::plan::batch::TokenBatch;
 use crate::plan::rope_table::RopeTable;
-use crate::response::{Row, samples};
+use crate::response::Row;
 use crate::schedule::prompts_within;
 use crate::types::{GenRequest, Sample};
 use candle_core::Tensor;
@@ -54,7 +54,8 @@ impl OnDevice<'_> {
             self.first_tokens(job, &policies, &Tensor::cat(&last, 0)?, &mut rows)?;
             self.decode(job, &policies, prompts, &mut rows)?;
         }
-        Ok(samples(job.groups, rows))
+        let mut samples = rows.into_iter().map(Sample::from);
+        Ok(job.groups.iter().map(|g| samples.by_ref().take(g.samples.len()).collect()).collect())
     }
 
     /// All shards stop at the same place.
@@ -113,7 +114,7 @@ impl OnDevice<'_> {
         let drawn = self.share(|| self.draw(job, policies, x, from, alive, rows))?;
         for (&i, &(token, logprob)) in alive.iter().zip(&*drawn) {
             let group = &job.groups[rows[i].group];
-            rows[i].push(group, token, logprob);
+            rows[i].push(&group.policy.stop, &group.sampling, token, logprob);
         }
         Ok(())
     }

@@ -94,12 +94,13 @@ fn decoding_a_row_is_the_packed_forward_bit_for_bit() {
     let (att, _) = forward(&p, rows, &qkv);
     let mut kv = crate::cpu::kv::PrefixKv::default();
     kv.push(HEADS, 37, &qkv, ld);
-    let mut own = crate::cpu::kv::OwnKv::new(HEADS, 1, 3, 50);
+    let mut own = [(); 3].map(|()| crate::cpu::kv::OwnKv::new(HEADS, 1, 50));
     for t in 0..50 {
         let at = |b: usize| p.branches[b].start + t;
         let q: Vec<f32> = (0..3).flat_map(|b| qkv[at(b) * ld..(at(b) + 1) * ld].to_vec()).collect();
         for b in 0..3 {
-            own.append(0, b, t, &q[b * ld..]);
+            own[b].push();
+            own[b].set(0, &q[b * ld..]);
         }
         let mut o = vec![0.0; 3 * 48];
         attend_step(
@@ -108,7 +109,7 @@ fn decoding_a_row_is_the_packed_forward_bit_for_bit() {
             3,
             HEADS,
             |g| kv.segment(HEADS, 0, g),
-            |r, g| own.segment(0, r, g, t + 1),
+            |r, g| own[r].segment(0, g),
             &mut Vec::new(),
             &mut o,
             48,
@@ -157,10 +158,11 @@ fn a_single_row_decodes_like_many() {
     let (att, _) = forward(&p, rows, &qkv);
     let mut kv = crate::cpu::kv::PrefixKv::default();
     kv.push(HEADS, 40, &qkv, ld);
-    let mut own = crate::cpu::kv::OwnKv::new(HEADS, 1, 1, 7);
+    let mut own = crate::cpu::kv::OwnKv::new(HEADS, 1, 7);
     for t in 0..7 {
         let q = &qkv[(40 + t) * ld..(41 + t) * ld];
-        own.append(0, 0, t, q);
+        own.push();
+        own.set(0, q);
         let mut o = vec![0.0; 48];
         attend_step(
             q,
@@ -168,7 +170,7 @@ fn a_single_row_decodes_like_many() {
             1,
             HEADS,
             |g| kv.segment(HEADS, 0, g),
-            |r, g| own.segment(0, r, g, t + 1),
+            |_, g| own.segment(0, g),
             &mut Vec::new(),
             &mut o,
             48,

@@ -75,57 +75,82 @@ impl PrefixKv {
     }
 }
 
-/// Keys and values of the tokens that rows generated, in slots of equal capacity.
+/// Tokens that a response has room for at first.
+const PAGE: usize = 64;
+
+/// Keys and values of the tokens that one row generated. Its room is one page at first and doubles up to the longest response, so memory follows what is sampled.
 pub struct OwnKv {
     heads: Heads,
+    layers: usize,
+    /// Tokens: stored, room for them now, and at most.
+    len: usize,
     capacity: usize,
-    layers: Vec<Vec<f32>>,
+    limit: usize,
+    /// Keys, then values, of each kv head of each layer.
+    store: Vec<f32>,
     count: KvCount,
 }
 
 impl OwnKv {
-    /// Room for `tokens` tokens in each of `slots` rows.
-    pub fn new(heads: Heads, layers: usize, slots: usize, tokens: usize) -> Self {
-        let capacity = padded(tokens.max(1));
-        let per_slot = heads.kv_heads * capacity * (heads.hd + padded(heads.hd));
-        let layers = (0..layers).map(|_| vec![0.0; slots * per_slot]).collect();
-        Self { heads, capacity, layers, count: KvCount::new(slots * tokens) }
+    /// For up to `limit` tokens. Nothing is allocated yet.
+    pub fn new(heads: Heads, layers: usize, limit: usize) -> Self {
+        Self { heads, layers, len: 0, capacity: 0, limit, store: Vec::new(), count: KvCount::new(limit) }
     }
 
-    fn place(&self, slot: usize, g: usize) -> (usize, usize) {
-        let (ks, vs) = (self.capacity * self.heads.hd, self.capacity * padded(self.heads.hd));
-        let at = (slot * self.heads.kv_heads + g) * (ks + vs);
-        (at, at + ks)
-    }
-
-    /// Stores key and value number `t` of a row from its q|k|v.
-    pub fn append(&mut self, layer: usize, slot: usize, t: usize, qkv: &[f32]) {
-        let Heads { heads, kv_heads, hd } = self.heads;
-        if layer == 0 {
-            self.count.add(1);
+    /// Makes room for one more token, which [`Self::set`] stores layer by layer; returns its number.
+    pub fn push(&mut self) -> usize {
+        if self.len == self.capacity {
+            self.grow((2 * self.capacity).max(PAGE).min(padded(self.limit)));
         }
+        self.count.add(1);
+        self.len += 1;
+        self.len - 1
+    }
+
+    fn grow(&mut self, capacity: usize) {
+        let (hd, before) = (self.heads.hd, std::mem::replace(&mut self.capacity, capacity));
+        let token = hd + padded(hd);
+        let old = std::mem::replace(&mut self.store, vec![0.0; self.layers * self.heads.kv_heads * capacity * token]);
+        if before == 0 {
+            return;
+        }
+        for (from, to) in old.chunks_exact(before * token).zip(self.store.chunks_exact_mut(capacity * token)) {
+            let ((keys, values), (to_keys, to_values)) = (from.split_at(before * hd), to.split_at_mut(capacity * hd));
+            to_keys[..keys.len()].copy_from_slice(keys);
+            for (from, to) in values.chunks_exact(before * NR).zip(to_values.chunks_exact_mut(capacity * NR)) {
+                to[..from.len()].copy_from_slice(from);
+            }
+        }
+    }
+
+    /// Where keys and values of a kv head begin, and where they end.
+    fn place(&self, layer: usize, g: usize) -> (usize, usize, usize) {
+        let (ks, vs) = (self.capacity * self.heads.hd, self.capacity * padded(self.heads.hd));
+        let at = (layer * self.heads.kv_heads + g) * (ks + vs);
+        (at, at + ks, at + ks + vs)
+    }
+
+    /// Stores key and value of the newest token from its q|k|v.
+    pub fn set(&mut self, layer: usize, qkv: &[f32]) {
+        let (Heads { heads, kv_heads, hd }, t) = (self.heads, self.len - 1);
         for g in 0..kv_heads {
-            let (k_at, v_at) = self.place(slot, g);
+            let (k_at, v_at, _) = self.place(layer, g);
             let key = &qkv[(heads + g) * hd..][..hd];
             let value = &qkv[(heads + kv_heads + g) * hd..][..hd];
-            let capacity = self.capacity;
-            let store = &mut self.layers[layer];
-            let panel = k_at + (t / NR) * hd * NR + t % NR;
-            for (i, &x) in key.iter().enumerate() {
-                store[panel + i * NR] = x;
+            let panel = &mut self.store[k_at + (t / NR) * hd * NR..][..hd * NR];
+            for (line, &x) in panel.chunks_exact_mut(NR).zip(key) {
+                line[t % NR] = x;
             }
             for (p, part) in value.chunks(NR).enumerate() {
-                store[v_at + (p * capacity + t) * NR..][..part.len()].copy_from_slice(part);
+                self.store[v_at + (p * self.capacity + t) * NR..][..part.len()].copy_from_slice(part);
             }
         }
     }
 
-    /// The first `len` tokens of a row.
-    pub fn segment(&self, layer: usize, slot: usize, g: usize, len: usize) -> Segment<'_> {
-        let (k, v) = self.place(slot, g);
-        let store = &self.layers[layer];
-        let end = k + self.capacity * (self.heads.hd + padded(self.heads.hd));
-        let values = Panels { data: Values::F32(&store[v..end]), stride: self.capacity * NR };
-        Segment { k: Panels::new(&store[k..v], self.heads.hd), v: values, len, first: None }
+    /// All tokens of one layer and kv head.
+    pub fn segment(&self, layer: usize, g: usize) -> Segment<'_> {
+        let (k, v, end) = self.place(layer, g);
+        let values = Panels { data: Values::F32(&self.store[v..end]), stride: self.capacity * NR };
+        Segment { k: Panels::new(&self.store[k..v], self.heads.hd), v: values, len: self.len, first: None }
     }
 }

@@ -14,6 +14,7 @@ pub mod norm;
 pub mod optim;
 pub mod pool;
 mod qk_norm;
+pub mod step;
 pub mod store;
 pub mod tape;
 pub mod vision;

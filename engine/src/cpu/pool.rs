@@ -45,7 +45,7 @@ pub struct Pool {
 }
 
 /// A poisoned lock only means that some thread panicked while holding a cache; every cache is valid at every moment.
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
+pub fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
     m.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
