@@ -65,7 +65,8 @@ catalogue! {
     gauge CHECKPOINT_LAST_SUCCESS_TIMESTAMP_SECONDS: "quorum_checkpoint_last_success_timestamp_seconds" [] "s" "Unix time of the last committed checkpoint.";
     gauge CHECKPOINT_SIZE_BYTES: "quorum_checkpoint_size_bytes" [] "B" "Size of the last committed checkpoint.";
     counter CHECKPOINT_FAILURES: "quorum_checkpoint_failures_total" ["reason"] "1" "Checkpoints that could not be written (enospc, io) or read again (verify).";
-    gauge LEARNER_ROLLOUT_MISMATCH_NATS: "quorum_learner_rollout_mismatch_nats" [] "nat" "Largest absolute difference between rollout and learner log-probs of the step; 0 on CPU, NaN where nothing was compared.";
+    gauge LEARNER_ROLLOUT_MISMATCH_NATS: "quorum_learner_rollout_mismatch_nats" ["stat"] "nat" "Absolute difference between rollout and learner log-probs over the tokens of the step: mean, p99 (rounded up to a power of two) and max; 0 on CPU, NaN where nothing was compared.";
+    gauge LEARNER_ROLLOUT_KL_NATS: "quorum_learner_rollout_kl_nats" [] "nat" "KL divergence of the sampler from the learner's policy, mean over the tokens of the step (k3).";
     gauge LEARNER_ROLLOUT_MISMATCH_BOUND_NATS: "quorum_learner_rollout_mismatch_bound_nats" [] "nat" "learner.max_mismatch_nats: a larger difference is reported.";
     gauge VOTE_BLIND_AGREEMENT_RATIO: "quorum_vote_blind_agreement_ratio" ["dataset"] "ratio" "Share of sampled prompts whose majority is the same without the image.";
     gauge EVAL_ACCURACY_RATIO: "quorum_eval_accuracy_ratio" ["dataset", "mode"] "ratio" "Held-out accuracy by mode (greedy, mean, vote).";

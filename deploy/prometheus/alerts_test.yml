@@ -454,6 +454,31 @@ tests:
       - eval_time: 10m
         alertname: RolloutMismatch
         exp_alerts: []
+  - name: RolloutOffPolicy fires
+    interval: 1m
+    input_series:
+      - series: 'quorum_learner_rollout_kl_nats{job="quorum",role="learner"}'
+        values: '0.016x20'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: RolloutOffPolicy
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: quorum
+            exp_annotations:
+              summary: "The sampler is 0.016 nats a token from the learner's policy"
+              description: "Above 0.015 nats a token, importance weights are no small correction any more."
+              runbook: docs/runbook.md#rolloutoffpolicy
+  - name: RolloutOffPolicy is silent
+    interval: 1m
+    input_series:
+      - series: 'quorum_learner_rollout_kl_nats{job="quorum",role="learner"}'
+        values: '0.014x20'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: RolloutOffPolicy
+        exp_alerts: []
   - name: WorkerFlapping fires
     interval: 1m
     input_series:

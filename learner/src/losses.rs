@@ -1,6 +1,6 @@
 //! Losses of a gradient batch, pack by pack: what ranks tell each other, so that each adds them up in the order of one rank.
 
-use crate::mismatch;
+use crate::mismatch::{self, BUCKETS, Spread};
 use quorum_core::objective::Stats;
 
 /// What one pack adds to the losses.
@@ -12,8 +12,8 @@ pub struct PackLosses {
     pub entropy: f64,
     /// Largest |worker's log-prob − ours|, nats; none where nothing was compared.
     pub mismatch: Option<f64>,
-    /// Σ |worker's log-prob − ours| over the tokens, nats.
-    pub apart: f64,
+    /// The same of all its tokens.
+    pub apart: Spread,
 }
 
 /// What one sequence adds.
@@ -35,8 +35,8 @@ pub struct BatchLosses {
     pub entropy_sum: f64,
     /// Largest |worker's log-prob − ours|, nats; none where nothing was compared.
     pub mismatch: Option<f64>,
-    /// Σ of the same over all tokens, nats.
-    pub apart: f64,
+    /// The same of all tokens.
+    pub apart: Spread,
     /// Groups in which it is beyond the bound.
     pub mismatched: u64,
 }
@@ -52,7 +52,7 @@ impl BatchLosses {
                 out.stats.merge(&part.stats);
             }
             out.entropy_sum += pack.entropy;
-            out.apart += pack.apart;
+            out.apart.merge(&pack.apart);
             out.mismatch = mismatch::larger(out.mismatch, pack.mismatch);
         }
         out
@@ -61,14 +61,16 @@ impl BatchLosses {
 
 /// Words of one sequence, and of a pack besides its sequences.
 const SEQUENCE: usize = 10;
-const PACK: usize = 4;
+const PACK: usize = 5 + BUCKETS;
 
 /// Packs as bytes, bit for bit.
 pub fn to_bytes(packs: &[PackLosses]) -> Vec<u8> {
     let mut words: Vec<u64> = Vec::new();
     for pack in packs {
         let mismatch = pack.mismatch.unwrap_or(f64::NAN).to_bits();
-        words.extend([pack.sequences.len() as u64, pack.entropy.to_bits(), mismatch, pack.apart.to_bits()]);
+        words.extend([pack.sequences.len() as u64, pack.entropy.to_bits(), mismatch]);
+        words.extend([pack.apart.sum.to_bits(), pack.apart.kl.to_bits()]);
+        words.extend(pack.apart.counts);
         for SequencePart { policy, kl, stats } in &pack.sequences {
             words.extend([policy.to_bits(), kl.to_bits(), stats.sequences, stats.tokens]);
             words.extend([stats.clipped_low, stats.clipped_high, stats.clipped_dual]);
@@ -85,11 +87,12 @@ pub fn from_bytes(bytes: &[u8]) -> Option<Vec<PackLosses>> {
     let mut rest = words.as_slice();
     let mut packs = Vec::new();
     while !rest.is_empty() {
-        let (&[count, entropy, mismatch, apart], tail) = rest.split_first_chunk::<PACK>()?;
+        let (&[count, entropy, mismatch, sum, kl, counts @ ..], tail) = rest.split_first_chunk::<PACK>()?;
         let (own, tail) = tail.split_at_checked(usize::try_from(count).ok()?.checked_mul(SEQUENCE)?)?;
         let sequences = own.as_chunks::<SEQUENCE>().0.iter().map(sequence).collect();
         let mismatch = Some(f64::from_bits(mismatch)).filter(|nats| !nats.is_nan());
-        let (entropy, apart) = (f64::from_bits(entropy), f64::from_bits(apart));
+        let (entropy, apart) =
+            (f64::from_bits(entropy), Spread { sum: f64::from_bits(sum), kl: f64::from_bits(kl), counts });
         packs.push(PackLosses { sequences, entropy, mismatch, apart });
         rest = tail;
     }
@@ -123,10 +126,11 @@ mod tests {
             kl: f64::NAN,
             stats: Stats { sequences: 1, tokens: 7, ratio_max: x, kl_sum: 0.1 * x, ..Stats::default() },
         };
+        let apart = Spread { sum: 1.5, kl: 0.25, counts: std::array::from_fn(|i| i as u64) };
         let packs = [
-            PackLosses { sequences: vec![part(0.1), part(1e-300)], entropy: 0.7, mismatch: Some(1.0), apart: 1.5 },
+            PackLosses { sequences: vec![part(0.1), part(1e-300)], entropy: 0.7, mismatch: Some(1.0), apart },
             PackLosses::default(),
-            PackLosses { sequences: vec![part(-0.0)], entropy: f64::INFINITY, mismatch: Some(0.0), apart: 0.0 },
+            PackLosses { sequences: vec![part(-0.0)], entropy: f64::INFINITY, mismatch: Some(0.0), apart },
         ];
         let bytes = to_bytes(&packs);
         assert_eq!(to_bytes(&from_bytes(&bytes).unwrap()), bytes);
@@ -136,6 +140,6 @@ mod tests {
             let whole = from_bytes(&bytes[..cut]).is_none_or(|packs| packs.len() < 3);
             assert!(whole, "{cut}");
         }
-        assert_eq!(from_bytes(&[0xff; 24]), None);
+        assert_eq!(from_bytes(&[0xff; 8 * PACK]), None);
     }
 }

@@ -76,7 +76,7 @@ impl StepRecord {
             self.sums.kl += losses.kl;
             self.sums.stats.merge(&losses.stats);
             self.sums.entropy_sum += losses.entropy_sum;
-            self.sums.apart += losses.apart;
+            self.sums.apart.merge(&losses.apart);
             self.updates += 1;
             self.grad_norm += stats.grad_norm;
             self.clipped += u64::from(stats.clipped);
@@ -97,6 +97,7 @@ impl StepRecord {
         let per = |sum: f64, n: u64| if n == 0 { f64::NAN } else { sum / n as f64 };
         let trained = |value: f64| if stats.tokens == 0 { f64::NAN } else { value };
         let kl = |value: f64| if self.reference { trained(value) } else { f64::NAN };
+        let compared = |sum: f64| self.mismatch.map_or(f64::NAN, |_| trained(stats.per_token(sum)));
         let figures = [
             ("loss", trained(per(self.sums.policy + self.sums.kl, self.added))),
             ("policy_loss", trained(per(self.sums.policy, self.added))),
@@ -110,7 +111,9 @@ impl StepRecord {
             ("ratio_max", trained(stats.ratio_max)),
             ("ratio_mean", trained(stats.mean_ratio())),
             ("mismatch_nats", self.mismatch.unwrap_or(f64::NAN)),
-            ("mismatch_nats_mean", self.mismatch.map_or(f64::NAN, |_| trained(stats.per_token(self.sums.apart)))),
+            ("mismatch_nats_mean", compared(self.sums.apart.sum)),
+            ("mismatch_nats_p99", self.mismatch.map_or(f64::NAN, |largest| trained(self.sums.apart.p99(largest)))),
+            ("mismatch_kl", compared(self.sums.apart.kl)),
             ("groups_mismatched", self.mismatched as f64),
             ("tokens", self.tokens as f64),
             ("learning_rate", f64::from(self.rate)),
@@ -176,7 +179,10 @@ pub fn export(step: u64, figures: &HashMap<String, f64>, timer: &Timer) {
     metric::LEARNER_RATIO_MAX.with([]).set(get("ratio_max"));
     metric::LEARNER_GRAD_NORM.with([]).set(get("grad_norm"));
     metric::LEARNER_LEARNING_RATE.with([]).set(get("learning_rate"));
-    metric::LEARNER_ROLLOUT_MISMATCH_NATS.with([]).set(get("mismatch_nats"));
+    for (stat, name) in [("mean", "mismatch_nats_mean"), ("p99", "mismatch_nats_p99"), ("max", "mismatch_nats")] {
+        metric::LEARNER_ROLLOUT_MISMATCH_NATS.with([stat]).set(get(name));
+    }
+    metric::LEARNER_ROLLOUT_KL_NATS.with([]).set(get("mismatch_kl"));
     metric::LEARNER_TOKENS.with(["0"]).increment(figures.get("tokens").copied().unwrap_or(0.0) as u64);
     durations(timer);
 }

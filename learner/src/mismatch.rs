@@ -65,20 +65,62 @@ pub fn larger(a: Option<f64>, b: Option<f64>) -> Option<f64> {
     a.into_iter().chain(b).reduce(f64::max)
 }
 
-/// |worker's log-prob − ours| of each token of a pack, nats.
+/// Our log-prob − the worker's, of each token of a pack, nats.
 fn differences<'a>(pack: &'a TrainPack, ours: &'a [Vec<f32>]) -> impl Iterator<Item = f64> + 'a {
     let pairs = pack.sequences.iter().zip(ours).flat_map(|(s, ours)| s.sampler.iter().zip(ours));
-    pairs.map(|(a, b)| (f64::from(*a) - f64::from(*b)).abs())
+    pairs.map(|(theirs, ours)| f64::from(*ours) - f64::from(*theirs))
 }
 
-/// Their sum.
-pub fn sum_of_pack(pack: &TrainPack, ours: &[Vec<f32>]) -> f64 {
-    differences(pack, ours).sum()
+/// Bounds of the buckets of a [`Spread`] are powers of two, from 2^LEAST nats on; the last bucket has none.
+const LEAST: i32 = -24;
+pub const BUCKETS: usize = 32;
+
+/// How the differences of many tokens are distributed. Adds up over packs and ranks.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct Spread {
+    /// Σ |d|, nats.
+    pub sum: f64,
+    /// Σ (e^d − 1 − d): the estimator k3 of KL(sampler ‖ learner), nats.
+    pub kl: f64,
+    /// Tokens by |d|.
+    pub counts: [u64; BUCKETS],
 }
 
-/// The largest; infinite where one is not a number, none where there are no tokens.
+impl Spread {
+    pub fn of_pack(pack: &TrainPack, ours: &[Vec<f32>]) -> Self {
+        Self::of(differences(pack, ours))
+    }
+
+    fn of(differences: impl Iterator<Item = f64>) -> Self {
+        let mut spread = Self::default();
+        for d in differences {
+            spread.sum += d.abs();
+            spread.kl += d.exp_m1() - d;
+            spread.counts[((d.abs().log2().ceil() - f64::from(LEAST)) as usize).min(BUCKETS - 1)] += 1;
+        }
+        spread
+    }
+
+    pub fn merge(&mut self, other: &Self) {
+        self.sum += other.sum;
+        self.kl += other.kl;
+        self.counts.iter_mut().zip(other.counts).for_each(|(own, more)| *own += more);
+    }
+
+    /// What 99 % of the tokens differ by at most, rounded up to a power of two, or to the `largest` difference.
+    pub fn p99(&self, largest: f64) -> f64 {
+        let (all, mut below) = (self.counts.iter().sum::<u64>(), 0);
+        let bucket = self.counts[..BUCKETS - 1].iter().position(|count| {
+            below += count;
+            100 * below >= 99 * all
+        });
+        bucket.map_or(largest, |bucket| largest.min(2f64.powi(LEAST + bucket as i32)))
+    }
+}
+
+/// The largest difference of a token; infinite where one is not a number, none where there are no tokens.
 pub fn of_pack(pack: &TrainPack, ours: &[Vec<f32>]) -> Option<f64> {
-    differences(pack, ours).map(|nats| if nats.is_nan() { f64::INFINITY } else { nats }).reduce(f64::max)
+    differences(pack, ours).map(|nats| if nats.is_nan() { f64::INFINITY } else { nats.abs() }).reduce(f64::max)
 }
 
 #[cfg(test)]
@@ -99,6 +141,17 @@ mod tests {
         assert_eq!(slots(&found.beyond), [(3, 184.0, "b".to_owned())]);
         assert_eq!(judge([(7, None)].into_iter(), &workers, 1.0), Found::default());
         assert_eq!(judge([(9, Some(2.0))].into_iter(), &workers, 1.0).beyond[0].by, SampledBy::default());
+    }
+
+    #[test]
+    fn one_token_in_a_hundred_does_not_move_the_percentile() {
+        let mut spread = Spread::of([0.1; 99].into_iter().chain([-3.0]));
+        assert_eq!((spread.p99(3.0), spread.p99(0.11)), (0.125, 0.11));
+        // 99 × 0.00517092 + 2.04978707.
+        assert!((spread.sum - 12.9).abs() < 1e-9 && (spread.kl - 2.561708).abs() < 1e-6, "{spread:?}");
+        spread.merge(&Spread::of([-184.0].into_iter()));
+        assert_eq!(spread.p99(184.0), 4.0);
+        assert_eq!([0.0, 184.0].map(|d| Spread::of([d].into_iter()).p99(d)), [0.0, 184.0]);
     }
 
     #[test]

@@ -132,7 +132,7 @@ impl GradientBatch<'_> {
                 sequences,
                 entropy,
                 mismatch,
-                apart: compared.map_or(0.0, |p| mismatch::sum_of_pack(p, ours)),
+                apart: compared.map(|p| mismatch::Spread::of_pack(p, ours)).unwrap_or_default(),
             })
         };
         scores.iter().enumerate().map(one).collect()

@@ -138,7 +138,7 @@ def run(objective, optim, rollout, groups, prompt):
                 continue
             by = divisor(objective, [len(t) for _, kept in mine for t, _ in kept], rollout["max_new_tokens"])
             grads = {k: np.zeros_like(v) for k, v in w.items()}
-            sums = {"policy": 0.0, "kl": 0.0, "k3": 0.0, "entropy": 0.0, "tokens": 0, "clips": np.zeros(3), "ratios": [], "mismatch": 0.0, "apart": 0.0, "margin": 9.0}
+            sums = {"policy": 0.0, "kl": 0.0, "k3": 0.0, "entropy": 0.0, "tokens": 0, "clips": np.zeros(3), "ratios": [], "mismatch": 0.0, "apart": 0.0, "gaps": [], "margin": 9.0}
             for slot, kept in pulled:
                 if objective["kind"] == "dpo":
                     better, worse = (score(w, tokens)[0] for tokens, _ in kept)
@@ -164,6 +164,7 @@ def run(objective, optim, rollout, groups, prompt):
                             sums["k3"] += (np.exp(d) - d - 1).sum()
                         sums["mismatch"] = max(sums["mismatch"], np.abs(SAMPLER - old[slot, k]).max())
                         sums["apart"] += np.abs(SAMPLER - old[slot, k]).sum()
+                        sums["gaps"].extend(old[slot, k] - SAMPLER)
                     model.pull(w, tokens, tape, grad, grads)
                     sums["policy"], sums["kl"], sums["entropy"] = sums["policy"] + policy, sums["kl"] + pull, sums["entropy"] + entropy.sum()
                     sums["tokens"], sums["clips"] = sums["tokens"] + len(tokens), sums["clips"] + clips
@@ -181,8 +182,12 @@ def run(objective, optim, rollout, groups, prompt):
             "clip_high": (total("clips")[1] + total("clips")[2]) / total("tokens"), "ratio_max": max(ratios), "ratio_mean": float(np.mean(ratios)),
             "mismatch_nats": max(t["mismatch"] for t in told), "mismatch_nats_mean": total("apart") / total("tokens"), "learning_rate": rate, "nonfinite": 0, **counts,
         })
+        gaps = np.array([d for t in told for d in t["gaps"]])
+        if len(gaps):
+            p99 = 2 ** np.ceil(np.log2(np.quantile(np.abs(gaps), 0.99, method="inverted_cdf")))
+            steps[-1] |= {"mismatch_nats_p99": min(p99, np.abs(gaps).max()), "mismatch_kl": (np.exp(gaps) - 1 - gaps).mean()}
         # What a step has nothing of is no figure.
-        absent = ["kl", "kl_loss", "mismatch_nats", "mismatch_nats_mean"] if supervised else [] if objective["beta"] > 0 else ["kl", "kl_loss"]
+        absent = ["kl", "kl_loss", "mismatch_nats", "mismatch_nats_mean", "mismatch_nats_p99", "mismatch_kl"] if supervised else [] if objective["beta"] > 0 else ["kl", "kl_loss"]
         steps[-1] |= dict.fromkeys(absent)
         assert min(t["margin"] for t in told) > 1e-4, "a ratio lies on the edge of a clip: other rounding would decide"
         print("   ", {k: round(float(v), 5) for k, v in steps[-1].items() if v is not None}, "clips", total("clips"))

@@ -10,7 +10,7 @@ use quorum_core::vote::Outcome;
 use std::collections::{BTreeMap, HashMap};
 
 /// Names of the numbers in metrics.jsonl, the learner's among them; no run has all of them.
-pub const METRICS: [&str; 40] = [
+pub const METRICS: [&str; 42] = [
     "agreement_mean",
     "answered_ratio",
     "blank_questions_ratio",
@@ -35,6 +35,8 @@ pub const METRICS: [&str; 40] = [
     "loss",
     "mismatch_nats",
     "mismatch_nats_mean",
+    "mismatch_nats_p99",
+    "mismatch_kl",
     "nonfinite",
     "policy_loss",
     "ratio_max",

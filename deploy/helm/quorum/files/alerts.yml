@@ -143,6 +143,16 @@ groups:
           summary: "Rollout and learner log-probs differ by {{ $value | printf `%.2f` }} nats"
           description: "More than learner.max_mismatch_nats: samples are trained on that the policy would not have drawn so. The learner's log names the worker."
           runbook: docs/runbook.md#rolloutmismatch
+      - alert: RolloutOffPolicy
+        expr: >-
+          max by (job) (quorum_learner_rollout_kl_nats) > 0.015
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The sampler is {{ $value | printf `%.3f` }} nats a token from the learner's policy"
+          description: "Above 0.015 nats a token, importance weights are no small correction any more."
+          runbook: docs/runbook.md#rolloutoffpolicy
       - alert: WorkerFlapping
         expr: >-
           max by (job) (changes(quorum_coordinator_workers{role="rollout_worker",state="ready"}[30m])) > 10
