@@ -28,7 +28,8 @@ pub(super) fn open(path: &Path) -> Result<Connection, LedgerError> {
     // Durable after every commit, readers beside the writer.
     connection.pragma_update(None, "journal_mode", "WAL").map_err(wrap)?;
     connection.pragma_update(None, "synchronous", "FULL").map_err(wrap)?;
-    connection.pragma_update(None, "wal_autocheckpoint", 2000).map_err(wrap)?;
+    // Pages; answers wait while they are copied.
+    connection.pragma_update(None, "wal_autocheckpoint", 1000).map_err(wrap)?;
     reached();
     if found == UNSEALED {
         let tx = connection.transaction().map_err(wrap)?;

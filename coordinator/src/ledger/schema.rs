@@ -20,9 +20,10 @@ CREATE TABLE meta (key TEXT PRIMARY KEY, value TEXT NOT NULL, hash BLOB) STRICT,
 CREATE TABLE epochs (epoch INTEGER PRIMARY KEY, started_unix REAL NOT NULL, seconds REAL NOT NULL DEFAULT 0) STRICT;
 -- hash: BLAKE3 of the row; NULL in rows that are older than it.
 -- body: prost bytes of the group; NULL once it is pruned. Empty groups stand for quarantined prompts.
+-- With rowids: rows are large and come in any order. Older ledgers have none, and are read and written alike.
 CREATE TABLE groups (step INTEGER NOT NULL, slot INTEGER NOT NULL, prompt INTEGER NOT NULL, version INTEGER NOT NULL,
   samples INTEGER NOT NULL, vote TEXT NOT NULL, rewards TEXT NOT NULL, worker TEXT NOT NULL, body_hash BLOB, hash BLOB, body BLOB,
-  PRIMARY KEY (step, slot)) STRICT, WITHOUT ROWID;
+  PRIMARY KEY (step, slot)) STRICT;
 CREATE TABLE steps (step INTEGER PRIMARY KEY, version INTEGER NOT NULL, digest TEXT NOT NULL, metrics TEXT NOT NULL, timings TEXT NOT NULL,
   checkpoint TEXT NOT NULL, manifest TEXT NOT NULL, hash BLOB) STRICT;
 CREATE TABLE evals (version INTEGER NOT NULL, purpose TEXT NOT NULL, slot INTEGER NOT NULL, row INTEGER NOT NULL, outcome TEXT NOT NULL, hash BLOB,
@@ -56,8 +57,9 @@ pub(super) fn check(connection: &Connection, path: &Path) -> Result<i64, LedgerE
     if version != SCHEMA && version != UNSEALED {
         return Err(LedgerError::Version { path: path.into(), found: version, expected: SCHEMA });
     }
+    // Not `quick_check`, which does not hold the index of `groups` against its rows.
     let verdict: String =
-        connection.pragma_query_value(None, "quick_check", |r| r.get(0)).map_err(|e| explain(path, &e))?;
+        connection.pragma_query_value(None, "integrity_check", |r| r.get(0)).map_err(|e| explain(path, &e))?;
     if verdict != "ok" {
         return Err(LedgerError::Damaged { path: path.into(), reason: verdict });
     }

@@ -89,6 +89,25 @@ async fn bodies_are_kept_up_to_a_size_and_the_oldest_go_first() {
 }
 
 #[tokio::test]
+async fn pruned_bodies_make_room_for_new_ones() {
+    let tmp = tempfile::tempdir().unwrap();
+    let path = tmp.path().join("ledger.db");
+    let (ledger, _) = Ledger::open(&path).unwrap();
+    for step in 0..10 {
+        let mut writes: Vec<Write> = (0..100).map(|slot| group(step, slot)).collect();
+        for write in &mut writes {
+            let Write::Group { body, .. } = write else { continue };
+            body.resize(3000, 7);
+        }
+        writes.extend([commit(step, ""), Write::Prune { below: step, keep: 0 }]);
+        ledger.commit(writes).await.unwrap();
+    }
+    let pages: i64 =
+        rusqlite::Connection::open(&path).unwrap().pragma_query_value(None, "page_count", |r| r.get(0)).unwrap();
+    assert!(pages < 300, "{pages} pages; a step's bodies take 100");
+}
+
+#[tokio::test]
 async fn nothing_is_written_twice_or_by_halves() {
     let tmp = tempfile::tempdir().unwrap();
     let (ledger, _) = Ledger::open(&tmp.path().join("ledger.db")).unwrap();

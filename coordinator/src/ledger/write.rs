@@ -1,6 +1,6 @@
 //! Changes of the ledger, each one statement or a few, applied inside the writer's transaction.
 
-use super::seal::{insert, int};
+use super::seal::{GROUP, insert, int};
 use rusqlite::types::ValueRef::{Blob, Integer, Text};
 use rusqlite::{OptionalExtension, Transaction, params};
 
@@ -144,8 +144,11 @@ fn prune(tx: &Transaction<'_>, below: u64, keep: u64) -> rusqlite::Result<()> {
         let (step, bytes): (i64, Option<i64>) = (row.get(0)?, row.get(1)?);
         total += bytes.unwrap_or(0).unsigned_abs();
         if total > keep {
-            let sql = "UPDATE groups SET body = NULL WHERE step >= ?1 AND step <= ?2 AND body IS NOT NULL";
-            tx.prepare_cached(sql)?.execute(params![since, step])?;
+            // Written anew: rows that shrink in place would keep their pages.
+            let sql = format!(
+                "REPLACE INTO groups ({GROUP}) SELECT {GROUP} FROM groups WHERE step >= ?1 AND step <= ?2 AND body IS NOT NULL"
+            );
+            tx.prepare_cached(&sql)?.execute(params![since, step])?;
             let value = (step + 1).to_string();
             return apply(tx, &Write::Meta { key: "pruned_below", value });
         }
