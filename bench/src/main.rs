@@ -1,6 +1,7 @@
 //! Benchmarks of Quorum: the held-out gain of whole runs, and the speed of training and decoding beside their peers.
 
 mod answers;
+mod asynchronous;
 mod bootstrap;
 mod collapse;
 mod delta;
@@ -63,6 +64,8 @@ enum Command {
     Fanout(fanout::Args),
     /// What the difference between successive checkpoints takes beside the whole.
     Delta(delta::Args),
+    /// What sampling ahead of training and continuous batching gain where lengths have a long tail.
+    Async(asynchronous::Args),
     /// From 1 to 10,000 workers: the cost model beside a simulation around the coordinator's real state machine.
     Scale(scale::Args),
     /// The cost model against whole runs with one and two workers on this machine.
@@ -90,6 +93,7 @@ fn main() -> anyhow::Result<()> {
         Command::Watching(args) => page::cost::run(&args),
         Command::Fanout(args) => fanout::run(&args),
         Command::Delta(args) => delta::run(&args),
+        Command::Async(args) => asynchronous::run(&args),
         Command::Scale(args) => scale::run(&args),
         Command::ScaleRuns(args) => scale::runs::run(&args),
         Command::Swarm(args) => swarm::run(&args),

@@ -156,7 +156,7 @@ fn patches(prompts: &[EncodedPrompt]) -> usize {
     prompts.iter().flat_map(|p| &p.images).map(|i| i.grid.iter().product::<usize>()).sum()
 }
 
-fn open(name: &str) -> anyhow::Result<(ModelConfig, Engine, Vec<f32>)> {
+pub(crate) fn open(name: &str) -> anyhow::Result<(ModelConfig, Engine, Vec<f32>)> {
     tune_allocator();
     let config = model_config(name)?;
     let engine = Engine::new(&config, Arc::new(Layout::of(&config)), 1)?;
@@ -177,7 +177,7 @@ fn ids(n: usize, salt: usize) -> Vec<u32> {
 }
 
 /// `text` tokens after, for a model that sees, one image of 4×4 patches.
-fn prompt(config: &ModelConfig, text: usize, salt: usize) -> EncodedPrompt {
+pub(crate) fn prompt(config: &ModelConfig, text: usize, salt: usize) -> EncodedPrompt {
     let mut tokens = Vec::new();
     let mut images = Vec::new();
     if let (Some(v), Some(image)) = (&config.vision, config.image_token_id) {

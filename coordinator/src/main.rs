@@ -9,6 +9,10 @@ use quorum_coordinator::commands::{Cli, dispatch, settings};
 use quorum_coordinator::record::one_line;
 use std::process::ExitCode;
 
+/// A group is hundreds of small allocations that one thread makes and another frees, at which glibc is slow.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let mut cli = Cli::parse();
     cli.run.set = settings(std::env::args_os().map(|word| word.to_string_lossy().into_owned()));

@@ -50,12 +50,24 @@ impl From<&PromptError> for Generated {
     }
 }
 
+/// A group as the coordinator is told it.
+pub(crate) fn told(group: Group) -> Generated {
+    v1::GroupMsg::try_from(&group).map_or_else(|error| Generated::Failure(error.to_string()), Generated::Group)
+}
+
 /// A lease read, its images decoded, augmented and encoded.
 pub(crate) struct Prepared {
     pub purpose: Purpose,
     pub scene: Scene,
     pub sampling: Sampling,
     pub views: BTreeMap<u32, View>,
+}
+
+impl Prepared {
+    /// Of the prompts of all views.
+    pub fn tokens(&self) -> usize {
+        self.views.values().map(|view| view.prompt.ids.len()).sum()
+    }
 }
 
 /// A prompt as the samples of one view see it.
@@ -87,13 +99,11 @@ impl Generator {
     /// One answer a lease, in order. A prompt that breaks the batch is found by running the prompts one by one.
     pub fn answer(
         &self,
-        weights: &PolicyVersion,
+        weights: &Arc<PolicyVersion>,
         work: &[LeasedPrompt],
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Vec<Generated> {
-        // Photographs take longer to decode than to sample an answer to.
-        let prepared: Vec<Result<Prepared, PromptError>> =
-            each(work, |w| self.prepare(w), || Err(PromptError::Lease("images that can be read")));
+        let prepared = self.prepare_all(work);
         let good: Vec<&Prepared> = prepared.iter().filter_map(|p| p.as_ref().ok()).collect();
         let mut results = match self.generate(weights, work, &prepared, cancel) {
             Ok(groups) => groups,
@@ -108,7 +118,7 @@ impl Generator {
         let voted = |(work, prepared): (&LeasedPrompt, &Result<Prepared, PromptError>)| {
             let prepared = prepared.as_ref().map_err(|error| Box::new(error.into()))?;
             let samples = results.next().unwrap_or(Err(EngineError::Cancelled.into()));
-            let group = samples.map_err(PromptError::from).and_then(|s| self.group(&work.grant, prepared, s));
+            let group = samples.map_err(PromptError::from).and_then(|s| self.group(&work.grant, prepared.purpose, s));
             group.map_err(|error| Box::new(Generated::from(&error)))
         };
         let mut groups: Vec<Result<Group, Box<Generated>>> = work.iter().zip(&prepared).map(voted).collect();
@@ -117,17 +127,20 @@ impl Generator {
             RewardSource::SelfCertainty => self.weigh(weights, &prepared, &mut groups),
             _ => {}
         }
-        let told = |group: Result<Group, Box<Generated>>| match group.map(|group| v1::GroupMsg::try_from(&group)) {
-            Ok(Ok(group)) => Generated::Group(group),
-            Ok(Err(error)) => Generated::Failure(error.to_string()),
-            Err(other) => *other,
-        };
-        groups.into_iter().map(told).collect()
+        groups.into_iter().map(|group| group.map_or_else(|other| *other, told)).collect()
+    }
+
+    /// By all cores: photographs take longer to decode than to sample an answer to.
+    pub(crate) fn prepare_all<'a>(
+        &self,
+        work: impl IntoIterator<Item = &'a LeasedPrompt>,
+    ) -> Vec<Result<Prepared, PromptError>> {
+        each(&Vec::from_iter(work), |w| self.prepare(w), || Err(PromptError::Lease("images that can be read")))
     }
 
     fn one_by_one(
         &self,
-        weights: &PolicyVersion,
+        weights: &Arc<PolicyVersion>,
         work: &[LeasedPrompt],
         prepared: &[Result<Prepared, PromptError>],
         cancel: &(dyn Fn() -> bool + Sync),
@@ -142,7 +155,7 @@ impl Generator {
     /// Samples of each usable prompt, views ascending, samples ascending inside a view.
     fn generate(
         &self,
-        weights: &PolicyVersion,
+        weights: &Arc<PolicyVersion>,
         work: &[LeasedPrompt],
         prepared: &[Result<Prepared, PromptError>],
         cancel: &(dyn Fn() -> bool + Sync),
@@ -164,7 +177,8 @@ impl Generator {
         Ok(views.into_iter().map(whole).collect())
     }
 
-    fn asked<'a>(&'a self, grant: &'a v1::LeaseGrant, prepared: &'a Prepared) -> impl Iterator<Item = Asked<'a>> {
+    /// What the sampler is asked for a lease, views ascending.
+    pub(crate) fn asked<'a>(&self, grant: &v1::LeaseGrant, prepared: &'a Prepared) -> impl Iterator<Item = Asked<'a>> {
         let row = grant.prompt.as_ref().map_or(0, |p| p.row);
         prepared.views.iter().map(move |(&view, View { prompt, images, samples })| {
             let key = |&sample: &u32| SampleKey {
@@ -214,10 +228,17 @@ impl Generator {
     }
 
     /// Completions in sample order with their vote; rewards are the coordinator's.
-    fn group(&self, grant: &v1::LeaseGrant, prepared: &Prepared, samples: Vec<Sample>) -> Result<Group, PromptError> {
-        let keys = prepared.views.iter().flat_map(|(&view, v)| v.samples.iter().map(move |&sample| (sample, view)));
+    pub(crate) fn group(
+        &self,
+        grant: &v1::LeaseGrant,
+        purpose: Purpose,
+        samples: Vec<Sample>,
+    ) -> Result<Group, PromptError> {
+        let mut keys = grant.samples.clone();
+        // As they were asked for.
+        keys.sort_by_key(|key| key.view);
         let mut completions = Vec::with_capacity(samples.len());
-        for ((sample, view), s) in keys.zip(samples) {
+        for (v1::SampleSpec { sample, view }, s) in keys.into_iter().zip(samples) {
             let text = self.checkpoint.processor.decode(&s.tokens, true)?;
             completions.push(Completion {
                 sample,
@@ -230,7 +251,7 @@ impl Generator {
             });
         }
         completions.sort_by_key(|c| c.sample);
-        let truncated = prepared.purpose.truncated(&self.config);
+        let truncated = purpose.truncated(&self.config);
         let answers = vote::answers(&completions, &self.config.vote, truncated);
         let vote = vote::vote(&answers, &self.config.vote);
         let prompt = grant.prompt.as_ref().map_or(0, |p| p.row);

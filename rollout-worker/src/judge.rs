@@ -12,6 +12,7 @@ use quorum_core::seed::SampleKey;
 use quorum_core::types::{Finish, Sampling};
 use quorum_engine::{GenRequest, Sample};
 use quorum_model::EncodedPrompt;
+use std::sync::Arc;
 
 /// Judgements are samples of the group, too: this is the number of the first.
 const FIRST: u32 = 1 << 31;
@@ -29,7 +30,7 @@ impl Generator {
     /// Notes what the policy thinks of each response. Our own engine takes a group at a time, as its memory is planned for that; a server takes all.
     pub(crate) fn judge(
         &self,
-        weights: &PolicyVersion,
+        weights: &Arc<PolicyVersion>,
         work: &[LeasedPrompt],
         prepared: &[Result<Prepared, PromptError>],
         groups: &mut [Result<Group, Box<Generated>>],
@@ -48,7 +49,7 @@ impl Generator {
 
     fn judge_part(
         &self,
-        weights: &PolicyVersion,
+        weights: &Arc<PolicyVersion>,
         work: &[LeasedPrompt],
         prepared: &[Result<Prepared, PromptError>],
         groups: &mut [Result<Group, Box<Generated>>],

@@ -4,6 +4,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod arrivals;
+mod batching;
 mod certainty;
 pub mod engine_actor;
 pub mod engines;
@@ -18,7 +19,9 @@ pub mod metrics;
 pub mod model;
 pub mod options;
 pub mod relay;
+pub mod room;
 pub mod sampler;
+mod serving;
 pub mod submit;
 pub mod weights;
 pub mod worker;

@@ -3,7 +3,7 @@
 use crate::error::WorkerError;
 use crate::options::Options;
 use crate::relay::Shelf;
-use crate::sampler::{Copies, Needs, Program, Sampler, Served};
+use crate::sampler::{Copies, FILES_ONLY, Needs, Program, Sampler, Served, Server, ServerKind, Way};
 use bytes::Bytes;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::{Both, ContentError, Sink, Stream, fetch_blob, fetch_frozen, report_frozen};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Batches that a server has at once: the responses of one end at different times, and the next fills the gaps.
+/// Times `cluster.prompts_per_lease` that a server has at once: it tells of a prompt's responses only when the last has ended.
 const BATCHES: usize = 2;
 
 /// A model and the hashes it was made from.
@@ -58,20 +58,32 @@ impl Model {
         }
         let model = &self.checkpoint;
         let parts = Partition::of(&model.config, &model.layout, &session.config.train)?;
-        let copies = Arc::new(Copies::new(&options.engine_dir()));
+        let (kind, adapters) = (options.server_kind(), parts.lora.is_some());
+        if kind == ServerKind::Sglang && options.engine_nccl.is_some() {
+            return Err(WorkerError::Unserved(FILES_ONLY));
+        }
+        let way = match options.engine_nccl {
+            // Adapters are small, and are taken as files only.
+            #[cfg(feature = "nccl")]
+            Some(device) if !adapters => Way::Nccl(device),
+            _ => Way::Files(Arc::new(Copies::new(&options.engine_dir()))),
+        };
         let data = &session.config.data;
         let needs = Needs {
-            lora_rank: parts.lora.is_some().then_some(session.config.train.lora.rank),
+            lora_rank: adapters.then_some(session.config.train.lora.rank),
             pixels: [data.min_pixels, data.max_pixels],
+            nccl: options.engine_nccl.is_some(),
         };
         let unable = |source| WorkerError::Start { what: "the engine's server", source };
         let mut samplers = Vec::new();
         for (i, url) in options.engine_url.iter().enumerate() {
             let program = match options.engine_command(i) {
-                Some(command) => Some(Program::start(command, i, url, &needs).await.map_err(unable)?),
+                Some(command) => Some(Program::start(kind, command, i, url, &needs).await.map_err(unable)?),
                 None => None,
             };
-            let server = Arc::new(Served::new(url, program, copies.clone(), model.clone(), parts.clone()));
+            let key = program.as_ref().map(|program| program.key().to_owned()).or_else(Program::given_key);
+            let server = Server::new(kind, url, key.as_deref(), adapters);
+            let server = Arc::new(Served::new(server, program, way.clone(), model.clone(), parts.clone()));
             samplers.extend((0..BATCHES).map(|_| Sampler::Served(server.clone())));
         }
         Ok(samplers)

@@ -1,6 +1,7 @@
 //! Command line of the worker. Everything else comes from the coordinator at Join.
 
 use crate::relay::RelayOptions;
+use crate::sampler::ServerKind;
 use clap::Parser;
 use quorum_cluster::foreign::to_id;
 use quorum_cluster::logging::LogSpec;
@@ -18,10 +19,16 @@ pub struct Options {
     /// several joined with + (cuda:0+cuda:1) are one engine and hold a part of the model each.
     #[arg(long, value_name = "DEVICE", value_delimiter = ',', default_value = "cpu")]
     pub device: Vec<Devices>,
-    /// vLLM servers that sample in place of our own engine, http://HOST:PORT; several are separated by commas. docs/engines.md says how to
+    /// vLLM or SGLang servers that sample in place of our own engine, http://HOST:PORT; several are separated by commas. docs/engines.md says how to
     /// start them.
     #[arg(long, value_name = "URL", value_delimiter = ',', env = "QUORUM_ENGINE_URL", value_parser = engine_url)]
     pub engine_url: Vec<String>,
+    /// What these servers are; without it sglang if --engine-launch runs that, else vllm. A key that they ask for goes into QUORUM_ENGINE_KEY.
+    #[arg(long, value_name = "KIND", requires = "engine_url")]
+    pub engine: Option<ServerKind>,
+    /// Send weights to vLLM by NCCL in place of files, from this GPU, which none of the servers may use. Needs --features nccl.
+    #[arg(long, value_name = "cuda:N", requires = "engine_url", value_parser = cuda_device)]
+    pub engine_nccl: Option<usize>,
     /// Directory in which these servers find each version of the weights, which they must see under the same name; without it, that for temporary files.
     #[arg(long, value_name = "DIR", requires = "engine_url")]
     pub engine_dir: Option<PathBuf>,
@@ -69,7 +76,17 @@ fn engine_url(text: &str) -> Result<String, String> {
     }
 }
 
+fn cuda_device(text: &str) -> Result<usize, String> {
+    text.strip_prefix("cuda:").and_then(|n| n.parse().ok()).ok_or_else(|| "give a GPU, e.g. cuda:0".into())
+}
+
 impl Options {
+    /// What the servers of `--engine-url` are.
+    pub fn server_kind(&self) -> ServerKind {
+        let runs = |command: &String| command.contains("sglang serve") || command.contains("sglang.launch_server");
+        self.engine.unwrap_or(if self.engine_launch.iter().any(runs) { ServerKind::Sglang } else { ServerKind::Vllm })
+    }
+
     /// How weights are handed on.
     pub fn relay(&self) -> RelayOptions {
         let (listen, dir) = (self.relay.clone(), self.relay_dir.clone());
@@ -110,7 +127,12 @@ impl Options {
             }
             devices.check()?;
         }
-        Ok(())
+        let Some(device) = self.engine_nccl else { return Ok(()) };
+        #[cfg(feature = "nccl")]
+        let usable = quorum_fabric::nccl::usable(device).map_err(|e| e.to_string());
+        #[cfg(not(feature = "nccl"))]
+        let usable = Err("this executable has no NCCL: build it with --features nccl".to_owned());
+        usable.map_err(|reason| EngineError::Unavailable { device: format!("cuda:{device} of --engine-nccl"), reason })
     }
 
     /// Number of the first CUDA device, on which weights arrive by broadcast; 0 without any.
@@ -121,7 +143,7 @@ impl Options {
     /// Backends, devices and instruction set, for the record of the run.
     pub fn describe_devices(&self) -> String {
         if !self.engine_url.is_empty() {
-            return vec!["vllm"; self.engine_url.len()].join(", ");
+            return vec![self.server_kind().name(); self.engine_url.len()].join(", ");
         }
         self.device.iter().map(|d| d.describe()).collect::<Vec<_>>().join(", ")
     }

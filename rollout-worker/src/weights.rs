@@ -8,7 +8,7 @@ use quorum_cluster::weights::{Fetched, PolicyVersion, fetch_weights};
 use quorum_core::footprint::LARGE_SLAB;
 use quorum_core::footprint::VERSIONS;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -20,6 +20,8 @@ const SLOWEST: f64 = 50e6;
 pub struct WeightStore {
     elements: usize,
     held: BTreeMap<u64, Arc<PolicyVersion>>,
+    /// Those that made room; an engine may still sample by one, and be topped up.
+    dropped: BTreeMap<u64, Weak<PolicyVersion>>,
     shelf: Shelf,
     arrivals: Option<Arrivals>,
 }
@@ -27,7 +29,7 @@ pub struct WeightStore {
 impl WeightStore {
     /// For slabs of `elements` values, which others get from `shelf`.
     pub fn new(elements: usize, shelf: Shelf) -> Self {
-        Self { elements, held: BTreeMap::new(), shelf, arrivals: None }
+        Self { elements, held: BTreeMap::new(), dropped: BTreeMap::new(), shelf, arrivals: None }
     }
 
     /// Takes what comes by broadcast, too.
@@ -55,13 +57,14 @@ impl WeightStore {
     /// # Errors
     /// `Missing` when the coordinator no longer has that version: the lease is stale.
     pub async fn get(&mut self, session: &Session, version: u64) -> Result<Arc<PolicyVersion>, ClientError> {
-        if let Some(held) = self.held.get(&version) {
-            return Ok(held.clone());
+        if let Some(held) = self.held.get(&version).cloned().or_else(|| self.dropped.get(&version)?.upgrade()) {
+            return Ok(held);
         }
+        self.dropped.retain(|_, weights| weights.strong_count() > 0);
         // Room first: two old versions and a new one would be three slabs.
         let held = if self.elements > LARGE_SLAB { 1 } else { VERSIONS };
         while self.held.len() >= held {
-            self.held.pop_first();
+            self.dropped.extend(self.held.pop_first().map(|(version, weights)| (version, Arc::downgrade(&weights))));
         }
         let arrived = match &self.arrivals {
             Some(arrivals) => arrivals.take(version).await,

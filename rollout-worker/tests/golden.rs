@@ -60,7 +60,7 @@ fn answers(config: RunConfig, work: &[LeasedPrompt]) -> Vec<v1::GroupMsg> {
         other => panic!("{other:?}"),
     };
     let generator = Generator::new(checkpoint, Arc::new(config), engine);
-    generator.answer(&weights, work, &|| false).into_iter().map(group).collect()
+    generator.answer(&Arc::new(weights), work, &|| false).into_iter().map(group).collect()
 }
 
 #[test]

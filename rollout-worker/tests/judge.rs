@@ -48,7 +48,7 @@ fn groups(purpose: v1::Purpose, rows: &[usize], set: &[&str]) -> Vec<v1::GroupMs
         Generated::Group(group) => group,
         other => panic!("{other:?}"),
     };
-    generator.answer(&weights, &work, &|| false).into_iter().map(group).collect()
+    generator.answer(&Arc::new(weights), &work, &|| false).into_iter().map(group).collect()
 }
 
 fn judged(group: &v1::GroupMsg) -> Vec<Option<f32>> {

@@ -1,6 +1,9 @@
-//! A worker whose engine is a vLLM server (`--engine-url`): groups, weights, and twelve ways in which a server goes wrong.
+//! A worker whose engine is a vLLM or SGLang server (`--engine-url`): groups, weights, and the ways in which a server goes wrong.
 #![allow(clippy::unwrap_used)]
 
+#[cfg(feature = "nccl")]
+#[path = "../../learner/tests/nccl_fake/mod.rs"]
+mod nccl_fake;
 mod stub;
 mod support;
 
@@ -8,11 +11,12 @@ use clap::Parser;
 use quorum_core::types::Finish;
 use quorum_engine::{Engine, Pack, PolicyDist};
 use quorum_proto::v1;
+use quorum_rollout_worker::sampler::ServerKind::{self, Sglang, Vllm};
 use quorum_rollout_worker::worker::{Stop, run};
 use quorum_rollout_worker::{Options, WorkerError};
 use std::time::Duration;
 use stub::{Fault, Stub};
-use support::{Fake, checkpoint, config, grant, image, prompt};
+use support::{Fake, Running, checkpoint, config, grant, image, prompt};
 
 const IMAGE: &str = "img_84x56.png";
 
@@ -23,28 +27,37 @@ fn weights(v: u64) -> Vec<f32> {
 
 /// A worker of a run with leases of version 0 and 1, sampled at temperature 0.7, until all are answered or it ends.
 async fn answered(stub: &Stub, leases: u64) -> (Vec<v1::SubmitRequest>, Result<(), WorkerError>) {
-    answered_by(&["--engine-url", &stub.serve().await], leases).await
+    answered_by(&["--engine", stub.kind.name(), "--engine-url", &stub.serve().await], leases).await
 }
 
-async fn answered_by(engine: &[&str], leases: u64) -> (Vec<v1::SubmitRequest>, Result<(), WorkerError>) {
+/// With a lease of each of these versions.
+async fn coordinator(prompts_per_lease: u32, versions: impl IntoIterator<Item = u64>) -> (Fake, Running) {
     let model = checkpoint();
     let mut config = config();
     config.rollout.temperature = 0.7;
-    config.cluster.prompts_per_lease = 1;
+    config.cluster.prompts_per_lease = prompts_per_lease;
     let fake = Fake::new(config.clone(), model.side_files());
     for version in 0..2 {
         fake.inside().weights.insert(version, weights(version));
     }
     fake.blob(&image(IMAGE));
-    for id in 0..leases {
-        let grant = grant(&config, id, id as u32, id % 2, prompt(id, &image(IMAGE)));
+    for (id, version) in (0..).zip(versions) {
+        let grant = grant(&config, id, id as u32, version, prompt(id, &image(IMAGE)));
         fake.inside().leases.push_back(grant);
     }
     let running = fake.serve().await;
+    (fake, running)
+}
+
+fn options(running: &Running, engine: &[&str]) -> Options {
     let line = ["rollout-worker", "--coordinator", &running.url, "--id", "worker-a", "--log", "off"];
-    let options = Options::parse_from(line.iter().chain(&["--join-seconds", "10"]).chain(engine));
+    Options::parse_from(line.iter().chain(&["--join-seconds", "10"]).chain(engine))
+}
+
+async fn answered_by(engine: &[&str], leases: u64) -> (Vec<v1::SubmitRequest>, Result<(), WorkerError>) {
+    let (fake, running) = coordinator(1, (0..leases).map(|id| id % 2)).await;
     let stop = Stop::default();
-    let mut worker = tokio::spawn(run(options, stop.clone()));
+    let mut worker = tokio::spawn(run(options(&running, engine), stop.clone()));
     let end = tokio::select! {
         () = fake.until(120, "every answer", |i| i.submissions.len() as u64 == leases) => {
             stop.drain.cancel();
@@ -84,7 +97,11 @@ fn is_of_the_policy(group: &v1::GroupMsg) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn groups_are_sampled_by_the_weights_of_their_version() {
-    let stub = Stub::new(checkpoint());
+    tokio::join!(versions(Vllm), versions(Sglang));
+}
+
+async fn versions(kind: ServerKind) {
+    let stub = Stub::new(kind, checkpoint());
     let (submissions, end) = answered(&stub, 3).await;
     end.unwrap();
     let mut groups: Vec<&v1::GroupMsg> = submissions.iter().map(|s| s.group.as_ref().unwrap()).collect();
@@ -99,8 +116,12 @@ async fn groups_are_sampled_by_the_weights_of_their_version() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn what_passes_is_asked_again() {
+    tokio::join!(passing_faults(Vllm), passing_faults(Sglang));
+}
+
+async fn passing_faults(kind: ServerKind) {
     for fault in [Fault::Broken, Fault::Torn, Fault::NoJson, Fault::Aborted, Fault::Restarted] {
-        let stub = Stub::new(checkpoint());
+        let stub = Stub::new(kind, checkpoint());
         stub.inside().faults.push_back(fault);
         let (submissions, end) = answered(&stub, 1).await;
         end.unwrap();
@@ -111,27 +132,33 @@ async fn what_passes_is_asked_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn a_server_that_cannot_serve_ends_the_worker_with_what_to_do() {
+    tokio::join!(lasting_faults(Vllm), lasting_faults(Sglang));
+}
+
+async fn lasting_faults(kind: ServerKind) {
     let of = |fault| {
-        let stub = Stub::new(checkpoint());
+        let stub = Stub::new(kind, checkpoint());
         stub.inside().faults.extend([fault; 2]);
         stub
     };
     let without = |route| {
-        let stub = Stub::new(checkpoint());
+        let stub = Stub::new(kind, checkpoint());
         stub.inside().missing.push(route);
         stub
     };
-    let (raw, short) = (Stub::new(checkpoint()), Stub::new(checkpoint()));
+    let (raw, short) = (Stub::new(kind, checkpoint()), Stub::new(kind, checkpoint()));
     (raw.inside().raw, short.inside().longest) = (true, 20);
+    let its = |vllm, sglang| if kind == Vllm { vllm } else { sglang };
     for (stub, words) in [
-        (of(Fault::OtherPrompt), "--mm-processor-kwargs"),
+        (of(Fault::OtherShape), "size mismatch"),
+        (of(Fault::OtherPrompt), its("--mm-processor-kwargs", "--mm-process-config")),
         (of(Fault::FewerSamples), "1 times, 2 were asked for"),
         (of(Fault::NoLogProbs), "with 0 log-probs"),
         (of(Fault::CutOff), "for the reason `repetition`"),
-        (without("/inference/v1/generate"), "--enable-scale-out"),
-        (without("/pause"), "VLLM_SERVER_DEV_MODE=1"),
-        (raw, "--logprobs-mode processed_logprobs"),
-        (short, "--max-model-len of 20"),
+        (without(its("/inference/v1/generate", "/generate")), its("--enable-scale-out", "--api-key")),
+        (without(its("/pause", "/pause_generation")), its("VLLM_SERVER_DEV_MODE=1", "--admin-api-key")),
+        (raw, its("--logprobs-mode processed_logprobs", "SGLANG_RETURN_ORIGINAL_LOGPROB")),
+        (short, its("--max-model-len of 20", "--context-length of 20")),
     ] {
         let ended = tokio::time::timeout(Duration::from_secs(60), answered(&stub, 1)).await;
         let (submissions, end) = ended.unwrap_or_else(|_| panic!("no end: {words}"));
@@ -146,7 +173,11 @@ async fn a_server_that_cannot_serve_ends_the_worker_with_what_to_do() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn a_prompt_that_is_refused_is_reported_alone() {
-    let stub = Stub::new(checkpoint());
+    tokio::join!(refused_prompt(Vllm), refused_prompt(Sglang));
+}
+
+async fn refused_prompt(kind: ServerKind) {
+    let stub = Stub::new(kind, checkpoint());
     stub.inside().faults.push_back(Fault::TooLong);
     let (submissions, end) = answered(&stub, 2).await;
     end.unwrap();
@@ -158,12 +189,52 @@ async fn a_prompt_that_is_refused_is_reported_alone() {
     is_of_the_policy(submissions[1].group.as_ref().unwrap());
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_server_of_the_other_kind_is_named() {
+    let url = Stub::new(Sglang, checkpoint()).serve().await;
+    let error = answered_by(&["--engine-url", &url], 1).await.1.unwrap_err().to_string();
+    assert!(error.ends_with("give --engine sglang"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn slow_prompts_hold_up_no_others() {
+    let stub = Stub::new(Vllm, checkpoint());
+    stub.inside().faults.extend([Fault::Slow; 2]);
+    let (fake, running) = coordinator(4, [0; 20]).await;
+    let worker = tokio::spawn(run(options(&running, &["--engine-url", &stub.serve().await]), Stop::default()));
+    fake.until(120, "all but the slow ones", |i| i.submissions.len() >= 18).await;
+    stub.inside().slow = false;
+    fake.inside().complete = true;
+    worker.await.unwrap().unwrap();
+    assert_eq!((fake.inside().submissions.len(), stub.inside().loaded.len()), (20, 1));
+    fake.inside().submissions.iter().for_each(|s| is_of_the_policy(s.group.as_ref().unwrap()));
+}
+
+#[cfg(feature = "nccl")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn weights_travel_by_nccl() {
+    if !nccl_fake::inside("weights_travel_by_nccl") {
+        return;
+    }
+    let stub = Stub::new(Vllm, checkpoint());
+    stub.inside().missing.push("/collective_rpc");
+    let flags = ["--engine-nccl", "cuda:0", "--engine-url", &stub.serve().await];
+    let (submissions, end) = answered_by(&flags, 2).await;
+    end.unwrap();
+    submissions.iter().for_each(|s| is_of_the_policy(s.group.as_ref().unwrap()));
+    stub.inside().missing.push("/init_weight_transfer_engine");
+    let error = answered_by(&flags, 1).await.1.unwrap_err().to_string();
+    assert!(error.contains("--weight-transfer-config"), "{error}");
+}
+
 /// No test: the server of the next one, in a process of its own.
 #[tokio::test]
 #[ignore = "the_worker_starts_its_server_and_ends_it runs it"]
 async fn a_server_alone() {
     let port = std::env::var("STUB_PORT").unwrap().parse().unwrap();
-    Stub::new(checkpoint()).serve_on(port).await;
+    let stub = Stub::new(Sglang, checkpoint());
+    stub.inside().key = Some(std::env::var("QUORUM_ENGINE_KEY").unwrap());
+    stub.serve_on(port).await;
     std::future::pending().await
 }
 
@@ -173,7 +244,8 @@ async fn the_worker_starts_its_server_and_ends_it() {
     let own = std::env::current_exe().unwrap();
     let launch = format!("STUB_PORT={{port}} {} --exact a_server_alone --ignored", own.display());
     let url = format!("http://127.0.0.1:{port}");
-    let (submissions, end) = answered_by(&["--engine-url", &url, "--engine-launch", &launch], 2).await;
+    let (submissions, end) =
+        answered_by(&["--engine", "sglang", "--engine-url", &url, "--engine-launch", &launch], 2).await;
     end.unwrap();
     submissions.iter().for_each(|s| is_of_the_policy(s.group.as_ref().unwrap()));
     let ended = async {

@@ -5,10 +5,16 @@
 mod support;
 
 use clap::Parser;
+use quorum_cluster::member::Session;
 use quorum_proto::v1;
-use quorum_rollout_worker::worker::{Stop, run};
+use quorum_rollout_worker::engine_actor::{Batching, EngineHandle};
+use quorum_rollout_worker::engines::{EngineSource, Engines};
+use quorum_rollout_worker::generator::Generated;
+use quorum_rollout_worker::relay::Shelf;
+use quorum_rollout_worker::worker::{Stop, run, run_on};
 use quorum_rollout_worker::{Options, WorkerError};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use support::{Fake, Running, checkpoint, config, grant, image, prompt};
 use tokio::task::JoinHandle;
 
@@ -152,6 +158,32 @@ async fn a_new_epoch_is_joined_under_the_same_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ended_responses_make_room_for_the_next_leases_and_change_no_bit() {
+    let answered = async |prompts_per_lease| {
+        let fake = fake();
+        fake.inside().config.cluster.prompts_per_lease = prompts_per_lease;
+        fake.inside().config.rollout.max_new_tokens = 400;
+        let other = fake.inside().weights[&0].iter().map(|w| w * 1.5).collect();
+        fake.inside().weights.insert(1, other);
+        (0..9).for_each(|id| lease(&fake, id, "img_56x56.png"));
+        // A long one, one that the engine refuses, and one by other weights, as an older coordinator would top up.
+        for (id, tokens) in [(0, 400), (4, 0)] {
+            fake.inside().leases[id].sampling.as_mut().unwrap().max_new_tokens = tokens;
+        }
+        fake.inside().leases[6].version = 1;
+        fake.inside().complete = true;
+        let running = fake.serve().await;
+        start(&running, 1).1.await.unwrap().unwrap();
+        let inside = fake.inside();
+        (BTreeMap::from_iter(inside.submissions.iter().map(|s| (s.lease_id, s.group.clone()))), inside.topped_up)
+    };
+    let ((alone, none), (together, topped_up)) = (answered(1).await, answered(3).await);
+    assert!(none == 0 && topped_up > 0, "{none} {topped_up}");
+    assert_eq!((alone.len(), alone.values().flatten().count(), &alone[&4]), (9, 8, &None));
+    assert_eq!(together, alone);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_taken_back_is_not_answered() {
     let fake = fake();
     let running = fake.serve().await;
@@ -180,4 +212,40 @@ async fn another_run_or_an_absent_coordinator_is_one_clear_line() {
     let error = run(absent, Stop::default()).await.unwrap_err().to_string();
     assert!(error.contains("http://127.0.0.1:9") && error.contains("did not answer"), "{error}");
     assert!(!error.contains('\n'));
+}
+
+/// An engine whose jobs the test answers.
+struct ByHand(EngineHandle);
+
+impl EngineSource for ByHand {
+    async fn engines(&mut self, _: &Session, _: &Options, _: &Shelf) -> Result<Engines, WorkerError> {
+        Ok(Engines { handles: vec![self.0.clone()], trainable: checkpoint().layout.total() })
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_engine_is_topped_up_unless_it_drains_or_a_lease_runs_out_of_time() {
+    for (deadline_seconds, drains, top_ups) in [(1e3, false, 4), (1e-6, false, 1), (1e3, true, 0)] {
+        let fake = fake();
+        fake.inside().config.cluster.prompts_per_lease = 2;
+        (0..6).for_each(|id| lease(&fake, id, "img_56x56.png"));
+        fake.inside().leases[0].deadline_seconds = deadline_seconds;
+        let (running, stop) = (fake.serve().await, Stop::default());
+        let (engine, mut jobs) = EngineHandle::with_inbox(Batching::Continuous);
+        let worker = tokio::spawn(run_on(ByHand(engine), options(&running, 1), String::new(), stop.clone()));
+        let mut next = async |seconds| tokio::time::timeout(Duration::from_secs(seconds), jobs.recv()).await.ok()?;
+        // The first lease is never answered.
+        let mut held = next(60).await.unwrap().tasks;
+        if drains {
+            stop.drain.cancel();
+        }
+        for _ in 0..top_ups {
+            held.pop().unwrap().answer(Generated::Cancelled);
+            held.extend(next(60).await.unwrap().tasks);
+            assert_eq!(held.len(), 2);
+        }
+        held.pop().unwrap().answer(Generated::Cancelled);
+        assert!(next(1).await.is_none(), "more than {top_ups}");
+        worker.abort();
+    }
 }

@@ -119,6 +119,16 @@ fn a_run_that_samples_ahead_of_training_ends_with_the_same_bits() {
 }
 
 #[test]
+fn a_run_whose_batches_are_topped_up_ends_with_the_same_bits() {
+    survives(&[
+        "rollout.max_new_tokens=80",
+        "rollout.prompts_per_step=24",
+        "cluster.prompts_per_lease=3",
+        "rollout.max_lag=1",
+    ]);
+}
+
+#[test]
 fn whoever_disturbs_his_own_run_is_told_that_it_ends_the_same() {
     let dir = tempfile::tempdir().expect("a scratch directory");
     let to = dir.path().join("both runs").display().to_string();

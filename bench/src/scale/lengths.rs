@@ -52,11 +52,15 @@ impl Draws {
     }
 
     fn lognormal(&mut self, mean: f64, p99: f64) -> f64 {
-        let sigma = Z99 - (Z99 * Z99 - 2.0 * (p99 / mean).ln()).max(0.0).sqrt();
-        let (u, v) = (1.0 - self.uniform(), self.uniform());
-        let normal = (-2.0 * u.ln()).sqrt() * (TAU * v).cos();
-        (mean.ln() - sigma * sigma / 2.0 + sigma * normal).exp()
+        lognormal(mean, p99, [self.uniform(), self.uniform()])
     }
+}
+
+/// A lognormal number of this mean and 99th percentile, from two in [0, 1).
+pub fn lognormal(mean: f64, p99: f64, [u, v]: [f64; 2]) -> f64 {
+    let sigma = Z99 - (Z99 * Z99 - 2.0 * (p99 / mean).ln()).max(0.0).sqrt();
+    let normal = (-2.0 * (1.0 - u).ln()).sqrt() * (TAU * v).cos();
+    (mean.ln() - sigma * sigma / 2.0 + sigma * normal).exp()
 }
 
 /// Seconds of a batch whose rows leave it at their end; lengths ascending.

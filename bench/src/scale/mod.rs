@@ -2,7 +2,7 @@
 //! in can be given; the defaults are the measurements named in the document.
 
 mod cost;
-mod lengths;
+pub mod lengths;
 pub(crate) mod runs;
 mod sim;
 

@@ -1,6 +1,5 @@
 //! The learner's side of the protocol without a model: takes batches, checks that every slot is there once, publishes and commits.
 
-use super::tally::Tally;
 use anyhow::{Context, ensure};
 use quorum_cluster::member::{Heartbeat, Session, Vitals};
 use quorum_core::digest::{sha256_hex, weight_size};
@@ -49,12 +48,17 @@ pub async fn publish(session: &Session, version: u64, bytes: usize) -> anyhow::R
     Ok(digest)
 }
 
-/// All steps, then goodbye.
-pub async fn run(session: Session, tally: Arc<Tally>, steps: u64, bytes: usize) -> anyhow::Result<()> {
+/// All steps, then goodbye. `train` is told a step and its slots, and says how long they take.
+pub async fn run(
+    session: Session,
+    steps: u64,
+    bytes: usize,
+    mut train: impl FnMut(u64, &[u32]) -> Duration,
+) -> anyhow::Result<()> {
     let _heartbeat = Heartbeat::start(&session, Arc::new(Vitals::default()), PATIENCE);
     for step in 0..steps {
         let slots = batch(&session, step).await?;
-        tally.learned(&slots);
+        tokio::time::sleep(train(step, &slots)).await;
         let weights_digest = publish(&session, step + 1, bytes).await?;
         let request = v1::CommitRequest {
             caller: Some(session.caller(format!("commit-{step}"))),

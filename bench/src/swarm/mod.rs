@@ -2,10 +2,10 @@
 //! long the calls take, and whether any group is lost or counted twice. Workers, heartbeats and retries are those of `quorum_cluster::member`; only the
 //! model is missing: groups are made up.
 
-mod learner;
+pub(crate) mod learner;
 pub(crate) mod process;
 mod tally;
-mod worker;
+pub(crate) mod worker;
 
 use anyhow::{Context, ensure};
 use process::Coordinator;
@@ -159,7 +159,8 @@ fn measure(args: &Args) -> anyhow::Result<Line> {
 
 async fn drive(args: &Args) -> anyhow::Result<Line> {
     let questions = (args.prompts > QUESTIONS).then(|| made_up_questions(args.prompts)).transpose()?;
-    let sets = settings(args, questions.as_deref());
+    let mut sets = made_up_run(&args.dir, args.steps, args.prompts, args.samples, args.lease);
+    sets.extend(questions.iter().map(|file| format!("data.train={}", file.display())).chain(args.sets.clone()));
     let mut coordinator = Coordinator::start(args.coordinator.as_deref(), &args.dir, &sets)?;
     let url = coordinator.url().await?;
     let tally = Arc::new(Tally::new(args.steps, args.prompts));
@@ -175,7 +176,12 @@ async fn drive(args: &Args) -> anyhow::Result<Line> {
     let (cpu, own_cpu, began) = (coordinator.cpu_seconds(), process::own_cpu_seconds(), Instant::now());
     let groups = u64::from(args.prompts) * args.steps;
     let mut workers = set_out(args, sessions, &tally, began);
-    let learning = tokio::spawn(learner::run(learner, tally.clone(), args.steps, slab_bytes));
+    let counting = tally.clone();
+    let train = move |_, slots: &[u32]| {
+        counting.learned(slots);
+        Duration::ZERO
+    };
+    let learning = tokio::spawn(learner::run(learner, args.steps, slab_bytes, train));
     let accepted = tally.wait(if args.kill_after > 0 { args.kill_after.min(groups) } else { groups }).await?;
     let seconds = began.elapsed().as_secs_f64();
     let (cpu, own_cpu) = (coordinator.cpu_seconds() - cpu, process::own_cpu_seconds() - own_cpu);
@@ -249,7 +255,7 @@ async fn join(args: &Args, url: &str) -> anyhow::Result<Vec<Session>> {
     Ok(sessions.into_iter().map(|(_, s)| s).collect())
 }
 
-fn options(url: &str, role: Role, caller_id: String) -> JoinOptions {
+pub(crate) fn options(url: &str, role: Role, caller_id: String) -> JoinOptions {
     JoinOptions {
         link: LinkOptions { url: url.to_owned(), ..LinkOptions::default() },
         role,
@@ -272,24 +278,22 @@ fn made_up_questions(n: u32) -> anyhow::Result<TempPath> {
     Ok(file)
 }
 
-fn settings(args: &Args, questions: Option<&Path>) -> Vec<String> {
-    let mut sets = vec![
+/// Settings of a run in `dir` that takes made-up groups.
+pub(crate) fn made_up_run(dir: &Path, steps: u64, prompts: u32, samples: u32, lease: u32) -> Vec<String> {
+    vec![
         // Groups are sampled there, and vote on themselves.
         "preset=digits-grpo".into(),
-        format!("run.dir={}", args.dir.display()),
-        format!("run.steps={}", args.steps),
-        format!("rollout.prompts_per_step={}", args.prompts),
-        format!("rollout.group_size={}", args.samples),
+        format!("run.dir={}", dir.display()),
+        format!("run.steps={steps}"),
+        format!("rollout.prompts_per_step={prompts}"),
+        format!("rollout.group_size={samples}"),
         format!("rollout.max_new_tokens={}", worker::TOKENS),
-        format!("cluster.prompts_per_lease={}", args.lease),
+        format!("cluster.prompts_per_lease={lease}"),
         "cluster.listen=127.0.0.1:0".into(),
         "cluster.http=127.0.0.1:0".into(),
         "eval.enabled=false".into(),
         "view.count=1".into(),
         "rollout.train_size=0".into(),
         "vote.min_votes=1".into(),
-    ];
-    sets.extend(questions.map(|file| format!("data.train={}", file.display())));
-    sets.extend(args.sets.iter().cloned());
-    sets
+    ]
 }

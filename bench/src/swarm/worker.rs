@@ -17,10 +17,10 @@ pub const TOKENS: u32 = 8;
 const POLL: f64 = 15.0;
 const CALL: Duration = Duration::from_secs(30);
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks at what was taken back: a decoding step.
+/// Between two looks at what was taken back: a decoding step, for each 50 workers. Their timers run on the cores that are measured.
 const LOOK: Duration = Duration::from_millis(20);
 
-pub struct Worker {
+pub(super) struct Worker {
     number: u32,
     session: Session,
     tally: Arc<Tally>,
@@ -32,6 +32,7 @@ pub struct Worker {
     pace: Option<Duration>,
     /// Time that a prompt takes; all of a lease call are answered together.
     prompt: Duration,
+    look: Duration,
     began: Instant,
     /// What every group of this worker says; slot, row and version are filled in.
     group: v1::GroupMsg,
@@ -50,7 +51,21 @@ impl Worker {
     ) -> Self {
         let group = made_up(&session, number);
         let (capacity, batch, resend) = (args.lease, if args.one_by_one { 1 } else { SUBMISSIONS }, args.resend);
-        Self { number, session, tally, capacity, batch, resend, pace, prompt, began, group, sizes: OnceLock::new() }
+        let look = LOOK * args.workers.div_ceil(50);
+        Self {
+            number,
+            session,
+            tally,
+            capacity,
+            batch,
+            resend,
+            pace,
+            prompt,
+            look,
+            began,
+            group,
+            sizes: OnceLock::new(),
+        }
     }
 
     /// Until the run is complete. `phase` in 0..1 spreads the workers over the pace.
@@ -96,32 +111,28 @@ impl Worker {
             if leases.iter().all(|l| cancelled.contains(l.lease_id)) {
                 return false;
             }
-            tokio::time::sleep_until((Instant::now() + LOOK).min(end).into()).await;
+            tokio::time::sleep_until((Instant::now() + self.look).min(end).into()).await;
         }
         true
     }
 
     async fn lease(&self) -> Result<v1::LeaseReply, ClientError> {
         let link = &self.session.link;
-        let request =
-            v1::LeaseRequest { caller: Some(self.session.caller("")), capacity: self.capacity, wait_seconds: POLL };
+        let request = v1::LeaseRequest {
+            caller: Some(self.session.caller("")),
+            capacity: self.capacity,
+            wait_seconds: POLL,
+            top_up: None,
+        };
         link.call("Lease", CALL, link.rollout().lease(request)).await
     }
 
     fn submission(&self, grant: &v1::LeaseGrant) -> v1::SubmitRequest {
-        let row = grant.prompt.as_ref().map_or(0, |p| p.row);
-        let group = v1::GroupMsg {
-            step: grant.step,
-            slot: grant.slot,
-            prompt: row,
-            version: grant.version,
-            ..self.group.clone()
-        };
         v1::SubmitRequest {
             caller: Some(self.session.caller(format!("{}-{}", grant.lease_id, grant.fence))),
             lease_id: grant.lease_id,
             fence: grant.fence,
-            group: Some(group),
+            group: Some(answer_to(grant, &self.group)),
             generate_seconds: 0.0,
             ..Default::default()
         }
@@ -172,8 +183,14 @@ impl Worker {
     }
 }
 
+/// `group` as the answer to a lease.
+pub fn answer_to(grant: &v1::LeaseGrant, group: &v1::GroupMsg) -> v1::GroupMsg {
+    let prompt = grant.prompt.as_ref().map_or(0, |p| p.row);
+    v1::GroupMsg { step: grant.step, slot: grant.slot, prompt, version: grant.version, ..group.clone() }
+}
+
 /// A group of plausible responses: most agree, some do not, one has no answer.
-fn made_up(session: &Session, number: u32) -> v1::GroupMsg {
+pub fn made_up(session: &Session, number: u32) -> v1::GroupMsg {
     let rule = &session.config.vote;
     let samples = session.config.rollout.group_size;
     let text = |i: u32| match i {

@@ -26,11 +26,17 @@ pub struct RunOptions {
     /// Devices of the learner's ranks, where it is not to share those of the workers, e.g. cuda:0 beside --device cuda:1,cuda:2.
     #[arg(long, value_name = "LIST", value_delimiter = ',', global = true)]
     pub learner_device: Vec<String>,
-    /// vLLM servers that sample for the workers started here, http://HOST:PORT, one or more for each; docs/engines.md says how to start them.
+    /// vLLM or SGLang servers that sample for the workers started here, http://HOST:PORT, one or more for each; docs/engines.md says how to start them.
     #[arg(long, value_name = "LIST", value_delimiter = ',', global = true)]
     pub engine_url: Vec<String>,
+    /// What these servers are; without it sglang if --engine-launch runs that, else vllm. A key that they ask for goes into QUORUM_ENGINE_KEY.
+    #[arg(long, value_name = "KIND", value_parser = ["vllm", "sglang"], global = true)]
+    pub engine: Option<String>,
+    /// Send weights to vLLM by NCCL in place of files, from this GPU, which none of the servers may use. Workers need --features nccl.
+    #[arg(long, value_name = "cuda:N", global = true)]
+    pub engine_nccl: Option<String>,
     /// Command that starts each of these servers, e.g. 'CUDA_VISIBLE_DEVICES={n} vllm serve MODEL_DIR'; {n} is the server's number from 0 on, {port} its port.
-    /// What vLLM needs besides is added.
+    /// What the server needs besides is added.
     #[arg(long, value_name = "COMMAND", global = true)]
     pub engine_launch: Option<String>,
     /// Directory in which these servers find each version of the weights, which are as large as the model; without it, that for temporary files.
@@ -124,6 +130,11 @@ impl RunOptions {
             engines > 0 || self.engine_launch.is_none(),
             "--engine-launch starts the servers of --engine-url, which is missing, e.g. --engine-url http://127.0.0.1:8000"
         );
+        if let Some(flag) = self.engine_flags().first().filter(|_| engines == 0) {
+            bail!(
+                "{flag} is about the servers of --engine-url, which is missing, e.g. --engine-url http://127.0.0.1:8000"
+            );
+        }
         if let Some(reason) = config.unserved().filter(|_| engines > 0) {
             bail!(reason);
         }
@@ -143,10 +154,16 @@ impl RunOptions {
             ("--learner-device", self.learner_device.join(",")),
             ("--engine-url", self.engine_url.join(",")),
             ("--engine-launch", self.engine_launch.clone().unwrap_or_default()),
-            ("--engine-dir", self.engine_dir.as_ref().map(|dir| dir.display().to_string()).unwrap_or_default()),
         ];
         let said = flags.into_iter().filter(|(_, value)| !value.is_empty());
-        said.flat_map(|(flag, value)| [flag.to_owned(), value]).collect()
+        said.flat_map(|(flag, value)| [flag.to_owned(), value]).chain(self.engine_flags()).collect()
+    }
+
+    /// The flags about servers that every worker gets as they are.
+    pub fn engine_flags(&self) -> Vec<String> {
+        let dir = self.engine_dir.as_ref().map(|dir| dir.display().to_string());
+        let flags = [("--engine", &self.engine), ("--engine-nccl", &self.engine_nccl), ("--engine-dir", &dir)];
+        flags.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value.clone()?])).flatten().collect()
     }
 
     /// The request, with settings of the environment variable QUORUM_SET (separated by `;`) before those of the command line.

@@ -34,7 +34,7 @@ const AGAIN: u8 = 75;
 /// Exit status of a run that its sentinel ended; that of `coordinator probe` where a run could not learn.
 const HALTED: u8 = 3;
 /// What is said of a run whose workers do not sample themselves.
-const SERVED: &str = "vLLM samples: its log-probs are the learner's up to rounding, which objective.correction weighs out, and the same run twice ends alike, not with the \
+const SERVED: &str = "a server samples: its log-probs are the learner's up to rounding, which objective.correction weighs out, and the same run twice ends alike, not with the \
                       same bits";
 /// Time for the last copy to run.mirror after a run that is over.
 const LAST_COPY: Duration = Duration::from_secs(600);

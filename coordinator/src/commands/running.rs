@@ -175,7 +175,7 @@ fn wanted(options: &RunOptions, material: &Material, grpc: SocketAddr, workers: 
         devices: options.devices(),
         engines: options.engine_url.clone(),
         engine_launch: options.engine_launch.clone(),
-        engine_dir: options.engine_dir.clone(),
+        engine_flags: options.engine_flags(),
         url: url(cluster, grpc, here),
         cores: std::thread::available_parallelism().map_or(1, usize::from),
         learner_threads: material.config.learner.threads,

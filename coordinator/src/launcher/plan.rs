@@ -17,8 +17,8 @@ pub struct Wanted {
     pub engines: Vec<String>,
     /// What starts each of them, if it is ours to start.
     pub engine_launch: Option<String>,
-    /// Where they find their weights, if not among temporary files.
-    pub engine_dir: Option<PathBuf>,
+    /// What else the workers are told of them.
+    pub engine_flags: Vec<String>,
     pub url: String,
     pub cores: usize,
     /// 0 = all cores.
@@ -97,8 +97,7 @@ pub fn plan(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
                 let launches =
                     wanted.engine_launch.iter().flat_map(|l| own.iter().map(|url| l.replace("{n}", &of(url))));
                 args.extend(launches.flat_map(|launch| ["--engine-launch".to_owned(), launch]));
-                let dir = wanted.engine_dir.iter().map(|dir| dir.display().to_string());
-                args.extend(dir.flat_map(|dir| ["--engine-dir".to_owned(), dir]));
+                args.extend_from_slice(&wanted.engine_flags);
             }
             launches.push(Launch { name, program: worker.clone(), args, group: false });
         }

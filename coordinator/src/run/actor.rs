@@ -201,8 +201,8 @@ impl Actor {
             Command::Join { id, member, reply } => drop(reply.send(self.join(&id, member))),
             Command::Heartbeat { request, reply } => drop(reply.send(self.heartbeat(request))),
             Command::Leave { caller, reply } => drop(reply.send(self.leave(&caller))),
-            Command::Lease { caller, capacity, reply } => {
-                let granted = self.lease(&caller, capacity).await;
+            Command::Lease { caller, capacity, top_up, reply } => {
+                let granted = self.lease(&caller, capacity, top_up).await;
                 if let Err(Ok((grants, _))) = reply.send(granted) {
                     // The call was given up while it waited: nobody knows of these leases.
                     self.state.ungrant(&grants);

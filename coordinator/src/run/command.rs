@@ -81,7 +81,7 @@ pub(super) enum Command {
     Join { id: String, member: Member, reply: Reply<Joined> },
     Heartbeat { request: v1::HeartbeatRequest, reply: Reply<Beat> },
     Leave { caller: v1::Caller, reply: Reply<()> },
-    Lease { caller: v1::Caller, capacity: u32, reply: Reply<(Vec<Grant>, bool)> },
+    Lease { caller: v1::Caller, capacity: u32, top_up: Option<u64>, reply: Reply<(Vec<Grant>, bool)> },
     WorkOf { caller: v1::Caller, lease: u64, reply: Reply<Option<Task>> },
     Hold { caller: v1::Caller, lease: u64, reply: Reply<bool> },
     Submit { caller: v1::Caller, lease: u64, fence: u64, answer: Delivery, reply: Reply<v1::SubmitReply> },
@@ -152,8 +152,13 @@ impl Handle {
     }
 
     /// Leases, and whether the run is complete.
-    pub async fn lease(&self, caller: v1::Caller, capacity: u32) -> Result<(Vec<Grant>, bool), Status> {
-        let (grants, complete) = self.ask(|reply| Command::Lease { caller, capacity, reply }).await?;
+    pub async fn lease(
+        &self,
+        caller: v1::Caller,
+        capacity: u32,
+        top_up: Option<u64>,
+    ) -> Result<(Vec<Grant>, bool), Status> {
+        let (grants, complete) = self.ask(|reply| Command::Lease { caller, capacity, top_up, reply }).await?;
         self.leased.remember(&grants);
         Ok((grants, complete))
     }

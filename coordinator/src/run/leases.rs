@@ -20,7 +20,12 @@ pub(super) fn reply_of(outcome: SubmitOutcome, reason: impl Into<String>) -> Sub
 }
 
 impl Actor {
-    pub(super) async fn lease(&mut self, caller: &v1::Caller, capacity: u32) -> Result<(Vec<Grant>, bool), Refusal> {
+    pub(super) async fn lease(
+        &mut self,
+        caller: &v1::Caller,
+        capacity: u32,
+        top_up: Option<u64>,
+    ) -> Result<(Vec<Grant>, bool), Refusal> {
         self.known(caller)?;
         let complete = self.state.phase() == Phase::Complete;
         if self.ended() {
@@ -30,7 +35,10 @@ impl Actor {
         let mut grants = Vec::new();
         // Again only where all prompts were skipped: the first answer is the worker's part.
         while grants.is_empty() {
-            let more = self.state.grant(now, &caller.caller_id, capacity)?;
+            let more = match top_up {
+                Some(version) => self.state.top_up(now, &caller.caller_id, capacity, version)?,
+                None => self.state.grant(now, &caller.caller_id, capacity)?,
+            };
             if more.is_empty() {
                 break;
             }

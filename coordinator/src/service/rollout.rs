@@ -129,9 +129,9 @@ impl Rollout for RolloutService {
         let caller = entry::caller(r.caller);
         let capacity = r.capacity;
         let mut wait = Wait::new(&self.shared.run, r.wait_seconds);
-        let (mut grants, mut run_complete) = self.shared.run.lease(caller.clone(), capacity).await?;
+        let (mut grants, mut run_complete) = self.shared.run.lease(caller.clone(), capacity, r.top_up).await?;
         while grants.is_empty() && !run_complete && wait.again().await? {
-            (grants, run_complete) = self.shared.run.lease(caller.clone(), capacity).await?;
+            (grants, run_complete) = self.shared.run.lease(caller.clone(), capacity, r.top_up).await?;
         }
         let leases = grants.into_iter().map(|g| self.grant(g)).collect::<Result<_, _>>()?;
         Ok(Response::new(v1::LeaseReply { leases, run_complete }))

@@ -145,6 +145,11 @@ impl Board {
         fresh.chain(again).take(most).collect()
     }
 
+    /// The version that a task is sampled by.
+    pub(super) fn version_of(&self, entry: usize) -> u64 {
+        self.entries[entry].version
+    }
+
     fn tried(&self, entry: usize, holder: &str) -> bool {
         let entry = &self.entries[entry];
         entry.failures.iter().map(|(by, _)| by).chain(&entry.kept_from).any(|by| by == holder)
@@ -160,7 +165,14 @@ impl Board {
     }
 
     /// Leases tasks that are pending, or have one lease.
-    pub(super) fn grant(&mut self, now: Seconds, holder: &str, entries: &[usize], seconds: f64) -> Vec<Grant> {
+    pub(super) fn grant(
+        &mut self,
+        now: Seconds,
+        holder: &str,
+        entries: &[usize],
+        together: usize,
+        seconds: f64,
+    ) -> Vec<Grant> {
         let grant = |&i: &usize| {
             self.pending.remove(&i);
             let (lease, fence) = (self.next_lease, self.next_fence);
@@ -173,7 +185,7 @@ impl Board {
             };
             self.doubled += usize::from(matches!(entry.state, TaskState::Leased(_, Some(_))));
             let (holder, deadline) = (holder.to_owned(), now + seconds);
-            let held = Lease { entry: i, fence, holder, deadline, granted: now, together: entries.len() };
+            let held = Lease { entry: i, fence, holder, deadline, granted: now, together };
             self.leases.insert(lease, held);
             Grant { lease, fence, task: entry.task, version: entry.version, seconds }
         };

@@ -19,11 +19,7 @@ const UNDER_WAY: Seconds = 5.0;
 impl RunState {
     /// Leases for a worker with room for `capacity` prompts. None while the version needed is not in the store.
     pub fn grant(&mut self, now: Seconds, id: &str, capacity: u32) -> Result<Vec<Grant>, Refusal> {
-        let member = self.members.touch(id, now)?;
-        if member.role != Role::RolloutWorker {
-            return Err(Refusal::Forbidden(format!("`{id}` is not a rollout worker")));
-        }
-        if capacity == 0 || member.unfit.is_some() {
+        if !self.takes_prompts(now, id, capacity)? {
             return Ok(Vec::new());
         }
         let (room, alone) = (capacity as usize, self.alone());
@@ -38,11 +34,38 @@ impl RunState {
         } else if nothing_left && !alone {
             tasks.extend(self.second_part(now, id, tasks.len(), room));
         }
-        let takes = self.members.cost(id).map_or(0.0, |cost| cost.of(tasks.len()));
+        Ok(self.hand_out(now, id, &tasks, tasks.len()))
+    }
+
+    /// Leases for an engine that is still sampling by `version` and has room for `capacity` more. No second ones: they would slow what it holds.
+    pub fn top_up(&mut self, now: Seconds, id: &str, capacity: u32, version: u64) -> Result<Vec<Grant>, Refusal> {
+        if !self.takes_prompts(now, id, capacity)? {
+            return Ok(Vec::new());
+        }
+        // They take as long as the batch that they join.
+        let batch = self.members.get(id).map_or(0, |m| m.speed.batch).max(capacity as usize);
+        let most = self.first_part(now, id, batch).min(capacity as usize);
+        let mut tasks = self.board.free(id, most, self.alone(), |asked| self.has(asked));
+        // Where prompts of another version are first in line, the engine must come to its end for them.
+        tasks.truncate(tasks.iter().take_while(|&&task| self.board.version_of(task) == version).count());
+        Ok(if tasks.is_empty() { Vec::new() } else { self.hand_out(now, id, &tasks, batch) })
+    }
+
+    fn takes_prompts(&mut self, now: Seconds, id: &str, capacity: u32) -> Result<bool, Refusal> {
+        let member = self.members.touch(id, now)?;
+        if member.role != Role::RolloutWorker {
+            return Err(Refusal::Forbidden(format!("`{id}` is not a rollout worker")));
+        }
+        Ok(capacity > 0 && member.unfit.is_none())
+    }
+
+    fn hand_out(&mut self, now: Seconds, id: &str, tasks: &[usize], together: usize) -> Vec<Grant> {
+        let takes = self.members.cost(id).map_or(0.0, |cost| cost.of(together));
         if let Some(member) = self.members.get_mut(id) {
             member.speed.free = now + takes;
+            member.speed.batch = member.speed.batch.max(together);
         }
-        Ok(self.board.grant(now, id, &tasks, self.terms.lease_seconds))
+        self.board.grant(now, id, tasks, together, self.terms.lease_seconds)
     }
 
     /// Whether there is but one worker that gets prompts.
@@ -140,15 +163,15 @@ impl RunState {
     /// Seconds until the last of the workers is expected to end, and those of its prompts that `id` may have a second lease on.
     fn last(&self, now: Seconds, id: &str) -> Option<(Seconds, Vec<usize>)> {
         let quickest = self.members.cost("")?;
-        let left = |lease: &Lease| {
+        let end = |lease: &Lease| {
             let known = self.members.get(&lease.holder).and_then(|m| m.speed.cost());
-            let end = lease.granted + known.unwrap_or(quickest).of(lease.together);
-            // Whoever is late is expected to be late as long again.
-            (end - now).abs()
+            lease.granted + known.unwrap_or(quickest).of(lease.together)
         };
-        let all = self.board.single(id).map(|(number, lease)| (left(lease), number, lease));
+        // Whoever is late is expected to be late as long again.
+        let all = self.board.single(id).map(|(number, lease)| ((end(lease) - now).abs(), number, lease));
         let (left, _, last) = all.max_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)))?;
-        let same = |l: &&Lease| l.holder == last.holder && l.granted == last.granted;
+        // One that tops up holds prompts of many calls.
+        let same = |l: &&Lease| l.holder == last.holder && (l.granted == last.granted || end(l) < now);
         let mut tasks: Vec<usize> = self.board.single(id).map(|(_, l)| l).filter(same).map(|l| l.entry).collect();
         // From the last: a holder that answers one by one comes to it last.
         tasks.sort_unstable_by(|a, b| b.cmp(a));

@@ -54,7 +54,7 @@ pub(super) struct Lease {
     pub(super) holder: String,
     pub(super) deadline: Seconds,
     pub(super) granted: Seconds,
-    /// Prompts that its holder was given by the same call.
+    /// Prompts that its holder was given by the same call; of a top-up, those of a full batch.
     pub(super) together: usize,
 }
 

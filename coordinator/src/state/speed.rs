@@ -40,6 +40,8 @@ pub struct Speed {
     sums: [f64; 5],
     /// When it is expected to have answered all that it holds.
     pub(super) free: Seconds,
+    /// Most prompts that one call has given it.
+    pub(super) batch: usize,
 }
 
 impl Speed {

@@ -49,7 +49,7 @@ impl Worker {
     }
 
     pub async fn lease(&mut self, capacity: u32, wait_seconds: f64) -> Result<v1::LeaseReply, Status> {
-        let request = v1::LeaseRequest { caller: Some(self.caller()), capacity, wait_seconds };
+        let request = v1::LeaseRequest { caller: Some(self.caller()), capacity, wait_seconds, top_up: None };
         Ok(self.rollout.lease(request).await?.into_inner())
     }
 

@@ -410,6 +410,9 @@ pub struct LeaseRequest {
     pub capacity: u32,
     #[prost(double, tag = "3")]
     pub wait_seconds: f64,
+    /// Set by an engine that is still sampling by this version and has room again: only prompts of that version that nobody has.
+    #[prost(uint64, optional, tag = "4")]
+    pub top_up: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaseReply {

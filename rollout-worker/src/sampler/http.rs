@@ -30,15 +30,20 @@ pub enum CallError {
 pub struct Http {
     client: Client<HttpConnector, Full<Bytes>>,
     base: String,
+    authorization: Option<String>,
 }
 
 impl Http {
-    /// Of `http://HOST:PORT`.
-    pub fn new(base: &str) -> Self {
+    /// Of `http://HOST:PORT`; `key` is sent as bearer token.
+    pub fn new(base: &str, key: Option<&str>) -> Self {
         let mut connector = HttpConnector::new();
         connector.set_connect_timeout(Some(CONNECT));
         connector.set_nodelay(true);
-        Self { client: Client::builder(TokioExecutor::new()).build(connector), base: base.trim_end_matches('/').into() }
+        Self {
+            client: Client::builder(TokioExecutor::new()).build(connector),
+            base: base.trim_end_matches('/').into(),
+            authorization: key.map(|key| format!("Bearer {key}")),
+        }
     }
 
     /// Where it is.
@@ -64,7 +69,11 @@ impl Http {
 
     async fn call(&self, method: Method, path: &str, body: Bytes, limit: Duration) -> Result<Value, CallError> {
         let failed = |reason: String| CallError::Failed(format!("{path}: {reason}"));
-        let request = Request::builder()
+        let mut request = Request::builder();
+        if let Some(value) = &self.authorization {
+            request = request.header(header::AUTHORIZATION, value);
+        }
+        let request = request
             .method(method)
             .uri(format!("{}{path}", self.base))
             .header(header::CONTENT_TYPE, "application/json")
@@ -98,7 +107,7 @@ impl Http {
 
 /// The words in an error's JSON, wherever it has them.
 fn complaint(json: &Value) -> String {
-    let places = ["/error/message", "/error", "/message", "/detail"];
+    let places = ["/error/message", "/error", "/error_message", "/message", "/detail"];
     let words = places.iter().find_map(|place| json.pointer(place)?.as_str());
     words.map_or_else(|| json.to_string(), str::to_owned)
 }

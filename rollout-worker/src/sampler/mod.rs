@@ -1,19 +1,29 @@
 //! What answers prompts: our own engine, or a server that the worker drives (`--engine-url`).
 
 mod copies;
+mod dialect;
 mod http;
 mod program;
 mod served;
+mod server;
+mod sglang;
+#[cfg(feature = "nccl")]
+mod transfer;
 mod vllm;
 
 pub use copies::Copies;
+pub use dialect::ServerKind;
 pub use program::{Needs, Program};
-pub use served::Served;
+pub use served::{Served, Way};
+pub use server::Server;
 
 use image::RgbImage;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_engine::{Engine, EngineError, GenRequest, Pack, PolicyDist, Sample};
 use std::sync::Arc;
+
+/// Why `--engine-nccl` does not go with SGLang.
+pub const FILES_ONLY: &str = "SGLang takes weights as files only: leave --engine-nccl out";
 
 /// One of the two.
 pub enum Sampler {
@@ -76,7 +86,7 @@ impl Sampler {
     /// None has any: our own engine does not say which prompt it cannot answer, and a server may be of no use.
     pub fn generate(
         &self,
-        weights: &PolicyVersion,
+        weights: &Arc<PolicyVersion>,
         asked: Vec<Asked<'_>>,
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<Vec<Answer>, SampleError> {
@@ -85,7 +95,11 @@ impl Sampler {
                 let requests: Vec<GenRequest> = asked.into_iter().map(|a| a.request).collect();
                 Ok(engine.generate(&weights.slab, &requests, cancel)?.into_iter().map(Ok).collect())
             }
-            Self::Served(served) => served.generate(weights, &asked, cancel),
+            Self::Served(served) => {
+                let mut answers = vec![Ok(Vec::new()); asked.len()];
+                served.each(weights, &asked, cancel, &mut |i, answer| answers[i] = answer)?;
+                Ok(answers)
+            }
         }
     }
 

@@ -1,12 +1,16 @@
 //! The program behind a server (`--engine-launch`): it begins and ends with the worker, and is started again if it ends before.
 
+use super::dialect::ServerKind;
 use quorum_cluster::process::kill_group;
+use serde_json::Value;
 use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+/// The variable with the key that a server is sent, and started with.
+const KEY: &str = "QUORUM_ENGINE_KEY";
 /// Longest time from its start to its first answer: large models are read, compiled and warmed up.
 const START: Duration = Duration::from_secs(3600);
 /// Longest time that one before it may take to give its address back.
@@ -25,6 +29,7 @@ wait $server"#;
 /// A program that serves.
 pub struct Program {
     command: String,
+    key: String,
     running: Mutex<Running>,
 }
 
@@ -35,6 +40,8 @@ struct Running {
     answered: bool,
     /// Since it last answered a whole batch.
     starts: u32,
+    /// Why it is not started again: every batch under way must hear it.
+    given_up: Option<String>,
 }
 
 /// What a server of this run needs to be told.
@@ -44,6 +51,22 @@ pub struct Needs {
     pub lora_rank: Option<u32>,
     /// `data.min_pixels` and `data.max_pixels`, 0 = as the model says.
     pub pixels: [u64; 2],
+    /// Whole models come by NCCL.
+    pub nccl: bool,
+}
+
+impl Needs {
+    /// Those of `pixels` that are set, as image processors take them.
+    pub(super) fn image_sizes(&self) -> Option<Value> {
+        let set = ["min_pixels", "max_pixels"].into_iter().zip(self.pixels).filter(|(_, pixels)| *pixels > 0);
+        (self.pixels != [0; 2]).then(|| set.collect())
+    }
+}
+
+impl Running {
+    fn new(child: Child, starts: u32) -> Self {
+        Self { child: Some(child), since: Instant::now(), answered: false, starts, given_up: None }
+    }
 }
 
 impl Program {
@@ -51,8 +74,8 @@ impl Program {
     ///
     /// # Errors
     /// It cannot be started, or somebody else is there to stay.
-    pub async fn start(command: &str, n: usize, url: &str, needs: &Needs) -> std::io::Result<Self> {
-        let command = completed(command, n, url, needs);
+    pub async fn start(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> std::io::Result<Self> {
+        let command = completed(kind, command, n, url, needs);
         let (address, began) = (url.trim_start_matches("http://").to_owned(), Instant::now());
         while TcpStream::connect(&address).is_ok() {
             if began.elapsed() > FREE {
@@ -62,8 +85,19 @@ impl Program {
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        let running = Running { child: Some(spawn(&command)?), since: Instant::now(), answered: false, starts: 1 };
-        Ok(Self { command, running: Mutex::new(running) })
+        let key = Self::given_key().map_or_else(random_key, Ok)?;
+        let running = Running::new(spawn(&command, &key)?, 1);
+        Ok(Self { command, key, running: Mutex::new(running) })
+    }
+
+    /// The key in this process's environment.
+    pub fn given_key() -> Option<String> {
+        std::env::var(KEY).ok().map(|key| key.trim().to_owned()).filter(|key| !key.is_empty())
+    }
+
+    /// The key that it was started with: the one given, or one of its own.
+    pub fn key(&self) -> &str {
+        &self.key
     }
 
     fn running(&self) -> MutexGuard<'_, Running> {
@@ -95,20 +129,26 @@ impl Program {
         let mut running = self.running();
         if let Some(status) = running.child.as_mut().and_then(ended) {
             running.child = None;
-            let why = match (running.answered, running.starts) {
-                (false, _) => "before it answered",
-                (true, STARTS..) => "again and again",
-                _ => "",
-            };
-            if !why.is_empty() {
-                return Err(format!("`{}` ended with {status} {why}; the log above says why", self.command));
+            match self.again(&running, status) {
+                Ok(child) => *running = Running::new(child, running.starts + 1),
+                Err(reason) => running.given_up = Some(reason),
             }
-            tracing::warn!(command = self.command, %status, "the engine has ended and is started again");
-            let child = spawn(&self.command).map_err(|e| format!("`{}` cannot be started again: {e}", self.command))?;
-            let starts = running.starts + 1;
-            *running = Running { child: Some(child), since: Instant::now(), answered: false, starts };
         }
-        Ok((!running.answered).then(|| START.saturating_sub(running.since.elapsed())))
+        let left = (!running.answered).then(|| START.saturating_sub(running.since.elapsed()));
+        running.given_up.clone().map_or(Ok(left), Err)
+    }
+
+    fn again(&self, running: &Running, status: ExitStatus) -> Result<Child, String> {
+        let command = &self.command;
+        let why = match (running.answered, running.starts) {
+            (false, _) => "before it answered",
+            (true, STARTS..) => "again and again",
+            _ => {
+                tracing::warn!(command, %status, "the engine has ended and is started again");
+                return spawn(command, &self.key).map_err(|e| format!("`{command}` cannot be started again: {e}"));
+            }
+        };
+        Err(format!("`{command}` ended with {status} {why}; the log above says why"))
     }
 }
 
@@ -138,48 +178,35 @@ fn ended(child: &mut Child) -> Option<ExitStatus> {
     child.wait().ok()
 }
 
-fn spawn(command: &str) -> std::io::Result<Child> {
+fn random_key() -> std::io::Result<String> {
+    let mut bytes = [0; 32];
+    std::io::Read::read_exact(&mut std::fs::File::open("/dev/urandom")?, &mut bytes)?;
+    Ok(quorum_core::digest::sha256_hex(&bytes))
+}
+
+fn spawn(command: &str, key: &str) -> std::io::Result<Child> {
     let mut shell = Command::new("sh");
     shell.args(["-c", KEEPER, "engine", command]).stdin(Stdio::piped()).stdout(std::io::stderr());
     shell.envs([("VLLM_SERVER_DEV_MODE", "1"), ("VLLM_ALLOW_RUNTIME_LORA_UPDATING", "1")]);
+    // Not among its arguments, which anybody on the machine can read.
+    shell.envs([(KEY, key), ("SGLANG_ADMIN_API_KEY", key)]);
     tracing::info!(command, "starting the engine");
     shell.process_group(0).spawn()
 }
 
-/// The command with its placeholders filled in; `vllm serve` gets what docs/engines.md asks for and the command leaves out.
-fn completed(command: &str, n: usize, url: &str, needs: &Needs) -> String {
+/// The command with its placeholders filled in; `vllm serve`, `sglang serve` and `sglang.launch_server` get what docs/engines.md asks for and the command leaves out.
+fn completed(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> String {
     let address = url.trim_start_matches("http://");
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "80"));
     let mut command = command.replace("{n}", &n.to_string()).replace("{port}", port);
-    if !command.split_whitespace().any(|word| word == "serve") {
+    if !command.split_whitespace().any(|word| matches!(word, "serve" | "sglang.launch_server")) {
         return command;
     }
-    let [min, max] = needs.pixels;
-    let pixels: Vec<String> = [("min_pixels", min), ("max_pixels", max)]
-        .into_iter()
-        .filter(|(_, pixels)| *pixels > 0)
-        .map(|(name, pixels)| format!("\"{name}\": {pixels}"))
-        .collect();
-    let mut more = vec![
-        ("--host", host.trim_matches(['[', ']']).to_owned()),
-        ("--port", port.to_owned()),
-        ("--enable-scale-out", String::new()),
-        ("--logprobs-mode", "processed_logprobs".to_owned()),
-    ];
-    if let Some(rank) = needs.lora_rank {
-        // It takes powers of two from 8 on.
-        more.extend([
-            ("--enable-lora", String::new()),
-            ("--max-lora-rank", rank.next_power_of_two().max(8).to_string()),
-        ]);
-    }
-    if !pixels.is_empty() {
-        more.push(("--mm-processor-kwargs", format!("'{{{}}}'", pixels.join(", "))));
-    }
+    let address = [("--host", host.trim_matches(['[', ']']).to_owned()), ("--port", port.to_owned())];
     // Flags are written with dashes or underscores, with or without an equals sign.
     let said = command.replace('_', "-");
     let said: Vec<&str> = said.split_whitespace().map(|word| word.split('=').next().unwrap_or(word)).collect();
-    for (flag, value) in more {
+    for (flag, value) in address.into_iter().chain(kind.dialect().flags(needs)) {
         if !said.contains(&flag) {
             command.extend([" ", flag, " ", &value]);
         }
@@ -193,17 +220,38 @@ mod tests {
 
     #[test]
     fn what_vllm_needs_is_added_unless_it_is_said() {
-        let needs = Needs { lora_rank: Some(12), pixels: [0, 50176] };
-        let full = completed("CUDA_VISIBLE_DEVICES={n} vllm serve dir --port=9", 1, "http://127.0.0.1:8001", &needs);
+        let needs = Needs { lora_rank: Some(12), pixels: [0, 50176], nccl: true };
+        let full = completed(
+            ServerKind::Vllm,
+            "CUDA_VISIBLE_DEVICES={n} vllm serve dir --port=9",
+            1,
+            "http://127.0.0.1:8001",
+            &needs,
+        );
         assert_eq!(
             full,
             "CUDA_VISIBLE_DEVICES=1 vllm serve dir --port=9 --host 127.0.0.1 --enable-scale-out  --logprobs-mode processed_logprobs --enable-lora  \
-             --max-lora-rank 16 --mm-processor-kwargs '{\"max_pixels\": 50176}'"
+             --max-lora-rank 16 --mm-processor-kwargs '{\"max_pixels\":50176}'"
         );
-        let own = completed("./mine.sh {port}", 0, "http://[::1]:8001", &Needs::default());
+        assert_eq!(
+            completed(
+                ServerKind::Sglang,
+                "python -m sglang.launch_server --lora_target_modules all",
+                0,
+                "http://a:1",
+                &needs
+            ),
+            "python -m sglang.launch_server --lora_target_modules all --host a --port 1 --enable-lora  \
+             --max-lora-rank 12 --mm-process-config '{\"image\":{\"max_pixels\":50176}}'"
+        );
+        let whole =
+            completed(ServerKind::Vllm, "vllm serve d", 0, "http://a:1", &Needs { nccl: true, ..Needs::default() });
+        assert!(whole.ends_with(r#"--weight-transfer-config '{"backend":"nccl"}'"#), "{whole}");
+        let own = completed(ServerKind::Vllm, "./mine.sh {port}", 0, "http://[::1]:8001", &Needs::default());
         assert_eq!(own, "./mine.sh 8001");
         assert!(
-            completed("vllm serve d", 0, "http://[::1]:8001", &Needs::default()).contains("--host ::1 --port 8001")
+            completed(ServerKind::Vllm, "vllm serve d", 0, "http://[::1]:8001", &Needs::default())
+                .contains("--host ::1 --port 8001")
         );
     }
 
@@ -217,12 +265,13 @@ mod tests {
             }
             pid
         };
-        let program = Program::start("exit 3", 0, URL, &Needs::default()).await.unwrap();
+        let program = Program::start(ServerKind::Vllm, "exit 3", 0, URL, &Needs::default()).await.unwrap();
         ended(&program);
         let error = program.tend().unwrap_err();
         assert!(error.contains("`exit 3` ended with exit status: 3 before it answered"), "{error}");
+        assert_eq!(program.tend(), Err(error), "another batch must not wait for it");
 
-        let program = Program::start("X=1 true", 0, URL, &Needs::default()).await.unwrap();
+        let program = Program::start(ServerKind::Vllm, "X=1 true", 0, URL, &Needs::default()).await.unwrap();
         for _ in 0..=STARTS {
             program.answered();
             program.worked();
@@ -246,7 +295,8 @@ mod tests {
         let file = dir.path().join("pid");
         // A child of the server that does not hear the first request.
         let command = format!("(trap '' TERM; sh -c 'echo $PPID > {0}; exec sleep 600') & sleep 600", file.display());
-        let program = Program::start(&command, 0, "http://127.0.0.1:1", &Needs::default()).await.unwrap();
+        let program =
+            Program::start(ServerKind::Vllm, &command, 0, "http://127.0.0.1:1", &Needs::default()).await.unwrap();
         let leader = program.running().child.as_ref().unwrap().id();
         while !file.exists() {
             tokio::time::sleep(Duration::from_millis(10)).await;

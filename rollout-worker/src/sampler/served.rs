@@ -1,8 +1,9 @@
-//! An engine that is a server of its own: it gets each version of the weights as files, and is asked for samples.
+//! An engine that is a server of its own: it gets each version of the weights, and is asked for samples.
 
 use super::copies::{Copies, Copy};
+use super::dialect::{Source, Version, Wrong};
 use super::program::Program;
-use super::vllm::{Prompt, Vllm, Wrong};
+use super::server::Server;
 use super::{Answer, Asked, SampleError};
 use anyhow::Context;
 use futures::StreamExt;
@@ -11,8 +12,10 @@ use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::Precision;
 use quorum_engine::EngineError;
 use quorum_model::{Checkpoint, EncodedPrompt, Partition, SaveDtype, save_adapter, save_safetensors};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -26,44 +29,58 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// Between two looks at whether the samples are still wanted.
 const GLANCE: Duration = Duration::from_millis(100);
 
-/// A vLLM server with the weights of a run.
+/// A server with the weights of a run.
 pub struct Served {
     runtime: Handle,
-    server: Arc<Vllm>,
+    server: Arc<Server>,
     /// What serves there, if we started it.
     program: Option<Arc<Program>>,
     checkpoint: Arc<Checkpoint>,
     parts: Partition,
-    /// Where the server reads its weights.
-    copies: Arc<Copies>,
+    way: Way,
     /// The version that was handed over last.
     copy: Mutex<Option<Arc<Copy>>>,
     /// Digest of the version that the server has, as far as we know. Whoever samples from it reads, whoever changes it writes.
     held: Arc<RwLock<Held>>,
+    /// Something went wrong since they were handed over: a server that was started again has others.
+    doubted: AtomicBool,
+    /// Taken while `held` is waited for: who queues to write behind one that brings the same version would wait for all its responses.
+    turn: tokio::sync::Mutex<()>,
+}
+
+/// How versions reach a server.
+#[derive(Clone)]
+pub enum Way {
+    Files(Arc<Copies>),
+    /// From the CUDA device of this number.
+    #[cfg(feature = "nccl")]
+    Nccl(usize),
 }
 
 type Held = Option<String>;
 
 impl Served {
-    /// The server at `url`, which reads its weights from `copies`. Nothing is asked of it yet.
+    /// Nothing is asked of the server yet.
     pub fn new(
-        url: &str,
+        server: Server,
         program: Option<Program>,
-        copies: Arc<Copies>,
+        way: Way,
         checkpoint: Arc<Checkpoint>,
         parts: Partition,
     ) -> Self {
-        let server = Arc::new(Vllm::new(url, parts.lora.is_some()));
-        let (runtime, program) = (Handle::current(), program.map(Arc::new));
-        Self { runtime, server, program, checkpoint, parts, copies, copy: Mutex::default(), held: Arc::default() }
+        let (runtime, server, program) = (Handle::current(), Arc::new(server), program.map(Arc::new));
+        let (copy, held, doubted, turn) = Default::default();
+        Self { runtime, server, program, checkpoint, parts, way, copy, held, doubted, turn }
     }
 
-    pub(super) fn generate(
+    /// Gives `done` the number and the answer of each prompt, as they come. Blocks.
+    pub(crate) fn each(
         &self,
-        weights: &PolicyVersion,
+        weights: &Arc<PolicyVersion>,
         asked: &[Asked<'_>],
-        cancel: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Vec<Answer>, SampleError> {
+        cancel: &dyn Fn() -> bool,
+        done: &mut dyn FnMut(usize, Answer),
+    ) -> Result<(), SampleError> {
         let unwanted = async {
             while !cancel() {
                 tokio::time::sleep(GLANCE).await;
@@ -73,19 +90,24 @@ impl Served {
             tokio::select! {
                 // What is dropped here ends on the server, too.
                 () = unwanted => Err(EngineError::Cancelled.into()),
-                answers = self.answers(weights, asked) => answers,
+                answers = self.answers(weights, asked, done) => answers,
             }
         })
     }
 
-    async fn answers(&self, weights: &PolicyVersion, asked: &[Asked<'_>]) -> Result<Vec<Answer>, SampleError> {
-        let mut answers: Vec<Option<Answer>> = asked.iter().map(|_| None).collect();
+    async fn answers(
+        &self,
+        weights: &Arc<PolicyVersion>,
+        asked: &[Asked<'_>],
+        done: &mut dyn FnMut(usize, Answer),
+    ) -> Result<(), SampleError> {
+        let mut open: BTreeSet<usize> = (0..asked.len()).collect();
         let mut failing: Option<Instant> = None;
         loop {
-            let reason = match self.once(weights, asked, &mut answers).await {
+            let reason = match self.once(weights, asked, &mut open, done).await {
                 Ok(()) => {
                     self.program.iter().for_each(|program| program.worked());
-                    return Ok(answers.into_iter().flatten().collect());
+                    return Ok(());
                 }
                 Err(Wrong::Prompt(reason)) => return Err(EngineError::Request(reason).into()),
                 Err(Wrong::Server(reason)) => return Err(self.useless(reason)),
@@ -98,10 +120,6 @@ impl Served {
                 },
                 Err(Wrong::Passing(reason)) => reason,
             };
-            // Whoever starts again has other weights. Where another batch is under way, its answers tell.
-            if let Ok(mut held) = self.held.try_write() {
-                *held = None;
-            }
             match self.starting().await? {
                 Some(left) if !left.is_zero() => {
                     failing = None;
@@ -132,66 +150,64 @@ impl Served {
     /// Asks what has no answer yet. One that may have it at another try holds up no other.
     async fn once(
         &self,
-        weights: &PolicyVersion,
+        weights: &Arc<PolicyVersion>,
         asked: &[Asked<'_>],
-        answers: &mut [Option<Answer>],
+        open: &mut BTreeSet<usize>,
+        done: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), Wrong> {
-        let label = weights.digest.as_str();
         let _held = self.holding(weights).await?;
-        let open = asked.iter().zip(answers).filter(|(_, answer)| answer.is_none());
-        let mut running: FuturesUnordered<_> = open.map(|(asked, answer)| self.ask(asked, label, answer)).collect();
+        let ask = |i: usize| async move { (i, self.ask(&asked[i], &weights.digest).await) };
+        let mut running: FuturesUnordered<_> = open.iter().copied().map(ask).collect();
         let (mut sick, mut passing) = (pin!(self.server.until_sick()), Ok(()));
-        loop {
+        let ended = loop {
             tokio::select! {
-                sick = &mut sick => return Err(sick),
-                done = running.next() => match done {
-                    None => return passing,
-                    Some(Ok(())) => {}
-                    Some(Err(wrong @ Wrong::Passing(_))) => passing = Err(wrong),
-                    Some(Err(wrong)) => return Err(wrong),
+                sick = &mut sick => break Err(sick),
+                next = running.next() => match next {
+                    None => break passing,
+                    Some((i, Ok(answer))) => {
+                        open.remove(&i);
+                        done(i, answer);
+                    }
+                    Some((_, Err(wrong @ Wrong::Passing(_)))) => passing = Err(wrong),
+                    Some((_, Err(wrong))) => break Err(wrong),
                 },
             }
+        };
+        ended.inspect_err(|_| self.doubted.store(true, Ordering::Relaxed))
+    }
+
+    async fn ask(&self, asked: &Asked<'_>, label: &str) -> Result<Answer, Wrong> {
+        match self.server.sample(asked, self.marked(asked.request.prompt), label).await {
+            Err(Wrong::Prompt(reason)) => Ok(Err(EngineError::Request(reason).into())),
+            other => other.map(Ok),
         }
     }
 
-    async fn ask(&self, asked: &Asked<'_>, label: &str, answer: &mut Option<Answer>) -> Result<(), Wrong> {
-        let samples = match Prompt::of(&asked.request, asked.images, self.marked(asked.request.prompt)) {
-            Ok(prompt) => self.server.sample(prompt, label).await,
-            Err(wrong) => Err(wrong),
-        };
-        *answer = Some(match samples {
-            Ok(samples) => Ok(samples),
-            Err(Wrong::Prompt(reason)) => Err(EngineError::Request(reason).into()),
-            Err(other) => return Err(other),
-        });
-        Ok(())
-    }
-
     /// The server has these weights for as long as the guard is held.
-    async fn holding(&self, weights: &PolicyVersion) -> Result<OwnedRwLockReadGuard<Held>, Wrong> {
+    async fn holding(&self, weights: &Arc<PolicyVersion>) -> Result<OwnedRwLockReadGuard<Held>, Wrong> {
+        let _turn = self.turn.lock().await;
         let held = self.held.clone().read_owned().await;
-        if held.as_ref() == Some(&weights.digest) {
+        if held.as_ref() == Some(&weights.digest) && !self.doubted.load(Ordering::Relaxed) {
             return Ok(held);
         }
         drop(held);
         let held = self.held.clone().write_owned().await;
-        // Another batch may have brought them meanwhile.
-        let held = if held.as_ref() == Some(&weights.digest) { held } else { self.hand_over(weights, held).await? };
-        Ok(held.downgrade())
+        Ok(self.hand_over(weights, held).await?.downgrade())
     }
 
     async fn hand_over(
         &self,
-        weights: &PolicyVersion,
+        weights: &Arc<PolicyVersion>,
         mut held: OwnedRwLockWriteGuard<Held>,
     ) -> Result<OwnedRwLockWriteGuard<Held>, Wrong> {
         let (began, label) = (Instant::now(), weights.digest.clone());
         // Nobody knows what it has until it says so.
         let before = held.take();
-        let copy = self.copy_of(weights).map_err(|e| Wrong::Server(format!("cannot hand weights over: {e:#}")))?;
+        let fresh = self.doubted.swap(false, Ordering::Relaxed) || before.is_none();
+        let source = self.source(weights).map_err(|e| Wrong::Server(format!("cannot hand weights over: {e:#}")))?;
         let (server, program) = (self.server.clone(), self.program.clone());
         let load = async move {
-            server.load(copy.dir(), &label, before.as_deref()).await?;
+            server.load(&Version { label: label.clone(), before, fresh, source }).await?;
             program.iter().for_each(|program| program.answered());
             *held = Some(label);
             Ok(held)
@@ -203,20 +219,38 @@ impl Served {
         Ok(held)
     }
 
+    fn source(&self, weights: &Arc<PolicyVersion>) -> anyhow::Result<Source> {
+        match &self.way {
+            Way::Files(copies) if self.parts.lora.is_some() => self.copy_of(copies, weights).map(Source::Adapters),
+            Way::Files(copies) => self.copy_of(copies, weights).map(Source::Model),
+            #[cfg(feature = "nccl")]
+            &Way::Nccl(device) => {
+                let (weights, layout, precision) =
+                    (weights.clone(), self.parts.trainable.clone(), self.parts.precision);
+                Ok(Source::Nccl(super::transfer::Transfer { device, weights, layout, precision }))
+            }
+        }
+    }
+
     /// The version's files. Those of the one before go first: they are large, and read no more.
-    fn copy_of(&self, weights: &PolicyVersion) -> anyhow::Result<Arc<Copy>> {
+    fn copy_of(&self, copies: &Copies, weights: &PolicyVersion) -> anyhow::Result<Arc<Copy>> {
         let mut copy = self.copy.lock().unwrap_or_else(PoisonError::into_inner);
         copy.take_if(|copy| !copy.dir().ends_with(&weights.digest));
         if copy.is_none() {
-            *copy = Some(self.copies.of(&weights.digest, |dir| self.write(dir, &weights.slab))?);
+            *copy = Some(copies.of(&weights.digest, |dir| self.write(dir, &weights.slab))?);
         }
         copy.clone().context("it is gone")
     }
 
     /// Writes what learns, in the form in which the server reads it.
     fn write(&self, dir: &Path, slab: &[f32]) -> anyhow::Result<()> {
-        if self.parts.lora.is_some() {
-            return Ok(save_adapter(dir, &self.checkpoint, &self.parts, slab, "", &[])?);
+        if let Some(lora) = &self.parts.lora {
+            save_adapter(dir, &self.checkpoint, &self.parts, slab, "", &[])?;
+            // PEFT needs a pattern to spare the vision tower; SGLang takes names only.
+            let file = dir.join("adapter_config.json");
+            let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(&file)?)?;
+            config["target_modules"] = lora.targets.clone().into();
+            return std::fs::write(&file, config.to_string()).with_context(|| file.display().to_string());
         }
         if self.parts.frozen.total() == 0 {
             let dtype = if self.parts.precision == Precision::Bf16 { SaveDtype::Bf16 } else { SaveDtype::F32 };

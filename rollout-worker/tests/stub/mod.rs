@@ -1,8 +1,12 @@
-//! A server that speaks as vLLM 0.32 does, as far as workers ask, over our own engine; and does what the test has it do wrong.
+//! A server that speaks as vLLM 0.32 or SGLang 1.0 does, as far as workers ask, over our own engine; and does what the test has it do wrong.
+
+#[cfg(feature = "nccl")]
+mod nccl;
+mod sglang;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
 use base64::Engine as _;
@@ -12,6 +16,7 @@ use quorum_core::types::{Finish, Sampling};
 use quorum_engine::{Engine, GenRequest, PolicyDist, Sample};
 use quorum_model::positions::rope_positions;
 use quorum_model::{Checkpoint, EncodedPrompt};
+use quorum_rollout_worker::sampler::ServerKind;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::path::Path;
@@ -35,6 +40,10 @@ pub enum Fault {
     FewerSamples,
     NoLogProbs,
     CutOff,
+    /// No answer comes until `Inside::slow` is cleared.
+    Slow,
+    /// Weights do not fit its model.
+    OtherShape,
 }
 
 pub struct Inside {
@@ -51,10 +60,16 @@ pub struct Inside {
     pub longest: usize,
     /// Labels of all weights that were read.
     pub loaded: Vec<String>,
+    pub slow: bool,
+    /// The bearer token that it asks for.
+    pub key: Option<String>,
+    /// The NCCL group that it was told to join.
+    group: Value,
 }
 
 #[derive(Clone)]
 pub struct Stub {
+    pub kind: ServerKind,
     checkpoint: Arc<Checkpoint>,
     engine: Engine,
     inside: Arc<Mutex<Inside>>,
@@ -62,7 +77,7 @@ pub struct Stub {
 
 impl Stub {
     /// With the weights of its own directory.
-    pub fn new(checkpoint: Checkpoint) -> Self {
+    pub fn new(kind: ServerKind, checkpoint: Checkpoint) -> Self {
         let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), 1).unwrap();
         let inside = Inside {
             weights: checkpoint.load_weights().unwrap(),
@@ -73,8 +88,11 @@ impl Stub {
             raw: false,
             longest: 4096,
             loaded: Vec::new(),
+            slow: true,
+            key: None,
+            group: Value::Null,
         };
-        Self { checkpoint: Arc::new(checkpoint), engine, inside: Arc::new(Mutex::new(inside)) }
+        Self { kind, checkpoint: Arc::new(checkpoint), engine, inside: Arc::new(Mutex::new(inside)) }
     }
 
     pub fn inside(&self) -> MutexGuard<'_, Inside> {
@@ -93,6 +111,21 @@ impl Stub {
         let app = Router::new().fallback(answer).with_state(self.clone());
         tokio::spawn(async move { axum::serve(listener, app).await.unwrap() });
         url
+    }
+
+    fn meets(&self, fault: Fault) -> bool {
+        self.inside().faults.contains(&fault)
+    }
+
+    fn read(&self, dir: &Value) {
+        assert!(self.inside().paused, "weights change while it is paused");
+        self.inside().weights = Checkpoint::open(Path::new(dir.as_str().unwrap())).unwrap().load_weights().unwrap();
+    }
+
+    fn label(&self, label: &Value) {
+        let (label, mut inside) = (label.as_str().unwrap(), self.inside());
+        inside.loaded.push(label.into());
+        inside.label = label.into();
     }
 
     fn generate(&self, body: &Value, fault: Option<Fault>) -> Value {
@@ -193,7 +226,11 @@ impl Stub {
     }
 }
 
-async fn answer(State(stub): State<Stub>, uri: Uri, body: String) -> Response {
+async fn answer(State(stub): State<Stub>, uri: Uri, headers: HeaderMap, body: String) -> Response {
+    let bearer = headers.get("authorization").and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    if stub.inside().key.as_deref().is_some_and(|key| bearer != Some(key)) {
+        return StatusCode::UNAUTHORIZED.into_response();
+    }
     if stub.inside().missing.contains(&uri.path()) {
         return (StatusCode::NOT_FOUND, Json(json!({"detail": "Not Found"}))).into_response();
     }
@@ -202,33 +239,35 @@ async fn answer(State(stub): State<Stub>, uri: Uri, body: String) -> Response {
         "/health" => {}
         "/v1/models" => {
             let longest = stub.inside().longest;
-            return Json(json!({"data": [{"id": "q", "max_model_len": longest}]})).into_response();
+            return Json(json!({"data": [{"owned_by": stub.kind.name(), "max_model_len": longest}]})).into_response();
         }
+        path if stub.kind == ServerKind::Sglang => return sglang::answer(stub, path, body).await,
         "/pause" => stub.inside().paused = true,
         "/resume" => stub.inside().paused = false,
         "/reset_prefix_cache" => {}
-        "/update_weight_version" => {
-            let label = body["new_version"].as_str().unwrap().to_owned();
-            let mut inside = stub.inside();
-            inside.loaded.push(label.clone());
-            inside.label = label;
+        "/update_weight_version" => stub.label(&body["new_version"]),
+        "/collective_rpc" if stub.meets(Fault::OtherShape) => {
+            return (StatusCode::INTERNAL_SERVER_ERROR, "size mismatch").into_response();
         }
-        "/collective_rpc" => {
-            assert_eq!(body["method"], "reload_weights");
-            let path = body["kwargs"]["weights_path"].as_str().unwrap();
-            let weights = Checkpoint::open(Path::new(path)).unwrap().load_weights().unwrap();
-            stub.inside().weights = weights;
-        }
-        "/inference/v1/generate" => return generate(stub, body).await,
+        "/collective_rpc" if body["method"] == "reload_weights" => stub.read(&body["kwargs"]["weights_path"]),
+        "/get_world_size" => return Json(json!({"world_size": 1})).into_response(),
+        "/init_weight_transfer_engine" => stub.inside().group = body["init_info"].clone(),
+        "/start_weight_update" | "/finish_weight_update" | "/shutdown_weight_transfer_engine" => {}
+        #[cfg(feature = "nccl")]
+        "/update_weights" => tokio::task::block_in_place(|| nccl::receive(&stub, &body["update_info"])),
+        "/inference/v1/generate" => return generate(stub, body, |answer| answer).await,
         path => panic!("{path} is not known"),
     }
     StatusCode::OK.into_response()
 }
 
-async fn generate(stub: Stub, body: Value) -> Response {
+async fn generate(stub: Stub, body: Value, tell: fn(Value) -> Value) -> Response {
     // What is asked to look at log-probs is no prompt of a lease.
     let fault = if body["sampling_params"]["logprobs"] == 3 { None } else { stub.inside().faults.pop_front() };
     let refused = |status, words: &str| (status, Json(json!({"error": {"message": words}}))).into_response();
+    while fault == Some(Fault::Slow) && stub.inside().slow {
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
     match fault {
         Some(Fault::Broken) => refused(StatusCode::INTERNAL_SERVER_ERROR, "EngineCore encountered an issue"),
         Some(Fault::TooLong) => refused(StatusCode::BAD_REQUEST, "the prompt is longer than max_model_len"),
@@ -242,11 +281,11 @@ async fn generate(stub: Stub, body: Value) -> Response {
             let mut inside = stub.inside();
             (inside.weights, inside.label) = (weights, "default".into());
             drop(inside);
-            Json(stub.generate(&body, fault)).into_response()
+            Json(tell(stub.generate(&body, fault))).into_response()
         }
         _ => {
             let answer = tokio::task::spawn_blocking(move || stub.generate(&body, fault)).await.unwrap();
-            Json(answer).into_response()
+            Json(tell(answer)).into_response()
         }
     }
 }

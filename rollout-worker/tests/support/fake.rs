@@ -26,6 +26,8 @@ pub struct Inside {
     pub learner: v1::LearnerStart,
     pub start_digest: String,
     pub complete: bool,
+    /// Leases given to engines that were still at work.
+    pub topped_up: usize,
     pub cancelled: Vec<u64>,
     /// Flips a bit in the first chunk of that many weight transfers.
     pub damage: u32,
@@ -230,6 +232,7 @@ impl Rollout for Fake {
             {
                 let mut inside = self.inside();
                 let n = inside.leases.len().min(request.capacity as usize);
+                inside.topped_up += request.top_up.map_or(0, |_| n);
                 let leases: Vec<_> = inside.leases.drain(..n).collect();
                 if !leases.is_empty() || inside.complete {
                     return Ok(Response::new(v1::LeaseReply { run_complete: leases.is_empty(), leases }));

@@ -7,9 +7,9 @@ use crate::world::{work, world};
 use clap::Parser;
 use quorum_cluster::member::Session;
 use quorum_core::RunConfig;
-use quorum_rollout_worker::engine_actor::{EngineHandle, Job};
+use quorum_rollout_worker::engine_actor::{Batching, EngineHandle, Job};
 use quorum_rollout_worker::engines::{EngineSource, Engines};
-use quorum_rollout_worker::generator::{Generated, LeasedPrompt};
+use quorum_rollout_worker::generator::Generated;
 use quorum_rollout_worker::relay::Shelf;
 use quorum_rollout_worker::worker::{Stop, run_on};
 use quorum_rollout_worker::{Options, WorkerError};
@@ -37,8 +37,9 @@ struct Hashing {
 
 impl EngineSource for Hashing {
     async fn engines(&mut self, session: &Session, _: &Options, _: &Shelf) -> Result<Engines, WorkerError> {
-        let start = |_| {
-            let (handle, jobs) = EngineHandle::with_inbox();
+        // The first engine of a worker is topped up, a second one is not.
+        let start = |n| {
+            let (handle, jobs) = EngineHandle::with_inbox(if n == 0 { Batching::Continuous } else { Batching::Whole });
             tokio::spawn(engine(self.host, jobs, session.config.clone()));
             handle
         };
@@ -47,17 +48,18 @@ impl EngineSource for Hashing {
 }
 
 async fn engine(host: Host, mut jobs: Receiver<Job>, config: Arc<RunConfig>) {
-    while let Some(job) = jobs.recv().await {
-        work(host, BATCH).await;
-        let answer = |LeasedPrompt { grant, .. }: &LeasedPrompt| {
-            world(|w| w.history.check(|history| history.leased(grant, &job.weights.slab)));
-            match sample(&job.weights.slab, grant, &config) {
-                _ if job.is_unwanted() => Generated::Cancelled,
+    while let Some(Job { weights, tasks }) = jobs.recv().await {
+        let each = BATCH / tasks.len().max(1) as u32;
+        for task in tasks {
+            work(host, each).await;
+            let grant = &task.leased.grant;
+            world(|w| w.history.check(|history| history.leased(grant, &weights.slab)));
+            let answer = match sample(&weights.slab, grant, &config) {
+                _ if task.is_unwanted() => Generated::Cancelled,
                 Ok(group) => Generated::Group(group),
                 Err(error) => Generated::Lost(error.to_string()),
-            }
-        };
-        let answers = job.work.iter().map(answer).collect();
-        let _ = job.reply.send(answers);
+            };
+            task.answer(answer);
+        }
     }
 }

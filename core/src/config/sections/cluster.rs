@@ -22,7 +22,7 @@ pub struct ClusterSection {
     pub stall_seconds: f64,
     /// Seconds that a checkpoint is waited for after SIGUSR1; then the run ends without one. Keep it below the notice that the batch system gives.
     pub preempt_seconds: f64,
-    /// Most prompts that a worker is given at once, for each of its engines. It gets fewer where it would hold up the others, by the time that its answers took.
+    /// Most prompts that a worker is given at once, for each of its engines. It gets fewer where it would hold up the others, by the time that its answers took. Responses that end make room for further prompts, within the memory of this many.
     pub prompts_per_lease: u32,
     /// Largest gRPC message, bytes.
     pub max_message_bytes: usize,

@@ -1,0 +1,49 @@
+//! The same lengths through the real engine with random weights: batch after batch, and with a new response for each that ends.
+
+use super::lengths;
+use crate::speed::{cpu_seconds, open, prompt};
+use quorum_core::purpose::Purpose;
+use quorum_engine::{GenRequest, PolicyDist, Rollout, SampleKey, Sampling};
+use serde_json::json;
+
+/// Rows of the batch, and groups of lengths that go through it.
+const SLOTS: usize = 16;
+const GROUPS: u32 = 12;
+
+pub fn run(name: &str) -> anyhow::Result<()> {
+    let (config, engine, weights) = open(name)?;
+    let prompt = prompt(&config, 32, 0);
+    // Random weights know no end: a request a response, whose limit is its length.
+    let request = |(sample, tokens): (u32, usize)| GenRequest {
+        prompt: &prompt,
+        samples: vec![SampleKey { seed: 1, purpose: Purpose::Train, step: 0, prompt: 0, sample, view: 0 }],
+        sampling: Sampling { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens: tokens as u32 },
+        policy: PolicyDist::unmasked(),
+    };
+    let requests: Vec<_> = (0..).zip((0..GROUPS).flat_map(|slot| lengths(0, slot))).map(request).collect();
+    let tokens: u32 = requests.iter().map(|r| r.sampling.max_new_tokens).sum();
+    let mut decoder = engine.decoder(&weights)?;
+    for continuous in [false, true] {
+        let (mut waiting, mut batch) = (&requests[..], Vec::<Rollout>::new());
+        let (start, mut steps) = (cpu_seconds(), 0);
+        while !(waiting.is_empty() && batch.is_empty()) {
+            if continuous || batch.is_empty() {
+                let (new, rest) = waiting.split_at(waiting.len().min(SLOTS - batch.len()));
+                batch.extend(decoder.prefill(new, &|| false)?);
+                waiting = rest;
+            }
+            decoder.advance(&mut batch, &|| false)?;
+            batch.retain(|rollout| !rollout.is_done());
+            steps += 1;
+        }
+        let line = json!({
+            "bench": "async",
+            "config": name,
+            "continuous": continuous,
+            "tokens_per_cpu_second": f64::from(tokens) / (cpu_seconds() - start),
+            "share_of_slots": f64::from(tokens) / (steps * SLOTS) as f64,
+        });
+        println!("{line}");
+    }
+    Ok(())
+}

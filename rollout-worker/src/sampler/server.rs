@@ -1,0 +1,228 @@
+//! A server of any kind: tokens in, tokens out. Nothing that it says is taken unchecked, and what it lacks is named.
+
+use super::Asked;
+use super::dialect::{Ask, Dialect, LONG, Response, SHORT, ServerKind, Source, Version, Wrong, post};
+use super::http::{CallError, Http};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::ValueEnum;
+use image::{ImageFormat, RgbImage};
+use quorum_core::types::{Finish, Sampling};
+use quorum_engine::{PolicyDist, Sample};
+use std::io::Cursor;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// One server.
+pub struct Server {
+    http: Http,
+    dialect: &'static dyn Dialect,
+    adapters: bool,
+    /// Tokens that a prompt and its response may have together; 0 = not known yet.
+    longest: AtomicUsize,
+}
+
+impl Server {
+    /// At `url`, which is sent `key` as bearer token; `adapters`: it gets adapters for a model that it has.
+    pub fn new(kind: ServerKind, url: &str, key: Option<&str>, adapters: bool) -> Self {
+        Self { http: Http::new(url, key), dialect: kind.dialect(), adapters, longest: AtomicUsize::new(0) }
+    }
+
+    pub(super) fn url(&self) -> &str {
+        self.http.base()
+    }
+
+    /// Has it take a version. It must go on to its end whatever becomes of the caller: a server that is left paused answers nobody.
+    pub(super) async fn load(&self, version: &Version) -> Result<(), Wrong> {
+        self.identify().await?;
+        let told = |reason: String| match &version.source {
+            Source::Model(copy) | Source::Adapters(copy) => {
+                format!(
+                    "{reason} (it was to read {}; --engine-dir names a directory that both see)",
+                    copy.dir().display()
+                )
+            }
+            #[cfg(feature = "nccl")]
+            Source::Nccl(_) => reason,
+        };
+        self.dialect.load(&self.http, version).await.map_err(|wrong| match wrong {
+            // It is no prompt that was refused.
+            Wrong::Prompt(reason) => Wrong::Server(told(reason)),
+            Wrong::Spoilt(reason) => Wrong::Spoilt(told(reason)),
+            Wrong::Passing(reason) if reason.contains("status 5") => Wrong::Passing(told(reason)),
+            other => other,
+        })?;
+        self.check_log_probs(&version.label).await
+    }
+
+    /// Learns how long a prompt may be there, and whether it is of the kind that we take it for.
+    async fn identify(&self) -> Result<(), Wrong> {
+        let models = match self.http.get("/v1/models", SHORT).await {
+            Err(CallError::Failed(reason)) => return Err(Wrong::Passing(reason)),
+            answer => answer.unwrap_or_default(),
+        };
+        let model = &models["data"][0];
+        self.longest.store(model["max_model_len"].as_u64().unwrap_or(0) as usize, Ordering::Relaxed);
+        let mut kinds = ServerKind::value_variants().iter().map(|kind| kind.name());
+        match kinds.find(|name| model["owned_by"] == *name && *name != self.dialect.words().name) {
+            Some(name) => Err(Wrong::Server(format!("it says that it is {name}: give --engine {name}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether it says that it is well.
+    pub(super) async fn is_well(&self) -> bool {
+        self.http.get("/health", SHORT).await.is_ok()
+    }
+
+    /// Ends once it no longer says that it is well.
+    pub(super) async fn until_sick(&self) -> Wrong {
+        let mut silent = 0;
+        loop {
+            tokio::time::sleep(SHORT).await;
+            match self.http.get("/health", SHORT).await {
+                Err(CallError::Failed(reason)) if silent == 2 => return Wrong::Passing(reason),
+                Err(CallError::Failed(_)) => silent += 1,
+                Ok(_) | Err(CallError::Refused { .. }) => silent = 0,
+            }
+        }
+    }
+
+    /// Log-probs must be those of the distribution that is sampled from: colder, the two likeliest tokens are further apart.
+    async fn check_log_probs(&self, label: &str) -> Result<(), Wrong> {
+        let mut gaps = Vec::new();
+        for temperature in [0.5, 2.0] {
+            let sampling = Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: 1 };
+            // Three: the sampled token may be among them, whatever its rank.
+            let ask = Ask { likeliest: 3, ..trivial(1, sampling, PolicyDist::unmasked()) };
+            let mut top = self.generate(&ask, label).await?.pop().unwrap_or_default().likeliest;
+            top.sort_by(|a, b| b.total_cmp(a));
+            gaps.push(top.first().zip(top.get(1)).map_or(0.0, |(first, second)| first - second));
+        }
+        match gaps.as_slice() {
+            // Where both are as likely, nothing can be told.
+            [cold, warm] if *warm < 1e-4 || *cold > 1.5 * warm => Ok(()),
+            _ => Err(Wrong::Server(format!(
+                "its log-probs are not those that it samples by: {}",
+                self.dialect.words().raw
+            ))),
+        }
+    }
+
+    /// The samples of one prompt, all by the weights called `label`. `marked`: its ids with one mark an image.
+    pub(super) async fn sample(&self, asked: &Asked<'_>, marked: Vec<u32>, label: &str) -> Result<Vec<Sample>, Wrong> {
+        let (request, ids) = (&asked.request, &asked.request.prompt.ids);
+        let (samples, sampling) = (request.samples.len(), request.sampling);
+        self.check_length(ids.len(), sampling.max_new_tokens as usize)?;
+        let images = asked.images.iter().map(data_url).collect::<Result<_, _>>()?;
+        let ask = Ask { ids: marked, images, samples, sampling, policy: request.policy.clone(), likeliest: 0 };
+        let responses = match self.generate(&ask, label).await {
+            Err(Wrong::Prompt(reason)) => return Err(self.blame(ask, reason, label).await),
+            answer => answer?,
+        };
+        if responses.iter().any(|r| r.finish.as_deref() == Some("abort")) {
+            return Err(Wrong::Passing("it gave a response up".into()));
+        }
+        if let Some(other) = responses.iter().find(|r| r.prompt != *ids) {
+            return Err(Wrong::Server(otherwise(ids, &other.prompt, self.dialect.words().pixels)));
+        }
+        if responses.len() != samples {
+            return Err(Wrong::Server(format!("it answered {} times, {samples} were asked for", responses.len())));
+        }
+        responses.into_iter().map(|r| sample(r, (&ask.policy.stop, sampling.max_new_tokens as usize), label)).collect()
+    }
+
+    fn check_length(&self, prompt: usize, response: usize) -> Result<(), Wrong> {
+        let (flag, spare) = self.dialect.words().length;
+        let (all, most) = (prompt + response + spare, self.longest.load(Ordering::Relaxed));
+        if most == 0 || all <= most {
+            return Ok(());
+        }
+        Err(Wrong::Server(format!(
+            "a prompt of {prompt} tokens with a response of up to {response} does not fit into its {flag} of {most}: start it with {all} or more, or lower \
+             rollout.max_new_tokens, eval.max_new_tokens or judge.max_new_tokens"
+        )))
+    }
+
+    /// Whether a refusal is about this prompt, or about how all are sampled: then a trivial one is refused, too.
+    async fn blame(&self, ask: Ask, reason: String, label: &str) -> Wrong {
+        match self.generate(&trivial(ask.samples, ask.sampling, ask.policy), label).await {
+            Ok(_) => Wrong::Prompt(reason),
+            Err(Wrong::Prompt(reason)) => Wrong::Server(reason),
+            Err(other) => other,
+        }
+    }
+
+    async fn generate(&self, ask: &Ask, label: &str) -> Result<Vec<Response>, Wrong> {
+        let (path, missing) = self.dialect.words().generate;
+        let body = self.dialect.request(ask, self.adapters.then_some(label));
+        let answer = post(&self.http, path, body, LONG, missing).await.map_err(|wrong| match wrong {
+            // It was started again, without the adapter.
+            Wrong::Server(reason) | Wrong::Prompt(reason) if reason.contains(label) && self.adapters => {
+                Wrong::Passing(reason)
+            }
+            other => other,
+        })?;
+        if answer.is_string() {
+            return Err(Wrong::Passing("the answer is no JSON".into()));
+        }
+        self.dialect.responses(answer).map_err(|e| Wrong::Server(format!("its answer cannot be read: {e}")))
+    }
+}
+
+/// One token after two that every model has.
+fn trivial(samples: usize, sampling: Sampling, policy: PolicyDist) -> Ask {
+    let sampling = Sampling { max_new_tokens: 1, ..sampling };
+    Ask { ids: vec![1, 2], images: Vec::new(), samples, sampling, policy, likeliest: 0 }
+}
+
+/// An image as it is sent: without loss.
+fn data_url(image: &RgbImage) -> Result<String, Wrong> {
+    let mut png = Cursor::new(Vec::new());
+    image.write_to(&mut png, ImageFormat::Png).map_err(|e| Wrong::Prompt(format!("an image cannot be sent: {e}")))?;
+    Ok(format!("data:image/png;base64,{}", STANDARD.encode(png.into_inner())))
+}
+
+fn sample(response: Response, (stop, longest): (&[u32], usize), label: &str) -> Result<Sample, Wrong> {
+    let Response { tokens, logprobs, finish, versions, .. } = response;
+    if versions.iter().any(|span| span.version != label) {
+        return Err(Wrong::Passing("its weights are no longer ours: does another run use it?".into()));
+    }
+    let n = tokens.len();
+    if logprobs.len() != n || n == 0 {
+        return Err(Wrong::Server(format!("a response of {n} tokens came with {} log-probs", logprobs.len())));
+    }
+    let finish = match finish.as_deref().unwrap_or("none") {
+        "stop" | "length" if tokens.last().is_some_and(|last| stop.contains(last)) => Finish::Stop,
+        "length" if n == longest => Finish::Length,
+        reason => return Err(Wrong::Server(format!("a response of {n} tokens ended for the reason `{reason}`"))),
+    };
+    Ok(Sample { tokens, logprobs: logprobs.into_iter().map(|l| l.min(0.0)).collect(), finish })
+}
+
+/// How it reads a prompt that we read otherwise.
+fn otherwise(ours: &[u32], its: &[u32], pixels: &str) -> String {
+    let remedy = format!("does it serve the same model, and images of the same size ({pixels})?");
+    match ours.iter().zip(its).position(|(a, b)| a != b) {
+        Some(at) if ours.len() == its.len() => {
+            format!("token {at} of a prompt is {} there and {} here: {remedy}", its[at], ours[at])
+        }
+        _ => format!("a prompt has {} tokens there and {} here: {remedy}", its.len(), ours.len()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_ends_with_a_stop_token_or_at_the_limit() {
+        let of = |tokens: &[u32], reason: &str| {
+            let (logprobs, finish) = (vec![-0.5; tokens.len()], Some(reason.into()));
+            let response = Response { tokens: tokens.into(), logprobs, finish, ..Response::default() };
+            sample(response, (&[2], 3), "label").map(|s| s.finish)
+        };
+        assert_eq!([of(&[7, 2], "stop"), of(&[7, 7, 2], "length")], [Ok(Finish::Stop), Ok(Finish::Stop)]);
+        assert_eq!(of(&[7, 7, 7], "length"), Ok(Finish::Length));
+        assert!(matches!((of(&[7, 7], "length"), of(&[7, 7], "stop")), (Err(Wrong::Server(_)), Err(Wrong::Server(_)))));
+    }
+}

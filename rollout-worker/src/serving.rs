@@ -1,0 +1,342 @@
+//! One session at work: each engine's rounds of lease → weights → images → generate → submit.
+
+use crate::engine_actor::{Batching, EngineHandle, Job, Task};
+use crate::engines::{EngineSource, Engines};
+use crate::error::WorkerError;
+use crate::generator::{Generated, LeasedPrompt};
+use crate::images::Images;
+use crate::metrics;
+use crate::options::Options;
+use crate::relay::Shelf;
+use crate::room::{Room, Share};
+use crate::submit::submit;
+use crate::weights::WeightStore;
+use crate::worker::{End, PAUSE, Stop};
+use futures::future::OptionFuture;
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryFutureExt};
+use quorum_cluster::logging::about_step;
+use quorum_cluster::member::{ClientError, Heartbeat, Pulse, Session, Vitals, set_ready};
+use quorum_cluster::weights::PolicyVersion;
+use quorum_core::metric;
+use quorum_proto::{SUBMISSIONS, v1};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// Longest poll for a lease, and what the call may take beyond it.
+const POLL: Duration = Duration::from_secs(15);
+const GRACE: Duration = Duration::from_secs(10);
+/// Once a lease has used this part of its time, its engine is topped up no more: long responses are quicker in a batch that empties.
+const HURRY: f64 = 1.0 / 3.0;
+
+pub(crate) struct Serving {
+    session: Session,
+    patience: Duration,
+    /// Those that are idle together share their leases; none waits for another.
+    engines: Vec<EngineHandle>,
+    heartbeat: Heartbeat,
+    pub vitals: Arc<Vitals>,
+    weights: Mutex<WeightStore>,
+    images: Mutex<Images>,
+    submissions: std::sync::Mutex<JoinSet<()>>,
+}
+
+impl Serving {
+    pub async fn start(
+        session: Session,
+        options: &Options,
+        shelf: &Shelf,
+        engines: &mut impl EngineSource,
+    ) -> Result<Self, WorkerError> {
+        let vitals = Arc::new(Vitals::default());
+        let heartbeat = Heartbeat::start(&session, vitals.clone(), options.member.reconnect_patience());
+        let Engines { handles, trainable } = engines.engines(&session, options, shelf).await?;
+        Ok(Self {
+            weights: Mutex::new(WeightStore::new(trainable, shelf.clone()).following(&session, options)),
+            engines: handles,
+            session,
+            patience: options.member.reconnect_patience(),
+            heartbeat,
+            vitals,
+            images: Mutex::default(),
+            submissions: std::sync::Mutex::default(),
+        })
+    }
+
+    pub async fn until_end(&self, stop: &Stop) -> Result<End, WorkerError> {
+        // Whatever version is leased next will be fetched; until then nothing is missing.
+        set_ready(true);
+        let ended = {
+            let pulse = self.heartbeat.watch();
+            tokio::select! {
+                biased;
+                () = stop.release.cancelled() => Ok(End::Drained),
+                pulse = pulse => standing(pulse),
+                end = self.rounds(stop) => end,
+            }
+        };
+        set_ready(false);
+        let farewell = match &ended {
+            Ok(End::Drained) => Some("drained".to_owned()),
+            Ok(End::Over(reason)) => Some(reason.clone()),
+            Err(error) if error.is_run_failed() => Some("the run has failed".to_owned()),
+            _ => None,
+        };
+        if let Some(reason) = farewell {
+            tracing::info!(reason, "leaving");
+            self.session.leave(&reason).await;
+        }
+        ended
+    }
+
+    /// Leases for engines that are idle until the run is complete or a drain was asked for; then waits for what is still being answered and submitted.
+    async fn rounds(&self, stop: &Stop) -> Result<End, WorkerError> {
+        let mut idle: Vec<&EngineHandle> = self.engines.iter().collect();
+        let closing = stop.drain.child_token();
+        let (mut busy, mut asks, mut end) = (FuturesUnordered::new(), None, None);
+        while end.is_none() || !busy.is_empty() {
+            if end.is_none() && asks.is_none() && !idle.is_empty() {
+                asks = Some(Box::pin(self.lease(self.capacity().saturating_mul(idle.len() as u32), None)));
+            }
+            tokio::select! {
+                biased;
+                () = stop.drain.cancelled(), if end.is_none() => (end, asks) = (Some(Ok(End::Drained)), None),
+                Some((engine, done)) = busy.next() => match done {
+                    Ok(()) => idle.push(engine),
+                    // What the others answer counts; the rest is given back with the session.
+                    Err(lost @ WorkerError::Lost(_)) => {
+                        closing.cancel();
+                        (end, asks) = (Some(Err(lost)), None);
+                    }
+                    Err(error) => return Err(error),
+                },
+                Some(leased) = OptionFuture::from(asks.as_mut()) => {
+                    asks = None;
+                    let v1::LeaseReply { leases, run_complete } = leased?;
+                    if run_complete {
+                        end = Some(Ok(End::Over("complete".into())));
+                    } else if leases.is_empty() && busy.is_empty() {
+                        tracing::info!("no prompt to answer now; `coordinator status` says what the run waits for");
+                    }
+                    // All that are idle by now share them.
+                    for part in leases.chunks(leases.len().div_ceil(idle.len()).max(1)) {
+                        let (Some(engine), part, closing) = (idle.pop(), part.to_vec(), closing.clone()) else { break };
+                        busy.push(async move { (engine, self.round(engine, part, &closing).await) });
+                    }
+                }
+            }
+        }
+        let mut left = std::mem::take(&mut *self.submissions.lock().unwrap_or_else(PoisonError::into_inner));
+        while left.join_next().await.is_some() {}
+        end.unwrap_or(Ok(End::Drained))
+    }
+
+    /// Prompts that an idle engine takes.
+    fn capacity(&self) -> u32 {
+        self.session.config.cluster.prompts_per_lease
+    }
+
+    /// Up to `capacity` prompts. A top-up is of the version given, and is not waited for.
+    async fn lease(&self, capacity: u32, top_up: Option<u64>) -> Result<v1::LeaseReply, ClientError> {
+        let session = &self.session;
+        let wait_seconds = if top_up.is_some() { 0.0 } else { POLL.as_secs_f64() };
+        session
+            .retry("Lease", self.patience, || async move {
+                let request = v1::LeaseRequest { caller: Some(session.caller("")), capacity, wait_seconds, top_up };
+                session.link.call("Lease", POLL + GRACE, session.link.rollout().lease(request)).await
+            })
+            .await
+    }
+
+    /// Answers one set of leases, version by version. An engine that was given all it takes is topped up, until `closing`; whoever was given less would
+    /// hold up the others with more.
+    async fn round(
+        &self,
+        engine: &EngineHandle,
+        mut leases: Vec<v1::LeaseGrant>,
+        closing: &CancellationToken,
+    ) -> Result<(), WorkerError> {
+        let (received, full) = (Instant::now(), leases.len() as u32 >= self.capacity());
+        self.vitals.leases.fetch_add(leases.len() as u32, Ordering::Relaxed);
+        leases.first().inspect(|l| about_step(l.step));
+        leases.sort_by_key(|l| l.version);
+        let mut versions = leases.chunk_by(|a, b| a.version == b.version).peekable();
+        while let Some(part) = versions.next() {
+            let topped_up = full && engine.batching == Batching::Continuous && versions.peek().is_none();
+            self.batches(engine, part, received, topped_up.then_some(closing)).await?;
+        }
+        Ok(())
+    }
+
+    /// Answers leases of one version, and further ones as there is room until `closing`; without that, these alone.
+    async fn batches(
+        &self,
+        engine: &EngineHandle,
+        first: &[v1::LeaseGrant],
+        received: Instant,
+        closing: Option<&CancellationToken>,
+    ) -> Result<(), WorkerError> {
+        let Some(&v1::LeaseGrant { version, deadline_seconds, .. }) = first.first() else { return Ok(()) };
+        let room = Room::new(self.capacity());
+        let begin = |leases: &[v1::LeaseGrant], received: Instant| {
+            let seated = leases.iter().map(|l| (l.clone(), room.take())).collect();
+            self.batch(engine, seated, received).map_ok(move |()| received)
+        };
+        let ask = || closing.map(|closing| Box::pin(self.top_up(&room, version, closing)));
+        let mut batches = FuturesUnordered::from_iter([begin(first, received)]);
+        // When each batch that is under way was leased, oldest first.
+        let (mut leased_at, mut asks) = (vec![received], ask());
+        loop {
+            tokio::select! {
+                biased;
+                Some(done) = batches.next() => {
+                    let done = done?;
+                    leased_at.remove(leased_at.partition_point(|at| *at < done));
+                }
+                Some(leased) = OptionFuture::from(asks.as_mut()) => {
+                    let ((more, filled), now) = (leased?, Instant::now());
+                    self.vitals.leases.fetch_add(more.len() as u32, Ordering::Relaxed);
+                    // An older coordinator does not heed the version.
+                    for part in more.chunk_by(|a, b| a.version == b.version) {
+                        batches.push(begin(part, now));
+                        leased_at.push(now);
+                    }
+                    let in_time = leased_at.first().is_some_and(|at| (now - *at).as_secs_f64() < HURRY * deadline_seconds);
+                    asks = if filled && in_time { ask() } else { None };
+                }
+                else => return Ok(()),
+            }
+        }
+    }
+
+    /// Leases for the room that ended responses leave, and whether they fill it. An engine that has run empty asks as an idle one instead.
+    async fn top_up(
+        &self,
+        room: &Room,
+        version: u64,
+        closing: &CancellationToken,
+    ) -> Result<(Vec<v1::LeaseGrant>, bool), ClientError> {
+        let credit = room.credit().await;
+        if closing.is_cancelled() || credit == self.capacity() {
+            return Ok((Vec::new(), false));
+        }
+        let leases = self.lease(credit, Some(version)).await?.leases;
+        let filled = leases.len() as u32 == credit;
+        Ok((leases, filled))
+    }
+
+    /// The weights of `version`; none if the coordinator no longer has them.
+    async fn weights(&self, version: u64) -> Result<Option<Arc<PolicyVersion>>, WorkerError> {
+        set_ready(self.vitals.version.load(Ordering::Relaxed) == version);
+        let weights = match self.weights.lock().await.get(&self.session, version).await {
+            Ok(weights) => weights,
+            Err(error @ ClientError::Missing { .. }) => {
+                tracing::info!(version, %error, "leases dropped: their version is gone");
+                tokio::time::sleep(PAUSE).await;
+                return Ok(None);
+            }
+            Err(error) => return Err(error.into()),
+        };
+        self.vitals.version.store(version, Ordering::Relaxed);
+        metrics::serves(version);
+        Ok(Some(weights))
+    }
+
+    /// Has leases of one version answered, and submits each answer when it comes.
+    async fn batch(
+        &self,
+        engine: &EngineHandle,
+        leases: Vec<(v1::LeaseGrant, Share)>,
+        received: Instant,
+    ) -> Result<(), WorkerError> {
+        let Some(version) = leases.first().map(|(grant, _)| grant.version) else { return Ok(()) };
+        let Some(weights) = self.weights(version).await? else {
+            self.vitals.leases.fetch_sub(leases.len() as u32, Ordering::Relaxed);
+            return Ok(());
+        };
+        let (mut tasks, answers) = (Vec::with_capacity(leases.len()), FuturesUnordered::new());
+        for (grant, share) in leases {
+            let hashes = grant.prompt.as_ref().map_or(&[][..], |p| &p.images);
+            match self.images.lock().await.of_prompt(&self.session, hashes).await? {
+                Ok(images) => {
+                    let leased = LeasedPrompt { grant: grant.clone(), images };
+                    let (task, answer) = Task::new(leased, share, self.heartbeat.cancellations());
+                    tasks.push(task);
+                    answers.push(answer.map_ok(|answer| (grant, answer)));
+                }
+                Err(error) => self.submit(vec![(grant, Generated::Failure(error.to_string()))], received, 0.0),
+            }
+        }
+        let start = Instant::now();
+        engine.send(Job { weights, tasks }).await?;
+        let mut answers = answers.ready_chunks(SUBMISSIONS);
+        while let Some(ready) = answers.next().await {
+            let ready = ready.into_iter().collect::<Result<Vec<_>, _>>().map_err(|_| WorkerError::EngineGone)?;
+            let lost =
+                ready.iter().find_map(|a| if let Generated::Lost(why) = &a.1 { Some(why.clone()) } else { None });
+            self.submit(ready, received, start.elapsed().as_secs_f64());
+            if let Some(reason) = lost {
+                return Err(WorkerError::Lost(reason));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends answers in the background, so that the next lease need not wait for them. Their leases count as held until then.
+    fn submit(&self, answers: Vec<(v1::LeaseGrant, Generated)>, received: Instant, seconds: f64) {
+        let longest = answers.iter().map(|(grant, _)| grant.deadline_seconds).fold(0.0, f64::max);
+        let deadline = received + Duration::try_from_secs_f64(longest).unwrap_or(POLL);
+        let (session, vitals, held) = (self.session.clone(), self.vitals.clone(), answers.len() as u32);
+        let all: Vec<_> = answers.into_iter().filter_map(|(grant, a)| self.submission(&grant, a, seconds)).collect();
+        let mut submissions = self.submissions.lock().unwrap_or_else(PoisonError::into_inner);
+        while submissions.try_join_next().is_some() {}
+        submissions.spawn(async move {
+            submit(&session, all, deadline).await;
+            vitals.leases.fetch_sub(held, Ordering::Relaxed);
+        });
+    }
+
+    /// Counts an answer; what the coordinator is told of it, if anything.
+    fn submission(&self, grant: &v1::LeaseGrant, answer: Generated, seconds: f64) -> Option<v1::SubmitRequest> {
+        let (group, failure) = match answer {
+            Generated::Group(group) => {
+                metrics::group(&group);
+                metric::ROLLOUT_GROUP_DURATION_SECONDS.with([]).record(seconds);
+                let tokens: usize = group.completions.iter().map(|c| c.tokens.len()).sum();
+                self.vitals.tokens.fetch_add(tokens as u64, Ordering::Relaxed);
+                (Some(group), String::new())
+            }
+            Generated::Failure(reason) => {
+                metrics::lost("error", grant.samples.len());
+                (None, reason)
+            }
+            Generated::Cancelled | Generated::Lost(_) => {
+                metrics::lost("cancelled", grant.samples.len());
+                return None;
+            }
+        };
+        Some(v1::SubmitRequest {
+            caller: Some(self.session.caller(format!("{}-{}", grant.lease_id, grant.fence))),
+            lease_id: grant.lease_id,
+            fence: grant.fence,
+            group,
+            generate_seconds: seconds,
+            failure,
+        })
+    }
+}
+
+/// What the heartbeats' end means.
+fn standing(pulse: Pulse) -> Result<End, WorkerError> {
+    match pulse {
+        Pulse::Beating => Ok(End::Rejoin("the heartbeats stopped".into())),
+        Pulse::Fenced(reason) => Ok(End::Rejoin(reason)),
+        Pulse::Stopped(reason) => Ok(End::Over(reason)),
+        Pulse::Lost(error) => Err(error.into()),
+    }
+}
