@@ -84,15 +84,15 @@ def step(model, ids, **inputs):
     return run
 
 
-def measure(bench, config, tokens, repeats, work):
+def measure(bench, config, tokens, repeats, work, peer=f"torch {torch.__version__}", clock=time.process_time):
     work()
     times = []
     for _ in range(repeats):
-        start = time.process_time()
+        start = clock()
         work()
-        times.append((time.process_time() - start) * 1e3)
+        times.append((clock() - start) * 1e3)
     median = statistics.median(times)
-    print(json.dumps({"peer": f"torch {torch.__version__}", "bench": bench, "config": config, "tokens": tokens, "cpu_ms_median": median,
+    print(json.dumps({"peer": peer, "bench": bench, "config": config, "tokens": tokens, "cpu_ms_median": median,
                       "cpu_ms_best": min(times), "tokens_per_cpu_second": tokens / median * 1e3}), flush=True)
 
 

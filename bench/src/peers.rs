@@ -25,6 +25,9 @@ pub struct Args {
     /// Also the training step through torch.compile, which needs a C++ compiler.
     #[arg(long)]
     compiled: bool,
+    /// Only decoding, beside vLLM, which this Python has (bench/engines/install.sh); text models only.
+    #[arg(long, conflicts_with = "compiled")]
+    vllm: bool,
 }
 
 /// What both sides print.
@@ -46,6 +49,10 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     );
     println!("| | Quorum, ms | share of peak | peer, ms | peer ÷ Quorum |\n|---|---|---|---|---|");
     for config in &args.configs {
+        if args.vllm {
+            row(args, config, "decode", "vLLM", &[])?;
+            continue;
+        }
         for bench in ["train", "decode"] {
             row(args, config, bench, if config == "V" { "transformers" } else { "lean PyTorch" }, &[])?;
             if args.compiled && bench == "train" && config != "V" {
@@ -63,7 +70,11 @@ fn row(args: &Args, config: &str, bench: &str, peer: &str, more: &[&str]) -> any
         line(command.args([bench, "--config", config, "--repeats", &repeats]))
     };
     let theirs = || {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/torch_speed.py");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join(if args.vllm {
+            "peers/vllm_speed.py"
+        } else {
+            "peers/torch_speed.py"
+        });
         let mut command = Command::new(&args.python);
         command.arg(script).args([config, &repeats, bench]).args(more);
         if instruction_set() == "avx2" {
