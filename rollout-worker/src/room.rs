@@ -1,7 +1,6 @@
 //! An engine's credit for leases. It has memory for `cluster.prompts_per_lease` prompts with all their responses at full length; a prompt whose responses
 //! end gives its part back bit by bit, and what is free is leased anew. So the batch stays full, and the bound of `coordinator plan` holds.
 
-use std::sync::Arc;
 use tokio::sync::watch;
 
 /// Units of a prompt whose responses all live.
@@ -12,19 +11,19 @@ const PART: u32 = 8;
 /// The room of one engine.
 pub struct Room {
     prompts: u32,
-    taken: Arc<watch::Sender<u64>>,
+    taken: watch::Sender<u64>,
 }
 
 /// What one prompt holds of it, until it is dropped.
 pub struct Share {
     units: u64,
-    taken: Arc<watch::Sender<u64>>,
+    taken: watch::Sender<u64>,
 }
 
 impl Room {
     /// Empty, for so many prompts.
     pub fn new(prompts: u32) -> Self {
-        Self { prompts, taken: Arc::new(watch::Sender::new(0)) }
+        Self { prompts, taken: watch::Sender::new(0) }
     }
 
     /// The share of a prompt that was leased.

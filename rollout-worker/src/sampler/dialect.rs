@@ -121,7 +121,7 @@ pub(super) struct Span {
 /// Weights on their way to a server.
 pub(super) struct Version {
     pub label: String,
-    /// Label of those that it has, if we know.
+    /// Label of other weights that it has, if we know of any.
     pub before: Option<String>,
     /// It may have been started since it last answered us.
     pub fresh: bool,
@@ -162,10 +162,10 @@ pub(super) async fn post(http: &Http, path: &str, body: Value, limit: Duration, 
     http.post(path, &body, limit).await.map_err(|error| Wrong::of(error, path, missing))
 }
 
-/// Adapters that it has already will do.
-pub(super) fn or_loaded(loaded: Result<Value, Wrong>) -> Result<(), Wrong> {
+/// Adapters that it has already will do; `phrases`: how it says so.
+pub(super) fn or_loaded(loaded: Result<Value, Wrong>, phrases: &[&str]) -> Result<(), Wrong> {
     match loaded {
-        Err(Wrong::Prompt(reason)) if reason.contains("already") => Ok(()),
+        Err(Wrong::Prompt(reason)) if phrases.iter().any(|phrase| reason.contains(phrase)) => Ok(()),
         other => other.map(drop),
     }
 }

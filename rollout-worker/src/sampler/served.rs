@@ -204,6 +204,7 @@ impl Served {
         // Nobody knows what it has until it says so.
         let before = held.take();
         let fresh = self.doubted.swap(false, Ordering::Relaxed) || before.is_none();
+        let before = before.filter(|before| *before != label);
         let source = self.source(weights).map_err(|e| Wrong::Server(format!("cannot hand weights over: {e:#}")))?;
         let (server, program) = (self.server.clone(), self.program.clone());
         let load = async move {

@@ -46,7 +46,7 @@ impl Server {
         };
         self.dialect.load(&self.http, version).await.map_err(|wrong| match wrong {
             // It is no prompt that was refused.
-            Wrong::Prompt(reason) => Wrong::Server(told(reason)),
+            Wrong::Prompt(reason) | Wrong::Server(reason) => Wrong::Server(told(reason)),
             Wrong::Spoilt(reason) => Wrong::Spoilt(told(reason)),
             Wrong::Passing(reason) if reason.contains("status 5") => Wrong::Passing(told(reason)),
             other => other,

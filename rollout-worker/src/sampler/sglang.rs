@@ -119,9 +119,9 @@ async fn load(http: &Http, Version { label, before, fresh, source }: &Version) -
         // What it caches is kept apart by adapter.
         Source::Adapters(copy) => {
             let body = json!({"lora_name": label, "lora_path": copy.dir().to_string_lossy()});
-            or_loaded(admin("/load_lora_adapter", body, LONG).await)?;
+            or_loaded(admin("/load_lora_adapter", body, LONG).await, &["already loaded", "already exists"])?;
             admin("/update_weight_version", json!({"new_version": label}), SHORT).await?;
-            if let Some(before) = before.as_ref().filter(|before| *before != label) {
+            if let Some(before) = before {
                 // One that is gone already will do as well.
                 let _ = admin("/unload_lora_adapter", json!({"lora_name": before}), SHORT).await;
             }

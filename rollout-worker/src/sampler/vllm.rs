@@ -119,12 +119,13 @@ async fn load(http: &Http, Version { label, before, source, .. }: &Version) -> R
     match source {
         Source::Adapters(copy) => {
             let body = json!({"lora_name": label, "lora_path": copy.dir().to_string_lossy()});
-            if let Err(wrong) = or_loaded(post(http, "/v1/load_lora_adapter", body, LONG, LORA).await) {
+            let loaded = post(http, "/v1/load_lora_adapter", body, LONG, LORA).await;
+            if let Err(wrong) = or_loaded(loaded, &["already been loaded"]) {
                 // The model itself is whole.
                 post(http, "/resume", json!({}), SHORT, DEV).await?;
                 return Err(wrong);
             }
-            if let Some(before) = before.as_ref().filter(|before| *before != label) {
+            if let Some(before) = before {
                 // One that is gone already will do as well.
                 let _ = post(http, "/v1/unload_lora_adapter", json!({"lora_name": before}), SHORT, LORA).await;
             }
