@@ -6,6 +6,7 @@ use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use quorum_coordinator::ledger::{Ledger, recover, supervised_per_step};
 use quorum_core::verdict::Sentinel;
+use quorum_core::verdict::rollback::Rollbacks;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -32,6 +33,9 @@ pub struct Args {
     /// Where the run directories go. Finished ones are read, not run again.
     #[arg(long, default_value = "runs/collapse")]
     out: PathBuf,
+    /// Passed on to the coordinator. With sentinel.on_trip=rollback and eval.every=0 the sentinel acts, without labels.
+    #[arg(long = "set")]
+    sets: Vec<String>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -79,13 +83,16 @@ struct Line {
     before: f64,
     /// Step and accuracy of the best evaluation.
     peak: (u64, f64),
-    after: f64,
+    /// None where the sentinel ended the run.
+    after: Option<f64>,
     /// Step at which the sentinel trips, and its rule.
     trip: Option<(u64, &'static str)>,
     /// Steps from the peak to the trip, as a share of the run.
     late: Option<f64>,
-    /// Step and accuracy of the checkpoint that it keeps; none where no checkpoint is from before the turn.
+    /// Step and accuracy of the checkpoint that it keeps; step 0 is the start model.
     kept: Option<(u64, f64)>,
+    /// Steps that rolled back, and to which version.
+    rollbacks: Vec<(u64, u64)>,
 }
 
 /// Runs them one after another and prints one JSON line each.
@@ -98,7 +105,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
                 let every = [format!("eval.every={EVERY}"), format!("checkpoint.every={EVERY}")];
                 let common = ["preset=digits-grpo", "data.test=assets/data/validation.parquet", "eval.samples=2"];
                 let sets = common.map(str::to_owned).into_iter().chain(every).chain(kind.sets(&args.out)?);
-                finish(&dir, seed, &sets.collect::<Vec<_>>(), None, args.workers)?;
+                finish(&dir, seed, &sets.chain(args.sets.clone()).collect::<Vec<_>>(), None, args.workers)?;
             }
             println!("{}", serde_json::to_string(&read(&dir, kind.name(), seed)?)?);
         }
@@ -135,8 +142,8 @@ fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
     let percent = |greedy: f64| (1000.0 * greedy).round() / 10.0;
     let accuracy: BTreeMap<u64, f64> =
         recovery.evaluations.iter().filter_map(|(v, e)| Some((*v, percent(e.figures(questions)?.greedy)))).collect();
-    let (before, after) = (accuracy.values().next(), accuracy.values().next_back());
-    let (before, after) = before.zip(after).with_context(|| format!("{} has no evaluations", dir.display()))?;
+    let after = accuracy.get(&config.run.steps).copied();
+    let before = accuracy.get(&0).with_context(|| format!("{} has no evaluations", dir.display()))?;
     let peak = accuracy.iter().fold((0, f64::MIN), |best, (v, a)| if *a > best.1 { (*v, *a) } else { best });
 
     let mut sentinel = Sentinel::default();
@@ -148,8 +155,8 @@ fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
             break;
         }
     }
-    let sound = sentinel.sound();
-    let kept = trip.and_then(|_| accuracy.range(1..=sound).next_back()).map(|(step, greedy)| (*step, *greedy));
+    let kept = trip.and_then(|_| accuracy.get_key_value(&sentinel.last_good())).map(|(step, greedy)| (*step, *greedy));
     let late = trip.map(|(step, _)| (step as f64 - peak.0 as f64) / config.run.steps.max(1) as f64);
-    Ok(Line { kind, seed, before: *before, peak, after: *after, trip, late, kept })
+    let rollbacks = Rollbacks::of(&recovery.points).all().iter().map(|r| (r.steps.start + 1, r.to)).collect();
+    Ok(Line { kind, seed, before: *before, peak, after, trip, late, kept, rollbacks })
 }

@@ -121,7 +121,8 @@ pub fn finish(dir: &Path, seed: u64, sets: &[String], config: Option<&Path>, wor
         .stdout(Stdio::null())
         .status()
         .with_context(|| format!("cannot start {}", coordinator.display()))?;
-    if !status.success() {
+    // One that its sentinel ended has a report, too.
+    if !dir.join("report.json").exists() {
         bail!("the run in {} failed: {status}", dir.display());
     }
     Ok(())
@@ -138,9 +139,9 @@ pub struct Gained {
     n: usize,
     before: Value,
     after: Value,
-    greedy: Interval,
+    pub greedy: Interval,
     mean: Interval,
-    mean_cool: Interval,
+    pub mean_cool: Interval,
     vote: Interval,
     seconds: Value,
     weights_sha256: Value,

@@ -36,7 +36,7 @@ fn start(dir: &Path, on_trip: &str) -> Coordinator {
 
 async fn worker(c: &Coordinator) -> JoinHandle<Result<u64, Status>> {
     let mut worker = Worker::join(&c.url, "w").await.unwrap();
-    worker.alike_from = Some(SOUND);
+    worker.alike = |step| step >= SOUND;
     tokio::spawn(worker.work(Duration::ZERO))
 }
 
@@ -103,4 +103,35 @@ async fn a_run_that_was_killed_ends_at_the_same_step() {
     collapse(whole.path(), None).await;
     collapse(killed.path(), Some(SOUND + 1)).await;
     assert_eq!(left(killed.path()), left(whole.path()));
+}
+
+/// The steps of a run that collapses again and again, as lines of metrics.jsonl; its coordinator dies before each of the steps `killed`.
+async fn rolled_back(dir: &Path, killed: &[u64]) -> Vec<serde_json::Value> {
+    let set =
+        [&RUN[..], &["sentinel.on_trip=rollback", "run.steps=80", "checkpoint.every=3", "rollout.max_lag=1"]].concat();
+    for stop in killed.iter().copied().map(Some).chain([None]) {
+        let c = Coordinator::start(dir, &set);
+        let mut worker = Worker::join(&c.url, "w").await.unwrap();
+        worker.alike = |step| step % 14 >= SOUND;
+        let worker = tokio::spawn(worker.work(Duration::ZERO));
+        let worked = Learner::join(&c.url, "learner", dir).await.unwrap().work(stop).await;
+        assert!(if stop.is_some() { worked.is_ok() } else { matches!(c.ended().await, RunEnd::Halted(_)) });
+        c.crash(dir).await;
+        let _ = worker.await;
+    }
+    history(dir).steps.iter().map(|step| serde_json::from_str(&step.metrics).unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_run_rolls_back_three_times_and_then_ends_wherever_it_is_killed() {
+    let (whole, killed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let lines = rolled_back(whole.path(), &[]).await;
+    let back = |step: usize| Some((step, lines[step]["rollback_to"].as_f64()? as usize));
+    let back: Vec<_> = (0..lines.len()).filter_map(back).collect();
+    assert_eq!(back.len(), 6, "each takes the step that was sampled ahead along: {back:?}");
+    let ((first, good), steps) = (back[0], history(whole.path()).steps);
+    assert!((1..=SOUND as usize).contains(&good), "{back:?}");
+    assert!(back.iter().all(|(step, _)| steps[*step].digest == steps[good - 1].digest), "{back:?}");
+    let around: Vec<u64> = (first as u64..).take(4).collect();
+    assert_eq!(rolled_back(killed.path(), &around).await, lines);
 }

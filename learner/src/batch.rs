@@ -5,6 +5,7 @@ use crate::share::Share;
 use quorum_core::advantage::{AdvantageRule, advantages};
 use quorum_core::config::{ObjectiveKind, RunConfig, Truncated};
 use quorum_core::types::{Completion, Finish};
+use quorum_core::verdict::rollback;
 use quorum_core::vote::VoteRecord;
 use quorum_model::EncodedPrompt;
 use quorum_proto::v1;
@@ -31,6 +32,12 @@ pub struct Batch {
     pub expected_digest: String,
     /// Make a checkpoint after this step.
     pub checkpoint: bool,
+    /// Learn nothing, and go back to this checkpoint.
+    pub rollback_to: Option<v1::CheckpointRef>,
+    /// Rollbacks before this step.
+    pub rollbacks: u32,
+    /// Groups that their vote pays, and that are dropped because of them.
+    pub gated: u64,
     /// In slot order.
     pub items: Vec<Item>,
 }
@@ -98,7 +105,7 @@ impl Batch {
         if items.len() != head.items as usize {
             return Err(broken(format!("{} groups arrived, {} were promised", items.len(), head.items)));
         }
-        let mut read = Vec::with_capacity(items.len());
+        let (mut read, mut gated) = (Vec::with_capacity(items.len()), 0);
         for (slot, item) in items.into_iter().enumerate() {
             let (Some(prompt), Some(mut group)) = (item.prompt, item.group) else {
                 return Err(broken(format!("item {slot} lacks its prompt or group")));
@@ -115,16 +122,26 @@ impl Batch {
             }
             let (worker, instruction_set) =
                 (std::mem::take(&mut group.worker), std::mem::take(&mut group.instruction_set));
-            let (usage, sequences) = sequences(group, config)?;
+            let below = below_gate(&group, head.rollbacks, config)?;
+            gated += u64::from(below);
+            let barred = below || head.rollback_to.is_some();
+            let (usage, sequences) = if barred { (Usage::Dropped, Vec::new()) } else { sequences(group, config)? };
             read.push(Item { prompt, usage, sequences, worker, instruction_set });
         }
-        Ok(Self { step, expected_digest: head.expected_digest.clone(), checkpoint: head.checkpoint, items: read })
+        let v1::BatchHead { expected_digest, checkpoint, rollback_to, rollbacks, .. } = head.clone();
+        Ok(Self { step, expected_digest, checkpoint, rollback_to, rollbacks, gated, items: read })
     }
 
     /// Whether the step was committed before a crash.
     pub fn is_replay(&self) -> bool {
         !self.expected_digest.is_empty()
     }
+}
+
+/// Whether a group that its vote pays agrees too little for a run that was rolled back.
+fn below_gate(group: &v1::GroupMsg, rollbacks: u32, config: &RunConfig) -> Result<bool, WireError> {
+    let gated = rollbacks > 0 && config.pays_by_own_vote() && !group.completions.is_empty();
+    Ok(gated && !vote_drops(group)? && record(group)?.agreement < rollback::gate(config, rollbacks))
 }
 
 /// The trained sequences of a group, with advantages over exactly these; masked ones count in the advantages and are left out.

@@ -1,9 +1,11 @@
 //! The training loop, a page of verbs. What each verb does is in the file of its name.
 
+use crate::batch::Batch;
 use crate::error::LearnerError;
 use crate::learner::Learner;
 use crate::metrics::StepRecord;
 use crate::schedule::learning_rate;
+use quorum_core::verdict::rollback;
 
 /// Trains until the coordinator has no more steps. Every rank of a learner runs it; rank 0 alone publishes and commits. Replays of committed steps (after a crash) take the same path and must end in the same bits.
 ///
@@ -16,24 +18,33 @@ pub fn run(learner: &mut Learner) -> Result<(), LearnerError> {
 fn steps(learner: &mut Learner) -> Result<(), LearnerError> {
     learner.publish()?;
     while let Some(batch) = learner.receive_batch()? {
-        let packs = learner.encode(&batch)?;
-        let reference = learner.reference_logprobs(&packs)?;
-        let old = learner.old_logprobs(&packs)?;
-        let rate = learning_rate(&learner.config.optim, learner.config.run.horizon(learner.step()), learner.step());
-        let lag = learner.step() - learner.config.sampled_by(learner.step());
-        let mut record = StepRecord::of(&batch, rate, reference.is_some(), lag);
-        for part in &packs.parts {
-            if let Some(losses) = learner.accumulate(&packs, part, old.as_deref(), reference.as_deref())? {
-                let stats = learner.optimizer_step(part, rate)?;
-                record.add(&losses, &stats);
-            } else {
-                record.skip_non_finite();
-            }
-        }
+        let record = match &batch.rollback_to {
+            None => learn(learner, &batch)?,
+            Some(checkpoint) => learner.roll_back(&batch, checkpoint)?,
+        };
         learner.advance(&batch)?;
         let checkpoint = learner.checkpoint(&batch)?;
         learner.publish()?;
         learner.commit(record, checkpoint)?;
     }
     Ok(())
+}
+
+fn learn(learner: &mut Learner, batch: &Batch) -> Result<StepRecord, LearnerError> {
+    let packs = learner.encode(batch)?;
+    let reference = learner.reference_logprobs(&packs)?;
+    let old = learner.old_logprobs(&packs)?;
+    let rate = learning_rate(&learner.config.optim, learner.config.run.horizon(learner.step()), learner.step());
+    let rate = rate * rollback::rate_factor(batch.rollbacks);
+    let lag = learner.step() - learner.config.sampled_by(learner.step());
+    let mut record = StepRecord::of(batch, rate, reference.is_some(), lag);
+    for part in &packs.parts {
+        if let Some(losses) = learner.accumulate(&packs, part, old.as_deref(), reference.as_deref())? {
+            let stats = learner.optimizer_step(part, rate)?;
+            record.add(&losses, &stats);
+        } else {
+            record.skip_non_finite();
+        }
+    }
+    Ok(record)
 }

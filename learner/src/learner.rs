@@ -10,8 +10,9 @@ use crate::losses::BatchLosses;
 use crate::metrics::{self, StepRecord, Timer};
 use crate::mismatch;
 use crate::objective::{GradientBatch, LogProbs, Rule};
-use crate::publish;
+use crate::publish::{self, Whose};
 use crate::reference::{self, Reader, follow};
+use crate::schedule::teacher_rate;
 use crate::zero::{StepError, Zero};
 use quorum_cluster::logging::about_step;
 use quorum_core::config::RunConfig;
@@ -48,6 +49,8 @@ pub struct Learner<'g> {
     pub(crate) digest: String,
     /// Those of the reference policy, if it has its own: version 0 while β > 0, or a teacher. With adapters that is little: the base is the frozen part of both.
     pub(crate) reference: Option<Vec<f32>>,
+    /// Those of a teacher that votes, if it is a moving average of the policy.
+    pub(crate) average: Option<Arc<Vec<f32>>>,
     pub(crate) step: u64,
     pub(crate) run_dir: PathBuf,
     pub(crate) threads: usize,
@@ -76,7 +79,12 @@ impl Learner<'_> {
         if !self.group.leads() {
             return Ok(());
         }
-        c.wait(publish::publish(&c.session, &self.weights, self.step, &self.digest, SAYING))?;
+        // First, so that it is there whenever this version's leases are granted.
+        if let Some(average) = self.average.as_ref().filter(|_| self.config.average_answers(self.step)) {
+            let digest = policy_digest(average, self.config.train.precision);
+            c.wait(publish::publish(&c.session, Whose::Teacher, average, self.step, &digest, SAYING))?;
+        }
+        c.wait(publish::publish(&c.session, Whose::Policy, &self.weights, self.step, &self.digest, SAYING))?;
         #[cfg(feature = "nccl")]
         if let Some(broadcaster) = &mut self.broadcaster {
             c.wait(async {
@@ -246,6 +254,10 @@ impl Learner<'_> {
         let objective = &self.config.objective;
         if let Some(teacher) = self.reference.as_mut().filter(|_| objective.averages()) {
             follow(teacher, &self.weights, objective.teacher_rate);
+        }
+        if let Some(average) = &mut self.average {
+            let rate = teacher_rate(&self.config.teacher, self.config.run.horizon(self.step), self.step);
+            follow(Arc::make_mut(average).as_mut_slice(), &self.weights, rate);
         }
         self.step += 1;
         Ok(())

@@ -36,13 +36,16 @@ pub struct StepRecord {
     used: u64,
     flat: u64,
     dropped: u64,
+    /// Of those, by the gate of a run that was rolled back; none in other runs.
+    gated: Option<u64>,
 }
 
 impl StepRecord {
     /// Counts the batch; `rate` is the learning rate of the step, `reference` whether there is a policy to keep close to, `lag` how many steps
     /// older the policy is that sampled.
     pub fn of(batch: &Batch, rate: f32, reference: bool, lag: u64) -> Self {
-        let mut record = Self { rate, reference, ..Self::default() };
+        let mut record =
+            Self { rate, reference, gated: (batch.rollbacks > 0).then_some(batch.gated), ..Self::default() };
         for item in &batch.items {
             match item.usage {
                 Usage::Train => record.used += 1,
@@ -122,7 +125,8 @@ impl StepRecord {
             ("groups_dropped", self.dropped as f64),
             ("nonfinite", self.non_finite as f64),
         ];
-        figures.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+        let gated = self.gated.map(|groups| ("groups_gated", groups as f64));
+        figures.into_iter().chain(gated).map(|(name, value)| (name.to_owned(), value)).collect()
     }
 }
 

@@ -1,11 +1,12 @@
-//! Opening a learner: the model, the newest checkpoint that verifies, the reference policy.
+//! Opening a learner, and rolling it back: the model, the newest checkpoint that verifies, the reference policy.
 
-use crate::checkpoint::{self, Origin};
+use crate::batch::Batch;
+use crate::checkpoint::{self, Loaded, Origin};
 use crate::connection::Connection;
 use crate::error::LearnerError;
 use crate::group::Group;
 use crate::learner::Learner;
-use crate::metrics::Timer;
+use crate::metrics::{StepRecord, Timer};
 use crate::objective::Rule;
 use crate::options::Options;
 use crate::zero::Zero;
@@ -31,46 +32,20 @@ impl<'g> Learner<'g> {
         let model = Checkpoint::open(&model_dir)?.configured(&config)?;
         same_files(&session.reply.model_files, &model, &model_dir)?;
         let threads = options.threads(&config);
-        let at = |source| LearnerError::Engine { step: place.checkpoint_step, source };
-        let (engine, stored) = engine(&model, &model_dir, &session.reply, &config, &options.device, threads)?;
-        let parts = engine.partition().clone();
+        let engine = engine(&model, &model_dir, &session.reply, &config, &options.device, threads)?;
         let share = group.share();
-        let zero = Zero::new(parts.trainable.total(), share, config.learner.reduction);
+        let zero = Zero::new(engine.partition().trainable.total(), share, config.learner.reduction);
         let trainer = Trainer::sharded(engine, share.own_lanes(), adamw(&config), zero.owned());
-        let mut trainer = trainer.with_checkpointing(config.train.checkpointing);
+        let trainer = trainer.with_checkpointing(config.train.checkpointing);
         let rule = Rule::of(&config.objective);
-        let named = checkpoints(&place);
-        // Also those of before the run was extended.
-        let digests: Vec<String> = config.generations().iter().map(quorum_core::config::digest).collect();
-        let origin = Origin { run_id: &session.reply.run_id, config_digests: &digests };
-        let loaded = checkpoint::load_newest(&run_dir, &named, &parts, origin, &zero.owned(), group)
-            .map_err(|e| connection.cause(e))?;
-        let start = || start_weights(&stored, &parts, &model_dir, &session.reply.start_weights_digest, &config);
-        let compares = config.objective.keeps_reference();
-        let (weights, step, reference) = match loaded {
-            Some(loaded) => {
-                trainer.restore(loaded.m, loaded.v, loaded.state.adam_steps).map_err(at)?;
-                let reference = match loaded.teacher.filter(|_| compares) {
-                    None if compares => Some(start()?),
-                    teacher => teacher,
-                };
-                (loaded.weights, loaded.state.step, reference)
-            }
-            None => {
-                let start = start()?;
-                let reference = compares.then(|| start.clone());
-                (start, 0, reference)
-            }
-        };
         #[cfg(feature = "nccl")]
         let broadcaster =
             options.member.fabric.clone().map(|f| crate::broadcast::Broadcaster::new(f, options.device_index()));
         let policy = policy(&config, &model);
-        let digest = policy_digest(&weights, config.train.precision);
         metric::LEARNER_ROLLOUT_MISMATCH_BOUND_NATS.with([]).set(config.mismatch_bound());
-        tracing::info!(version = step, committed = place.committed_steps, digest, threads, "learner ready");
-        Ok(Self {
-            reference,
+        let mut learner = Self {
+            reference: None,
+            average: None,
             config,
             connection,
             model,
@@ -79,16 +54,71 @@ impl<'g> Learner<'g> {
             zero,
             rule,
             policy,
-            weights: Arc::new(weights),
-            digest,
-            step,
+            weights: Arc::default(),
+            digest: String::new(),
+            step: 0,
             run_dir,
             threads,
             instruction_set: own_kernels(&options.device),
             timer: Timer::default(),
             #[cfg(feature = "nccl")]
             broadcaster,
-        })
+        };
+        learner.step = learner.load(&checkpoints(&place))?;
+        let (version, digest) = (learner.step, &learner.digest);
+        tracing::info!(version, committed = place.committed_steps, digest, threads, "learner ready");
+        Ok(learner)
+    }
+
+    /// A step that learns nothing: weights and optimiser are those of `to` again.
+    ///
+    /// # Errors
+    /// That checkpoint, or the start model, is not what it was.
+    pub fn roll_back(&mut self, batch: &Batch, to: &v1::CheckpointRef) -> Result<StepRecord, LearnerError> {
+        // Room first, or all would be held twice. Zeros take none until they are written, and are the start model's moments.
+        (self.weights, self.reference) = Default::default();
+        let (step, owned) = (self.step, self.zero.owned().len());
+        let emptied = self.trainer.restore(vec![0.0; owned], vec![0.0; owned], 0);
+        emptied.map_err(|source| LearnerError::Engine { step, source })?;
+        if self.load(if to.step == 0 { &[] } else { std::slice::from_ref(to) })? != to.step {
+            let reason = format!(
+                "it rolls back to checkpoints/{}, which is damaged or gone; put it back from a copy of the run directory",
+                to.name
+            );
+            return Err(LearnerError::Batch { step, reason });
+        }
+        Ok(StepRecord::of(batch, 0.0, false, 0))
+    }
+
+    /// Takes weights, optimiser and teacher from the first of `named` that verifies on every rank, else from the start model. Returns their step.
+    fn load(&mut self, named: &[v1::CheckpointRef]) -> Result<u64, LearnerError> {
+        let (config, reply) = (&self.config, &self.connection.session.reply);
+        let (parts, owned) = (self.trainer.engine().partition().clone(), self.zero.owned());
+        // Also those of before the run was extended.
+        let digests: Vec<String> = config.generations().iter().map(quorum_core::config::digest).collect();
+        let origin = Origin { run_id: &reply.run_id, config_digests: &digests };
+        let loaded = checkpoint::load_newest(&self.run_dir, named, &parts, origin, &owned, self.group)
+            .map_err(|e| self.connection.cause(e))?;
+        let start = || start_weights(&self.model, &parts, reply, config);
+        let (step, weights, teacher) = match loaded {
+            Some(Loaded { state, weights, teacher, m, v }) => {
+                let restored = self.trainer.restore(m, v, state.adam_steps);
+                restored.map_err(|source| LearnerError::Engine { step: state.step, source })?;
+                (state.step, weights, teacher)
+            }
+            None => (0, start()?, None),
+        };
+        let or_start = |kept: Option<Vec<f32>>| match kept {
+            Some(kept) => Ok(kept),
+            None if step == 0 => Ok(weights.clone()),
+            None => start(),
+        };
+        let (average, reference) = if config.teacher.averages() { (teacher, None) } else { (None, teacher) };
+        self.average = config.teacher.averages().then(|| or_start(average).map(Arc::new)).transpose()?;
+        self.reference = config.objective.keeps_reference().then(|| or_start(reference)).transpose()?;
+        self.digest = policy_digest(&weights, config.train.precision);
+        self.weights = Arc::new(weights);
+        Ok(step)
     }
 }
 
@@ -113,7 +143,7 @@ fn policy(config: &RunConfig, model: &Checkpoint) -> PolicyDist {
     }
 }
 
-/// The engine with the frozen weights in place, and the model's files.
+/// The engine with the frozen weights in place.
 fn engine(
     model: &Checkpoint,
     dir: &Path,
@@ -121,7 +151,7 @@ fn engine(
     config: &RunConfig,
     devices: &Devices,
     threads: usize,
-) -> Result<(Engine, FrozenSource), LearnerError> {
+) -> Result<Engine, LearnerError> {
     let parts = Partition::of(&model.config, &model.layout, &config.train)?;
     let source = FrozenSource::new(model.stored()?, &parts);
     if source.total() > 0 {
@@ -134,26 +164,27 @@ fn engine(
     let at = |source| LearnerError::Engine { step: 0, source };
     let mut loader = Engine::loader_on(devices.clone(), &model.config, parts, source.bf16(), threads).map_err(at)?;
     source.visit(|entry, tensor| loader.put(&entry.name, &tensor).map_err(at))?;
-    Ok((loader.finish().map_err(at)?, source))
+    loader.finish().map_err(at)
 }
 
 /// The trainable weights of version 0, if they are those the run began with (an empty digest: it begins now).
 fn start_weights(
-    source: &FrozenSource,
+    model: &Checkpoint,
     parts: &Partition,
-    dir: &Path,
-    digest: &str,
+    reply: &v1::JoinReply,
     config: &RunConfig,
 ) -> Result<Vec<f32>, LearnerError> {
     let weights = match parts.lora {
         Some(_) => parts.fresh_adapters(config.run.seed),
-        None => source.stored().load(&parts.trainable)?,
+        None => model.stored()?.load(&parts.trainable)?,
     };
+    let digest = reply.start_weights_digest.as_str();
     if !digest.is_empty() {
         let found = policy_digest(&weights, config.train.precision);
         if found != digest {
             let what = format!("its weights have digest {found}, the run began with {digest}");
-            return Err(LearnerError::AnotherModel { dir: dir.display().to_string(), what });
+            let dir = reply.learner.as_ref().map(|place| place.model_dir.clone()).unwrap_or_default();
+            return Err(LearnerError::AnotherModel { dir, what });
         }
     }
     Ok(weights)

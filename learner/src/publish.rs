@@ -13,12 +13,20 @@ const CHUNK: usize = 1 << 20;
 /// A whole upload may take this long, and be repeated for as long as `PATIENCE`.
 const CALL: Duration = Duration::from_secs(600);
 
+/// Whose weights are published.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Whose {
+    Policy,
+    Teacher,
+}
+
 /// Uploads `weights` as `version`, again after a passing failure.
 ///
 /// # Errors
 /// The coordinator is gone or refuses the version.
 pub async fn publish(
     session: &Session,
+    whose: Whose,
     weights: &Arc<Vec<f32>>,
     version: u64,
     digest: &str,
@@ -26,7 +34,7 @@ pub async fn publish(
 ) -> Result<(), LearnerError> {
     let reply = session
         .retry("Publish", patience, || {
-            let chunks = chunks(session, weights.clone(), version, digest.to_owned());
+            let chunks = chunks(session, whose, weights.clone(), version, digest.to_owned());
             let link = session.link.clone();
             async move { link.call("Publish", CALL, link.learner().publish(stream::iter(chunks))).await }
         })
@@ -40,6 +48,7 @@ pub async fn publish(
 /// The chunks of a slab, made one by one as they are sent.
 fn chunks(
     session: &Session,
+    whose: Whose,
     weights: Arc<Vec<f32>>,
     version: u64,
     digest: String,
@@ -60,6 +69,6 @@ fn chunks(
             data: data.into(),
             weights_digest: digest.clone(),
         };
-        v1::PublishChunk { caller: caller.take(), chunk: Some(chunk) }
+        v1::PublishChunk { caller: caller.take(), chunk: Some(chunk), teacher: whose == Whose::Teacher }
     })
 }

@@ -59,6 +59,7 @@ impl Learner<'_> {
             checkpoint::state(self.step, optim.t, &slab_digest(&self.weights), &reply.run_id, &reply.config_digest);
         let parts = self.trainer.engine().partition().clone();
         let teacher = self.reference.as_deref().filter(|_| self.config.objective.averages());
+        let teacher = teacher.or(self.average.as_deref().map(Vec::as_slice));
         let held = Contents { parts: &parts, state: &state, weights: &self.weights, teacher };
         if self.group.share().world == 1 {
             checkpoint::write(&self.run_dir, held, optim).map_err(LearnerError::from)

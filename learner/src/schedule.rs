@@ -1,6 +1,6 @@
-//! The learning rate as a pure function of the step.
+//! The rates of learning and of a teacher as pure functions of the step.
 
-use quorum_core::config::{OptimSection, Schedule};
+use quorum_core::config::{OptimSection, Schedule, TeacherSection};
 
 /// Rate of `step` (counted from 0) of a run of `steps`: linear warm-up, then the schedule's fall to 0 at `steps`.
 pub fn learning_rate(optim: &OptimSection, steps: u64, step: u64) -> f32 {
@@ -14,10 +14,21 @@ pub fn learning_rate(optim: &OptimSection, steps: u64, step: u64) -> f32 {
         match optim.schedule {
             Schedule::Constant => 1.0,
             Schedule::Linear => 1.0 - done,
-            Schedule::Cosine => 0.5 * (1.0 + (std::f64::consts::PI * done).cos()),
+            Schedule::Cosine => half_cosine(done),
         }
     };
     (f64::from(optim.learning_rate) * factor) as f32
+}
+
+/// Share of the way that a teacher moves towards the policy after `step` (counted from 0) of `steps` (Co-rewarding II, 2508.00410).
+pub fn teacher_rate(teacher: &TeacherSection, steps: u64, step: u64) -> f32 {
+    let last = if teacher.final_rate == 0.0 { teacher.rate } else { teacher.final_rate };
+    (f64::from(last) + f64::from(teacher.rate - last) * half_cosine(step as f64 / steps.max(1) as f64)) as f32
+}
+
+/// From 1 to 0 as `done` goes from 0 to 1.
+fn half_cosine(done: f64) -> f64 {
+    0.5 * (1.0 + (std::f64::consts::PI * done).cos())
 }
 
 #[cfg(test)]

@@ -338,3 +338,50 @@ fn masked_responses_count_in_the_baseline_and_teach_nothing() {
     let none = one_step(&config, &cut, 1);
     assert_eq!((none.metric(0, "groups_dropped"), none.metric(0, "groups_used")), (1.0, 2.0));
 }
+
+#[test]
+fn after_a_rollback_a_step_is_that_of_a_learner_that_never_went_astray() {
+    let (mut config, dir) = (training(), tempfile::tempdir().unwrap());
+    // Views differ from step to step.
+    config.view.count = 1;
+    let items = sample(&config);
+    let step = |step, change: v1::BatchHead| {
+        let v1::BatchHead { checkpoint, rollback_to, rollbacks, .. } = change;
+        (v1::BatchHead { checkpoint, rollback_to, rollbacks, ..head(step, &items) }, at(step, &items))
+    };
+    let plain = v1::BatchHead::default;
+    let back = |to| v1::BatchHead { rollback_to: Some(to), ..plain() };
+    let run = |config: &_, batches| learn(config, dir.path(), v1::LearnerStart::default(), batches, 1);
+    let straight = run(&config, vec![step(0, v1::BatchHead { checkpoint: true, ..plain() }), step(1, plain())]);
+    let v1::CommitRequest { checkpoint: name, checkpoint_manifest: manifest, .. } = straight.commits[0].clone();
+    let good = v1::CheckpointRef { name, step: 1, manifest };
+    let careful = v1::BatchHead { rollbacks: 2, ..plain() };
+    let heads = [plain(), plain(), back(good.clone()), plain(), back(v1::CheckpointRef::default()), careful];
+    let astray = run(&config, (0..).zip(heads).map(|(n, head)| step(n, head)).collect());
+    assert_eq!([astray.digest(2), astray.digest(3)], [straight.digest(0), straight.digest(1)]);
+
+    let damaged = run(&config, vec![step(0, back(v1::CheckpointRef { manifest: "0".repeat(64), ..good }))]);
+    assert!(damaged.result.unwrap_err().to_string().contains("step-000001, which is damaged"));
+    config.optim.learning_rate /= 4.0;
+    assert_eq!(astray.digest(5), run(&config, vec![step(0, plain())]).digest(0));
+}
+
+#[test]
+fn after_rollbacks_groups_must_agree_more() {
+    use quorum_learner::batch::{Batch, Usage};
+    let mut config = training();
+    let mut items = sample(&config);
+    (config.rollout.reward, config.rollout.group_size) = (RewardSource::Majority, 10);
+    config.vote = quorum_core::vote::VoteRule::default();
+    for (item, alike) in items.iter_mut().zip([2, 4, 6]) {
+        let answers: Vec<_> = (1..=10).map(|i: u32| Some(i.max(alike).to_string())).collect();
+        let vote = quorum_core::vote::vote(&answers, &config.vote);
+        item.group.as_mut().unwrap().vote_json = serde_json::to_string(&vote).unwrap();
+    }
+    let trained = |rollbacks| {
+        let batch = Batch::read(&v1::BatchHead { rollbacks, ..head(0, &items) }, items.clone(), &config).unwrap();
+        (batch.items.iter().filter(|item| item.usage == Usage::Train).count(), batch.gated)
+    };
+    // The gates are 0, 0.3, 0.5 and 0.63.
+    assert_eq!([0, 1, 2, 3].map(trained), [(3, 0), (2, 1), (1, 2), (0, 3)]);
+}

@@ -10,7 +10,7 @@ use crate::options::Options;
 use crate::relay::Shelf;
 use crate::room::{Room, Share};
 use crate::submit::submit;
-use crate::weights::WeightStore;
+use crate::weights::{Author, WeightStore};
 use crate::worker::{End, PAUSE, Stop};
 use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
@@ -230,10 +230,11 @@ impl Serving {
         Ok((leases, filled))
     }
 
-    /// The weights of `version`; none if the coordinator no longer has them.
-    async fn weights(&self, version: u64) -> Result<Option<Arc<PolicyVersion>>, WorkerError> {
+    /// The weights that answer a lease; none if the coordinator no longer has them. A teacher's leases never come together with others.
+    async fn weights(&self, lease: &v1::LeaseGrant) -> Result<Option<Arc<PolicyVersion>>, WorkerError> {
+        let (version, author) = (lease.version, Author::of(lease, &self.session.config));
         set_ready(self.vitals.version.load(Ordering::Relaxed) == version);
-        let weights = match self.weights.lock().await.get(&self.session, version).await {
+        let weights = match self.weights.lock().await.of(&self.session, author).await {
             Ok(weights) => weights,
             Err(error @ ClientError::Missing { .. }) => {
                 tracing::info!(version, %error, "leases dropped: their version is gone");
@@ -254,8 +255,8 @@ impl Serving {
         leases: Vec<(v1::LeaseGrant, Share)>,
         received: Instant,
     ) -> Result<(), WorkerError> {
-        let Some(version) = leases.first().map(|(grant, _)| grant.version) else { return Ok(()) };
-        let Some(weights) = self.weights(version).await? else {
+        let Some((first, _)) = leases.first() else { return Ok(()) };
+        let Some(weights) = self.weights(first).await? else {
             self.vitals.leases.fetch_sub(leases.len() as u32, Ordering::Relaxed);
             return Ok(());
         };

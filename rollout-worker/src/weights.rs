@@ -1,12 +1,14 @@
-//! The newest two policy versions, each fetched whole and verified before it is used (INV-8), and handed on.
+//! The newest two versions of the policy or its teacher, each fetched whole and verified before it is used (INV-8), and handed on.
 
 use crate::arrivals::Arrivals;
 use crate::options::Options;
 use crate::relay::Shelf;
 use quorum_cluster::member::{ClientError, Session};
-use quorum_cluster::weights::{Fetched, PolicyVersion, fetch_weights};
+use quorum_cluster::weights::{Fetched, PolicyVersion, fetch_teacher, fetch_weights};
+use quorum_core::config::RunConfig;
 use quorum_core::footprint::LARGE_SLAB;
 use quorum_core::footprint::VERSIONS;
+use quorum_proto::v1;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,12 +18,26 @@ use tokio::time::Instant;
 const PATIENCE: Duration = Duration::from_secs(60);
 const SLOWEST: f64 = 50e6;
 
+/// Who answers a lease, at which version. In the order in which they make room: a policy may be the base of the next difference.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Author {
+    Teacher(u64),
+    Policy(u64),
+}
+
+impl Author {
+    pub fn of(lease: &v1::LeaseGrant, config: &RunConfig) -> Self {
+        let average = lease.purpose() == v1::Purpose::Teach && config.average_answers(lease.version);
+        if average { Self::Teacher(lease.version) } else { Self::Policy(lease.version) }
+    }
+}
+
 /// Versions of one session; a new session starts empty.
 pub struct WeightStore {
     elements: usize,
-    held: BTreeMap<u64, Arc<PolicyVersion>>,
+    held: BTreeMap<Author, Arc<PolicyVersion>>,
     /// Those that made room; an engine may still sample by one, and be topped up.
-    dropped: BTreeMap<u64, Weak<PolicyVersion>>,
+    dropped: BTreeMap<Author, Weak<PolicyVersion>>,
     shelf: Shelf,
     arrivals: Option<Arrivals>,
 }
@@ -57,34 +73,52 @@ impl WeightStore {
     /// # Errors
     /// `Missing` when the coordinator no longer has that version: the lease is stale.
     pub async fn get(&mut self, session: &Session, version: u64) -> Result<Arc<PolicyVersion>, ClientError> {
-        if let Some(held) = self.held.get(&version).cloned().or_else(|| self.dropped.get(&version)?.upgrade()) {
+        self.of(session, Author::Policy(version)).await
+    }
+
+    /// The same of policy or teacher.
+    pub(crate) async fn of(&mut self, session: &Session, author: Author) -> Result<Arc<PolicyVersion>, ClientError> {
+        if let Some(held) = self.held.get(&author).cloned().or_else(|| self.dropped.get(&author)?.upgrade()) {
             return Ok(held);
         }
         self.dropped.retain(|_, weights| weights.strong_count() > 0);
         // Room first: two old versions and a new one would be three slabs.
         let held = if self.elements > LARGE_SLAB { 1 } else { VERSIONS };
         while self.held.len() >= held {
-            self.dropped.extend(self.held.pop_first().map(|(version, weights)| (version, Arc::downgrade(&weights))));
+            self.dropped.extend(self.held.pop_first().map(|(author, weights)| (author, Arc::downgrade(&weights))));
         }
+        let weights = match author {
+            Author::Policy(version) => self.fetch_policy(session, version).await?,
+            Author::Teacher(version) => {
+                let fetch = || fetch_teacher(session, version, self.elements);
+                Arc::new(session.retry("FetchWeights", self.patience(), fetch).await?)
+            }
+        };
+        self.held.insert(author, weights.clone());
+        Ok(weights)
+    }
+
+    fn patience(&self) -> Duration {
+        PATIENCE + Duration::from_secs_f64(4.0 * self.elements as f64 / SLOWEST)
+    }
+
+    async fn fetch_policy(&self, session: &Session, version: u64) -> Result<Arc<PolicyVersion>, ClientError> {
         let arrived = match &self.arrivals {
             Some(arrivals) => arrivals.take(version).await,
             None => None,
         };
         if let Some(fetched) = arrived {
-            self.held.insert(version, fetched.weights.clone());
             return Ok(fetched.weights);
         }
         let start = Instant::now();
-        let base = version.checked_sub(1).and_then(|before| self.held.get(&before));
-        let (elements, shelf) = (self.elements, &self.shelf);
-        let patience = PATIENCE + Duration::from_secs_f64(4.0 * elements as f64 / SLOWEST);
+        let base = version.checked_sub(1).and_then(|before| self.held.get(&Author::Policy(before)));
+        let (elements, shelf, patience) = (self.elements, &self.shelf, self.patience());
         let fetched =
             session.retry("FetchWeights", patience, || fetch_once(session, version, elements, base, shelf)).await?;
         let seconds = start.elapsed().as_secs_f64();
         let (digest, from) = (&fetched.weights.digest, &fetched.delivery.source);
         tracing::debug!(version, %digest, seconds, from, stream = ?fetched.stream, "weights fetched");
         fetched.report(session, seconds).await;
-        self.held.insert(version, fetched.weights.clone());
         Ok(fetched.weights)
     }
 }

@@ -94,6 +94,47 @@ fn a_run_that_a_moving_average_teaches_ends_with_the_same_bits() {
 }
 
 #[test]
+fn a_run_that_a_moving_average_pays_ends_with_the_same_bits() {
+    let teacher = ["teacher.samples=4", "teacher.every=1", "teacher.rate=0.5", "optim.learning_rate=3e-4"];
+    survives(&teacher);
+    survives(&[&teacher[..], &["rollout.max_lag=1", "eval.every=1"]].concat());
+}
+
+/// What a teacher votes at each step of a run that imitates it.
+fn votes(dir: &Path, set: &[&str]) -> Vec<String> {
+    let run = ["objective.kind=imitation", "objective.beta=0", "eval.enabled=false", "optim.learning_rate=1e-3"];
+    let teacher = ["teacher.samples=8", "teacher.every=1", "checkpoint.every=1", "checkpoint.keep=4"];
+    let report = Cluster::fresh(dir, 1, &[&run[..], &teacher[..], set].concat()).finish(LIMIT);
+    let entropy = |line| serde_json::from_str::<Value>(line).expect("JSON")["vote_entropy_mean"].to_string();
+    end_state(&report, dir).1.lines().map(entropy).collect()
+}
+
+/// The trained weights in a file of a checkpoint, tensor by tensor.
+fn weights(dir: &Path, step: u64, file: &str) -> Vec<f32> {
+    let bytes = std::fs::read(dir.join(format!("checkpoints/step-{step:06}/{file}.safetensors"))).expect("a file");
+    let mut tensors = safetensors::SafeTensors::deserialize(&bytes).expect("tensors").tensors();
+    tensors.sort_by(|a, b| a.0.cmp(&b.0));
+    tensors.iter().flat_map(|(_, t)| t.data().as_chunks().0).map(|value| f32::from_le_bytes(*value)).collect()
+}
+
+#[test]
+fn the_average_follows_at_its_rate_and_is_the_one_that_votes() {
+    let scratch = tempfile::tempdir().unwrap();
+    let [still, slow, falling] = ["still", "slow", "falling"].map(|name| scratch.path().join(name));
+    let start_model = votes(&still, &["optim.learning_rate=0"]);
+    assert_eq!(votes(&slow, &["teacher.rate=1e-30"]), start_model, "however far the policy goes");
+    assert_ne!(votes(&falling, &["teacher.rate=0.5", "teacher.final_rate=0.1"]), start_model);
+
+    // 0.1 + 0.4 (1 + cos(π step / 4)) / 2
+    let mut average = weights(&still, 1, "model");
+    for (step, rate) in (1..).zip([0.5, 0.441_421, 0.3, 0.158_579]) {
+        average.iter_mut().zip(weights(&falling, step, "model")).for_each(|(a, w)| *a = (1.0 - rate) * *a + rate * w);
+        let apart = average.iter().zip(weights(&falling, step, "teacher")).map(|(a, t)| (a - t).abs());
+        assert!(apart.fold(0.0, f32::max) < 2e-6, "step {step}");
+    }
+}
+
+#[test]
 fn a_run_that_learns_preferences_ends_with_the_same_bits() {
     survives(&["objective.kind=dpo", "objective.beta=0.1", "rollout.reward=soft", "view.count=1"]);
 }
@@ -137,6 +178,7 @@ fn whoever_disturbs_his_own_run_is_told_that_it_ends_the_same() {
     let out = test(&[]);
     let said = String::from_utf8_lossy(&out.stdout).into_owned();
     assert!(out.status.success() && said.contains("the same bits"), "{said}{}", String::from_utf8_lossy(&out.stderr));
+    assert!(!said.contains("it was over before"), "{said}");
     let other = test(&["--set", "run.seed=8"]);
     assert!(!other.status.success() && String::from_utf8_lossy(&other.stderr).contains("other settings"));
 }
@@ -144,4 +186,26 @@ fn whoever_disturbs_his_own_run_is_told_that_it_ends_the_same() {
 #[test]
 fn a_run_with_votes_across_views_and_refilled_steps_ends_with_the_same_bits() {
     survives(&["rollout.reward=cross_view", "view.count=2", "rollout.refill=2", "vote.band_low=0.4"]);
+}
+
+#[test]
+fn a_run_that_collapses_goes_on_more_carefully_and_ends_with_the_same_bits() {
+    let scratch = tempfile::tempdir().unwrap();
+    let lost = ["optim.learning_rate=0.03", "run.steps=11", "checkpoint.every=11", "eval.enabled=false"];
+    let set = [&lost[..], &["sentinel.on_trip=rollback", "sentinel.patience=1"]].concat();
+    let dir = scratch.path().join("whole");
+    let whole = end_state(&Cluster::fresh(&dir, 1, &set).finish(LIMIT), &dir);
+    let lines: Vec<Value> = whole.1.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let back = lines.iter().position(|line| line["rollback_to"] == 0.0).expect("a rollback to the start model");
+    let figure = |step: usize, key: &str| lines[step][key].as_f64().unwrap();
+    assert!(figure(back, "answered_ratio") < 0.3 && figure(back + 1, "answered_ratio") > 0.7, "{}", whole.1);
+    assert_eq!([back - 1, back, back + 1].map(|step| figure(step, "learning_rate") as f32), [0.03, 0.0, 0.015]);
+
+    // Before the only checkpoint: the rollback is replayed.
+    let dir = scratch.path().join("killed");
+    let cluster = Cluster::fresh(&dir, 2, &set);
+    cluster.wait_for_steps(back + 2, LIMIT);
+    cluster.kill();
+    assert!(!dir.join("report.json").exists());
+    assert!(end_state(&Cluster::resume(&dir, 2).finish(LIMIT), &dir) == whole);
 }

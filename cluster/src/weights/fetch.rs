@@ -96,7 +96,7 @@ pub async fn fetch_weights(
     also: &mut dyn Sink,
 ) -> Result<Fetched, ClientError> {
     let have: Vec<u64> = base.map(|b| b.version).into_iter().collect();
-    let located = locate(session, Some(version), &have, &[], also.passive()).await?;
+    let located = locate(session, Stream::Whole(version), &have, &[], also.passive()).await?;
     let mut assembly = Assembly::new(version, elements, session.config.train.precision);
     let (located, delivery) = transfer(session, located, &have, &mut Both(&mut assembly, also)).await?;
     let stream = located.stream;
@@ -115,12 +115,23 @@ pub async fn fetch_weights(
     }
 }
 
+/// The `elements` weights of a teacher that has its own, as they are at `version`.
+///
+/// # Errors
+/// As for [`fetch_weights`].
+pub async fn fetch_teacher(session: &Session, version: u64, elements: usize) -> Result<PolicyVersion, ClientError> {
+    let located = locate(session, Stream::Teacher(version), &[], &[], true).await?;
+    let mut assembly = Assembly::new(version, elements, session.config.train.precision);
+    let (located, _) = transfer(session, located, &[], &mut assembly).await?;
+    assembly.finish(&located, None).map_err(|error| damaged(session, located.stream, error.to_string()))
+}
+
 /// The weights that do not learn, handed to `sink` as they arrive. What it was given since its last `begin` counts only if this returns Ok.
 ///
 /// # Errors
 /// As for [`fetch_weights`], or what `sink` says.
 pub async fn fetch_frozen(session: &Session, sink: &mut dyn Sink) -> Result<Delivery, ClientError> {
-    let located = locate(session, None, &[], &[], sink.passive()).await?;
+    let located = locate(session, Stream::Frozen, &[], &[], sink.passive()).await?;
     if located.digest != session.reply.frozen_digest {
         let reason = format!("they have SHA-256 {}, Join said {}", located.digest, session.reply.frozen_digest);
         return Err(damaged(session, Stream::Frozen, reason));
@@ -223,7 +234,7 @@ impl Sink for Assembly {
         self.delta = None;
         let wanted = self.bytes() as u64;
         match stream {
-            Stream::Whole(version) if version == self.version && total == wanted => {
+            Stream::Whole(version) | Stream::Teacher(version) if version == self.version && total == wanted => {
                 self.slab.reserve_exact(self.elements);
                 Ok(())
             }

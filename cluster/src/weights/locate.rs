@@ -15,6 +15,18 @@ pub enum Stream {
     Whole(u64),
     /// What leads from the first version to the second.
     Delta(u64, u64),
+    /// A teacher's own weights at a version. No relay has them.
+    Teacher(u64),
+}
+
+impl Stream {
+    /// The version that it brings; the frozen weights have none.
+    pub fn version(self) -> Option<u64> {
+        match self {
+            Self::Frozen => None,
+            Self::Whole(version) | Self::Delta(_, version) | Self::Teacher(version) => Some(version),
+        }
+    }
 }
 
 impl std::fmt::Display for Stream {
@@ -22,6 +34,7 @@ impl std::fmt::Display for Stream {
         match self {
             Self::Frozen => f.write_str("the frozen weights"),
             Self::Whole(version) => write!(f, "weights version {version}"),
+            Self::Teacher(version) => write!(f, "the teacher's weights of version {version}"),
             Self::Delta(base, version) => write!(f, "the difference from weights version {base} to {version}"),
         }
     }
@@ -52,14 +65,15 @@ pub(super) struct Located {
     pub relay: Option<v1::WeightSource>,
 }
 
-/// Asks the coordinator for the sources of a version, or of the frozen weights; `have` may be the base of a difference.
+/// Asks the coordinator for the sources of what `wanted` brings; `have` may be the base of a difference.
 pub(super) async fn locate(
     session: &Session,
-    version: Option<u64>,
+    wanted: Stream,
     have: &[u64],
     failed: &[v1::RelayFailure],
     passive: bool,
 ) -> Result<Located, ClientError> {
+    let (version, teacher) = (wanted.version(), matches!(wanted, Stream::Teacher(_)));
     let request = v1::LocateWeightsRequest {
         caller: Some(session.caller("")),
         version: version.unwrap_or_default(),
@@ -67,14 +81,17 @@ pub(super) async fn locate(
         have_versions: have.to_vec(),
         failed: failed.to_vec(),
         passive,
+        teacher,
     };
     let link = &session.link;
     let reply = link.call("LocateWeights", LOCATE, link.cluster().locate_weights(request)).await?;
     let relay = reply.sources.into_iter().find(|s| !s.address.is_empty());
     let (stream, total, digest, base_digest) = match (version, reply.delta) {
-        (None, _) => (Stream::Frozen, reply.weights_bytes, reply.weights_digest.clone(), String::new()),
-        (Some(v), None) => (Stream::Whole(v), reply.weights_bytes, reply.weights_digest.clone(), String::new()),
+        (Some(v), None) if !teacher => {
+            (Stream::Whole(v), reply.weights_bytes, reply.weights_digest.clone(), String::new())
+        }
         (Some(v), Some(d)) => (Stream::Delta(d.base_version, v), d.bytes, d.digest, d.base_digest),
+        _ => (wanted, reply.weights_bytes, reply.weights_digest.clone(), String::new()),
     };
     Ok(Located { stream, total, digest, weights_digest: reply.weights_digest, base_digest, relay })
 }

@@ -10,7 +10,7 @@ mod transfer;
 
 pub use cache::ByteCache;
 pub use error::ContentError;
-pub use fetch::{Both, Fetched, PolicyVersion, fetch_blob, fetch_frozen, fetch_weights, report_frozen};
+pub use fetch::{Both, Fetched, PolicyVersion, fetch_blob, fetch_frozen, fetch_teacher, fetch_weights, report_frozen};
 pub use incoming::Incoming;
 pub use locate::{Delivery, Stream};
 pub use transfer::Sink;

@@ -108,11 +108,7 @@ async fn elsewhere(
     sink: &mut dyn Sink,
     at: &mut Progress,
 ) -> Result<Located, ClientError> {
-    let version = match before.stream {
-        Stream::Frozen => None,
-        Stream::Whole(version) | Stream::Delta(_, version) => Some(version),
-    };
-    let now = locate(session, version, have, &std::mem::take(&mut at.untold), sink.passive()).await?;
+    let now = locate(session, before.stream, have, &std::mem::take(&mut at.untold), sink.passive()).await?;
     if (now.stream, now.total, &now.digest) != (before.stream, before.total, &before.digest) {
         begin(session, &now, sink, at)?;
     }
@@ -196,10 +192,7 @@ fn late(what: &str, after: Duration) -> Stopped {
 /// Checks that a chunk is whole and continues what is there.
 fn take(located: &Located, chunk: &v1::WeightChunk, at: &mut Progress) -> Result<(), Stopped> {
     let wrong = |reason: String| Err(Stopped::Source("checksum", reason));
-    let version = match located.stream {
-        Stream::Frozen => 0,
-        Stream::Whole(version) | Stream::Delta(_, version) => version,
-    };
+    let version = located.stream.version().unwrap_or(0);
     if (chunk.version, chunk.total) != (version, located.total) {
         return wrong(format!(
             "a chunk belongs to version {} of {} bytes; version {version} has {}",
@@ -225,19 +218,19 @@ async fn open(
     patience: Duration,
 ) -> Result<tonic::Streaming<v1::WeightChunk>, Stopped> {
     let caller = Some(session.caller(""));
-    let request =
-        |version, base_version| v1::FetchWeightsRequest { caller: caller.clone(), version, base_version, offset };
+    let request = v1::FetchWeightsRequest {
+        caller: caller.clone(),
+        version: stream.version().unwrap_or(0),
+        base_version: if let Stream::Delta(base, _) = stream { Some(base) } else { None },
+        offset,
+        teacher: matches!(stream, Stream::Teacher(_)),
+    };
     let frozen = v1::FetchFrozenRequest { caller: caller.clone(), offset };
     let Some(relay) = relay else {
         let mut coordinator = session.link.cluster();
         let opened = match stream {
             Stream::Frozen => session.link.call("FetchFrozen", patience, coordinator.fetch_frozen(frozen)).await,
-            Stream::Whole(v) => {
-                session.link.call("FetchWeights", patience, coordinator.fetch_weights(request(v, None))).await
-            }
-            Stream::Delta(b, v) => {
-                session.link.call("FetchWeights", patience, coordinator.fetch_weights(request(v, Some(b)))).await
-            }
+            _ => session.link.call("FetchWeights", patience, coordinator.fetch_weights(request)).await,
         };
         return opened.map_err(Stopped::Own);
     };
@@ -247,8 +240,7 @@ async fn open(
     let opened = async {
         match stream {
             Stream::Frozen => client.fetch_frozen(frozen).await,
-            Stream::Whole(v) => client.fetch_weights(request(v, None)).await,
-            Stream::Delta(b, v) => client.fetch_weights(request(v, Some(b))).await,
+            _ => client.fetch_weights(request).await,
         }
     };
     let opened = tokio::time::timeout(patience, opened).await.map_err(|_| late("no answer", patience))?;

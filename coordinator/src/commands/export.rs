@@ -10,6 +10,7 @@ use crate::show::card::{Facts, card};
 use crate::show::say;
 use anyhow::{Context, bail, ensure};
 use quorum_core::config::RunConfig;
+use quorum_core::verdict::rollback::Rollbacks;
 use quorum_core::words::count;
 use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions};
 use std::path::{Path, PathBuf};
@@ -124,6 +125,7 @@ fn facts(
     };
     Ok(Facts {
         steps: row.steps,
+        rollbacks: Rollbacks::of(recovery.points.get(..row.steps as usize).unwrap_or_default()).all().to_vec(),
         samples: recovery.samples,
         weights_sha256: promised(history, row).to_owned(),
         start_sha256: meta("start_weights"),

@@ -92,6 +92,9 @@ fn checked(config: &RunConfig, steps: u64, dir: &Path) -> anyhow::Result<RunConf
 fn said(dir: &Path, longer: &RunConfig) -> String {
     let (steps, last) = (longer.run.steps, longer.run.extended_from.last().copied().unwrap_or(0));
     let rate = match longer.optim.schedule {
+        Schedule::Constant if longer.teacher.final_rate > 0.0 => {
+            format!("the learning rate is constant, but teacher.rate rises to that of a run of {steps} steps")
+        }
         Schedule::Constant => {
             "the learning rate is constant: it ends as a run of so many steps from the start would".to_owned()
         }

@@ -48,6 +48,8 @@ pub struct Demand {
     pub vision_trained: bool,
     /// A reference policy is held (β > 0, a teacher of its own weights).
     pub reference: bool,
+    /// So is a moving average that votes, and it is published.
+    pub average: bool,
     /// Responses are scored before they are trained on, by whichever weights.
     pub scored: bool,
     /// Workers read their responses again, to say how certain they are.
@@ -136,8 +138,8 @@ impl Demand {
     pub fn spilled_bytes(&self) -> u64 {
         match self.max_lag {
             0 if self.wire_bytes() <= SPILLED => 0,
-            0 => (VERSIONS + 1) * self.wire_bytes(),
-            lag => (lag + 3) * self.wire_bytes(),
+            0 => (VERSIONS + 1 + u64::from(self.average)) * self.wire_bytes(),
+            lag => (lag + 3 + u64::from(self.average)) * self.wire_bytes(),
         }
     }
 
@@ -336,7 +338,7 @@ fn learner_here(s: &Shapes, d: &Demand) -> Footprint {
         // A rank gets the sum of its share beside its own lanes.
         gradients: lanes * d.trainable_bytes() + if ranks > 1 { d.trainable_bytes() / ranks } else { 0 },
         optimizer: 2 * d.trainable_bytes() / ranks,
-        reference: if d.reference { d.trainable_bytes() } else { 0 },
+        reference: (u64::from(d.reference) + u64::from(d.average)) * d.trainable_bytes(),
         activations: F32 * (busy * training_workspace(s, d).max(scoring) + idle * scoring),
         data: encoded(s, d, d.prompts_per_step, d.views) + d.data_bytes.min(LEARNER_CACHE) + 4 * d.samples(),
         base: base(s),

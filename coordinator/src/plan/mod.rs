@@ -219,11 +219,15 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
         let c = &found.config;
         let (settings, every) = (&c.checkpoint, c.checkpoint.every);
         let lasting = batch.steps.checked_div(settings.keep_every).unwrap_or(0) + u64::from(settings.keep_best);
-        // The last good one and the next that may become it.
-        let lasting = lasting + if c.sentinel.on_trip == OnTrip::Stop { 2 } else { 0 };
-        let keep = u64::from(settings.keep) + lasting;
+        // Good ones, and the next that may become one.
+        let guarded = match c.sentinel.on_trip {
+            OnTrip::Note => 0,
+            OnTrip::Stop => 2,
+            OnTrip::Rollback => 3,
+        };
+        let keep = u64::from(settings.keep) + lasting + guarded;
         let tokens = u64::from(c.rollout.max_new_tokens);
-        let slabs = 3 + u64::from(found.config.objective.averages());
+        let slabs = 3 + u64::from(c.objective.averages() || c.teacher.averages());
         let need =
             disk(shapes.elements, (training.trainable, slabs), demand.spilled_bytes(), keep, every, batch, tokens);
         let free = free(Path::new(&c.run.dir));
@@ -285,6 +289,7 @@ fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
     let images: u64 = [&found.train, &found.test].into_iter().flatten().map(data_bytes).sum();
     Demand {
         reference: c.objective.keeps_reference(),
+        average: c.teacher.averages(),
         scored: sampled && (c.optim.gradient_batches > 1 || c.objective.distils()),
         weighed: c.rollout.reward == RewardSource::SelfCertainty,
         pairs: c.objective.kind == ObjectiveKind::Dpo,

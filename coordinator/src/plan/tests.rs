@@ -18,6 +18,7 @@ fn demand(m: &Model, train: &TrainSection) -> Demand {
     let (tokens, patches) = if m.shapes.vision.is_some() { (700, 2400) } else { (300, 0) };
     let d = Demand {
         reference: true,
+        average: false,
         gradient_batches: 1,
         lanes: 2,
         learner_threads: 2,
@@ -84,6 +85,7 @@ fn each_setting_changes_what_it_should() {
     assert_eq!((base.optimizer, base.gradients), (8 * s.elements, 8 * s.elements));
     assert_eq!((base.reference, base.frozen), (4 * s.elements, 0));
     assert_eq!(learner(s, &Demand { lanes: 1, ..d.clone() }).gradients, 4 * s.elements);
+    assert_eq!(learner(s, &Demand { average: true, ..d.clone() }).reference, 8 * s.elements);
     assert_eq!(learner(s, &Demand { reference: false, ..d.clone() }).reference, 0);
     let less = learner(s, &demand(&m, &TrainSection { checkpointing: true, ..full.clone() }));
     assert!(less.activations < base.activations / 3, "{} {}", less.activations, base.activations);

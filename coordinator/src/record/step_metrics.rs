@@ -10,7 +10,7 @@ use quorum_core::vote::Outcome;
 use std::collections::{BTreeMap, HashMap};
 
 /// Names of the numbers in metrics.jsonl, the learner's among them; no run has all of them.
-pub const METRICS: [&str; 42] = [
+pub const METRICS: [&str; 44] = [
     "agreement_mean",
     "answered_ratio",
     "blank_questions_ratio",
@@ -24,6 +24,7 @@ pub const METRICS: [&str; 42] = [
     "grad_clipped",
     "grad_norm",
     "groups_dropped",
+    "groups_gated",
     "groups_mismatched",
     "groups_quarantined",
     "groups_refilled",
@@ -43,6 +44,7 @@ pub const METRICS: [&str; 42] = [
     "ratio_mean",
     "response_length_mean",
     "reward_mean",
+    "rollback_to",
     "samples",
     "tokens",
     "truncated_ratio",

@@ -147,7 +147,9 @@ fn recalled(terms: Terms, recovered: Recovered, material: &Material, dir: &RunDi
     let (committed, digests) = (recovered.committed, recovered.digests.clone());
     let mut state = RunState::new(terms, recovered);
     if material.samples_ahead() {
-        for version in material.config.sampled_by(committed)..=committed {
+        // A teacher's own weights are not kept: a learner brings them again, with the policy's of that version.
+        let end = committed + u64::from(!material.config.average_answers(committed));
+        for version in material.config.sampled_by(committed)..end {
             let digest = digests.get(&version).map_or("", String::as_str);
             if let Some(kept) = kept::load(dir.path(), version, digest, material.slab_bytes()) {
                 weights.insert(kept);
@@ -231,6 +233,9 @@ impl Actor {
             Command::JudgePublish { caller, version, digest, reply } => {
                 let judged = self.first_speaks(&caller).map(|()| self.state.judge_publish(version, &digest));
                 drop(reply.send(judged));
+            }
+            Command::JudgeTeacher { caller, version, reply } => {
+                drop(reply.send(self.first_speaks(&caller).map(|()| self.state.judge_teacher(version))));
             }
             Command::Publish { caller, published, reply } => {
                 let verdict = self.publish(&caller, *published).await;

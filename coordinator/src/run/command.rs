@@ -62,7 +62,7 @@ pub enum Delivery {
 pub enum Head {
     Pending,
     RunComplete,
-    Ready { expected_digest: String, checkpoint: bool },
+    Ready { expected_digest: String, checkpoint: bool, rollback_to: Option<v1::CheckpointRef>, rollbacks: u32 },
 }
 
 /// A batch: its head and, when ready, the groups in slot order.
@@ -89,6 +89,7 @@ pub(super) enum Command {
     FormGroup { caller: v1::Caller, meeting: Meeting, reply: Reply<(u64, Formation)> },
     NextBatch { caller: v1::Caller, step: u64, reply: Reply<Batch> },
     JudgePublish { caller: v1::Caller, version: u64, digest: String, reply: Reply<PublishVerdict> },
+    JudgeTeacher { caller: v1::Caller, version: u64, reply: Reply<PublishVerdict> },
     Publish { caller: v1::Caller, published: Box<Published>, reply: Reply<PublishVerdict> },
     Commit { request: Box<Committing>, reply: Reply<CommitVerdict> },
     Refuse { request: v1::RefuseRequest, reply: Reply<()> },
@@ -211,6 +212,11 @@ impl Handle {
         digest: String,
     ) -> Result<PublishVerdict, Status> {
         self.ask(|reply| Command::JudgePublish { caller, version, digest, reply }).await
+    }
+
+    /// The same for a teacher's weights.
+    pub async fn judge_teacher(&self, caller: v1::Caller, version: u64) -> Result<PublishVerdict, Status> {
+        self.ask(|reply| Command::JudgeTeacher { caller, version, reply }).await
     }
 
     pub async fn publish(&self, caller: v1::Caller, published: Published) -> Result<PublishVerdict, Status> {

@@ -24,21 +24,20 @@ impl Guard {
     }
 
     /// `step` (counted from 0) is committed. Evaluations of later versions are of no concern: when it was committed first there were none.
-    pub fn add(&mut self, point: Point, step: u64, probes: &[(u64, Probe)], config: &RunConfig) {
-        let known: Vec<Probe> =
-            probes.iter().filter(|(version, _)| *version <= step).map(|(_, probe)| *probe).collect();
+    pub fn add(&mut self, point: Point, step: u64, probes: &[Probe], config: &RunConfig) {
+        let known: Vec<Probe> = probes.iter().filter(|probe| probe.version <= step).copied().collect();
         self.sentinel.add(point, &known, config);
     }
 }
 
 /// The evaluations that count, by version.
-pub(super) fn probes(evaluations: &BTreeMap<u64, Evaluation>, material: &Material) -> Vec<(u64, Probe)> {
+pub(super) fn probes(evaluations: &BTreeMap<u64, Evaluation>, material: &Material) -> Vec<Probe> {
     let c = &material.config.eval;
     if !c.enabled || c.every == 0 {
         return Vec::new();
     }
     let figures = evaluations.iter().filter_map(|(version, e)| Some((*version, e.figures(material.questions())?)));
-    figures.map(|(version, f)| (version, Probe { n: f.n as f64, greedy: f.greedy, mean: f.mean })).collect()
+    figures.map(|(version, f)| Probe { version, n: f.n as f64, greedy: f.greedy, mean: f.mean }).collect()
 }
 
 #[cfg(test)]
@@ -48,8 +47,8 @@ mod tests {
     #[test]
     fn an_evaluation_counts_from_the_step_that_follows_it_also_when_the_run_is_resumed() {
         let point = Point { groups: Some(128.0), agreement: Some(0.8), answered: Some(1.0), ..Point::default() };
-        let probe = |greedy: f64| Probe { n: 2000.0, greedy, mean: greedy };
-        let all = [(0, probe(0.8)), (20, probe(0.5))];
+        let probe = |version, greedy: f64| Probe { version, n: 2000.0, greedy, mean: greedy };
+        let all = [probe(0, 0.8), probe(20, 0.5)];
         let mut guard = Guard { sentinel: Sentinel::default(), named: None };
         let mut bad = |step| {
             guard.add(point, step, &all, &RunConfig::default());

@@ -2,13 +2,14 @@
 //! committed steps: whoever resumes the run hears the same.
 
 use super::actor::Actor;
-use super::command::RunEnd;
+use super::command::{Committing, RunEnd};
 use super::guard::probes;
 use crate::ledger::{Write, halted_after};
+use crate::state::CommitVerdict;
 use quorum_core::config::{OnTrip, RunConfig};
 use quorum_core::metric;
 use quorum_core::shell;
-use quorum_core::verdict::{Level, Point, Reason};
+use quorum_core::verdict::{Level, Point, Reason, rollback};
 use quorum_core::words::count;
 use serde_json::Value;
 use std::path::Path;
@@ -22,23 +23,67 @@ impl Actor {
         let patience = self.material.config.sentinel.patience;
         if let Some((_, reason)) = self.guard.sentinel.bad().filter(|(held, _)| *held == patience) {
             metric::COORDINATOR_SENTINEL_TRIPS.with([reason.rule]).increment(1);
-            if self.material.config.sentinel.on_trip == OnTrip::Note {
+            if self.on_trip() != OnTrip::Stop {
                 let (word, text) = (reason.level.word(), &reason.text);
                 self.observed.note(format!("sentinel: {word} for {}: {text}", count(patience.into(), "step")));
             }
         }
+        let rollbacks = self.guard.sentinel.rollbacks().all();
+        if let Some(new) = rollbacks.last().filter(|last| last.steps.start == step) {
+            self.observed.note(rolled_back(&self.material.config, new, rollbacks.len() as u32));
+        }
+    }
+
+    /// What is done if it trips now.
+    fn on_trip(&self) -> OnTrip {
+        let (config, sentinel) = (&self.material.config, &self.guard.sentinel);
+        match config.sentinel.on_trip {
+            OnTrip::Rollback if sentinel.rollbacks().all().len() >= rollback::MOST || sentinel.incurable(config) => {
+                OnTrip::Stop
+            }
+            wanted => wanted,
+        }
+    }
+
+    /// The version that `step` (committed, or the open one) goes back to instead of learning.
+    pub(super) fn rollback_to(&self, step: u64) -> Option<u64> {
+        let (config, sentinel) = (&self.material.config, &self.guard.sentinel);
+        // Nothing is learned from what was sampled before a rollback.
+        let under_way =
+            sentinel.rollbacks().all().iter().find(|r| (config.sampled_by(step)..=step).contains(&r.steps.start));
+        let tripped = sentinel.bad().is_some_and(|(held, _)| held >= config.sentinel.patience);
+        let begins = tripped && step == self.state.committed() && self.on_trip() == OnTrip::Rollback;
+        under_way.map(|r| r.to).or_else(|| begins.then(|| self.way_back()))
+    }
+
+    pub(super) fn rollbacks_before(&self, step: u64) -> u32 {
+        self.guard.sentinel.rollbacks().all().iter().filter(|r| r.steps.start < step).count() as u32
+    }
+
+    /// Holds a commit against the rollback that its step is to be, and puts that among its figures: they are its only record.
+    pub(super) fn book_rollback(&self, request: &mut Committing) -> CommitVerdict {
+        request.metrics.remove("rollback_to");
+        let Some(to) = self.rollback_to(request.step) else { return CommitVerdict::Fresh };
+        if self.state.digest(to) != Some(&request.weights_digest) {
+            let step = request.version;
+            return CommitVerdict::Diverged(format!(
+                "step {step} was to roll back to version {to}, but has other weights"
+            ));
+        }
+        request.metrics.insert("rollback_to".into(), to as f64);
+        CommitVerdict::Fresh
     }
 
     /// Ends a run that is lost, if it is to be ended and has steps left.
     pub(super) async fn end_if_lost(&mut self) {
         let (config, committed) = (&self.material.config, self.state.committed());
         let Some((held, reason)) = self.guard.sentinel.bad() else { return };
-        let stops = config.sentinel.on_trip == OnTrip::Stop && held >= config.sentinel.patience;
+        let stops = self.on_trip() == OnTrip::Stop && held >= config.sentinel.patience;
         if !stops || committed >= self.state.terms().steps || self.ended() {
             return;
         }
         let good = self.good_checkpoint();
-        let why = sentence(self.dir.path(), config, (committed, held), reason, good);
+        let why = sentence(self.dir.path(), config, (committed, held, self.rollbacks_before(committed)), reason, good);
         let mut writes = vec![Write::Meta { key: "halted", value: halted_after(committed, &why) }];
         writes.extend(good.map(|steps| Write::Meta { key: "good_checkpoint", value: steps.to_string() }));
         // Without them the next coordinator says the same again.
@@ -53,23 +98,50 @@ impl Actor {
         self.there().map(|c| c.steps).find(|steps| *steps <= self.guard.sentinel.sound())
     }
 
-    /// Steps of the checkpoints that stay for the sentinel's sake: the last good one, and the next that may become it.
+    /// Where a rollback would go now. It follows from the steps alone, unless that checkpoint was removed, or the run had other settings when it was due.
+    fn way_back(&self) -> u64 {
+        let wanted = self.guard.sentinel.last_good();
+        if wanted == 0 || self.there().any(|c| c.steps == wanted) {
+            wanted
+        } else {
+            self.good_checkpoint().unwrap_or(0)
+        }
+    }
+
+    /// Steps of the checkpoints that stay for the sentinel's sake: good ones, the next that may become one, and those that a replay may go back to.
     pub(super) fn guarded(&self) -> Vec<u64> {
-        let mut steps: Vec<u64> = self.guard.named.into_iter().collect();
-        if self.material.config.sentinel.on_trip == OnTrip::Stop {
-            let sound = self.guard.sentinel.sound();
-            steps.extend(self.good_checkpoint());
-            steps.extend(self.there().map(|c| c.steps).take_while(|steps| *steps > sound).last());
+        let sentinel = &self.guard.sentinel;
+        let mut steps: Vec<u64> = sentinel.rollbacks().all().iter().map(|r| r.to).chain(self.guard.named).collect();
+        match self.material.config.sentinel.on_trip {
+            OnTrip::Note => {}
+            OnTrip::Stop => {
+                let sound = sentinel.sound();
+                steps.extend(self.good_checkpoint());
+                steps.extend(self.there().map(|c| c.steps).take_while(|steps| *steps > sound).last());
+            }
+            OnTrip::Rollback => steps.extend(sentinel.candidates().iter().copied().chain([self.way_back()])),
         }
         steps
     }
 }
 
-/// Why the run ends, and how to go on. `at`: steps committed, and for how many of them it has been so.
-fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32), reason: &Reason, good: Option<u64>) -> String {
+/// What the `n`-th rollback has changed.
+fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String {
+    let to = if done.to == 0 { "the start model".into() } else { format!("the checkpoint of step {}", done.to) };
+    let gate = match config.pays_by_own_vote() {
+        true => format!(", from groups that agree to {:.0} % or more", 100.0 * rollback::gate(config, n)),
+        false => String::new(),
+    };
+    let (most, rate) = (rollback::MOST, rollback::rate_factor(n));
+    format!("sentinel: rolled back to {to} ({n} of at most {most}); learning goes on at {rate} times the rate{gate}")
+}
+
+/// Why the run ends, and how to go on. `at`: steps committed, for how many of them it has been so, and rollbacks.
+fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32, u32), reason: &Reason, good: Option<u64>) -> String {
     let run = shell::path(dir);
+    let tried = if at.2 == 0 { String::new() } else { format!(" and {}", count(at.2.into(), "rollback")) };
     let why = format!(
-        "the sentinel ended the run after step {}: {} for {}: {}",
+        "the sentinel ended the run after step {}{tried}: {} for {}: {}",
         at.0,
         reason.level.word(),
         count(at.1.into(), "step"),
@@ -80,7 +152,10 @@ fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32), reason: &Reason, goo
             let to = shell::path(Path::new(&format!("{}-step-{steps}", dir.display())));
             // What the reason advises is in its words; a policy that was lost is led more slowly.
             let slower = match reason.level {
-                Level::Collapsing => format!(" --set optim.learning_rate={:e}", config.optim.learning_rate / 2.0),
+                Level::Collapsing => format!(
+                    " --set optim.learning_rate={:e}",
+                    config.optim.learning_rate * rollback::rate_factor(at.2 + 1)
+                ),
                 _ => String::new(),
             };
             let mirror = if config.run.mirror.is_empty() { "" } else { " --set run.mirror=" };
@@ -106,7 +181,7 @@ mod tests {
         let reason = |level| Reason { rule: "kl", level, text: "it is lost".into(), keys: &["objective.beta"] };
         let mut config = RunConfig::default();
         let say =
-            |config: &RunConfig, level, good| sentence(Path::new("runs/x y"), config, (70, 5), &reason(level), good);
+            |config: &RunConfig, level, good| sentence(Path::new("runs/x y"), config, (70, 5, 0), &reason(level), good);
         let text = say(&config, Level::Collapsing, Some(50));
         for part in [
             "after step 70: collapsing for 5 steps: it is lost;",
@@ -116,6 +191,8 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }
+        let text = sentence(Path::new("x"), &config, (70, 5, 3), &reason(Level::Collapsing), Some(50));
+        assert!(text.contains("step 70 and 3 rollbacks:") && text.contains("learning_rate=6.25e-8;"), "{text}");
         config.run.mirror = "s3://b/p".into();
         let text = say(&config, Level::Failing, Some(50));
         assert!(text.contains("--set run.dir= --set run.mirror=;") && !text.contains("learning_rate"), "{text}");

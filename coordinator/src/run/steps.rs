@@ -32,9 +32,7 @@ impl Actor {
             checkpoint: newest.map(|c| c.name.clone()).unwrap_or_default(),
             checkpoint_step: newest.map_or(0, |c| c.steps),
             checkpoint_manifest: newest.map(|c| c.manifest.clone()).unwrap_or_default(),
-            older: there
-                .map(|c| v1::CheckpointRef { name: c.name.clone(), step: c.steps, manifest: c.manifest.clone() })
-                .collect(),
+            older: there.map(reference).collect(),
             committed_steps: self.state.committed(),
         }
     }
@@ -105,7 +103,9 @@ impl Actor {
         };
         let expected_digest = self.state.digest(step + 1).filter(|_| replay).unwrap_or_default().to_owned();
         let checkpoint = !replay && self.preempt.checkpoint(step, self.checkpoint_due(step));
-        Ok(Batch { head: Head::Ready { expected_digest, checkpoint }, groups })
+        let named = |steps| self.checkpoints.iter().find(|c| c.steps == steps).map(reference).unwrap_or_default();
+        let (rollback_to, rollbacks) = (self.rollback_to(step).map(named), self.rollbacks_before(step));
+        Ok(Batch { head: Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks }, groups })
     }
 
     /// What there is for each slot of a step, the further ones included: from the ledger, or from the data itself.
@@ -147,10 +147,13 @@ impl Actor {
     }
 
     /// The commit point of a step.
-    pub(super) async fn commit(&mut self, request: Committing) -> Result<CommitVerdict, Refusal> {
+    pub(super) async fn commit(&mut self, mut request: Committing) -> Result<CommitVerdict, Refusal> {
         let caller = request.caller.clone().unwrap_or_default();
         self.first_speaks(&caller)?;
-        let verdict = self.state.judge_commit(request.step, request.version, &request.weights_digest);
+        let mut verdict = self.state.judge_commit(request.step, request.version, &request.weights_digest);
+        if verdict == CommitVerdict::Fresh {
+            verdict = self.book_rollback(&mut request);
+        }
         match &verdict {
             CommitVerdict::Replayed => self.state.learner_lives(self.epoch.now()),
             CommitVerdict::Refused(_) => {}
@@ -247,6 +250,10 @@ impl Actor {
         }
         self.observed.evaluated(version, figures, &self.dir);
     }
+}
+
+fn reference(checkpoint: &CheckpointRow) -> v1::CheckpointRef {
+    v1::CheckpointRef { name: checkpoint.name.clone(), step: checkpoint.steps, manifest: checkpoint.manifest.clone() }
 }
 
 fn absolute(path: impl AsRef<std::path::Path>) -> String {

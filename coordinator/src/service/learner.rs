@@ -4,7 +4,7 @@ use super::poll::Wait;
 use super::{Shared, entry};
 use crate::run::{Batch, Head, status_of};
 use crate::state::{CommitVerdict, Formation, Meeting, PublishVerdict, Refusal, Task};
-use crate::weights::{Untaken, Upload};
+use crate::weights::{Published, Untaken, Upload};
 use quorum_core::purpose::Purpose;
 use quorum_proto::v1::batch_part::Part;
 use quorum_proto::v1::learner_server::Learner;
@@ -23,13 +23,15 @@ pub(super) struct LearnerService(pub(super) Shared);
 
 impl LearnerService {
     fn parts(&self, step: u64, batch: Batch) -> Result<Vec<v1::BatchPart>, Status> {
-        let (state, expected_digest, checkpoint) = match batch.head {
-            Head::Pending => (BatchState::Pending, String::new(), false),
-            Head::RunComplete => (BatchState::RunComplete, String::new(), false),
-            Head::Ready { expected_digest, checkpoint } => (BatchState::Ready, expected_digest, checkpoint),
-        };
         let items = batch.groups.len() as u32;
-        let head = v1::BatchHead { state: state.into(), step, items, expected_digest, checkpoint };
+        let of = |state: BatchState| v1::BatchHead { state: state.into(), step, items, ..Default::default() };
+        let head = match batch.head {
+            Head::Pending => of(BatchState::Pending),
+            Head::RunComplete => of(BatchState::RunComplete),
+            Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks } => {
+                v1::BatchHead { expected_digest, checkpoint, rollback_to, rollbacks, ..of(BatchState::Ready) }
+            }
+        };
         let mut parts = vec![v1::BatchPart { part: Some(Part::Head(head)) }];
         for group in batch.groups {
             let task = Task { purpose: Purpose::Train, step, slot: group.slot };
@@ -39,6 +41,26 @@ impl LearnerService {
             });
         }
         Ok(parts)
+    }
+
+    /// What would become of the upload that begins with this chunk.
+    async fn due(&self, caller: v1::Caller, first: &v1::WeightChunk, teacher: bool) -> Result<PublishVerdict, Status> {
+        match teacher {
+            true => self.0.run.judge_teacher(caller, first.version).await,
+            false => self.0.run.judge_publish(caller, first.version, entry::name(&first.weights_digest)).await,
+        }
+    }
+
+    /// What becomes of a whole one.
+    async fn take(&self, caller: v1::Caller, published: Published, teacher: bool) -> Result<PublishVerdict, Status> {
+        if !teacher {
+            return self.0.run.publish(caller, published).await;
+        }
+        let verdict = self.0.run.judge_teacher(caller, published.version).await?;
+        if verdict == PublishVerdict::Keep {
+            self.0.weights.insert_teacher(published);
+        }
+        Ok(verdict)
     }
 
     /// The answer to an upload that is given up; on a full disk the learner says it again.
@@ -108,7 +130,7 @@ impl Learner for LearnerService {
     ) -> Result<Response<v1::PublishReply>, Status> {
         let mut stream = request.into_inner();
         let no = |reason: String| Ok(Response::new(v1::PublishReply { accepted: false, reason }));
-        let mut caller = None;
+        let (mut caller, mut teacher) = (None, false);
         let mut upload: Option<Upload> = None;
         let dir = Path::new(&self.0.material.config.run.dir);
         loop {
@@ -120,12 +142,13 @@ impl Learner for LearnerService {
             let Some(chunk) = message.chunk else { return no("a message of the upload has no chunk".into()) };
             if upload.is_none() {
                 // Nobody else fills the memory, and nothing that is not due.
-                let (version, digest) = (chunk.version, entry::name(&chunk.weights_digest));
-                let due = self.0.run.judge_publish(entry::caller(caller.clone()), version, digest).await?;
+                teacher = message.teacher;
+                let due = self.due(entry::caller(caller.clone()), &chunk, teacher).await?;
                 if let PublishVerdict::Refused(reason) = due {
                     return no(reason);
                 }
-                match Upload::begin(&chunk, self.0.material.slab_bytes(), dir, self.0.material.samples_ahead()) {
+                let keep = self.0.material.samples_ahead() && !teacher;
+                match Upload::begin(&chunk, self.0.material.slab_bytes(), dir, keep) {
                     Ok(u) => upload = Some(u),
                     Err(why) => return self.untaken(why),
                 }
@@ -145,8 +168,7 @@ impl Learner for LearnerService {
                 return self.untaken(why);
             }
         };
-        let verdict = self.0.run.publish(entry::caller(caller), published).await?;
-        match verdict {
+        match self.take(entry::caller(caller), published, teacher).await? {
             PublishVerdict::Keep | PublishVerdict::Known => {
                 Ok(Response::new(v1::PublishReply { accepted: true, reason: String::new() }))
             }

@@ -22,6 +22,11 @@ pub(super) async fn locate(
     request: v1::LocateWeightsRequest,
 ) -> Result<v1::LocateWeightsReply, Status> {
     let id = known(shared, request.caller)?;
+    if request.teacher {
+        let Published { digest: weights_digest, body, .. } = teacher(shared, request.version)?;
+        let (weights_bytes, sources) = (body.size() as u64, vec![v1::WeightSource::default()]);
+        return Ok(v1::LocateWeightsReply { weights_digest, weights_bytes, sources, delta: None });
+    }
     let fanout = &shared.weights.fanout;
     fanout.failed(&id, &entry::failures(request.failed));
     let item = Item::of(request.frozen, request.version);
@@ -96,6 +101,7 @@ pub(super) async fn version(
     request: v1::FetchWeightsRequest,
 ) -> Result<Parts<v1::WeightChunk>, Status> {
     let (body, transport): (Published, _) = match request.base_version {
+        _ if request.teacher => (teacher(shared, request.version)?, "grpc"),
         None => (held(shared, request.version)?, "grpc"),
         Some(base) => {
             let made = shared.weights.delta(request.version, shared.material.config.train.precision).await;
@@ -132,6 +138,11 @@ pub(super) fn frozen(shared: &Shared, request: &v1::FetchFrozenRequest) -> Resul
             .then(|| Ok(v1::WeightChunk { version: 0, offset: at, total, data, chunk_digest, weights_digest }))
     });
     Ok(Box::pin(tokio_stream::iter(chunks)))
+}
+
+fn teacher(shared: &Shared, version: u64) -> Result<Published, Status> {
+    let held = shared.weights.teacher(version);
+    held.ok_or_else(|| Status::not_found(format!("the teacher of version {version} is not held")))
 }
 
 fn held(shared: &Shared, version: u64) -> Result<Published, Status> {

@@ -3,6 +3,7 @@
 use crate::questions::evaluate::{Figures, Gains};
 use crate::show::{MEASURES, cell, change};
 use quorum_core::config::{ObjectiveKind, RunConfig};
+use quorum_core::verdict::rollback::Rollback;
 use quorum_core::words::count;
 use std::fmt::Write;
 use std::path::Path;
@@ -12,6 +13,8 @@ use std::path::Path;
 pub struct Facts {
     /// Steps contained in the weights.
     pub steps: u64,
+    /// Those among them.
+    pub rollbacks: Vec<Rollback>,
     pub samples: u64,
     /// SHA-256 of the exported version's f32 slab, and of the start's.
     pub weights_sha256: String,
@@ -282,7 +285,11 @@ fn recipe(out: &mut String, config: &RunConfig, facts: &Facts) {
 fn provenance(out: &mut String, config: &RunConfig, facts: &Facts) {
     let _ = writeln!(out, "## Provenance\n\n| | |\n|---|---|");
     let extended: String = config.run.extended_from.iter().map(|n| format!(", extended after step {n}")).collect();
-    let steps = format!("{} of {}{extended}", facts.steps, config.run.steps);
+    let back = |r: &Rollback| {
+        format!(", step {} rolled back to step {} and halved the learning rate", r.steps.start + 1, r.to)
+    };
+    let back: String = facts.rollbacks.iter().map(back).collect();
+    let steps = format!("{} of {}{extended}{back}", facts.steps, config.run.steps);
     let rows = [
         ("weights_sha256 of what was trained, before it was saved", &facts.weights_sha256),
         ("saved as", &facts.dtype),

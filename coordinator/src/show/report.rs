@@ -80,7 +80,7 @@ pub fn report(
     let gain = if steps > 0 { evaluation(0).zip(evaluation(steps)).and_then(|(b, a)| b.gain(a)) } else { None };
     let weights_sha256 = history.steps.last().map_or_else(|| meta("start_weights"), |s| s.digest.clone());
     let config = config::from_toml(&meta("config"), "the ledger").unwrap_or_default();
-    let judged = judged(history, recovery.evaluations.keys().filter_map(|v| figures(*v)), &config);
+    let judged = judged(history, recovery.evaluations.keys().filter_map(|v| Some((*v, figures(*v)?))), &config);
     Ok(Report {
         verdict: judged,
         halted: history.halted().unwrap_or_default().to_owned(),
@@ -104,10 +104,11 @@ pub fn report(
 }
 
 /// The verdict in one line.
-fn judged(history: &History, evaluations: impl Iterator<Item = Figures>, config: &RunConfig) -> String {
+fn judged(history: &History, evaluations: impl Iterator<Item = (u64, Figures)>, config: &RunConfig) -> String {
     let lines = history.steps.iter().filter_map(|s| serde_json::from_str(&s.metrics).ok());
     let points: Vec<Point> = lines.map(|line: serde_json::Value| Point::of(&line)).collect();
-    let probes: Vec<Probe> = evaluations.map(|f| Probe { n: f.n as f64, greedy: f.greedy, mean: f.mean }).collect();
+    let probes: Vec<Probe> =
+        evaluations.map(|(version, f)| Probe { version, n: f.n as f64, greedy: f.greedy, mean: f.mean }).collect();
     let verdict = verdict(&points, &probes, config);
     match verdict.level {
         Level::Starting => verdict.line,

@@ -3,6 +3,7 @@
 use super::lease::Task;
 use super::phase::Phase;
 use super::run::RunState;
+use std::cmp::Ordering;
 
 /// What becomes of a published version.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +40,19 @@ impl RunState {
             let missing = version >= self.needed() && !self.has(version);
             return if newest || missing { PublishVerdict::Keep } else { PublishVerdict::Known };
         }
+        self.judge_new(version)
+    }
+
+    /// Judges a teacher's weights at `version`. The ledger binds what it answered, not its digest.
+    pub fn judge_teacher(&self, version: u64) -> PublishVerdict {
+        match version.cmp(&self.committed) {
+            Ordering::Less => PublishVerdict::Known,
+            Ordering::Equal => PublishVerdict::Keep,
+            Ordering::Greater => self.judge_new(version),
+        }
+    }
+
+    fn judge_new(&self, version: u64) -> PublishVerdict {
         match self.phase {
             _ if version == 0 && self.committed == 0 => PublishVerdict::Keep,
             Phase::Train { step } if version == step + 1 => PublishVerdict::Keep,

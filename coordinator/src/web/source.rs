@@ -237,16 +237,15 @@ impl Source {
 
 /// The verdict over columns and evaluations (`Figures` by version).
 fn judge(columns: &Columns, evaluations: &Value, config: &RunConfig) -> Verdict {
-    let mut probes: Vec<(u64, Probe)> = Vec::new();
+    let mut probes: Vec<Probe> = Vec::new();
     for (version, figures) in evaluations.as_object().into_iter().flatten() {
         let get = |key: &str| figures.get(key).and_then(Value::as_f64);
         if let (Ok(version), Some(n), Some(greedy), Some(mean)) =
             (version.parse(), get("n"), get("greedy"), get("mean"))
         {
-            probes.push((version, Probe { n, greedy, mean }));
+            probes.push(Probe { version, n, greedy, mean });
         }
     }
-    probes.sort_by_key(|(version, _)| *version);
-    let probes: Vec<Probe> = probes.into_iter().map(|(_, p)| p).collect();
+    probes.sort_by_key(|probe| probe.version);
     verdict(columns.points(), &probes, config)
 }

@@ -36,6 +36,8 @@ struct Held {
 #[derive(Debug, Clone, Default)]
 pub struct WeightStore {
     versions: Arc<Mutex<BTreeMap<u64, Held>>>,
+    /// The newest weights of a teacher that has its own.
+    teacher: Arc<Mutex<Option<Published>>>,
     pub fanout: Fanout,
     pub broadcasts: Broadcasts,
     /// What there is no room for.
@@ -59,6 +61,19 @@ impl WeightStore {
             versions.pop_first();
         }
         *self.full.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    /// Keeps a teacher's weights, unless they are of a replay and newer ones are there.
+    pub fn insert_teacher(&self, published: Published) {
+        let mut teacher = self.teacher.lock().unwrap_or_else(PoisonError::into_inner);
+        if teacher.as_ref().is_none_or(|held| held.version <= published.version) {
+            *teacher = Some(published);
+        }
+    }
+
+    /// The teacher's weights at `version`, if they are the newest.
+    pub fn teacher(&self, version: u64) -> Option<Published> {
+        self.teacher.lock().unwrap_or_else(PoisonError::into_inner).clone().filter(|held| held.version == version)
     }
 
     /// Notes what found no room, until a version comes in.

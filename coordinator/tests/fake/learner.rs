@@ -70,6 +70,7 @@ impl Learner {
             .into_iter()
             .map(|(offset, data)| v1::PublishChunk {
                 caller: (offset == 0).then(|| self.caller()),
+                teacher: false,
                 chunk: Some(v1::WeightChunk {
                     version: self.version,
                     offset: offset as u64,
@@ -148,7 +149,11 @@ impl Learner {
     async fn step(&mut self, head: &v1::BatchHead, items: &[v1::BatchItem]) -> Result<v1::CommitReply, Status> {
         let step = self.version;
         self.batches.push((step, items.iter().map(|i| i.prompt.as_ref().unwrap().row).collect()));
-        self.weights = train(&self.weights, items);
+        self.weights = match &head.rollback_to {
+            None => (0..=head.rollbacks).fold(self.weights.clone(), |weights, _| train(&weights, items)),
+            Some(to) if to.step == 0 => start_weights(),
+            Some(to) => std::fs::read(self.checkpoints.join(&to.name).join("slab")).unwrap(),
+        };
         if self.wrong_from.is_some_and(|from| step >= from) {
             self.weights[0] ^= 1;
         }

@@ -18,8 +18,8 @@ pub struct Worker {
     pub rollout: RolloutClient<Channel>,
     pub reply: v1::JoinReply,
     rule: vote::VoteRule,
-    /// From this step on every answer is the same, whatever is asked.
-    pub alike_from: Option<u64>,
+    /// In these steps every answer is the same, whatever is asked.
+    pub alike: fn(u64) -> bool,
     weights: HashMap<u64, Vec<u8>>,
 }
 
@@ -39,7 +39,7 @@ impl Worker {
             rollout: RolloutClient::new(channel),
             reply,
             rule,
-            alike_from: None,
+            alike: |_| false,
             weights: HashMap::new(),
         })
     }
@@ -90,7 +90,7 @@ impl Worker {
         }
         let mut completions: Vec<Completion> =
             lease.samples.iter().map(|s| completion(&weights, lease, prompt.row, *s)).collect();
-        if self.alike_from.is_some_and(|from| lease.step >= from) {
+        if (self.alike)(lease.step) {
             completions.iter_mut().for_each(|c| c.text = "so \\boxed{7}".into());
         }
         let answers: Vec<Option<String>> =

@@ -18,7 +18,7 @@ pub fn digest(config: &RunConfig) -> String {
     // The deadlines as they were when the first digests were made.
     c.cluster = ClusterSection { lease_seconds: 120.0, step_seconds: 1800.0, ..ClusterSection::default() };
     c.checkpoint = CheckpointSection::default();
-    // It ends a run earlier, and changes no step.
+    // It may be told otherwise when a run goes on: what it did before is in the ledger.
     c.sentinel = SentinelSection::default();
     c.learner.threads = 0;
     if c.rollout.max_lag == 0 {

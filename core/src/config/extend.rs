@@ -30,6 +30,12 @@ impl RunConfig {
         lessons
     }
 
+    /// Whether a teacher answers at this version with other weights than the policy's.
+    pub fn average_answers(&self, version: u64) -> bool {
+        let begins_lesson = version.is_multiple_of(self.teacher.every) || self.run.extended_from.contains(&version);
+        self.teacher.averages() && (1..self.run.steps).contains(&version) && begins_lesson
+    }
+
     /// The same run with `steps` steps, which must be more than it has.
     #[must_use]
     pub fn extended(&self, steps: u64) -> Self {
@@ -80,6 +86,9 @@ mod tests {
         assert!(of(&["run.steps=7"]).is_empty());
         assert_eq!(of(&["run.steps=7", "teacher.samples=4"]), std::slice::from_ref(&(0..7)));
         assert_eq!(of(&["run.steps=7", "teacher.samples=4", "teacher.every=3"]), [0..3, 3..6, 6..7]);
+        let set = ["run.steps=9", "run.extended_from=[4]", "teacher.samples=16", "teacher.every=3", "teacher.rate=0.5"];
+        let averaged = crate::config::load(None, &set.map(str::to_owned)).unwrap();
+        assert_eq!((0..12).filter(|v| averaged.average_answers(*v)).collect::<Vec<_>>(), [3, 4, 6]);
         let extended = of(&["run.steps=7", "run.extended_from=[4]", "teacher.samples=4", "teacher.every=3"]);
         assert_eq!(extended, [0..3, 3..4, 4..6, 6..7]);
     }

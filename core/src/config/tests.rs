@@ -95,11 +95,11 @@ fn the_digest_ignores_places_and_sees_settings() {
 }
 
 #[test]
-fn a_rollback_is_refused_with_what_there_is_instead() {
-    let e = set(&["sentinel.on_trip=rollback"]).unwrap_err().to_string();
-    assert!(e.contains("sentinel.on_trip") && e.contains("versions never") && e.contains("\"stop\""), "{e}");
+fn what_the_sentinel_cannot_do_is_refused_with_what_it_can() {
+    let e = set(&["sentinel.on_trip=rollback", "teacher.samples=4", "teacher.every=2"]).unwrap_err().to_string();
+    assert!(e.contains("teacher.every = 0") && e.contains("\"stop\""), "{e}");
     let e = set(&["sentinel.on_trip=panic"]).unwrap_err().to_string();
-    assert!(e.contains("there is no `panic`") && e.contains("\"note\" or \"stop\""), "{e}");
+    assert!(["sentinel.on_trip", "panic", "note", "stop", "rollback"].iter().all(|word| e.contains(word)), "{e}");
     assert!(set(&["sentinel.patience=0"]).unwrap_err().to_string().contains("sentinel.patience must be at least 1"));
 }
 

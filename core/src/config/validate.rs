@@ -155,6 +155,18 @@ fn teacher(c: &RunConfig, need: &mut Need) {
         t.votes() || !c.imitates(),
         "objective.kind = \"imitation\" learns from a teacher's responses: set teacher.samples, e.g. to 16",
     );
+    need(
+        t.rate > 0.0 && t.rate <= 1.0,
+        "teacher.rate must be above 0 and at most 1; with teacher.every = 0 the start model teaches",
+    );
+    need(
+        t.final_rate == 0.0 || (t.rate < 1.0 && (0.0..=t.rate).contains(&t.final_rate)),
+        "teacher.final_rate must be between 0 and teacher.rate, which must be below 1 for it",
+    );
+    need(
+        t.rate >= 1.0 || (t.votes() && t.every > 0),
+        "teacher.rate below 1 needs a teacher that answers anew: set teacher.samples and teacher.every, e.g. to 8 and 1",
+    );
     need(t.votes() || t.run.is_empty(), "teacher.run needs a teacher: set teacher.samples, e.g. to 16");
     if !t.votes() {
         return;
@@ -283,6 +295,16 @@ fn evaluation_and_checkpoints(c: &RunConfig, need: &mut Need) {
         c.checkpoint.every == 0 || c.checkpoint.keep_every.is_multiple_of(c.checkpoint.every),
         "checkpoint.keep_every must be a multiple of checkpoint.every: other steps have no checkpoint; 0 switches it off",
     );
+    if c.sentinel.on_trip == super::OnTrip::Rollback {
+        need(
+            !c.teacher.votes() || (c.teacher.every == 0 && c.run.extended_from.is_empty()),
+            "sentinel.on_trip = \"rollback\" cannot take back what a collapsed teacher has answered: choose \"stop\", or teacher.every = 0 in a run that is not extended",
+        );
+        need(
+            c.run.mirror.is_empty(),
+            "sentinel.on_trip = \"rollback\" needs older checkpoints, which the copies in run.mirror lack: choose \"stop\"",
+        );
+    }
     need(c.sentinel.patience > 0, "sentinel.patience must be at least 1");
 }
 

@@ -66,6 +66,7 @@ const YOUNGER: &[&[Younger]] = &[
         ("teacher.view_strength", "1.0"),
     ],
     &[("teacher.run", "''")],
+    &[("teacher.rate", "1.0"), ("teacher.final_rate", "0.0")],
     &[("sentinel.on_trip", "'note'"), ("sentinel.patience", "5")],
 ];
 

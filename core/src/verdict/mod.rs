@@ -40,6 +40,7 @@ mod advice;
 mod point;
 #[cfg(test)]
 mod recorded;
+pub mod rollback;
 mod sentinel;
 mod setup;
 #[cfg(test)]
@@ -179,7 +180,19 @@ fn percent(share: f64) -> String {
 }
 
 /// Judges a run from all its steps in order and its evaluations in order of version; what it advises follows the run's configuration.
+/// After a rollback the steps since then count.
 pub fn verdict(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict {
+    let rollbacks = rollback::Rollbacks::of(points);
+    let since = points.get(rollbacks.since() as usize..).unwrap_or_default();
+    let mut verdict = of_stretch(since, &rollbacks.standing(probes), config);
+    if let Some(last) = rollbacks.all().last() {
+        verdict.line += &format!(" (since step {} rolled back to version {})", last.steps.end, last.to);
+    }
+    verdict
+}
+
+/// Judges steps without a rollback among them.
+fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict {
     if points.is_empty() {
         return Verdict { line: "no step is done yet".into(), ..Verdict::default() };
     }

@@ -49,6 +49,8 @@ pub struct Point {
     pub mismatch: Option<f64>,
     /// Groups in which it is above `learner.max_mismatch_nats`.
     pub mismatched: Option<f64>,
+    /// The version that the step went back to, instead of learning.
+    pub rollback_to: Option<u64>,
 }
 
 impl Point {
@@ -83,6 +85,7 @@ impl Point {
             nonfinite: get("nonfinite"),
             mismatch: get("mismatch_nats"),
             mismatched: get("groups_mismatched"),
+            rollback_to: get("rollback_to").map(|version| version as u64),
         }
     }
 
@@ -95,6 +98,8 @@ impl Point {
 /// One held-out evaluation.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Probe {
+    /// Of the policy.
+    pub version: u64,
     /// Questions.
     pub n: f64,
     /// Accuracy of greedy answers, 0–1.

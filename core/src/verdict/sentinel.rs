@@ -2,9 +2,10 @@
 //! run that was killed trips where it would have. What is done then is the coordinator's business.
 
 use super::point::{Point, Probe, groups, mean};
+use super::rollback::Rollbacks;
 use super::setup::ANOTHER_MODEL;
 use super::trend::FAR;
-use super::{Level, Reason, SPREAD, ends, is_early, verdict, window};
+use super::{Level, Reason, SPREAD, ends, is_early, of_stretch, window};
 use crate::config::RunConfig;
 
 /// Rules that can say that a run collapses or fails.
@@ -40,6 +41,10 @@ const FEW: usize = 3;
 /// Follows a run.
 #[derive(Debug, Clone, Default)]
 pub struct Sentinel {
+    rollbacks: Rollbacks,
+    /// Steps of the checkpoints that a rollback may choose, ascending: the last two good ones, and the next that may become one. 0 is the start model.
+    candidates: Vec<u64>,
+    /// The steps since the newest rollback; all that follows is of these.
     points: Vec<Point>,
     /// Steps, one after the other, that were bad until now.
     held: u32,
@@ -52,6 +57,28 @@ pub struct Sentinel {
 impl Sentinel {
     /// A step is committed. `probes`: the evaluations that were complete when its groups were sampled, in order of version.
     pub fn add(&mut self, point: Point, probes: &[Probe], config: &RunConfig) {
+        if let Some(to) = point.rollback_to {
+            let mut rollbacks = std::mem::take(&mut self.rollbacks);
+            rollbacks.add(rollbacks.since() + self.points.len() as u64, to);
+            *self = Self { rollbacks, candidates: vec![to], ..Self::default() };
+            return;
+        }
+        self.judge(point, probes, config);
+        if self.rollbacks.all().is_empty() {
+            self.choose_candidates(config.checkpoint.every);
+        }
+    }
+
+    fn choose_candidates(&mut self, every: u64) {
+        let version = self.points.len() as u64;
+        self.candidates.extend((version == 1).then_some(0));
+        self.candidates.extend(version.is_multiple_of(every).then_some(version));
+        let good = self.candidates.partition_point(|steps| *steps <= self.sound);
+        self.candidates.truncate(good + 1);
+        self.candidates.drain(..good.saturating_sub(2));
+    }
+
+    fn judge(&mut self, point: Point, probes: &[Probe], config: &RunConfig) {
         self.points.push(point);
         let points = &self.points;
         let w = window(points);
@@ -60,7 +87,7 @@ impl Sentinel {
             (self.held, self.reason) = (0, None);
             return;
         }
-        let reasons = verdict(points, probes, config).reasons;
+        let reasons = of_stretch(points, &self.rollbacks.standing(probes), config).reasons;
         let turned = fell(&mut self.best, tail) || reasons.iter().any(|r| TURNS.contains(&r.rule));
         self.reason = reasons.into_iter().find(|r| r.level >= Level::Collapsing && lasts(r.rule, &point));
         self.held = if self.reason.is_some() { self.held.saturating_add(1) } else { 0 };
@@ -77,7 +104,33 @@ impl Sentinel {
     /// Steps after which nothing had turned for the worse yet: those before the newest window whose figures were as good as ever. 0 = not one is known. Once the
     /// verdict is a bad one, how far the signs fell says better when they began to.
     pub fn sound(&self) -> u64 {
+        // A run that has fallen once falls more slowly at half the rate, too slowly to see where it begins: nothing after a rollback is vouched for.
+        if let Some(last) = self.rollbacks.all().last() {
+            return last.to;
+        }
         if self.reason.is_none() { self.sound } else { self.sound.min(self.turn()) }
+    }
+
+    /// Steps of the checkpoints that must stay for a rollback to come.
+    pub fn candidates(&self) -> &[u64] {
+        &self.candidates
+    }
+
+    /// The one that it would go back to now; the oldest, where a slow fall began before all of them.
+    pub fn last_good(&self) -> u64 {
+        let sound = self.sound();
+        self.candidates.iter().rfind(|steps| **steps <= sound).or(self.candidates.first()).copied().unwrap_or(0)
+    }
+
+    /// Whether the run fails by a rule that its first step broke already, before anything was learned: going back would change nothing.
+    pub fn incurable(&self, config: &RunConfig) -> bool {
+        let Some(reason) = self.reason.as_ref().filter(|r| r.level == Level::Failing) else { return false };
+        of_stretch(self.points.get(..1).unwrap_or_default(), &[], config).reasons.iter().any(|r| r.rule == reason.rule)
+    }
+
+    /// Those of the steps so far.
+    pub fn rollbacks(&self) -> &Rollbacks {
+        &self.rollbacks
     }
 
     /// The last step at which every sign that fell far since was still as good as ever, within a tenth of its fall.
@@ -204,7 +257,7 @@ mod tests {
         let silent = with(nothing_answered());
         // Four steps are the beginning; the fifth is the first of five.
         assert_eq!(follow(&line(20, &silent, &silent), &[]), (Some((9, "missing")), 0));
-        let probe = |greedy: f64| Probe { n: 2000.0, greedy, mean: greedy };
+        let probe = |greedy: f64| Probe { version: 0, n: 2000.0, greedy, mean: greedy };
         let healthy = line(20, &start(), &start());
         assert_eq!(follow(&healthy, &[probe(0.8), probe(0.6)]), (Some((9, "accuracy")), 0));
         assert_eq!(follow(&healthy, &[probe(0.6), probe(0.8)]).0, None);

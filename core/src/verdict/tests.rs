@@ -307,7 +307,7 @@ fn supervised_steps_have_no_votes() {
 
 #[test]
 fn accuracy_counts_only_beyond_its_error() {
-    let probe = |n: f64, acc: f64| Probe { n, greedy: acc, mean: acc };
+    let probe = |n: f64, acc: f64| Probe { version: 0, n, greedy: acc, mean: acc };
     let steps = line(20, &start(), &start());
     let level = |n, a, b| verdict(&steps, &[probe(n, a), probe(n, b)]).level;
     assert_eq!(level(2000.0, 0.8, 0.7), Level::Collapsing);
@@ -321,7 +321,8 @@ fn accuracy_counts_only_beyond_its_error() {
 #[test]
 fn the_documented_runs_get_the_documented_verdicts() {
     for (name, points, [a, b, c, d], level) in documented() {
-        let probes = [Probe { n: 2000.0, greedy: a, mean: c }, Probe { n: 2000.0, greedy: b, mean: d }];
+        let probes =
+            [Probe { version: 0, n: 2000.0, greedy: a, mean: c }, Probe { version: 0, n: 2000.0, greedy: b, mean: d }];
         let v = verdict(&points, &probes);
         assert_eq!(v.level, level, "{name}: {:#?}", v.reasons);
         // Without labels votes say the same.

@@ -62,7 +62,7 @@ fn verdicts_stay() {
     // Most change nothing.
     let mut found = told_once(&found);
     for (greedy, mean) in [(0.8, 0.8), (0.79, 0.79), (0.77, 0.8), (0.8, 0.74), (0.4, 0.4), (0.0, 0.0), (0.9, 0.9)] {
-        let probe = |greedy, mean| Probe { n: 2000.0, greedy, mean };
+        let probe = |greedy, mean| Probe { version: 0, n: 2000.0, greedy, mean };
         let told = verdict(&run(30, "kl", 0.01, 0.0), &[probe(0.8, 0.8), probe(greedy, mean)], &RunConfig::default());
         writeln!(found, "accuracy {greedy} {mean}: {} {:?}", told.line, told.reasons).unwrap();
     }

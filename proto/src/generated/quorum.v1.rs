@@ -185,6 +185,9 @@ pub struct FetchWeightsRequest {
     /// Bytes the caller has already.
     #[prost(uint64, tag = "4")]
     pub offset: u64,
+    /// The teacher's weights at this version: whole, and from the coordinator.
+    #[prost(bool, tag = "5")]
+    pub teacher: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchFrozenRequest {
@@ -211,6 +214,9 @@ pub struct LocateWeightsRequest {
     /// The caller cannot hand this on.
     #[prost(bool, tag = "6")]
     pub passive: bool,
+    /// The teacher's weights at this version.
+    #[prost(bool, tag = "7")]
+    pub teacher: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RelayFailure {
@@ -577,6 +583,12 @@ pub struct BatchHead {
     /// Make a checkpoint with this step's commit.
     #[prost(bool, tag = "5")]
     pub checkpoint: bool,
+    /// Learn nothing: the next version is this checkpoint again, with its optimiser. Step 0 is the start model.
+    #[prost(message, optional, tag = "6")]
+    pub rollback_to: ::core::option::Option<CheckpointRef>,
+    /// Rollbacks before this step; each lowers the learning rate and raises the gate.
+    #[prost(uint32, tag = "7")]
+    pub rollbacks: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishChunk {
@@ -585,6 +597,9 @@ pub struct PublishChunk {
     pub caller: ::core::option::Option<Caller>,
     #[prost(message, optional, tag = "2")]
     pub chunk: ::core::option::Option<WeightChunk>,
+    /// The teacher's weights at this version, where they are not the policy's; sent before those. First message only.
+    #[prost(bool, tag = "3")]
+    pub teacher: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishReply {

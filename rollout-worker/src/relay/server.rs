@@ -103,10 +103,7 @@ impl Reader {
 }
 
 fn chunk(stream: Stream, digest: &str, offset: u64, total: u64, data: Bytes) -> v1::WeightChunk {
-    let version = match stream {
-        Stream::Frozen => 0,
-        Stream::Whole(version) | Stream::Delta(_, version) => version,
-    };
+    let version = stream.version().unwrap_or(0);
     let chunk_digest = Bytes::copy_from_slice(blake3::hash(&data).as_bytes());
     v1::WeightChunk { version, offset, total, data, chunk_digest, weights_digest: digest.to_owned() }
 }
@@ -118,6 +115,7 @@ impl Relay for RelayService {
     async fn fetch_weights(&self, request: Request<v1::FetchWeightsRequest>) -> Result<Response<Chunks>, Status> {
         let r = request.into_inner();
         let stream = match r.base_version {
+            _ if r.teacher => Stream::Teacher(r.version),
             None => Stream::Whole(r.version),
             Some(base) => Stream::Delta(base, r.version),
         };

@@ -140,10 +140,7 @@ impl Shelf {
 }
 
 fn newest(stream: Stream) -> u64 {
-    match stream {
-        Stream::Frozen => u64::MAX,
-        Stream::Whole(version) | Stream::Delta(_, version) => version,
-    }
+    stream.version().unwrap_or(u64::MAX)
 }
 
 /// Keeps what passes. Dropped before its transfer is finished, it sends its readers elsewhere.

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use quorum_cluster::member::{ClientError, Heartbeat, Pulse, Session};
 use quorum_core::digest::{f32_from_le, f32_to_le, slab_digest};
 use quorum_learner::connection::poll_batch;
-use quorum_learner::publish::publish;
+use quorum_learner::publish::{Whose, publish};
 use quorum_learner::{LearnerError, checkpoint};
 use quorum_proto::v1::{self, BatchState, Role};
 use std::path::Path;
@@ -45,7 +45,7 @@ async fn steps(session: &Session) -> anyhow::Result<()> {
         f32_from_le(&std::fs::read(checkpoints.join(&start.checkpoint).join("slab"))?, &mut weights);
     }
     ensure!(step <= start.committed_steps, "INV-10: the learner is to start from uncommitted step {step}");
-    publish(session, &Arc::new(weights.clone()), step, &slab_digest(&weights), PATIENCE).await?;
+    publish(session, Whose::Policy, &Arc::new(weights.clone()), step, &slab_digest(&weights), PATIENCE).await?;
     loop {
         let (head, items) = session.retry("NextBatch", PATIENCE, || poll_batch(session, step)).await?;
         match head.state() {
@@ -63,7 +63,7 @@ async fn steps(session: &Session) -> anyhow::Result<()> {
             std::fs::write(checkpoints.join(&checkpoint).join("slab"), f32_to_le(&weights))?;
         }
         let digest = slab_digest(&weights);
-        publish(session, &Arc::new(weights.clone()), step, &digest, PATIENCE).await?;
+        publish(session, Whose::Policy, &Arc::new(weights.clone()), step, &digest, PATIENCE).await?;
         commit(session, step, digest, checkpoint).await?;
     }
 }

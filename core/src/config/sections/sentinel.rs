@@ -4,29 +4,15 @@ use serde::{Deserialize, Serialize};
 
 /// What the sentinel does when a run collapses or cannot learn.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case", try_from = "String")]
+#[serde(rename_all = "snake_case")]
 pub enum OnTrip {
     /// One line says so, and the run goes on.
     #[default]
     Note,
     /// The run ends, names the last good checkpoint and says how to begin again from it.
     Stop,
-}
-
-impl TryFrom<String> for OnTrip {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        match text.as_str() {
-            "note" => Ok(Self::Note),
-            "stop" => Ok(Self::Stop),
-            "rollback" => Err(
-                "a run cannot roll back, because its versions never do; \"stop\" ends it and says how to begin another one from its last good checkpoint"
-                    .into(),
-            ),
-            other => Err(format!("there is no `{other}`; choose \"note\" or \"stop\"")),
-        }
-    }
+    /// The run goes on from the last good checkpoint, with half the learning rate and a stricter gate. After three times it stops.
+    Rollback,
 }
 
 /// `[sentinel]`: what becomes of a run whose figures say that it collapses, or that it cannot learn. It needs no label and is never a reward: it follows the

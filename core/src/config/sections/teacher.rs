@@ -14,8 +14,13 @@ pub struct TeacherSection {
     /// Directory of another run: what its teacher answered is taken over at the start, so that a model of another seed, size or family teaches. Both need the
     /// same training data. `teacher.every` and questions that it did not answer are the policy's own business. Empty = none.
     pub run: String,
-    /// Steps after which the questions to come are answered anew, by the policy as it is then; 0 = never: the start model is the teacher of the whole run.
+    /// Steps after which the questions to come are answered anew, by the policy as it is then, or its average (`teacher.rate`); 0 = never: the start model is the teacher of the whole run.
     pub every: u64,
+    /// Share of the way that the teacher moves towards the policy after each step. Below 1 it is a moving average, which follows the policy's errors more
+    /// slowly; 1 = it is the policy. It answers every `teacher.every` steps.
+    pub rate: f32,
+    /// What `teacher.rate` falls to, along half a cosine over the run; 0 = it stays as it is.
+    pub final_rate: f32,
     /// Sampling temperature of its answers. Above 0.
     pub temperature: f32,
     /// Views of the images that it answers from: answer i sees view i modulo this; 1 = the images as they are.
@@ -26,7 +31,16 @@ pub struct TeacherSection {
 
 impl Default for TeacherSection {
     fn default() -> Self {
-        Self { samples: 0, run: String::new(), every: 0, temperature: 0.7, views: 1, view_strength: 1.0 }
+        Self {
+            samples: 0,
+            run: String::new(),
+            every: 0,
+            rate: 1.0,
+            final_rate: 0.0,
+            temperature: 0.7,
+            views: 1,
+            view_strength: 1.0,
+        }
     }
 }
 
@@ -34,5 +48,10 @@ impl TeacherSection {
     /// Whether there is one.
     pub fn votes(&self) -> bool {
         self.samples > 0
+    }
+
+    /// Whether it has weights of its own: a moving average of the policy's.
+    pub fn averages(&self) -> bool {
+        self.votes() && self.rate < 1.0
     }
 }
