@@ -13,6 +13,7 @@ mod memory;
 mod page;
 mod peak;
 mod peers;
+mod probe;
 mod rewards;
 mod scale;
 mod speed;
@@ -38,6 +39,8 @@ enum Command {
     Rewards(rewards::Args),
     /// Provoked collapses over seeds: how far they fall, when the sentinel trips, and what it keeps; healthy runs beside them. One JSON line a run.
     Collapse(collapse::Args),
+    /// What `coordinator probe` foretells of six data sets, what training then gains on them, and the rank correlation. One JSON line each.
+    Probe(probe::Args),
     /// Write generated arithmetic word problems: unlabelled training questions, labelled validation and test questions.
     WordProblems(word_problems::Args),
     /// Convert the unpacked easy-VQA package into warm-up, unlabelled, validation and test parts.
@@ -80,6 +83,7 @@ fn main() -> anyhow::Result<()> {
         Command::Gain(args) => gain::run(&args),
         Command::Rewards(args) => rewards::run(&args),
         Command::Collapse(args) => collapse::run(&args),
+        Command::Probe(args) => probe::run(&args),
         Command::WordProblems(args) => word_problems::run(&args),
         Command::EasyVqa(args) => easy_vqa::run(&args),
         Command::Peak => peak::run(),

@@ -1,0 +1,143 @@
+//! Whether `coordinator probe` orders data sets as training then does. Six are made of the bundled questions, and each is trained on by a short form of the
+//! bundled recipe.
+
+use crate::gain::{Gained, build, coordinator, finish};
+use anyhow::Context;
+use image::{ImageFormat, RgbImage};
+use quorum_data::record::{ImageBytes, Record};
+use quorum_data::view::{self, ViewConfig};
+use quorum_data::{Dataset, OpenOptions};
+use serde_json::{Value, json};
+use std::io::Cursor;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Questions of each part of a data set.
+const QUESTIONS: usize = 2048;
+const SHORT: [&str; 4] = ["preset=digits", "run.steps=64", "teacher.every=0", "eval.samples=2"];
+
+/// Arguments of `probe`.
+#[derive(clap::Args)]
+pub struct Args {
+    /// RL seed.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Rollout workers.
+    #[arg(long, default_value_t = 2)]
+    workers: u32,
+    /// Where data and runs go. Finished runs are read, not run again.
+    #[arg(long, default_value = "runs/probe")]
+    out: PathBuf,
+}
+
+/// How a data set differs from the bundled one.
+#[derive(Clone, Copy)]
+enum Change {
+    None,
+    /// Images turned by up to so many degrees.
+    Turned(f32),
+    /// Noise of up to this share of white.
+    Noisy(f32),
+    /// The images show nothing: what can be known of an answer is in the question's words.
+    Blank,
+    /// Twice the result is asked for, which the model was never taught.
+    Doubled,
+}
+
+const SETS: [(&str, Change); 6] = [
+    ("plain", Change::None),
+    ("noisy", Change::Noisy(0.5)),
+    ("turned", Change::Turned(25.0)),
+    ("hopeless", Change::Turned(180.0)),
+    ("prior", Change::Blank),
+    ("doubled", Change::Doubled),
+];
+
+impl Change {
+    fn of(self, mut record: Record) -> anyhow::Result<Record> {
+        let still = || ViewConfig { count: 2, shift: 0.0, rotate_degrees: 0.0, scale: 0.0, contrast: 0.0, noise: 0.0 };
+        for image in &mut record.images {
+            let seen = image::load_from_memory(&image.bytes)?.into_rgb8();
+            let changed = match self {
+                Self::None | Self::Doubled => continue,
+                Self::Turned(rotate_degrees) => {
+                    view::apply(&seen, 1, &ViewConfig { rotate_degrees, ..still() }, record.row)
+                }
+                Self::Noisy(noise) => view::apply(&seen, 1, &ViewConfig { noise, ..still() }, record.row),
+                Self::Blank => RgbImage::from_pixel(seen.width(), seen.height(), image::Rgb([128; 3])),
+            };
+            let mut png = Cursor::new(Vec::new());
+            changed.write_to(&mut png, ImageFormat::Png)?;
+            *image = ImageBytes::new(png.into_inner(), None);
+        }
+        if matches!(self, Self::Doubled) {
+            record.question += " Multiply it by two.";
+            record.answer = record.answer.map(|a| a.parse().map(|n: u32| (2 * n).to_string())).transpose()?;
+        }
+        Ok(record)
+    }
+
+    /// Writes a changed part of the bundled data into `dir`.
+    fn write(self, part: &str, dir: &Path) -> anyhow::Result<PathBuf> {
+        let file = format!("{part}.parquet");
+        let bundled = Dataset::open(&Path::new("assets/data").join(&file), &OpenOptions::default())?;
+        let changed = bundled.records().iter().take(QUESTIONS).map(|record| self.of(record.clone()));
+        std::fs::create_dir_all(dir)?;
+        quorum_data::writer::write_parquet(&dir.join(&file), &changed.collect::<Result<Vec<_>, _>>()?)?;
+        Ok(dir.join(file))
+    }
+}
+
+/// Prints one JSON line a data set, and one with the rank correlations of the gains with the share of groups that would teach.
+pub fn run(args: &Args) -> anyhow::Result<()> {
+    build()?;
+    let (mut teach, mut greedy, mut cool) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, change) in SETS {
+        let dir = args.out.join(name);
+        let mut sets = SHORT.map(str::to_owned).to_vec();
+        for (key, part) in [("train", "unlabelled"), ("test", "test")] {
+            sets.push(format!("data.{key}={}", change.write(part, &dir)?.display()));
+        }
+        let forecast = probe(&sets, args.workers)?;
+        let run = dir.join(format!("run-{}", args.seed));
+        finish(&run, args.seed, &sets, None, args.workers)?;
+        let gained = Gained::read(&run, args.seed)?;
+        teach.push(forecast["teach"].as_f64().context("the forecast has no `teach`")?);
+        greedy.push(gained.greedy.gain);
+        cool.push(gained.mean_cool.gain);
+        println!("{}", json!({ "set": name, "forecast": forecast, "gained": gained }));
+    }
+    println!(
+        "{}",
+        json!({ "spearman_greedy": spearman(&teach, &greedy), "spearman_mean_cool": spearman(&teach, &cool) })
+    );
+    Ok(())
+}
+
+fn probe(sets: &[String], workers: u32) -> anyhow::Result<Value> {
+    let mut command = Command::new(coordinator()?);
+    command.args(sets.iter().flat_map(|set| ["--set", set]));
+    // Its status is the verdict.
+    let out = command.args(["probe", "--json", "--prompts", "256", "--workers", &workers.to_string()]).output()?;
+    serde_json::from_slice(&out.stdout).with_context(|| String::from_utf8_lossy(&out.stderr).into_owned())
+}
+
+/// Rank correlation; equal values share their ranks.
+fn spearman(a: &[f64], b: &[f64]) -> f64 {
+    // Twice the distance from the middle rank.
+    let ranks = |all: &[f64]| -> Vec<f64> {
+        all.iter().map(|one| all.iter().map(|other| f64::from(one > other) - f64::from(one < other)).sum()).collect()
+    };
+    let dot = |x: &[f64], y: &[f64]| x.iter().zip(y).map(|(x, y)| x * y).sum::<f64>();
+    let (a, b) = (ranks(a), ranks(b));
+    dot(&a, &b) / (dot(&a, &a) * dot(&b, &b)).sqrt()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_correlation_is_that_of_scipys_example() {
+        let found = super::spearman(&[1.0, 2.0, 3.0, 4.0, 5.0], &[5.0, 6.0, 7.0, 8.0, 7.0]);
+        assert!((found - 0.820_782_681_668_123).abs() < 1e-12, "{found}");
+    }
+}
