@@ -120,10 +120,10 @@ fn whoever_is_killed_whenever_the_run_ends_with_the_same_bits() {
         // INV-1 and INV-3: every prompt once, by the version that the configuration names.
         let expected: Vec<_> = (0..STEPS).map(|step| (step, step.saturating_sub(lag), 4)).collect();
         assert_eq!(sampled(reference.path()), expected);
-        let mut kills = 0;
-        while kills < all / 3 {
+        let (mut kills, wanted) = (0, all.div_ceil(3));
+        while kills < wanted {
             let dir = tempfile::tempdir().unwrap();
-            kills += runtime.block_on(run(dir.path(), &set, &mut random, &mut drawn, all / 3 - kills)).max(1);
+            kills += runtime.block_on(run(dir.path(), &set, &mut random, &mut drawn, wanted - kills));
             assert!(end_state(dir.path()) == end_state(reference.path()), "lag {lag}, seed {seed}, {kills} kills");
             assert_eq!((sampled(dir.path()), history(dir.path()).samples), (expected.clone(), STEPS * 4 * 3));
         }

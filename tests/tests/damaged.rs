@@ -39,8 +39,8 @@ fn damage_is_said_and_never_leads_to_another_end() {
     copy(&run, &whole);
     let wanted = extend(&whole, "5").finish(LIMIT)["weights_sha256"].clone();
 
-    let of_checkpoint =
-        ["model.safetensors", "optimizer.safetensors", "MANIFEST.json"].map(|f| format!("checkpoints/step-000004/{f}"));
+    let of_checkpoint = ["model.safetensors", "optimizer.safetensors", "state.json", "MANIFEST.json"]
+        .map(|f| format!("checkpoints/step-000004/{f}"));
     for (n, file) in of_checkpoint.iter().map(String::as_str).chain(["ledger.db"]).enumerate() {
         let bytes = fs::read(run.join(file)).unwrap();
         let damages = [

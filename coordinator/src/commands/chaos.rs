@@ -1,4 +1,4 @@
-//! `coordinator chaos`: the same run twice, once left alone and once with its processes killed and stopped. Both must end with the same bits.
+//! `coordinator chaos`: the same run twice, once left alone and once with its processes killed, stopped and slowed. Both must end with the same bits.
 
 use super::options::RunOptions;
 use super::scratch::{Again, Scratch, checked, cluster, unless_stopped};
@@ -30,9 +30,20 @@ const DEATHS: u32 = 3;
 /// Heartbeats for which a process is stopped, at most; after five it is lost.
 const STOPPED: f64 = 8.0;
 
+/// What is done to a process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Blow {
+    Killed,
+    Stopped,
+    Slowed,
+}
+
+/// Each is as likely.
+const BLOWS: [Blow; 6] = [Blow::Killed, Blow::Killed, Blow::Killed, Blow::Killed, Blow::Stopped, Blow::Slowed];
+
 #[derive(Debug, Clone, Args)]
 pub struct ChaosOptions {
-    /// How often one of the run's processes is killed or stopped; fewer, if the run is over before.
+    /// How often one of the run's processes is killed, stopped or slowed; fewer, if the run is over before.
     #[arg(long, default_value_t = 20, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub kills: u32,
     /// Picks whom it hits, and after how long.
@@ -140,15 +151,15 @@ impl Test {
             let family = members(coordinator.id());
             let of = (self.uniform() * (family.len() + 1) as f64) as usize;
             let (pid, mut name) = family.into_iter().nth(of).unwrap_or((coordinator.id(), "coordinator".to_owned()));
-            let stops = self.uniform() < 0.25;
+            let blow = BLOWS[(self.uniform() * BLOWS.len() as f64) as usize];
             // Who is stopped for long is killed by the coordinator.
             let died = deaths.entry(name.clone()).or_default();
             *died += 1;
-            if stops {
-                let seconds = self.pause.min(seconds) * self.uniform();
-                signal(pid, libc::SIGSTOP);
-                std::thread::sleep(Duration::from_secs_f64(seconds));
-                signal(pid, libc::SIGCONT);
+            let time = Duration::from_secs_f64(self.pause.min(seconds) * self.uniform());
+            if blow == Blow::Stopped {
+                stop(pid, time);
+            } else if blow == Blow::Slowed {
+                slow(pid, time);
             } else if name == "coordinator" || *died > DEATHS {
                 "coordinator".clone_into(&mut name);
                 coordinator.kill().context("the coordinator cannot be killed")?;
@@ -158,8 +169,7 @@ impl Test {
             } else {
                 signal(pid, libc::SIGKILL);
             }
-            let what = if stops { format!("{name} stopped") } else { format!("{name} killed") };
-            *done.entry(what).or_default() += 1;
+            *done.entry(format!("{name} {blow:?}").to_lowercase()).or_default() += 1;
         }
         self.ended(&mut coordinator, dir, None)?;
         Ok(done)
@@ -189,6 +199,21 @@ impl Test {
             std::thread::sleep(GLANCE);
         }
         Ok(None)
+    }
+}
+
+fn stop(pid: u32, time: Duration) {
+    signal(pid, libc::SIGSTOP);
+    std::thread::sleep(time);
+    signal(pid, libc::SIGCONT);
+}
+
+/// To a twentieth of its speed.
+fn slow(pid: u32, time: Duration) {
+    let (began, slice) = (Instant::now(), Duration::from_millis(5));
+    while began.elapsed() < time {
+        stop(pid, 19 * slice);
+        std::thread::sleep(slice);
     }
 }
 

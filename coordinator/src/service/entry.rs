@@ -64,8 +64,8 @@ pub(super) fn failures(failed: Vec<v1::RelayFailure>) -> Vec<v1::RelayFailure> {
 /// # Errors
 /// What is wrong with it.
 pub(super) fn commit(request: v1::CommitRequest) -> Result<v1::CommitRequest, String> {
-    let step = request.step;
-    let wrong = |what: String| Err(format!("the commit of step {} {what}", step + 1));
+    let step = request.step.checked_add(1).ok_or("the commit names a step that no run has")?;
+    let wrong = |what: String| Err(format!("the commit of step {step} {what}"));
     if !is_sha256(&request.weights_digest) {
         return wrong(format!("has weights digest `{}`, which is no SHA-256 in hex", name(&request.weights_digest)));
     }

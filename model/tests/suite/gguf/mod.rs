@@ -2,7 +2,6 @@
 
 mod broken;
 mod builder;
-mod damaged;
 mod quants;
 mod split;
 mod tensors;

@@ -1,38 +1,19 @@
-//! Damage to whole inputs, for tests of everything that reads what others wrote: it may refuse, but neither panic nor take long. Taken in by tests of several
-//! crates. `FUZZ_SECONDS=60` looks longer at each reader, `FUZZ_SEED=7` elsewhere.
+//! Seeded damage to whole inputs: the same on every machine.
 
+use crate::WORDS;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use std::cell::Cell;
+use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Inputs tried together.
-const BATCH: u32 = 32;
-/// Batches where no time is given: the same inputs on every machine.
-const BATCHES: u32 = 6;
+/// Inputs that once broke a reader, in a folder for each target.
+const FOUND: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/fuzz");
+/// Damaged inputs of a target.
+const CASES: u32 = 192;
 /// What no input of a few kilobytes may take; a loaded machine is slow.
 const SLOW: Duration = Duration::from_secs(20);
-
-/// Where numbers, lengths and structure are, these break most.
-const WORDS: [&[u8]; 18] = [
-    b"\0",
-    b"-1",
-    b"0",
-    b"1e999",
-    b"18446744073709551616",
-    b"4294967295",
-    b"{",
-    b"}",
-    b"[",
-    b"]",
-    b"\"",
-    b"null",
-    b"\\u0000",
-    b"{{",
-    b"%}",
-    b"\xff\xff\xff\xff",
-    b"\xff\xff\xff\xff\xff\xff\xff\x7f",
-    b"\n",
-];
 
 /// One change; places are shares of the length, in 2^-32.
 #[derive(Debug, Clone)]
@@ -87,30 +68,36 @@ fn edited(whole: &[u8], edits: &[Edit]) -> Vec<u8> {
     bytes
 }
 
-/// Reads `whole` inputs with up to seven changes each.
+/// Reads what once broke the target, then `whole` inputs as they are and with up to seven changes each.
 ///
 /// # Panics
-/// A reader did, or took too long; with the smallest damage found that brings it about.
-pub fn survives(what: &str, whole: &[Vec<u8>], read: impl Fn(&[u8])) {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    let (limit, began) = (number("FUZZ_SECONDS").map(Duration::from_secs), Instant::now());
-    let mut seed = [0; 32];
-    seed[..8].copy_from_slice(&number("FUZZ_SEED").unwrap_or(0).to_le_bytes());
-    let config = Config { cases: BATCH, failure_persistence: None, max_shrink_iters: 500, ..Config::default() };
-    let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &seed));
-    let mut batches = 0;
-    while limit.map_or(batches < BATCHES, |limit| began.elapsed() < limit) {
-        let damage = (0..whole.len(), prop::collection::vec(edit(), 1..8));
-        let tried = runner.run(&damage, |(which, edits)| {
-            let began = Instant::now();
-            read(&edited(&whole[which], &edits));
-            prop_assert!(began.elapsed() < SLOW, "it took {:?}", began.elapsed());
-            Ok(())
-        });
-        if let Err(found) = tried {
-            panic!("{what}: {found}");
-        }
-        batches += 1;
+/// The reader did, or took too long; with the smallest damage found that brings it about.
+pub fn survives(target: &str, whole: &[Vec<u8>], read: impl Fn(&[u8])) {
+    let read = |input: &[u8]| {
+        let began = Instant::now();
+        read(input);
+        assert!(began.elapsed() < SLOW, "it took {:?}", began.elapsed());
+    };
+    for found in fs::read_dir(Path::new(FOUND).join(target)).into_iter().flatten().flatten() {
+        println!("{}", found.path().display());
+        read(&fs::read(found.path()).unwrap());
     }
-    println!("{what}: {} inputs", batches * BATCH);
+    whole.iter().for_each(|input| read(input));
+    let config = Config { cases: CASES, failure_persistence: None, max_shrink_iters: 500, ..Config::default() };
+    let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
+    let damage = (0..whole.len(), prop::collection::vec(edit(), 1..8));
+    let tried = runner.run(&damage, |(which, edits)| {
+        read(&edited(&whole[which], &edits));
+        Ok(())
+    });
+    if let Err(found) = tried {
+        panic!("{target}: {found}");
+    }
+}
+
+#[test]
+fn every_case_reaches_the_reader() {
+    let read = Cell::new(0);
+    survives("counted", &[b"whole".to_vec()], |_| read.set(read.get() + 1));
+    assert_eq!(read.get(), 1 + CASES);
 }
