@@ -121,8 +121,8 @@ pub fn finish(dir: &Path, seed: u64, sets: &[String], config: Option<&Path>, wor
         .stdout(Stdio::null())
         .status()
         .with_context(|| format!("cannot start {}", coordinator.display()))?;
-    // One that its sentinel ended has a report, too.
-    if !dir.join("report.json").exists() {
+    // 3: its sentinel ended it, which is a result.
+    if !matches!(status.code(), Some(0 | 3)) {
         bail!("the run in {} failed: {status}", dir.display());
     }
     Ok(())

@@ -6,6 +6,7 @@ use crate::fake::worker::Worker;
 use crate::fake::{SLAB, caller, digest, join};
 use crate::ports::{PATIENCE, Served};
 use crate::survives;
+use crate::wire::rpcs;
 use bytes::{Buf, BufMut};
 use prost::Message;
 use quorum_coordinator::questions::check;
@@ -14,32 +15,14 @@ use quorum_core::Purpose;
 use quorum_core::group::Group;
 use quorum_proto::v1;
 use std::cell::RefCell;
+use std::sync::LazyLock;
 use std::time::Duration;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 /// The first byte of an input chooses among them; the rest is the message.
-const CALLS: [&str; 18] = [
-    "Cluster/Join",
-    "Cluster/Heartbeat",
-    "Cluster/Leave",
-    "Cluster/FetchBlob",
-    "Cluster/FetchWeights",
-    "Cluster/FetchFrozen",
-    "Cluster/LocateWeights",
-    "Cluster/ReportWeights",
-    "Cluster/BroadcastWeights",
-    "Cluster/Status",
-    "Rollout/Lease",
-    "Rollout/Submit",
-    "Rollout/SubmitBatch",
-    "Learner/FormGroup",
-    "Learner/NextBatch",
-    "Learner/Publish",
-    "Learner/Commit",
-    "Learner/Refuse",
-];
+static CALLS: LazyLock<Vec<String>> = LazyLock::new(|| rpcs(&["Cluster", "Rollout", "Learner"]));
 /// Calls after which a run begins anew: by then its leases are used up.
 const LIFE: u32 = 64;
 /// These may wait for as long as the message says; all others must answer.
@@ -126,13 +109,14 @@ impl Member {
 
     async fn call(&self, input: &[u8]) -> Result<(), Status> {
         let Some((which, message)) = input.split_first() else { return Ok(()) };
-        let name = CALLS[usize::from(*which) % CALLS.len()];
+        let path = &CALLS[usize::from(*which) % CALLS.len()];
+        let name = path.trim_start_matches("/quorum.v1.");
         // The caller is field 1 of the others, and of two fields the later one counts.
         let caller = (!["Cluster/Join", "Rollout/SubmitBatch"].contains(&name)).then(|| self.caller.clone());
         let message = [message, &v1::LeaveRequest { caller, ..Default::default() }.encode_to_vec()].concat();
         let mut grpc = tonic::client::Grpc::new(self.channel.clone());
         grpc.ready().await.unwrap();
-        let path = format!("/quorum.v1.{name}").parse().unwrap();
+        let path = path.parse().unwrap();
         let answered = async {
             let mut reply = grpc.server_streaming(Request::new(message), path, Raw).await?.into_inner();
             while reply.message().await?.is_some() {}

@@ -45,15 +45,18 @@ fn files() -> BTreeMap<String, Vec<u8>> {
 #[test]
 fn configurations_tokenizers_and_templates_of_models() {
     let mut files = files();
-    let template: serde_json::Value = serde_json::from_slice(&files.remove("chat_template.json").unwrap()).unwrap();
-    files.insert("chat_template.jinja".into(), template["chat_template"].as_str().unwrap().into());
+    let template: serde_json::Value = serde_json::from_slice(&files["chat_template.json"]).unwrap();
+    let bare = ("chat_template.jinja".to_owned(), Vec::from(template["chat_template"].as_str().unwrap()));
     // Beside tokenizer.json nobody reads them.
     files.retain(|name, _| name != "vocab.json" && name != "merges.txt");
     Checkpoint::from_files(&files).unwrap();
     let image = RgbImage::new(56, 56);
-    for (name, whole) in &files {
-        survives(name, std::slice::from_ref(whole), |bytes| {
+    for (name, whole) in files.clone().into_iter().chain([bare]) {
+        survives(&name, &[whole], |bytes| {
             let mut files = files.clone();
+            if name == "chat_template.jinja" {
+                files.remove("chat_template.json");
+            }
             files.insert(name.clone(), bytes.to_vec());
             if let Ok(model) = Checkpoint::from_files(&files) {
                 drop(model.processor.encode_prompt("<image>What is 1 + 2?", std::slice::from_ref(&image)));
@@ -69,10 +72,13 @@ fn heads_of_weights() {
     let (file, whole) =
         (dir.path().join("model.safetensors"), fs::read(Path::new(MODEL).join("model.safetensors")).unwrap());
     let head = 8 + u64::from_le_bytes(whole[..8].try_into().unwrap()) as usize;
-    survives("safetensors", &[whole[8..head].to_vec()], |bytes| {
-        fs::write(&file, [&(bytes.len() as u64).to_le_bytes(), bytes, &whole[head..]].concat()).unwrap();
+    let read = |length: &[u8], bytes: &[u8]| {
+        fs::write(&file, [length, bytes, &whole[head..]].concat()).unwrap();
         drop(Checkpoint::open(dir.path()).and_then(|model| model.load_weights()));
-    });
+    };
+    // With a length that fits, the damage reaches the table of tensors.
+    survives("safetensors", &[whole[8..head].to_vec()], |bytes| read(&(bytes.len() as u64).to_le_bytes(), bytes));
+    survives("safetensors-length", &[whole[..head].to_vec()], |bytes| read(&[], bytes));
 }
 
 /// The least that is imported: a Llama of one layer and five tokens.
@@ -186,6 +192,7 @@ fn ledgers() {
         let path = dir.path().join("ledger.db");
         fs::write(&path, file).unwrap();
         change(&path);
+        drop(Browser::new(&path).groups(0, 9));
         drop(Browser::new(&path).whole_groups(1));
         Ledger::inspect(&path)
             .is_ok_and(|history| report(&history, "run", TEST as u32, None, Default::default()).is_ok())

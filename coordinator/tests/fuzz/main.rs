@@ -19,6 +19,8 @@ mod gguf;
 #[cfg(fuzzing)]
 mod guided;
 mod ports;
+#[path = "../wire/mod.rs"]
+mod wire;
 
 #[cfg(not(fuzzing))]
 use damage::survives;

@@ -95,6 +95,7 @@ fn what_comes_to_the_ports() {
         "/api/v1/prompts/3",
         "/api/v1/steps.csv",
         "/metrics",
+        "/healthz",
     ]);
     let answered = || paths.iter().all(|path| served.call(http, &get(path), true) == *b"HTTP/1.1 200");
     assert!(answered());
