@@ -218,7 +218,7 @@ pub fn k3(d: f64) -> (f64, f64) {
 /// k3 with d cut to [−20, 20] and the value to at most 10.
 pub fn k3_clamped(d: f64) -> (f64, f64) {
     let (value, slope) = k3(d.clamp(-20.0, 20.0));
-    if value > 10.0 { (10.0, 0.0) } else { (value, if d.abs() > 20.0 { 0.0 } else { slope }) }
+    if value > 10.0 { (10.0, 0.0) } else { (value, slope) }
 }
 
 /// Nats by which a teacher can praise or blame a token.

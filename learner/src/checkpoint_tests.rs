@@ -187,3 +187,11 @@ fn a_checkpoint_that_cannot_be_written_leaves_nothing_behind() {
     let full = io(dir.path(), "write it")(std::io::ErrorKind::StorageFull.into());
     assert!(full.is_full(), "{full}");
 }
+
+#[test]
+fn files_of_moments_must_be_those_of_all_ranks() {
+    let name = |rank: &str| format!("optimizer-{rank}-of-00002.safetensors");
+    assert_eq!(["00002", "00003", "2"].map(|rank| sharded::is_shard(&name(rank))), [true, false, false]);
+    let load = |rank, total| sharded::load(Path::new("d"), &[name(rank)], total, &(0..0)).is_ok();
+    assert_eq!([load("00001", 2), load("00001", 1), load("00002", 2)], [true, false, false]);
+}

@@ -11,7 +11,7 @@ const GRACE: Duration = Duration::from_secs(10);
 
 /// The newest that came.
 #[derive(Debug, Default)]
-#[cfg_attr(not(feature = "nccl"), expect(dead_code, reason = "only who follows a fabric makes them"))]
+#[cfg_attr(not(any(test, feature = "nccl")), expect(dead_code, reason = "only who follows a fabric makes them"))]
 pub(crate) enum Arrival {
     #[default]
     Nothing,

@@ -29,3 +29,6 @@ pub mod worker;
 pub use error::WorkerError;
 pub use options::Options;
 pub use worker::run;
+
+#[cfg(test)]
+mod tests;

@@ -77,6 +77,8 @@ fn only_what_is_paid_is_judged() {
         (v1::Purpose::Blind, &[]),
         (v1::Purpose::Teach, &[]),
         (v1::Purpose::Train, &["rollout.reward=soft"]),
+        // Three tokens hold no box.
+        (v1::Purpose::Train, &["vote.extract.whole=false"]),
     ] {
         let group = &groups(purpose, &[3], set)[0];
         assert_eq!(judged(group), [None; SAMPLES as usize], "{purpose:?}");

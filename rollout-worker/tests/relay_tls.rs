@@ -5,7 +5,7 @@
 mod support;
 
 use quorum_cluster::certificate::VIEWER_NAME;
-use quorum_cluster::member::{JoinOptions, LinkOptions, Session};
+use quorum_cluster::member::LinkOptions;
 use quorum_cluster::tls::MEMBER_NAME;
 use quorum_proto::v1;
 use quorum_proto::v1::relay_client::RelayClient;
@@ -14,7 +14,6 @@ use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use support::{Fake, config};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Request, Status};
@@ -47,23 +46,6 @@ fn own_address() -> Option<IpAddr> {
     // Sends nothing: it only asks which way packets would take.
     socket.connect("192.0.2.1:9").ok()?;
     socket.local_addr().ok().map(|a| a.ip()).filter(|ip| !ip.is_loopback())
-}
-
-async fn session(fake_url: &str) -> Session {
-    let join = JoinOptions {
-        link: LinkOptions { url: fake_url.into(), ..LinkOptions::default() },
-        role: v1::Role::RolloutWorker,
-        caller_id: "worker-a".into(),
-        run_id: String::new(),
-        config_digest: String::new(),
-        instruction_set: "test".into(),
-        metrics_address: String::new(),
-        relay_address: String::new(),
-        rank: 0,
-        world: 1,
-        patience: Duration::from_secs(10),
-    };
-    Session::join(&join).await.unwrap()
 }
 
 fn channel(url: &str, ca: &str, identity: Option<&Files>) -> Channel {
@@ -123,7 +105,7 @@ async fn a_relay_wants_the_certificate_and_the_token() {
     let options = RelayOptions { listen: Some(format!("{own}:0")), dir: None, link, insecure: false };
     let mut relay = Relay::bind(options).await.unwrap();
     assert!(relay.url.starts_with("https://"), "{}", relay.url);
-    relay.serve(&session(&fake.url).await).unwrap();
+    relay.serve(&fake.session().await).unwrap();
 
     let url = relay.url.clone();
     let no_connection = |codes: [Code; 2]| {

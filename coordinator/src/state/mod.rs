@@ -7,6 +7,8 @@ mod board;
 mod cases;
 pub mod complaints;
 #[cfg(test)]
+mod edges;
+#[cfg(test)]
 mod fixtures;
 mod grants;
 mod group;

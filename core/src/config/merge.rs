@@ -56,7 +56,7 @@ pub(super) fn merge(
                 let message = format!("is a section, not a value; set a key in it, e.g. `{path}.…`, got {other}");
                 mistakes.push(ConfigError::Value { key: path, message });
             }
-            (Some(slot), Value::Table(_)) if !slot.is_table() => mistakes.push(unknown(&format!("{path}.…"))),
+            (Some(_), Value::Table(_)) => mistakes.push(unknown(&format!("{path}.…"))),
             (Some(slot), value) => match coerce(slot, value, &path) {
                 Ok(value) => *slot = value,
                 Err(e) => mistakes.push(e),

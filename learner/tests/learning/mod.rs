@@ -167,7 +167,7 @@ pub fn step_sampled_again(config: &RunConfig, items: &[v1::BatchItem], again: &[
 }
 
 #[allow(clippy::too_many_arguments)]
-fn learn_from(
+pub fn learn_from(
     model: &str,
     fake: Fake,
     device: &str,
@@ -207,19 +207,8 @@ fn train(
     let threads = threads.to_string();
     let line = ["learner", "--coordinator", &running.url, "--threads", &threads, "--device", device];
     let options: Options = clap::Parser::parse_from(line);
-    let join = JoinOptions {
-        link: running.link(),
-        role: v1::Role::Learner,
-        caller_id: format!("learner-{}", ranks.rank()),
-        run_id: String::new(),
-        config_digest: String::new(),
-        instruction_set: String::new(),
-        metrics_address: String::new(),
-        relay_address: String::new(),
-        rank: ranks.rank() as u32,
-        world: ranks.world() as u32,
-        patience: options.member.join_patience(),
-    };
+    let join = running.join_options(v1::Role::Learner, &format!("learner-{}", ranks.rank()));
+    let join = JoinOptions { rank: ranks.rank() as u32, world: ranks.world() as u32, ..join };
     let connection = Connection::join(&join, &options, runtime.handle(), &CancellationToken::new())?;
     let mut group = Group::new(ranks, config.learner.lanes as usize);
     grpo_loop::run(&mut Learner::open(connection, &mut group, &options)?)

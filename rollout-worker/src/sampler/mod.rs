@@ -133,3 +133,6 @@ mod tests {
         assert!(matches!(of("DriverError(CUDA_ERROR_OUT_OF_MEMORY, …)"), Generated::Failure(_)));
     }
 }
+
+#[cfg(test)]
+mod scripted;

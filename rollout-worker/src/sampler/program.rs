@@ -7,7 +7,8 @@ use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The variable with the key that a server is sent, and started with.
 const KEY: &str = "QUORUM_ENGINE_KEY";

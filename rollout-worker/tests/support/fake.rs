@@ -1,9 +1,9 @@
 //! The three services over shared state.
 
 use futures::stream::{self, BoxStream, StreamExt};
-use quorum_cluster::member::LinkOptions;
+use quorum_cluster::member::{JoinOptions, LinkOptions, Session};
 use quorum_core::config::{self, RunConfig};
-use quorum_core::digest::{f32_from_le, f32_to_le, slab_digest};
+use quorum_core::digest::{f32_from_le, f32_to_le, sha256_hex, slab_digest};
 use quorum_proto::v1;
 use quorum_proto::v1::cluster_server::{Cluster, ClusterServer};
 use quorum_proto::v1::learner_server::{Learner, LearnerServer};
@@ -39,6 +39,23 @@ pub struct Inside {
     pub sampled_again: Vec<v1::BatchItem>,
     pub left: Vec<String>,
     pub heartbeats: u32,
+    pub last_beat: v1::HeartbeatRequest,
+    /// Heartbeats are told to stop, or that the run has failed.
+    pub stopped: bool,
+    pub failed: bool,
+    /// A step without a batch is pending, not the end of the run.
+    pub open: bool,
+    /// Ranks that FormGroup says are missing; one comes with each call.
+    pub missing: Vec<u32>,
+    /// Bytes of the frozen weights.
+    pub frozen: Vec<u8>,
+    pub frozen_bf16: bool,
+    /// Published by the learner, by version.
+    pub teachers: BTreeMap<u64, Vec<f32>>,
+    pub located: Vec<v1::LocateWeightsRequest>,
+    pub reported: Vec<v1::ReportWeightsRequest>,
+    /// Submissions in each call.
+    pub calls: Vec<usize>,
 }
 
 /// The fake; cheap to clone.
@@ -58,6 +75,27 @@ impl Drop for Running {
 }
 
 impl Running {
+    pub fn join_options(&self, role: v1::Role, caller_id: &str) -> JoinOptions {
+        JoinOptions {
+            link: self.link(),
+            role,
+            caller_id: caller_id.into(),
+            run_id: String::new(),
+            config_digest: String::new(),
+            instruction_set: String::new(),
+            metrics_address: String::new(),
+            relay_address: String::new(),
+            rank: 0,
+            world: 1,
+            patience: Duration::from_secs(60),
+        }
+    }
+
+    /// That of a worker.
+    pub async fn session(&self) -> Session {
+        Session::join(&self.join_options(v1::Role::RolloutWorker, "worker-a")).await.unwrap()
+    }
+
     pub fn link(&self) -> LinkOptions {
         LinkOptions { url: self.url.clone(), ..LinkOptions::default() }
     }
@@ -114,9 +152,33 @@ impl Fake {
 
     fn known(&self, caller: Option<&v1::Caller>) -> Result<(), Status> {
         let epoch = caller.map_or(0, |c| c.epoch);
+        if self.inside().failed {
+            return Err(Status::aborted("as the test wants"));
+        }
         let current = self.inside().epoch;
         if epoch == current { Ok(()) } else { Err(Status::failed_precondition(format!("epoch {epoch} is over"))) }
     }
+}
+
+/// Weights on their way; while `damage` lasts, with a bit flipped.
+fn chunks(bytes: &[u8], version: u64, damage: &mut u32) -> BoxStream<'static, Result<v1::WeightChunk, Status>> {
+    let (digest, size, mut chunks) = (sha256_hex(bytes), 1 << 18, Vec::new());
+    for (i, part) in bytes.chunks(size).enumerate() {
+        let mut data = part.to_vec();
+        if i == 0 && *damage > 0 {
+            *damage -= 1;
+            data[17] ^= 4;
+        }
+        chunks.push(Ok(v1::WeightChunk {
+            version,
+            offset: (i * size) as u64,
+            total: bytes.len() as u64,
+            data: data.into(),
+            chunk_digest: blake3::hash(part).as_bytes().to_vec().into(),
+            weights_digest: digest.clone(),
+        }));
+    }
+    stream::iter(chunks).boxed()
 }
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -141,9 +203,10 @@ impl Cluster for Fake {
             model_files: inside.model_files.clone(),
             start_weights_digest: inside.start_digest.clone(),
             heartbeat_seconds: inside.config.cluster.heartbeat_seconds,
-            max_message_bytes: 64 << 20,
+            max_message_bytes: inside.config.cluster.max_message_bytes as u64,
+            frozen_digest: sha256_hex(&inside.frozen),
+            frozen_bf16: inside.frozen_bf16,
             learner: Some(inside.learner.clone()),
-            ..Default::default()
         }))
     }
 
@@ -151,7 +214,12 @@ impl Cluster for Fake {
         self.known(request.get_ref().caller.as_ref())?;
         let mut inside = self.inside();
         inside.heartbeats += 1;
-        Ok(Response::new(v1::HeartbeatReply { cancelled_leases: inside.cancelled.clone(), ..Default::default() }))
+        inside.last_beat = request.into_inner();
+        Ok(Response::new(v1::HeartbeatReply {
+            cancelled_leases: inside.cancelled.clone(),
+            stop: inside.stopped,
+            reason: "enough".into(),
+        }))
     }
 
     async fn leave(&self, request: Request<v1::LeaveRequest>) -> Reply<v1::LeaveReply> {
@@ -173,44 +241,30 @@ impl Cluster for Fake {
         let version = request.into_inner().version;
         let mut inside = self.inside();
         let slab = inside.weights.get(&version).cloned().ok_or_else(|| Status::not_found("no such version"))?;
-        let (bytes, digest, size) = (f32_to_le(&slab), slab_digest(&slab), 1 << 18);
-        let mut chunks = Vec::new();
-        for (i, part) in bytes.chunks(size).enumerate() {
-            let mut data = part.to_vec();
-            if i == 0 && inside.damage > 0 {
-                inside.damage -= 1;
-                data[17] ^= 4;
-            }
-            chunks.push(Ok(v1::WeightChunk {
-                version,
-                offset: (i * size) as u64,
-                total: bytes.len() as u64,
-                data: data.into(),
-                chunk_digest: blake3::hash(part).as_bytes().to_vec().into(),
-                weights_digest: digest.clone(),
-            }));
-        }
-        Ok(Response::new(stream::iter(chunks).boxed()))
+        Ok(Response::new(chunks(&f32_to_le(&slab), version, &mut inside.damage)))
     }
 
     type FetchFrozenStream = BoxStream<'static, Result<v1::WeightChunk, Status>>;
 
     async fn fetch_frozen(&self, _: Request<v1::FetchFrozenRequest>) -> Reply<Self::FetchFrozenStream> {
-        Err(Status::not_found("nothing is frozen"))
+        Ok(Response::new(chunks(&self.inside().frozen, 0, &mut 0)))
     }
 
     async fn locate_weights(&self, request: Request<v1::LocateWeightsRequest>) -> Reply<v1::LocateWeightsReply> {
-        let version = request.into_inner().version;
-        let slab = self.inside().weights.get(&version).cloned().ok_or_else(|| Status::not_found("no such version"))?;
+        let (request, mut inside) = (request.into_inner(), self.inside());
+        let slab = inside.weights.get(&request.version).ok_or_else(|| Status::not_found("no such version"));
+        let bytes = if request.frozen { inside.frozen.clone() } else { f32_to_le(slab?) };
+        inside.located.push(request);
         Ok(Response::new(v1::LocateWeightsReply {
-            weights_digest: slab_digest(&slab),
-            weights_bytes: slab.len() as u64 * 4,
+            weights_digest: sha256_hex(&bytes),
+            weights_bytes: bytes.len() as u64,
             sources: vec![v1::WeightSource::default()],
             delta: None,
         }))
     }
 
-    async fn report_weights(&self, _: Request<v1::ReportWeightsRequest>) -> Reply<v1::ReportWeightsReply> {
+    async fn report_weights(&self, request: Request<v1::ReportWeightsRequest>) -> Reply<v1::ReportWeightsReply> {
+        self.inside().reported.push(request.into_inner());
         Ok(Response::new(v1::ReportWeightsReply {}))
     }
 
@@ -251,6 +305,7 @@ impl Rollout for Fake {
     }
 
     async fn submit_batch(&self, request: Request<v1::SubmitBatchRequest>) -> Reply<v1::SubmitBatchReply> {
+        self.inside().calls.push(request.get_ref().submissions.len());
         let mut replies = Vec::new();
         for submission in request.into_inner().submissions {
             replies.push(self.submit(Request::new(submission)).await?.into_inner());
@@ -266,8 +321,10 @@ impl Learner for Fake {
         let request = request.into_inner();
         self.known(request.caller.as_ref())?;
         let members = vec![request.caller.map(|c| c.caller_id).unwrap_or_default()];
-        let state = v1::GroupState::Ready.into();
-        Ok(Response::new(v1::FormGroupReply { state, generation: 1, members, ..Default::default() }))
+        let missing = self.inside().missing.clone();
+        let state =
+            if self.inside().missing.pop().is_some() { v1::GroupState::Pending } else { v1::GroupState::Ready }.into();
+        Ok(Response::new(v1::FormGroupReply { state, generation: 1, members, missing, ..Default::default() }))
     }
 
     type NextBatchStream = BoxStream<'static, Result<v1::BatchPart, Status>>;
@@ -275,8 +332,15 @@ impl Learner for Fake {
     async fn next_batch(&self, request: Request<v1::NextBatchRequest>) -> Reply<Self::NextBatchStream> {
         let request = request.into_inner();
         self.known(request.caller.as_ref())?;
+        let pending = {
+            let inside = self.inside();
+            inside.open && !inside.batches.contains_key(&request.step)
+        };
+        if pending {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
         let (head, items) = self.inside().batches.get(&request.step).cloned().unwrap_or_else(|| {
-            let state = v1::BatchState::RunComplete.into();
+            let state = if pending { v1::BatchState::Pending } else { v1::BatchState::RunComplete }.into();
             (v1::BatchHead { state, step: request.step, ..Default::default() }, Vec::new())
         });
         let head = v1::BatchPart { part: Some(v1::batch_part::Part::Head(head)) };
@@ -288,17 +352,20 @@ impl Learner for Fake {
     async fn publish(&self, request: Request<Streaming<v1::PublishChunk>>) -> Reply<v1::PublishReply> {
         let mut chunks = request.into_inner();
         let (mut slab, mut version, mut digest) = (Vec::new(), 0, String::new());
-        let mut callers = 0;
+        let (mut callers, mut total, mut teacher) = (0, 0, false);
         while let Some(message) = chunks.message().await? {
             callers += u32::from(message.caller.is_some());
             let chunk = message.chunk.unwrap();
             assert_eq!(chunk.offset, slab.len() as u64 * 4);
             assert_eq!(blake3::hash(&chunk.data).as_bytes().as_slice(), &chunk.chunk_digest[..]);
             f32_from_le(&chunk.data, &mut slab);
-            (version, digest) = (chunk.version, chunk.weights_digest);
+            assert!(chunk.data.len() < self.inside().config.cluster.max_message_bytes);
+            (version, digest, total, teacher) = (chunk.version, chunk.weights_digest, chunk.total, message.teacher);
         }
-        assert_eq!((callers, slab_digest(&slab)), (1, digest));
-        self.inside().weights.insert(version, slab);
+        assert_eq!((callers, slab_digest(&slab), slab.len() as u64 * 4), (1, digest, total));
+        let inside = &mut *self.inside();
+        let versions = if teacher { &mut inside.teachers } else { &mut inside.weights };
+        versions.insert(version, slab);
         Ok(Response::new(v1::PublishReply { accepted: true, reason: String::new() }))
     }
 

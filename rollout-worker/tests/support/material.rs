@@ -1,7 +1,7 @@
 //! The tiny fixture model, its images, and leases on them.
 
 use quorum_core::config::RunConfig;
-use quorum_model::Checkpoint;
+use quorum_model::{Checkpoint, FrozenSource, Partition};
 use quorum_proto::v1;
 use std::path::PathBuf;
 
@@ -68,4 +68,18 @@ pub fn grant(config: &RunConfig, lease_id: u64, slot: u32, step: u64, prompt: v1
         samples: samples.collect(),
         deadline_seconds: 20.0,
     }
+}
+
+/// Freezes the vision tower: the coordinator has that, and the rest as version 0.
+pub fn freeze(fake: &super::Fake) {
+    let (model, mut inside) = (checkpoint(), fake.inside());
+    inside.config.train.freeze = vec!["vision".into()];
+    let parts = Partition::of(&model.config, &model.layout, &inside.config.train).unwrap();
+    let source = FrozenSource::new(model.stored().unwrap(), &parts);
+    inside.frozen_bf16 = source.bf16();
+    while (inside.frozen.len() as u64) < source.total() {
+        let part = source.read(inside.frozen.len() as u64, 1 << 20);
+        inside.frozen.extend(part);
+    }
+    inside.weights.insert(0, source.stored().load(&parts.trainable).unwrap());
 }

@@ -4,6 +4,7 @@
 
 mod fake;
 mod material;
+pub mod process;
 
 pub use fake::{Fake, Running};
-pub use material::{checkpoint, config, fixture, grant, image, prompt};
+pub use material::{checkpoint, config, fixture, freeze, grant, image, prompt};

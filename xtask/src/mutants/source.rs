@@ -5,7 +5,7 @@ use anyhow::Result;
 use std::collections::HashMap;
 use std::ops::Range;
 use syn::spanned::Spanned;
-use syn::visit::{Visit, visit_arm, visit_expr_binary, visit_expr_unary};
+use syn::visit::{Visit, visit_expr_binary, visit_expr_match, visit_expr_unary};
 
 /// A mutant in the text that was written.
 pub struct Branch {
@@ -19,7 +19,7 @@ struct Wrap {
     number: usize,
     part: Range<usize>,
     before: String,
-    after: &'static str,
+    after: String,
 }
 
 /// `text` with a branch for each of `numbers`; mutants of kinds that have no branch, or whose code a macro hides, are left out.
@@ -36,7 +36,7 @@ pub fn branched(text: &str, mutants: &[Mutant], numbers: &[usize]) -> Result<(St
         while let Some((wrap, start)) = open.pop_if(|(wrap, _)| wrap.part.end <= end) {
             out.push_str(&text[*at..wrap.part.end]);
             *at = wrap.part.end;
-            out.push_str(wrap.after);
+            out.push_str(&wrap.after);
             branches.push(Branch { number: wrap.number, text: start..out.len() });
         }
     };
@@ -63,7 +63,7 @@ struct Places<'a> {
     lines: Vec<usize>,
     /// By the start of the operator.
     expressions: HashMap<usize, Range<usize>>,
-    /// By the start of the arm: the end of its pattern, and its guard.
+    /// Arms that a match can do without, by their start: the end of its pattern, and its guard.
     arms: HashMap<usize, (usize, Option<Range<usize>>)>,
 }
 
@@ -82,18 +82,22 @@ impl Places<'_> {
     fn wrap(&self, number: usize, mutant: &Mutant) -> Option<Wrap> {
         let span = self.offset(mutant.span.start)..self.offset(mutant.span.end);
         let (on, other) = (format!("crate::mutant_is_on({number})"), &mutant.replacement);
+        // The original comes first, so that types that differ are blamed on the change and not on a mutant inside the original.
+        let either = |part, changed: &str| (part, format!("(if !{on} {{ "), format!(" }} else {{ {changed} }})"));
         let (part, before, after) = match mutant.genre.as_str() {
-            "FnValue" => (span.start..span.start, format!("if {on} {{ return {other}; }} "), ""),
+            // Two branches cannot return two types.
+            "FnValue" if mutant.name.contains(" -> impl ") => return None,
+            "FnValue" => (span.start..span.start, format!("if {on} {{ return {other}; }} "), String::new()),
             "BinaryOperator" | "UnaryOperator" => {
                 let whole = self.expressions.get(&span.start)?.clone();
                 let changed =
                     format!("{}{other}{}", &self.text[whole.start..span.start], &self.text[span.end..whole.end]);
-                (whole, format!("(if {on} {{ {changed} }} else {{ "), " })")
+                either(whole, &changed)
             }
-            "MatchArmGuard" => (span, format!("(if {on} {{ {other} }} else {{ "), " })"),
+            "MatchArmGuard" => either(span, other),
             "MatchArm" => match self.arms.get(&span.start)? {
-                (_, Some(guard)) => (guard.clone(), format!("!{on} && ("), ")"),
-                (end, None) => (*end..*end, format!(" if !{on} "), ""),
+                (_, Some(guard)) => (guard.clone(), format!("!{on} && ("), ")".into()),
+                (end, None) => (*end..*end, format!(" if !{on} "), String::new()),
             },
             _ => return None,
         };
@@ -112,9 +116,12 @@ impl<'ast> Visit<'ast> for Places<'_> {
         visit_expr_unary(self, e);
     }
 
-    fn visit_arm(&mut self, arm: &'ast syn::Arm) {
-        let guard = arm.guard.as_ref().map(|(_, guard)| self.range(guard));
-        self.arms.insert(self.range(arm).start, (self.range(&arm.pat).end, guard));
-        visit_arm(self, arm);
+    fn visit_expr_match(&mut self, e: &'ast syn::ExprMatch) {
+        let has_rest = e.arms.iter().any(|arm| matches!(arm.pat, syn::Pat::Wild(_)) && arm.guard.is_none());
+        for arm in e.arms.iter().filter(|arm| has_rest || arm.guard.is_some()) {
+            let guard = arm.guard.as_ref().map(|(_, guard)| self.range(guard));
+            self.arms.insert(self.range(arm).start, (self.range(&arm.pat).end, guard));
+        }
+        visit_expr_match(self, e);
     }
 }

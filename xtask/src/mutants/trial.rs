@@ -1,97 +1,88 @@
-//! Runs the tests that reach a mutant, with the mutant on.
+//! Runs the tests that reach a mutant, with the mutant on: first those that saw its neighbours in the least time.
 
-use super::Mutant;
-use anyhow::{Context, Result, bail};
-use std::fs::{File, OpenOptions};
-use std::io::{BufRead, BufReader, Write};
-use std::os::unix::process::CommandExt;
+use super::suite::Test;
+use super::{Args, Mutant};
+use anyhow::Result;
+use quorum_core::parallel::parallel;
+use std::collections::{HashMap, HashSet};
+use std::fs::File;
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, PoisonError};
 
-/// A test program.
-pub struct Program {
-    pub path: PathBuf,
-    /// The package's, in which its tests run.
-    pub folder: PathBuf,
-}
-
-/// What the newest program wrote to its standard error.
-const STDERR: &str = "stderr.log";
-/// Longest undisturbed run of a program.
-const MOST: Duration = Duration::from_secs(1200);
-
-/// Tries each mutant, and writes those that a test saw into caught.txt and others into missed.txt.
-pub fn run(programs: &[Program], mutants: Vec<(usize, &Mutant)>, out: &Path) -> Result<()> {
-    let mut sound = Vec::new();
-    for (i, program) in programs.iter().enumerate() {
-        let seen = out.join(format!("seen-{i}"));
-        let _ = std::fs::remove_dir_all(&seen);
-        std::fs::create_dir_all(&seen)?;
-        let start = Instant::now();
-        if let Some(test) = failure(program, ("QUORUM_MUTANTS_SEEN", seen.as_os_str().to_owned()), MOST, out)? {
-            let (program, said) = (program.path.display(), out.join(STDERR));
-            bail!("{program} fails without any mutant: {test}; {} has what it said", said.display());
-        }
-        let numbers = std::fs::read_dir(&seen)?.filter_map(|e| e.ok()?.file_name().to_str()?.parse::<usize>().ok());
-        sound.push((start.elapsed(), program, numbers.collect::<Vec<_>>()));
-    }
-    sound.sort_by_key(|(took, ..)| *took);
-    println!(
-        "{} programs pass in {:.0?} without a mutant",
-        sound.len(),
-        sound.iter().map(|(took, ..)| *took).sum::<Duration>()
-    );
-
-    let tried = ["caught.txt", "missed.txt"].map(|name| std::fs::read_to_string(out.join(name)).unwrap_or_default());
-    let tried = tried.concat();
-    for (number, mutant) in mutants {
-        if tried.lines().any(|line| line == mutant.name) {
-            continue;
-        }
-        let (mut killed, mut reached) = (false, 0);
-        for (took, program, _) in sound.iter().filter(|(.., seen)| seen.contains(&number)) {
-            reached += 1;
-            let most = *took * 5 + Duration::from_secs(20);
-            killed = failure(program, ("QUORUM_MUTANT", number.to_string().into()), most, out)?.is_some();
-            if killed {
-                break;
+/// Tries each mutant that is not in caught.txt, and adds it there or to missed.txt: how many were missed.
+pub fn run(tests: &[Test], mutants: &[(usize, &Mutant)], args: &Args, out: &Path) -> Result<usize> {
+    let before = std::fs::read_to_string(out.join("caught.txt")).unwrap_or_default();
+    let before: HashSet<&str> = before.lines().filter_map(|line| line.split(" # ").next()).collect();
+    let open: Vec<_> = mutants.iter().filter(|(_, mutant)| !before.contains(mutant.key.as_str())).collect();
+    let caught = File::options().create(true).append(true).open(out.join("caught.txt"))?;
+    let missed = File::create(out.join("missed.txt"))?;
+    let records: Vec<Record> = tests.iter().map(|test| Record { test, counts: Mutex::default() }).collect();
+    let survived = parallel(args.jobs, open.len(), anyhow::Error::msg, |i| {
+        let (number, mutant) = *open[i];
+        let witness = witness(&records, number, mutant, args.budget)?;
+        match witness {
+            Some(test) => (&caught).write_all(format!("{} # {test}\n", mutant.key).as_bytes())?,
+            None => {
+                let reach = tests.iter().filter(|test| test.reaches.contains(&number)).count();
+                println!("missed, reached by {reach} tests: {}", mutant.name);
+                (&missed).write_all(format!("{}\n", mutant.key).as_bytes())?;
             }
         }
-        let (file, word) = if killed { ("caught.txt", "caught") } else { ("missed.txt", "MISSED") };
-        println!("{word} after {reached} programs: {}", mutant.name);
-        let file = OpenOptions::new().create(true).append(true).open(out.join(file));
-        writeln!(file.context("the result cannot be written")?, "{}", mutant.name)?;
-    }
-    Ok(())
+        Ok(usize::from(witness.is_none()))
+    })?;
+    Ok(survived.iter().sum())
 }
 
-/// Runs a program until a test fails, or `most` has passed: the line of that test, or how the program ended.
-fn failure(
-    program: &Program,
-    (key, value): (&str, std::ffi::OsString),
-    most: Duration,
-    out: &Path,
-) -> Result<Option<String>> {
-    let mut child = Command::new("timeout")
-        .arg(format!("{}", most.as_secs()))
-        .arg(&program.path)
-        .current_dir(&program.folder)
-        .env("CARGO_MANIFEST_DIR", &program.folder)
-        .env(key, value)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(File::create(out.join(STDERR))?)
-        .process_group(0)
-        .spawn()?;
-    // What programs under test print need not be text.
-    let lines = BufReader::new(child.stdout.take().context("no output")?).split(b'\n');
-    let failed = lines.map_while(Result::ok).find(|line| line.ends_with(b"... FAILED"));
-    if failed.is_some() {
-        // SAFETY: a signal to the group that was made for this program.
-        unsafe { libc::kill(-(child.id() as i32), libc::SIGKILL) };
+/// A test that sees the mutant, among those that fit into `budget` seconds.
+fn witness<'a>(records: &[Record<'a>], number: usize, mutant: &Mutant, mut budget: f64) -> Result<Option<&'a Test>> {
+    let reaching = records.iter().filter(|record| record.test.reaches.contains(&number));
+    let mut order: Vec<_> = reaching.map(|record| (record.test.seconds / record.chance(mutant), record)).collect();
+    order.sort_by(|a, b| a.0.total_cmp(&b.0));
+    for (_, record) in order {
+        if record.test.seconds <= budget {
+            budget -= record.test.seconds;
+            let seen = record.test.sees(number)?;
+            record.count(mutant, seen);
+            if seen {
+                return Ok(Some(record.test));
+            }
+        }
     }
-    let status = child.wait()?;
-    let line = failed.map(|line| String::from_utf8_lossy(&line).into_owned());
-    Ok(line.or_else(|| (!status.success()).then(|| status.to_string())))
+    Ok(None)
+}
+
+/// A file, or a function in it.
+type Scope = (PathBuf, Option<String>);
+
+fn scopes(mutant: &Mutant) -> [Scope; 2] {
+    let function = mutant.function.as_ref().map(|f| f.function_name.clone());
+    [None, Some(function.unwrap_or_default())].map(|function| (mutant.file.clone(), function))
+}
+
+/// How a test has done so far.
+struct Record<'a> {
+    test: &'a Test,
+    /// Mutants seen and tried.
+    counts: Mutex<HashMap<Scope, (f64, f64)>>,
+}
+
+impl Record<'_> {
+    fn count(&self, mutant: &Mutant, saw: bool) {
+        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        for scope in scopes(mutant) {
+            let (seen, tried) = counts.entry(scope).or_default();
+            (*seen, *tried) = (*seen + f64::from(saw), *tried + 1.0);
+        }
+    }
+
+    /// That it sees this mutant: its share in the function, with its share in the file as one trial more, and a guess as one more there.
+    fn chance(&self, mutant: &Mutant) -> f64 {
+        let at_home = Path::new(&self.test.program.name).parent().is_some_and(|home| mutant.file.starts_with(home));
+        let counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        scopes(mutant).iter().fold(if at_home { 0.5 } else { 0.05 }, |prior, scope| {
+            let (seen, tried) = counts.get(scope).copied().unwrap_or_default();
+            (seen + prior) / (tried + 1.0)
+        })
+    }
 }

@@ -50,7 +50,7 @@ fn is_list_mark(between: &str) -> bool {
     }
     let plain: String = between.chars().filter(|c| !matches!(c, '$' | '\\' | ' ' | '(' | ')' | '~')).collect();
     let plain = plain.strip_prefix([',', ';', '、']).unwrap_or(&plain);
-    let joined = plain.len() < between.len() && between.contains([',', ';', '、']);
+    let joined = between.contains([',', ';', '、']);
     let (plain, word) = match ["text{and}", "text{or}", "and", "or", "和"].iter().find_map(|w| plain.strip_prefix(w)) {
         Some(rest) => (rest, true),
         None => (plain, false),

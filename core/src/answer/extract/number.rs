@@ -150,9 +150,7 @@ impl Scan<'_> {
                 self.at = start;
             }
         }
-        if self.byte(0) == Some(b'\\') && self.command().is_some() && !self.command_number() {
-            self.at = start;
-        }
+        self.command_number();
     }
 
     fn power(&mut self) {

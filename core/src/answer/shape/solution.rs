@@ -39,8 +39,6 @@ fn combined(tokens: &[Token], r: Reading<'_>, depth: u32) -> Option<Region> {
     let or = |all: &[Token], i: usize| {
         word(&all[i], "or") || all[i].word() == Some("或") || all[i].cmd() == Some("lor") || cup(all, i)
     };
-    let comma_before =
-        |all: &[Token], i: usize| is_comma(&all[i]) && all.get(i + 1).is_some_and(|t| word(t, "or") || word(t, "and"));
     if let Some(all) = parts_of(tokens, r, depth, |all, i| or(all, i))? {
         return all.into_iter().reduce(|a, b| a.and_then(|a| a.or(b?)))?;
     }
@@ -50,7 +48,7 @@ fn combined(tokens: &[Token], r: Reading<'_>, depth: u32) -> Option<Region> {
     if let Some(all) = parts_of(tokens, r, depth, |all, i| and(all, i))? {
         return all.into_iter().reduce(|a, b| a.and_then(|a| a.and(b?)))?;
     }
-    if let Some(all) = parts_of(tokens, r, depth, |all, i| is_comma(&all[i]) && !comma_before(all, i))? {
+    if let Some(all) = parts_of(tokens, r, depth, |all, i| is_comma(&all[i]))? {
         // `x>1, x<3` is both; where that is nothing, `x<1, x>3` is either.
         let all: Vec<Region> = all.into_iter().collect::<Option<_>>()?;
         let both = all.iter().cloned().map(Some).reduce(|a, b| a.and_then(|a| a.and(b?)))??;

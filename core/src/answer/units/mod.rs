@@ -49,9 +49,9 @@ pub(super) fn measured(tokens: &[Token], wide: bool) -> Option<Measured<'_>> {
         end = i;
     }
     let mut extra: Vec<String> = Vec::new();
-    for (k, t) in tokens[best..].iter().enumerate() {
+    for t in &tokens[best..] {
         let Some(w) = t.word() else { continue };
-        match class(w, t.text, k == 0) {
+        match class(w, t.text) {
             Class::Unit => {}
             Class::Says => extra.push(w.to_lowercase()),
             Class::Unknown => return None,
@@ -122,7 +122,7 @@ fn is_unit(tokens: &[Token], i: usize, wide: bool) -> bool {
     }
     // A longer word is no product of letters; a word of another script never is.
     let known = super::parse::is_function(w) || matches!(w, "pi" | "sqrt" | "inf" | "infinity" | "and" | "or" | "to");
-    !known && (!w.is_ascii() || w.len() > 3 || (placed && matches!(class(w, false, true), Class::Says)))
+    !known && (!w.is_ascii() || w.len() > 3 || (placed && matches!(class(w, false), Class::Says)))
 }
 
 /// `^{\circ}` before the token.

@@ -81,8 +81,8 @@ pub(super) fn is_letter_unit(w: &str) -> bool {
     LETTERS.contains(&w)
 }
 
-/// What a word after a value does; `first` right after it.
-pub(super) fn class(w: &str, in_text: bool, first: bool) -> Class {
+/// What a word after a value does.
+pub(super) fn class(w: &str, in_text: bool) -> Class {
     let lower = w.to_lowercase();
     if lower == "second" || lower == "min" {
         return Class::Unit;
@@ -101,12 +101,8 @@ pub(super) fn class(w: &str, in_text: bool, first: bool) -> Class {
     let plural =
         lower.len() > 3 && lower.ends_with('s') && !["ss", "us", "is", "ys"].iter().any(|e| lower.ends_with(e));
     let days = lower.len() > 3 && lower.ends_with("ys");
-    let grammar = matches!(lower.as_str(), "times" | "plus" | "does" | "always" | "perhaps" | "sometimes" | "unless");
-    match (plural || days, grammar) {
-        (true, false) => Class::Unit,
-        _ if lower == "times" && first => Class::Unit,
-        _ => Class::Unknown,
-    }
+    let grammar = matches!(lower.as_str(), "plus" | "does" | "always" | "perhaps" | "sometimes" | "unless");
+    if (plural || days) && !grammar { Class::Unit } else { Class::Unknown }
 }
 
 /// The one name of a unit that is given beside others (`2 hours 30 minutes`, `5 ft 6 in`).

@@ -130,7 +130,7 @@ impl E {
         if self.im != 0 {
             return None;
         }
-        Some(E::real(pow(self.re, inverse(n % (p - 1), p - 1)?, p)))
+        Some(E::real(pow(self.re, inverse(n, p - 1)?, p)))
     }
 }
 
@@ -181,6 +181,9 @@ mod tests {
             assert!([2u64, 3, 5, 7, 11, 13, 17, 19, 23].iter().all(|q| pow(*q, (p - 1) / 2, p) == 1));
             let a = E { re: 12_345_678_901, im: 987_654_321 };
             assert_eq!(a.mul(a.inv(p).unwrap(), p), E::ONE);
+            for z in (1..9).map(|re| E { re, im: 3 }) {
+                assert!([z, z.neg(p)].contains(&z.mul(z, p).sqrt(p).unwrap()), "{z:?}");
+            }
             for q in [2i64, 3, 5, -7, 30] {
                 let q = E::int(q, p);
                 let r = q.sqrt(p).unwrap();
@@ -200,6 +203,7 @@ mod tests {
                 let v = E::int(n, p).mul(E::int(d, p).inv(p).unwrap(), p);
                 assert_eq!(rational(v.re, p), Some((n, d)));
             }
+            assert_eq!(rational(E::real(SMALL).inv(p).unwrap().re, p), None);
         }
     }
 }

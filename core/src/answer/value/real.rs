@@ -165,4 +165,24 @@ mod tests {
         assert_ne!(Real::exact(2.0).cell(), Real::exact(2.001).cell());
         assert_eq!(Real::exact(2.0).root(2).powi(2).cell(), Real::exact(2.0).cell());
     }
+
+    #[test]
+    fn a_bound_holds_the_worst_case_and_little_more() {
+        let about = |v, err| Real { v, err };
+        for (estimate, worst) in [
+            (about(2.0, 0.5).mul(about(3.0, 0.5)), 2.5 * 3.5),
+            (about(2.0, 0.5).inv(), 1.0 / 1.5),
+            (about(2.0, 0.5).ln(), 1.5f64.ln()),
+            (about(2.0, 0.16).powi(-1), 1.0 / 1.84),
+            (about(2.0, 0.0).powf(about(3.0, 0.1)), 2f64.powf(3.1)),
+        ] {
+            assert!((1.0..1.25).contains(&(estimate.err / (worst - estimate.v).abs())), "{estimate:?}, {worst}");
+        }
+        let tiny = Real::exact(1e-200);
+        for lost in [tiny.mul(tiny), about(2.0, 0.5).powi(2), about(0.1, 0.2).ln(), Real::exact(f64::INFINITY)] {
+            assert!(!lost.is_known() && !lost.is_none(), "{lost:?}");
+        }
+        assert!(Real::NONE.ln().is_none());
+        assert_eq!((about(0.0, 1.0).powi(0).v, about(1.0, 1e-7).cell()), (1.0, Some(0)));
+    }
 }

@@ -6,7 +6,7 @@ use super::atoms::pi;
 use super::linear::linear;
 use super::quad::Ratio;
 use super::root::root;
-use super::{Env, Real, Value};
+use super::{Env, Value};
 
 /// A point of the circle: cosine and sine.
 #[derive(Clone, Copy)]
@@ -110,7 +110,6 @@ fn fraction_of_pi(r: Ratio) -> Option<Turn> {
 }
 
 fn first_quarter(r: Ratio) -> Option<Turn> {
-    let angle = Real::rounded(std::f64::consts::PI * r.n as f64 / r.d as f64);
     let cosine = if 12 % r.d == 0 {
         cosine_of_twelfth(r.n * (12 / r.d))
     } else if 10 % r.d == 0 {
@@ -127,12 +126,7 @@ fn first_quarter(r: Ratio) -> Option<Turn> {
     let square = t.mul(&t);
     let under = Value::int(1).add(&square).inv()?;
     let turn = Turn { cosine: Value::int(1).sub(&square).mul(&under), sine: t.add(&t).mul(&under) };
-    let turn = turn.times(r.n);
-    let (sine, cosine) = angle.v.sin_cos();
-    Some(Turn {
-        cosine: turn.cosine.with_real(|_| Real::rounded(cosine)),
-        sine: turn.sine.with_real(|_| Real::rounded(sine)),
-    })
+    Some(turn.times(r.n))
 }
 
 /// cos(kπ/12), k from 0 to 6.

@@ -9,10 +9,7 @@ pub(super) fn rewritten(s: &str) -> String {
     let mut chars = s.chars().peekable();
     while let Some(c) = chars.next() {
         if let Some(first) = raised(c) {
-            out.push_str("^{");
-            out.push(first);
-            out.extend(std::iter::from_fn(|| chars.next_if(|c| raised(*c).is_some()).and_then(raised)));
-            out.push('}');
+            exponent(first, &mut chars, &mut out);
         } else if let Some(first) = lowered(c) {
             out.push_str("_{");
             out.push(first);
@@ -34,6 +31,14 @@ pub(super) fn rewritten(s: &str) -> String {
     out
 }
 
+/// Raised characters after one another are one exponent.
+fn exponent(first: char, chars: &mut std::iter::Peekable<std::str::Chars<'_>>, out: &mut String) {
+    out.push_str("^{");
+    out.push(first);
+    out.extend(std::iter::from_fn(|| chars.next_if(|c| raised(*c).is_some()).and_then(raised)));
+    out.push('}');
+}
+
 /// What a root sign stands before: digits, one letter, or a bracket, which stays as the root's braces.
 fn radicand(chars: &mut std::iter::Peekable<std::str::Chars<'_>>, out: &mut String) {
     let digit = |c: &char| c.is_ascii_digit() || *c == '.';
@@ -42,25 +47,19 @@ fn radicand(chars: &mut std::iter::Peekable<std::str::Chars<'_>>, out: &mut Stri
         Some('(') => {
             chars.next();
             let mut depth = 1;
-            for c in chars.by_ref() {
+            while let Some(c) = chars.next() {
                 depth += i32::from(c == '(') - i32::from(c == ')');
                 if depth == 0 {
                     break;
                 }
-                match sign(c) {
-                    Some(latex) => out.push_str(latex),
-                    None => {
-                        out.extend(raised(c).map(|_| '^'));
-                        out.push(raised(c).unwrap_or(c));
-                    }
+                match (sign(c), raised(c)) {
+                    (Some(latex), _) => out.push_str(latex),
+                    (_, Some(first)) => exponent(first, chars, out),
+                    _ => out.push(c),
                 }
             }
         }
         Some(c) if digit(c) => out.extend(std::iter::from_fn(|| chars.next_if(digit))),
-        Some('π') => {
-            chars.next();
-            out.push_str("\\pi ");
-        }
         Some('{') => {
             chars.next();
             return;

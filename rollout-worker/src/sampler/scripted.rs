@@ -1,0 +1,179 @@
+//! Servers that answer each call as the test says, and those that never answer.
+
+use super::dialect::{Source, Version, Wrong};
+use super::*;
+use crate::tests::{model, version};
+use ServerKind::{Sglang, Vllm};
+use axum::http::{StatusCode, Uri};
+use quorum_core::{Purpose, RunConfig, SampleKey, Sampling};
+use quorum_model::{EncodedPrompt, Partition};
+use serde_json::{Value, json};
+use std::sync::Mutex;
+use tokio::time::Instant;
+
+const NOWHERE: &str = "http://127.0.0.1:1";
+const GENERATE: &str = "/inference/v1/generate";
+
+type Calls = Arc<Mutex<Vec<(String, Value)>>>;
+
+/// `route` answers with `status` and what `answer` makes of the request; the others with as little as will do. It takes 9 tokens if it is SGLang.
+async fn scripted(
+    (kind, adapters): (ServerKind, bool),
+    (route, status): (&'static str, u16),
+    answer: impl Fn(&Value) -> Value + Clone + Send + Sync + 'static,
+) -> (Server, Calls) {
+    let (listener, calls) = (tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(), Calls::default());
+    let (url, heard) = (format!("http://{}", listener.local_addr().unwrap()), calls.clone());
+    let app = axum::Router::new().fallback(move |uri: Uri, body: String| {
+        let (body, longest) = (serde_json::from_str(&body).unwrap_or_default(), (kind == Sglang).then_some(9));
+        let little = json!({"choices": [], "meta_info": {"weight_version": ""}, "data": [{"max_model_len": longest}]});
+        let (status, said) = if uri.path() == route { (status, answer(&body)) } else { (200, little) };
+        heard.lock().unwrap().push((uri.path().into(), body));
+        std::future::ready((StatusCode::from_u16(status).unwrap(), axum::Json(said)))
+    });
+    tokio::spawn(async move { axum::serve(listener, app).await });
+    (Server::new(kind, &url, None, adapters), calls)
+}
+
+async fn load(server: &Server, adapters: bool) -> Result<(), Wrong> {
+    let place = tempfile::tempdir().unwrap();
+    let copy = Copies::new(place.path()).of("v7", |_| Ok(())).unwrap();
+    let source = if adapters { Source::Adapters(copy) } else { Source::Model(copy) };
+    server.load(&Version { label: "v7".into(), before: None, fresh: true, source }).await
+}
+
+fn asked(prompt: &EncodedPrompt, max_new_tokens: u32) -> Asked<'_> {
+    let samples = vec![SampleKey { seed: 0, purpose: Purpose::Train, step: 0, prompt: 0, sample: 0, view: 0 }];
+    let sampling = Sampling { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens };
+    let policy = PolicyDist { forbidden: vec![5], ..PolicyDist::unmasked() };
+    Asked { request: GenRequest { prompt, samples, sampling, policy }, images: &[] }
+}
+
+#[tokio::test]
+async fn a_refusal_of_weights_says_whether_the_server_is_still_of_use() {
+    for (kind, route, words, expected, names_files) in [
+        ((Vllm, false), ("/collective_rpc", 500), "", "Err(Spoilt", true),
+        ((Vllm, false), ("/collective_rpc", 300), "", "Err(Passing", false),
+        ((Vllm, false), ("/resume", 500), "", "Err(Passing", true),
+        ((Vllm, true), ("/v1/load_lora_adapter", 400), "has already been loaded", "Ok", false),
+        ((Vllm, true), ("/v1/load_lora_adapter", 400), "rank too high", "Err(Server", true),
+        ((Vllm, true), (GENERATE, 404), "no model v7", "Err(Passing", false),
+        ((Vllm, true), (GENERATE, 404), "no route", "Err(Server", false),
+        ((Sglang, false), ("/update_weights_from_disk", 400), "Failed to update", "Err(Spoilt", true),
+        ((Sglang, false), ("/update_weights_from_disk", 400), "no such path", "Err(Server", true),
+    ] {
+        let (server, _) = scripted(kind, route, move |_| json!({"error": words})).await;
+        let told = format!("{:?}", load(&server, kind.1).await);
+        assert!(told.starts_with(expected) && told.contains("--engine-dir") == names_files, "{route:?}: {told}");
+        assert!(server.is_well().await);
+    }
+}
+
+#[tokio::test]
+async fn log_probs_must_move_apart_in_the_cold_unless_they_are_equal() {
+    for (cold, warm, taken) in [(0.8, 0.5, true), (0.75, 0.5, false), (0.0, 0.0, true)] {
+        let answer = move |asked: &Value| {
+            let gap = if asked["sampling_params"]["temperature"] == 0.5 { cold } else { warm };
+            let token = json!({"logprob": -1.0, "top_logprobs": [{"logprob": -1.0 - gap}, {"logprob": -1.0}]});
+            json!({"choices": [{"index": 0, "logprobs": {"content": [token]}}]})
+        };
+        let (server, _) = scripted((Vllm, false), (GENERATE, 200), answer).await;
+        assert_eq!(load(&server, false).await.is_ok(), taken, "{cold} and {warm}");
+    }
+}
+
+#[tokio::test]
+async fn what_differs_in_an_answer_is_named() {
+    let prompt = EncodedPrompt { ids: vec![1, 2, 3], positions: Default::default(), next_position: 3, images: vec![] };
+    for (ids, tokens, words) in [
+        (&[1, 2, 4][..], 4, "token 2 of a prompt is 4 there and 3 here"),
+        (&[1, 4], 4, "a prompt has 2 tokens there and 3 here"),
+        (&[1, 2, 3], 4, "1 tokens came with 0 log-probs"),
+        (&[1, 2, 3], 5, "start it with 10 or more"),
+    ] {
+        let answer =
+            move |_: &Value| json!({"prompt_token_ids": ids, "output_ids": [7], "meta_info": {"weight_version": "v7"}});
+        let (server, _) = scripted((Sglang, false), ("/generate", 200), answer).await;
+        load(&server, false).await.unwrap();
+        let told = format!("{:?}", server.sample(&asked(&prompt, tokens), prompt.ids.clone(), "v7").await);
+        assert!(told.contains(words), "{told}");
+    }
+}
+
+/// Asks by adapters of each of these versions, on a thread of its own as an engine does: what went wrong.
+async fn drive(server: Server, program: Option<Program>, versions: u64, prompt: Option<EncodedPrompt>) -> String {
+    let (model, mut config, place) = (model(), RunConfig::default(), tempfile::tempdir().unwrap());
+    config.train.lora.rank = 2;
+    let parts = Partition::of(&model.config, &model.layout, &config.train).unwrap();
+    let (slab, way) = (parts.fresh_adapters(0), Way::Files(Arc::new(Copies::new(place.path()))));
+    let (sampler, (done, end)) =
+        (Sampler::Served(Arc::new(Served::new(server, program, way, model, parts))), tokio::sync::oneshot::channel());
+    std::thread::spawn(move || {
+        let ask =
+            |n| sampler.generate(&version(n, slab.clone()), prompt.iter().map(|p| asked(p, 1)).collect(), &|| false);
+        done.send((0..versions).map(ask).filter_map(Result::err).map(|e| e.to_string()).collect())
+    });
+    end.await.unwrap()
+}
+
+#[tokio::test]
+async fn adapters_replace_each_other_and_each_image_has_one_mark() {
+    let (server, calls) = scripted((Sglang, true), ("", 200), Value::clone).await;
+    assert_eq!(drive(server, None, 2, None).await, "");
+    let told = |(path, body): &(String, Value)| format!("{path} {}", body["lora_name"].as_str().unwrap_or("-"));
+    let calls: Vec<_> =
+        calls.lock().unwrap().iter().map(told).filter(|c| c.contains("lora") || c.contains("continue")).collect();
+    assert_eq!(
+        calls,
+        ["/continue_generation -", "/load_lora_adapter v0", "/load_lora_adapter v1", "/unload_lora_adapter v0"]
+    );
+
+    let (server, calls) = scripted((Vllm, true), ("", 200), Value::clone).await;
+    let prompt = model().processor.encode_prompt(&"<image>".repeat(6), &vec![RgbImage::new(56, 56); 6]).unwrap();
+    drive(server, None, 1, Some(prompt)).await;
+    let (request, mark) = (calls.lock().unwrap().pop().unwrap().1, model().config.image_token_id.unwrap());
+    assert_eq!(request["token_ids"].as_array().unwrap().iter().filter(|id| **id == mark).count(), 6);
+    assert_eq!(request["sampling_params"]["logit_bias"], json!({"5": -100}));
+}
+
+/// The clock stands still and jumps to each deadline, also to those of calls: hence the slack.
+#[tokio::test(start_paused = true)]
+async fn silence_is_borne_for_five_minutes_and_an_hour_more_from_one_that_starts() {
+    let server = || Server::new(Vllm, NOWHERE, None, true);
+    let began = Instant::now();
+    server().until_sick().await;
+    assert!((90..=180).contains(&began.elapsed().as_secs()), "three looks at its health");
+    let starting = Program::start(Vllm, "sleep 600", 0, NOWHERE, &Needs::default()).await.unwrap();
+    for (program, seconds) in [(Some(starting), 3900), (None, 300)] {
+        let began = Instant::now();
+        let told = drive(server(), program, 1, None).await;
+        assert!(told.contains(NOWHERE) && told.ends_with("asked again for 300 s"), "{told}");
+        assert!((seconds..seconds + 250).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_waits_for_its_port_has_a_key_of_its_own_and_can_be_ended() {
+    let (taken, needs, began) = (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), Needs::default(), Instant::now());
+    let url = format!("http://{}", taken.local_addr().unwrap());
+    std::thread::spawn(move || taken.incoming().for_each(drop));
+    assert!(Program::start(Vllm, "true", 0, &url, &needs).await.is_err());
+    assert_eq!(began.elapsed().as_millis(), 30_200, "the first look after 30 s");
+
+    let start = || Program::start(Vllm, "sleep 600", 0, NOWHERE, &needs);
+    let (one, other) = (start().await.unwrap(), start().await.unwrap());
+    assert!(one.key() != other.key() && one.tend().is_ok());
+    one.end();
+    let waited = (0..3000).map(|_| std::thread::sleep(std::time::Duration::from_millis(10)));
+    assert!(waited.map(|()| one.tend()).any(|tended| tended.is_err()));
+}
+
+#[test]
+fn each_copy_has_a_place_of_its_own_and_outlasts_the_making_of_another() {
+    let place = tempfile::tempdir().unwrap();
+    let copies = [(); 2].map(|()| Copies::new(place.path()));
+    let [_first, a, b] = [(0, "a"), (1, "a"), (1, "b")].map(|(n, digest)| copies[n].of(digest, |_| Ok(())).unwrap());
+    assert!(b.dir().to_str().unwrap().ends_with("-1/1/b"), "{}", b.dir().display());
+    assert_eq!(copies[1].of("a", |_| panic!("it is there")).unwrap().dir(), a.dir());
+    assert!(Copies::new("/proc".as_ref()).of("a", |_| Ok(())).is_err());
+}

@@ -1,0 +1,46 @@
+//! An executable as a member of a run, and its metrics page.
+
+use super::Running;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, Command};
+
+/// It is killed when dropped.
+pub fn member(executable: &str, running: &Running, flags: &[&str]) -> Child {
+    let mut command = Command::new(executable);
+    command.args(["--coordinator", &running.url, "--threads", "1"]).args(flags);
+    command.stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap()
+}
+
+/// Its exit status and what it has said.
+pub async fn end(child: Child) -> (i32, String) {
+    let ended = tokio::time::timeout(Duration::from_secs(60), child.wait_with_output()).await;
+    let output = ended.expect("it does not end").unwrap();
+    (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
+}
+
+/// Whether it is still there after half a second.
+pub async fn stays(child: &mut Child) -> bool {
+    tokio::time::timeout(Duration::from_millis(500), child.wait()).await.is_err()
+}
+
+pub struct Page(pub String);
+
+impl Page {
+    pub async fn at(address: &str) -> Self {
+        let (mut stream, mut text) = (tokio::net::TcpStream::connect(address).await.unwrap(), String::new());
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
+        stream.read_to_string(&mut text).await.unwrap();
+        Self(text)
+    }
+
+    /// The first series of `quorum_NAME` with a label of this value, unless that is empty.
+    pub fn get(&self, name: &str, label: &str) -> f64 {
+        let series = self.0.lines().filter_map(|line| line.strip_prefix("quorum_")?.strip_prefix(name));
+        let fits =
+            |rest: &&str| rest.starts_with([' ', '{']) && (label.is_empty() || rest.contains(&format!("{label:?}")));
+        let value = series.filter(fits).find_map(|rest| rest.rsplit(' ').next()?.parse().ok());
+        value.unwrap_or_else(|| panic!("no {name} {label} in\n{}", self.0))
+    }
+}
