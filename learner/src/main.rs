@@ -114,7 +114,8 @@ fn serve(options: &Options, place: WorldRank, runtime: &Handle, stop: &Cancellat
                 return Err(LearnerError::Stopped(reason));
             }
             other => {
-                runtime.block_on(session.leave("done"));
+                let reason = other.as_ref().map_or_else(ToString::to_string, |()| "done".into());
+                runtime.block_on(session.leave(&reason));
                 return other;
             }
         }

@@ -135,3 +135,13 @@ async fn fetch_once(
     tee.finish(Some(&fetched.weights));
     Ok(fetched)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seven_billion_weights_get_ten_minutes() {
+        assert_eq!(WeightStore::new(7_000_000_000, Shelf::default()).patience().as_secs(), 620);
+    }
+}

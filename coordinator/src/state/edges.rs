@@ -201,6 +201,17 @@ fn those_who_spoilt_a_slot_are_barred_once_the_others_have_failed_at_it() {
 }
 
 #[test]
+fn what_a_barred_worker_still_sends_does_not_lengthen_the_wait() {
+    let mut s = of(Terms { leased_slots: 2, ..terms() }, &["a"]);
+    for times in [[1.0, 1.0], [2.0, 2.0], [3.0, 9.0]] {
+        for (g, now) in s.grant(times[0], "a", 2).unwrap().into_iter().zip(times) {
+            s.reject(now, "a", g.lease, g.fence, "no group").unwrap();
+        }
+    }
+    assert_eq!(s.waiting(10.0, &[]).unwrap().seconds, 7.0);
+}
+
+#[test]
 fn the_sixteenth_unusable_group_of_a_slot_ends_the_run() {
     let sent_back = |groups: &[(u32, Unusable)], there: bool| {
         let mut s = of(Terms { leased_slots: 2, ..terms() }, &["a"]);

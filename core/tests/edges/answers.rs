@@ -87,6 +87,13 @@ fn what_is_too_long_or_too_costly_is_compared_as_text() {
 }
 
 #[test]
+fn a_root_whose_images_are_those_of_its_opposite_is_told_from_it() {
+    for k in (250..314).step_by(3).map(|n| f64::from(n) / 100.0) {
+        assert!(!equivalent(&format!(r"\sqrt{{(\pi-{k})^2+0}}+\pi"), &k.to_string()), "{k}");
+    }
+}
+
+#[test]
 fn boxes_are_one_answer_where_they_stand_like_a_list() {
     let found = |text: &str| extract(text, &ExtractRule::default()).unwrap();
     assert_eq!(found(r"\boxed{1}, x=\boxed{2}"), "1, 2");

@@ -64,6 +64,7 @@ async fn its_end_tells_a_failed_run_from_a_wrong_start_and_it_stays_if_asked() {
     assert!(status == 1 && said.contains(if has_transport { "learner.ranks = 1" } else { "no transport" }), "{said}");
     fake.inside().failed = true;
     assert_eq!(end(member(LEARNER, &running, &["--stay"])).await.0, 70);
+    assert!(fake.inside().left.last().unwrap().contains("has failed"), "its farewell says why");
 
     let (fake, running) = coordinator("").await;
     fake.inside().open = false;

@@ -162,7 +162,8 @@ async fn a_program_waits_for_its_port_has_a_key_of_its_own_and_can_be_ended() {
 
     let start = || Program::start(Vllm, "sleep 600", 0, NOWHERE, &needs);
     let (one, other) = (start().await.unwrap(), start().await.unwrap());
-    assert!(one.key() != other.key() && one.tend().is_ok());
+    assert_eq!(one.key() == other.key(), std::env::var_os("QUORUM_ENGINE_KEY").is_some());
+    assert!(one.tend().is_ok());
     one.end();
     let waited = (0..3000).map(|_| std::thread::sleep(std::time::Duration::from_millis(10)));
     assert!(waited.map(|()| one.tend()).any(|tended| tended.is_err()));

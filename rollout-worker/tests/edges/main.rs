@@ -31,3 +31,7 @@ fn lease(fake: &Fake, versions: &[u64]) {
     let prompt = v1::PromptSpec { text: "Why?".into(), ..Default::default() };
     fake.inside().leases.extend((0..).zip(versions).map(|(id, v)| grant(&config(), id, id as u32, *v, prompt.clone())));
 }
+
+async fn in_time<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(std::time::Duration::from_secs(60), future).await.expect("no end within 60 s")
+}

@@ -2,7 +2,7 @@
 
 use crate::support::checkpoint;
 use crate::support::process::{Page, end, member, stays};
-use crate::{coordinator, lease, options};
+use crate::{coordinator, in_time, lease, options};
 use quorum_proto::v1;
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ async fn its_page_and_its_log_show_what_it_has_answered() {
             }
         }
     };
-    let page = tokio::time::timeout(Duration::from_secs(60), idle).await.expect("it is never idle");
+    let page = in_time(idle).await;
     let said: Vec<_> =
         fake.inside().submissions.iter().flat_map(|s| s.group.clone()).flat_map(|g| g.completions).collect();
     let cut = said.iter().filter(|c| c.finish() == v1::Finish::Length).count() as f64;

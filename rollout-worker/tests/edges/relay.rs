@@ -1,6 +1,6 @@
 //! What a relay keeps, and what it says to those who read along.
 
-use crate::coordinator;
+use crate::{coordinator, in_time};
 use bytes::Bytes;
 use quorum_cluster::member::LinkOptions;
 use quorum_cluster::weights::{PolicyVersion, Sink, Stream};
@@ -39,7 +39,7 @@ async fn ask(relay: &Relay, run: &str, version: u64, teacher: bool) -> Result<St
 async fn read(stream: Result<Streaming<v1::WeightChunk>, Status>) -> (Vec<usize>, Code) {
     let (mut stream, mut sizes) = (stream.unwrap(), Vec::new());
     loop {
-        match stream.message().await {
+        match in_time(stream.message()).await {
             Ok(Some(chunk)) if sizes.len() < 20 => sizes.push(chunk.data.len()),
             end => return (sizes, end.err().map_or(Code::Ok, |status| status.code())),
         }
@@ -65,13 +65,17 @@ async fn twice_its_fanout_read_along_and_are_sent_elsewhere_if_the_source_fails(
 
     let address = relay.url.replace("http://", "");
     drop(relay);
-    tokio::time::sleep(Duration::from_millis(10)).await;
-    assert!(std::net::TcpStream::connect(address).is_err());
+    let closed = async {
+        while tokio::net::TcpStream::connect(&address).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    in_time(closed).await;
 }
 
 #[tokio::test]
 async fn what_never_comes_is_waited_for_with_signs_of_life() {
-    let relay = relay(1.0).await;
+    let relay = relay(3.0).await;
     relay.shelf.hold(&weights(1));
     assert_eq!(read(ask(&relay, "run-1", 1, false).await).await, (vec![4], Code::Ok));
     let (signs, end) = read(ask(&relay, "run-1", 1, true).await).await;

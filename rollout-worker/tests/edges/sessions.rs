@@ -1,7 +1,7 @@
 //! What a worker fetches, how it shares leases out, and when it joins again.
 
 use crate::support::{checkpoint, freeze};
-use crate::{coordinator, lease, options};
+use crate::{coordinator, in_time, lease, options};
 use quorum_cluster::member::{ClientError, Session};
 use quorum_proto::v1;
 use quorum_rollout_worker::engine_actor::{Batching, EngineHandle};
@@ -44,7 +44,7 @@ async fn three_transfers_may_be_given_up_between_two_groups() {
             fake.until(20, "the group", |i| i.submissions.len() == 1).await;
             fake.inside().epoch = 2;
         };
-        assert!(tokio::join!(worker, answer).0.is_err());
+        assert!(tokio::join!(in_time(worker), answer).0.is_err());
         let inside = fake.inside();
         assert_eq!(inside.joins[1].run_id, "run-1");
         inside.joins.len()
@@ -61,7 +61,7 @@ async fn only_a_full_continuous_engine_is_topped_up_and_only_for_its_last_versio
         let (engine, mut jobs) = EngineHandle::with_inbox(batching);
         let worker = run_on(Script(vec!["works"], engine), options(&running.url, ""), String::new(), Stop::default());
         let worker = tokio::spawn(worker);
-        let mut tasks = jobs.recv().await.unwrap().tasks;
+        let mut tasks = in_time(jobs.recv()).await.unwrap().tasks;
         assert_eq!(tasks.len(), versions.iter().filter(|v| **v == 0).count());
         lease(&fake, &[0; 3]);
         tasks.remove(0).answer(Generated::Cancelled);
@@ -69,7 +69,7 @@ async fn only_a_full_continuous_engine_is_topped_up_and_only_for_its_last_versio
         assert_eq!(fake.inside().leases.len(), 3, "{versions:?}");
         // Not the prompt's fault, and not the run's: no farewell says so.
         tasks.into_iter().for_each(|task| task.answer(Generated::Lost("the device is gone".into())));
-        assert!(!worker.await.unwrap().unwrap_err().is_run_failed() && fake.inside().left.is_empty());
+        assert!(!in_time(worker).await.unwrap().unwrap_err().is_run_failed() && fake.inside().left.is_empty());
     };
     let continuous = Batching::Continuous;
     tokio::join!(
@@ -88,7 +88,7 @@ async fn frozen_weights_change_no_bit_and_are_offered_only_by_a_relay() {
         }
         lease(&fake, &[0]);
         fake.inside().complete = true;
-        run(options(&running.url, flags), Stop::default()).await.unwrap();
+        in_time(run(options(&running.url, flags), Stop::default())).await.unwrap();
         let inside = fake.inside();
         let passive: Vec<bool> = inside.located.iter().map(|asked| asked.passive).collect();
         (inside.submissions[0].group.clone().unwrap(), passive, inside.reported.iter().any(|report| report.frozen))

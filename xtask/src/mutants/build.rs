@@ -135,8 +135,10 @@ fn compile(tree: &Path) -> Result<(Vec<Program>, Errors)> {
     let (mut programs, mut errors) = (Vec::new(), Errors::new());
     for line in run.stdout.split(|b| *b == b'\n') {
         let Ok(told) = serde_json::from_slice::<serde_json::Value>(line) else { continue };
-        // `layout` reads the sources, which have branches here.
-        let is_test = told["profile"]["test"] == true && told["target"]["name"] != "layout";
+        // `layout` reads the sources, which have branches here; and the copy keeps tests that the repository has lost.
+        let source = Path::new(told["target"]["src_path"].as_str().unwrap_or_default());
+        let is_ours = source.strip_prefix(tree).is_ok_and(Path::exists);
+        let is_test = is_ours && told["profile"]["test"] == true && told["target"]["name"] != "layout";
         if let (Some(path), true) = (told["executable"].as_str(), is_test) {
             let manifest = PathBuf::from(told["manifest_path"].as_str().unwrap_or_default());
             let folder = manifest.parent().unwrap_or(tree).to_owned();

@@ -18,10 +18,13 @@ pub struct Args {
     /// Where a copy of this repository is made, with the mutants in it.
     #[arg(long)]
     tree: PathBuf,
-    /// Where caught.txt (each with the test that saw it), missed.txt and unfit.txt (what does not compile) go. What was caught is not tried again.
+    /// Where caught.txt (each with the test that saw it), missed.txt and unfit.txt (what does not compile) go.
     #[arg(long)]
     out: PathBuf,
-    /// Mutants that nobody can see, with reasons. They count as survivors and are not tried.
+    /// Trust caught.txt and unfit.txt that are there: after an interruption, or when only tests were added since.
+    #[arg(long)]
+    resume: bool,
+    /// Mutants that no test sees, with reasons. They count as survivors and are not tried.
     #[arg(long)]
     explained: PathBuf,
     /// Picks a sample; without it all mutants are tried.
@@ -83,6 +86,9 @@ pub fn run(args: &Args) -> Result<()> {
     std::fs::create_dir_all(&args.tree)?;
     std::fs::create_dir_all(&args.out)?;
     let (tree, out) = (args.tree.canonicalize()?, args.out.canonicalize()?);
+    if !args.resume {
+        ["caught.txt", "unfit.txt"].iter().try_for_each(|name| std::fs::write(out.join(name), ""))?;
+    }
     let (mut programs, without) = build::build(&tree, &mutants, &out.join("unfit.txt"))?;
     programs.retain(|p| args.programs.is_empty() || args.programs.iter().any(|start| p.name.starts_with(start)));
     let tests = suite::survey(&programs, args.jobs)?;

@@ -105,9 +105,16 @@ impl Places<'_> {
     }
 }
 
+/// Whether it is a `let` or a chain with one. A branch around it would hide its names, and the mutants that use them would be blamed.
+fn binds(e: &syn::Expr) -> bool {
+    matches!(e, syn::Expr::Let(_)) || matches!(e, syn::Expr::Binary(chain) if binds(&chain.left) || binds(&chain.right))
+}
+
 impl<'ast> Visit<'ast> for Places<'_> {
     fn visit_expr_binary(&mut self, e: &'ast syn::ExprBinary) {
-        self.expressions.insert(self.range(&e.op).start, self.range(e));
+        if !binds(&e.left) && !binds(&e.right) {
+            self.expressions.insert(self.range(&e.op).start, self.range(e));
+        }
         visit_expr_binary(self, e);
     }
 

@@ -85,8 +85,14 @@ impl Test {
     /// Whether it fails with that mutant, and does so again: once may be the fault of a busy machine.
     pub fn sees(&self, mutant: usize) -> Result<bool> {
         let failure = || self.failure("QUORUM_MUTANT", mutant.to_string().as_ref());
-        let seen = failure()?.is_some() && failure()?.is_some();
-        if seen && !self.passed.load(Relaxed) {
+        if failure()?.is_none() {
+            return Ok(false);
+        }
+        let began = Instant::now();
+        let seen = failure()?.is_some();
+        // Where it ran out of time, it must be in time without the mutant, now.
+        let late = began.elapsed().as_secs_f64() >= self.deadline();
+        if seen && (late || !self.passed.load(Relaxed)) {
             self.pass(Path::new("/dev/null"))?;
         }
         Ok(seen)
@@ -101,14 +107,18 @@ impl Test {
         Ok(())
     }
 
+    /// Seconds.
+    fn deadline(&self) -> f64 {
+        4.0 * self.seconds + 3.0
+    }
+
     /// What it said if it fails, or takes several times its time.
     fn failure(&self, key: &str, value: &OsStr) -> Result<Option<String>> {
         let (scratch, log) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
         let said = File::options().append(true).open(log.path())?;
-        let most = 4.0 * self.seconds;
         let mut child = Command::new("timeout")
-            .args(["--signal=KILL", &format!("{:.1}", most + 3.0), "prlimit", "--core=0"])
-            .args([format!("--data={MOST_BYTES}"), format!("--cpu={}", (2.0 * most + 0.5).ceil())])
+            .args(["--signal=KILL", &self.deadline().to_string(), "prlimit", "--core=0"])
+            .args([format!("--data={MOST_BYTES}"), format!("--cpu={}", (8.0 * self.seconds + 0.5).ceil())])
             .arg(&self.program.path)
             .args(["--exact", &self.name])
             .current_dir(&self.program.folder)
@@ -117,6 +127,7 @@ impl Test {
             // The executables are built; random tests draw the same each time and leave nothing behind.
             .envs([("CARGO", "true"), ("RUST_BACKTRACE", "0"), ("PROPTEST_RNG_SEED", "1")])
             .envs([("PROPTEST_MAX_SHRINK_ITERS", "0"), ("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1")])
+            .env_remove("FREEZE")
             .env(key, value)
             .stdin(Stdio::null())
             .stdout(said.try_clone()?)

@@ -7,9 +7,14 @@ pub(super) fn rewritten(s: &str) -> String {
     }
     let mut out = String::with_capacity(s.len() + 8);
     let mut chars = s.chars().peekable();
+    // What ends each bracket that is open: that of a root has become its brace.
+    let mut closers = Vec::new();
     while let Some(c) = chars.next() {
         if let Some(first) = raised(c) {
-            exponent(first, &mut chars, &mut out);
+            out.push_str("^{");
+            out.push(first);
+            out.extend(std::iter::from_fn(|| chars.next_if(|c| raised(*c).is_some()).and_then(raised)));
+            out.push('}');
         } else if let Some(first) = lowered(c) {
             out.push_str("_{");
             out.push(first);
@@ -22,8 +27,17 @@ pub(super) fn rewritten(s: &str) -> String {
                 '！'..='～' => out.extend(char::from_u32(c as u32 - 0xFEE0)),
                 '√' | '∛' => {
                     out.push_str(if c == '√' { "\\sqrt{" } else { "\\sqrt[3]{" });
-                    radicand(&mut chars, &mut out);
+                    while chars.next_if_eq(&' ').is_some() {}
+                    match chars.next_if_eq(&'(') {
+                        Some(_) => closers.push('}'),
+                        None => radicand(&mut chars, &mut out),
+                    }
                 }
+                '(' => {
+                    closers.push(')');
+                    out.push(c);
+                }
+                ')' => out.push(closers.pop().unwrap_or(c)),
                 c => out.push(c),
             }
         }
@@ -31,34 +45,10 @@ pub(super) fn rewritten(s: &str) -> String {
     out
 }
 
-/// Raised characters after one another are one exponent.
-fn exponent(first: char, chars: &mut std::iter::Peekable<std::str::Chars<'_>>, out: &mut String) {
-    out.push_str("^{");
-    out.push(first);
-    out.extend(std::iter::from_fn(|| chars.next_if(|c| raised(*c).is_some()).and_then(raised)));
-    out.push('}');
-}
-
-/// What a root sign stands before: digits, one letter, or a bracket, which stays as the root's braces.
+/// What a root sign stands before: digits, one letter, or braces.
 fn radicand(chars: &mut std::iter::Peekable<std::str::Chars<'_>>, out: &mut String) {
     let digit = |c: &char| c.is_ascii_digit() || *c == '.';
-    while chars.next_if_eq(&' ').is_some() {}
     match chars.peek() {
-        Some('(') => {
-            chars.next();
-            let mut depth = 1;
-            while let Some(c) = chars.next() {
-                depth += i32::from(c == '(') - i32::from(c == ')');
-                if depth == 0 {
-                    break;
-                }
-                match (sign(c), raised(c)) {
-                    (Some(latex), _) => out.push_str(latex),
-                    (_, Some(first)) => exponent(first, chars, out),
-                    _ => out.push(c),
-                }
-            }
-        }
         Some(c) if digit(c) => out.extend(std::iter::from_fn(|| chars.next_if(digit))),
         Some('{') => {
             chars.next();
