@@ -2,7 +2,7 @@
 # cargo-mutants over what decides a result: fewer than 5 % of the mutants may survive the tests, and each of those has its reason.
 # usage: tests/mutants.sh [SEED|all] [OPTION...]    SEED picks 200 (default: the day); options as in `xtask mutants --help`
 #
-# All are compiled at once, each behind a switch. target/mutants/SEED has the results, and --resume goes on from them.
+# They are compiled at once, each behind a switch. target/mutants/SEED has the results, and --resume goes on from them.
 # A survivor that changes no result belongs into tests/mutants-explained.txt, with the reason; others want a test.
 set -euo pipefail
 cd "$(dirname "$0")/.."

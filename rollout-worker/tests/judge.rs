@@ -80,8 +80,9 @@ fn only_what_is_paid_is_judged() {
         // Three tokens hold no box.
         (v1::Purpose::Train, &["vote.extract.whole=false"]),
     ] {
-        let group = &groups(purpose, &[3], set)[0];
-        assert_eq!(judged(group), [None; SAMPLES as usize], "{purpose:?}");
+        for group in groups(purpose, &[3, 8], set) {
+            assert_eq!(judged(&group), [None; SAMPLES as usize], "{purpose:?} {set:?}");
+        }
     }
 }
 

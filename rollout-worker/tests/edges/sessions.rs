@@ -15,12 +15,12 @@ use quorum_rollout_worker::{Options, WorkerError};
 use std::time::Duration;
 
 /// For each session the call that is given up, `fenced`, or `works`; the last one goes on.
-struct Script(Vec<&'static str>, EngineHandle);
+struct Script(Vec<&'static str>, Vec<EngineHandle>);
 
 impl EngineSource for Script {
     async fn engines(&mut self, session: &Session, _: &Options, _: &Shelf) -> Result<Engines, WorkerError> {
         match if self.0.len() > 1 { self.0.remove(0) } else { self.0[0] } {
-            "works" => Ok(Engines { handles: vec![self.1.clone()], trainable: checkpoint().layout.total() }),
+            "works" => Ok(Engines { handles: self.1.clone(), trainable: checkpoint().layout.total() }),
             "fenced" => Err(ClientError::Fenced { url: String::new(), reason: String::new() }.into()),
             call => {
                 let torn = || async { Err(ClientError::Transient { url: String::new(), call, reason: String::new() }) };
@@ -36,7 +36,8 @@ async fn three_transfers_may_be_given_up_between_two_groups() {
         let (fake, running) = coordinator(|_| {}).await;
         lease(&fake, &[0]);
         let (engine, mut jobs) = EngineHandle::with_inbox(Batching::Whole);
-        let worker = run_on(Script(script.into(), engine), options(&running.url, ""), String::new(), Stop::default());
+        let worker =
+            run_on(Script(script.into(), vec![engine]), options(&running.url, ""), String::new(), Stop::default());
         let answer = async {
             let Some(mut job) = jobs.recv().await else { return };
             let completions = vec![v1::CompletionMsg { tokens: vec![1; tokens], ..Default::default() }];
@@ -59,7 +60,8 @@ async fn only_a_full_continuous_engine_is_topped_up_and_only_for_its_last_versio
         let (fake, running) = coordinator(|c| c.cluster.prompts_per_lease = 3).await;
         lease(&fake, versions);
         let (engine, mut jobs) = EngineHandle::with_inbox(batching);
-        let worker = run_on(Script(vec!["works"], engine), options(&running.url, ""), String::new(), Stop::default());
+        let worker =
+            run_on(Script(vec!["works"], vec![engine]), options(&running.url, ""), String::new(), Stop::default());
         let worker = tokio::spawn(worker);
         let mut tasks = in_time(jobs.recv()).await.unwrap().tasks;
         assert_eq!(tasks.len(), versions.iter().filter(|v| **v == 0).count());
@@ -77,6 +79,21 @@ async fn only_a_full_continuous_engine_is_topped_up_and_only_for_its_last_versio
         topped_up(continuous, &[0; 2]),
         topped_up(continuous, &[0, 1, 0])
     );
+}
+
+#[tokio::test]
+async fn an_idle_engine_takes_nothing_while_another_drains() {
+    let (fake, running) = coordinator(|_| {}).await;
+    lease(&fake, &[0]);
+    let ((engine, mut jobs), stop) = (EngineHandle::with_inbox(Batching::Whole), Stop::default());
+    let engines = Script(vec!["works"], vec![engine; 2]);
+    let worker = tokio::spawn(run_on(engines, options(&running.url, ""), String::new(), stop.clone()));
+    let mut held = in_time(jobs.recv()).await.unwrap();
+    stop.drain.cancel();
+    lease(&fake, &[0; 99]);
+    assert!(tokio::time::timeout(Duration::from_millis(300), jobs.recv()).await.is_err());
+    held.tasks.remove(0).answer(Generated::Cancelled);
+    in_time(worker).await.unwrap().unwrap();
 }
 
 #[tokio::test]

@@ -39,17 +39,22 @@ pub(crate) fn mutant_is_on(number: u16) -> bool {
 /// Packages whose tests wait more than they compute: they are optimised less, to be compiled sooner.
 const COLD: &str = "bench cluster coordinator data learner proto rollout-worker tests";
 
-/// Writes the sources with their branches and compiles them, without those mutants that do not compile: their numbers.
-pub fn build(tree: &Path, mutants: &[Mutant], unfit: &Path) -> Result<(Vec<Program>, HashSet<usize>)> {
+/// Writes the sources with the branches of the `chosen` mutants and compiles them, without those that do not compile: their numbers.
+pub fn build(
+    tree: &Path,
+    mutants: &[Mutant],
+    chosen: &HashSet<usize>,
+    unfit: &Path,
+) -> Result<(Vec<Program>, HashSet<usize>)> {
     let mut files: BTreeMap<&Path, Vec<usize>> = BTreeMap::new();
-    for (number, mutant) in mutants.iter().enumerate() {
+    for (number, mutant) in mutants.iter().enumerate().filter(|(number, _)| chosen.contains(number)) {
         files.entry(&mutant.file).or_default().push(number);
     }
     let roots: HashSet<PathBuf> = files.keys().flat_map(|f| roots(f)).collect();
     let known = std::fs::read_to_string(unfit).unwrap_or_default();
     let known: HashSet<&str> = known.lines().collect();
     let is_known = |n: &usize| known.contains(mutants[*n].key.as_str());
-    let mut without: HashSet<usize> = (0..mutants.len()).filter(is_known).collect();
+    let mut without: HashSet<usize> = chosen.iter().copied().filter(is_known).collect();
     loop {
         let mut written = BTreeMap::new();
         for path in repository()? {
@@ -73,7 +78,7 @@ pub fn build(tree: &Path, mutants: &[Mutant], unfit: &Path) -> Result<(Vec<Progr
         }
         let (programs, errors) = compile(tree)?;
         if errors.is_empty() {
-            let there = mutants.len() - without.len();
+            let there = chosen.len() - without.len();
             println!("{there} mutants compile, {} do not or cannot be switched", without.len());
             return Ok((programs, without));
         }

@@ -89,16 +89,21 @@ pub fn run(args: &Args) -> Result<()> {
     if !args.resume {
         ["caught.txt", "unfit.txt"].iter().try_for_each(|name| std::fs::write(out.join(name), ""))?;
     }
-    let (mut programs, without) = build::build(&tree, &mutants, &out.join("unfit.txt"))?;
+    let mut chosen: Vec<_> = mutants.iter().enumerate().collect();
+    chosen.retain(|(_, m)| args.only.is_empty() || args.only.iter().any(|part| m.name.contains(part)));
+    let size = args.seed.map_or(usize::MAX, |_| args.size);
+    if let Some(seed) = args.seed {
+        chosen.sort_by_cached_key(|(_, m)| *blake3::hash(format!("{seed} {}", m.key).as_bytes()).as_bytes());
+        // Every branch costs time to compile and to run; the spare ones stand in for those that do not compile.
+        chosen.truncate(size.saturating_mul(2));
+    }
+    let numbers: HashSet<usize> = chosen.iter().map(|(number, _)| *number).collect();
+    let (mut programs, without) = build::build(&tree, &mutants, &numbers, &out.join("unfit.txt"))?;
     programs.retain(|p| args.programs.is_empty() || args.programs.iter().any(|start| p.name.starts_with(start)));
     let tests = suite::survey(&programs, args.jobs)?;
 
-    let mut chosen: Vec<_> = mutants.iter().enumerate().filter(|(number, _)| !without.contains(number)).collect();
-    chosen.retain(|(_, m)| args.only.is_empty() || args.only.iter().any(|part| m.name.contains(part)));
-    if let Some(seed) = args.seed {
-        chosen.sort_by_cached_key(|(_, m)| *blake3::hash(format!("{seed} {}", m.key).as_bytes()).as_bytes());
-        chosen.truncate(args.size);
-    }
+    chosen.retain(|(number, _)| !without.contains(number));
+    chosen.truncate(size);
     let all = chosen.len();
     ensure!(all > 0, "there is nothing to mutate");
     chosen.retain(|(_, m)| !explained.contains(m.key.as_str()));
