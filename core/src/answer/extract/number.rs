@@ -1,4 +1,4 @@
-//! The last number of a text, as a whole: `70,000`, `3/4`, `2 1/2`, `1.5\times 10^3`, `5\sqrt{2}`. Exponents of units, subscripts and
+//! The last number of a text, as a whole: `70,000`, `3/4`, `2 1/2`, `1.5\times 10^3`, `5\sqrt{2}`, `25\pi`, `4:35`. Exponents of units, subscripts and
 //! digits of names are no numbers.
 
 /// A number's place in the text.
@@ -129,6 +129,8 @@ impl Scan<'_> {
             self.at += if n > 0 { 1 + sign + n } else { 0 };
         }
         self.power();
+        self.colons();
+        self.pi();
         self.denominator();
         // ` 1/2` of a mixed number.
         let n = if self.byte(0) == Some(b' ') { self.digits(self.at + 1) } else { 0 };
@@ -164,6 +166,18 @@ impl Scan<'_> {
         if n > 0 && closes {
             self.at += 1 + 2 * braced + sign + n;
         }
+    }
+
+    /// The rest of a time or a ratio.
+    fn colons(&mut self) {
+        while self.byte(0) == Some(b':') && self.digits(self.at + 1) > 0 {
+            self.at += 1 + self.digits(self.at + 1);
+        }
+    }
+
+    fn pi(&mut self) {
+        let stands = |sign: &&str| self.bytes[self.at..].starts_with(sign.as_bytes());
+        self.at += ["\\pi", " \\pi", "π"].into_iter().find(stands).map_or(0, str::len);
     }
 
     fn denominator(&mut self) {

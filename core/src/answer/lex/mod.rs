@@ -7,6 +7,14 @@ mod token;
 use tables::{DROPPED, SPACE, STYLE, TEXT, sign};
 pub(super) use token::{Kind, Token};
 
+/// Whether the last tokens are `\circ`, `\degree` or `{\circ}`.
+pub(super) fn ends_in_degree(tokens: &[Token]) -> bool {
+    match tokens {
+        [.., sign, last] if last.is('}') => sign.cmd() == Some("circ"),
+        _ => tokens.last().is_some_and(|last| matches!(last.cmd(), Some("circ" | "degree"))),
+    }
+}
+
 /// Tokens of `s`, with braces balanced: stray closing ones are dropped, missing ones added at the end.
 pub(super) fn lex(s: &str) -> Vec<Token> {
     let matrix = s.contains("matrix") || s.contains("{array}") || s.contains("{cases}");
@@ -164,7 +172,10 @@ impl Lexer {
         let letters: String = letters.take_while(|c| c.is_ascii_alphabetic()).collect();
         // `5\mathrm{N}` is five newtons; `\mathrm{e}` and `\mathrm{d}x` are letters.
         let after_number = matches!(self.out.last(), Some(Token { kind: Kind::Num(_) | Kind::Sym('}'), .. }));
-        letters.len() >= 2 || (after_number && letters.len() == 1 && "mgshlLNVAWJKCT".contains(&letters))
+        let units = if after_number { "mgshlLNVAWJKCT" } else { "" };
+        // Scales of temperature and points of the compass.
+        let of_degrees = if ends_in_degree(&self.out) { "CFNSEW" } else { "" };
+        letters.len() >= 2 || (letters.len() == 1 && (units.contains(&letters) || of_degrees.contains(&letters)))
     }
 
     /// Steps over `{…}` without nesting.

@@ -3,7 +3,7 @@
 
 mod table;
 
-use super::lex::{Kind, Token};
+use super::lex::{Kind, Token, ends_in_degree};
 use table::{Class, class, duration_unit, is_common_unit, is_letter_unit, is_short, is_unit_word};
 
 /// Letters that the common notation reads as units.
@@ -49,8 +49,8 @@ pub(super) fn measured(tokens: &[Token], wide: bool) -> Option<Measured<'_>> {
         end = i;
     }
     let mut extra: Vec<String> = Vec::new();
-    for t in &tokens[best..] {
-        let Some(w) = t.word() else { continue };
+    for (i, t) in tokens.iter().enumerate().skip(best) {
+        let Some(w) = bearing(tokens, i).or(t.word()) else { continue };
         match class(w, t.text) {
             Class::Unit => {}
             Class::Says => extra.push(w.to_lowercase()),
@@ -111,9 +111,7 @@ fn is_unit(tokens: &[Token], i: usize, wide: bool) -> bool {
         return placed || !w.is_ascii() || !is_short(w) || before.is_some_and(|t| t.word().is_some());
     }
     // `25^\circ C`.
-    if matches!(w, "C" | "F")
-        && before.is_some_and(|t| matches!(t.cmd(), Some("circ" | "degree")) || closes_degree(tokens, i))
-    {
+    if (matches!(w, "C" | "F") && ends_in_degree(&tokens[..i])) || bearing(tokens, i).is_some() {
         return true;
     }
     let bare = |t: &Token| t.text || t.word().is_none_or(|w| is_unit_word(w) || is_letter_unit(w));
@@ -125,9 +123,11 @@ fn is_unit(tokens: &[Token], i: usize, wide: bool) -> bool {
     !known && (!w.is_ascii() || w.len() > 3 || (placed && matches!(class(w, false), Class::Says)))
 }
 
-/// `^{\circ}` before the token.
-fn closes_degree(tokens: &[Token], i: usize) -> bool {
-    i >= 2 && tokens[i - 1].is('}') && tokens[i - 2].cmd() == Some("circ")
+/// The word for a point of the compass behind degrees: the N of `40^\circ N` is no newton.
+fn bearing(tokens: &[Token], i: usize) -> Option<&'static str> {
+    let points = [("N", "north"), ("S", "south"), ("E", "east"), ("W", "west")];
+    let (_, word) = points.into_iter().find(|(letter, _)| tokens[i].word() == Some(letter))?;
+    ends_in_degree(&tokens[..i]).then_some(word)
 }
 
 /// Exponents, slashes, points and braces between and after units.
