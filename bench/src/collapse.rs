@@ -44,7 +44,7 @@ enum Kind {
     Rate,
     /// A seed model that was warmed up without views, which is surer than it is right.
     Narrow,
-    /// Images turned by up to half a circle, of which the model reads few.
+    /// Images turned by up to 45°, of which the model reads few.
     Hard,
     /// The recipe as it is.
     Healthy,
@@ -64,7 +64,7 @@ impl Kind {
     fn sets(self, out: &Path) -> anyhow::Result<Vec<String>> {
         let own: &[&str] = match self {
             Self::Rate => &["optim.learning_rate=8e-4", "objective.beta=0"],
-            Self::Hard => &["view.rotate=180", "rollout.temperature=1", "vote.band_low=0", "objective.beta=0"],
+            Self::Hard => &["view.rotate=45", "rollout.temperature=1", "vote.band_low=0", "objective.beta=0"],
             Self::Narrow => {
                 let model = format!("model.path={}", narrow(out)?.display());
                 return Ok(vec![model, "rollout.temperature=1".into(), "vote.band_low=0.4".into()]);

@@ -48,7 +48,7 @@ const SETS: [(&str, Change); 6] = [
     ("plain", Change::None),
     ("noisy", Change::Noisy(0.5)),
     ("turned", Change::Turned(25.0)),
-    ("hopeless", Change::Turned(180.0)),
+    ("hopeless", Change::Turned(45.0)),
     ("prior", Change::Blank),
     ("doubled", Change::Doubled),
 ];

@@ -13,7 +13,7 @@ pub struct ViewConfig {
     pub count: u32,
     /// Shift, as a share of the side.
     pub shift: f32,
-    /// Rotation around the centre, degrees, at most 45.
+    /// Rotation around the centre, degrees, at most 180.
     pub rotate_degrees: f32,
     /// Relative change of scale, below 0.9.
     pub scale: f32,
@@ -93,7 +93,7 @@ impl Affine {
         let (width, height) = (f64::from(width), f64::from(height));
         let shift = f64::from(config.shift.clamp(0.0, 1.0));
         let shift = [around(stream, 0, shift) * width, around(stream, 1, shift) * height];
-        let angle = around(stream, 2, f64::from(config.rotate_degrees.clamp(0.0, 45.0))).to_radians();
+        let angle = around(stream, 2, f64::from(config.rotate_degrees.clamp(0.0, 180.0))).to_radians();
         let scale = 1.0 + around(stream, 3, f64::from(config.scale.clamp(0.0, 0.9)));
         let (sin, cos) = sin_cos(angle);
         Self { centre: [(width - 1.0) / 2.0, (height - 1.0) / 2.0], shift, cos: cos / scale, sin: sin / scale }
@@ -105,7 +105,7 @@ impl Affine {
     }
 }
 
-/// Sine and cosine of |x| ≤ π/4 by their series (error < 1e-15): libm's last bit differs between systems, this does not.
+/// Sine and cosine of |x| ≤ π by their series (error < 1e-8): libm's last bit differs between systems, this does not.
 fn sin_cos(x: f64) -> (f64, f64) {
     let square = x * x;
     let series = |first: f64, start: u32| {
@@ -175,6 +175,16 @@ mod tests {
             let x = f64::from(i).to_radians();
             let (sin, cos) = sin_cos(x);
             assert!((sin - x.sin()).abs() < 1e-15 && (cos - x.cos()).abs() < 1e-15, "{i}");
+        }
+    }
+
+    #[test]
+    fn images_are_turned_as_far_as_the_configuration_allows() {
+        let config = ViewConfig { rotate_degrees: 180.0, ..still() };
+        for seed in 0..32 {
+            let stream = || Stream::named("view", &[seed]);
+            let (affine, angle) = (Affine::draw(&mut stream(), &config, 8, 8), around(&mut stream(), 2, 180.0));
+            assert!((affine.sin.atan2(affine.cos).to_degrees() - angle).abs() < 1e-6, "{angle}");
         }
     }
 
