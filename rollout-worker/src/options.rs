@@ -33,7 +33,7 @@ pub struct Options {
     #[arg(long, value_name = "DIR", requires = "engine_url")]
     pub engine_dir: Option<PathBuf>,
     /// Command that starts the server at --engine-url, e.g. 'vllm serve MODEL_DIR'; it ends with the worker, and is started again if it ends before.
-    /// {n} in it is the server's number from 0 on, {port} its port. One for all servers, or one for each.
+    /// In it {port} is the server's port, and n in such braces its number from 0 on. One for all servers, or one for each.
     #[arg(long, value_name = "COMMAND", requires = "engine_url")]
     pub engine_launch: Vec<String>,
     /// Only say whether this executable can compute on --device here: asked by the coordinator before a run begins.

@@ -35,7 +35,7 @@ pub struct RunOptions {
     /// Send weights to vLLM by NCCL in place of files, from this GPU, which none of the servers may use. Workers need --features nccl.
     #[arg(long, value_name = "cuda:N", global = true)]
     pub engine_nccl: Option<String>,
-    /// Command that starts each of these servers, e.g. 'CUDA_VISIBLE_DEVICES={n} vllm serve MODEL_DIR'; {n} is the server's number from 0 on, {port} its port.
+    /// Command that starts each of these servers, e.g. 'vllm serve MODEL_DIR'. In it {port} is the server's port, and n in such braces its number from 0 on, as for CUDA_VISIBLE_DEVICES.
     /// What the server needs besides is added.
     #[arg(long, value_name = "COMMAND", global = true)]
     pub engine_launch: Option<String>,
