@@ -70,6 +70,11 @@ fn near(what: &str, got: f64, want: f64, relative: f64, absolute: f64) {
     assert!((got - want).abs() <= relative * want.abs() + absolute, "{what}: {got}, Python has {want}");
 }
 
+/// Whether its numbers are TRL's, too: `bench/peers/check_trl_losses.py` holds them within 2e-5 of it.
+fn as_trl(case: &Value) -> bool {
+    case["name"] == "preferences" || case["name"] == "supervised"
+}
+
 /// Figures of each step, then what the two steps did to each tensor.
 fn compare(case: &Value, outcome: &Outcome, model: &Checkpoint) {
     let name = case["name"].as_str().unwrap();
@@ -81,7 +86,8 @@ fn compare(case: &Value, outcome: &Outcome, model: &Checkpoint) {
                 assert!(got.is_nan(), "{name}, step {step}: {figure} is {got}, but the step has none");
                 continue;
             }
-            near(&format!("{name}, step {step}, {figure}"), got, want.as_f64().unwrap(), 1e-3, 1e-5);
+            let (relative, absolute) = if figure == "loss" && as_trl(case) { (0.0, 8e-5) } else { (1e-3, 1e-5) };
+            near(&format!("{name}, step {step}, {figure}"), got, want.as_f64().unwrap(), relative, absolute);
         }
     }
     let (start, weights) = (model.load_weights().unwrap(), outcome.fake.inside().weights[&2].clone());
@@ -119,7 +125,9 @@ fn every_setting_does_what_another_implementation_says() {
             let items = items(&golden, step, supervised, u32::from(config.objective.distils()));
             (head(step, &items), items)
         });
-        let outcome = learn_model(MODEL, &config, batches.collect());
-        compare(case, &outcome, &model);
+        let devices = if as_trl(case) { &["cpu", "candle-cpu"][..] } else { &["cpu"] };
+        for device in devices {
+            compare(case, &learn_model(MODEL, device, &config, batches.clone().collect()), &model);
+        }
     }
 }

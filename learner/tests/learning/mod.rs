@@ -150,12 +150,17 @@ pub fn learn_on(
     learn_from("qwen2_5_vl", fake(config), device, config, run_dir, start, batches, ranks, threads)
 }
 
-/// One rank on the CPU with another fixture as the model, which needs no images.
-pub fn learn_model(model: &str, config: &RunConfig, batches: Vec<(v1::BatchHead, Vec<v1::BatchItem>)>) -> Outcome {
+/// One rank with another fixture as the model, which needs no images.
+pub fn learn_model(
+    model: &str,
+    device: &str,
+    config: &RunConfig,
+    batches: Vec<(v1::BatchHead, Vec<v1::BatchItem>)>,
+) -> Outcome {
     let side_files = Checkpoint::open(&fixture(model)).unwrap().side_files().clone();
     let (dir, fake) = (tempfile::tempdir().unwrap(), Fake::new(config.clone(), &side_files));
     let (start, ranks): (_, Vec<Box<dyn Collective + Send>>) = (v1::LearnerStart::default(), vec![Box::new(OneRank)]);
-    learn_from(model, fake, "cpu", config, dir.path(), start, batches, ranks, 1)
+    learn_from(model, fake, device, config, dir.path(), start, batches, ranks, 1)
 }
 
 /// One step from which groups that are sent back are replaced by `again`, in slot order.
