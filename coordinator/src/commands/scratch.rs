@@ -240,6 +240,12 @@ pub(super) fn finish(command: &mut Command) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// What a part has written.
+pub(super) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
+    let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    serde_json::from_slice(&text).with_context(|| path.display().to_string())
+}
+
 /// This program again, for commands that consist of several runs.
 pub(super) struct Again {
     pub workers: u32,

@@ -11,6 +11,7 @@ use std::collections::{HashMap, HashSet};
 pub enum Mode {
     /// A new question, asked in sight of image, question and, where there is one, answer.
     #[default]
+    #[value(alias = "in_context")]
     InContext,
     /// A question about the image alone.
     Direct,

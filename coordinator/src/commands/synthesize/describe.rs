@@ -2,7 +2,7 @@
 
 use super::ask::about;
 use super::sampled::Asking;
-use super::{Made, Material};
+use super::{Made, Material, Summary};
 use crate::show::say;
 use anyhow::ensure;
 use quorum_core::words::count;
@@ -15,7 +15,7 @@ const ASK: &str = "Describe the image step by step: what it is, what it shows, a
 /// Longest description, tokens: the question has to find room behind it.
 const LONGEST: u32 = 512;
 
-pub(super) fn make(material: &Material<'_>) -> anyhow::Result<Vec<Made>> {
+pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
     let Material { asker, from, options } = material;
     let prompts: Vec<Record> = from.iter().map(|r| about(r, options.ask.as_deref().unwrap_or(ASK))).collect();
     say(&format!("describing the images of {} …", count(from.len() as u64, "record")));
@@ -37,7 +37,9 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<Vec<Made>> {
         let source = json!({"id": record.id, "source_row": record.row, "mode": options.mode.name()});
         Some(Made { record: Record { question, response: None, ..(*record).clone() }, source })
     };
-    Ok(from.iter().zip(0..).filter_map(made).collect())
+    let valid = texts.len();
+    let summary = Summary { written: from.len(), valid, new: valid, answerable: valid, ..Summary::default() };
+    Ok((from.iter().zip(0..).filter_map(made).collect(), summary))
 }
 
 /// The question behind its images and their description.

@@ -6,6 +6,7 @@ mod describe;
 mod pairs;
 mod questions;
 mod sampled;
+pub(super) mod summary;
 
 use super::options::RunOptions;
 use crate::hub::{self, Part};
@@ -19,7 +20,9 @@ use quorum_data::Record;
 use quorum_data::writer::write_parquet;
 use sampled::Asker;
 use serde_json::Value;
+use std::cell::Cell;
 use std::path::PathBuf;
+use summary::Summary;
 
 #[derive(Debug, Clone, Args)]
 pub struct SynthesizeOptions {
@@ -47,6 +50,9 @@ pub struct SynthesizeOptions {
     /// What the model is asked in place of our own words; for new questions, {question} and {answer} are filled in.
     #[arg(long, value_name = "TEXT")]
     pub ask: Option<String>,
+    /// What it is asked of each pair in place of our own words, to be answered by yes or no; {question} and {answer} are filled in.
+    #[arg(long, value_name = "TEXT")]
+    pub check: Option<String>,
     /// Temperature at which it writes; without it 1, for descriptions 0.2.
     #[arg(long, value_name = "T")]
     pub temperature: Option<f32>,
@@ -99,27 +105,34 @@ pub(super) fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyho
     work.push(".work");
     let work = PathBuf::from(work);
     std::fs::create_dir_all(&work).with_context(|| format!("cannot make {}", work.display()))?;
-    let asker = Asker { options: run, config: &config, work: work.clone() };
+    let asker = Asker { options: run, config: &config, work: work.clone(), seconds: Cell::default() };
     let material = Material { asker, from, options };
-    let made = match options.mode {
+    let (made, summary) = match options.mode {
         Mode::InContext | Mode::Direct => questions::make(&material)?,
         Mode::Pairs => pairs::make(&material)?,
         Mode::Describe => describe::make(&material)?,
     };
     let (kept, to) = (count(made.len() as u64, "question"), options.to.display());
-    publish(options, made)?;
+    let summary = Summary { kept: made.len(), seconds: material.asker.seconds.get(), ..summary };
+    let Summary { written, valid, new, answerable, .. } = summary;
+    say(&format!("{written} written, {valid} valid, {new} new, {answerable} answerable"));
+    publish(options, made, &summary)?;
     // What was sampled is no longer needed.
     std::fs::remove_dir_all(&work).with_context(|| work.display().to_string())?;
     say(&format!("{kept} in {to}; learn from them with --data {to}{}", options.mode.learned()));
     Ok(())
 }
 
-/// The data set, and a line for each question beside it.
-fn publish(options: &SynthesizeOptions, made: Vec<Made>) -> anyhow::Result<()> {
+/// The data set, and beside it its summary and a line for each question.
+fn publish(options: &SynthesizeOptions, made: Vec<Made>, summary: &Summary) -> anyhow::Result<()> {
     let (records, lines): (Vec<Record>, Vec<String>) =
         made.into_iter().map(|made| (made.record, format!("{}\n", made.source))).unzip();
-    let beside = options.to.with_extension("sources.jsonl");
-    std::fs::write(&beside, lines.concat()).with_context(|| format!("cannot write {}", beside.display()))?;
+    for (beside, text) in [
+        (options.to.with_extension("sources.jsonl"), lines.concat()),
+        (Summary::beside(&options.to), serde_json::to_string_pretty(summary)? + "\n"),
+    ] {
+        std::fs::write(&beside, text).with_context(|| format!("cannot write {}", beside.display()))?;
+    }
     // Last, and under another name until it is whole: the file says that all is done.
     let draft = options.to.with_extension("part");
     write_parquet(&draft, &records)?;

@@ -2,8 +2,8 @@
 //! is sure of are kept. The words are ours.
 
 use super::ask::{self, about, identity};
-use super::sampled::{Asking, Sampled};
-use super::{Made, Material};
+use super::sampled::{Asking, Said, Sampled, counted};
+use super::{Made, Material, Summary};
 use crate::show::say;
 use anyhow::ensure;
 use quorum_core::words::count;
@@ -14,6 +14,9 @@ use std::collections::{HashMap, HashSet};
 const ASK: &str = "Write a question about the image that can be answered by looking at it, and its answer: a number, a word or a few words. Write two lines and nothing else:
 Question: …
 Answer: …";
+
+const CHECK: &str =
+    "{question}\nA student answers: {answer}\nIs that right? Look at the image, and say yes or no and nothing else.";
 
 /// Longest answer, characters.
 const LONGEST: usize = 200;
@@ -26,7 +29,7 @@ struct Pair {
     answer: String,
 }
 
-pub(super) fn make(material: &Material<'_>) -> anyhow::Result<Vec<Made>> {
+pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
     let Material { asker, from, options } = material;
     let prompts: Vec<Record> = from.iter().map(|r| about(r, options.ask.as_deref().unwrap_or(ASK))).collect();
     let each = options.each.unwrap_or(16);
@@ -41,6 +44,7 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<Vec<Made>> {
         asker.work.display()
     );
     say(&format!("{} can be read", count(pairs.len() as u64, "pair")));
+    let summary = Summary { new: pairs.len(), ..counted(&written, |said| whole(said).is_some()) };
     let sure = if options.votes == 0 { None } else { Some(sureness(material, &pairs)?) };
     let keep = |(pair, row): (Pair, u64)| {
         let sure = sure.as_ref().map(|sure| sure.get(&row).copied().unwrap_or(0.0));
@@ -62,22 +66,21 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<Vec<Made>> {
         "the model is sure of none of its answers: look at {}/check (coordinator view), or lower --sure",
         asker.work.display()
     );
-    Ok(kept)
+    let answerable = kept.len();
+    Ok((kept, Summary { answerable, ..summary }))
 }
 
 /// How sure the model is that the answer of each pair is right.
 fn sureness(material: &Material<'_>, pairs: &[Pair]) -> anyhow::Result<HashMap<u64, f64>> {
     let Material { asker, from, options } = material;
     let doubt = |p: &Pair| {
-        let text = format!(
-            "{}\nA student answers: {}\nIs that right? Look at the image, and say yes or no and nothing else.",
-            p.question, p.answer
-        );
+        let words = options.check.as_deref().unwrap_or(CHECK);
+        let text = words.replace("{question}", &p.question).replace("{answer}", &p.answer);
         from.get(p.from).map(|r| about(r, &text))
     };
     let doubts: Vec<Record> = pairs.iter().filter_map(doubt).collect();
-    // At temperature 1 the log-probs are the model's own.
-    let asking = Asking::writing(options.votes.max(2), 1.0);
+    // At temperature 1 the log-probs are the model's own. Only the first word is read.
+    let asking = Asking { longest: Some(8), ..Asking::writing(options.votes.max(2), 1.0) };
     Ok(asker.ask("check", &doubts, &asking)?.iter().map(|s| (s.row, yes(s))).collect())
 }
 
@@ -89,13 +92,18 @@ fn read_all(records: &[&Record], said: &[Sampled]) -> Vec<Pair> {
         let Some((from, record)) = usize::try_from(sampled.row).ok().and_then(|at| Some((at, records.get(at)?))) else {
             continue;
         };
-        for (question, answer) in sampled.said.iter().filter_map(|s| read(&s.text)) {
+        for (question, answer) in sampled.said.iter().filter_map(whole) {
             if known.insert(identity(record, &question)) {
                 pairs.push(Pair { from, question, answer });
             }
         }
     }
     pairs
+}
+
+/// The pair in a response that came to its end: half an answer must not be learned.
+fn whole(said: &Said) -> Option<(String, String)> {
+    read(&said.text).filter(|_| !said.cut)
 }
 
 /// A question, and what stands behind "Answer:" after it.
@@ -121,7 +129,6 @@ fn yes(sampled: &Sampled) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sampled::Said;
     use super::*;
     use quorum_core::vote::{VoteRule, vote};
     use quorum_data::record::ImageBytes;
@@ -138,6 +145,7 @@ mod tests {
         {
             assert_eq!(pair(wrong), None, "{wrong}");
         }
+        assert_eq!(whole(&Said { text: "How many cats?\nAnswer: 1".into(), sure: 1.0, cut: true }), None);
         let said = |row, said: &[(&str, f64)]| Sampled {
             row,
             said: said.iter().map(|(text, sure)| Said { text: (*text).into(), sure: *sure, cut: false }).collect(),

@@ -1,8 +1,8 @@
 //! New questions: the model writes them, answers each several times, and those on whose answer it agrees with itself are kept.
 
 use super::ask::{self, Written};
-use super::sampled::{Asking, Sampled};
-use super::{Band, Made, Material};
+use super::sampled::{Asking, Sampled, counted};
+use super::{Band, Made, Material, Summary};
 use crate::show::say;
 use anyhow::ensure;
 use quorum_core::RunConfig;
@@ -10,9 +10,12 @@ use quorum_core::vote::VoteRecord;
 use quorum_core::words::count;
 use quorum_data::Record;
 use serde_json::json;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
-pub(super) fn make(material: &Material<'_>) -> anyhow::Result<Vec<Made>> {
+/// Agreement, and the answer that it is on.
+type Majority = (f32, String);
+
+pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
     let Material { asker, from, options } = material;
     let work = asker.work.display();
     let prompts: Vec<Record> = from.iter().map(|r| ask::prompt(r, options.mode, options.ask.as_deref())).collect();
@@ -21,15 +24,14 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<Vec<Made>> {
     say(&format!("asking for {questions} about each of {records} …"));
     let asking = Asking::writing(each, options.temperature.unwrap_or(1.0));
     let written = asker.ask("ask", &prompts, &asking)?;
-    let texts = written.iter().map(|s| s.said.len()).sum::<usize>();
     let new = ask::new_questions(from, &written);
-    let (responses, questions) = (count(texts as u64, "response"), count(new.len() as u64, "question"));
-    say(&format!("{responses}: {questions} can be read and are new"));
+    let summary = counted(&written, |said| ask::read(&said.text).is_some());
+    let summary = Summary { new: new.len(), answerable: new.len(), ..summary };
     ensure!(
         !new.is_empty(),
         "the model wrote no new question: look at {work}/ask (coordinator view), and try --ask or --mode"
     );
-    let made = |question: Written, vote: Option<(f32, String)>| Made {
+    let made = |question: Written, vote: Option<Majority>| Made {
         source: json!({
             "id": question.id(), "source_row": question.row, "mode": options.mode.name(),
             "agreement": vote.as_ref().map(|v| v.0), "majority": vote.as_ref().map(|v| &v.1),
@@ -37,10 +39,14 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<Vec<Made>> {
         record: question.record(),
     };
     if options.votes == 0 {
-        return Ok(new.into_iter().map(|question| made(question, None)).collect());
+        return Ok((new.into_iter().map(|question| made(question, None)).collect(), summary));
     }
     let questions: Vec<Record> = new.iter().map(Written::record).collect();
-    say(&format!("answering each {} …", count(options.votes.into(), "time")));
+    say(&format!(
+        "answering {}, each {} …",
+        count(new.len() as u64, "new question"),
+        count(options.votes.into(), "time")
+    ));
     let answering = Asking {
         samples: options.votes.max(2),
         temperature: asker.config.rollout.temperature,
@@ -48,12 +54,13 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<Vec<Made>> {
         answers: true,
         longest: None,
     };
-    let kept = clear(new, &asker.ask("answer", &questions, &answering)?, options.band);
+    let (kept, answerable) = clear(new, &asker.ask("answer", &questions, &answering)?, options.band);
     ensure!(
         !kept.is_empty(),
         "the model agrees with itself on none of the new questions within --band: look at {work}/answer (coordinator view)"
     );
-    Ok(kept.into_iter().map(|(question, vote)| made(question, Some(vote))).collect())
+    let kept = kept.into_iter().map(|(question, vote)| made(question, Some(vote)));
+    Ok((kept.collect(), Summary { answerable, ..summary }))
 }
 
 /// What new questions end with. Where those of the data say themselves how to answer, new ones do not.
@@ -67,17 +74,21 @@ fn suffix(config: &RunConfig) -> &str {
     if config.data.suffix.is_empty() && !told { "method" } else { &config.data.suffix }
 }
 
-/// Those with an answer that enough responses share, and not nearly all; with agreement and answer.
-fn clear(new: Vec<Written>, answered: &[Sampled], Band(low, high): Band) -> Vec<(Written, (f32, String))> {
+/// Those with an answer that enough responses share, and not nearly all; with agreement and answer. Two from one record with the same answer are taken for one
+/// question in other words. The number counts both.
+fn clear(new: Vec<Written>, answered: &[Sampled], Band(low, high): Band) -> (Vec<(Written, Majority)>, usize) {
     let votes: HashMap<u64, &VoteRecord> = answered.iter().map(|s| (s.row, &s.vote)).collect();
-    let mut kept = Vec::new();
+    let (mut kept, mut answerable, mut answers) = (Vec::new(), 0, HashSet::new());
     for (question, row) in new.into_iter().zip(0..) {
         let clear = votes.get(&row).filter(|v| (low..=high).contains(&v.agreement));
         if let Some((vote, first)) = clear.and_then(|v| Some((v, v.clusters.first()?))) {
-            kept.push((question, (vote.agreement, first.example.clone())));
+            answerable += 1;
+            if answers.insert((question.row, &first.key)) {
+                kept.push((question, (vote.agreement, first.example.clone())));
+            }
         }
     }
-    kept
+    (kept, answerable)
 }
 
 #[cfg(test)]
@@ -92,9 +103,17 @@ mod tests {
             let answers: Vec<_> = answers.iter().map(|a| Some((*a).to_owned())).collect();
             Sampled { row, said: Vec::new(), vote: vote(&answers, &VoteRule::default()) }
         };
-        let answered = [said(2, &["1", "1", "1", "1"]), said(1, &["1", "1", "1", "2"]), said(0, &["1", "2", "3", "4"])];
-        let kept = clear(["a?", "b?", "c?", "d?"].map(written).into(), &answered, Band(0.5, 0.95));
+        let answered = [
+            said(2, &["1", "1", "1", "1"]),
+            said(1, &["1", "1", "1", "2"]),
+            said(0, &["1", "2", "3", "4"]),
+            said(4, &["1.0", "1.0", "1.0", "2"]),
+            said(5, &["2", "2", "2", "1"]),
+        ];
+        let (kept, answerable) =
+            clear(["a?", "b?", "c?", "d?", "e?", "f?"].map(written).into(), &answered, Band(0.5, 0.95));
         let kept: Vec<_> = kept.iter().map(|(w, vote)| (w.question.as_str(), vote.clone())).collect();
-        assert_eq!(kept, [("b?", (0.75, "1".to_owned()))]);
+        assert_eq!(kept, [("b?", (0.75, "1".to_owned())), ("f?", (0.75, "2".to_owned()))]);
+        assert_eq!(answerable, 3);
     }
 }

@@ -1,7 +1,8 @@
 //! What the model says to prompts, sampled in runs of their own that learn nothing, and read from their ledgers.
 
+use super::Summary;
 use crate::commands::options::RunOptions;
-use crate::commands::scratch::{Again, checked, without_learning, written};
+use crate::commands::scratch::{Again, checked, read_json, without_learning, written};
 use crate::ledger::Browser;
 use crate::rundir::{LEDGER, REPORT};
 use anyhow::{Context, ensure};
@@ -12,6 +13,7 @@ use quorum_core::vote::VoteRecord;
 use quorum_data::Record;
 use quorum_data::writer::write_parquet;
 use quorum_proto::v1;
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
 /// Prompts of a step: what is sampled before anything is written down for good.
@@ -36,12 +38,20 @@ pub(super) struct Said {
     pub cut: bool,
 }
 
+/// How many responses there are, and how many of them are `valid`.
+pub(super) fn counted(sampled: &[Sampled], valid: impl Fn(&Said) -> bool) -> Summary {
+    let all = || sampled.iter().flat_map(|s| &s.said);
+    Summary { written: all().count(), valid: all().filter(|said| valid(said)).count(), ..Summary::default() }
+}
+
 /// Who is asked, and where that is written down.
 pub(super) struct Asker<'a> {
     pub options: &'a RunOptions,
     pub config: &'a RunConfig,
     /// Holds a run for each round of questions until all is done.
     pub work: PathBuf,
+    /// What those runs took.
+    pub seconds: Cell<f64>,
 }
 
 /// How prompts are answered.
@@ -84,6 +94,8 @@ impl Asker<'_> {
         }
         let again = Again::of(self.options, self.options.workers.max(1));
         again.run(dir, &[format!("--config={}", file.display())])?;
+        let report: serde_json::Value = read_json(&dir.join(REPORT))?;
+        self.seconds.update(|before| before + report["seconds"].as_f64().unwrap_or(0.0));
         read(dir)
     }
 }

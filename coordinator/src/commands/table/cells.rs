@@ -1,39 +1,94 @@
 //! What a cell comes to: figures over questions and seeds, against the start model, and what it cost.
 
 use crate::commands::eval::figures::{Answered, FIGURES, Mean, mean_of};
+use crate::commands::scratch::read_json;
+use crate::commands::synthesize::summary::Summary;
 use crate::rundir::REPORT;
 use anyhow::{Context, ensure};
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
+/// A cell with all its stages and evaluations.
+#[derive(Debug, Default)]
+pub(super) struct Finished {
+    pub runs: Vec<Cost>,
+    pub made: Vec<Summary>,
+    /// One a set of questions.
+    pub answers: Vec<Vec<Answered>>,
+}
+
 /// A method on training data.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Row {
     pub method: String,
     pub train: String,
-    /// One a test set.
+    /// One a column of the table.
     pub cells: Vec<Figures>,
+    /// Cells that are finished.
+    pub runs: usize,
+    /// Mean of these.
     pub cost: Cost,
+    pub made: Vec<Summary>,
 }
 
-/// Of all seeds together.
+/// What rows are compared with, and in which columns: the test sets, their mean if there are several, the validation data.
+pub(super) struct Columns {
+    /// The start model's answers to the test sets, and then to the validation data.
+    pub start: Vec<Option<Vec<Answered>>>,
+    pub tests: usize,
+}
+
+impl Columns {
+    /// Puts a mean in its place among one entry a set of questions.
+    pub fn with_mean<T>(&self, mut each: Vec<T>, mean: impl Fn(&[T]) -> T) -> Vec<T> {
+        if let Some(mean) = each.get(..self.tests).filter(|tests| tests.len() > 1).map(mean) {
+            each.insert(self.tests, mean);
+        }
+        each
+    }
+
+    pub fn start_model(&self) -> anyhow::Result<Vec<Figures>> {
+        let each = self.start.iter().map(|answers| Figures::of(answers, None));
+        Ok(self.with_mean(each.collect::<anyhow::Result<_>>()?, Figures::mean))
+    }
+
+    pub fn row(&self, method: &str, train: &str, cells: &[&Finished]) -> anyhow::Result<Row> {
+        let answers = |at: usize| cells.iter().filter_map(move |cell| cell.answers.get(at));
+        let each = self.start.iter().enumerate().map(|(at, start)| Figures::of(answers(at), start.as_deref()));
+        let made: Vec<Summary> = cells.iter().flat_map(|cell| &cell.made).copied().collect();
+        let making = made.iter().map(|made| Cost { seconds: made.seconds, ..Cost::default() });
+        let costs: Vec<Cost> = cells.iter().flat_map(|cell| &cell.runs).copied().chain(making).collect();
+        let mean =
+            |of: fn(&Cost) -> f64| costs.iter().fold(0.0, |sum, cost| sum + of(cost)) / cells.len().max(1) as f64;
+        Ok(Row {
+            method: method.into(),
+            train: train.into(),
+            cells: self.with_mean(each.collect::<anyhow::Result<_>>()?, Figures::mean),
+            runs: cells.len(),
+            cost: Cost { samples: mean(|c| c.samples), tokens: mean(|c| c.tokens), seconds: mean(|c| c.seconds) },
+            made,
+        })
+    }
+}
+
+/// Responses and their tokens are those of training steps; what teachers, judges and synthesis sample is in the seconds alone.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct Cost {
-    pub runs: u32,
     pub samples: f64,
+    pub tokens: f64,
     pub seconds: f64,
 }
 
 impl Cost {
-    pub fn add(&mut self, dir: &Path) -> anyhow::Result<()> {
-        let path = dir.join(REPORT);
-        let text = std::fs::read(&path).with_context(|| path.display().to_string())?;
-        let report: Value = serde_json::from_slice(&text).with_context(|| path.display().to_string())?;
-        self.runs += 1;
-        self.samples += report["samples"].as_f64().unwrap_or(0.0);
-        self.seconds += report["seconds"].as_f64().unwrap_or(0.0);
-        Ok(())
+    /// Of the finished run in `dir`.
+    pub fn of(dir: &Path) -> anyhow::Result<Self> {
+        let (report, path): (Value, _) = (read_json(&dir.join(REPORT))?, dir.join("metrics.jsonl"));
+        let steps = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let tokens =
+            steps.lines().filter_map(|step| serde_json::from_str::<Value>(step).ok()?["tokens"].as_f64()).sum();
+        let [samples, seconds] = ["samples", "seconds"].map(|key| report[key].as_f64().unwrap_or(0.0));
+        Ok(Self { samples, tokens, seconds })
     }
 }
 
@@ -52,6 +107,25 @@ pub(super) struct Figures {
 }
 
 impl Figures {
+    /// Of test sets that count alike, whatever their sizes. They are taken to be independent, so the squares of their intervals add up.
+    fn mean(tests: &[Self]) -> Self {
+        let n = tests.len() as f64;
+        let over = |of: fn(&Self) -> &BTreeMap<&'static str, Mean>| {
+            let one = |name: &'static str| {
+                let all: Vec<&Mean> = tests.iter().map(|test| of(test).get(name)).collect::<Option<_>>()?;
+                let mean = all.iter().map(|m| m.mean).sum::<f64>() / n;
+                let [below, above] =
+                    [0, 1].map(|end| all.iter().map(|m| (m.interval[end] - m.mean).powi(2)).sum::<f64>().sqrt() / n);
+                Some((name, Mean { mean, interval: [mean - below, mean + above] }))
+            };
+            FIGURES.iter().filter_map(|(name, _)| one(name)).collect()
+        };
+        let seeds = tests.iter().map(|test| test.seeds).min().unwrap_or(0);
+        let each = (0..seeds).filter_map(|i| tests.iter().map(|test| Some(test.each.get(i)? / n)).sum::<Option<f64>>());
+        let questions = tests.iter().map(|test| test.questions).sum();
+        Self { seeds, questions, after: over(|t| &t.after), change: over(|t| &t.change), each: each.collect() }
+    }
+
     /// Of one evaluation a seed. Intervals are over questions: each counts with its mean over seeds.
     pub fn of<'a>(
         seeds: impl IntoIterator<Item = &'a Vec<Answered>>,
@@ -62,7 +136,7 @@ impl Figures {
         let same = |other: &[Answered]| other.iter().map(|a| a.row).eq(first.iter().map(|a| a.row));
         ensure!(
             seeds.iter().all(|seed| same(seed)) && base.is_none_or(same),
-            "evaluations of one test set asked different questions: the data changed; remove the *-on-*.jsonl and start-*.jsonl in `out`, with their .args"
+            "evaluations of one test set asked different questions: the data changed; remove the *-on-*.jsonl and start-*.jsonl in `out`"
         );
         let before: HashMap<u64, &Answered> = base.unwrap_or_default().iter().map(|a| (a.row, a)).collect();
         let over_seeds = |of: fn(&Answered) -> f64| {
@@ -86,5 +160,22 @@ impl Figures {
             change: if compared { figures(&|of| less(over_seeds(of), of)) } else { BTreeMap::new() },
             each: if compared { seeds.iter().map(each).collect() } else { Vec::new() },
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn test_sets_count_alike_and_their_errors_add_in_squares() {
+        let test = |mean, half: f64, questions| {
+            let change = BTreeMap::from([("greedy", Mean { mean, interval: [mean - half, mean + 2.0 * half] })]);
+            Figures { seeds: 1, questions, change, each: vec![mean], ..Figures::default() }
+        };
+        let both = Figures::mean(&[test(10.0, 3.0, 100), test(20.0, 4.0, 900)]);
+        assert_eq!(both.change["greedy"], Mean { mean: 15.0, interval: [12.5, 20.0] });
+        assert_eq!((both.questions, both.each), (1000, vec![15.0]));
+        assert!(Figures::mean(&[test(10.0, 3.0, 100), Figures::default()]).change.is_empty());
     }
 }

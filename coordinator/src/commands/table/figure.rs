@@ -1,57 +1,51 @@
 //! The greedy changes of a table as a picture: a bar a method and training data with its interval, a panel a test set.
 
 use super::cells::Row;
-use std::fmt::Write as _;
+use crate::commands::eval::figures::Mean;
 
-const WIDTH: f64 = 720.0;
-const NAMES: f64 = 200.0;
-const BAR: f64 = 22.0;
-const HEAD: f64 = 34.0;
+const NAMES: f64 = 150.0;
+const PANEL: f64 = 160.0;
+/// Of a panel's width, for the number behind a bar.
+const NUMBER: f64 = 52.0;
+const LINE: f64 = 18.0;
 
-/// An SVG file.
+/// An SVG file. All panels have one scale.
 pub(super) fn svg(tests: &[&str], rows: &[Row]) -> String {
-    let ends = rows.iter().flat_map(|row| &row.cells).filter_map(|cell| Some(cell.change.get("greedy")?.interval));
-    let (low, high) = ends.fold((0.0f64, 0.01f64), |(low, high), [a, b]| (low.min(a), high.max(b)));
-    let x = |share: f64| NAMES + (share - low) / (high - low) * (WIDTH - NAMES - 70.0);
-    let panel = HEAD + BAR * rows.len() as f64 + 14.0;
-    let height = panel * tests.len() as f64;
-    // Writing to a String cannot fail.
-    let mut out = String::new();
-    let _ = writeln!(
-        out,
-        r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height:.0}" font-family="sans-serif" font-size="12" fill="#222"><rect width="100%" height="100%" fill="#fff"/>"##
-    );
-    for (at, test) in tests.iter().enumerate() {
-        let top = panel * at as f64;
-        let _ = writeln!(
-            out,
-            r#"<text x="8" y="{:.0}" font-weight="bold">{test}: greedy, points against the start model</text>"#,
-            top + 20.0
-        );
-        for (i, row) in rows.iter().enumerate() {
-            let y = top + HEAD + BAR * i as f64;
-            let name =
-                if row.train.is_empty() { row.method.clone() } else { format!("{} · {}", row.method, row.train) };
-            let _ =
-                writeln!(out, r#"<text x="{:.0}" y="{:.0}" text-anchor="end">{name}</text>"#, NAMES - 8.0, y + 14.0);
-            let Some(change) = row.cells.get(at).and_then(|cell| cell.change.get("greedy")) else { continue };
-            let (from, to) = (x(change.mean.min(0.0)), x(change.mean.max(0.0)));
-            let colour = if change.mean < 0.0 { "#c2603f" } else { "#3f7fc2" };
-            let _ = writeln!(
-                out,
-                r##"<rect x="{from:.1}" y="{:.1}" width="{:.1}" height="12" fill="{colour}"/><path d="M{:.1} {:.1}H{:.1}" stroke="#222"/><text x="{:.1}" y="{:.0}">{:+.1}</text>"##,
-                y + 4.0,
-                to - from,
-                x(change.interval[0]),
-                y + 10.0,
-                x(change.interval[1]),
-                x(change.interval[1].max(0.0)) + 6.0,
-                y + 14.0,
-                100.0 * change.mean
-            );
+    let change = |row: &Row, at: usize| row.cells.get(at)?.change.get("greedy").copied();
+    let all = rows.iter().flat_map(|row| (0..tests.len()).filter_map(|at| change(row, at)));
+    let (low, high) = all.fold((0.0f64, 0.01f64), |(low, high), m| (low.min(m.interval[0]), high.max(m.interval[1])));
+    let x = |at: usize, share: f64| NAMES + PANEL * at as f64 + (share - low) / (high - low) * (PANEL - NUMBER);
+    let mut y = LINE;
+    let mut out = text(8.0, y, "", "Greedy accuracy: points against the start model, with 95 % intervals");
+    for block in rows.chunk_by(|a, b| a.train == b.train) {
+        y += 1.8 * LINE;
+        out += &text(8.0, y, r#" font-weight="bold""#, &format!("trained on {}", block[0].train));
+        for (at, test) in tests.iter().enumerate() {
+            let (zero, length) = (x(at, 0.0), LINE * block.len() as f64);
+            out += &text(zero, y, r#" font-weight="bold""#, test);
+            out += &format!(r##"<path d="M{zero:.1} {:.1}v{length}" stroke="#888"/>"##, y + 5.0);
         }
-        let (zero, end) = (x(0.0), top + HEAD + BAR * rows.len() as f64);
-        let _ = writeln!(out, r##"<path d="M{zero:.1} {:.1}V{end:.1}" stroke="#888"/>"##, top + HEAD);
+        for row in block {
+            y += LINE;
+            out += &text(16.0, y, "", &row.method);
+            out.extend((0..tests.len()).filter_map(|at| Some(bar(change(row, at)?, |share| x(at, share), y))));
+        }
     }
-    out + "</svg>\n"
+    let (width, height) = (NAMES + PANEL * tests.len().max(2) as f64, y + LINE);
+    format!(
+        r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height:.0}" font-family="sans-serif" font-size="12" fill="#222"><rect width="100%" height="100%" fill="#fff"/>{out}</svg>"##
+    ) + "\n"
+}
+
+fn text(x: f64, y: f64, style: &str, words: &str) -> String {
+    format!("<text x=\"{x:.1}\" y=\"{y:.1}\"{style}>{words}</text>\n")
+}
+
+/// On the line of text at `y`.
+fn bar(Mean { mean, interval: [low, high] }: Mean, x: impl Fn(f64) -> f64, y: f64) -> String {
+    let stroke = |from: f64, to: f64, colour: &str, width: u8| {
+        format!(r#"<path d="M{:.1} {:.1}H{:.1}" stroke="{colour}" stroke-width="{width}"/>"#, x(from), y - 4.0, x(to))
+    };
+    let number = text(x(high.max(0.0)) + 5.0, y, "", &format!("{:+.1}", 100.0 * mean));
+    stroke(0.0, mean, if mean < 0.0 { "#dd8f74" } else { "#74a7dd" }, 11) + &stroke(low, high, "#222", 1) + &number
 }

@@ -3,95 +3,121 @@
 
 mod cells;
 mod figure;
+mod inputs;
+mod plan;
 mod program;
 mod text;
+mod tuning;
 mod wanted;
 
-use super::eval::figures::Answered;
 use super::options::RunOptions;
 use super::scratch::Again;
 use crate::show::say;
-use anyhow::{Context, bail, ensure};
-use cells::{Cost, Figures, Row};
+use anyhow::{Context, anyhow, bail, ensure};
+use cells::{Columns, Finished, Row};
 use clap::Args;
-use program::{Cell, Program};
+use inputs::Inputs;
+use plan::Cell;
+use program::Program;
+use quorum_core::parallel::parallel;
 use quorum_core::words::count;
 use std::path::PathBuf;
-use wanted::Wanted;
+use tuning::Scores;
+use wanted::{Data, Wanted};
 
 #[derive(Debug, Clone, Args)]
 pub struct TableOptions {
-    /// What to compare: docs/recipes.md has an example.
+    /// What to compare (or name it by --config): docs/recipes.md has an example.
     #[arg(value_name = "TABLE.toml")]
-    pub file: PathBuf,
+    pub file: Option<PathBuf>,
     /// Write the table of what is finished, and run nothing.
     #[arg(long)]
     pub only_read: bool,
 }
 
 pub(super) fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
-    let paths = [&run.model, &run.data, &run.test, &run.config];
+    let file = options.file.as_ref().xor(run.config.as_ref()).context("name one file: coordinator table TABLE.toml")?;
+    let paths = [&run.model, &run.data, &run.test];
     let said = run.preset.is_some() || run.recipe.is_some() || !run.set.is_empty() || paths.iter().any(|p| p.is_some());
-    ensure!(!said, "settings of a table stand in {}: model, config, set", options.file.display());
-    let wanted = Wanted::read(&options.file)?;
-    let workers = if run.workers > 0 { run.workers } else { wanted.workers };
-    let again = Again::of(run, workers);
-    let program = Program { wanted: &wanted, again, only_read: options.only_read };
-    let rows = wanted.train.iter().flat_map(|train| wanted.method.iter().map(move |method| (method, train)));
-    let of = |(method, train)| (1..=wanted.seeds).map(move |seed| Cell { method, train, seed });
-    let wrong: Vec<String> =
-        rows.clone().flat_map(of).filter_map(|cell| Some(format!("{:#}", program.check(cell).err()?))).collect();
+    ensure!(!said, "settings of a table stand in {}: model, config, set", file.display());
+    let wanted = Wanted::read(file)?;
+    let again = Again::of(run, if run.workers > 0 { run.workers } else { wanted.workers });
+    let trials = tuning::trials(&wanted);
+    let wrong = |cell: &Cell<'_>| Some(format!("{}: {:#}", cell.name(), cell.check(&wanted).err()?));
+    let wrong: Vec<String> = cells(&wanted, 1, |_| Some(0)).iter().chain(&trials).filter_map(wrong).collect();
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
+    let program = Program { wanted: &wanted, inputs: Inputs::of(&wanted)?, again, only_read: options.only_read };
     std::fs::create_dir_all(&wanted.out).with_context(|| format!("cannot make {}", wanted.out.display()))?;
 
-    let (cells, mut at, mut failed) = (rows.clone().flat_map(of).count(), 0, Vec::new());
-    let mut start = Vec::new();
-    for test in &wanted.test {
-        say(&format!("the start model on {}", test.name));
-        start.push(program.start_model(test)?);
-    }
-    let mut table = Vec::new();
-    for (method, train) in rows {
-        let (mut cost, mut answers) = (Cost::default(), vec![Vec::new(); wanted.test.len()]);
-        for cell in of((method, train)) {
-            at += 1;
-            say(&format!("{at} of {cells}: {}", cell.name()));
-            let mut done = || -> anyhow::Result<()> {
-                if !program.trained(cell)? {
-                    return Ok(());
-                }
-                let evaluated = wanted.test.iter().map(|test| program.evaluated(cell, test));
-                let evaluated: Vec<_> = evaluated.collect::<anyhow::Result<_>>()?;
-                cost.add(&program.dir(cell))?;
-                answers.iter_mut().zip(evaluated).for_each(|(all, one)| all.extend(one));
-                Ok(())
-            };
-            // The others are worth having all the same.
-            if let Err(error) = done() {
-                say(&format!("{} failed", cell.name()));
-                failed.push(format!("{}: {error:#}", cell.name()));
-            }
-        }
-        let figures = answers.iter().zip(&start).map(|(seeds, start)| Figures::of(seeds, start.as_deref()));
-        let cells = figures.collect::<anyhow::Result<_>>()?;
-        table.push(Row { method: method.name.clone(), train: train.name.clone(), cells, cost });
-    }
-    write(&wanted, &start, &table)?;
+    let sets: Vec<&Data> = wanted.evaluated().collect();
+    let start = sets.iter().map(|set| {
+        say(&format!("the start model on {}", set.name));
+        program.start_model(set)
+    });
+    let columns = Columns { start: start.collect::<anyhow::Result<_>>()?, tests: wanted.test.len() };
+    let mut failed = Vec::new();
+    let scores = Scores::of(&wanted, &finished(&program, &trials, &sets[columns.tests..], &mut failed)?);
+    let done = finished(&program, &cells(&wanted, wanted.seeds, |method| scores.best(method)), &sets, &mut failed)?;
+    write(&wanted, &columns, &done, &scores)?;
     if !failed.is_empty() {
         bail!("{} failed; the same command tries again:\n{}", count(failed.len() as u64, "cell"), failed.join("\n"));
     }
     Ok(())
 }
 
+/// Seed by seed, so that a table that is stopped has every row. A method that is not tuned yet has none.
+fn cells(wanted: &Wanted, seeds: u64, candidate: impl Fn(&str) -> Option<usize>) -> Vec<Cell<'_>> {
+    let rows = || wanted.train.iter().flat_map(|train| wanted.method.iter().map(move |method| (method, train)));
+    let all = (1..=seeds).flat_map(|seed| rows().map(move |row| (row, seed)));
+    all.filter_map(|((method, train), seed)| Some(Cell { method, train, seed, candidate: candidate(&method.name)? }))
+        .collect()
+}
+
+/// Runs the cells. One that fails is noted: the others are worth having all the same.
+fn finished<'a>(
+    program: &Program<'_>,
+    cells: &[Cell<'a>],
+    tests: &[&Data],
+    failed: &mut Vec<String>,
+) -> anyhow::Result<Vec<(Cell<'a>, Finished)>> {
+    let one = |at: usize| {
+        let name = cells[at].name();
+        say(&format!("{} of {}: {name}", at + 1, cells.len()));
+        let result = program.cell(cells[at], tests).map_err(|error| format!("{name}: {error:#}"));
+        Ok(result.inspect_err(|error| say(error)))
+    };
+    let results = parallel(program.wanted.jobs as usize, cells.len(), |panic| anyhow!(panic), one)?;
+    failed.extend(results.iter().filter_map(|result| result.as_ref().err().cloned()));
+    Ok(cells.iter().zip(results).filter_map(|(cell, result)| Some((*cell, result.ok()??))).collect())
+}
+
+/// A row for each method on each training set, and where there are several on all of them together.
+fn rows(wanted: &Wanted, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> anyhow::Result<Vec<Row>> {
+    let mut rows = Vec::new();
+    let together = (wanted.train.len() > 1).then_some(None);
+    for train in together.into_iter().chain(wanted.train.iter().map(Some)) {
+        for method in &wanted.method {
+            let all = || done.iter().filter(|(cell, _)| cell.method == method);
+            // Together, a seed counts once it has every set: methods are not compared on different ones.
+            let whole = |seed| all().filter(|(cell, _)| cell.seed == seed).count() == wanted.train.len();
+            let its = all().filter(|(cell, _)| train.map_or_else(|| whole(cell.seed), |t| t == cell.train));
+            let its: Vec<&Finished> = its.map(|(_, finished)| finished).collect();
+            rows.push(columns.row(&method.name, train.map_or("all sets", |t| &t.name), &its)?);
+        }
+    }
+    Ok(rows)
+}
+
 /// Writes the table in all its forms, and shows it.
-fn write(wanted: &Wanted, start: &[Option<Vec<Answered>>], table: &[Row]) -> anyhow::Result<()> {
-    let tests: Vec<&str> = wanted.test.iter().map(|t| t.name.as_str()).collect();
-    let start: Vec<Figures> = start.iter().map(|b| Figures::of(b.as_slice(), None)).collect::<anyhow::Result<_>>()?;
-    let markdown = text::markdown(&tests, &start, table);
+fn write(wanted: &Wanted, columns: &Columns, done: &[(Cell<'_>, Finished)], scores: &Scores) -> anyhow::Result<()> {
+    let names = columns.with_mean(wanted.evaluated().map(|set| set.name.as_str()).collect(), |_| "all tests");
+    let (start, rows) = (columns.start_model()?, rows(wanted, columns, done)?);
+    let markdown = text::markdown(&names, &start, &rows) + &scores.markdown(wanted) + &text::synthesized(&rows);
+    let reported = &names[..names.len() - usize::from(wanted.tuning.is_some())];
     let files = [
         ("table.md", markdown.clone()),
-        ("table.csv", text::csv(&tests, &start, table)),
-        ("table.svg", figure::svg(&tests, table)),
+        ("table.csv", text::csv(&names, &start, &rows)),
+        ("table.svg", figure::svg(reported, &rows)),
     ];
     for (name, content) in files {
         let path = wanted.out.join(name);

@@ -2,7 +2,10 @@
 
 use super::cells::{Figures, Row};
 use crate::commands::eval::figures::{FIGURES, Mean};
+use crate::commands::synthesize::summary::Summary;
 use std::fmt::Write as _;
+
+const COST: &str = "Responses are those of the training steps, tokens those that were learned from. What teachers, judges and synthesis sample is in the seconds alone.";
 
 fn points(mean: &Mean) -> String {
     format!("{:.1}", 100.0 * mean.mean)
@@ -13,37 +16,53 @@ fn change(mean: &Mean) -> String {
     format!("{:+.1} [{low:.1}, {high:.1}]", 100.0 * mean.mean)
 }
 
+/// A Markdown table.
+pub(super) fn grid(
+    head: impl IntoIterator<Item = impl Into<String>>,
+    rows: impl Iterator<Item = Vec<String>>,
+) -> String {
+    let head: Vec<String> = head.into_iter().map(Into::into).collect();
+    let line = |cells: Vec<String>| format!("| {} |\n", cells.join(" | "));
+    let rule = "|---".repeat(head.len()) + "|\n";
+    [line(head), rule].into_iter().chain(rows.map(line)).collect()
+}
+
 /// Greedy accuracy: the start model first, then a row a method and training data.
 pub(super) fn markdown(tests: &[&str], base: &[Figures], rows: &[Row]) -> String {
-    let mut out = String::new();
     let shown = |cell: &Figures| match (cell.after.get("greedy"), cell.change.get("greedy")) {
         (Some(after), Some(by)) => format!("{} ({})", points(after), change(by)),
         (Some(after), None) => points(after),
         _ => "–".to_owned(),
     };
-    // Writing to a String cannot fail.
-    let _ = writeln!(
-        out,
-        "Greedy accuracy, % (points against the start model [95 % interval over questions], mean over seeds)\n"
-    );
-    let _ = writeln!(out, "| method | trained on | {} | seeds | responses learned from | minutes |", tests.join(" | "));
-    let _ = writeln!(out, "|---|---|{}---|---|---|", "---|".repeat(tests.len()));
-    let cells = |cells: &[Figures]| cells.iter().map(shown).collect::<Vec<_>>().join(" | ");
-    let _ = writeln!(out, "| start model | | {} | | | |", cells(base));
-    for row in rows {
-        let cost = &row.cost;
-        let _ = writeln!(
-            out,
-            "| {} | {} | {} | {} | {:.0} | {:.1} |",
-            row.method,
-            row.train,
-            cells(&row.cells),
-            cost.runs,
-            cost.samples,
-            cost.seconds / 60.0
-        );
+    let line = |names: [&str; 2], cells: &[Figures], cost: [String; 4]| {
+        names.map(str::to_owned).into_iter().chain(cells.iter().map(shown)).chain(cost).collect()
+    };
+    let trained = rows.iter().map(|row| {
+        let cost = [row.runs as f64, row.cost.samples, row.cost.tokens, row.cost.seconds];
+        line([&row.method, &row.train], &row.cells, cost.map(|n| format!("{n:.0}")))
+    });
+    let head = [&["method", "trained on"], tests, &["runs", "responses", "tokens", "seconds"]].concat();
+    let table = grid(head, [line(["start model", ""], base, Default::default())].into_iter().chain(trained));
+    format!(
+        "Greedy accuracy, % (points against the start model [95 % interval over questions]) and cost; means over runs\n\n{table}\n{COST}\n"
+    )
+}
+
+/// What became of the data that methods made; empty if none did.
+pub(super) fn synthesized(rows: &[Row]) -> String {
+    let line = |row: &Row| {
+        let sum = |of: fn(&Summary) -> usize| row.made.iter().map(of).sum::<usize>();
+        let written = sum(|s| s.written);
+        let parts = [sum(|s| s.valid), sum(|s| s.new), sum(|s| s.answerable), sum(|s| s.kept)];
+        let shares = parts.map(|part| format!("{:.1}", 100.0 * part as f64 / written as f64));
+        (written > 0).then(|| [&[row.method.clone(), row.train.clone(), written.to_string()], &shares[..]].concat())
+    };
+    let mut lines = rows.iter().filter_map(line).peekable();
+    if lines.peek().is_none() {
+        return String::new();
     }
-    out
+    let head = ["method", "from", "written", "valid", "and new", "and answerable", "and kept"];
+    format!("\nData that the model made: % of what it wrote in all runs\n\n{}", grid(head, lines))
 }
 
 /// One line a cell and figure, with every seed's greedy change.
@@ -107,12 +126,20 @@ mod tests {
             method: "lmsi".into(),
             train: "geo".into(),
             cells: vec![cell(&seeds, &base), Figures::default()],
-            cost: Cost { runs: 2, samples: 640.0, seconds: 90.0 },
+            runs: 2,
+            cost: Cost { samples: 640.0, tokens: 7000.0, seconds: 90.0 },
+            made: vec![Summary { written: 200, valid: 180, new: 100, answerable: 50, kept: 40, seconds: 0.0 }],
         };
         let start = [Figures::of([&base], None).unwrap(), Figures::default()];
         let text = markdown(&["a", "b"], &start, std::slice::from_ref(&row));
-        assert!(text.contains("| start model | | 25.0 | – | | | |"), "{text}");
-        assert!(text.contains("| lmsi | geo | 62.5 (+37.5 [") && text.contains("| – | 2 | 640 | 1.5 |"), "{text}");
+        assert!(text.contains("| start model |  | 25.0 | – |  |"), "{text}");
+        assert!(
+            text.contains("| lmsi | geo | 62.5 (+37.5 [") && text.contains("| – | 2 | 640 | 7000 | 90 |"),
+            "{text}"
+        );
+        assert!(
+            synthesized(std::slice::from_ref(&row)).ends_with("| lmsi | geo | 200 | 90.0 | 50.0 | 25.0 | 20.0 |\n")
+        );
         let lines = csv(&["a", "b"], &start, &[row]);
         assert!(lines.contains("start model,,a,greedy,1,4,25.000,") && lines.contains(",25.000 50.000\n"), "{lines}");
         let other = Figures::of(&seeds, Some(&base[1..])).unwrap_err().to_string();

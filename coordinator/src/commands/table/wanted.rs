@@ -22,12 +22,16 @@ pub(super) struct Wanted {
     pub seeds: u64,
     #[serde(default = "two")]
     pub workers: u32,
+    /// Cells that run at once, each with its own workers.
+    #[serde(default = "one")]
+    pub jobs: u64,
     /// Where runs and results go.
     #[serde(default = "out")]
     pub out: PathBuf,
     pub method: Vec<Method>,
     pub train: Vec<Data>,
     pub test: Vec<Data>,
+    pub tuning: Option<Tuning>,
 }
 
 fn one() -> u64 {
@@ -52,6 +56,31 @@ pub(super) struct Method {
     pub recipe: Option<String>,
     #[serde(default)]
     pub set: Vec<String>,
+    /// What comes before its run, in order.
+    #[serde(default)]
+    pub before: Vec<Stage>,
+}
+
+/// A run whose model all that follows starts from; or, with `synthesize`, the making of the data that it learns from.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Stage {
+    pub recipe: Option<String>,
+    #[serde(default)]
+    pub set: Vec<String>,
+    /// Options of `coordinator synthesize`, but for `--to`.
+    pub synthesize: Option<Vec<String>>,
+}
+
+/// The same budget for every method: each candidate is run once, and the best greedy accuracy on the validation data decides.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Tuning {
+    /// Settings, stronger than the method's.
+    pub candidates: Vec<Vec<String>>,
+    /// Name of the `[[train]]` that they are tried on.
+    pub train: String,
+    pub validation: Data,
 }
 
 /// Questions by name, with the settings that their layout needs.
@@ -65,11 +94,35 @@ pub(super) struct Data {
 }
 
 impl Method {
+    /// A row must not bear the name of a method that it is not.
+    fn check(&self) -> anyhow::Result<()> {
+        let (name, stages) = (&self.name, self.stages());
+        let known: Vec<&str> = methods().map(|(name, _)| name).collect();
+        let recipe = stages.last().and_then(|stage| stage.recipe.as_deref());
+        ensure!(
+            recipe.is_some() || !(self.set.is_empty() || known.contains(&&*name.to_lowercase())),
+            "[[method]] {name} is no recipe: call it as one, or give it recipe = \"…\"; there are {}",
+            known.join(", ")
+        );
+        ensure!(
+            recipe != Some("genixer") || self.before.iter().any(|stage| stage.synthesize.is_some()),
+            "[[method]] {name} would learn the data's own responses: give it before = [{{ synthesize = [\"--mode=pairs\"] }}]"
+        );
+        Ok(())
+    }
+
+    /// Its own run is the last.
+    pub fn stages(&self) -> Vec<Stage> {
+        let known = methods().map(|(name, _)| name).find(|name| *name == self.name).map(str::to_owned);
+        let own = Stage { recipe: self.recipe.clone().or(known), set: self.set.clone(), synthesize: None };
+        self.before.iter().cloned().chain([own]).collect()
+    }
+}
+
+impl Stage {
     /// Its settings, the recipe first.
     pub fn settings(&self) -> Vec<String> {
-        let known = methods().map(|(name, _)| name).find(|name| *name == self.name).map(str::to_owned);
-        let recipe = self.recipe.clone().or(known).map(|name| format!("recipe={name}"));
-        recipe.into_iter().chain(self.set.iter().cloned()).collect()
+        self.recipe.iter().map(|name| format!("recipe={name}")).chain(self.set.iter().cloned()).collect()
     }
 }
 
@@ -77,6 +130,11 @@ impl Wanted {
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
         Self::parse(&text).with_context(|| path.display().to_string())
+    }
+
+    /// The test sets, and after them the validation data.
+    pub fn evaluated(&self) -> impl Iterator<Item = &Data> {
+        self.test.iter().chain(self.tuning.as_ref().map(|tuning| &tuning.validation))
     }
 
     pub fn parse(text: &str) -> anyhow::Result<Self> {
@@ -94,8 +152,20 @@ impl Wanted {
         };
         names("method", wanted.method.iter().map(|m| &m.name).collect())?;
         names("train", wanted.train.iter().map(|d| &d.name).collect())?;
-        names("test", wanted.test.iter().map(|d| &d.name).collect())?;
-        ensure!(wanted.seeds > 0 && wanted.workers > 0, "seeds and workers must be at least 1");
+        names("test", wanted.evaluated().map(|d| &d.name).collect())?;
+        ensure!(
+            wanted.seeds > 0 && wanted.workers > 0 && wanted.jobs > 0,
+            "seeds, workers and jobs must be at least 1"
+        );
+        wanted.method.iter().try_for_each(Method::check)?;
+        if let Some(Tuning { candidates, train, validation }) = &wanted.tuning {
+            ensure!(!candidates.is_empty(), "tuning.candidates is empty");
+            ensure!(wanted.train.iter().any(|t| t.name == *train), "tuning.train: no [[train]] is called {train:?}");
+            ensure!(
+                wanted.test.iter().all(|test| test.data != validation.data),
+                "tuning.validation is a [[test]], too: what chooses settings cannot report on them; give it other questions"
+            );
+        }
         Ok(wanted)
     }
 }
@@ -107,6 +177,7 @@ mod tests {
     const WHOLE: &str = r#"
         model = "DIR"
         set = ["run.epochs=1", "eval.samples=4"]
+        tuning = { candidates = [["a=1"]], train = "geo", validation = { name = "v", data = "held" } }
         [[method]]
         name = "lmsi"
         [[method]]
@@ -125,8 +196,8 @@ mod tests {
     fn a_method_is_a_recipe_and_what_is_set_on_it() {
         let wanted = Wanted::parse(WHOLE).unwrap();
         assert_eq!((wanted.seeds, wanted.workers, wanted.out.clone()), (1, 2, PathBuf::from("runs/table")));
-        assert_eq!(wanted.method[0].settings(), ["recipe=lmsi"]);
-        assert_eq!(wanted.method[1].settings(), ["recipe=ttrl", "rollout.group_size=128"]);
+        assert_eq!(wanted.method[0].stages()[0].settings(), ["recipe=lmsi"]);
+        assert_eq!(wanted.method[1].stages()[0].settings(), ["recipe=ttrl", "rollout.group_size=128"]);
     }
 
     #[test]
@@ -134,6 +205,11 @@ mod tests {
         for (from, to, words) in [
             ("name = \"geo\"", "name = \"a/b\"", "files are called by it"),
             ("name = \"wide\"", "name = \"lmsi\"", "the same name"),
+            ("name = \"lmsi\"", "name = \"LMSI\"", "LMSI is no recipe"),
+            ("name = \"lmsi\"", "name = \"genixer\"", "--mode=pairs"),
+            ("[[\"a=1\"]]", "[]", "candidates is empty"),
+            ("train = \"geo\"", "train = \"x\"", "no [[train]] is called"),
+            ("held", "vista", "cannot report"),
             ("recipe = ", "receipt = ", "receipt"),
             ("model = \"DIR\"", "seeds = 0", "at least 1"),
         ] {

@@ -1,0 +1,56 @@
+//! What the paths of a table hold, as digests: a model or a data set that was replaced under its name must not inherit the results of the old one.
+
+use super::plan::{evaluation, settings, training};
+use super::wanted::{Data, Wanted};
+use crate::hub::{self, Part};
+use crate::prepare::{hash_model, test_data, training_data};
+use anyhow::Context;
+use quorum_model::Checkpoint;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// Lines that stand with the arguments of a result.
+#[derive(Default)]
+pub(super) struct Inputs {
+    /// By the name of the data: its own line, and the start model's.
+    train: BTreeMap<String, [String; 2]>,
+    test: BTreeMap<String, [String; 2]>,
+}
+
+impl Inputs {
+    /// Reads everything once, so that what cannot be read is named before anything is trained.
+    pub fn of(wanted: &Wanted) -> anyhow::Result<Self> {
+        let (mut inputs, mut models) = (Self::default(), BTreeMap::<String, String>::new());
+        let mut lines = |data: &Data, trains: bool| -> anyhow::Result<[String; 2]> {
+            let arguments = if trains { training(wanted, data) } else { evaluation(wanted, data) };
+            let config = hub::fetched(settings(wanted, &arguments)?, Part::Whole)?;
+            let mut questions = if trains { training_data(&config) } else { test_data(&config) }?;
+            if trains && !config.data.train_labels.is_empty() {
+                questions.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
+            }
+            let path = &config.model.path;
+            if !models.contains_key(path) {
+                let checkpoint = Checkpoint::open(Path::new(path)).context("the start model")?;
+                models.insert(path.clone(), hash_model(Path::new(path), &checkpoint, &BTreeMap::new())?);
+            }
+            Ok([format!("data {} {:.16}", data.name, questions.digest()), format!("start model {:.16}", models[path])])
+        };
+        for data in &wanted.train {
+            let read = lines(data, true).with_context(|| format!("[[train]] {}", data.name))?;
+            inputs.train.insert(data.name.clone(), read);
+        }
+        for data in wanted.evaluated() {
+            let read = lines(data, false).with_context(|| format!("[[test]] {}", data.name))?;
+            inputs.test.insert(data.name.clone(), read);
+        }
+        Ok(inputs)
+    }
+
+    pub fn train(&self, data: &Data) -> Vec<String> {
+        self.train.get(&data.name).into_iter().flatten().cloned().collect()
+    }
+
+    pub fn test(&self, data: &Data) -> Vec<String> {
+        self.test.get(&data.name).into_iter().flatten().cloned().collect()
+    }
+}

@@ -1,0 +1,206 @@
+//! The command lines that a cell consists of, and where their results go. Nothing is run here.
+
+use super::wanted::{Data, Method, Wanted};
+use crate::commands::synthesize::SynthesizeOptions;
+use clap::Args;
+use quorum_core::config::{self, ConfigError, RunConfig};
+use std::path::{Path, PathBuf};
+
+/// The layout of what `synthesize` writes, whatever that of its source was.
+const MADE: [&str; 10] = [
+    "data.preset=",
+    "data.question_column=problem",
+    "data.image_column=images",
+    "data.answer_column=answer|none",
+    "data.response_column=response|none",
+    "data.id_column=id|none",
+    "data.image_placement=as_written",
+    "data.template='{question}'",
+    "data.answer_form=as_written",
+    "data.train_labels=",
+];
+
+/// Test sets are asked afterwards, all in one way; endpoints are compared, so nothing ends a run early.
+const ALWAYS: [&str; 3] = ["eval.enabled=false", "run.mirror=", "sentinel.on_trip=note"];
+
+/// A method on training data with one seed.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Cell<'a> {
+    pub method: &'a Method,
+    pub train: &'a Data,
+    /// 0 = a trial of the tuning.
+    pub seed: u64,
+    /// Which of `tuning.candidates` it has, if there are any.
+    pub candidate: usize,
+}
+
+/// One stage of a cell.
+pub(super) struct Part {
+    /// Its run directory, or the data set that it makes.
+    pub result: PathBuf,
+    pub arguments: Vec<String>,
+    /// The subcommand with its options; empty for a run.
+    pub synthesize: Vec<String>,
+}
+
+impl Cell<'_> {
+    pub fn name(&self) -> String {
+        let which = if self.seed == 0 { format!("trial{}", self.candidate + 1) } else { self.seed.to_string() };
+        format!("{}-{}-{which}", self.method.name, self.train.name)
+    }
+
+    /// Each with the newest model and data of those before it. Stronger than what all cells share is the data's layout, then the method, then its tuning.
+    pub fn parts(&self, wanted: &Wanted) -> Vec<Part> {
+        let dir = wanted.out.join(self.name());
+        let tuned = wanted.tuning.iter().flat_map(|tuning| tuning.candidates.get(self.candidate)).flatten();
+        let (mut model, mut made, mut parts) = (None::<PathBuf>, None::<PathBuf>, Vec::new());
+        for (stage, number) in self.method.stages().iter().zip(1..) {
+            let own = stage.settings();
+            // The bundled settings that fit the method.
+            let mut arguments = shared(wanted, config::examine(None, &own).recipe.unwrap_or("digits-grpo"));
+            arguments.extend(sets(&self.train.set).chain(sets(made.iter().flat_map(|_| MADE))));
+            arguments.extend(sets(own).chain(sets(tuned.clone())));
+            arguments.push(set("data.train", made.as_ref().unwrap_or(&self.train.data)));
+            arguments.extend(model.iter().map(|path| set("model.path", path)));
+            let last = number > self.method.before.len();
+            let mut result = if last { dir.clone() } else { suffixed(&dir, &format!("-stage{number}")) };
+            let mut synthesize = Vec::new();
+            if let Some(options) = &stage.synthesize {
+                result = suffixed(&result, ".parquet");
+                synthesize = [&["synthesize".into(), format!("--to={}", result.display())], &options[..]].concat();
+                made = Some(result.clone());
+            } else {
+                arguments.push(set("run.dir", &result));
+                model = Some(model_of(&result));
+            }
+            arguments.extend(sets(ALWAYS).chain([format!("--set=run.seed={}", self.seed)]));
+            parts.push(Part { result, arguments, synthesize });
+        }
+        parts
+    }
+
+    /// Finds mistakes in settings and options before anything is begun.
+    pub fn check(&self, wanted: &Wanted) -> anyhow::Result<()> {
+        for part in self.parts(wanted) {
+            settings(wanted, &part.arguments)?;
+            if !part.synthesize.is_empty() {
+                SynthesizeOptions::augment_args(clap::Command::new("synthesize"))
+                    .try_get_matches_from(part.synthesize)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The configuration that these arguments come to.
+pub(super) fn settings(wanted: &Wanted, arguments: &[String]) -> Result<RunConfig, ConfigError> {
+    let sets = arguments.iter().filter_map(|a| Some(a.strip_prefix("--set=")?.to_owned()));
+    config::load(wanted.config.as_deref(), &sets.collect::<Vec<_>>())
+}
+
+/// Arguments by which every model is asked these questions: of a run, only its weights are taken.
+pub(super) fn evaluation(wanted: &Wanted, test: &Data) -> Vec<String> {
+    reading(wanted, test, "data.test")
+}
+
+/// Arguments by which training data is read, before any method has its say.
+pub(super) fn training(wanted: &Wanted, train: &Data) -> Vec<String> {
+    reading(wanted, train, "data.train")
+}
+
+fn reading(wanted: &Wanted, data: &Data, key: &str) -> Vec<String> {
+    shared(wanted, "digits-grpo").into_iter().chain(sets(&data.set)).chain([set(key, &data.data)]).collect()
+}
+
+/// Arguments that all parts have. Without a model and settings of one's own they are those of the bundled run.
+fn shared(wanted: &Wanted, preset: &str) -> Vec<String> {
+    let mut arguments = Vec::new();
+    match (&wanted.model, &wanted.config) {
+        (None, None) => arguments.push(format!("--set=preset={preset}")),
+        (model, file) => {
+            arguments.extend(file.iter().map(|path| format!("--config={}", path.display())));
+            arguments.extend(model.iter().map(|path| set("model.path", path)));
+        }
+    }
+    arguments.extend(sets(&wanted.set));
+    // Another run may have the usual ports.
+    arguments.extend(["cluster.listen", "cluster.http"].map(|key| format!("--set={key}=127.0.0.1:0")));
+    arguments
+}
+
+/// `--set` for a path, whatever it is called.
+pub(super) fn set(key: &str, path: &Path) -> String {
+    format!("--set={key}={}", toml::Value::from(path.display().to_string()))
+}
+
+fn sets(settings: impl IntoIterator<Item = impl std::fmt::Display>) -> impl Iterator<Item = String> {
+    settings.into_iter().map(|set| format!("--set={set}"))
+}
+
+/// Where a run is exported to.
+pub(super) fn model_of(run: &Path) -> PathBuf {
+    suffixed(run, ".model")
+}
+
+/// Names may hold a dot, so they have no extension to replace.
+pub(super) fn suffixed(path: &Path, suffix: &str) -> PathBuf {
+    let mut longer = path.as_os_str().to_owned();
+    longer.push(suffix);
+    longer.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STAGED: &str = r#"
+        out = "o"
+        model = "start"
+        train = [{ name = "a", data = "a b.csv", set = ["data.question_column=q", "data.train_labels=l", "data.template='{question}!'"] }]
+        test = [{ name = "t", data = "t" }]
+        [tuning]
+        candidates = [[], ["optim.learning_rate=0.25"]]
+        train = "a"
+        validation = { name = "v", data = "v" }
+        [[method]]
+        name = "v1.5"
+        recipe = "lmsi"
+        set = ["optim.learning_rate=0.5"]
+        before = [{ recipe = "stic" }, { synthesize = ["--mode=describe"] }]"#;
+
+    fn cell(wanted: &Wanted) -> Cell<'_> {
+        Cell { method: &wanted.method[0], train: &wanted.train[0], seed: 2, candidate: 1 }
+    }
+
+    #[test]
+    fn a_stage_has_the_model_and_the_data_of_those_before_it() {
+        let wanted = Wanted::parse(STAGED).unwrap();
+        cell(&wanted).check(&wanted).unwrap();
+        let given = |part: &Part| {
+            let c = settings(&wanted, &part.arguments).unwrap();
+            assert_eq!((c.run.seed, c.optim.learning_rate), (2, 0.25));
+            [c.model.path, c.data.train, c.data.question_column, part.result.display().to_string()]
+        };
+        let expected = [
+            ["start", "a b.csv", "q", "o/v1.5-a-2-stage1"],
+            ["o/v1.5-a-2-stage1.model", "a b.csv", "q", "o/v1.5-a-2-stage2.parquet"],
+            ["o/v1.5-a-2-stage1.model", "o/v1.5-a-2-stage2.parquet", "problem", "o/v1.5-a-2"],
+        ];
+        assert_eq!(cell(&wanted).parts(&wanted).iter().map(given).collect::<Vec<_>>(), expected);
+        let template = |part: &Part| settings(&wanted, &part.arguments).unwrap().data.template[..11].to_owned();
+        let templates: Vec<_> = cell(&wanted).parts(&wanted)[..2].iter().map(template).collect();
+        assert_eq!(templates, ["Describe th", "{question}!"], "the words of a recipe beat those of the data");
+    }
+
+    #[test]
+    fn a_mistake_in_any_stage_is_found_beforehand() {
+        // The labels of a data set are not those of the questions that were made of it.
+        for (from, to, words) in
+            [("lmsi", "grpo", "data.train_labels"), ("stic", "stick", "stick"), ("--mode", "--mood", "--mood")]
+        {
+            let wanted = Wanted::parse(&STAGED.replace(from, to)).unwrap();
+            let error = format!("{:#}", cell(&wanted).check(&wanted).unwrap_err());
+            assert!(error.contains(words), "{error}");
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Which of `tuning.candidates` each method gets. Trials have a seed of their own, and answer no test set.
+
+use super::cells::Finished;
+use super::plan::Cell;
+use super::text::grid;
+use super::wanted::Wanted;
+use std::collections::HashMap;
+
+/// Every candidate for every method.
+pub(super) fn trials(wanted: &Wanted) -> Vec<Cell<'_>> {
+    let Some(tuning) = &wanted.tuning else { return Vec::new() };
+    let train = wanted.train.iter().filter(|train| train.name == tuning.train);
+    let rows = train.flat_map(|train| wanted.method.iter().map(move |method| (method, train)));
+    let all =
+        |(method, train)| (0..tuning.candidates.len()).map(move |candidate| Cell { method, train, seed: 0, candidate });
+    rows.flat_map(all).collect()
+}
+
+/// Greedy accuracy on the validation data in %, by method and candidate.
+pub(super) struct Scores {
+    candidates: usize,
+    percent: HashMap<(String, usize), f64>,
+}
+
+impl Scores {
+    pub fn of(wanted: &Wanted, trials: &[(Cell<'_>, Finished)]) -> Self {
+        let score = |(cell, finished): &(Cell<'_>, Finished)| {
+            let answers = finished.answers.first()?;
+            let right = answers.iter().filter(|answer| answer.greedy).count();
+            Some(((cell.method.name.clone(), cell.candidate), 100.0 * right as f64 / answers.len() as f64))
+        };
+        let candidates = wanted.tuning.as_ref().map_or(0, |tuning| tuning.candidates.len());
+        Self { candidates, percent: trials.iter().filter_map(score).collect() }
+    }
+
+    fn each(&self, method: &str) -> impl Iterator<Item = Option<f64>> {
+        (0..self.candidates).map(|candidate| self.percent.get(&(method.to_owned(), candidate)).copied())
+    }
+
+    /// The first of the best. None while a trial is missing: the choice must not depend on which ones failed.
+    pub fn best(&self, method: &str) -> Option<usize> {
+        let all: Vec<f64> = self.each(method).collect::<Option<_>>()?;
+        Some(all.iter().position(|one| all.iter().all(|other| one >= other)).unwrap_or(0))
+    }
+
+    /// Empty without tuning.
+    pub fn markdown(&self, wanted: &Wanted) -> String {
+        let Some(tuning) = &wanted.tuning else { return String::new() };
+        let head = ["method".to_owned()].into_iter().chain(tuning.candidates.iter().map(|sets| sets.join(" ")));
+        let rows = wanted.method.iter().map(|method| {
+            let shown = |(candidate, score): (usize, Option<f64>)| match score {
+                Some(score) if self.best(&method.name) == Some(candidate) => format!("**{score:.1}**"),
+                Some(score) => format!("{score:.1}"),
+                None => "–".into(),
+            };
+            [method.name.clone()].into_iter().chain(self.each(&method.name).enumerate().map(shown)).collect()
+        });
+        let (on, train) = (&tuning.validation.name, &tuning.train);
+        format!("\nTuning: greedy accuracy on {on} after one run on {train}, %; bold = chosen\n\n{}", grid(head, rows))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_of_the_best_is_chosen_once_all_were_tried() {
+        let percent = [("a", 0, 1.0), ("a", 1, 3.0), ("a", 2, 3.0), ("b", 0, 9.0), ("b", 2, 1.0)];
+        let scores = Scores { candidates: 3, percent: percent.map(|(m, c, score)| ((m.into(), c), score)).into() };
+        assert_eq!([scores.best("a"), scores.best("b")], [Some(1), None]);
+        assert_eq!(Scores { candidates: 0, ..scores }.best("c"), Some(0), "without tuning");
+    }
+}
