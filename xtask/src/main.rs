@@ -23,6 +23,8 @@ struct Cli {
 enum Command {
     /// Make the bundled data set from the four MNIST files (docs/data.md says how to get them).
     BundleData(bundle::Args),
+    /// Make the data sets of docs/results.md from the bundled images.
+    Miniature(bundle::miniature::Args),
     /// Parse every TOML file under assets/ and configs/ as a run configuration.
     CheckConfigs(configs::Args),
     /// Write docs/configuration.md from the comments of the configuration; with --check compare.
@@ -40,6 +42,7 @@ enum Command {
 fn main() -> Result<()> {
     match Cli::parse().command {
         Command::BundleData(args) => bundle::run(&args),
+        Command::Miniature(args) => bundle::miniature::run(&args),
         Command::CheckConfigs(args) => configs::run(&args),
         Command::ConfigDocs(args) => reference::run(&args),
         Command::CheckMetrics(args) => metrics::run(&args),

@@ -2,6 +2,7 @@
 
 mod compose;
 mod draw;
+pub mod miniature;
 mod mnist;
 mod params;
 mod part;
@@ -14,8 +15,12 @@ pub use params::Params;
 use part::{Item, Labels};
 use quorum_data::record::Record;
 use quorum_data::writer::write_parquet;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+
+/// What the images show: by part a text of two digits a row.
+const DIGITS: &str = "digits.json";
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -46,15 +51,22 @@ pub fn run(args: &Args) -> Result<()> {
     if args.truth {
         write_labels(&args.out.join("warmup.truth.jsonl"), &warmup)?;
     }
+    let mut digits = BTreeMap::new();
     for (name, items) in
         [("warmup", &warmup), ("unlabelled", &unlabelled), ("validation", &validation), ("test", &test)]
     {
-        let path = args.out.join(format!("{name}.parquet"));
-        let records: Vec<Record> = items.iter().map(|item| item.record.clone()).collect();
-        write_parquet(&path, &records)?;
-        println!("{}: {} questions, {} bytes", path.display(), records.len(), fs::metadata(&path)?.len());
+        write_part(&args.out, name, items.iter().map(|item| item.record.clone()))?;
+        digits.insert(name, items.iter().flat_map(|item| item.digits).map(|d| d.to_string()).collect::<String>());
     }
+    fs::write(args.out.join(DIGITS), serde_json::to_string_pretty(&digits)? + "\n").context(DIGITS)?;
     readme::write(&args.out, p, &warmup)?;
+    Ok(())
+}
+
+fn write_part(out: &Path, name: &str, records: impl Iterator<Item = Record>) -> Result<()> {
+    let (path, records) = (out.join(format!("{name}.parquet")), records.collect::<Vec<_>>());
+    write_parquet(&path, &records)?;
+    println!("{}: {} questions, {} bytes", path.display(), records.len(), fs::metadata(&path)?.len());
     Ok(())
 }
 

@@ -22,6 +22,7 @@ pub enum Labels {
 pub struct Item {
     pub record: Record,
     pub truth: String,
+    pub digits: [u8; 2],
 }
 
 /// Makes the part `name` from one pair of scans an image.
@@ -48,7 +49,7 @@ pub fn make(params: &Params, name: &str, pairs: &[[Scan; 2]], labels: Labels) ->
                 answer,
                 response,
             };
-            items.push(Item { record, truth });
+            items.push(Item { record, truth, digits: [pair[0].digit, pair[1].digit] });
         }
     }
     Ok(items)

@@ -84,6 +84,11 @@ impl Operation {
 
     /// The reasoning from digits `a`, `b` to `result`, which need not be the true one.
     pub fn response(self, a: u8, b: u8, result: u8) -> String {
+        format!("{} \\boxed{{{result}}}", self.reasoning(a, b, result))
+    }
+
+    /// A response without its box.
+    pub fn reasoning(self, a: u8, b: u8, result: u8) -> String {
         let (high, low) = (a.max(b), a.min(b));
         let order = if high == low { "=" } else { ">" };
         let step = match self {
@@ -94,7 +99,7 @@ impl Operation {
             Self::Smaller => format!(" {low} {} {high}.", if high == low { "=" } else { "<" }),
             Self::Number => String::new(),
         };
-        format!("The digits are {a} and {b}.{step} \\boxed{{{result}}}")
+        format!("The digits are {a} and {b}.{step}")
     }
 
     /// A question about one image.

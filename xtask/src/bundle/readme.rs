@@ -18,6 +18,7 @@ sum, difference, product, the larger, the smaller, or the two-digit number they 
 | `warmup.parquet` | sloppy: see below | the seed model's supervised warm-up, and nothing else |
 | `unlabelled.parquet` | none (no answer column) | training by majority vote |
 | `unlabelled.labels.jsonl` | the answers of the above | the ground-truth comparison of the benchmark, and nothing else |
+| `digits.json` | the two digits of every image | `xtask miniature`, which asks other questions about them |
 | `validation.parquet` | true | choosing a recipe |
 | `test.parquet` | true | reporting |
 
@@ -54,9 +55,14 @@ fn render(dir: &Path, params: &Params, warmup: &[Item]) -> Result<String> {
         100.0 * wrong as f64 / warmup.len().max(1) as f64
     )?;
     writeln!(out, "\n## Digests\n| file | bytes | BLAKE3 |\n|---|---|---|")?;
-    for name in
-        ["warmup.parquet", "unlabelled.parquet", "unlabelled.labels.jsonl", "validation.parquet", "test.parquet"]
-    {
+    for name in [
+        "warmup.parquet",
+        "unlabelled.parquet",
+        "unlabelled.labels.jsonl",
+        "validation.parquet",
+        "test.parquet",
+        super::DIGITS,
+    ] {
         let bytes = fs::read(dir.join(name)).with_context(|| format!("cannot read {name}"))?;
         writeln!(out, "| `{name}` | {} | `{}` |", bytes.len(), blake3::hash(&bytes).to_hex())?;
     }

@@ -1,0 +1,149 @@
+//! `miniature`: the data sets of docs/results.md, which are other questions about the bundled images. Training, validation and test sets share no image.
+
+mod skills;
+mod task;
+
+use super::draw::Draw;
+use super::part::Item;
+use super::{DIGITS, write_labels, write_part};
+use anyhow::{Context, Result, ensure};
+use image::ImageFormat;
+use quorum_data::record::{ImageBytes, Record};
+use quorum_data::view::{self, ViewConfig};
+use quorum_data::{Dataset, IMAGE_PLACEHOLDER, OpenOptions};
+use std::collections::BTreeMap;
+use std::io::Cursor;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use task::{Questions, Task};
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// The bundled data.
+    #[arg(long, default_value = "assets/data")]
+    from: PathBuf,
+    /// Directory to write.
+    #[arg(long, default_value = "runs/miniature/data")]
+    out: PathBuf,
+    /// Also write what the second seed model was warmed up on.
+    #[arg(long)]
+    warmup: bool,
+}
+
+/// How images differ from the clean ones of the warm-up.
+#[derive(Clone, Copy)]
+enum Style {
+    /// Turned by up to so many degrees, and white in 12 % of the pixels: the seed model then gets about 70 % right.
+    Speckled(f32),
+    /// A grey line through every eighth row.
+    Ruled,
+}
+
+/// Name, the bundled part and its rows, and what becomes of them.
+type Set = (&'static str, &'static str, Range<usize>, Style, Questions);
+
+const SETS: [Set; 9] = [
+    ("choice", "unlabelled", 0..2048, Style::Speckled(0.0), Questions::Choice),
+    ("fill_in", "unlabelled", 2048..4096, Style::Speckled(0.0), Questions::FillIn),
+    ("mixed", "unlabelled", 4096..6144, Style::Speckled(0.0), Questions::Mixed),
+    ("hard", "unlabelled", 6144..8000, Style::Speckled(180.0), Questions::FillIn),
+    ("validation", "validation", 0..512, Style::Speckled(0.0), Questions::Mixed),
+    ("same", "test", 0..512, Style::Speckled(0.0), Questions::Mixed),
+    ("ruled", "test", 512..1024, Style::Ruled, Questions::Mixed),
+    ("turned", "test", 1024..1536, Style::Speckled(20.0), Questions::Mixed),
+    ("product", "test", 1536..2048, Style::Speckled(0.0), Questions::HeldOut),
+];
+
+/// Lessons about each image of the warm-up.
+const LESSONS: usize = 24;
+
+/// A bundled image, and the digits that it shows.
+type Picture = (ImageBytes, [u8; 2]);
+
+/// Writes all sets, prints a line for each.
+pub fn run(args: &Args) -> Result<()> {
+    std::fs::create_dir_all(&args.out).with_context(|| format!("cannot create {}", args.out.display()))?;
+    for (name, part, rows, style, questions) in SETS {
+        let pictures = pictures(&args.from, part)?;
+        let pictures = pictures.get(rows).with_context(|| format!("{part}.parquet has too few images for {name}"))?;
+        let labelled = part != "unlabelled";
+        let item = |((image, digits), row): (&Picture, u64)| {
+            let mut draw = Draw::new(&format!("miniature {name}"), &[row]);
+            let task = Task::draw(questions, &mut draw);
+            let truth = task.answer(*digits);
+            let record = record(row, &task.question(), style.of(image, &mut draw)?);
+            Ok(Item { record: Record { answer: labelled.then(|| truth.clone()), ..record }, truth, digits: *digits })
+        };
+        let items: Vec<Item> = pictures.iter().zip(0..).map(item).collect::<Result<_>>()?;
+        if !labelled {
+            write_labels(&args.out.join(format!("{name}.labels.jsonl")), &items)?;
+        }
+        write_part(&args.out, name, items.into_iter().map(|item| item.record))?;
+    }
+    if args.warmup {
+        let pictures = pictures(&args.from, "warmup")?;
+        let lesson = |((image, digits), row): (&Picture, u64)| {
+            let (prompt, response) = skills::lesson(*digits, &mut Draw::new("miniature warmup", &[row]));
+            Record { response: Some(response), ..record(row, &prompt, image.clone()) }
+        };
+        write_part(&args.out, "warmup", pictures.iter().flat_map(|p| [p; LESSONS]).zip(0..).map(lesson))?;
+    }
+    Ok(())
+}
+
+fn record(row: u64, text: &str, image: ImageBytes) -> Record {
+    let question = format!("{IMAGE_PLACEHOLDER}{text}");
+    Record { row, id: None, question, images: vec![image], answer: None, response: None }
+}
+
+fn pictures(dir: &Path, part: &str) -> Result<Vec<Picture>> {
+    let data = Dataset::open(&dir.join(format!("{part}.parquet")), &OpenOptions::default())?;
+    let all: BTreeMap<String, String> = serde_json::from_slice(&std::fs::read(dir.join(DIGITS)).context(DIGITS)?)?;
+    let digits: Vec<u8> =
+        all.get(part).iter().flat_map(|text| text.chars()).filter_map(|c| Some(c.to_digit(10)? as u8)).collect();
+    ensure!(digits.len() == 2 * data.len(), "{DIGITS} does not have two digits for each row of {part}.parquet");
+    let images = data.records().iter().flat_map(|record| record.images.first().cloned());
+    Ok(images.zip(digits.as_chunks().0.iter().copied()).collect())
+}
+
+impl Style {
+    fn of(self, image: &ImageBytes, draw: &mut Draw) -> Result<ImageBytes> {
+        let mut changed = image::load_from_memory(&image.bytes)?.into_rgb8();
+        match self {
+            Self::Speckled(rotate_degrees) => {
+                let turn = ViewConfig { count: 2, shift: 0.0, rotate_degrees, scale: 0.0, contrast: 0.0, noise: 0.0 };
+                changed = view::apply(&changed, 1, &turn, draw.below(1 << 31) as u64);
+                changed.pixels_mut().filter(|_| draw.uniform() < 0.12).for_each(|pixel| pixel.0 = [255; 3]);
+            }
+            Self::Ruled => {
+                let lines = changed.rows_mut().skip(draw.below(8)).step_by(8);
+                lines.flatten().for_each(|pixel| pixel.0 = pixel.0.map(|grey| grey.max(160)));
+            }
+        }
+        let mut png = Cursor::new(Vec::new());
+        changed.write_to(&mut png, ImageFormat::Png)?;
+        Ok(ImageBytes::new(png.into_inner(), None))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::questions::OPERATIONS;
+    use super::*;
+
+    #[test]
+    fn no_image_is_in_two_sets() {
+        let mut seen = std::collections::BTreeSet::new();
+        assert!(SETS.into_iter().all(|(_, part, mut rows, ..)| rows.all(|row| seen.insert((part, row)))));
+    }
+
+    #[test]
+    fn the_digits_give_the_bundled_answers() {
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../assets/data");
+        let test = Dataset::open(&dir.join("test.parquet"), &OpenOptions::default()).unwrap();
+        for (record, (_, [a, b])) in test.records().iter().zip(pictures(&dir, "test").unwrap()) {
+            let asked = OPERATIONS.iter().find(|o| o.phrasings().iter().any(|p| record.question.ends_with(p)));
+            assert_eq!(record.answer, Some(asked.unwrap().result(a, b).to_string()));
+        }
+    }
+}
