@@ -21,6 +21,9 @@ use std::path::{Path, PathBuf};
 
 /// What the images show: by part a text of two digits a row.
 const DIGITS: &str = "digits.json";
+/// What is bundled beside the README.
+const FILES: [&str; 6] =
+    ["warmup.parquet", "unlabelled.parquet", "unlabelled.labels.jsonl", "validation.parquet", "test.parquet", DIGITS];
 
 #[derive(clap::Args)]
 pub struct Args {

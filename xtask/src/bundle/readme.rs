@@ -55,14 +55,7 @@ fn render(dir: &Path, params: &Params, warmup: &[Item]) -> Result<String> {
         100.0 * wrong as f64 / warmup.len().max(1) as f64
     )?;
     writeln!(out, "\n## Digests\n| file | bytes | BLAKE3 |\n|---|---|---|")?;
-    for name in [
-        "warmup.parquet",
-        "unlabelled.parquet",
-        "unlabelled.labels.jsonl",
-        "validation.parquet",
-        "test.parquet",
-        super::DIGITS,
-    ] {
+    for name in super::FILES {
         let bytes = fs::read(dir.join(name)).with_context(|| format!("cannot read {name}"))?;
         writeln!(out, "| `{name}` | {} | `{}` |", bytes.len(), blake3::hash(&bytes).to_hex())?;
     }

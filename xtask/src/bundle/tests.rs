@@ -58,14 +58,7 @@ fn the_same_parameters_give_the_same_bytes() {
     let mnist = mnist(700);
     let (a, b, c) =
         (generate(&mnist, &[]).unwrap(), generate(&mnist, &[]).unwrap(), generate(&mnist, &["--seed", "5"]).unwrap());
-    for name in [
-        "warmup.parquet",
-        "unlabelled.parquet",
-        "unlabelled.labels.jsonl",
-        "validation.parquet",
-        "test.parquet",
-        "README.md",
-    ] {
+    for name in FILES.into_iter().chain(["README.md"]) {
         let read = |d: &TempDir| fs::read(d.path().join(name)).unwrap();
         assert_eq!(read(&a), read(&b), "{name}");
         assert_ne!(read(&a), read(&c), "{name}");
