@@ -5,8 +5,9 @@ use crate::gain::{build, cargo, coordinator, finish};
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use quorum_coordinator::ledger::{Ledger, recover, supervised_per_step};
-use quorum_core::verdict::Sentinel;
+use quorum_core::RunConfig;
 use quorum_core::verdict::rollback::Rollbacks;
+use quorum_core::verdict::{Point, Sentinel};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -146,17 +147,26 @@ fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
     let before = accuracy.get(&0).with_context(|| format!("{} has no evaluations", dir.display()))?;
     let peak = accuracy.iter().fold((0, f64::MIN), |best, (v, a)| if *a > best.1 { (*v, *a) } else { best });
 
-    let mut sentinel = Sentinel::default();
-    let mut trip = None;
-    for (point, step) in recovery.points.iter().zip(1..) {
-        sentinel.add(*point, &[], &config);
-        if let Some((_, reason)) = sentinel.bad().filter(|(held, _)| *held == config.sentinel.patience) {
-            trip = Some((step, reason.rule));
-            break;
-        }
-    }
+    let (sentinel, trip) = follow(&recovery.points, &config);
     let kept = trip.and_then(|_| accuracy.get_key_value(&sentinel.last_good())).map(|(step, greedy)| (*step, *greedy));
     let late = trip.map(|(step, _)| (step as f64 - peak.0 as f64) / config.run.steps.max(1) as f64);
     let rollbacks = Rollbacks::of(&recovery.points).all().iter().map(|r| (r.steps.start + 1, r.to)).collect();
     Ok(Line { kind, seed, before: *before, peak, after, trip, late, kept, rollbacks })
+}
+
+/// The step at which the sentinel trips on the run in `dir`, and its rule.
+pub fn trip_of(dir: &Path) -> anyhow::Result<Option<(u64, &'static str)>> {
+    let config = quorum_core::config::load_resolved(&dir.join("config.resolved.toml"), &[])?;
+    let recovery = recover(&Ledger::inspect(&dir.join("ledger.db"))?, supervised_per_step(&config))?;
+    Ok(follow(&recovery.points, &config).1)
+}
+
+/// The sentinel as it is at its trip, or at the end; it is told no held-out answer.
+fn follow(points: &[Point], config: &RunConfig) -> (Sentinel, Option<(u64, &'static str)>) {
+    let mut sentinel = Sentinel::default();
+    let trip = points.iter().zip(1..).find_map(|(point, step)| {
+        sentinel.add(*point, &[], config);
+        sentinel.bad().filter(|(held, _)| *held == config.sentinel.patience).map(|(_, reason)| (step, reason.rule))
+    });
+    (sentinel, trip)
 }

@@ -101,6 +101,7 @@ pub fn build() -> anyhow::Result<()> {
 
 /// Has the run in `dir` finished: begins it, or goes on with it, unless it is there already.
 pub fn finish(dir: &Path, seed: u64, sets: &[String], config: Option<&Path>, workers: u32) -> anyhow::Result<()> {
+    same_as_before(dir, &format!("{config:?}\n{}\n", sets.join("\n")))?;
     if dir.join("report.json").exists() {
         return Ok(());
     }
@@ -109,7 +110,9 @@ pub fn finish(dir: &Path, seed: u64, sets: &[String], config: Option<&Path>, wor
     if dir.join("ledger.db").exists() {
         command.arg("--resume").arg(dir);
     } else {
-        let own = [format!("run.seed={seed}"), format!("run.dir={}", dir.display())];
+        // Ports that are free, so that benchmarks can run side by side.
+        let ports = ["listen", "http"].map(|key| format!("cluster.{key}=127.0.0.1:0"));
+        let own = [[format!("run.seed={seed}"), format!("run.dir={}", dir.display())], ports].concat();
         command.args(own.iter().chain(sets).flat_map(|set| ["--set", set]));
         if let Some(config) = config {
             command.arg("--config").arg(config);
@@ -128,6 +131,20 @@ pub fn finish(dir: &Path, seed: u64, sets: &[String], config: Option<&Path>, wor
     Ok(())
 }
 
+/// Notes beside `dir` what its run is begun with, and refuses one that was begun otherwise.
+fn same_as_before(dir: &Path, settings: &str) -> anyhow::Result<()> {
+    let note = dir.with_added_extension("settings");
+    if dir.exists() && std::fs::read_to_string(&note).is_ok_and(|before| before != settings) {
+        bail!(
+            "{} was run with other settings (see {}): remove it, or name another --out",
+            dir.display(),
+            note.display()
+        );
+    }
+    std::fs::create_dir_all(dir.parent().unwrap_or(dir))?;
+    std::fs::write(&note, settings).with_context(|| format!("cannot write {}", note.display()))
+}
+
 /// The coordinator beside this executable.
 pub fn coordinator() -> anyhow::Result<PathBuf> {
     Ok(std::env::current_exe()?.with_file_name("coordinator"))
@@ -140,10 +157,10 @@ pub struct Gained {
     before: Value,
     after: Value,
     pub greedy: Interval,
-    mean: Interval,
+    pub mean: Interval,
     pub mean_cool: Interval,
-    vote: Interval,
-    seconds: Value,
+    pub vote: Interval,
+    pub seconds: Value,
     weights_sha256: Value,
     run_dir: String,
 }

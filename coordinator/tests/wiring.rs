@@ -17,7 +17,7 @@ use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
 use quorum_core::types::{Completion, Finish, Sampling};
 use quorum_core::vote::{self, Outcome, VoteRule};
-use quorum_proto::v1::SubmitOutcome;
+use quorum_proto::v1::{GroupMsg, SubmitOutcome};
 use std::time::Duration;
 use tonic::Code;
 
@@ -370,6 +370,35 @@ fn prompts_without_their_images_are_counted_and_change_nothing() {
         assert!(share.is_some_and(|share| [0.0, 0.5, 1.0].contains(&share)), "step {step}: {share:?}");
     }
     assert!(!seen.steps[0].metrics.contains("blind"));
+}
+
+#[test]
+fn the_learner_is_told_which_majorities_need_no_image_also_in_a_replay() {
+    let dir = tempfile::tempdir().unwrap();
+    let told = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let set =
+            ["eval.enabled=false", "rollout.blind_share=1", "rollout.prompts_per_step=12", "rollout.group_size=7"];
+        let c = Coordinator::start(dir.path(), &set);
+        let _worker = tokio::spawn(Worker::join(&c.url, "w").await.unwrap().work(Duration::ZERO));
+        let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
+        learner.work(Some(0)).await.unwrap();
+        let fresh = learner.batch(1.0).await.unwrap();
+        learner.work(Some(3)).await.unwrap();
+        assert_eq!(learner.batch_of(0, 1.0).await.unwrap().0.same_blind, fresh.0.same_blind);
+        fresh
+    });
+    let first = |vote: &str| {
+        let vote: serde_json::Value = serde_json::from_str(vote).unwrap();
+        (vote["outcome"] != "tie").then(|| vote["clusters"][0]["key"].clone())
+    };
+    let blind = history(dir.path()).evals;
+    let same = |group: &&GroupMsg| {
+        let vote = blind.iter().find(|vote| (vote.version, vote.slot) == (0, group.slot)).unwrap();
+        first(&group.vote_json).is_some() && first(&vote.outcome) == first(&group.vote_json)
+    };
+    let slots: Vec<u32> = told.1.iter().filter_map(|item| item.group.as_ref()).filter(same).map(|g| g.slot).collect();
+    assert!((1..12).contains(&slots.len()), "some are, and some are not: {slots:?}");
+    assert_eq!(told.0.same_blind, slots);
 }
 
 #[test]

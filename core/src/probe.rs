@@ -130,15 +130,14 @@ fn is_sure(vote: &VoteRecord) -> bool {
 
 /// Share of the questions with images whose majority does not need them.
 fn blind(groups: &[Sampled<'_>]) -> Option<f64> {
-    let pairs: Vec<_> = groups.iter().filter_map(|g| Some((g.vote, g.blind?))).collect();
-    same_unseen(&pairs)
+    let same: Vec<bool> = groups.iter().filter_map(|g| needs_no_image(g.vote, g.blind?)).collect();
+    share(&same, |same| *same)
 }
 
-/// Share of pairs of votes, with images and without, whose most frequent answer is the same. Questions that nobody answered with them do not count.
-pub fn same_unseen(pairs: &[(&VoteRecord, &VoteRecord)]) -> Option<f64> {
-    let first = |vote: &VoteRecord| vote.clusters.first().map(|c| c.key.clone());
-    let pairs: Vec<_> = pairs.iter().filter_map(|(seen, unseen)| Some((first(seen)?, first(unseen)))).collect();
-    share(&pairs, |(seen, unseen)| Some(seen) == unseen.as_ref())
+/// Whether the answer that leads with the images leads without them, too. None if none leads with them, or the question was given up without.
+pub fn needs_no_image<'a>(seen: &'a VoteRecord, blind: &'a VoteRecord) -> Option<bool> {
+    let leader = |vote: &'a VoteRecord| vote.clusters.first().filter(|_| vote.margin > 0.0).map(|c| &c.key);
+    leader(seen).filter(|_| blind.pool() > 0).map(|key| leader(blind) == Some(key))
 }
 
 fn few_teach(teach: f64, reasons: &[Reason]) -> Option<Reason> {
@@ -261,6 +260,8 @@ mod tests {
         assert_eq!((f.verdict, f.blind, rules(&f)), (Outlook::Doubtful, Some(1.0), vec!["blind"]));
         assert_eq!(told(&votes, Some(&votes_of(&[("2", 8)])), &[]).blind, Some(0.0));
         assert_eq!(told(&votes, Some(&votes_of(&[])), &[]).blind, Some(0.0), "no answer is another one");
+        assert_eq!(told(&votes, Some(&votes_of(&[("1", 4), ("2", 4)])), &[]).blind, Some(0.0), "nor does a tie lead");
+        assert_eq!(told(&votes, Some(&vote(&[], &VoteRule::default())), &[]).blind, None, "given up");
     }
 
     #[test]

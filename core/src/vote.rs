@@ -43,6 +43,15 @@ pub struct VoteRule {
     pub band_low: f32,
     /// Groups with agreement above this are dropped; 1 = none.
     pub band_high: f32,
+    /// Drop groups by all of the above also where the reward does not pay by the vote: "expected", "entropy", "self_certainty", "judge", "command", and
+    /// the comparisons.
+    pub gate_all: bool,
+    /// For `rollout.reward = "soft"`: γ of the share p^γ that an answer is paid, above 0; EvoLMM has 0.7.
+    pub soft_power: f32,
+    /// For `rollout.reward = "margin"`: τ, the smallest share of the pool that a majority needs to be paid.
+    pub margin_share: f32,
+    /// For `rollout.reward = "margin"`: δ, the share of the pool by more than which it must lead.
+    pub margin_lead: f32,
     /// Which ways of writing an answer are read: "wide" as a careful reader would (60° is 60, "B. 12" is B, x > 3 is (3, ∞)), "common" LaTeX and
     /// plain ASCII mathematics alone, as public graders do. `coordinator grade` and `coordinator vote` try either on your own answers.
     pub notation: Notation,
@@ -69,6 +78,10 @@ impl Default for VoteRule {
             tie: TiePolicy::Drop,
             band_low: 0.0,
             band_high: 1.0,
+            gate_all: false,
+            soft_power: 1.0,
+            margin_share: 0.375,
+            margin_lead: 0.125,
             notation: Notation::default(),
             extract_command: String::new(),
             extract: ExtractRule::default(),

@@ -150,6 +150,47 @@ fn label_free_rewards_follow_their_formulas() {
 }
 
 #[test]
+fn parameters_of_rewards_arrive() {
+    let answers = ["1", "1", "1", "1", "2", "2", "3", "4", "5", "6"];
+    let first = |source, rule| pay(&answers, &rule, source, None).1[0];
+    let usual = VoteRule::default;
+    assert!((first(RewardSource::Soft, VoteRule { soft_power: 0.7, ..usual() }) - 0.526_552_9).abs() < 1e-6, "0.4^0.7");
+    let margin =
+        |margin_share, margin_lead| first(RewardSource::Margin, VoteRule { margin_share, margin_lead, ..usual() });
+    assert_eq!([0.25, 0.4, 0.41].map(|share| margin(share, 0.1)), [1.15, 1.0, 0.0]);
+    assert_eq!([0.19, 0.2].map(|lead| margin(0.25, lead)), [1.15, 0.0]);
+}
+
+#[test]
+fn the_expected_advantage_is_that_over_all_contexts() {
+    // Contexts of three. Two of them alike are paid (1 − 2/3)/√(1/3), and the third twice that, negative; each happens in 6 of the 10 pairs of others.
+    let (answers, rule) = (pool(&["a", "a", "a", "a", "b", "-"]), VoteRule::default());
+    let (record, responses) = (vote(&answers, &rule), responses(&answers));
+    let pool = Pool { record: &record, votes: &record, rule: &rule, label: None, responses: &responses };
+    let drawn = |seed| {
+        let mut stream = quorum_core::seed::Stream::named("test", &[seed]);
+        rewards(RewardSource::Expected, &pool, &mut |i| stream.uniform(i.into()) as f32)
+    };
+    let all: Vec<_> = (0..200).map(drawn).collect();
+    for (i, expected) in [(0, 0.346_41), (4, -0.692_82), (5, -0.692_82)] {
+        let mean = all.iter().map(|paid| paid[i]).sum::<f32>() / 200.0;
+        assert!((mean - expected).abs() < 0.02, "{i}: {mean}");
+    }
+}
+
+#[test]
+fn novelty_orders_each_band() {
+    let texts = ["a b 1", "a b 1", "c d 1", "a e 1", "a b 2", "x y 3"];
+    let (record, rule) = (vote(&pool(&texts.map(|text| &text[4..])), &VoteRule::default()), VoteRule::default());
+    let responses: Vec<_> = texts.iter().enumerate().map(|(i, text)| response(i, text, &[-1.0])).collect();
+    let pool = Pool { record: &record, votes: &record, rule: &rule, label: None, responses: &responses };
+    // Novelty in the majority is 5/18, 5/18, 1 and 13/18; of the others 2/3 and 1.
+    let expected = [0.5, 0.5, 1.0, 0.5 + 4.0 / 13.0, -1.0, -0.5];
+    let paid = rewards(RewardSource::Novelty, &pool, &mut |_| 0.0);
+    assert!(paid.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-6), "{paid:?}");
+}
+
+#[test]
 fn a_policy_pays_what_it_said_of_answers() {
     let answers = pool(&["1", "2", "-", "2"]);
     let record = vote(&answers, &VoteRule::default());

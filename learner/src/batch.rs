@@ -125,7 +125,9 @@ impl Batch {
             let below = below_gate(&group, head.rollbacks, config)?;
             gated += u64::from(below);
             let barred = below || head.rollback_to.is_some();
-            let (usage, sequences) = if barred { (Usage::Dropped, Vec::new()) } else { sequences(group, config)? };
+            let weight = if head.same_blind.contains(&group.slot) { config.objective.blind_weight } else { 1.0 };
+            let (usage, sequences) =
+                if barred { (Usage::Dropped, Vec::new()) } else { sequences(group, weight, config)? };
             read.push(Item { prompt, usage, sequences, worker, instruction_set });
         }
         let v1::BatchHead { expected_digest, checkpoint, rollback_to, rollbacks, .. } = head.clone();
@@ -145,7 +147,7 @@ fn below_gate(group: &v1::GroupMsg, rollbacks: u32, config: &RunConfig) -> Resul
 }
 
 /// The trained sequences of a group, with advantages over exactly these; masked ones count in the advantages and are left out.
-fn sequences(group: v1::GroupMsg, config: &RunConfig) -> Result<(Usage, Vec<Sequence>), WireError> {
+fn sequences(group: v1::GroupMsg, weight: f32, config: &RunConfig) -> Result<(Usage, Vec<Sequence>), WireError> {
     let supervised = !config.objective.kind.samples();
     let unpaid = || match config.pays_by_own_vote() {
         true => vote_drops(&group),
@@ -184,7 +186,11 @@ fn sequences(group: v1::GroupMsg, config: &RunConfig) -> Result<(Usage, Vec<Sequ
     let advantages = if !config.objective.kind.is_paid() || supervised {
         vec![1.0; trained]
     } else {
-        advantages(group.rewards.get(..trained).unwrap_or_default(), &AdvantageRule::from(&config.objective))
+        let whole =
+            advantages(group.rewards.get(..trained).unwrap_or_default(), &AdvantageRule::from(&config.objective));
+        let below = config.objective.negative_below;
+        let doubted = below > 0.0 && record(&group)?.agreement < below;
+        whole.into_iter().map(|a| if doubted && a > 0.0 { 0.0 } else { a }).collect()
     };
     let mut out = Vec::with_capacity(trained);
     for (completion, advantage) in group.completions.into_iter().zip(advantages) {
@@ -199,6 +205,8 @@ fn sequences(group: v1::GroupMsg, config: &RunConfig) -> Result<(Usage, Vec<Sequ
         true => Usage::Flat,
         false => Usage::Train,
     };
+    // Only now: a group of weight 0 still counts in the mean and in the KL term, as one of a small weight does.
+    out.iter_mut().for_each(|s| s.advantage *= weight);
     Ok((usage, out))
 }
 

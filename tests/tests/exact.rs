@@ -54,8 +54,8 @@ fn another_seed_ends_elsewhere() {
     assert_ne!(runs[0], runs[1]);
 }
 
-/// A run with these settings ends the same, whole with one worker and with two, killed in each of its parts.
-fn survives(set: &[&str]) {
+/// A run with these settings ends the same, whole with one worker and with two, killed in each of its parts. Returns the figures of its steps.
+fn survives(set: &[&str]) -> Vec<Value> {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let dir = scratch.path().join("whole");
     let report = Cluster::fresh(&dir, 1, set).finish(LIMIT);
@@ -63,6 +63,7 @@ fn survives(set: &[&str]) {
     let reference = end_state(&report, &dir);
     let dir = scratch.path().join("killed");
     assert!(end_state(&Cluster::killed_three_ways(&dir, set, LIMIT), &dir) == reference, "{set:?}");
+    reference.1.lines().map(|line| serde_json::from_str(line).expect("a line of metrics.jsonl")).collect()
 }
 
 #[test]
@@ -97,6 +98,7 @@ fn a_run_that_a_moving_average_teaches_ends_with_the_same_bits() {
 fn a_run_that_a_moving_average_pays_ends_with_the_same_bits() {
     let teacher = ["teacher.samples=4", "teacher.every=1", "teacher.rate=0.5", "optim.learning_rate=3e-4"];
     survives(&teacher);
+    survives(&["teacher.samples=4"]);
     survives(&[&teacher[..], &["rollout.max_lag=1", "eval.every=1"]].concat());
 }
 
@@ -184,8 +186,40 @@ fn whoever_disturbs_his_own_run_is_told_that_it_ends_the_same() {
 }
 
 #[test]
-fn a_run_with_votes_across_views_and_refilled_steps_ends_with_the_same_bits() {
-    survives(&["rollout.reward=cross_view", "view.count=2", "rollout.refill=2", "vote.band_low=0.4"]);
+fn a_run_with_votes_across_views_ends_with_the_same_bits() {
+    survives(&["rollout.reward=cross_view", "view.count=2"]);
+}
+
+#[test]
+fn a_run_with_refilled_steps_ends_with_the_same_bits() {
+    let steps = survives(&["rollout.refill=2", "vote.band_low=0.6"]);
+    assert!(steps.iter().all(|step| step["groups_refilled"].as_f64() > Some(0.0)), "{steps:?}");
+}
+
+#[test]
+fn runs_with_every_other_reward_end_with_the_same_bits() {
+    let rewards = ["confidence_weighted", "margin", "expected", "novelty", "entropy", "self_certainty", "random"];
+    for reward in rewards {
+        survives(&[&format!("rollout.reward={reward}")]);
+    }
+    survives(&[
+        "rollout.reward=ground_truth",
+        "data.train=assets/data/unlabelled.parquet",
+        "data.train_labels=assets/data/unlabelled.labels.jsonl",
+    ]);
+}
+
+#[test]
+fn a_run_that_doubts_its_votes_learns_otherwise_and_ends_with_the_same_bits() {
+    // No checkpoint before the kills: every step is replayed, with its blind votes.
+    let set =
+        ["rollout.blind_share=1", "checkpoint.every=4", "rollout.prompts_per_step=48", "objective.negative_below=0.6"];
+    let weighed = survives(&[&set[..], &["objective.blind_weight=0.25"]].concat());
+    let dir = tempfile::tempdir().unwrap();
+    let run = dir.path().join("run");
+    let plain = end_state(&Cluster::fresh(&run, 1, &set).finish(LIMIT), &run).1;
+    let third: Value = serde_json::from_str(plain.lines().nth(2).unwrap()).unwrap();
+    assert_ne!(third["grad_norm"], weighed[2]["grad_norm"], "no step that was replayed had a group to weigh");
 }
 
 #[test]

@@ -21,11 +21,21 @@ fn said(output: &Output) -> String {
 #[test]
 fn every_reward_of_a_run_is_paid_again_by_its_own_rule() {
     let scratch = tempfile::tempdir().unwrap();
-    let rules: [&[&str]; 6] = [
+    let rules: [&[&str]; 12] = [
         &[],
         &["rollout.reward=random"],
         &["rollout.reward=expected", "rollout.truncated=punish"],
         &["rollout.reward=novelty"],
+        &["rollout.reward=soft", "vote.soft_power=0.7", "rollout.overlong_buffer=8"],
+        &["rollout.reward=margin", "vote.margin_share=0.6"],
+        &["rollout.reward=confidence_weighted"],
+        &["rollout.reward=entropy", "vote.gate_all=true", "vote.band_low=0.5"],
+        &["rollout.reward=self_certainty"],
+        &[
+            "rollout.reward=ground_truth",
+            "data.train=assets/data/unlabelled.parquet",
+            "data.train_labels=assets/data/unlabelled.labels.jsonl",
+        ],
         &["rollout.reward=cross_view", "view.count=2"],
         &["teacher.samples=4", "vote.band_low=0.5"],
     ];

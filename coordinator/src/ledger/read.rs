@@ -1,8 +1,12 @@
 //! What a ledger says: read whole at a start, and by `export`, reports and tests.
 
 use super::seal::{BODY, Damaged, EVALS, GROUP, GROUPS, META, QUARANTINE, STEPS, check_group};
+use quorum_core::purpose::Purpose;
 use rusqlite::{Connection, Row, params};
 use std::collections::BTreeMap;
+
+/// What `eval_row` reads.
+const EVAL: &str = "version, purpose, slot, row, outcome, hash";
 
 /// Slot and encoded group (`None` = its tokens were pruned), or how it is damaged.
 pub type EncodedGroups = Vec<(u32, Result<Option<Vec<u8>>, Damaged>)>;
@@ -127,11 +131,11 @@ pub(super) fn step_row(r: &Row<'_>) -> rusqlite::Result<StepRow> {
 /// Reads the whole history, every row checked.
 pub(super) fn history(c: &Connection) -> rusqlite::Result<History> {
     let steps = collect(c, &format!("SELECT {STEP} FROM steps ORDER BY step"), step_row)?;
-    let evals = "SELECT version, purpose, slot, row, outcome, hash FROM evals ORDER BY version, purpose, slot";
+    let evals = format!("SELECT {EVAL} FROM evals ORDER BY version, purpose, slot");
     let quarantine = "SELECT purpose, step, slot, row, reasons, hash FROM quarantine ORDER BY step, purpose, slot";
     let mut history = History {
         meta: collect(c, "SELECT key, value, hash FROM meta", meta_row)?.into_iter().collect(),
-        evals: collect(c, evals, eval_row)?,
+        evals: collect(c, &evals, eval_row)?,
         quarantine: collect(c, quarantine, quarantine_row)?,
         seconds: c.query_row("SELECT CAST(COALESCE(SUM(seconds), 0) AS REAL) FROM epochs", [], |r| r.get(0))?,
         epoch: c
@@ -192,6 +196,12 @@ pub(super) fn groups(c: &Connection, step: u64) -> rusqlite::Result<EncodedGroup
         Ok((r.get(1)?, check_group(r).and_then(|()| r.get(BODY)).map_err(Damaged::from)))
     })?;
     rows.collect()
+}
+
+/// The votes of a step on prompts without their images.
+pub(super) fn blind_votes(c: &Connection, step: u64) -> rusqlite::Result<Vec<EvalRow>> {
+    let mut statement = c.prepare_cached(&format!("SELECT {EVAL} FROM evals WHERE version = ?1 AND purpose = ?2"))?;
+    statement.query_map(params![i64::try_from(step).unwrap_or(i64::MAX), Purpose::Blind.name()], eval_row)?.collect()
 }
 
 fn collect<T>(c: &Connection, sql: &str, map: impl FnMut(&Row<'_>) -> rusqlite::Result<T>) -> rusqlite::Result<Vec<T>> {

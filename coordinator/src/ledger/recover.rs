@@ -16,8 +16,6 @@ pub struct Recovery {
     pub evaluations: BTreeMap<u64, Evaluation>,
     /// Votes of the teacher: version, row and vote.
     pub taught: Vec<(u64, u64, Lesson)>,
-    /// Votes on prompts of the open step without their images, likewise.
-    pub unseen: Vec<(u64, u64, Lesson)>,
     /// Newest first.
     pub checkpoints: Vec<CheckpointRow>,
     /// Figures of the committed steps.
@@ -69,7 +67,7 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
         recovered.done.insert(Task { purpose: Purpose::Train, step, slot });
     }
     let mut evaluations: BTreeMap<u64, Evaluation> = BTreeMap::new();
-    let (mut taught, mut unseen) = (Vec::new(), Vec::new());
+    let mut taught = Vec::new();
     for row in &history.evals {
         let damaged = |what: String| Contradiction::Evaluation { version: row.version, row: row.row, what };
         let purpose =
@@ -77,10 +75,8 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
         recovered.done.insert(Task { purpose, step: row.version, slot: row.slot });
         if matches!(purpose, Purpose::Teach | Purpose::Blind) {
             let lesson = serde_json::from_str(&row.outcome).map_err(|e| damaged(e.to_string()))?;
-            match purpose {
-                Purpose::Teach => taught.push((row.version, row.row, lesson)),
-                _ if row.version == recovered.committed => unseen.push((row.version, row.row, lesson)),
-                _ => {}
+            if purpose == Purpose::Teach {
+                taught.push((row.version, row.row, lesson));
             }
             continue;
         }
@@ -91,7 +87,6 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
     Ok(Recovery {
         evaluations,
         taught,
-        unseen,
         checkpoints: history.checkpoints(),
         points: history
             .steps

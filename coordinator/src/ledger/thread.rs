@@ -1,6 +1,6 @@
 //! The handle to an open ledger, and what can be done with one that is not open.
 
-use super::read::{self, EncodedGroups, History};
+use super::read::{self, EncodedGroups, EvalRow, History};
 use super::write::{self, Write};
 use super::writer::{Change, Note, Request, Room, Writer};
 use super::{LedgerError, begin, mend, open, schema};
@@ -167,8 +167,23 @@ impl Ledger {
     /// # Errors
     /// The ledger cannot be read.
     pub async fn groups(&self, step: u64) -> Result<EncodedGroups, LedgerError> {
+        self.ask(|reply| Request::Groups(step, reply)).await
+    }
+
+    /// The votes of a step on prompts without their images.
+    ///
+    /// # Errors
+    /// The ledger cannot be read.
+    pub async fn blind_votes(&self, step: u64) -> Result<Vec<EvalRow>, LedgerError> {
+        self.ask(|reply| Request::BlindVotes(step, reply)).await
+    }
+
+    async fn ask<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<Result<T, LedgerError>>) -> Request,
+    ) -> Result<T, LedgerError> {
         let (reply, answer) = oneshot::channel();
-        self.queue.send(Request::Groups(step, reply)).await.map_err(|_| self.stopped())?;
+        self.queue.send(request(reply)).await.map_err(|_| self.stopped())?;
         answer.await.unwrap_or_else(|_| Err(self.stopped()))
     }
 

@@ -1,6 +1,6 @@
 //! The thread that owns the connection. Changes that find the disk full wait for room, if whoever asked for them can wait.
 
-use super::read::EncodedGroups;
+use super::read::{EncodedGroups, EvalRow};
 use super::write::{self, Write};
 use super::{LedgerError, read, schema};
 use quorum_core::metric;
@@ -37,6 +37,7 @@ pub(super) struct Change {
 pub(super) enum Request {
     Write(Change),
     Groups(u64, Reply<EncodedGroups>),
+    BlindVotes(u64, Reply<Vec<EvalRow>>),
     #[cfg(test)]
     Sql(&'static str),
 }
@@ -115,6 +116,9 @@ impl Writer {
         match request {
             Request::Write(_) => {}
             Request::Groups(step, reply) => drop(reply.send(read::groups(&self.connection, step).map_err(wrap))),
+            Request::BlindVotes(step, reply) => {
+                drop(reply.send(read::blind_votes(&self.connection, step).map_err(wrap)))
+            }
             #[cfg(test)]
             Request::Sql(sql) => drop(self.connection.execute_batch(sql)),
         }

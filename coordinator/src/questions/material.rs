@@ -59,8 +59,6 @@ pub struct Material {
     lessons: BTreeMap<u64, Vec<usize>>,
     /// What it voted so far.
     pub teacher: Votes,
-    /// Votes of the open step on prompts without their images.
-    pub unseen: Votes,
     /// Grey images that were given out, by BLAKE3: one a size.
     greys: Mutex<HashMap<String, Arc<[u8]>>>,
 }
@@ -130,7 +128,7 @@ impl Material {
         }
         let config_digest = quorum_core::config::digest(&config);
         let lessons = lessons(&config, train.len());
-        let (orders, teacher, unseen, greys) = Default::default();
+        let (orders, teacher, greys) = Default::default();
         Self {
             config,
             config_toml,
@@ -143,7 +141,6 @@ impl Material {
             orders,
             lessons,
             teacher,
-            unseen,
             greys,
         }
     }

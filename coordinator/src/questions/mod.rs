@@ -6,6 +6,8 @@ pub(crate) mod inquiry;
 pub mod lesson;
 pub mod material;
 pub mod pay;
+#[cfg(test)]
+mod pay_properties;
 pub mod payer;
 pub(crate) mod program;
 pub mod reader;

@@ -4,7 +4,7 @@
 use quorum_core::advantage::{AdvantageRule, advantages};
 use quorum_core::config::{ObjectiveKind, RolloutSection, RunConfig};
 use quorum_core::purpose::Purpose;
-use quorum_core::reward::{Pool, rewards};
+use quorum_core::reward::{Pool, bounded, rewards};
 use quorum_core::seed::Stream;
 use quorum_core::types::Completion;
 use quorum_core::vote::VoteRecord;
@@ -34,7 +34,7 @@ pub fn pay(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
 
 /// One reward a response of the teacher itself, the best paid of which is imitated; none at all where its vote pays nobody.
 pub fn pay_teacher(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
-    let dropped = config.rollout.reward.rule().by_vote && !due.vote.outcome.pays();
+    let dropped = config.gates() && !due.vote.outcome.pays();
     if dropped { Vec::new() } else { amounts(config, due, due.vote) }
 }
 
@@ -56,10 +56,14 @@ fn amounts(config: &RunConfig, due: &Due<'_>, votes: &VoteRecord) -> Vec<f32> {
     let uniform = &mut |i| coin.uniform(u64::from(i)) as f32;
     let pool = Pool { record: due.vote, votes, rule: &config.vote, label: due.label, responses: due.responses };
     let mut paid = rewards(config.rollout.reward, &pool, uniform);
+    if config.rollout.overlong_buffer == 0 {
+        return paid;
+    }
     for (paid, response) in paid.iter_mut().zip(due.responses) {
         *paid -= overlong(&config.rollout, response.tokens.len());
     }
-    paid
+    // A short response without an answer must not come out ahead of a long one with an answer.
+    bounded(due.vote, paid)
 }
 
 /// What a response of so many tokens is paid less (DAPO, eq. 13): 0 up to the buffer, 1 at the limit.
@@ -148,6 +152,16 @@ mod tests {
         for silent in [None, Some(&["4", "5", "6"][..])] {
             assert_eq!(paid(&taught, &["4", "4", "5"], silent), (Vec::new(), Use::Dropped));
         }
+    }
+
+    #[test]
+    fn gates_hold_for_any_reward_if_they_are_asked_to() {
+        let set =
+            ["data.train=d", "model.path=m", "rollout.reward=ground_truth", "data.train_labels=l", "vote.band_low=0.7"];
+        let gated = [&set[..], &["vote.gate_all=true"]].concat();
+        assert_eq!(paid(&set, &["4", "4", "5"], None).1, Use::Teaches);
+        assert_eq!(paid(&gated, &["4", "4", "5"], None).1, Use::Dropped);
+        assert_eq!(paid(&gated, &["4", "4", "4", "5"], None), (vec![0.0, 0.0, 0.0, 1.0], Use::Teaches));
     }
 
     #[test]

@@ -18,11 +18,6 @@ impl Votes {
         generations.entry(version).or_default().insert(row, Arc::new(lesson));
     }
 
-    /// Drops what was voted before `version`.
-    pub fn forget_before(&self, version: u64) {
-        self.generations.write().unwrap_or_else(PoisonError::into_inner).retain(|of, _| *of >= version);
-    }
-
     /// Adds votes that a ledger holds: version, row and vote.
     pub fn remember(&self, lessons: Vec<(u64, u64, Lesson)>) {
         lessons.into_iter().for_each(|(version, row, lesson)| self.add(version, row, lesson));

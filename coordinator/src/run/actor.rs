@@ -114,7 +114,6 @@ pub fn start(parts: Parts) -> Handle {
         parts.material.teacher.forget_responses_before(second.steps);
     }
     let guard = Guard::begin(&recovery, &parts.material);
-    parts.material.unseen.remember(std::mem::take(&mut recovery.unseen));
     let observed = Observed::begin(parts.observer, &recovery, &parts.material, &parts.dir);
     let state = recalled(terms, recovery.recovered, &parts.material, &parts.dir, &parts.weights);
     let actor = Actor {

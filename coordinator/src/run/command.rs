@@ -62,7 +62,13 @@ pub enum Delivery {
 pub enum Head {
     Pending,
     RunComplete,
-    Ready { expected_digest: String, checkpoint: bool, rollback_to: Option<v1::CheckpointRef>, rollbacks: u32 },
+    Ready {
+        expected_digest: String,
+        checkpoint: bool,
+        rollback_to: Option<v1::CheckpointRef>,
+        rollbacks: u32,
+        same_blind: Vec<u32>,
+    },
 }
 
 /// A batch: its head and, when ready, the groups in slot order.

@@ -84,8 +84,11 @@ impl Actor {
                 self.given_up.add(row, task);
                 self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?
             }
-            // The prompt itself is not to blame, and nobody misses the answer.
+            // The prompt itself is not to blame: it is not set aside.
             Purpose::Blind => {
+                let (step, why) = (task.step + 1, reasons.last().map_or("", String::as_str));
+                self.observed
+                    .note(format!("step {step}: row {row} has no vote without its images, and counts in full: {why}"));
                 return Ok(vec![self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?]);
             }
             Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {

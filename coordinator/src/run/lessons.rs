@@ -25,10 +25,7 @@ impl Actor {
     pub(super) fn lesson_write(&mut self, task: Task, lesson: Lesson) -> Result<Write, RunError> {
         let row = self.material.record(task)?.row;
         let json = serde_json::to_string(&lesson)?;
-        if task.purpose == Purpose::Blind {
-            self.material.unseen.forget_before(task.step);
-            self.material.unseen.add(task.step, row, lesson);
-        } else {
+        if task.purpose == Purpose::Teach {
             self.material.teacher.add(task.step, row, lesson);
         }
         Ok(Write::Eval { version: task.step, purpose: task.purpose.name(), slot: task.slot, row, outcome: json })

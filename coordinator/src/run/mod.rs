@@ -26,6 +26,7 @@ mod status;
 mod steps;
 mod tally;
 mod ticks;
+mod unseen;
 mod unusable;
 
 pub use actor::{Parts, start, terms_of};

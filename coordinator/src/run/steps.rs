@@ -5,6 +5,7 @@ use super::command::{Batch, Committing, Head, RunEnd};
 use super::error::{RunError, Unreadable};
 use super::lessons::imitated_row;
 use super::tally::StepRecord;
+use super::unseen::Unseen;
 use super::unusable::Stored;
 use crate::ledger::{CheckpointRow, Damaged, Write};
 use crate::rundir::checkpoints;
@@ -93,8 +94,8 @@ impl Actor {
         if !replay && self.state.phase() != (Phase::Train { step }) {
             return nothing(Head::Pending);
         }
-        let groups = match self.usable(step).await {
-            Ok(Some(groups)) => groups,
+        let (groups, unseen) = match self.complete(step).await {
+            Ok(Some(complete)) => complete,
             Ok(None) => return nothing(Head::Pending),
             Err(error) => {
                 self.fail(error.to_string()).await;
@@ -105,7 +106,15 @@ impl Actor {
         let checkpoint = !replay && self.preempt.checkpoint(step, self.checkpoint_due(step));
         let named = |steps| self.checkpoints.iter().find(|c| c.steps == steps).map(reference).unwrap_or_default();
         let (rollback_to, rollbacks) = (self.rollback_to(step).map(named), self.rollbacks_before(step));
-        Ok(Batch { head: Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks }, groups })
+        let same_blind = unseen.slots();
+        Ok(Batch { head: Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks, same_blind }, groups })
+    }
+
+    /// The groups of a step and what their blind votes say; none if some must be sampled again.
+    async fn complete(&mut self, step: u64) -> Result<Option<(Vec<v1::GroupMsg>, Unseen)>, RunError> {
+        let Some(groups) = self.usable(step).await? else { return Ok(None) };
+        let unseen = self.unseen(step, &groups).await?;
+        Ok(Some((groups, unseen)))
     }
 
     /// What there is for each slot of a step, the further ones included: from the ledger, or from the data itself.
@@ -182,9 +191,9 @@ impl Actor {
 
     async fn commit_fresh(&mut self, request: &Committing) -> Result<(), RunError> {
         let step = request.step;
-        let groups = self.usable(step).await?.ok_or(RunError::Spoilt { step })?;
+        let (groups, unseen) = self.complete(step).await?.ok_or(RunError::Spoilt { step })?;
         let groups = groups.into_iter().map(Group::try_from).collect::<Result<Vec<_>, _>>()?;
-        let record = self.observed.tally.record(&self.epoch, &self.material, &groups, request);
+        let record = self.observed.tally.record(&self.epoch, &self.material, &groups, &unseen, request);
         let checkpoint = (!request.checkpoint.is_empty()).then(|| CheckpointRow {
             name: request.checkpoint.clone(),
             steps: request.version,

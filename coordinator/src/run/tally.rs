@@ -3,6 +3,7 @@
 use super::command::Committing;
 use super::epoch::Epoch;
 use super::pace::{OpenStep, Pace, Took};
+use super::unseen::Unseen;
 use crate::questions::material::Material;
 use crate::record::step_metrics::{self, Responses};
 use quorum_core::group::Group;
@@ -39,6 +40,7 @@ impl Tally {
         epoch: &Epoch,
         material: &Material,
         groups: &[Group],
+        unseen: &Unseen,
         request: &Committing,
     ) -> StepRecord {
         if material.supervised() {
@@ -58,9 +60,7 @@ impl Tally {
             let own = material.config.rollout.prompts_per_step as usize;
             figures.insert("groups_refilled".into(), groups.len().saturating_sub(own) as f64);
         }
-        if let Some(same) = same_unseen(material, groups) {
-            figures.insert("blind_agreement_ratio".into(), same);
-        }
+        figures.extend(unseen.share().map(|same| ("blind_agreement_ratio".into(), same)));
         let flat = groups.iter().filter(|g| g.rewards.windows(2).all(|w| w[0] == w[1])).count();
         let metrics =
             step_metrics::line(step, version, digest, groups, Responses::of(&material.config), blank, &figures);
@@ -73,13 +73,4 @@ impl Tally {
             given: if material.supervised() { groups.iter().map(|g| g.completions.len() as u64).sum() } else { 0 },
         }
     }
-}
-
-/// Share of the prompts that were also asked without their images whose majority is the same; none where none was.
-fn same_unseen(material: &Material, groups: &[Group]) -> Option<f64> {
-    let sees = |row| material.training_record(row).is_some_and(|record| !record.images.is_empty());
-    let unseen = |group: &Group| material.unseen.of(group.step, group.prompt).filter(|_| sees(group.prompt));
-    let votes: Vec<_> = groups.iter().filter_map(|group| Some((&group.vote, unseen(group)?))).collect();
-    let pairs: Vec<_> = votes.iter().map(|(seen, unseen)| (*seen, &unseen.vote)).collect();
-    quorum_core::probe::same_unseen(&pairs)
 }

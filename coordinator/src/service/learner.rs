@@ -28,9 +28,14 @@ impl LearnerService {
         let head = match batch.head {
             Head::Pending => of(BatchState::Pending),
             Head::RunComplete => of(BatchState::RunComplete),
-            Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks } => {
-                v1::BatchHead { expected_digest, checkpoint, rollback_to, rollbacks, ..of(BatchState::Ready) }
-            }
+            Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks, same_blind } => v1::BatchHead {
+                expected_digest,
+                checkpoint,
+                rollback_to,
+                rollbacks,
+                same_blind,
+                ..of(BatchState::Ready)
+            },
         };
         let mut parts = vec![v1::BatchPart { part: Some(Part::Head(head)) }];
         for group in batch.groups {

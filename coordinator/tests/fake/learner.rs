@@ -85,7 +85,15 @@ impl Learner {
     }
 
     pub async fn batch(&mut self, wait_seconds: f64) -> Result<(v1::BatchHead, Vec<v1::BatchItem>), Status> {
-        let request = v1::NextBatchRequest { caller: Some(self.caller()), step: self.version, wait_seconds };
+        self.batch_of(self.version, wait_seconds).await
+    }
+
+    pub async fn batch_of(
+        &mut self,
+        step: u64,
+        wait_seconds: f64,
+    ) -> Result<(v1::BatchHead, Vec<v1::BatchItem>), Status> {
+        let request = v1::NextBatchRequest { caller: Some(self.caller()), step, wait_seconds };
         let mut stream = self.client.next_batch(request).await?.into_inner();
         let (mut head, mut items) = (None, Vec::new());
         while let Some(part) = stream.message().await? {

@@ -61,9 +61,14 @@ pub struct RunConfig {
 }
 
 impl RunConfig {
-    /// Whether a group is paid by its own vote, and dropped where that pays nobody.
+    /// Whether a vote that pays nobody drops its group.
+    pub fn gates(&self) -> bool {
+        self.rollout.reward.rule().by_vote || self.vote.gate_all
+    }
+
+    /// Whether a group's own vote decides if it is paid: it is dropped where that pays nobody.
     pub fn pays_by_own_vote(&self) -> bool {
-        self.rollout.reward.rule().by_vote && !self.teacher.votes() && self.objective.kind.is_paid()
+        self.gates() && !self.teacher.votes() && self.objective.kind.is_paid()
     }
 
     /// Whether the policy judges responses to prompts of this purpose: those that are paid.

@@ -16,13 +16,14 @@ pub(super) fn validate(c: &RunConfig) -> Result<(), ConfigError> {
             wrong.push(message.to_owned());
         }
     };
-    let sections: [fn(&RunConfig, &mut Need); 10] = [
+    let sections: [fn(&RunConfig, &mut Need); 11] = [
         run,
         rollout_and_vote,
         views,
         teacher,
         judge,
         objective_and_optimiser,
+        doubt,
         evaluation_and_checkpoints,
         learner,
         cluster,
@@ -210,6 +211,29 @@ fn judge(c: &RunConfig, need: &mut Need) {
     need(j.points > 0, "judge.points must be at least 1");
     need(j.temperature > 0.0 && j.temperature.is_finite(), "judge.temperature must be above 0");
     need(j.max_new_tokens > 0, "judge.max_new_tokens must be at least 1");
+}
+
+/// How far a group's vote is trusted.
+fn doubt(c: &RunConfig, need: &mut Need) {
+    need(
+        c.vote.soft_power > 0.0 && c.vote.soft_power.is_finite(),
+        "vote.soft_power must be above 0; 1 pays the share itself",
+    );
+    need(
+        (0.0..=1.0).contains(&c.vote.margin_share) && (0.0..1.0).contains(&c.vote.margin_lead),
+        "vote.margin_share must be in [0, 1] and vote.margin_lead in [0, 1): they are shares of a group",
+    );
+    let o = &c.objective;
+    need((0.0..=1.0).contains(&o.negative_below), "objective.negative_below must be between 0 and 1; 0 = in no group");
+    need((0.0..=1.0).contains(&o.blind_weight), "objective.blind_weight must be between 0 and 1; 1 changes nothing");
+    need(
+        o.blind_weight == 1.0 || c.rollout.blind_share > 0.0,
+        "objective.blind_weight is for prompts that are also asked without their images: set rollout.blind_share above 0",
+    );
+    need(
+        (o.negative_below == 0.0 && o.blind_weight == 1.0) || (o.kind == ObjectiveKind::Grpo && !c.teacher.votes()),
+        "objective.negative_below and objective.blind_weight weigh advantages by a group's own vote: they need objective.kind = \"grpo\" and teacher.samples = 0",
+    );
 }
 
 fn objective_and_optimiser(c: &RunConfig, need: &mut Need) {

@@ -35,6 +35,9 @@ const YOUNGER: &[&[Younger]] = &[
     &[("rollout.blind_share", "0.0")],
     &[("rollout.reward_command", "''"), ("rollout.reward_seconds", "30.0")],
     &[("vote.min_answered", "0.0")],
+    &[("vote.gate_all", "false")],
+    &[("vote.soft_power", "1.0")],
+    &[("vote.margin_share", "0.375"), ("vote.margin_lead", "0.125")],
     &[("vote.extract_command", "''")],
     &[("vote.extract.whole", "false")],
     &[
@@ -52,6 +55,8 @@ const YOUNGER: &[&[Younger]] = &[
     &[("objective.entropy_bonus", "0.0")],
     &[("objective.correction", "'none'"), ("objective.correction_cap", "2.0"), ("objective.correction_floor", "0.0")],
     &[("objective.label_smoothing", "0.0"), ("objective.sft_weight", "0.0")],
+    &[("objective.negative_below", "0.0")],
+    &[("objective.blind_weight", "1.0")],
     &[("view.ramp_steps", "0")],
     &[("data.paraphrases", "[]")],
     &[("rollout.overlong_buffer", "0")],

@@ -16,9 +16,6 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-/// Smallest share of a majority that is paid, and by how much it must lead.
-const CLEAR: f64 = 0.375;
-const LEAD: f64 = 0.125;
 /// Shares below this are improbable answers.
 const IMPROBABLE: f64 = 0.125;
 /// Weight of the entropy against the group's mean.
@@ -29,14 +26,15 @@ fn pay(pool: &Pool, payment: &mut Payment) {
     let entropy = |i: u32| -pool.certainty(i);
     let mean = sum((0..pool.responses.len() as u32).map(entropy)) / n;
     let share = |i: usize| pool.record.clusters.get(i).map_or(0.0, |c| c.samples.len() as f64 / n);
-    let clear = share(0) >= CLEAR && share(0) - share(1) > LEAD;
+    // Compared as the record has them, in 32 bits: 4 of 10 reach a share of 0.4.
+    let clear = pool.record.agreement >= pool.rule.margin_share && pool.record.margin > pool.rule.margin_lead;
     payment.amounts.fill(-1.0);
     for (place, cluster) in pool.record.clusters.iter().enumerate() {
         let p = share(place);
         for &i in &cluster.samples {
             let doubt = entropy(i) - mean;
             let amount = match (clear, place) {
-                (true, 0) => 1.0 + (p - CLEAR) - DOUBT * doubt,
+                (true, 0) => 1.0 + (p - f64::from(pool.rule.margin_share)) - DOUBT * doubt,
                 (false, _) if p < IMPROBABLE && doubt >= 0.0 => (p - IMPROBABLE) - DOUBT * doubt - 1.0,
                 _ => 0.0,
             };

@@ -32,11 +32,11 @@ pub enum RewardSource {
     /// 1 for the majority answer, 0 otherwise.
     #[default]
     Majority: majority,
-    /// The share of the pool that gave the same answer.
+    /// The share of the pool that gave the same answer, to the power of `vote.soft_power`.
     Soft: soft,
     /// 1 for the answer with the largest sum of certainty, the geometric mean probability of a response's tokens, instead of the most votes.
     ConfidenceWeighted: confidence_weighted,
-    /// SCRL's: the majority is paid only where it is clear (at least 37.5 % of the votes, 12.5 points ahead); elsewhere answers that hardly any
+    /// SCRL's: the majority is paid only where it is clear (`vote.margin_share`, `vote.margin_lead`); elsewhere answers that hardly any
     /// response gave (below 12.5 %), and that were given with doubt, are punished.
     Margin: margin,
     /// GMAE's: what a response's advantage is on average when other halves of the group vote with it.

@@ -1,4 +1,4 @@
-//! Every answer is paid the share of the pool that gave it.
+//! Every answer is paid the share p of the pool that gave it, as p^γ (EvoLMM, 2511.16672; γ is `vote.soft_power`).
 
 use super::{Payment, Pool, Rule};
 
@@ -21,6 +21,6 @@ fn pay(pool: &Pool, payment: &mut Payment) {
     }
     for cluster in &pool.votes.clusters {
         let share = cluster.samples.len() as f64 / f64::from(pool.votes.pool());
-        payment.pay(pool.answering(&cluster.key), share as f32);
+        payment.pay(pool.answering(&cluster.key), share.powf(pool.rule.soft_power.into()) as f32);
     }
 }

@@ -26,6 +26,7 @@
 //! |---|---|---|
 //! | `accuracy` | held-out accuracy (greedy or mean) fell by more than 2 points and 2 standard errors | fell by more than 1 point and 1 standard error, or is 0 |
 //! | `one_answer` | half of all groups or more vote for one same answer, 30 points more than at the start; or 10 points more, while agreement rose by 20 points to 90 % or more | 15 points more than at the start, and at least 3 in 10 |
+//! | `blind` | with `rollout.blind_share`: half of the majorities or more are the same without the images, 30 points more than at the start | 15 points more than at the start |
 //! | `falling_apart` | agreement is 20 points below the start and the entropy of votes 0.4 nats above it | agreement is 10 points below the start |
 //! | `missing` | half of all responses or more have no answer, 30 points more than at the start | 10 points more than at the start |
 //! | `length` | responses are shorter than a third of the start, or 30 points more are cut off | shorter than half, or 10 points more are cut off |
@@ -200,6 +201,7 @@ fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict
     let (head, tail) = ends(points, w).unwrap_or((points, points));
     let mut found = Reasons::default();
     trend::judge(head, tail, probes, &mut found);
+    trend::blind(head, tail, config.rollout.blind_share.into(), &mut found);
     setup::judge(points, recent(points, w), config, &mut found);
     let mut reasons = found.0;
     if config.objective.distils() {

@@ -29,6 +29,8 @@ pub struct Point {
     pub unanimous: Option<f64>,
     /// Share of groups whose largest cluster is the step's most frequent answer.
     pub common_answer: Option<f64>,
+    /// Share of the prompts that were also asked without their images whose majority is the same.
+    pub blind: Option<f64>,
     /// Groups the learner left out because they pay nobody, those set aside among them.
     pub dropped: Option<f64>,
     /// Groups whose rewards differ: the ones that teach.
@@ -75,6 +77,7 @@ impl Point {
             tie: votes("tie"),
             unanimous: votes("zero_variance").map(|n| n + votes("above_band").unwrap_or(0.0)),
             common_answer: get("common_answer_ratio").filter(|_| get("answered_ratio") != Some(0.0)),
+            blind: get("blind_agreement_ratio"),
             dropped: get("groups_dropped"),
             used: get("groups_used"),
             blank: get("blank_questions_ratio"),

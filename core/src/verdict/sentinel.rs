@@ -9,8 +9,9 @@ use super::{Level, Reason, SPREAD, ends, is_early, of_stretch, window};
 use crate::config::RunConfig;
 
 /// Rules that can say that a run collapses or fails.
-pub const GRAVE: [&str; 16] = [
+pub const GRAVE: [&str; 17] = [
     "accuracy",
+    "blind",
     "cut_off",
     "dropped",
     "falling_apart",
@@ -31,7 +32,7 @@ pub const GRAVE: [&str; 16] = [
 /// Shares that are high in a run that works. One of them falls before the verdict is a bad one, whichever way a run collapses.
 const SIGNS: [fn(&Point) -> Option<f64>; 3] = [|p| p.agreement, |p| p.answered, |p| Some(1.0 - p.common_answer?)];
 /// Rules that tell of a turn where these shares may not show it, at any level.
-const TURNS: [&str; 3] = ["accuracy", "kl", "length"];
+const TURNS: [&str; 4] = ["accuracy", "blind", "kl", "length"];
 /// A fall below the best so far that is none.
 const SLIGHT: f64 = 0.05;
 

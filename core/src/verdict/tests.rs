@@ -99,6 +99,23 @@ fn a_teacher_is_told_of_as_one() {
 }
 
 #[test]
+fn a_policy_that_stops_looking_is_told_by_as_many_blind_votes_as_it_takes() {
+    let told = |share: f32, from: f64, to: f64| {
+        let mut config = RunConfig::default();
+        config.rollout.blind_share = share;
+        let steps = |same: f64| vec![Point { blind: Some(same), ..Point::of(&start()) }; 25];
+        let said = super::verdict(&[steps(from), steps(to)].concat(), &[], &config);
+        assert!(said.reasons.iter().all(|reason| reason.rule == "blind"), "{said:?}");
+        said.level
+    };
+    use Level::{Collapsing, Healthy, Watch};
+    assert_eq!([0.24, 0.26, 0.49, 0.51].map(|to| told(1.0, 0.1, to)), [Healthy, Watch, Watch, Collapsing]);
+    assert_eq!([0.69, 0.71].map(|to| told(1.0, 0.4, to)), [Watch, Collapsing]);
+    // Ten steps of 128 groups at each end: of 13 blind votes, chance explains 28 points.
+    assert_eq!([0.37, 0.39].map(|to| told(0.01, 0.1, to)), [Healthy, Watch]);
+}
+
+#[test]
 fn what_cannot_learn_is_a_failure_from_the_first_step_on() {
     use Level::{Failing, Watch};
     let cut = json!({"truncated_ratio": 0.95, "response_length_mean": 39.0});

@@ -81,6 +81,19 @@ fn votes(head: &[Point], tail: &[Point], found: &mut Reasons) {
     }
 }
 
+/// Whether the policy stops looking. `asked`: the share of the groups that the figure is of.
+pub(super) fn blind(head: &[Point], tail: &[Point], asked: f64, found: &mut Reasons) {
+    let Some((a, b)) = pair(head, tail, |p| p.blind) else { return };
+    let chance = chance(head, tail) / asked.sqrt();
+    let text = format!(
+        "{} of the majorities are the same without the images ({} at the start): the policy stops looking",
+        percent(b),
+        percent(a)
+    );
+    let level = level(Level::Collapsing, b >= 0.5 && b - a >= 0.3f64.max(chance), b - a >= 0.15f64.max(chance));
+    found.add("blind", level, &["optim.learning_rate", "objective.beta", "objective.blind_weight"], text);
+}
+
 fn lengths(head: &[Point], tail: &[Point], found: &mut Reasons) {
     if let Some((a, b)) = pair(head, tail, |p| p.length) {
         let text = format!("responses shrank from {a:.0} to {b:.0} tokens");

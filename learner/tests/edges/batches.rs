@@ -26,6 +26,8 @@ fn the_gate_is_for_own_votes_after_a_rollback_and_lets_its_own_height_pass() {
 fn whose_vote_drops_a_group_and_whose_rewards_count() {
     let usage = |set, rewards: &[f32]| read(set, 0, item("ab", rewards)).items[0].usage;
     assert_eq!(usage("", &[1.0, 0.0]), Usage::Dropped);
+    assert_eq!(usage("rollout.reward=entropy", &[1.0, 0.0]), Usage::Train);
+    assert_eq!(usage("rollout.reward=entropy vote.gate_all=true", &[1.0, 0.0]), Usage::Dropped);
     assert_eq!([&[1.0, 0.0][..], &[]].map(|paid| usage("teacher.samples=4", paid)), [Usage::Train, Usage::Dropped]);
     let pair = || item("aa", &[1.0, 0.0]);
     assert_eq!(trained("objective.scale_advantages=false", pair()), [(0, 0.5), (1, -0.5)]);
@@ -35,6 +37,24 @@ fn whose_vote_drops_a_group_and_whose_rewards_count() {
     let flat = read("", 0, item("aa", &[1.0, 1.0]));
     let counted = |skip| encode::outline(&flat, &config(&format!("objective.skip_flat_groups={skip}"))).counted.len();
     assert_eq!([false, true].map(counted), [2, 0]);
+}
+
+#[test]
+fn a_doubtful_majority_is_not_reinforced_and_one_that_needs_no_image_counts_less() {
+    let learned = |set: &str, same_blind: &[u32]| {
+        let head = v1::BatchHead { items: 1, same_blind: same_blind.into(), ..Default::default() };
+        let config = config(&format!("objective.scale_advantages=false rollout.blind_share=1 {set}"));
+        let item = Batch::read(&head, vec![item("aaab", &[1.0, 1.0, 1.0, 0.0])], &config).unwrap().items.remove(0);
+        (item.usage, item.sequences.iter().map(|s| s.advantage).collect::<Vec<_>>())
+    };
+    let whole = (Usage::Train, vec![0.25, 0.25, 0.25, -0.75]);
+    assert_eq!(learned("", &[0]), whole);
+    assert_eq!(learned("objective.negative_below=0.75", &[]), whole, "three of four are not below it");
+    assert_eq!(learned("objective.negative_below=0.8", &[]).1, [0.0, 0.0, 0.0, -0.75]);
+    assert_eq!(learned("objective.blind_weight=0.5", &[1]), whole, "another slot");
+    assert_eq!(learned("objective.blind_weight=0.5", &[0]).1, [0.125, 0.125, 0.125, -0.375]);
+    assert_eq!(learned("objective.blind_weight=0.5 objective.negative_below=1", &[0]).1, [0.0, 0.0, 0.0, -0.375]);
+    assert_eq!(learned("objective.blind_weight=0", &[0]), (Usage::Train, vec![0.0; 4]));
 }
 
 #[test]

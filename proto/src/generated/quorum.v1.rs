@@ -589,6 +589,9 @@ pub struct BatchHead {
     /// Rollbacks before this step; each lowers the learning rate and raises the gate.
     #[prost(uint32, tag = "7")]
     pub rollbacks: u32,
+    /// Slots whose majority is the same without the images: objective.blind_weight is for them.
+    #[prost(uint32, repeated, tag = "8")]
+    pub same_blind: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishChunk {

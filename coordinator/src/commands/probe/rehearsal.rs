@@ -96,7 +96,7 @@ fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images
     c.data = written(&config.data, data, images);
     c.rollout.prompts_per_step = u32::try_from(prompts).unwrap_or(u32::MAX);
     c.rollout.repeats = false;
-    (c.rollout.refill, c.rollout.blind_share) = (0, 0.0);
+    (c.rollout.refill, c.rollout.blind_share, c.objective.blind_weight) = (0, 0.0, 1.0);
     // As most of the run will see the images.
     c.view.ramp_steps = 0;
     if c.rollout.reward.rule().needs_labels {
@@ -185,7 +185,10 @@ mod tests {
         assert_eq!((c.rollout.group_size, c.view.count, c.rollout.temperature), (16, 16, 0.7));
         assert!((c.view.rotate - 6.0).abs() < 1e-6, "half of the policy's: {}", c.view.rotate);
         // Workers and learner read it as text, checked.
-        let text = quorum_core::config::to_toml(&c).unwrap();
-        assert_eq!(quorum_core::config::from_toml(&text, "rehearsal").unwrap(), c);
+        let weighed = config(&["rollout.blind_share=1", "objective.blind_weight=0.5"]);
+        for c in [c, rehearsed(&weighed, Path::new("/t/q.parquet"), Path::new("/t/run"), 3, true)] {
+            let text = quorum_core::config::to_toml(&c).unwrap();
+            assert_eq!(quorum_core::config::from_toml(&text, "rehearsal").unwrap(), c);
+        }
     }
 }

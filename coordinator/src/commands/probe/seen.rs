@@ -9,13 +9,16 @@ use anyhow::{Context, anyhow, ensure};
 use prost::Message;
 use quorum_core::answer::canonical_in;
 use quorum_core::group::Group;
-use quorum_core::probe::{Forecast, Sampled, forecast};
-use quorum_core::verdict::Point;
+use quorum_core::probe::{Forecast, Outlook, Sampled, forecast};
+use quorum_core::verdict::{Level, Point, Reason};
 use quorum_proto::v1;
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
+
+/// Fewest labelled majorities that give a reason.
+const LABELLED: usize = 8;
 
 /// The result, as it is printed.
 #[derive(Debug, Serialize)]
@@ -23,7 +26,7 @@ pub(super) struct Seen {
     #[serde(flatten)]
     pub forecast: Forecast,
     pub group_size: u32,
-    /// Share of majorities in groups that teach that are right, where labels are known. Nothing above depends on them.
+    /// Share of majorities in groups that teach that are right, where labels are known.
     pub right: Option<f64>,
     /// Of a run on all of the data.
     pub steps: u64,
@@ -92,5 +95,47 @@ fn judged(
     let step = Point::of(&serde_json::from_str(&line)?);
     let share = right.iter().filter(|r| **r).count() as f64 / right.len().max(1) as f64;
     // The advice is for the run, whose reward may be another.
-    Ok((forecast(&step, &sampled, &rehearsal.real), (!right.is_empty()).then_some(share)))
+    let mut forecast = forecast(&step, &sampled, &rehearsal.real);
+    // A run that is paid by the labels is not misled by its votes.
+    if !rehearsal.real.rollout.reward.rule().needs_labels {
+        doubt(&mut forecast, &right);
+    }
+    Ok((forecast, (!right.is_empty()).then_some(share)))
+}
+
+/// Adds what votes alone cannot tell: that most majorities that would teach are wrong. `right` has one entry for each of them with a label.
+fn doubt(forecast: &mut Forecast, right: &[bool]) {
+    let wrong = right.iter().filter(|right| !**right).count();
+    if right.len() < LABELLED || 2 * wrong <= right.len() {
+        return;
+    }
+    let text = format!(
+        "{wrong} of {} majorities that would teach are wrong by the labels: a run would learn these errors, and look healthy; take easier questions or a stronger model, or watch it with eval.every",
+        right.len()
+    );
+    let keys = &["data.train", "model.path", "eval.every"];
+    let graver = forecast.reasons.partition_point(|reason| reason.level > Level::Watch);
+    forecast.reasons.insert(graver, Reason { rule: "wrong", level: Level::Watch, text, keys });
+    if forecast.verdict == Outlook::Good {
+        forecast.verdict = Outlook::Doubtful;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_raise_doubt_where_most_of_enough_majorities_are_wrong() {
+        let told = |verdict, right: usize, wrong: usize| {
+            let mut f =
+                Forecast { verdict, reasons: Vec::new(), ..forecast(&Point::default(), &[], &Default::default()) };
+            doubt(&mut f, &[vec![true; right], vec![false; wrong]].concat());
+            (f.verdict, f.reasons.first().and_then(|r| r.text.split(" majorities").next().map(str::to_owned)))
+        };
+        assert_eq!(told(Outlook::Good, 3, 5), (Outlook::Doubtful, Some("5 of 8".into())));
+        assert_eq!(told(Outlook::Hopeless, 3, 5).0, Outlook::Hopeless);
+        assert_eq!(told(Outlook::Good, 4, 4), (Outlook::Good, None));
+        assert_eq!(told(Outlook::Good, 0, 7), (Outlook::Good, None), "too few to say");
+    }
 }

@@ -42,6 +42,7 @@ pub fn unusual(c: &RunConfig, known: &Known<'_>) -> Vec<String> {
     found.extend(without_effect(c));
     found.extend(seen_clearly(c, known));
     found.extend(blind_teacher(c, known));
+    found.extend(nothing_to_blank(c, known));
     if let Some(test) = known.test {
         found.extend(origin::differs(known.train, test));
         found.extend(label_form(c, test));
@@ -69,7 +70,35 @@ pub fn misplaced(preset: &str, c: &RunConfig) -> Option<String> {
 /// Settings that do nothing as the others are.
 pub fn without_effect(c: &RunConfig) -> Vec<String> {
     let found = unpaid_program(c).into_iter().chain(idle(c)).chain(unread(c)).chain(undistilled(c));
-    found.chain(uncorrected(c)).collect()
+    found.chain(uncorrected(c)).chain(ungated(c)).collect()
+}
+
+/// Settings of gates and rewards that no group meets.
+fn ungated(c: &RunConfig) -> Option<String> {
+    let (vote, usual, reward) = (&c.vote, RunConfig::default().vote, c.rollout.reward);
+    let margins = (vote.margin_share, vote.margin_lead) != (usual.margin_share, usual.margin_lead);
+    let below = c.objective.negative_below;
+    let idle = [
+        (
+            vote.soft_power != usual.soft_power && reward != RewardSource::Soft,
+            "vote.soft_power has no effect: it is for rollout.reward = \"soft\"",
+        ),
+        (
+            margins && reward != RewardSource::Margin,
+            "vote.margin_share and vote.margin_lead have no effect: they are for rollout.reward = \"margin\"",
+        ),
+        (
+            below > 0.0 && below <= vote.band_low && c.gates(),
+            "objective.negative_below has no effect: vote.band_low drops all groups below it",
+        ),
+    ];
+    idle.into_iter().find_map(|(is, line)| is.then(|| line.to_owned()))
+}
+
+/// Blind votes on text.
+fn nothing_to_blank(c: &RunConfig, known: &Known<'_>) -> Option<String> {
+    (c.rollout.blind_share > 0.0 && known.train.records().iter().all(|r| r.images.is_empty()))
+        .then(|| "rollout.blind_share and objective.blind_weight have no effect: no question has an image".into())
 }
 
 /// Samples of older weights that count like any others.

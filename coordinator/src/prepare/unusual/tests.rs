@@ -176,3 +176,12 @@ fn diagrams_are_not_to_be_turned() {
     assert!(turned.len() == 1 && turned[0].contains("view.rotate = 0") && turned[0].contains("16 of 16"), "{turned:?}");
     assert!(pictured(8, 0.0).is_empty() && pictured(1, 8.0).is_empty());
 }
+
+#[test]
+fn gates_and_parameters_of_rewards_that_do_nothing_are_named() {
+    assert!(line(|c| c.config.vote.soft_power = 0.7).starts_with("vote.soft_power has no effect"));
+    assert!(line(|c| c.config.vote.margin_lead = 0.2).contains("for rollout.reward = \"margin\""));
+    let shadowed = line(|c| (c.config.vote.band_low, c.config.objective.negative_below) = (0.5, 0.5));
+    assert!(shadowed.starts_with("objective.negative_below has no effect"), "{shadowed}");
+    assert!(line(|c| c.config.rollout.blind_share = 0.5).ends_with("no question has an image"));
+}

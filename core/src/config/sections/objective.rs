@@ -118,6 +118,12 @@ pub struct ObjectiveSection {
     /// Leave groups whose samples are all paid alike out of the batch: they have no advantage, and without this flag
     /// they still count in the loss mean and, with β > 0, in the KL term.
     pub skip_flat_groups: bool,
+    /// In groups whose agreement is below this, only responses that are paid less than the others are learned from: a doubtful majority is not reinforced
+    /// (negative sample reinforcement); 0 = in none. Groups below `vote.band_low` are dropped as ever.
+    pub negative_below: f32,
+    /// Factor on the advantages of a group whose majority is the same without its images, 0 to 1; 1 = it counts like any other. Only the prompts of
+    /// `rollout.blind_share` are asked so, and none of `rollout.refill`.
+    pub blind_weight: f32,
 }
 
 impl ObjectiveSection {
@@ -160,6 +166,8 @@ impl Default for ObjectiveSection {
             correction_floor: 0.0,
             scale_advantages: true,
             skip_flat_groups: false,
+            negative_below: 0.0,
+            blind_weight: 1.0,
         }
     }
 }

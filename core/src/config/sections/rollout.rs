@@ -45,7 +45,7 @@ pub struct RolloutSection {
     /// Tokens before `max_new_tokens` in which a response is paid less and less, down to 1 less at the limit (DAPO's soft overlong punishment); 0 = off.
     pub overlong_buffer: u32,
     /// Share of a step's prompts that are also asked with grey images in place of their own, from 0 to 1; 0 = none. How many get the same majority is
-    /// `blind_agreement_ratio` of metrics.jsonl: near 1, the run pays what the model expects, not what it sees. Nothing is learned from them.
+    /// `blind_agreement_ratio` of metrics.jsonl: near 1, the run pays what the model expects, not what it sees. These answers are never learned from; see `objective.blind_weight`.
     pub blind_share: f32,
     /// Let a prompt come twice in a step where two epochs meet: it gets the same samples and counts twice. Older runs did; new ones have no reason to.
     pub repeats: bool,

@@ -1,5 +1,8 @@
 //! What pays, beside how well it taught: rewards, gates and teachers on the bundled task over seeds, with how often the answers that taught were right.
 
+mod table;
+
+use crate::collapse::trip_of;
 use crate::gain::{Gained, LABELS, build, coordinator, finish};
 use anyhow::{Context, bail};
 use serde::Serialize;
@@ -16,6 +19,9 @@ pub struct Args {
     /// NAME:KEY=VALUE;KEY=VALUE, one run a seed each, in place of the list of this benchmark. With --config they are set on that.
     #[arg(long = "variant", value_name = "NAME:SETTINGS", value_parser = variant)]
     variants: Vec<Variant>,
+    /// Set on every variant, before its own settings.
+    #[arg(long = "set")]
+    sets: Vec<String>,
     /// Answers of the training questions, to judge what was paid; no run reads them.
     #[arg(long, default_value = LABELS)]
     labels: PathBuf,
@@ -25,7 +31,7 @@ pub struct Args {
     /// Rollout workers.
     #[arg(long, default_value_t = 2)]
     workers: u32,
-    /// Where the run directories go. Finished ones are read, not run again.
+    /// Where the run directories go, and table.md. Finished ones are read, not run again.
     #[arg(long, default_value = "runs/rewards")]
     out: PathBuf,
 }
@@ -70,22 +76,44 @@ struct Line {
     paid: Value,
     #[serde(flatten)]
     gained: Gained,
+    /// Step at which the sentinel would have tripped, and its rule.
+    trip: Option<(u64, &'static str)>,
 }
 
-/// Runs them one after another and prints one JSON line each.
+impl Line {
+    fn in_table(&self) -> table::Run<'_> {
+        table::Run {
+            variant: &self.variant,
+            greedy: self.gained.greedy.gain,
+            mean: self.gained.mean.gain,
+            vote: self.gained.vote.gain,
+            teaching: self.paid["teaching"].as_f64(),
+            right: self.paid["teaching_right"].as_f64(),
+            tripped: self.trip.is_some(),
+            seconds: self.gained.seconds.as_f64(),
+        }
+    }
+}
+
+/// Runs them one after another and prints one JSON line each; the table is written at the end.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     build()?;
     let listed: Result<Vec<Variant>, String> = VARIANTS.into_iter().map(variant).collect();
     let variants = if args.variants.is_empty() { listed.map_err(anyhow::Error::msg)? } else { args.variants.clone() };
+    let mut lines = Vec::new();
     for seed in 1..=args.seeds {
         for variant in &variants {
             let dir = args.out.join(format!("{}-{seed}", variant.name));
-            finish(&dir, seed, &variant.sets, args.config.as_deref(), args.workers)?;
+            finish(&dir, seed, &[&args.sets[..], &variant.sets].concat(), args.config.as_deref(), args.workers)?;
             let (paid, gained) = (paid(&dir, &args.labels)?, Gained::read(&dir, seed)?);
-            println!("{}", serde_json::to_string(&Line { variant: variant.name.clone(), seed, paid, gained })?);
+            let line = Line { variant: variant.name.clone(), seed, paid, gained, trip: trip_of(&dir)? };
+            println!("{}", serde_json::to_string(&line)?);
+            lines.push(line);
         }
     }
-    Ok(())
+    let path = args.out.join("table.md");
+    let runs: Vec<_> = lines.iter().map(Line::in_table).collect();
+    std::fs::write(&path, table::markdown(&runs)).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// What the ledger says of the rewards, judged by the labels.

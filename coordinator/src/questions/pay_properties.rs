@@ -1,0 +1,95 @@
+//! What holds of `pay` for every reward, gate and teacher, from the texts of the responses on.
+
+use super::pay::{Due, pay};
+use proptest::prelude::*;
+use quorum_core::RunConfig;
+use quorum_core::reward::{RewardSource, bounded};
+use quorum_core::seed::Stream;
+use quorum_core::types::{Completion, Finish};
+use quorum_core::vote::{TiePolicy, Truncated, VoteRecord, answers, vote};
+
+/// Texts, and whether they hold an answer: boxed, contradictory, then unboxed, cut inside the box, empty.
+const TEXTS: [(&str, bool); 11] = [
+    (r"so \boxed{3}", true),
+    (r"it is \boxed{3.0}", true),
+    (r"half, \boxed{\frac{1}{2}}", true),
+    (r"\boxed{0.5} it is", true),
+    (r"\boxed{red}", true),
+    (r"\boxed{3}, no: \boxed{4}", true),
+    ("three or four", false),
+    (r"so \boxed{", false),
+    (r"so \boxed{}", false),
+    (" \n", false),
+    ("", false),
+];
+
+/// A response, and whether its text holds an answer.
+fn response() -> impl Strategy<Value = (Completion, bool)> {
+    let logprobs = prop::collection::vec(-3.0f32..0.0, 1..=10);
+    let parts = (prop::sample::select(&TEXTS[..]), logprobs, 0u32..2, any::<bool>(), prop::option::of(0.0f32..1.0));
+    parts.prop_map(|((text, answers), logprobs, view, cut, judged)| {
+        let (tokens, finish) = (vec![1; logprobs.len()], if cut { Finish::Length } else { Finish::Stop });
+        (Completion { sample: 0, view, tokens, logprobs, finish, text: text.into(), judged }, answers)
+    })
+}
+
+fn gates() -> impl Strategy<Value = RunConfig> {
+    let truncated = prop::sample::select(&[Truncated::AsVoted, Truncated::Punish, Truncated::Mask][..]);
+    let band = (0.0f32..0.6, 0.6f32..1.3, 0u32..4, 0.0f32..0.6);
+    (band, any::<[bool; 3]>(), truncated).prop_map(|(band, [first, taught, shaped], truncated)| {
+        let mut c = RunConfig::default();
+        (c.vote.band_low, c.vote.band_high, c.vote.min_votes, c.vote.min_answered) = band;
+        c.vote.tie = if first { TiePolicy::First } else { TiePolicy::Drop };
+        c.teacher.samples = if taught { 4 } else { 0 };
+        (c.rollout.max_new_tokens, c.rollout.overlong_buffer) = (10, if shaped { 5 } else { 0 });
+        c.rollout.truncated = truncated;
+        c
+    })
+}
+
+fn voted(c: &RunConfig, responses: &[Completion]) -> VoteRecord {
+    vote(&answers(responses, &c.vote, c.rollout.truncated), &c.vote)
+}
+
+/// The user's program pays 1 a token here.
+fn paid(c: &RunConfig, responses: &[Completion], taught: &VoteRecord) -> Vec<f32> {
+    let vote = voted(c, responses);
+    if c.rollout.reward == RewardSource::Command {
+        return bounded(&vote, responses.iter().map(|r| r.tokens.len() as f32).collect());
+    }
+    pay(c, &Due { step: 3, row: 7, responses, vote: &vote, taught: Some(taught), label: Some("3") })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(1000))]
+
+    #[test]
+    fn a_missing_answer_is_never_paid_and_order_decides_nothing(
+        group in prop::collection::vec(response(), 2..12),
+        teacher in prop::collection::vec(response(), 4),
+        mut c in gates(),
+        seed in any::<u64>(),
+    ) {
+        let order = Stream::named("test", &[seed]).permutation(group.len());
+        let numbered = |(sample, i): (u32, usize)| Completion { sample, ..group[i].0.clone() };
+        let given: Vec<_> = (0..).zip(0..group.len()).map(numbered).collect();
+        let moved: Vec<_> = (0..).zip(order.iter().copied()).map(numbered).collect();
+        let taught = voted(&c, &teacher.into_iter().map(|(response, _)| response).collect::<Vec<_>>());
+        let punished = c.rollout.truncated == Truncated::Punish;
+        let missing = |i: &usize| !group[*i].1 || (punished && group[*i].0.finish == Finish::Length);
+        prop_assert_eq!(voted(&c, &given).missing as usize, (0..group.len()).filter(missing).count());
+        for &reward in RewardSource::ALL {
+            c.rollout.reward = reward;
+            let (a, b) = (paid(&c, &given, &taught), paid(&c, &moved, &taught));
+            let (none, some): (Vec<usize>, Vec<usize>) = (0..a.len()).partition(missing);
+            let least = some.iter().map(|i| a[*i]).fold(0.0, f32::min);
+            // Shaping must not make saying nothing, briefly, the better choice.
+            let most = if c.rollout.overlong_buffer > 0 { least } else { 0.0 };
+            prop_assert!(none.iter().all(|i| a[*i] <= most), "{:?}: {:?}", reward, a);
+            // The coin is thrown for each place.
+            if reward != RewardSource::Random {
+                prop_assert_eq!(order.iter().filter_map(|i| a.get(*i).copied()).collect::<Vec<_>>(), b, "{:?}", reward);
+            }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Which groups of a step vote as they do without their images. Read from the ledger each time, so that a replayed step learns what it learned before.
+
+use super::actor::Actor;
+use super::error::RunError;
+use crate::questions::lesson::Lesson;
+use quorum_core::probe::needs_no_image;
+use quorum_core::vote::VoteRecord;
+use quorum_proto::v1;
+use std::collections::{BTreeMap, HashMap};
+
+/// By slot, whether the majority is the same without the images. Groups that were not asked so, have no image or no answer that leads are not in it.
+#[derive(Debug, Default)]
+pub(super) struct Unseen(BTreeMap<u32, bool>);
+
+impl Unseen {
+    /// Those whose majority is the same, ascending.
+    pub(super) fn slots(&self) -> Vec<u32> {
+        self.0.iter().filter(|(_, same)| **same).map(|(slot, _)| *slot).collect()
+    }
+
+    /// Their share; none where no group was compared.
+    pub(super) fn share(&self) -> Option<f64> {
+        (!self.0.is_empty()).then(|| self.slots().len() as f64 / self.0.len() as f64)
+    }
+}
+
+impl Actor {
+    /// Compares the groups of a complete step with their blind votes.
+    pub(super) async fn unseen(&self, step: u64, groups: &[v1::GroupMsg]) -> Result<Unseen, RunError> {
+        if self.material.blind() == 0 {
+            return Ok(Unseen::default());
+        }
+        let mut blind = HashMap::new();
+        for vote in self.ledger.blind_votes(step).await? {
+            if self.material.training_record(vote.row).is_some_and(|record| !record.images.is_empty()) {
+                blind.insert(vote.row, serde_json::from_str::<Lesson>(&vote.outcome)?.vote);
+            }
+        }
+        let mut same = BTreeMap::new();
+        for group in groups.iter().filter(|group| !group.completions.is_empty()) {
+            let Some(blind) = blind.get(&group.prompt) else { continue };
+            let seen: VoteRecord = serde_json::from_str(&group.vote_json)?;
+            same.extend(needs_no_image(&seen, blind).map(|is| (group.slot, is)));
+        }
+        Ok(Unseen(same))
+    }
+}
