@@ -5,6 +5,7 @@
 //!
 //! | id | doubtful |
 //! |---|---|
+//! | `wrong` | labels, where there are some, say that most majorities that would teach are wrong |
 //! | `few_teach` | fewer than 1 in 10 groups have different rewards, and no other rule says why |
 //! | `unsure` | most majorities lead by less than chance: another group would vote otherwise |
 //! | `blind` | 8 in 10 questions get the same majority when their images are blanked |
@@ -24,6 +25,8 @@ pub struct Sampled<'a> {
     pub teaches: bool,
     /// The vote on the same question with its images blanked, where it has any.
     pub blind: Option<&'a VoteRecord>,
+    /// Whether its majority is right, where it teaches and has a label.
+    pub right: Option<bool>,
 }
 
 /// What training will come to.
@@ -66,7 +69,7 @@ pub struct Forecast {
     pub blind: Option<f64>,
 }
 
-/// Fewest groups of which a share is told, in advice.
+/// Fewest groups of which a share is told, in advice and reasons.
 const ENOUGH: usize = 8;
 
 /// Judges the groups and their figures as those of one step.
@@ -77,6 +80,8 @@ pub fn forecast(step: &Point, groups: &[Sampled<'_>], config: &RunConfig) -> For
     reasons.extend(few_teach(teach, &reasons));
     reasons.extend(unsure(groups));
     reasons.extend(blind.and_then(unseen));
+    // First among those of its level: it alone knows the truth.
+    reasons.splice(..0, wrong(groups, config));
     reasons.sort_by_key(|r| std::cmp::Reverse(r.level));
     let mut agreement = [0; 10];
     for group in groups {
@@ -138,6 +143,21 @@ fn blind(groups: &[Sampled<'_>]) -> Option<f64> {
 pub fn needs_no_image<'a>(seen: &'a VoteRecord, blind: &'a VoteRecord) -> Option<bool> {
     let leader = |vote: &'a VoteRecord| vote.clusters.first().filter(|_| vote.margin > 0.0).map(|c| &c.key);
     leader(seen).filter(|_| blind.pool() > 0).map(|key| leader(blind) == Some(key))
+}
+
+fn wrong(groups: &[Sampled<'_>], config: &RunConfig) -> Option<Reason> {
+    let labelled = groups.iter().filter(|g| g.right.is_some()).count();
+    let wrong = groups.iter().filter(|g| g.right == Some(false)).count();
+    // A run that is paid by the labels is not misled by its votes.
+    let misled = !config.rollout.reward.rule().needs_labels;
+    (misled && labelled >= ENOUGH && 2 * wrong > labelled).then(|| Reason {
+        rule: "wrong",
+        level: Level::Watch,
+        text: format!(
+            "{wrong} of {labelled} majorities that would teach are wrong by the labels: a run would learn these errors, and look healthy; take easier questions or a stronger model, or watch it with eval.every"
+        ),
+        keys: &["data.train", "model.path", "eval.every"],
+    })
 }
 
 fn few_teach(teach: f64, reasons: &[Reason]) -> Option<Reason> {
@@ -220,8 +240,10 @@ mod tests {
     }
 
     fn told(votes: &[VoteRecord], blind: Option<&VoteRecord>, set: &[&str]) -> Forecast {
-        let groups: Vec<_> =
-            votes.iter().map(|vote| Sampled { vote, teaches: vote.outcome.label() == "used", blind }).collect();
+        let groups: Vec<_> = votes
+            .iter()
+            .map(|vote| Sampled { vote, teaches: vote.outcome.label() == "used", blind, right: None })
+            .collect();
         forecast(&point(votes), &groups, &config(set))
     }
 
@@ -265,6 +287,26 @@ mod tests {
     }
 
     #[test]
+    fn labels_raise_doubt_where_most_of_enough_majorities_are_wrong() {
+        let told = |truncated: f64, right: usize, wrong: usize| {
+            let votes: Vec<_> = (0..30).map(|i| votes_of(&[(&i.to_string(), 6), ("x", 1)])).collect();
+            let group = |(i, vote)| Sampled {
+                vote,
+                teaches: true,
+                blind: None,
+                right: (i < right + wrong).then_some(i < right),
+            };
+            let groups: Vec<_> = votes.iter().enumerate().map(group).collect();
+            let f = forecast(&Point { truncated: Some(truncated), ..point(&votes) }, &groups, &config(&[]));
+            (f.verdict, f.reasons.first().and_then(|r| r.text.split(" majorities").next().map(str::to_owned)))
+        };
+        assert_eq!(told(0.0, 3, 5), (Outlook::Doubtful, Some("5 of 8".into())));
+        assert_eq!(told(1.0, 3, 5).0, Outlook::Hopeless);
+        assert_eq!(told(0.0, 4, 4), (Outlook::Good, None));
+        assert_eq!(told(0.0, 0, 7), (Outlook::Good, None), "too few to say");
+    }
+
+    #[test]
     fn the_band_keeps_clear_majorities() {
         let clear = (0..12).map(|i| votes_of(&[(&i.to_string(), 6), ("x", 2)]));
         let close = (0..18).map(|i| votes_of(&[(&i.to_string(), 4), ("x", 3)]));
@@ -279,7 +321,8 @@ mod tests {
     #[test]
     fn one_answer_for_all_is_kept_out_and_cut_responses_get_room() {
         let votes = vec![votes_of(&[("1", 7), ("2", 1)]); 30];
-        let groups: Vec<_> = votes.iter().map(|vote| Sampled { vote, teaches: true, blind: None }).collect();
+        let groups: Vec<_> =
+            votes.iter().map(|vote| Sampled { vote, teaches: true, blind: None, right: None }).collect();
         let step = Point { truncated: Some(0.25), ..point(&votes) };
         let f = forecast(&step, &groups, &config(&["rollout.max_new_tokens=100"]));
         let advice: Vec<_> = f.advice.iter().map(|a| (a.key, a.value.as_str())).collect();

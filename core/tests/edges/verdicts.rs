@@ -95,7 +95,7 @@ fn a_forecast_warns_beyond_a_half_and_below_a_tenth() {
         let of = |s: &str| vote(&s.chars().map(|c| Some(c.to_string())).collect::<Vec<_>>(), &VoteRule::default());
         let votes: Vec<_> = said.map(|s| (of(s), s.starts_with(char::is_uppercase))).collect();
         let groups: Vec<_> =
-            votes.iter().map(|(vote, teaches)| Sampled { vote, teaches: *teaches, blind: None }).collect();
+            votes.iter().map(|(vote, teaches)| Sampled { vote, teaches: *teaches, blind: None, right: None }).collect();
         let f = forecast(&point(""), &groups, &config(set));
         f.reasons.iter().map(|r| r.rule).chain(f.advice.iter().map(|a| a.key)).collect::<Vec<_>>().join(" ")
     };

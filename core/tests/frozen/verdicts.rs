@@ -99,7 +99,7 @@ fn forecasts_stay() {
                     .zip(&blind)
                     .map(|(vote, blind)| {
                         let teaches = vote.clusters.first().is_some_and(|c| c.samples.len() < 8);
-                        Sampled { vote, teaches, blind: (n > 6).then_some(blind) }
+                        Sampled { vote, teaches, blind: (n > 6).then_some(blind), right: None }
                     })
                     .collect();
                 let mut step = start();

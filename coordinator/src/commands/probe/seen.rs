@@ -9,16 +9,13 @@ use anyhow::{Context, anyhow, ensure};
 use prost::Message;
 use quorum_core::answer::canonical_in;
 use quorum_core::group::Group;
-use quorum_core::probe::{Forecast, Outlook, Sampled, forecast};
-use quorum_core::verdict::{Level, Point, Reason};
+use quorum_core::probe::{Forecast, Sampled, forecast};
+use quorum_core::verdict::Point;
 use quorum_proto::v1;
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
-
-/// Fewest labelled majorities that give a reason.
-const LABELLED: usize = 8;
 
 /// The result, as it is printed.
 #[derive(Debug, Serialize)]
@@ -78,14 +75,14 @@ fn judged(
     rehearsal: &Rehearsal,
 ) -> anyhow::Result<(Forecast, Option<f64>)> {
     let config = &rehearsal.config;
-    let (mut sampled, mut right, mut dropped) = (Vec::new(), Vec::new(), 0.0);
+    let (mut sampled, mut dropped) = (Vec::new(), 0.0);
     for (question, (group, label)) in seen.iter().filter(|(_, (group, _))| !group.completions.is_empty()) {
         let used = use_of(config, &group.vote, &group.rewards);
         dropped += f64::from(u8::from(used == Use::Dropped));
         let teaches = used == Use::Teaches || (used == Use::Flat && rehearsal.real.imitates());
-        sampled.push(Sampled { vote: &group.vote, teaches, blind: blind.get(question).map(|g| &g.vote) });
         let truth = label.and_then(|label| canonical_in(label, config.vote.notation));
-        right.extend(truth.zip(group.vote.winner()).filter(|_| teaches).map(|(t, winner)| t.as_str() == winner.key));
+        let right = truth.zip(group.vote.winner()).filter(|_| teaches).map(|(t, winner)| t.as_str() == winner.key);
+        sampled.push(Sampled { vote: &group.vote, teaches, blind: blind.get(question).map(|g| &g.vote), right });
     }
     ensure!(!sampled.is_empty(), "no question could be answered");
     let teaching = sampled.iter().filter(|s| s.teaches).count() as f64;
@@ -93,49 +90,8 @@ fn judged(
     let groups: Vec<Group> = seen.values().map(|(group, _)| group.clone()).collect();
     let line = step_metrics::line(0, 0, "", &groups, Responses::Rollouts, rehearsal.wordless, &learner);
     let step = Point::of(&serde_json::from_str(&line)?);
+    let right: Vec<bool> = sampled.iter().filter_map(|s| s.right).collect();
     let share = right.iter().filter(|r| **r).count() as f64 / right.len().max(1) as f64;
     // The advice is for the run, whose reward may be another.
-    let mut forecast = forecast(&step, &sampled, &rehearsal.real);
-    // A run that is paid by the labels is not misled by its votes.
-    if !rehearsal.real.rollout.reward.rule().needs_labels {
-        doubt(&mut forecast, &right);
-    }
-    Ok((forecast, (!right.is_empty()).then_some(share)))
-}
-
-/// Adds what votes alone cannot tell: that most majorities that would teach are wrong. `right` has one entry for each of them with a label.
-fn doubt(forecast: &mut Forecast, right: &[bool]) {
-    let wrong = right.iter().filter(|right| !**right).count();
-    if right.len() < LABELLED || 2 * wrong <= right.len() {
-        return;
-    }
-    let text = format!(
-        "{wrong} of {} majorities that would teach are wrong by the labels: a run would learn these errors, and look healthy; take easier questions or a stronger model, or watch it with eval.every",
-        right.len()
-    );
-    let keys = &["data.train", "model.path", "eval.every"];
-    let graver = forecast.reasons.partition_point(|reason| reason.level > Level::Watch);
-    forecast.reasons.insert(graver, Reason { rule: "wrong", level: Level::Watch, text, keys });
-    if forecast.verdict == Outlook::Good {
-        forecast.verdict = Outlook::Doubtful;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn labels_raise_doubt_where_most_of_enough_majorities_are_wrong() {
-        let told = |verdict, right: usize, wrong: usize| {
-            let mut f =
-                Forecast { verdict, reasons: Vec::new(), ..forecast(&Point::default(), &[], &Default::default()) };
-            doubt(&mut f, &[vec![true; right], vec![false; wrong]].concat());
-            (f.verdict, f.reasons.first().and_then(|r| r.text.split(" majorities").next().map(str::to_owned)))
-        };
-        assert_eq!(told(Outlook::Good, 3, 5), (Outlook::Doubtful, Some("5 of 8".into())));
-        assert_eq!(told(Outlook::Hopeless, 3, 5).0, Outlook::Hopeless);
-        assert_eq!(told(Outlook::Good, 4, 4), (Outlook::Good, None));
-        assert_eq!(told(Outlook::Good, 0, 7), (Outlook::Good, None), "too few to say");
-    }
+    Ok((forecast(&step, &sampled, &rehearsal.real), (!right.is_empty()).then_some(share)))
 }
