@@ -31,6 +31,6 @@ variants=(
     "moving-teacher:$teacher;teacher.every=1;teacher.rate=0.1"
     "imitation:$teacher;objective.kind=imitation;objective.beta=0;teacher.every=16"
 )
-exec "${QUORUM_BENCH:-target/release/quorum-bench}" rewards --config bench/miniature/run.toml --out runs/miniature/rewards --labels $data/fill_in.labels.jsonl \
+exec target/release/quorum-bench rewards --config bench/miniature/run.toml --out runs/miniature/rewards --labels $data/fill_in.labels.jsonl \
     --set data.train=$data/fill_in.parquet --set data.test=$data/same.parquet --set eval.samples=4 --set eval.temperature=1 \
     "${variants[@]/#/--variant=}" "$@"

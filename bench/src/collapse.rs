@@ -4,7 +4,7 @@
 use crate::gain::{build, cargo, coordinator, finish};
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
-use quorum_coordinator::ledger::{Ledger, recover, supervised_per_step};
+use quorum_coordinator::ledger::{History, Ledger, Recovery, recover, supervised_per_step};
 use quorum_core::RunConfig;
 use quorum_core::verdict::rollback::Rollbacks;
 use quorum_core::verdict::{Point, Sentinel};
@@ -135,10 +135,15 @@ fn narrow(out: &Path) -> anyhow::Result<PathBuf> {
     Ok(model)
 }
 
-fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
+fn opened(dir: &Path) -> anyhow::Result<(RunConfig, History, Recovery)> {
     let config = quorum_core::config::load_resolved(&dir.join("config.resolved.toml"), &[])?;
     let history = Ledger::inspect(&dir.join("ledger.db"))?;
     let recovery = recover(&history, supervised_per_step(&config))?;
+    Ok((config, history, recovery))
+}
+
+fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
+    let (config, history, recovery) = opened(dir)?;
     let questions = history.meta.get("test_rows").and_then(|n| n.parse().ok()).unwrap_or(0);
     let percent = |greedy: f64| (1000.0 * greedy).round() / 10.0;
     let accuracy: BTreeMap<u64, f64> =
@@ -156,8 +161,7 @@ fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
 
 /// The step at which the sentinel trips on the run in `dir`, and its rule.
 pub fn trip_of(dir: &Path) -> anyhow::Result<Option<(u64, &'static str)>> {
-    let config = quorum_core::config::load_resolved(&dir.join("config.resolved.toml"), &[])?;
-    let recovery = recover(&Ledger::inspect(&dir.join("ledger.db"))?, supervised_per_step(&config))?;
+    let (config, _, recovery) = opened(dir)?;
     Ok(follow(&recovery.points, &config).1)
 }
 

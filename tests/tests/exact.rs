@@ -63,7 +63,12 @@ fn survives(set: &[&str]) -> Vec<Value> {
     let reference = end_state(&report, &dir);
     let dir = scratch.path().join("killed");
     assert!(end_state(&Cluster::killed_three_ways(&dir, set, LIMIT), &dir) == reference, "{set:?}");
-    reference.1.lines().map(|line| serde_json::from_str(line).expect("a line of metrics.jsonl")).collect()
+    figures(&reference.1)
+}
+
+/// The lines of a metrics.jsonl.
+fn figures(metrics: &str) -> Vec<Value> {
+    metrics.lines().map(|line| serde_json::from_str(line).expect("a line of metrics.jsonl")).collect()
 }
 
 #[test]
@@ -188,6 +193,7 @@ fn whoever_disturbs_his_own_run_is_told_that_it_ends_the_same() {
 #[test]
 fn a_run_with_votes_across_views_ends_with_the_same_bits() {
     survives(&["rollout.reward=cross_view", "view.count=2"]);
+    survives(&["rollout.reward=cross_view", "view.count=2", "rollout.refill=2", "vote.band_low=0.4"]);
 }
 
 #[test]
@@ -218,8 +224,11 @@ fn a_run_that_doubts_its_votes_learns_otherwise_and_ends_with_the_same_bits() {
     let dir = tempfile::tempdir().unwrap();
     let run = dir.path().join("run");
     let plain = end_state(&Cluster::fresh(&run, 1, &set).finish(LIMIT), &run).1;
-    let third: Value = serde_json::from_str(plain.lines().nth(2).unwrap()).unwrap();
-    assert_ne!(third["grad_norm"], weighed[2]["grad_norm"], "no step that was replayed had a group to weigh");
+    assert_ne!(
+        figures(&plain)[2]["grad_norm"],
+        weighed[2]["grad_norm"],
+        "no step that was replayed had a group to weigh"
+    );
 }
 
 #[test]
@@ -229,7 +238,7 @@ fn a_run_that_collapses_goes_on_more_carefully_and_ends_with_the_same_bits() {
     let set = [&lost[..], &["sentinel.on_trip=rollback", "sentinel.patience=1"]].concat();
     let dir = scratch.path().join("whole");
     let whole = end_state(&Cluster::fresh(&dir, 1, &set).finish(LIMIT), &dir);
-    let lines: Vec<Value> = whole.1.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines = figures(&whole.1);
     let back = lines.iter().position(|line| line["rollback_to"] == 0.0).expect("a rollback to the start model");
     let figure = |step: usize, key: &str| lines[step][key].as_f64().unwrap();
     assert!(figure(back, "answered_ratio") < 0.3 && figure(back + 1, "answered_ratio") > 0.7, "{}", whole.1);

@@ -1,6 +1,6 @@
 //! What a ledger says: read whole at a start, and by `export`, reports and tests.
 
-use super::seal::{BODY, Damaged, EVALS, GROUP, GROUPS, META, QUARANTINE, STEPS, check_group};
+use super::seal::{BODY, Damaged, EVALS, GROUP, GROUPS, META, QUARANTINE, STEPS, check_group, int};
 use quorum_core::purpose::Purpose;
 use rusqlite::{Connection, Row, params};
 use std::collections::BTreeMap;
@@ -192,7 +192,7 @@ fn count_groups(c: &Connection, history: &mut History) -> rusqlite::Result<()> {
 /// Encoded groups of a step in slot order, each as it could be read.
 pub(super) fn groups(c: &Connection, step: u64) -> rusqlite::Result<EncodedGroups> {
     let mut statement = c.prepare_cached(&format!("SELECT {GROUP}, body FROM groups WHERE step = ?1 ORDER BY slot"))?;
-    let rows = statement.query_map(params![i64::try_from(step).unwrap_or(i64::MAX)], |r| {
+    let rows = statement.query_map(params![int(step)], |r| {
         Ok((r.get(1)?, check_group(r).and_then(|()| r.get(BODY)).map_err(Damaged::from)))
     })?;
     rows.collect()
@@ -201,7 +201,7 @@ pub(super) fn groups(c: &Connection, step: u64) -> rusqlite::Result<EncodedGroup
 /// The votes of a step on prompts without their images.
 pub(super) fn blind_votes(c: &Connection, step: u64) -> rusqlite::Result<Vec<EvalRow>> {
     let mut statement = c.prepare_cached(&format!("SELECT {EVAL} FROM evals WHERE version = ?1 AND purpose = ?2"))?;
-    statement.query_map(params![i64::try_from(step).unwrap_or(i64::MAX), Purpose::Blind.name()], eval_row)?.collect()
+    statement.query_map(params![int(step), Purpose::Blind.name()], eval_row)?.collect()
 }
 
 fn collect<T>(c: &Connection, sql: &str, map: impl FnMut(&Row<'_>) -> rusqlite::Result<T>) -> rusqlite::Result<Vec<T>> {
