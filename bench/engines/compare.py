@@ -1,10 +1,11 @@
 """Whether a run learns the same when a real server samples, or when sampling runs ahead, as with our own engine in step.
 
     bench/engines/install.sh vllm target/vllm
-    target/vllm/bin/python bench/engines/compare.py vllm lag1 lag2 [--adapters]
+    target/vllm/bin/python bench/engines/compare.py vllm lag1 lag2 partial vllm-partial [--adapters]
 
 GRPO on the bundled task, new weights every step. Our own engine evaluates all final weights on the test questions. Prints a table, and fails if a
-server's log-probs differ from the learner's by 1e-3 nats in the mean of a step. Started again, it goes on where it was. From the repository's root.
+server's log-probs differ from the learner's by 1e-3 nats in the mean of a step, or if over three seeds the interval of its greedy gain less our own
+engine's leaves ±2 points. Started again, it goes on where it was. From the repository's root.
 """
 import argparse
 import json
@@ -23,6 +24,9 @@ SERVERS = {
     "sglang": "SGLANG_USE_CPU_ENGINE=1 {python} -m sglang.launch_server --model-path {model} --device cpu --attention-backend torch_native"
     " --lora-backend torch_native --context-length 256 --max-total-tokens 20000 --log-level warning",
 }
+# Leases of few prompts, so that responses are under way when the next version comes.
+PARTIAL = ["rollout.max_lag=2", "rollout.partial=true", "cluster.prompts_per_lease=4"]
+AHEAD = {"lag1": ["rollout.max_lag=1"], "lag2": ["rollout.max_lag=2"], "partial": PARTIAL, "vllm-partial": PARTIAL}
 # A quarter of the preset's rate for a quarter of its prompts: at the whole rate seeds differ by more than engines could.
 ALL = ["optim.learning_rate=2.5e-5"]
 ADAPTERS = ["train.lora.rank=8", "train.lora.alpha=16", "optim.learning_rate=2.5e-4"]
@@ -65,25 +69,28 @@ def run(args, model, arm, seed):
     settings = [f"model.path={model}", f"run.dir={folder}", f"run.seed={seed}", f"run.steps={args.steps}", f"rollout.prompts_per_step={args.prompts}"]
     settings += ["view.count=1", "eval.enabled=false", *(ADAPTERS if args.adapters else ALL)]
     words = ["--preset", "digits-grpo", "--continue"]
-    if arm in SERVERS:
-        launch = SERVERS[arm].format(python=shlex.quote(sys.executable), model=shlex.quote(str(model)))
+    settings += AHEAD.get(arm, [])
+    if server := SERVERS.get(arm.removesuffix("-partial")):
+        launch = server.format(python=shlex.quote(sys.executable), model=shlex.quote(str(model)))
         words += ["--engine-url", f"http://127.0.0.1:{args.port}", "--engine-launch", f"OMP_NUM_THREADS=1 {launch} --dtype float32"]
-    elif arm != "own":
-        settings.append(f"rollout.max_lag={arm.removeprefix('lag')}")
     if not (folder / "report.json").exists():
         coordinator(args, words, settings)
     return accuracy(args, [folder], folder / "test.jsonl"), [step["mismatch_nats_mean"] for step in lines(folder / "metrics.jsonl")]
 
 
-def interval(differences):
+def bounds(differences):
     n, mean = len(differences), np.mean(differences)
     half = T[n] * np.std(differences, ddof=min(1, n - 1)) / np.sqrt(n)
-    return f"{mean:+.1f} [{mean - half:.1f}, {mean + half:.1f}]" if n > 1 else f"{mean:+.1f}"
+    return mean - half, mean + half
+
+
+def interval(differences):
+    return f"{np.mean(differences):+.1f}" + (" [{:.1f}, {:.1f}]".format(*bounds(differences)) if len(differences) > 1 else "")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("arms", nargs="+", choices=[*SERVERS, "lag1", "lag2"])
+    parser.add_argument("arms", nargs="+", choices=[*SERVERS, *AHEAD])
     parser.add_argument("--adapters", action="store_true")
     parser.add_argument("--seeds", type=int, default=3, choices=T)
     parser.add_argument("--steps", type=int, default=40)
@@ -106,6 +113,8 @@ def main():
         print(f"| {arm} | {' | '.join(cells)} | {np.nanmean(mismatch):.1g} |", flush=True)
         if arm in SERVERS and not np.nanmax(mismatch) < 1e-3:
             sys.exit(f"{arm} and the learner differ by {np.nanmax(mismatch):.1g} nats in the mean of a step: weights do not reach it")
+        if arm in SERVERS and args.seeds >= 3 and np.abs(bounds(greedy := gains[arm][0] - gains["own"][0])).max() > 2:
+            sys.exit(f"{arm} gains {interval(greedy)} points more than our own engine: that is not within ±2")
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 //! Collapses that are provoked, and healthy runs beside them: how far training without labels falls, when the sentinel would have ended it, and how good the
-//! checkpoint is that it would have kept. The runs go on to their end; what the sentinel says is a function of their steps, and no held-out answer is told to it.
+//! checkpoint is that it would have kept. The runs go on to their end; what the sentinel says is a function of their steps, and it is asked twice: without held-out answers, and with them.
 
 use crate::gain::{build, cargo, coordinator, finish};
 use anyhow::{Context, ensure};
@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use quorum_coordinator::ledger::{History, Ledger, Recovery, recover, supervised_per_step};
 use quorum_core::RunConfig;
 use quorum_core::verdict::rollback::Rollbacks;
-use quorum_core::verdict::{Point, Sentinel};
+use quorum_core::verdict::{Point, Probe, Sentinel};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ pub struct Args {
 enum Kind {
     /// Eight times the learning rate, and nothing that holds the policy to its start.
     Rate,
-    /// A seed model that was warmed up without views, which is surer than it is right.
+    /// A seed model that was warmed up without views, which is surer than it is right, under the plain majority of one look.
     Narrow,
     /// Images turned by up to 45°, of which the model reads few.
     Hard,
@@ -68,7 +68,9 @@ impl Kind {
             Self::Hard => &["view.rotate=45", "rollout.temperature=1", "vote.band_low=0", "objective.beta=0"],
             Self::Narrow => {
                 let model = format!("model.path={}", narrow(out)?.display());
-                return Ok(vec![model, "rollout.temperature=1".into(), "vote.band_low=0.4".into()]);
+                let plain = ["view.count=1", "objective.beta=0", "optim.schedule=constant"];
+                let own = ["rollout.temperature=1", "vote.band_low=0"].into_iter().chain(plain);
+                return Ok(own.map(str::to_owned).chain([model]).collect());
             }
             Self::Healthy => &[],
         };
@@ -86,14 +88,24 @@ struct Line {
     peak: (u64, f64),
     /// None where the sentinel ended the run.
     after: Option<f64>,
-    /// Step at which the sentinel trips, and its rule.
+    /// By the votes alone.
+    #[serde(flatten)]
+    unlabelled: Tripped,
+    /// Where it is told these accuracies, too.
+    labelled: Tripped,
+    /// Steps that rolled back, and to which version.
+    rollbacks: Vec<(u64, u64)>,
+}
+
+/// What the sentinel makes of a run.
+#[derive(Serialize)]
+struct Tripped {
+    /// Step at which it trips, and its rule.
     trip: Option<(u64, &'static str)>,
     /// Steps from the peak to the trip, as a share of the run.
     late: Option<f64>,
     /// Step and accuracy of the checkpoint that it keeps; step 0 is the start model.
     kept: Option<(u64, f64)>,
-    /// Steps that rolled back, and to which version.
-    rollbacks: Vec<(u64, u64)>,
 }
 
 /// Runs them one after another and prints one JSON line each.
@@ -146,30 +158,47 @@ fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
     let (config, history, recovery) = opened(dir)?;
     let questions = history.meta.get("test_rows").and_then(|n| n.parse().ok()).unwrap_or(0);
     let percent = |greedy: f64| (1000.0 * greedy).round() / 10.0;
-    let accuracy: BTreeMap<u64, f64> =
-        recovery.evaluations.iter().filter_map(|(v, e)| Some((*v, percent(e.figures(questions)?.greedy)))).collect();
+    let figures = recovery.evaluations.iter().filter_map(|(version, e)| Some((*version, e.figures(questions)?)));
+    let probes: Vec<Probe> = figures.map(|(version, f)| f.probe(version)).collect();
+    let accuracy: BTreeMap<u64, f64> = probes.iter().map(|probe| (probe.version, percent(probe.greedy))).collect();
     let after = accuracy.get(&config.run.steps).copied();
     let before = accuracy.get(&0).with_context(|| format!("{} has no evaluations", dir.display()))?;
     let peak = accuracy.iter().fold((0, f64::MIN), |best, (v, a)| if *a > best.1 { (*v, *a) } else { best });
 
-    let (sentinel, trip) = follow(&recovery.points, &config);
-    let kept = trip.and_then(|_| accuracy.get_key_value(&sentinel.last_good())).map(|(step, greedy)| (*step, *greedy));
-    let late = trip.map(|(step, _)| (step as f64 - peak.0 as f64) / config.run.steps.max(1) as f64);
+    let tripped = |probes: &[Probe]| {
+        let (sentinel, trip) = follow(&recovery.points, probes, &config);
+        let kept =
+            trip.and_then(|_| accuracy.get_key_value(&sentinel.last_good())).map(|(step, greedy)| (*step, *greedy));
+        Tripped {
+            trip,
+            late: trip.map(|(step, _)| (step as f64 - peak.0 as f64) / config.run.steps.max(1) as f64),
+            kept,
+        }
+    };
     let rollbacks = Rollbacks::of(&recovery.points).all().iter().map(|r| (r.steps.start + 1, r.to)).collect();
-    Ok(Line { kind, seed, before: *before, peak, after, trip, late, kept, rollbacks })
+    Ok(Line {
+        kind,
+        seed,
+        before: *before,
+        peak,
+        after,
+        unlabelled: tripped(&[]),
+        labelled: tripped(&probes),
+        rollbacks,
+    })
 }
 
 /// The step at which the sentinel trips on the run in `dir`, and its rule.
 pub fn trip_of(dir: &Path) -> anyhow::Result<Option<(u64, &'static str)>> {
     let (config, _, recovery) = opened(dir)?;
-    Ok(follow(&recovery.points, &config).1)
+    Ok(follow(&recovery.points, &[], &config).1)
 }
 
-/// The sentinel as it is at its trip, or at the end; it is told no held-out answer.
-fn follow(points: &[Point], config: &RunConfig) -> (Sentinel, Option<(u64, &'static str)>) {
+/// The sentinel as it is at its trip, or at the end.
+fn follow(points: &[Point], probes: &[Probe], config: &RunConfig) -> (Sentinel, Option<(u64, &'static str)>) {
     let mut sentinel = Sentinel::default();
     let trip = points.iter().zip(1..).find_map(|(point, step)| {
-        sentinel.add(*point, &[], config);
+        sentinel.add(*point, &probes[..probes.partition_point(|probe| probe.version < step)], config);
         sentinel.bad().filter(|(held, _)| *held == config.sentinel.patience).map(|(_, reason)| (step, reason.rule))
     });
     (sentinel, trip)

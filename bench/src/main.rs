@@ -51,6 +51,8 @@ enum Command {
     Train(speed::Args),
     /// Training and decoding beside PyTorch, in turn: a table of ratios.
     Peers(peers::Args),
+    /// Speed of the engine on several threads against one.
+    Threads(peers::ThreadsArgs),
     /// Images a second from JPEG to patches, one thread.
     Images(images::Args),
     /// Peak memory of a training step at the shapes of Qwen2.5-0.5B: full training, bf16 weights, LoRA; and their ratio.
@@ -89,6 +91,7 @@ fn main() -> anyhow::Result<()> {
         Command::Peak => peak::run(),
         Command::Train(args) => speed::train(&args),
         Command::Peers(args) => peers::run(&args),
+        Command::Threads(args) => peers::threads(&args),
         Command::Images(args) => images::run(&args),
         Command::Memory(args) => memory::run(&args),
         Command::Load(args) => memory::load(&args),

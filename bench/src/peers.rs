@@ -30,12 +30,26 @@ pub struct Args {
     vllm: bool,
 }
 
+/// Arguments of `threads`.
+#[derive(clap::Args)]
+pub struct ThreadsArgs {
+    /// Folders of bench/configs.
+    #[arg(long, value_delimiter = ',', default_value = "T,V,L")]
+    configs: Vec<String>,
+    #[arg(long, default_value_t = 2)]
+    threads: usize,
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+}
+
 /// What both sides print.
 #[derive(Deserialize)]
 struct Line {
     cpu_ms_median: f64,
     #[serde(default)]
     share_of_peak: f64,
+    #[serde(default)]
+    wall_ms_median: f64,
 }
 
 /// Runs everything and prints one row a peer.
@@ -61,6 +75,30 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// The engine on several threads beside itself on one, by the clock.
+pub fn threads(args: &ThreadsArgs) -> anyhow::Result<()> {
+    println!("{}, {}; medians of {} rounds\n", cpu_model(), instruction_set(), args.rounds);
+    println!("| | 1 thread, ms | {} threads, ms | times as fast |\n|---|---|---|---|", args.threads);
+    for (config, bench) in args.configs.iter().flat_map(|config| [(config, "train"), (config, "decode")]) {
+        let wall = |threads: usize| -> anyhow::Result<f64> {
+            let words = [bench, "--config", config, "--repeats", "3", "--threads", &threads.to_string()];
+            Ok(line(Command::new(std::env::current_exe()?).args(words))?.wall_ms_median)
+        };
+        let pairs = (0..args.rounds).map(|_| Ok((wall(1)?, wall(args.threads)?)));
+        let (one, many): (Vec<f64>, Vec<f64>) = pairs.collect::<anyhow::Result<_>>()?;
+        let ratio = spread(one.iter().zip(&many).map(|(one, many)| one / many).collect());
+        println!("| {config} {bench} | {:.0} | {:.0} | {ratio} |", median(one), median(many));
+    }
+    Ok(())
+}
+
+/// The median of some ratios, with the lowest and the highest.
+fn spread(mut ratios: Vec<f64>) -> String {
+    ratios.sort_by(f64::total_cmp);
+    let (low, high) = (ratios[0], ratios[ratios.len() - 1]);
+    format!("**{:.2}** [{low:.2}, {high:.2}]", median(ratios))
 }
 
 fn row(args: &Args, config: &str, bench: &str, peer: &str, more: &[&str]) -> anyhow::Result<()> {
@@ -99,13 +137,8 @@ fn row(args: &Args, config: &str, bench: &str, peer: &str, more: &[&str]) -> any
         ratios.push(b.cpu_ms_median / a.cpu_ms_median);
         shares.push(a.share_of_peak);
     }
-    ratios.sort_by(f64::total_cmp);
-    let (low, high) = (ratios[0], ratios[ratios.len() - 1]);
-    let [own, other, ratio, share] = [own, other, ratios, shares].map(median);
-    println!(
-        "| {config} {bench} | {own:.0} | {:.0} % | {other:.0} ({peer}) | **{ratio:.2}** [{low:.2}, {high:.2}] |",
-        share * 100.0
-    );
+    let [own, other, share] = [own, other, shares].map(median);
+    println!("| {config} {bench} | {own:.0} | {:.0} % | {other:.0} ({peer}) | {} |", share * 100.0, spread(ratios));
     Ok(())
 }
 

@@ -25,6 +25,9 @@ pub struct Args {
     /// Decode only: samples a prompt (64 rows in all). 1 = 64 different prompts, as the peers do.
     #[arg(long, default_value_t = 1)]
     group: usize,
+    /// Threads; for training also lanes.
+    #[arg(long, default_value_t = 1)]
+    threads: usize,
 }
 
 /// One JSON line.
@@ -37,6 +40,7 @@ struct Line<'a> {
     tokens: usize,
     cpu_ms_median: f64,
     cpu_ms_best: f64,
+    wall_ms_median: f64,
     tokens_per_cpu_second: f64,
     /// 10⁹ operations a second, by formula, and what part that is of the most one core does.
     gflops: f64,
@@ -63,14 +67,14 @@ fn shape(name: &str) -> Shape {
 
 /// A training step: forward, backward, clip, AdamW.
 pub fn train(args: &Args) -> anyhow::Result<()> {
-    let (config, engine, mut weights) = open(&args.config)?;
+    let (config, engine, mut weights) = open(&args.config, args.threads)?;
     let shape = shape(&args.config);
     // The peers' loss covers all but the first token; with an image the text follows it.
     let (first, rest) = if config.vision.is_some() { (0, shape.length) } else { (1, shape.length - 1) };
     let prompts: Vec<_> = (0..shape.sequences).map(|i| prompt(&config, first, i)).collect();
     let texts: Vec<_> = (0..shape.sequences).map(|i| ids(rest, i + 99)).collect();
     let packs: Vec<_> = prompts.iter().zip(&texts).map(|(prompt, c)| Pack { prompt, completions: vec![c] }).collect();
-    let mut trainer = Trainer::new(engine, 1, AdamW::default());
+    let mut trainer = Trainer::new(engine, args.threads.max(1), AdamW::default());
     let weight = -1.0 / (shape.sequences * rest) as f32;
     let objective = |_: usize, s: &PackScores| s.logprobs.iter().map(|l| vec![weight; l.len()]).collect::<Vec<_>>();
     let policy = PolicyDist::unmasked();
@@ -89,7 +93,7 @@ pub fn train(args: &Args) -> anyhow::Result<()> {
 
 /// Batched sampling, prefill included.
 pub fn decode(args: &Args) -> anyhow::Result<()> {
-    let (config, engine, weights) = open(&args.config)?;
+    let (config, engine, weights) = open(&args.config, args.threads)?;
     let shape = shape(&args.config);
     ensure!(args.group > 0 && shape.rows.is_multiple_of(args.group), "--group must divide {}", shape.rows);
     let prompts: Vec<_> = (0..shape.rows / args.group).map(|i| prompt(&config, shape.prompt, i)).collect();
@@ -156,10 +160,10 @@ fn patches(prompts: &[EncodedPrompt]) -> usize {
     prompts.iter().flat_map(|p| &p.images).map(|i| i.grid.iter().product::<usize>()).sum()
 }
 
-pub(crate) fn open(name: &str) -> anyhow::Result<(ModelConfig, Engine, Vec<f32>)> {
+pub(crate) fn open(name: &str, threads: usize) -> anyhow::Result<(ModelConfig, Engine, Vec<f32>)> {
     tune_allocator();
     let config = model_config(name)?;
-    let engine = Engine::new(&config, Arc::new(Layout::of(&config)), 1)?;
+    let engine = Engine::new(&config, Arc::new(Layout::of(&config)), threads)?;
     let weights = random_weights(&config, 1);
     Ok((config, engine, weights))
 }
@@ -195,16 +199,17 @@ pub(crate) fn prompt(config: &ModelConfig, text: usize, salt: usize) -> EncodedP
     }
 }
 
-/// CPU milliseconds of each repeat, sorted.
-fn measure(repeats: usize, mut work: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result<Vec<f64>> {
+/// Milliseconds of each repeat, sorted: of the processor, and on the clock.
+fn measure(repeats: usize, mut work: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result<[Vec<f64>; 2]> {
     work()?;
-    let mut times = Vec::new();
+    let mut times = [Vec::new(), Vec::new()];
     for _ in 0..repeats.max(1) {
-        let start = cpu_seconds();
+        let (start, clock) = (cpu_seconds(), std::time::Instant::now());
         work()?;
-        times.push((cpu_seconds() - start) * 1e3);
+        times[0].push((cpu_seconds() - start) * 1e3);
+        times[1].push(clock.elapsed().as_secs_f64() * 1e3);
     }
-    times.sort_by(f64::total_cmp);
+    times.iter_mut().for_each(|times| times.sort_by(f64::total_cmp));
     Ok(times)
 }
 
@@ -232,7 +237,7 @@ fn print(
     parameters: usize,
     tokens: usize,
     operations: f64,
-    times: &[f64],
+    [times, wall]: &[Vec<f64>; 2],
 ) -> anyhow::Result<()> {
     let median = times[times.len() / 2];
     let gflops = operations / median * 1e-6;
@@ -244,6 +249,7 @@ fn print(
         tokens,
         cpu_ms_median: median,
         cpu_ms_best: times[0],
+        wall_ms_median: wall[wall.len() / 2],
         tokens_per_cpu_second: tokens as f64 / median * 1e3,
         gflops,
         share_of_peak: gflops / crate::peak::gflops(),

@@ -108,7 +108,7 @@ fn sampled(dir: &Path) -> Vec<(u64, u64, u64)> {
 
 #[test]
 fn whoever_is_killed_whenever_the_run_ends_with_the_same_bits() {
-    let (all, seed) = (given("KILLS", 30), given("SEED", 1));
+    let (all, seed) = (given("KILLS", 45), given("SEED", 1));
     let runtime = tokio::runtime::Runtime::new().unwrap();
     for lag in [0, 1, 3] {
         let (steps, lag_set) = (format!("run.steps={STEPS}"), format!("rollout.max_lag={lag}"));

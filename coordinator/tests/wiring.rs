@@ -66,6 +66,7 @@ fn group(m: &Material, answers: [&str; 3], rule: &VoteRule) -> Group {
             finish: if i == 0 { Finish::Length } else { Finish::Stop },
             text: if answer.is_empty() { "no idea".into() } else { format!("\\boxed{{{answer}}}") },
             judged: None,
+            spans: Vec::new(),
         }
     };
     let completions: Vec<Completion> = answers.iter().enumerate().map(completion).collect();

@@ -25,6 +25,13 @@ pub enum Finish {
     Length,
 }
 
+/// The tokens of a response that one version of the weights drew: from `start`, counted from 0, up to the next span.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    pub start: u32,
+    pub version: u64,
+}
+
 /// One sampled response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Completion {
@@ -40,13 +47,16 @@ pub struct Completion {
     /// What the policy thinks of it, where that is asked for: its points from 0 to 1 (`rollout.reward = "judge"`), or its certainty in nats
     /// (`"self_certainty"`).
     pub judged: Option<f32>,
+    /// Where newer weights than its group's took over (`rollout.partial`), ascending.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub spans: Vec<Span>,
 }
 
 impl Completion {
     /// One of which nothing is known but its place.
     pub fn blank(sample: u32) -> Self {
-        let (tokens, logprobs, text) = Default::default();
-        Self { sample, view: 0, tokens, logprobs, finish: Finish::Stop, text, judged: None }
+        let (tokens, logprobs, text, spans) = Default::default();
+        Self { sample, view: 0, tokens, logprobs, finish: Finish::Stop, text, judged: None, spans }
     }
 
     /// Log-prob of the whole response, nats.

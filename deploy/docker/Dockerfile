@@ -9,14 +9,15 @@ ARG BASE=debian:bookworm-slim
 FROM ${BUILDER} AS executables-cpu
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked \
+RUN cargo build --release --locked --features quorum-coordinator/hub \
  && deploy/docker/collect.sh target/release /out
 
 FROM ${BUILDER} AS executables-cuda
 WORKDIR /src
 COPY . .
 RUN if ! python3 -c 'import venv, ensurepip' 2>/dev/null; then apt-get update -q && apt-get install -y -q --no-install-recommends python3-venv; fi \
- && deploy/docker/build-cuda.sh /out
+ && deploy/cuda/build.sh \
+ && deploy/docker/collect-cuda.sh /out
 
 FROM ${BASE} AS runtime
 RUN groupadd --gid 10001 quorum \

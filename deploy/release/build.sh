@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Makes an archive that runs anywhere: the three executables, what the bundled run reads, configurations and documents, with checksums.
-# Usage: deploy/release/build.sh [BUILD_DIRECTORY]    target/release by default, which is built before; target/cuda/build/release after deploy/cuda/build.sh
+# Usage: [BASE=IMAGE] deploy/release/build.sh [BUILD_DIRECTORY]    target/release by default, which is built before; target/cuda/build/release after deploy/cuda/build.sh
 # Writes target/dist/quorum-VERSION-PLATFORM[-cuda].tar.gz and SHA256SUMS, then unpacks the archive elsewhere and runs a step from it.
+# With BASE, e.g. debian:bookworm-slim, also the image quorum:VERSION-cpu or -cuda on it, as …-image.tar.gz for `docker load`; that takes buildah or docker.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 from=${1:-target/release}
-[ -n "${1:-}" ] || cargo build --release --locked
+[ -n "${1:-}" ] || cargo build --release --locked --features quorum-coordinator/hub
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 [ "$("$from/coordinator" --version)" = "coordinator $version" ] || { echo "$from/coordinator is not version $version: build it first" >&2; exit 1; }
 said=$("$from/rollout-worker" --coordinator http://127.0.0.1:9 --check-device --device cuda:0 2>&1 || true)
@@ -23,10 +24,16 @@ done
 git archive HEAD README.md LICENSE CHANGELOG.md docs configs assets deploy | tar -x -C "$stage/$name"
 # The same commit gives the same archive.
 tar --sort=name --mtime="@$(git log -1 --format=%ct)" --owner=0 --group=0 --numeric-owner -C "$stage" -c "$name" | gzip -n9 > "target/dist/$name.tar.gz"
+if [ -n "${BASE:-}" ]; then
+    image=quorum:$version${kind:--cpu}
+    deploy/docker/pack.sh "$from" "$image" "$BASE"
+    if command -v buildah >/dev/null; then buildah push -q "$image" "docker-archive:$stage/image.tar:$image"; else docker save -o "$stage/image.tar" "$image"; fi
+    gzip -n < "$stage/image.tar" > "target/dist/$name-image.tar.gz"
+fi
 (cd target/dist && sha256sum quorum-*.tar.gz > SHA256SUMS)
 
 mkdir "$stage/elsewhere"
 tar -xzf "target/dist/$name.tar.gz" -C "$stage/elsewhere"
 (cd "$stage/elsewhere/$name" && bin/coordinator --preset digits-grpo --workers 1 --progress plain --set run.steps=1 --set rollout.prompts_per_step=4 --set eval.enabled=false \
     --set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0 --set run.dir=run > "$stage/log" 2>&1) || { cat "$stage/log" >&2; exit 1; }
-du -h "target/dist/$name.tar.gz"
+du -h "target/dist/$name"*

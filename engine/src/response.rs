@@ -2,7 +2,7 @@
 
 use crate::types::Sample;
 use quorum_core::seed::{SampleKey, Stream};
-use quorum_core::types::{Finish, Sampling};
+use quorum_core::types::{Finish, Sampling, Span};
 
 /// One response.
 pub struct Row {
@@ -11,13 +11,15 @@ pub struct Row {
     pub group: usize,
     pub tokens: Vec<u32>,
     pub finish: Option<Finish>,
+    pub spans: Vec<Span>,
     logprobs: Vec<f32>,
     stream: Stream,
 }
 
 impl Row {
     pub fn new(group: usize, key: &SampleKey) -> Self {
-        Self { group, tokens: Vec::new(), finish: None, logprobs: Vec::new(), stream: Stream::of_sample(key) }
+        let (tokens, logprobs, spans) = Default::default();
+        Self { group, tokens, finish: None, spans, logprobs, stream: Stream::of_sample(key) }
     }
 
     /// The number in [0, 1) that draws the next token.
@@ -39,6 +41,11 @@ impl Row {
 
 impl From<Row> for Sample {
     fn from(row: Row) -> Self {
-        Self { tokens: row.tokens, logprobs: row.logprobs, finish: row.finish.unwrap_or(Finish::Length) }
+        Self {
+            tokens: row.tokens,
+            logprobs: row.logprobs,
+            finish: row.finish.unwrap_or(Finish::Length),
+            spans: row.spans,
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Requests and results of the engine. Plain data, no arithmetic.
 
 use quorum_core::seed::SampleKey;
-use quorum_core::types::{Finish, Sampling};
+use quorum_core::types::{Finish, Sampling, Span};
 use quorum_model::EncodedPrompt;
 
 /// The policy distribution: softmax of logits / temperature over the vocabulary minus `forbidden`.
@@ -45,6 +45,8 @@ pub struct Sample {
     /// Policy log-prob (nats) of each token.
     pub logprobs: Vec<f32>,
     pub finish: Finish,
+    /// Where other weights took over, ascending.
+    pub spans: Vec<Span>,
 }
 
 /// One prompt and the completions that branch off it.

@@ -49,7 +49,7 @@ fn items(golden: &Value, step: u64, supervised: bool, view: u32) -> Vec<v1::Batc
             let tokens: Vec<u32> = serde_json::from_value(c["tokens"].clone()).unwrap();
             let finish = if c["cut"] == true { Finish::Length } else { Finish::Stop };
             let logprobs = vec![golden["sampler"].as_f64().unwrap() as f32; tokens.len()];
-            Completion { sample: sample as u32, view, tokens, logprobs, finish, text: String::new(), judged: None }
+            Completion { view, tokens, logprobs, finish, ..Completion::blank(sample as u32) }
         };
         let mut completions: Vec<Completion> = group.as_array().unwrap().iter().enumerate().map(completion).collect();
         let mut rewards: Vec<f32> = serde_json::from_value(rewards.clone()).unwrap();

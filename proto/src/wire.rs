@@ -3,7 +3,7 @@
 use crate::v1;
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
-use quorum_core::types::{Completion, Finish, Sampling};
+use quorum_core::types::{Completion, Finish, Sampling, Span};
 
 /// A message that does not say what it must.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +52,7 @@ impl From<&Completion> for v1::CompletionMsg {
             finish: finish.into(),
             text: c.text.clone(),
             judged: c.judged,
+            spans: c.spans.iter().map(|&Span { start, version }| v1::SpanMsg { start, version }).collect(),
         }
     }
 }
@@ -87,6 +88,7 @@ impl TryFrom<v1::CompletionMsg> for Completion {
             finish,
             text: c.text,
             judged: c.judged,
+            spans: c.spans.into_iter().map(|v1::SpanMsg { start, version }| Span { start, version }).collect(),
         })
     }
 }

@@ -1,14 +1,16 @@
-//! The engine thread's loop. With continuous batching each lease is answered when its last response ends, and jobs join those that are under way.
+//! The engine thread's loop. With continuous batching each lease is answered when its last response ends, and jobs join those that are under way; with
+//! partial rollouts also jobs of newer weights, by which all go on then.
 
 use crate::engine_actor::{Batching, Job, Task};
 use crate::error::PromptError;
 use crate::generator::{Generated, Generator, Prepared, told};
 use crate::metrics;
-use crate::sampler::{Answer, SampleError, Sampler, Served};
+use crate::sampler::{Answer, SampleError, Sampler, Served, Wanted};
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
 use quorum_engine::{Decoder, Engine, GenRequest, Rollout};
+use quorum_proto::wire;
 use std::cell::RefCell;
 use std::sync::Arc;
 use tokio::sync::mpsc::Receiver;
@@ -24,6 +26,8 @@ struct Decoding {
     rollouts: Vec<Rollout>,
     /// Tokens of its prompts and of all responses at full length.
     whole: usize,
+    /// Version that drew the first tokens.
+    began: u64,
 }
 
 impl Generator {
@@ -31,21 +35,37 @@ impl Generator {
     pub(crate) fn batching(&self) -> Batching {
         let reads_again = matches!(self.config.rollout.reward, RewardSource::Judge | RewardSource::SelfCertainty);
         let long = self.config.rollout.max_new_tokens.max(self.config.eval_tokens()) > SHORT;
-        let able = match &self.sampler {
-            Sampler::Own(engine) => long && engine.batches_continuously(),
-            Sampler::Served(_) => true,
+        let partial = self.config.rollout.partial;
+        let (able, goes_on) = match &self.sampler {
+            Sampler::Own(engine) => ((long || partial) && engine.batches_continuously(), true),
+            Sampler::Served(server) => (true, server.goes_on()),
         };
-        if able && !reads_again { Batching::Continuous } else { Batching::Whole }
+        match able && !reads_again {
+            true if partial && goes_on => Batching::Partial,
+            true => Batching::Continuous,
+            false => Batching::Whole,
+        }
+    }
+
+    /// Whether newer weights than those of their leases may answer all of these tasks.
+    fn are_partial<'a>(&self, tasks: impl IntoIterator<Item = &'a Task>) -> bool {
+        let partial = |task: &Task| wire::purpose(task.leased.grant.purpose).is_ok_and(|p| self.config.is_partial(p));
+        self.batching() == Batching::Partial && tasks.into_iter().all(partial)
+    }
+
+    /// The newest version that may answer all of these tasks, if newer ones than theirs may: the one that the first of their steps trains.
+    fn newest(&self, tasks: &[Task]) -> Option<u64> {
+        tasks.iter().map(|task| task.leased.grant.step).min().filter(|_| self.are_partial(tasks))
     }
 
     /// Answers jobs until nobody can send any.
     pub(crate) fn serve(&self, mut inbox: Receiver<Job>) {
         std::thread::scope(|scope| {
-            let mut next = None;
+            let (mut next, mut batch) = (None, Vec::new());
             while let Some(job) = next.take().or_else(|| inbox.blocking_recv()) {
                 match (self.batching(), &self.sampler) {
                     (Batching::Whole, _) => self.whole(&job.weights, job.tasks),
-                    (_, Sampler::Own(engine)) => next = self.decode(engine, job, &mut inbox),
+                    (_, Sampler::Own(engine)) => next = self.decode(engine, job, &mut batch, &mut inbox),
                     // The server batches; the worker's room bounds these threads.
                     (_, Sampler::Served(server)) => drop(scope.spawn(move || self.ask(server, job))),
                 }
@@ -61,24 +81,39 @@ impl Generator {
         tasks.into_iter().zip(answers).for_each(|(task, answer)| task.answer(answer));
     }
 
-    /// Decodes until nothing is left. Returns a job of other weights, if one came meanwhile.
-    fn decode(&self, engine: &Engine, Job { weights, tasks }: Job, inbox: &mut Receiver<Job>) -> Option<Job> {
+    /// Decodes by the job's weights until nothing is left, or until those of another job may take the batch over. Returns that job, if one came meanwhile.
+    fn decode(&self, engine: &Engine, job: Job, batch: &mut Vec<Decoding>, inbox: &mut Receiver<Job>) -> Option<Job> {
+        let Job { weights, tasks } = job;
+        let alone = |batch: &mut Vec<Decoding>| {
+            let tasks: Vec<Task> = batch.drain(..).map(|d| d.task).collect();
+            tasks.into_iter().for_each(|task| self.whole(&weights, vec![task]));
+        };
         let Ok(mut decoder) = engine.decoder(&weights.slab) else {
+            alone(batch);
             self.whole(&weights, tasks);
             return None;
         };
-        let (mut batch, mut other) = (self.admit(&decoder, &weights, tasks), None);
+        batch.iter_mut().flat_map(|d| &mut d.rollouts).for_each(|rollout| rollout.go_on_by(weights.version));
+        // A teacher's weights have a number, too.
+        let of_policy = self.are_partial(&tasks);
+        batch.extend(self.admit(&decoder, &weights, tasks));
+        let joins = |job: &mut Job| {
+            let newer = |newest| (job.weights.version..=newest).contains(&weights.version);
+            job.weights.digest == weights.digest || of_policy && self.newest(&job.tasks).is_some_and(newer)
+        };
+        let mut other: Option<Job> = None;
         while !batch.is_empty() {
             if decoder.advance(batch.iter_mut().flat_map(|d| &mut d.rollouts), &|| false).is_err() {
-                let tasks: Vec<Task> = batch.drain(..).map(|d| d.task).collect();
-                tasks.into_iter().for_each(|task| self.whole(&weights, vec![task]));
+                alone(batch);
             }
-            self.retire(&mut batch);
-            if other.is_none() {
-                other = inbox.try_recv().ok();
-            }
-            if let Some(job) = other.take_if(|job| job.weights.digest == weights.digest) {
+            self.retire(batch);
+            other = other.or_else(|| inbox.try_recv().ok());
+            if let Some(job) = other.take_if(joins) {
                 batch.extend(self.admit(&decoder, &weights, job.tasks));
+            }
+            let newer = other.as_ref().filter(|job| job.weights.version > weights.version);
+            if newer.is_some_and(|job| self.are_partial(job.tasks.iter().chain(batch.iter().map(|d| &d.task)))) {
+                break;
             }
         }
         other
@@ -97,7 +132,8 @@ impl Generator {
         let begun = |(task, p): (Task, Prepared)| {
             metrics::prefilled(p.tokens());
             let whole = p.tokens() + task.leased.grant.samples.len() * p.sampling.max_new_tokens as usize;
-            Decoding { task, purpose: p.purpose, rollouts: rollouts.by_ref().take(p.views.len()).collect(), whole }
+            let rollouts = rollouts.by_ref().take(p.views.len()).collect();
+            Decoding { task, purpose: p.purpose, rollouts, whole, began: weights.version }
         };
         tasks.into_iter().zip(prepared).map(begun).collect()
     }
@@ -106,7 +142,11 @@ impl Generator {
     fn retire(&self, batch: &mut Vec<Decoding>) {
         batch.extract_if(.., |d| d.task.is_unwanted()).for_each(|d| d.task.answer(Generated::Cancelled));
         for done in batch.extract_if(.., |d| d.rollouts.iter().all(Rollout::is_done)) {
-            self.conclude(done.task, done.purpose, done.rollouts.into_iter().map(|r| Ok(r.into_samples())));
+            self.conclude(
+                done.task,
+                (done.purpose, done.began),
+                done.rollouts.into_iter().map(|r| Ok(r.into_samples())),
+            );
         }
         for Decoding { task, rollouts, whole, .. } in batch {
             task.share.shrink(rollouts.iter().map(Rollout::reserved).sum(), *whole);
@@ -122,14 +162,15 @@ impl Generator {
             places.extend((0..p.views.len()).map(|view| (lease, view)));
         }
         let mut views: Vec<Vec<Option<Answer>>> = prepared.iter().map(|p| vec![None; p.views.len()]).collect();
+        let wanted = Wanted { weights: &weights, newest: self.newest(&tasks) };
         let open = RefCell::new(tasks.into_iter().map(Some).collect::<Vec<_>>());
         let unwanted = || open.borrow().iter().flatten().all(Task::is_unwanted);
-        let ended = server.each(&weights, &asked, &unwanted, &mut |i, answer| {
+        let ended = server.each(wanted, &asked, &unwanted, &mut |i, answer| {
             let (lease, view) = places[i];
             views[lease][view] = Some(answer);
             if let Some(task) = open.borrow_mut()[lease].take_if(|_| views[lease].iter().all(Option::is_some)) {
                 metrics::prefilled(prepared[lease].tokens());
-                self.conclude(task, prepared[lease].purpose, views[lease].drain(..).flatten());
+                self.conclude(task, (prepared[lease].purpose, weights.version), views[lease].drain(..).flatten());
             }
         });
         let why = ended.err().map_or(Generated::Cancelled, |error| Generated::from(&PromptError::from(error)));
@@ -150,10 +191,10 @@ impl Generator {
         tasks.into_iter().zip(prepared).filter_map(sort).unzip()
     }
 
-    /// Votes on the samples of all views, and answers.
-    fn conclude(&self, task: Task, purpose: Purpose, views: impl Iterator<Item = Answer>) {
+    /// Votes on the samples of all views, which version `began`, and answers.
+    fn conclude(&self, task: Task, (purpose, began): (Purpose, u64), views: impl Iterator<Item = Answer>) {
         let views = views.collect::<Result<Vec<_>, SampleError>>().map_err(PromptError::from);
-        let group = views.and_then(|views| self.group(&task.leased.grant, purpose, views.concat()));
+        let group = views.and_then(|views| self.group(&task.leased.grant, (purpose, began), views.concat()));
         task.answer(group.map_or_else(|error| Generated::from(&error), told));
     }
 }

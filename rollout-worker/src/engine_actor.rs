@@ -76,6 +76,8 @@ pub enum Batching {
     Whole,
     /// Whenever responses that have ended leave room.
     Continuous,
+    /// The same, and those of later steps, too: by their weights the responses under way go on (`rollout.partial`).
+    Partial,
 }
 
 /// Handle of the engine thread; the thread ends with its last handle.

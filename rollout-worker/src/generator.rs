@@ -11,7 +11,7 @@ use quorum_core::parallel::each;
 use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
 use quorum_core::seed::SampleKey;
-use quorum_core::types::{Completion, Sampling};
+use quorum_core::types::{Completion, Sampling, Span};
 use quorum_core::vote;
 use quorum_data::Scene;
 use quorum_engine::{EngineError, GenRequest, PolicyDist, Sample};
@@ -53,6 +53,14 @@ impl From<&PromptError> for Generated {
 /// A group as the coordinator is told it.
 pub(crate) fn told(group: Group) -> Generated {
     v1::GroupMsg::try_from(&group).map_or_else(|error| Generated::Failure(error.to_string()), Generated::Group)
+}
+
+/// The spans of a response that are by newer weights than its lease's.
+fn spans(grant: &v1::LeaseGrant, began: u64, later: Vec<Span>) -> Result<Vec<Span>, SampleError> {
+    let all = [Span { start: 0, version: began }].into_iter().chain(later);
+    let newer: Vec<Span> = all.filter(|span| span.version > grant.version).collect();
+    // Such weights are there only once the step is trained: another worker's answer counted.
+    if newer.iter().any(|span| span.version > grant.step) { Err(EngineError::Cancelled.into()) } else { Ok(newer) }
 }
 
 /// A lease read, its images decoded, augmented and encoded.
@@ -118,7 +126,9 @@ impl Generator {
         let voted = |(work, prepared): (&LeasedPrompt, &Result<Prepared, PromptError>)| {
             let prepared = prepared.as_ref().map_err(|error| Box::new(error.into()))?;
             let samples = results.next().unwrap_or(Err(EngineError::Cancelled.into()));
-            let group = samples.map_err(PromptError::from).and_then(|s| self.group(&work.grant, prepared.purpose, s));
+            let group = samples
+                .map_err(PromptError::from)
+                .and_then(|s| self.group(&work.grant, (prepared.purpose, weights.version), s));
             group.map_err(|error| Box::new(Generated::from(&error)))
         };
         let mut groups: Vec<Result<Group, Box<Generated>>> = work.iter().zip(&prepared).map(voted).collect();
@@ -227,11 +237,11 @@ impl Generator {
         Ok(Prepared { purpose, scene, sampling, views })
     }
 
-    /// Completions in sample order with their vote; rewards are the coordinator's.
+    /// Completions in sample order with their vote; rewards are the coordinator's. `began`: the version that drew tokens before any span.
     pub(crate) fn group(
         &self,
         grant: &v1::LeaseGrant,
-        purpose: Purpose,
+        (purpose, began): (Purpose, u64),
         samples: Vec<Sample>,
     ) -> Result<Group, PromptError> {
         let mut keys = grant.samples.clone();
@@ -240,6 +250,7 @@ impl Generator {
         let mut completions = Vec::with_capacity(samples.len());
         for (v1::SampleSpec { sample, view }, s) in keys.into_iter().zip(samples) {
             let text = self.checkpoint.processor.decode(&s.tokens, true)?;
+            let spans = if self.config.is_partial(purpose) { spans(grant, began, s.spans)? } else { Vec::new() };
             completions.push(Completion {
                 sample,
                 view,
@@ -248,6 +259,7 @@ impl Generator {
                 finish: s.finish,
                 text,
                 judged: None,
+                spans,
             });
         }
         completions.sort_by_key(|c| c.sample);

@@ -32,6 +32,11 @@ impl Room {
         Share { units: WHOLE, taken: self.taken.clone() }
     }
 
+    /// Ends when no prompt is left in it.
+    pub async fn emptied(&self) {
+        let _ = self.taken.subscribe().wait_for(|taken| *taken == 0).await;
+    }
+
     /// Whole prompts that fit, once they are worth a call.
     pub async fn credit(&self) -> u32 {
         let free = |taken: &u64| self.prompts.saturating_sub(taken.div_ceil(WHOLE) as u32);

@@ -33,6 +33,8 @@ const POLL: Duration = Duration::from_secs(15);
 const GRACE: Duration = Duration::from_secs(10);
 /// Once a lease has used this part of its time, its engine is topped up no more: long responses are quicker in a batch that empties.
 const HURRY: f64 = 1.0 / 3.0;
+/// Times a heartbeat that an engine with partial rollouts asks for prompts while there are none: they come with the learner's next version.
+const ASKS: f64 = 4.0;
 
 pub(crate) struct Serving {
     session: Session,
@@ -44,6 +46,13 @@ pub(crate) struct Serving {
     weights: Mutex<WeightStore>,
     images: Mutex<Images>,
     submissions: std::sync::Mutex<JoinSet<()>>,
+}
+
+/// Leases for an engine that is still sampling, and after which pause it asks for more; never, if there will be none for it.
+#[derive(Default)]
+struct TopUp {
+    more: Vec<v1::LeaseGrant>,
+    again: Option<Duration>,
 }
 
 impl Serving {
@@ -101,7 +110,7 @@ impl Serving {
         let (mut busy, mut asks, mut end) = (FuturesUnordered::new(), None, None);
         while end.is_none() || !busy.is_empty() {
             if end.is_none() && asks.is_none() && !idle.is_empty() {
-                asks = Some(Box::pin(self.lease(self.capacity().saturating_mul(idle.len() as u32), None)));
+                asks = Some(Box::pin(self.lease(self.capacity().saturating_mul(idle.len() as u32), None, false)));
             }
             tokio::select! {
                 biased;
@@ -141,13 +150,14 @@ impl Serving {
         self.session.config.cluster.prompts_per_lease
     }
 
-    /// Up to `capacity` prompts. A top-up is of the version given, and is not waited for.
-    async fn lease(&self, capacity: u32, top_up: Option<u64>) -> Result<v1::LeaseReply, ClientError> {
+    /// Up to `capacity` prompts. A top-up is of the version given unless it is `partial`, and is not waited for.
+    async fn lease(&self, capacity: u32, top_up: Option<u64>, partial: bool) -> Result<v1::LeaseReply, ClientError> {
         let session = &self.session;
         let wait_seconds = if top_up.is_some() { 0.0 } else { POLL.as_secs_f64() };
         session
             .retry("Lease", self.patience, || async move {
-                let request = v1::LeaseRequest { caller: Some(session.caller("")), capacity, wait_seconds, top_up };
+                let request =
+                    v1::LeaseRequest { caller: Some(session.caller("")), capacity, wait_seconds, top_up, partial };
                 session.link.call("Lease", POLL + GRACE, session.link.rollout().lease(request)).await
             })
             .await
@@ -167,7 +177,7 @@ impl Serving {
         leases.sort_by_key(|l| l.version);
         let mut versions = leases.chunk_by(|a, b| a.version == b.version).peekable();
         while let Some(part) = versions.next() {
-            let topped_up = full && engine.batching == Batching::Continuous && versions.peek().is_none();
+            let topped_up = full && engine.batching != Batching::Whole && versions.peek().is_none();
             self.batches(engine, part, received, topped_up.then_some(closing)).await?;
         }
         Ok(())
@@ -181,16 +191,18 @@ impl Serving {
         received: Instant,
         closing: Option<&CancellationToken>,
     ) -> Result<(), WorkerError> {
-        let Some(&v1::LeaseGrant { version, deadline_seconds, .. }) = first.first() else { return Ok(()) };
+        let Some(&v1::LeaseGrant { mut version, deadline_seconds, .. }) = first.first() else { return Ok(()) };
         let room = Room::new(self.capacity());
         let begin = |leases: &[v1::LeaseGrant], received: Instant| {
             let seated = leases.iter().map(|l| (l.clone(), room.take())).collect();
             self.batch(engine, seated, received).map_ok(move |()| received)
         };
-        let ask = || closing.map(|closing| Box::pin(self.top_up(&room, version, closing)));
+        let partial = engine.batching == Batching::Partial;
+        let ask =
+            |version, pause| closing.map(|closing| Box::pin(self.top_up(&room, (version, partial), pause, closing)));
         let mut batches = FuturesUnordered::from_iter([begin(first, received)]);
         // When each batch that is under way was leased, oldest first.
-        let (mut leased_at, mut asks) = (vec![received], ask());
+        let (mut leased_at, mut asks) = (vec![received], ask(version, Duration::ZERO));
         loop {
             tokio::select! {
                 biased;
@@ -199,35 +211,40 @@ impl Serving {
                     leased_at.remove(leased_at.partition_point(|at| *at < done));
                 }
                 Some(leased) = OptionFuture::from(asks.as_mut()) => {
-                    let ((more, filled), now) = (leased?, Instant::now());
+                    let (TopUp { more, again }, now) = (leased?, Instant::now());
                     self.vitals.leases.fetch_add(more.len() as u32, Ordering::Relaxed);
-                    // An older coordinator does not heed the version.
                     for part in more.chunk_by(|a, b| a.version == b.version) {
+                        version = version.max(part[0].version);
                         batches.push(begin(part, now));
                         leased_at.push(now);
                     }
                     let in_time = leased_at.first().is_some_and(|at| (now - *at).as_secs_f64() < HURRY * deadline_seconds);
-                    asks = if filled && in_time { ask() } else { None };
+                    asks = again.filter(|_| in_time).and_then(|pause| ask(version, pause));
                 }
                 else => return Ok(()),
             }
         }
     }
 
-    /// Leases for the room that ended responses leave, and whether they fill it. An engine that has run empty asks as an idle one instead.
+    /// Leases for the room that ended responses leave, after a pause. An engine that has run empty asks as an idle one instead.
     async fn top_up(
         &self,
         room: &Room,
-        version: u64,
+        (version, partial): (u64, bool),
+        pause: Duration,
         closing: &CancellationToken,
-    ) -> Result<(Vec<v1::LeaseGrant>, bool), ClientError> {
+    ) -> Result<TopUp, ClientError> {
+        if !pause.is_zero() {
+            let _ = tokio::time::timeout(pause, room.emptied()).await;
+        }
         let credit = room.credit().await;
         if closing.is_cancelled() || credit == self.capacity() {
-            return Ok((Vec::new(), false));
+            return Ok(TopUp::default());
         }
-        let leases = self.lease(credit, Some(version)).await?.leases;
-        let filled = leases.len() as u32 == credit;
-        Ok((leases, filled))
+        let more = self.lease(credit, Some(version), partial).await?.leases;
+        let later = Duration::try_from_secs_f64(self.session.config.cluster.heartbeat_seconds / ASKS).ok();
+        let again = if more.len() as u32 == credit { Some(Duration::ZERO) } else { later.filter(|_| partial) };
+        Ok(TopUp { more, again })
     }
 
     /// The weights that answer a lease; none if the coordinator no longer has them. A teacher's leases never come together with others.

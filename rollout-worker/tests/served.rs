@@ -87,7 +87,8 @@ fn is_of_the_policy(group: &v1::GroupMsg) {
     for c in &group.completions {
         let encoded = model.processor.encode_prompt(&text, &scene.view(c.view)).unwrap();
         let pack = Pack { prompt: &encoded, completions: vec![&c.tokens] };
-        let scores = engine.score(&weights(group.version), &[pack], &policy).unwrap().remove(0);
+        let version = c.spans.first().map_or(group.version, |span| span.version);
+        let scores = engine.score(&weights(version), &[pack], &policy).unwrap().remove(0);
         let apart = scores.logprobs[0].iter().zip(&c.logprobs).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
         assert!(apart < 1e-5 && !c.tokens.is_empty(), "sample {} of version {}: {apart} nats", c.sample, group.version);
         let stopped = policy.stop.contains(c.tokens.last().unwrap());
@@ -154,6 +155,7 @@ async fn lasting_faults(kind: ServerKind) {
         (of(Fault::OtherPrompt), its("--mm-processor-kwargs", "--mm-process-config")),
         (of(Fault::FewerSamples), "1 times, 2 were asked for"),
         (of(Fault::NoLogProbs), "with 0 log-probs"),
+        (of(Fault::Unlabelled), its("does not say by which weights", "its answer cannot be read")),
         (of(Fault::CutOff), "for the reason `repetition`"),
         (without(its("/inference/v1/generate", "/generate")), its("--enable-scale-out", "--api-key")),
         (without(its("/pause", "/pause_generation")), its("VLLM_SERVER_DEV_MODE=1", "--admin-api-key")),
@@ -210,6 +212,38 @@ async fn slow_prompts_hold_up_no_others() {
     fake.inside().submissions.iter().for_each(|s| is_of_the_policy(s.group.as_ref().unwrap()));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn with_partial_rollouts_new_weights_do_not_wait_for_a_slow_response() {
+    let (stub, slow) = overtaken(None).await;
+    assert_eq!(stub.inside().pauses, ["mode=wait", "mode=keep"]);
+    assert_eq!((slow.version, &slow.completions[0].spans[..]), (0, &[v1::SpanMsg { start: 0, version: 1 }][..]));
+    // What rested when a hand-over failed is asked anew.
+    overtaken(Some(Fault::Unnamed)).await;
+}
+
+/// The group of a prompt that the server does not answer before one of the next version, whose weights meet `fault`.
+async fn overtaken(fault: Option<Fault>) -> (Stub, v1::GroupMsg) {
+    let stub = Stub::new(Vllm, checkpoint());
+    stub.inside().faults.extend([Fault::Slow; 2]);
+    let (fake, running) = coordinator(1, [0, 1]).await;
+    fake.inside().config.rollout.max_lag = 1;
+    fake.inside().config.rollout.partial = true;
+    fake.inside().leases.iter_mut().for_each(|lease| lease.step = lease.version + 1);
+    let later = fake.inside().leases.pop_back().unwrap();
+    let worker = tokio::spawn(run(options(&running, &["--engine-url", &stub.serve().await]), Stop::default()));
+    fake.until(120, "both views of the first prompt", |_| stub.inside().faults.is_empty()).await;
+    stub.inside().faults.extend(fault);
+    fake.inside().leases.push_back(later);
+    fake.until(120, "an answer", |i| !i.submissions.is_empty()).await;
+    stub.inside().slow = false;
+    fake.until(120, "both answers", |i| i.submissions.len() == 2).await;
+    fake.inside().complete = true;
+    worker.await.unwrap().unwrap();
+    let slow = fake.inside().submissions.iter().flat_map(|s| s.group.clone()).find(|group| group.slot == 0).unwrap();
+    is_of_the_policy(&slow);
+    (stub, slow)
+}
+
 #[cfg(feature = "nccl")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn weights_travel_by_nccl() {
@@ -229,24 +263,30 @@ async fn weights_travel_by_nccl() {
 
 /// No test: the server of the next one, in a process of its own.
 #[tokio::test]
-#[ignore = "the_worker_starts_its_server_and_ends_it runs it"]
+#[ignore = "the_worker_starts_its_server_again_and_ends_it runs it"]
 async fn a_server_alone() {
     let port = std::env::var("STUB_PORT").unwrap().parse().unwrap();
     let stub = Stub::new(Sglang, checkpoint());
     stub.inside().key = Some(std::env::var("QUORUM_ENGINE_KEY").unwrap());
+    // The first one dies with a prompt in hand.
+    if std::fs::File::create_new(std::env::var("STUB_DIED").unwrap()).is_ok() {
+        stub.inside().faults.push_back(Fault::Dies);
+    }
     stub.serve_on(port).await;
     std::future::pending().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-async fn the_worker_starts_its_server_and_ends_it() {
+async fn the_worker_starts_its_server_again_and_ends_it() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let own = std::env::current_exe().unwrap();
-    let launch = format!("STUB_PORT={{port}} {} --exact a_server_alone --ignored", own.display());
+    let (own, scratch) = (std::env::current_exe().unwrap(), tempfile::tempdir().unwrap());
+    let (own, died) = (own.display(), scratch.path().join("died"));
+    let launch = format!("STUB_PORT={{port}} STUB_DIED={} {own} --exact a_server_alone --ignored", died.display());
     let url = format!("http://127.0.0.1:{port}");
     let (submissions, end) =
         answered_by(&["--engine", "sglang", "--engine-url", &url, "--engine-launch", &launch], 2).await;
     end.unwrap();
+    assert!(died.exists() && submissions.len() == 2);
     submissions.iter().for_each(|s| is_of_the_policy(s.group.as_ref().unwrap()));
     let ended = async {
         while tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_ok() {

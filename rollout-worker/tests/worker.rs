@@ -249,3 +249,21 @@ async fn an_engine_is_topped_up_unless_it_drains_or_a_lease_runs_out_of_time() {
         worker.abort();
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_engine_with_partial_rollouts_asks_again_until_there_are_prompts() {
+    for (batching, asks_again) in [(Batching::Partial, true), (Batching::Continuous, false)] {
+        let fake = fake();
+        fake.inside().config.cluster.prompts_per_lease = 2;
+        (0..2).for_each(|id| lease(&fake, id, "img_56x56.png"));
+        let (running, (engine, mut jobs)) = (fake.serve().await, EngineHandle::with_inbox(batching));
+        let worker = tokio::spawn(run_on(ByHand(engine), options(&running, 1), String::new(), Stop::default()));
+        let mut held = jobs.recv().await.unwrap().tasks;
+        held.pop().unwrap().answer(Generated::Cancelled);
+        fake.until(60, "a top-up that finds nothing", |i| i.in_vain > 0).await;
+        lease(&fake, 2, "img_56x56.png");
+        let more = tokio::time::timeout(Duration::from_secs(if asks_again { 60 } else { 2 }), jobs.recv()).await;
+        assert_eq!(more.is_ok(), asks_again);
+        worker.abort();
+    }
+}

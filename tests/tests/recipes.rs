@@ -54,6 +54,39 @@ fn recipes_that_learn_preferences_end_with_the_same_bits() {
     ends_the_same("stic", &[MODEL, "data.template=Look.", "data.paraphrases=['{question} Guess.', '{question}']"]);
 }
 
+#[test]
+fn with_adapters_the_reference_of_a_preference_is_the_model_without_them() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path().join("run");
+    let own = ["objective.kind=dpo", "objective.beta=0.5", "train.lora.rank=4", "optim.learning_rate=1e-2"];
+    let set = [&own[..], &["optim.gradient_batches=1", "view.count=1", "eval.enabled=false"]].concat();
+    Cluster::fresh(&dir, 1, &set).finish(LIMIT);
+    let loss = |line: &str| serde_json::from_str::<Value>(line).unwrap()["loss"].as_f64().unwrap();
+    let apart: Vec<f64> = read(&dir.join("metrics.jsonl")).lines().map(|line| (loss(line) - 2f64.ln()).abs()).collect();
+    // New adapters change nothing. A reference that followed them would keep the loss there.
+    assert!(apart[0] < 1e-6 && apart[1..].iter().any(|nats| *nats > 1e-3), "{apart:?}");
+}
+
+#[test]
+fn a_table_gives_each_method_the_candidate_that_validates_best() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (out, file) = (scratch.path().join("out"), scratch.path().join("table.toml"));
+    let rest = r#"
+        config = "tests/configs/small.toml"
+        set = ["run.steps=2", "eval.questions=24"]
+        method = [{ name = "mm_upt" }]
+        train = [{ name = "digits", data = "assets/data/validation.parquet" }]
+        test = [{ name = "test", data = "assets/data/test.parquet" }]
+        [tuning]
+        candidates = [["optim.learning_rate=0.1"], ["optim.learning_rate=0.00002"], ["optim.learning_rate=0.2"]]
+        train = "digits"
+        validation = { name = "validation", data = "assets/data/validation.parquet" }"#;
+    std::fs::write(&file, format!("out = {out:?}{rest}")).unwrap();
+    let mut table = Cluster::spawn(&out, &mut coordinator(&["--workers", "1", "table", file.to_str().unwrap()]));
+    assert!(table.status(LIMIT).success(), "{}", table.log());
+    assert!(read(&out.join("mm_upt-digits-1.args")).contains("optim.learning_rate=0.00002"));
+}
+
 const TABLE: &str = r#"
     model = "assets/miniature-model"
     set = ["run.steps=2", "rollout.max_new_tokens=56", "rollout.prompts_per_step=4", "eval.questions=24", "vote.extract.phrase=true"]
@@ -64,7 +97,19 @@ const TABLE: &str = r#"
     [[method]]
     name = "direct"
     recipe = "mm_upt"
-    before = [{ recipe = "lmsi" }, { synthesize = ["--mode=direct", "--ask=Ask.", "--band=0,1", "--limit=8"] }]"#;
+    before = [{ recipe = "lmsi" }, { synthesize = ["--mode=direct", "--ask=Ask.", "--band=0,1", "--limit=8"] }]
+    [[method]]
+    name = "in_context"
+    recipe = "mm_upt"
+    before = [{ synthesize = ["--ask={question} Ask.", "--each=1", "--votes=0", "--limit=8"] }]
+    [[method]]
+    name = "stic"
+    recipe = "lmsi"
+    set = ["teacher.samples=4"]
+    before = [
+        { recipe = "stic", set = ["data.template=Look.", "data.paraphrases=['{question} Guess.', '{question}']"] },
+        { synthesize = ["--mode=describe", "--ask=Look.", "--limit=8"] },
+    ]"#;
 
 #[test]
 fn a_table_that_is_killed_in_its_stages_goes_on_to_the_same_figures() {
@@ -86,7 +131,7 @@ fn a_table_that_is_killed_in_its_stages_goes_on_to_the_same_figures() {
         }
         let mut last = Cluster::spawn(&out, &mut coordinator(&line));
         assert!(last.status(LIMIT).success(), "{}", last.log());
-        let digests = ["genixer", "direct"].map(|method| {
+        let digests = ["genixer", "direct", "in_context", "stic"].map(|method| {
             let report: Value = quorum_tests::report(&out.join(format!("{method}-digits-1")));
             report["weights_sha256"].as_str().unwrap().to_owned()
         });
@@ -94,7 +139,13 @@ fn a_table_that_is_killed_in_its_stages_goes_on_to_the_same_figures() {
     };
     let whole = table("whole", "1", &[]);
     assert!(whole.1.contains("\ndirect,digits,held,greedy,1,24,"), "{}", whole.1);
-    let moments = ["genixer-digits-1-stage1.parquet.work/check/ledger.db", "direct-digits-1-stage1/metrics.jsonl"];
+    let written = read(&scratch.path().join("whole/in_context-digits-1-stage1.summary.json"));
+    assert!(written.contains("\"written\": 8,"), "one question an image: {written}");
+    let moments = [
+        "genixer-digits-1-stage1.parquet.work/check/ledger.db",
+        "direct-digits-1-stage1/metrics.jsonl",
+        "stic-digits-1-stage2.parquet.work/describe/ledger.db",
+    ];
     assert_eq!(table("killed", "3", &moments), whole);
 
     let file = scratch.path().join("whole.toml");

@@ -11,7 +11,7 @@ const SLOTS: usize = 16;
 const GROUPS: u32 = 12;
 
 pub fn run(name: &str) -> anyhow::Result<()> {
-    let (config, engine, weights) = open(name)?;
+    let (config, engine, weights) = open(name, 1)?;
     let prompt = prompt(&config, 32, 0);
     // Random weights know no end: a request a response, whose limit is its length.
     let request = |(sample, tokens): (u32, usize)| GenRequest {

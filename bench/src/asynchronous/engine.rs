@@ -59,7 +59,7 @@ impl Timed {
             }
             clock += (STEP + ROW * rows as u32) / self.haste;
             tokio::time::sleep_until(clock).await;
-            if self.batching == Batching::Continuous || batch.iter().all(over) {
+            if self.batching != Batching::Whole || batch.iter().all(over) {
                 for (task, left) in batch.extract_if(.., |prompt| over(prompt)) {
                     let group = left.is_empty().then(|| answer_to(&task.leased.grant, group));
                     task.answer(group.map_or(Generated::Cancelled, Generated::Group));

@@ -1,4 +1,4 @@
-//! `async`: what `rollout.max_lag = 1` and continuous batching gain where response lengths have a long tail. The coordinator is a real process and the
+//! `async`: what `rollout.max_lag = 1`, continuous batching and partial rollouts gain where response lengths have a long tail. The coordinator is a real process and the
 //! workers are the real ones, with their leases, credit and submissions; engines and learner only let the time pass that a GPU is assumed to take.
 //! With `--cpu` the real engine decodes such lengths instead.
 
@@ -41,7 +41,7 @@ pub struct Args {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     steps: u64,
     /// Sampled tokens a second that the learner trains on.
-    #[arg(long, value_delimiter = ',', default_values = ["3000", "12000"], value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_delimiter = ',', default_values = ["2000", "3500", "6000", "12000"], value_parser = clap::value_parser!(u32).range(1..))]
     train_rate: Vec<u32>,
     /// Simulated seconds a second. Calls and the ledger are real, so they weigh this much more.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
@@ -63,7 +63,13 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     if let Some(config) = &args.cpu {
         return cpu::run(config);
     }
-    let modes = [(Batching::Whole, 0), (Batching::Whole, 1), (Batching::Continuous, 0), (Batching::Continuous, 1)];
+    let modes = [
+        (Batching::Whole, 0),
+        (Batching::Whole, 1),
+        (Batching::Continuous, 0),
+        (Batching::Continuous, 1),
+        (Batching::Partial, 1),
+    ];
     let of_rate = |&rate| try_join_all(modes.map(|(batching, lag)| step_seconds(args, rate, batching, lag)));
     let all = tokio::runtime::Runtime::new()?.block_on(try_join_all(args.train_rate.iter().map(of_rate)))?;
     for (rate, seconds) in args.train_rate.iter().zip(all) {
@@ -71,7 +77,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
             let line = json!({
                 "bench": "async",
                 "train_rate": rate,
-                "continuous": *batching == Batching::Continuous,
+                "continuous": *batching != Batching::Whole,
+                "partial": *batching == Batching::Partial,
                 "max_lag": lag,
                 "step_seconds": own,
                 "samples_per_second": f64::from(args.prompts * SAMPLES) / own,

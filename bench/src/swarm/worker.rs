@@ -122,7 +122,7 @@ impl Worker {
             caller: Some(self.session.caller("")),
             capacity: self.capacity,
             wait_seconds: POLL,
-            top_up: None,
+            ..Default::default()
         };
         link.call("Lease", CALL, link.rollout().lease(request)).await
     }
@@ -209,6 +209,7 @@ pub fn made_up(session: &Session, number: u32) -> v1::GroupMsg {
             finish: Finish::Length.into(),
             text: text(i),
             judged: None,
+            spans: Vec::new(),
         })
         .collect();
     let answers: Vec<Option<String>> = completions.iter().map(|c| answer::extract(&c.text, &rule.extract)).collect();

@@ -120,6 +120,15 @@ pub enum Command {
     Export(ExportOptions),
     /// Give a run more steps: it goes on in its own directory, and says from now on that it was extended.
     Extend(ExtendOptions),
+    /// Take back the steps behind a run's newest checkpoint, where replaying them gives other bits, as it may on a GPU: they are done anew when it goes on.
+    Rewind {
+        /// Directory of the run; it must be at rest.
+        #[arg(value_name = "RUN_DIR")]
+        run_dir: PathBuf,
+        /// Go back to the checkpoint before the newest, which is damaged or gone.
+        #[arg(long)]
+        older: bool,
+    },
     /// Turn a GGUF file of a text model into a Hugging Face model directory.
     Import {
         /// The .gguf file.

@@ -18,6 +18,7 @@ mod plan;
 mod print;
 mod probe;
 mod report;
+pub mod rewind;
 mod run;
 mod running;
 mod scratch;
@@ -63,6 +64,7 @@ pub fn dispatch(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Vote { groups }) => vote::groups(&groups, &vote_rule(&cli.run)?).map(done),
         Some(Command::Export(options)) => export::export(&options).map(done),
         Some(Command::Extend(options)) => extend::extend(cli.run, &options),
+        Some(Command::Rewind { run_dir, older }) => rewind::rewind(&run_dir, older).map(done),
         Some(Command::Import { file, to, dtype }) => import::import(&file, &to, dtype).map(done),
         Some(Command::Status(options)) => status::status(&options),
         Some(Command::Chaos(options)) => chaos::chaos(&cli.run, &options),

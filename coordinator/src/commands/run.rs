@@ -33,9 +33,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 const AGAIN: u8 = 75;
 /// Exit status of a run that its sentinel ended; that of `coordinator probe` where a run could not learn.
 const HALTED: u8 = 3;
-/// What is said of a run whose workers do not sample themselves.
-const SERVED: &str = "a server samples: its log-probs are the learner's up to rounding, which objective.correction weighs out, and the same run twice ends alike, not with the \
-                      same bits";
+const PARTIAL: &str = "rollout.partial: responses go on by whichever weights have come, so the same run twice ends alike, not with the same bits";
 /// Time for the last copy to run.mirror after a run that is over.
 const LAST_COPY: Duration = Duration::from_secs(600);
 
@@ -71,7 +69,10 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     let sockets = bind(&config.cluster)?;
     let mut prepared = prepare(&request, config).await?;
     if !options.engine_url.is_empty() {
-        prepared.notes.push(SERVED.to_owned());
+        prepared.notes.push(crate::run::SERVED.to_owned());
+    }
+    if prepared.material.config.rollout.partial {
+        prepared.notes.push(PARTIAL.to_owned());
     }
     let (material, dir) = (prepared.material.clone(), prepared.dir.clone());
     if complete(&prepared) && !options.stay {

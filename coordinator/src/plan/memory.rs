@@ -92,6 +92,8 @@ pub struct Demand {
     pub learner_elsewhere: bool,
     /// Steps that are sampled ahead: so many more versions lie in the run directory.
     pub max_lag: u64,
+    /// A worker fetches a version while it still samples by the one before.
+    pub partial: bool,
 }
 
 /// Bytes of one process by purpose.
@@ -139,7 +141,7 @@ impl Demand {
         match self.max_lag {
             0 if self.wire_bytes() <= SPILLED => 0,
             0 => (VERSIONS + 1 + u64::from(self.average)) * self.wire_bytes(),
-            lag => (lag + 3 + u64::from(self.average)) * self.wire_bytes(),
+            lag => (2 * lag + 2 + u64::from(self.average)) * self.wire_bytes(),
         }
     }
 
@@ -309,7 +311,7 @@ fn worker_here(s: &Shapes, d: &Demand) -> Footprint {
     let share = rows.div_ceil(d.worker_threads.max(1));
     let decode = rows * (2 * b.width + b.qkv() + b.attended() + b.up + b.ffn);
     Footprint {
-        weights: versions(d.trainable) * d.trainable_bytes(),
+        weights: if d.partial { VERSIONS } else { versions(d.trainable) } * d.trainable_bytes(),
         panels: d.all_panels(),
         frozen: d.frozen_bytes,
         kv: kv(s, d),

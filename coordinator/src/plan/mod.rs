@@ -317,6 +317,7 @@ fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
         prompt: plan.prompts.as_ref().filter(|p| p.tokens.max > 0).map_or(assumed, Prompts::size),
         data_bytes: images,
         max_lag: if sampled { r.max_lag.into() } else { 0 },
+        partial: sampled && r.partial,
         ..Demand::default()
     }
 }

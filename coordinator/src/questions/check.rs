@@ -9,7 +9,7 @@ use crate::state::Task;
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
-use quorum_core::types::{Completion, Finish};
+use quorum_core::types::{Completion, Finish, Span};
 use quorum_core::vote::{self, VoteRecord};
 use quorum_proto::v1;
 use quorum_proto::wire::WireError;
@@ -45,6 +45,10 @@ pub enum Wrong {
     Text { sample: u32 },
     #[error("sample {sample} is judged with more than {most}")]
     Judged { sample: u32, most: f32 },
+    #[error(
+        "sample {sample} names other weights than version {version}: they must rise along its tokens, up to version {newest}"
+    )]
+    Spans { sample: u32, version: u64, newest: u64 },
     #[error(transparent)]
     Token(#[from] Impossible),
 }
@@ -159,7 +163,18 @@ fn shape(material: &Material, task: Task, version: u64, row: u64, group: &Group)
     if let Some(c) = group.completions.iter().find(|c| c.judged.is_some_and(|judged| judged > said)) {
         return Err(Wrong::Judged { sample: c.sample, most: said });
     }
+    let newest = if material.config.is_partial(task.purpose) { task.step } else { version };
+    if let Some(c) = group.completions.iter().find(|c| !spans_fit(c, version, newest)) {
+        return Err(Wrong::Spans { sample: c.sample, version, newest });
+    }
     group.completions.iter().try_for_each(|c| response(material.vocabulary(), most, c))
+}
+
+/// Whether every token of a response is by a version from `oldest` to `newest` (INV-3), and every span has tokens.
+fn spans_fit(c: &Completion, oldest: u64, newest: u64) -> bool {
+    let within =
+        |span: &Span| oldest < span.version && span.version <= newest && (span.start as usize) < c.tokens.len();
+    c.spans.iter().all(within) && c.spans.is_sorted_by(|a, b| a.start < b.start && a.version < b.version)
 }
 
 fn response(vocabulary: Option<&Vocabulary>, most: usize, c: &Completion) -> Result<(), Wrong> {
@@ -180,6 +195,17 @@ fn response(vocabulary: Option<&Vocabulary>, most: usize, c: &Completion) -> Res
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn spans_rise_from_the_leased_version_to_the_trained_one() {
+        let fit = |spans: &[(u32, u64)]| {
+            let spans = spans.iter().map(|&(start, version)| Span { start, version }).collect();
+            spans_fit(&Completion { tokens: vec![1; 4], spans, ..Completion::blank(0) }, 5, 7)
+        };
+        assert!(fit(&[]) && fit(&[(0, 6), (3, 7)]));
+        let wrong: [&[_]; 5] = [&[(1, 5)], &[(1, 8)], &[(4, 6)], &[(1, 6), (1, 7)], &[(1, 6), (2, 6)]];
+        assert_eq!(wrong.map(fit), [false; 5]);
+    }
 
     #[test]
     fn only_what_the_model_can_sample_is_taken() {

@@ -5,6 +5,7 @@ use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
 use quorum_core::seed::Stream;
 use quorum_core::types::Finish;
+use quorum_core::verdict::Probe;
 use quorum_core::vote::{VoteRule, vote};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -120,6 +121,13 @@ pub struct Figures {
     pub vote_interval: [f64; 2],
     /// Share of sampled responses cut off by the length limit.
     pub truncated: f64,
+}
+
+impl Figures {
+    /// What a verdict looks at, if these are of `version`.
+    pub fn probe(&self, version: u64) -> Probe {
+        Probe { version, n: self.n as f64, greedy: self.greedy, mean: self.mean }
+    }
 }
 
 /// A difference of two ratios, with its 95 % paired bootstrap interval over questions.

@@ -353,6 +353,7 @@ impl Material {
                 finish: Finish::Stop,
                 text,
                 judged: None,
+                spans: Vec::new(),
             }],
             vote: vote::vote(&answers, &self.config.vote),
             rewards: vec![1.0],
@@ -380,6 +381,7 @@ impl Material {
             finish: if response.cut { Finish::Length } else { Finish::Stop },
             text: response.text,
             judged: None,
+            spans: Vec::new(),
         };
         let paid = lesson.response.as_ref().is_some_and(|response| response.paid);
         let completions: Vec<Completion> = lesson.response.map(completion).into_iter().collect();

@@ -29,7 +29,7 @@ fn response() -> impl Strategy<Value = (Completion, bool)> {
     let parts = (prop::sample::select(&TEXTS[..]), logprobs, 0u32..2, any::<bool>(), prop::option::of(0.0f32..1.0));
     parts.prop_map(|((text, answers), logprobs, view, cut, judged)| {
         let (tokens, finish) = (vec![1; logprobs.len()], if cut { Finish::Length } else { Finish::Stop });
-        (Completion { sample: 0, view, tokens, logprobs, finish, text: text.into(), judged }, answers)
+        (Completion { view, tokens, logprobs, finish, text: text.into(), judged, ..Completion::blank(0) }, answers)
     })
 }
 

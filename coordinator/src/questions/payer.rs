@@ -97,6 +97,7 @@ mod tests {
             finish: if answer.is_none() { Finish::Length } else { Finish::Stop },
             text: format!("it is {answer:?}"),
             judged: None,
+            spans: Vec::new(),
         };
         let answers: Vec<_> = said.iter().map(|a| a.map(str::to_owned)).collect();
         Group {

@@ -224,6 +224,7 @@ mod tests {
             finish: if cut { Finish::Length } else { Finish::Stop },
             text: text.into(),
             judged: None,
+            spans: Vec::new(),
         };
         Group {
             step: 0,

@@ -3,7 +3,7 @@
 use super::leased::Leased;
 use crate::ledger::Write;
 use crate::questions::check::Checked;
-use crate::state::{Beat, CommitVerdict, Formation, Grant, Meeting, Member, PublishVerdict, Refusal, Task};
+use crate::state::{Beat, CommitVerdict, Formation, Grant, Meeting, Member, PublishVerdict, Refusal, Task, TopUp};
 use crate::weights::Published;
 use quorum_proto::v1;
 use std::sync::Arc;
@@ -87,7 +87,7 @@ pub(super) enum Command {
     Join { id: String, member: Member, reply: Reply<Joined> },
     Heartbeat { request: v1::HeartbeatRequest, reply: Reply<Beat> },
     Leave { caller: v1::Caller, reply: Reply<()> },
-    Lease { caller: v1::Caller, capacity: u32, top_up: Option<u64>, reply: Reply<(Vec<Grant>, bool)> },
+    Lease { caller: v1::Caller, capacity: u32, top_up: Option<TopUp>, reply: Reply<(Vec<Grant>, bool)> },
     WorkOf { caller: v1::Caller, lease: u64, reply: Reply<Option<Task>> },
     Hold { caller: v1::Caller, lease: u64, reply: Reply<bool> },
     Submit { caller: v1::Caller, lease: u64, fence: u64, answer: Delivery, reply: Reply<v1::SubmitReply> },
@@ -163,7 +163,7 @@ impl Handle {
         &self,
         caller: v1::Caller,
         capacity: u32,
-        top_up: Option<u64>,
+        top_up: Option<TopUp>,
     ) -> Result<(Vec<Grant>, bool), Status> {
         let (grants, complete) = self.ask(|reply| Command::Lease { caller, capacity, top_up, reply }).await?;
         self.leased.remember(&grants);

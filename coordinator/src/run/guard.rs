@@ -37,7 +37,7 @@ pub(super) fn probes(evaluations: &BTreeMap<u64, Evaluation>, material: &Materia
         return Vec::new();
     }
     let figures = evaluations.iter().filter_map(|(version, e)| Some((*version, e.figures(material.questions())?)));
-    figures.map(|(version, f)| Probe { version, n: f.n as f64, greedy: f.greedy, mean: f.mean }).collect()
+    figures.map(|(version, f)| f.probe(version)).collect()
 }
 
 #[cfg(test)]

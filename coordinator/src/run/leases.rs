@@ -9,7 +9,7 @@ use crate::ledger::Write;
 use crate::questions::check::Checked;
 use crate::questions::evaluate::Graded;
 use crate::questions::pay::pays_nobody;
-use crate::state::{Admission, Grant, Phase, Refusal, Task};
+use crate::state::{Admission, Grant, Phase, Refusal, Task, TopUp};
 use prost::Message;
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
@@ -24,7 +24,7 @@ impl Actor {
         &mut self,
         caller: &v1::Caller,
         capacity: u32,
-        top_up: Option<u64>,
+        top_up: Option<TopUp>,
     ) -> Result<(Vec<Grant>, bool), Refusal> {
         self.known(caller)?;
         let complete = self.state.phase() == Phase::Complete;
@@ -36,7 +36,7 @@ impl Actor {
         // Again only where all prompts were skipped: the first answer is the worker's part.
         while grants.is_empty() {
             let more = match top_up {
-                Some(version) => self.state.top_up(now, &caller.caller_id, capacity, version)?,
+                Some(engine) => self.state.top_up(now, &caller.caller_id, capacity, engine)?,
                 None => self.state.grant(now, &caller.caller_id, capacity)?,
             };
             if more.is_empty() {

@@ -8,11 +8,20 @@ use quorum_proto::v1::{self, Role};
 /// Why a member that said goodbye is gone.
 const LEFT: &str = "left";
 
+/// What is said of a run whose workers drive vLLM or SGLang.
+pub(crate) const SERVED: &str = "a server samples: its log-probs are the learner's up to rounding, which objective.correction weighs out, and the same run twice ends alike, not with the \
+                      same bits";
+
 impl Actor {
     pub(super) fn join(&mut self, id: &str, member: Member) -> Result<Joined, Refusal> {
         self.not_failed()?;
         let now = self.epoch.now();
         let (role, rank) = (member.role, member.rank);
+        // Of workers that the launcher starts it was said at the start.
+        if member.pid == 0 && ["vllm", "sglang"].iter().any(|kind| member.instruction_set.contains(kind)) {
+            static SAID: std::sync::Once = std::sync::Once::new();
+            SAID.call_once(|| tracing::warn!(id, "{SERVED}"));
+        }
         let member = Member { joined: now, last_seen: now, ..member };
         self.state.join(now, id, member)?;
         tracing::info!(id, ?role, rank, "joined");

@@ -32,3 +32,4 @@ mod unusable;
 pub use actor::{Parts, start, terms_of};
 pub use command::{Batch, Committing, Delivery, Handle, Head, Joined, RunEnd, status_of};
 pub(crate) use leases::group_row;
+pub(crate) use members::SERVED;

@@ -216,7 +216,10 @@ impl Actor {
         }
         self.state.commit(self.epoch.now(), step, &request.weights_digest);
         if self.material.samples_ahead() {
-            kept::forget_before(self.dir.path(), self.material.config.sampled_by(request.version));
+            // A run that is rewound to its checkpoint samples the steps behind it by the versions before it.
+            let (config, checkpoint) = (&self.material.config, self.checkpoints.first().map_or(0, |c| c.steps));
+            let spared = config.sampled_by(checkpoint + 1)..checkpoint;
+            kept::forget_before(self.dir.path(), config.sampled_by(request.version), spared);
         }
         self.follow(step, &record.figures);
         self.observed.write(self.epoch.now(), request.version, &record, &self.dir)?;

@@ -5,7 +5,7 @@ use super::poll::Wait;
 use super::{Shared, entry};
 use crate::questions::check::{self, Checked};
 use crate::run::{Delivery, RunEnd, group_row, status_of};
-use crate::state::{Grant, Refusal, Task};
+use crate::state::{Grant, Refusal, Task, TopUp};
 use futures::future::join_all;
 use quorum_core::group::Group;
 use quorum_proto::SUBMISSIONS;
@@ -127,11 +127,11 @@ impl Rollout for RolloutService {
         self.names.check(&request, &request.get_ref().caller)?;
         let r = request.into_inner();
         let caller = entry::caller(r.caller);
-        let capacity = r.capacity;
+        let (capacity, top_up) = (r.capacity, r.top_up.map(|version| TopUp { version, partial: r.partial }));
         let mut wait = Wait::new(&self.shared.run, r.wait_seconds);
-        let (mut grants, mut run_complete) = self.shared.run.lease(caller.clone(), capacity, r.top_up).await?;
+        let (mut grants, mut run_complete) = self.shared.run.lease(caller.clone(), capacity, top_up).await?;
         while grants.is_empty() && !run_complete && wait.again().await? {
-            (grants, run_complete) = self.shared.run.lease(caller.clone(), capacity, r.top_up).await?;
+            (grants, run_complete) = self.shared.run.lease(caller.clone(), capacity, top_up).await?;
         }
         let leases = grants.into_iter().map(|g| self.grant(g)).collect::<Result<_, _>>()?;
         Ok(Response::new(v1::LeaseReply { leases, run_complete }))

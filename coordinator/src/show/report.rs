@@ -107,8 +107,7 @@ pub fn report(
 fn judged(history: &History, evaluations: impl Iterator<Item = (u64, Figures)>, config: &RunConfig) -> String {
     let lines = history.steps.iter().filter_map(|s| serde_json::from_str(&s.metrics).ok());
     let points: Vec<Point> = lines.map(|line: serde_json::Value| Point::of(&line)).collect();
-    let probes: Vec<Probe> =
-        evaluations.map(|(version, f)| Probe { version, n: f.n as f64, greedy: f.greedy, mean: f.mean }).collect();
+    let probes: Vec<Probe> = evaluations.map(|(version, f)| f.probe(version)).collect();
     let verdict = verdict(&points, &probes, config);
     match verdict.level {
         Level::Starting => verdict.line,

@@ -145,9 +145,9 @@ impl Board {
         fresh.chain(again).take(most).collect()
     }
 
-    /// The version that a task is sampled by.
-    pub(super) fn version_of(&self, entry: usize) -> u64 {
-        self.entries[entry].version
+    /// A task, and the version that it is sampled by.
+    pub(super) fn asked(&self, entry: usize) -> (Task, u64) {
+        (self.entries[entry].task, self.entries[entry].version)
     }
 
     fn tried(&self, entry: usize, holder: &str) -> bool {

@@ -183,7 +183,8 @@ fn versions_are_kept_while_they_are_sampled_from_and_refused_out_of_turn() {
     assert_eq!(s.reopen(0.0, 0, &[(0, by("a"))]), None, "it has been learned from");
     trained(&mut s, 0);
     assert!(s.done.is_empty());
-    assert_eq!([0, 1].map(|version| s.top_up(0.0, "a", 1, version).unwrap().len()), [0, 1]);
+    let top_up = |partial| s.top_up(0.0, "a", 1, super::TopUp { version: 0, partial }).unwrap().len();
+    assert_eq!([false, true].map(top_up), [0, 1], "its prompts are of version 1");
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! Who is given how much: first prompts that nobody has, as many as let all workers end together; then second leases on prompts that would be waited for.
 
 use super::Seconds;
-use super::lease::{Admission, Grant, Lease};
+use super::lease::{Admission, Grant, Lease, Task};
 use super::members::Refusal;
 use super::phase::MISSED_HEARTBEATS;
 use super::run::RunState;
 use super::speed::{Cost, part};
+use quorum_core::Purpose;
 use quorum_proto::v1::Role;
 use std::collections::HashSet;
 
@@ -15,6 +16,15 @@ const FIRST: usize = 2;
 const GAIN: f64 = 1.5;
 /// Least time that a lease is given to reach its worker.
 const UNDER_WAY: Seconds = 5.0;
+
+/// An engine that is still sampling, and has room again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TopUp {
+    /// Of its weights.
+    pub version: u64,
+    /// It takes new weights in the middle of responses: prompts of steps may be of any version.
+    pub partial: bool,
+}
 
 impl RunState {
     /// Leases for a worker with room for `capacity` prompts. None while the version needed is not in the store.
@@ -37,8 +47,8 @@ impl RunState {
         Ok(self.hand_out(now, id, &tasks, tasks.len()))
     }
 
-    /// Leases for an engine that is still sampling by `version` and has room for `capacity` more. No second ones: they would slow what it holds.
-    pub fn top_up(&mut self, now: Seconds, id: &str, capacity: u32, version: u64) -> Result<Vec<Grant>, Refusal> {
+    /// Leases for an engine that is still sampling and has room for `capacity` more. No second ones: they would slow what it holds.
+    pub fn top_up(&mut self, now: Seconds, id: &str, capacity: u32, engine: TopUp) -> Result<Vec<Grant>, Refusal> {
         if !self.takes_prompts(now, id, capacity)? {
             return Ok(Vec::new());
         }
@@ -47,7 +57,10 @@ impl RunState {
         let most = self.first_part(now, id, batch).min(capacity as usize);
         let mut tasks = self.board.free(id, most, self.alone(), |asked| self.has(asked));
         // Where prompts of another version are first in line, the engine must come to its end for them.
-        tasks.truncate(tasks.iter().take_while(|&&task| self.board.version_of(task) == version).count());
+        let joins = |(task, version): (Task, u64)| {
+            version == engine.version || engine.partial && task.purpose == Purpose::Train
+        };
+        tasks.truncate(tasks.iter().take_while(|&&task| joins(self.board.asked(task))).count());
         Ok(if tasks.is_empty() { Vec::new() } else { self.hand_out(now, id, &tasks, batch) })
     }
 

@@ -33,6 +33,7 @@ mod verdicts;
 #[cfg(test)]
 mod world;
 
+pub use grants::TopUp;
 pub use late::Waiting;
 pub use learner::{CommitVerdict, PublishVerdict};
 pub use lease::{Admission, Grant, OVERTAKEN, Task, Unusable};

@@ -5,6 +5,7 @@ use super::published::{Body, Published};
 use quorum_core::digest::Sha256;
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -58,12 +59,14 @@ pub(crate) fn sha256_of(file: &mut File) -> io::Result<String> {
     }
 }
 
-/// Removes versions before `version`, and what never arrived.
-pub fn forget_before(dir: &Path, version: u64) {
+/// Removes versions before `version` but those of `spared`, and what never arrived.
+pub fn forget_before(dir: &Path, version: u64, spared: Range<u64>) {
+    let spared = named(dir, spared.start)..named(dir, spared.end);
     let (first, arriving) = (named(dir, version), format!("arriving-{version:06}"));
     for entry in fs::read_dir(dir.join(PLACE)).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        let old = name.to_string_lossy().starts_with("version-") && entry.path() < first;
+        let old =
+            name.to_string_lossy().starts_with("version-") && entry.path() < first && !spared.contains(&entry.path());
         if old || name.to_string_lossy().starts_with("arriving-") && *name.to_string_lossy() < *arriving {
             let _ = fs::remove_file(entry.path());
         }
@@ -89,7 +92,7 @@ mod tests {
         let found = |version, digest: &str, size| load(dir, version, digest, size).is_some();
         assert!(found(9, &digest, 7) && found(10, &digest, 7));
         assert!(!found(10, "another", 7) && !found(10, &digest, 8) && !found(11, &digest, 7), "it has not arrived");
-        forget_before(dir, 10);
+        forget_before(dir, 10, 0..0);
         assert!(!found(9, &digest, 7) && found(10, &digest, 7) && arriving(dir, 11).exists());
     }
 }

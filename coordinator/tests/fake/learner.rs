@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use tonic::Status;
 use tonic::transport::Channel;
 
+const MANIFEST: &[u8] = br#"{"files": {}}"#;
+
 pub struct Learner {
     id: String,
     cluster: ClusterClient<Channel>,
@@ -126,6 +128,7 @@ impl Learner {
         let dir = self.checkpoints.join(&name);
         std::fs::create_dir_all(&dir).unwrap();
         std::fs::write(dir.join("slab"), &self.weights).unwrap();
+        std::fs::write(dir.join("MANIFEST.json"), MANIFEST).unwrap();
         name
     }
 
@@ -184,7 +187,7 @@ impl Learner {
             metrics: [("loss".to_owned(), f64::from(self.weights[5]))].into(),
             timings: ["learner_seconds", "publish_seconds", "checkpoint_seconds"].map(|t| (t.to_owned(), 0.001)).into(),
             checkpoint,
-            checkpoint_manifest: digest(b"m"),
+            checkpoint_manifest: digest(MANIFEST),
         };
         let first = self.client.commit(request.clone()).await?.into_inner();
         // A reply may be lost: saying it again is harmless.

@@ -49,7 +49,7 @@ impl Worker {
     }
 
     pub async fn lease(&mut self, capacity: u32, wait_seconds: f64) -> Result<v1::LeaseReply, Status> {
-        let request = v1::LeaseRequest { caller: Some(self.caller()), capacity, wait_seconds, top_up: None };
+        let request = v1::LeaseRequest { caller: Some(self.caller()), capacity, wait_seconds, ..Default::default() };
         Ok(self.rollout.lease(request).await?.into_inner())
     }
 
@@ -163,5 +163,6 @@ fn completion(weights: &[u8], lease: &v1::LeaseGrant, row: u64, sample: v1::Samp
         finish: Finish::Stop,
         text: format!("so \\boxed{{{}}}", bytes[9] % 3),
         judged: None,
+        spans: Vec::new(),
     }
 }

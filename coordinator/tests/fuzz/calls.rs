@@ -187,7 +187,10 @@ fn calls_of_a_worker() {
         input("FetchWeights", &v1::FetchWeightsRequest { offset: 4, ..Default::default() }),
         input("LocateWeights", &v1::LocateWeightsRequest { have_versions: vec![1], ..Default::default() }),
         input("ReportWeights", &v1::ReportWeightsRequest { bytes: 64, seconds: 0.5, failed, ..Default::default() }),
-        input("Lease", &v1::LeaseRequest { capacity: 2, wait_seconds: 1e-4, top_up: Some(0), caller: None }),
+        input(
+            "Lease",
+            &v1::LeaseRequest { capacity: 2, wait_seconds: 1e-4, top_up: Some(0), partial: true, caller: None },
+        ),
     ];
     let Member { mut submissions, caller, .. } = Member::join("worker");
     whole.extend(submissions.iter().map(|submission| input("Submit", submission)));

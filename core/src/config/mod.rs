@@ -88,6 +88,11 @@ impl RunConfig {
         )
     }
 
+    /// Whether responses of this purpose may go on by newer weights than those they were leased for, up to the ones that their step trains.
+    pub fn is_partial(&self, purpose: crate::Purpose) -> bool {
+        self.rollout.partial && purpose == crate::Purpose::Train
+    }
+
     /// Version of the policy that the groups of `step` are sampled from.
     pub fn sampled_by(&self, step: u64) -> u64 {
         let lag = if self.objective.kind.samples() { self.rollout.max_lag } else { 0 };

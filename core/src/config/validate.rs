@@ -98,6 +98,7 @@ fn rollout_and_vote(c: &RunConfig, need: &mut Need) {
 fn lag(c: &RunConfig, need: &mut Need) {
     let lag = c.rollout.max_lag;
     need(lag <= MOST_LAG, &format!("rollout.max_lag must be at most {MOST_LAG}: older samples teach little"));
+    need(lag > 0 || !c.rollout.partial, "rollout.partial needs sampling ahead of training: set rollout.max_lag to 1");
     let without = |ok: bool, other: &str| {
         (lag > 0 && !ok)
             .then(|| format!("rollout.max_lag is {lag}, which does not go with {other}: set one of them to 0"))

@@ -32,6 +32,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("rollout.truncated", "'as_voted'")],
     &[("rollout.refill", "0")],
     &[("rollout.max_lag", "0")],
+    &[("rollout.partial", "false")],
     &[("rollout.blind_share", "0.0")],
     &[("rollout.reward_command", "''"), ("rollout.reward_seconds", "30.0")],
     &[("vote.min_answered", "0.0")],

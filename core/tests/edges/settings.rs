@@ -36,6 +36,7 @@ const BOUNDS: &[(&str, &str, &str, &str)] = &[
     ("rollout.group_size=4", "vote.min_votes view.count", "4", "5"),
     ("rollout.max_lag=1", "rollout.refill rollout.blind_share", "0", "1"),
     ("rollout.max_lag=0", "rollout.refill rollout.blind_share", "1", ""),
+    ("rollout.partial=true", "rollout.max_lag", "1", "0"),
     ("rollout.reward=cross_view", "view.count", "2", "1"),
     ("objective.kind=distillation", "view.count", "2", "1"),
     ("objective.kind=dpo", "objective.beta", "0.1", "0"),

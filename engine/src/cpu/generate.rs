@@ -17,6 +17,7 @@ use crate::schedule::prompts_within;
 use crate::types::{GenRequest, Sample};
 use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
+use quorum_core::types::Span;
 use std::sync::{Arc, Mutex};
 
 /// Tokens that several threads decode before they meet and share the rows anew.
@@ -40,6 +41,11 @@ impl Rollout {
     pub fn reserved(&self) -> usize {
         let living = self.rows.iter().filter(|(_, kv)| kv.is_some()).count();
         self.prefix.as_ref().map_or(0, |p| p.kv.len + living * p.sampling.max_new_tokens as usize)
+    }
+
+    /// Notes that a decoder of other weights goes on with the responses that live. They keep the keys and values that the old ones made.
+    pub fn go_on_by(&mut self, version: u64) {
+        self.living().for_each(|Living { row, .. }| row.spans.push(Span { start: row.tokens.len() as u32, version }));
     }
 
     /// The responses in the order of their keys; before [`Self::is_done`], cut off where they are.
@@ -148,7 +154,7 @@ impl<'a> Decoder<'a> {
         Ok(rollouts)
     }
 
-    /// Decodes all living rows of these rollouts, which this decoder began, in one batch: one token, on several threads up to eight.
+    /// Decodes all living rows of these rollouts, which a decoder of this engine began, in one batch: one token, on several threads up to eight.
     /// `cancel` is asked once a token.
     ///
     /// # Errors

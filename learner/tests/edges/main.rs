@@ -32,6 +32,7 @@ fn item(answers: &str, rewards: &[f32]) -> v1::BatchItem {
         logprobs: vec![-1.0; 2],
         finish: v1::Finish::Stop.into(),
         judged: Some(0.5),
+        spans: Vec::new(),
         ..Default::default()
     };
     let group = v1::GroupMsg {

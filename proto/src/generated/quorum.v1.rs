@@ -419,6 +419,9 @@ pub struct LeaseRequest {
     /// Set by an engine that is still sampling by this version and has room again: only prompts of that version that nobody has.
     #[prost(uint64, optional, tag = "4")]
     pub top_up: ::core::option::Option<u64>,
+    /// With top_up: the engine takes new weights in the middle of responses, so prompts of steps may be of any version.
+    #[prost(bool, tag = "5")]
+    pub partial: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaseReply {
@@ -444,6 +447,17 @@ pub struct CompletionMsg {
     /// What the policy thinks of it, where that is asked for: points from 0 to 1, or certainty in nats.
     #[prost(float, optional, tag = "7")]
     pub judged: ::core::option::Option<f32>,
+    /// Tokens that newer weights than the group's drew (rollout.partial), ascending.
+    #[prost(message, repeated, tag = "8")]
+    pub spans: ::prost::alloc::vec::Vec<SpanMsg>,
+}
+/// The tokens of a response from this one on, counted from 0, up to the next span.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SpanMsg {
+    #[prost(uint32, tag = "1")]
+    pub start: u32,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupMsg {

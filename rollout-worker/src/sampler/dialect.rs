@@ -61,6 +61,8 @@ pub(super) trait Dialect: Sync {
     fn request(&self, ask: &Ask, adapters: Option<&str>) -> Value;
     /// Reads its answer.
     fn responses(&self, answer: Value) -> serde_json::Result<Vec<Response>>;
+    /// Whether responses that are under way can go on by a new model.
+    fn goes_on(&self) -> bool;
     /// Has it take a version, and forget what it has cached of the one before.
     fn load<'a>(&self, http: &'a Http, version: &'a Version) -> BoxFuture<'a, Result<(), Wrong>>;
 }
@@ -109,13 +111,16 @@ pub(super) struct Response {
     pub likeliest: Vec<f32>,
     /// "stop", "length", "abort" or another word.
     pub finish: Option<String>,
-    pub versions: Vec<Span>,
+    pub versions: Vec<Labelled>,
 }
 
 /// Tokens that weights of one label sampled.
 #[derive(Deserialize)]
-pub(super) struct Span {
+pub(super) struct Labelled {
     pub version: String,
+    /// The first of them, counted from 0.
+    #[serde(default)]
+    pub start: u32,
 }
 
 /// Weights on their way to a server.
@@ -125,6 +130,8 @@ pub(super) struct Version {
     pub before: Option<String>,
     /// It may have been started since it last answered us.
     pub fresh: bool,
+    /// Responses that are under way go on by it.
+    pub midway: bool,
     pub source: Source,
 }
 

@@ -1,5 +1,6 @@
 //! What answers prompts: our own engine, or a server that the worker drives (`--engine-url`).
 
+mod authors;
 mod copies;
 mod dialect;
 mod http;
@@ -14,6 +15,7 @@ mod vllm;
 pub use copies::Copies;
 pub use dialect::ServerKind;
 pub use program::{Needs, Program};
+pub(crate) use served::Wanted;
 pub use served::{Served, Way};
 pub use server::Server;
 
@@ -97,7 +99,7 @@ impl Sampler {
             }
             Self::Served(served) => {
                 let mut answers = vec![Ok(Vec::new()); asked.len()];
-                served.each(weights, &asked, cancel, &mut |i, answer| answers[i] = answer)?;
+                served.each(Wanted { weights, newest: None }, &asked, cancel, &mut |i, answer| answers[i] = answer)?;
                 Ok(answers)
             }
         }

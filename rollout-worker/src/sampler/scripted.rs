@@ -39,7 +39,7 @@ async fn load(server: &Server, adapters: bool) -> Result<(), Wrong> {
     let place = tempfile::tempdir().unwrap();
     let copy = Copies::new(place.path()).of("v7", |_| Ok(())).unwrap();
     let source = if adapters { Source::Adapters(copy) } else { Source::Model(copy) };
-    server.load(&Version { label: "v7".into(), before: None, fresh: true, source }).await
+    server.load(&Version { label: "v7".into(), before: None, fresh: true, midway: false, source }).await
 }
 
 fn asked(prompt: &EncodedPrompt, max_new_tokens: u32) -> Asked<'_> {
@@ -95,7 +95,16 @@ async fn what_differs_in_an_answer_is_named() {
             move |_: &Value| json!({"prompt_token_ids": ids, "output_ids": [7], "meta_info": {"weight_version": "v7"}});
         let (server, _) = scripted((Sglang, false), ("/generate", 200), answer).await;
         load(&server, false).await.unwrap();
-        let told = format!("{:?}", server.sample(&asked(&prompt, tokens), prompt.ids.clone(), "v7").await);
+        let told = format!(
+            "{:?}",
+            server
+                .sample(
+                    &asked(&prompt, tokens),
+                    prompt.ids.clone(),
+                    super::authors::Authors { version: 7, label: "v7", later: None }
+                )
+                .await
+        );
         assert!(told.contains(words), "{told}");
     }
 }

@@ -1,5 +1,6 @@
 //! An engine that is a server of its own: it gets each version of the weights, and is asked for samples.
 
+use super::authors::{Authors, Handed};
 use super::copies::{Copies, Copy};
 use super::dialect::{Source, Version, Wrong};
 use super::program::Program;
@@ -7,6 +8,7 @@ use super::server::Server;
 use super::{Answer, Asked, SampleError};
 use anyhow::Context;
 use futures::StreamExt;
+use futures::future::Either;
 use futures::stream::FuturesUnordered;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::Precision;
@@ -16,10 +18,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
+use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, watch};
 use tokio::time::Instant;
 
 /// How long a server that does not answer is asked again: it may be starting.
@@ -40,8 +42,13 @@ pub struct Served {
     way: Way,
     /// The version that was handed over last.
     copy: Mutex<Option<Arc<Copy>>>,
-    /// Digest of the version that the server has, as far as we know. Whoever samples from it reads, whoever changes it writes.
+    /// The version that the server has, as far as we know. Whoever needs this very one reads, whoever changes it writes.
     held: Arc<RwLock<Held>>,
+    /// Read instead by those whose responses may go on by newer weights; whoever brings older ones waits for them.
+    partial: RwLock<()>,
+    /// Tells them to give up: a hand-over that failed may have left the server paused.
+    stranded: watch::Sender<()>,
+    handed: Handed,
     /// Something went wrong since they were handed over: a server that was started again has others.
     doubted: AtomicBool,
     /// Taken while `held` is waited for: who queues to write behind one that brings the same version would wait for all its responses.
@@ -57,7 +64,33 @@ pub enum Way {
     Nccl(usize),
 }
 
-type Held = Option<String>;
+type Held = Option<Known>;
+
+/// Weights that a server has.
+struct Known {
+    version: u64,
+    digest: String,
+    /// Alive while they are the policy's of that number in this session: a teacher's have a number too, and a run may have been rewound since.
+    policy: Weak<PolicyVersion>,
+}
+
+/// The weights that are to answer.
+#[derive(Clone, Copy)]
+pub(crate) struct Wanted<'a> {
+    pub weights: &'a Arc<PolicyVersion>,
+    /// Newer ones will do, too, up to this version, and may take over in the middle of a response.
+    pub newest: Option<u64>,
+}
+
+impl Wanted<'_> {
+    fn takes(&self, known: &Known) -> bool {
+        let newer = |newest| (self.weights.version..=newest).contains(&known.version);
+        known.digest == self.weights.digest || known.policy.strong_count() > 0 && self.newest.is_some_and(newer)
+    }
+}
+
+/// What keeps the server's weights fit for responses that are under way.
+type Claim<'a> = Either<OwnedRwLockReadGuard<Held>, RwLockReadGuard<'a, ()>>;
 
 impl Served {
     /// Nothing is asked of the server yet.
@@ -69,14 +102,19 @@ impl Served {
         parts: Partition,
     ) -> Self {
         let (runtime, server, program) = (Handle::current(), Arc::new(server), program.map(Arc::new));
-        let (copy, held, doubted, turn) = Default::default();
-        Self { runtime, server, program, checkpoint, parts, way, copy, held, doubted, turn }
+        let (copy, held, partial, stranded, handed, doubted, turn) = Default::default();
+        Self { runtime, server, program, checkpoint, parts, way, copy, held, partial, stranded, handed, doubted, turn }
+    }
+
+    /// Whether responses that are under way can go on by new weights.
+    pub(crate) fn goes_on(&self) -> bool {
+        self.server.goes_on()
     }
 
     /// Gives `done` the number and the answer of each prompt, as they come. Blocks.
     pub(crate) fn each(
         &self,
-        weights: &Arc<PolicyVersion>,
+        wanted: Wanted<'_>,
         asked: &[Asked<'_>],
         cancel: &dyn Fn() -> bool,
         done: &mut dyn FnMut(usize, Answer),
@@ -90,21 +128,21 @@ impl Served {
             tokio::select! {
                 // What is dropped here ends on the server, too.
                 () = unwanted => Err(EngineError::Cancelled.into()),
-                answers = self.answers(weights, asked, done) => answers,
+                answers = self.answers(wanted, asked, done) => answers,
             }
         })
     }
 
     async fn answers(
         &self,
-        weights: &Arc<PolicyVersion>,
+        wanted: Wanted<'_>,
         asked: &[Asked<'_>],
         done: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), SampleError> {
         let mut open: BTreeSet<usize> = (0..asked.len()).collect();
         let mut failing: Option<Instant> = None;
         loop {
-            let reason = match self.once(weights, asked, &mut open, done).await {
+            let reason = match self.once(wanted, asked, &mut open, done).await {
                 Ok(()) => {
                     self.program.iter().for_each(|program| program.worked());
                     return Ok(());
@@ -150,18 +188,22 @@ impl Served {
     /// Asks what has no answer yet. One that may have it at another try holds up no other.
     async fn once(
         &self,
-        weights: &Arc<PolicyVersion>,
+        wanted: Wanted<'_>,
         asked: &[Asked<'_>],
         open: &mut BTreeSet<usize>,
         done: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), Wrong> {
-        let _held = self.holding(weights).await?;
-        let ask = |i: usize| async move { (i, self.ask(&asked[i], &weights.digest).await) };
+        let _claim = self.holding(wanted).await?;
+        let (Wanted { weights, newest }, mut stranded) = (wanted, self.stranded.subscribe());
+        let authors =
+            Authors { version: weights.version, label: &weights.digest, later: newest.and(Some(&self.handed)) };
+        let ask = |i: usize| async move { (i, self.ask(&asked[i], authors).await) };
         let mut running: FuturesUnordered<_> = open.iter().copied().map(ask).collect();
         let (mut sick, mut passing) = (pin!(self.server.until_sick()), Ok(()));
         let ended = loop {
             tokio::select! {
                 sick = &mut sick => break Err(sick),
+                _ = stranded.changed() => break Err(Wrong::Passing("new weights did not reach it".into())),
                 next = running.next() => match next {
                     None => break passing,
                     Some((i, Ok(answer))) => {
@@ -176,47 +218,61 @@ impl Served {
         ended.inspect_err(|_| self.doubted.store(true, Ordering::Relaxed))
     }
 
-    async fn ask(&self, asked: &Asked<'_>, label: &str) -> Result<Answer, Wrong> {
-        match self.server.sample(asked, self.marked(asked.request.prompt), label).await {
+    async fn ask(&self, asked: &Asked<'_>, authors: Authors<'_>) -> Result<Answer, Wrong> {
+        match self.server.sample(asked, self.marked(asked.request.prompt), authors).await {
             Err(Wrong::Prompt(reason)) => Ok(Err(EngineError::Request(reason).into())),
             other => other.map(Ok),
         }
     }
 
-    /// The server has these weights for as long as the guard is held.
-    async fn holding(&self, weights: &Arc<PolicyVersion>) -> Result<OwnedRwLockReadGuard<Held>, Wrong> {
+    /// The server has weights that will do for as long as the claim is held.
+    async fn holding(&self, wanted: Wanted<'_>) -> Result<Claim<'_>, Wrong> {
         let _turn = self.turn.lock().await;
-        let held = self.held.clone().read_owned().await;
-        if held.as_ref() == Some(&weights.digest) && !self.doubted.load(Ordering::Relaxed) {
-            return Ok(held);
+        let mut held = self.held.clone().read_owned().await;
+        let known = held.as_ref().filter(|_| !self.doubted.load(Ordering::Relaxed));
+        if !known.is_some_and(|known| wanted.takes(known)) {
+            let midway = wanted.newest.is_some() && known.is_some_and(|known| known.version < wanted.weights.version);
+            drop(held);
+            let changing = self.held.clone().write_owned().await;
+            if changing.is_none() {
+                self.stranded.send_replace(());
+            }
+            if !midway {
+                drop(self.partial.write().await);
+            }
+            held = self.hand_over(wanted, changing, midway).await?.downgrade();
         }
-        drop(held);
-        let held = self.held.clone().write_owned().await;
-        Ok(self.hand_over(weights, held).await?.downgrade())
+        Ok(if wanted.newest.is_some() { Either::Right(self.partial.read().await) } else { Either::Left(held) })
     }
 
     async fn hand_over(
         &self,
-        weights: &Arc<PolicyVersion>,
+        Wanted { weights, newest }: Wanted<'_>,
         mut held: OwnedRwLockWriteGuard<Held>,
+        midway: bool,
     ) -> Result<OwnedRwLockWriteGuard<Held>, Wrong> {
-        let (began, label) = (Instant::now(), weights.digest.clone());
+        let (began, version, label) = (Instant::now(), weights.version, weights.digest.clone());
         // Nobody knows what it has until it says so.
-        let before = held.take();
+        let before = held.take().map(|known| known.digest);
         let fresh = self.doubted.swap(false, Ordering::Relaxed) || before.is_none();
         let before = before.filter(|before| *before != label);
+        let mut policy = Weak::new();
+        if newest.is_some() {
+            self.handed.add(version, &label);
+            policy = Arc::downgrade(weights);
+        }
         let source = self.source(weights).map_err(|e| Wrong::Server(format!("cannot hand weights over: {e:#}")))?;
         let (server, program) = (self.server.clone(), self.program.clone());
         let load = async move {
-            server.load(&Version { label: label.clone(), before, fresh, source }).await?;
+            server.load(&Version { label: label.clone(), before, fresh, midway, source }).await?;
             program.iter().for_each(|program| program.answered());
-            *held = Some(label);
+            *held = Some(Known { version, digest: label, policy });
             Ok(held)
         };
         let ended = |_| Wrong::Server("handing weights over ended abnormally".into());
         let held = tokio::spawn(load).await.map_err(ended)??;
         let seconds = began.elapsed().as_secs_f64();
-        tracing::info!(engine = self.server.url(), version = weights.version, seconds, "weights handed over");
+        tracing::info!(engine = self.server.url(), version, midway, seconds, "weights handed over");
         Ok(held)
     }
 

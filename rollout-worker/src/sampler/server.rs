@@ -1,6 +1,7 @@
 //! A server of any kind: tokens in, tokens out. Nothing that it says is taken unchecked, and what it lacks is named.
 
 use super::Asked;
+use super::authors::Authors;
 use super::dialect::{Ask, Dialect, LONG, Response, SHORT, ServerKind, Source, Version, Wrong, post};
 use super::http::{CallError, Http};
 use base64::Engine as _;
@@ -29,6 +30,11 @@ impl Server {
 
     pub(super) fn url(&self) -> &str {
         self.http.base()
+    }
+
+    /// Whether responses that are under way can go on by new weights. A request is bound to its adapters.
+    pub(super) fn goes_on(&self) -> bool {
+        self.dialect.goes_on() && !self.adapters
     }
 
     /// Has it take a version. It must go on to its end whatever becomes of the caller: a server that is left paused answers nobody.
@@ -108,9 +114,14 @@ impl Server {
         }
     }
 
-    /// The samples of one prompt, all by the weights called `label`. `marked`: its ids with one mark an image.
-    pub(super) async fn sample(&self, asked: &Asked<'_>, marked: Vec<u32>, label: &str) -> Result<Vec<Sample>, Wrong> {
-        let (request, ids) = (&asked.request, &asked.request.prompt.ids);
+    /// The samples of one prompt, all by `authors`. `marked`: its ids with one mark an image.
+    pub(super) async fn sample(
+        &self,
+        asked: &Asked<'_>,
+        marked: Vec<u32>,
+        authors: Authors<'_>,
+    ) -> Result<Vec<Sample>, Wrong> {
+        let (request, ids, label) = (&asked.request, &asked.request.prompt.ids, authors.label);
         let (samples, sampling) = (request.samples.len(), request.sampling);
         self.check_length(ids.len(), sampling.max_new_tokens as usize)?;
         let images = asked.images.iter().map(data_url).collect::<Result<_, _>>()?;
@@ -128,7 +139,10 @@ impl Server {
         if responses.len() != samples {
             return Err(Wrong::Server(format!("it answered {} times, {samples} were asked for", responses.len())));
         }
-        responses.into_iter().map(|r| sample(r, (&ask.policy.stop, sampling.max_new_tokens as usize), label)).collect()
+        responses
+            .into_iter()
+            .map(|r| sample(r, (&ask.policy.stop, sampling.max_new_tokens as usize), authors))
+            .collect()
     }
 
     fn check_length(&self, prompt: usize, response: usize) -> Result<(), Wrong> {
@@ -182,11 +196,9 @@ fn data_url(image: &RgbImage) -> Result<String, Wrong> {
     Ok(format!("data:image/png;base64,{}", STANDARD.encode(png.into_inner())))
 }
 
-fn sample(response: Response, (stop, longest): (&[u32], usize), label: &str) -> Result<Sample, Wrong> {
+fn sample(response: Response, (stop, longest): (&[u32], usize), authors: Authors<'_>) -> Result<Sample, Wrong> {
     let Response { tokens, logprobs, finish, versions, .. } = response;
-    if versions.iter().any(|span| span.version != label) {
-        return Err(Wrong::Passing("its weights are no longer ours: does another run use it?".into()));
-    }
+    let spans = authors.spans(&versions)?;
     let n = tokens.len();
     if logprobs.len() != n || n == 0 {
         return Err(Wrong::Server(format!("a response of {n} tokens came with {} log-probs", logprobs.len())));
@@ -196,7 +208,7 @@ fn sample(response: Response, (stop, longest): (&[u32], usize), label: &str) -> 
         "length" if n == longest => Finish::Length,
         reason => return Err(Wrong::Server(format!("a response of {n} tokens ended for the reason `{reason}`"))),
     };
-    Ok(Sample { tokens, logprobs: logprobs.into_iter().map(|l| l.min(0.0)).collect(), finish })
+    Ok(Sample { tokens, logprobs: logprobs.into_iter().map(|l| l.min(0.0)).collect(), finish, spans })
 }
 
 /// How it reads a prompt that we read otherwise.
@@ -218,8 +230,9 @@ mod tests {
     fn a_response_ends_with_a_stop_token_or_at_the_limit() {
         let of = |tokens: &[u32], reason: &str| {
             let (logprobs, finish) = (vec![-0.5; tokens.len()], Some(reason.into()));
-            let response = Response { tokens: tokens.into(), logprobs, finish, ..Response::default() };
-            sample(response, (&[2], 3), "label").map(|s| s.finish)
+            let versions = vec![super::super::dialect::Labelled { version: "label".into(), start: 0 }];
+            let response = Response { tokens: tokens.into(), logprobs, finish, versions, ..Response::default() };
+            sample(response, (&[2], 3), Authors { version: 0, label: "label", later: None }).map(|s| s.finish)
         };
         assert_eq!([of(&[7, 2], "stop"), of(&[7, 7, 2], "length")], [Ok(Finish::Stop), Ok(Finish::Stop)]);
         assert_eq!(of(&[7, 7, 7], "length"), Ok(Finish::Length));

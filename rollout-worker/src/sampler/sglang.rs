@@ -1,6 +1,6 @@
 //! SGLang's routes, as of 1.0. Those that change weights ask for its admin key.
 
-use super::dialect::{Ask, Dialect, LONG, Response, SHORT, Source, Span, Version, Words, Wrong, or_loaded, post};
+use super::dialect::{Ask, Dialect, LONG, Labelled, Response, SHORT, Source, Version, Words, Wrong, or_loaded, post};
 use super::http::Http;
 use super::program::Needs;
 use futures::future::BoxFuture;
@@ -25,7 +25,7 @@ struct Meta {
     output_token_logprobs: Option<Vec<Token>>,
     output_top_logprobs: Option<Vec<Option<Vec<Token>>>>,
     weight_version: String,
-    weight_versions: Option<Vec<Span>>,
+    weight_versions: Option<Vec<Labelled>>,
 }
 
 #[derive(Deserialize)]
@@ -98,9 +98,13 @@ impl Dialect for Sglang {
             logprobs: logprobs(meta.output_token_logprobs),
             likeliest: logprobs(meta.output_top_logprobs.and_then(|all| all.into_iter().next()?)),
             finish: meta.finish_reason.map(|reason| reason.r#type),
-            versions: meta.weight_versions.unwrap_or_else(|| vec![Span { version: meta.weight_version }]),
+            versions: meta.weight_versions.unwrap_or_else(|| vec![Labelled { version: meta.weight_version, start: 0 }]),
         };
         Ok(answers.into_iter().map(response).collect())
+    }
+
+    fn goes_on(&self) -> bool {
+        false
     }
 
     fn load<'a>(&self, http: &'a Http, version: &'a Version) -> BoxFuture<'a, Result<(), Wrong>> {
@@ -108,7 +112,7 @@ impl Dialect for Sglang {
     }
 }
 
-async fn load(http: &Http, Version { label, before, fresh, source }: &Version) -> Result<(), Wrong> {
+async fn load(http: &Http, Version { label, before, fresh, source, .. }: &Version) -> Result<(), Wrong> {
     let admin = |path, body, limit| post(http, path, body, limit, ADMIN);
     if *fresh {
         // A worker that was killed may have left it paused. And it listens while it warms up, which a pause would cut off.

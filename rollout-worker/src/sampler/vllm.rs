@@ -1,6 +1,6 @@
 //! vLLM's routes, as of 0.32. It must be started as docs/engines.md says; what is missing is named.
 
-use super::dialect::{Ask, Dialect, LONG, Response, SHORT, Source, Span, Version, Words, Wrong, or_loaded, post};
+use super::dialect::{Ask, Dialect, LONG, Labelled, Response, SHORT, Source, Version, Words, Wrong, or_loaded, post};
 use super::http::Http;
 use super::program::Needs;
 use futures::future::BoxFuture;
@@ -24,7 +24,7 @@ struct Choice {
     token_ids: Option<Vec<u32>>,
     finish_reason: Option<String>,
     logprobs: Option<LogProbs>,
-    weight_versions: Option<Vec<Span>>,
+    weight_versions: Option<Vec<Labelled>>,
 }
 
 #[derive(Deserialize)]
@@ -108,14 +108,18 @@ impl Dialect for Vllm {
         Ok(choices.into_iter().map(response).collect())
     }
 
+    fn goes_on(&self) -> bool {
+        true
+    }
+
     fn load<'a>(&self, http: &'a Http, version: &'a Version) -> BoxFuture<'a, Result<(), Wrong>> {
         Box::pin(load(http, version))
     }
 }
 
-async fn load(http: &Http, Version { label, before, source, .. }: &Version) -> Result<(), Wrong> {
-    // Responses of other callers come to their end first.
-    post(http, "/pause?mode=wait", json!({}), LONG, DEV).await?;
+async fn load(http: &Http, Version { label, before, midway, source, .. }: &Version) -> Result<(), Wrong> {
+    // Responses that are under way rest, or come to their end first.
+    post(http, if *midway { "/pause?mode=keep" } else { "/pause?mode=wait" }, json!({}), LONG, DEV).await?;
     match source {
         Source::Adapters(copy) => {
             let body = json!({"lora_name": label, "lora_path": copy.dir().to_string_lossy()});
@@ -137,7 +141,8 @@ async fn load(http: &Http, Version { label, before, source, .. }: &Version) -> R
         #[cfg(feature = "nccl")]
         Source::Nccl(transfer) => transfer.to(http).await?,
     }
-    post(http, "/reset_prefix_cache", json!({}), SHORT, DEV).await?;
+    // Those that rest are read again: else what they hold of the cache would serve new prompts.
+    post(http, "/reset_prefix_cache?reset_running_requests=true", json!({}), SHORT, DEV).await?;
     post(http, "/update_weight_version", json!({"new_version": label}), SHORT, DEV).await?;
     post(http, "/resume", json!({}), SHORT, DEV).await.map(drop)
 }

@@ -42,6 +42,12 @@ pub enum Fault {
     CutOff,
     /// No answer comes until `Inside::slow` is cleared.
     Slow,
+    /// It does not say which weights answered.
+    Unlabelled,
+    /// It takes weights, but not their label.
+    Unnamed,
+    /// Its process ends.
+    Dies,
     /// Weights do not fit its model.
     OtherShape,
 }
@@ -50,6 +56,8 @@ pub struct Inside {
     weights: Vec<f32>,
     label: String,
     paused: bool,
+    /// How it was asked to pause, each time.
+    pub pauses: Vec<String>,
     /// What becomes of the next answers; then all is well.
     pub faults: VecDeque<Fault>,
     /// Routes that are not there.
@@ -83,6 +91,7 @@ impl Stub {
             weights: checkpoint.load_weights().unwrap(),
             label: "default".into(),
             paused: false,
+            pauses: Vec::new(),
             faults: VecDeque::new(),
             missing: Vec::new(),
             raw: false,
@@ -172,6 +181,7 @@ impl Stub {
             };
             let content: Vec<Value> = s.logprobs.iter().map(token).collect();
             let span = json!([{"version": inside.label, "start": 0, "end": s.tokens.len()}]);
+            let span = if fault == Some(Fault::Unlabelled) { Value::Null } else { span };
             let logprobs = if fault == Some(Fault::NoLogProbs) { Value::Null } else { json!({"content": content}) };
             json!({"index": index, "token_ids": s.tokens, "finish_reason": end, "logprobs": logprobs, "weight_versions": span})
         };
@@ -242,9 +252,17 @@ async fn answer(State(stub): State<Stub>, uri: Uri, headers: HeaderMap, body: St
             return Json(json!({"data": [{"owned_by": stub.kind.name(), "max_model_len": longest}]})).into_response();
         }
         path if stub.kind == ServerKind::Sglang => return sglang::answer(stub, path, body).await,
-        "/pause" => stub.inside().paused = true,
+        "/pause" => {
+            let mut inside = stub.inside();
+            inside.paused = true;
+            inside.pauses.extend(uri.query().map(str::to_owned));
+        }
         "/resume" => stub.inside().paused = false,
         "/reset_prefix_cache" => {}
+        "/update_weight_version" if stub.meets(Fault::Unnamed) => {
+            stub.inside().faults.clear();
+            return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+        }
         "/update_weight_version" => stub.label(&body["new_version"]),
         "/collective_rpc" if stub.meets(Fault::OtherShape) => {
             return (StatusCode::INTERNAL_SERVER_ERROR, "size mismatch").into_response();
@@ -271,6 +289,7 @@ async fn generate(stub: Stub, body: Value, tell: fn(Value) -> Value) -> Response
     match fault {
         Some(Fault::Broken) => refused(StatusCode::INTERNAL_SERVER_ERROR, "EngineCore encountered an issue"),
         Some(Fault::TooLong) => refused(StatusCode::BAD_REQUEST, "the prompt is longer than max_model_len"),
+        Some(Fault::Dies) => std::process::exit(9),
         Some(Fault::NoJson) => "<html>".into_response(),
         Some(Fault::Torn) => {
             let parts = futures::stream::iter([Ok("{\"choices\""), Err(std::io::Error::other("gone"))]);

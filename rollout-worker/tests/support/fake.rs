@@ -28,6 +28,8 @@ pub struct Inside {
     pub complete: bool,
     /// Leases given to engines that were still at work.
     pub topped_up: usize,
+    /// Top-ups that found no lease.
+    pub in_vain: usize,
     pub cancelled: Vec<u64>,
     /// Flips a bit in the first chunk of that many weight transfers.
     pub damage: u32,
@@ -294,6 +296,7 @@ impl Rollout for Fake {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+        self.inside().in_vain += usize::from(request.top_up.is_some());
         Ok(Response::new(v1::LeaseReply::default()))
     }
 

@@ -44,7 +44,7 @@ async fn misbehave() -> anyhow::Result<()> {
     let join = JoinOptions { relay_address: url(Host::Rogue, RELAY), ..joining(Role::RolloutWorker, "rogue") };
     let mut session = Session::join(&join).await?;
     let (link, caller) = (session.link.clone(), Some(session.caller("")));
-    let asking = v1::LeaseRequest { caller: caller.clone(), capacity: 1, wait_seconds: 2.0, top_up: None };
+    let asking = v1::LeaseRequest { caller: caller.clone(), capacity: 1, wait_seconds: 2.0, ..Default::default() };
     let Some(mut lease) = link.call("Lease", CALL, link.rollout().lease(asking)).await?.leases.pop() else {
         return Ok(());
     };

@@ -22,6 +22,9 @@ pub(in crate::commands) struct Answered {
     pub vote_answer: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub category: Option<String>,
+    /// Digest of its images and label; its words may be others in another evaluation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub question_digest: Option<String>,
     /// End of the greedy response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub greedy_tail: Option<String>,
@@ -182,6 +185,7 @@ mod tests {
             category: Some(category.into()),
             greedy_tail: None,
             judged: None,
+            question_digest: None,
             judge: None,
         }
     }

@@ -19,7 +19,8 @@ use figures::{Answered, Seen};
 use judge::{Judge, JudgeOptions};
 use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, Precision, load_resolved, preset};
-use std::collections::{HashMap, HashSet};
+use quorum_data::Record;
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone, Args)]
@@ -67,7 +68,7 @@ pub(super) fn eval(run: RunOptions, options: &EvalOptions) -> anyhow::Result<()>
     ensure!(!asked.data.test.is_empty(), "give labelled questions: --test PATH");
     let asked = hub::fetched(asked, Part::Whole)?;
     // What can be wrong is found out before anything is sampled.
-    let rows: HashSet<u64> = test_data(&asked)?.records().iter().map(|r| r.row).collect();
+    let rows: HashMap<u64, String> = test_data(&asked)?.records().iter().map(|r| (r.row, digest(r))).collect();
     let other = against(options, &asked, &rows)?;
     let categories = options.by.as_deref().map(|column| categories(&asked, column)).transpose()?;
     if let Some(path) = &options.to {
@@ -85,7 +86,7 @@ pub(super) fn eval(run: RunOptions, options: &EvalOptions) -> anyhow::Result<()>
     // What is unusual about training is not said: nothing is trained.
     run_until(&run, &request, without_steps(&asked, &dir)?, false, |_| false)?;
 
-    let mut answers = answers(&dir, categories.as_ref())?;
+    let mut answers = answers(&dir, &rows, categories.as_ref())?;
     drop(place);
     // Whatever becomes of the judge, what the rules say is kept and shown.
     let keep = |answers: &[Answered]| options.to.as_ref().map_or(Ok(()), |path| figures::write(path, answers));
@@ -103,25 +104,42 @@ pub(super) fn eval(run: RunOptions, options: &EvalOptions) -> anyhow::Result<()>
     change.and(judged.transpose()).map(drop)
 }
 
+/// What tells a question from one in the same row of other data.
+fn digest(record: &Record) -> String {
+    let parts: String = record.images.iter().map(|image| image.hash()).chain(record.answer.clone()).collect();
+    format!("{:.16}", blake3::hash(parts.as_bytes()).to_hex())
+}
+
 /// What the run in `dir` answered to each question.
-fn answers(dir: &Path, categories: Option<&HashMap<u64, String>>) -> anyhow::Result<Vec<Answered>> {
+fn answers(
+    dir: &Path,
+    digests: &HashMap<u64, String>,
+    categories: Option<&HashMap<u64, String>>,
+) -> anyhow::Result<Vec<Answered>> {
     let history = Ledger::inspect(&dir.join(LEDGER))?;
     let evaluation = recover(&history, None)?.evaluations.remove(&0).context("the evaluation is not complete")?;
     let read = |(line, greedy_tail)| {
         let answered: Answered = serde_json::from_str(line)?;
-        Ok(Answered { category: categories.and_then(|by| by.get(&answered.row).cloned()), greedy_tail, ..answered })
+        let category = categories.and_then(|by| by.get(&answered.row).cloned());
+        Ok(Answered { category, question_digest: digests.get(&answered.row).cloned(), greedy_tail, ..answered })
     };
     evaluation.lines().lines().zip(evaluation.tails()).map(read).collect()
 }
 
 /// The evaluation to compare with, if one was named: it must be of the same questions, asked as often.
-fn against(options: &EvalOptions, asked: &RunConfig, rows: &HashSet<u64>) -> anyhow::Result<Option<Vec<Answered>>> {
+fn against(
+    options: &EvalOptions,
+    asked: &RunConfig,
+    rows: &HashMap<u64, String>,
+) -> anyhow::Result<Option<Vec<Answered>>> {
     let other = options.against.as_deref().map(figures::read).transpose()?;
-    ensure!(
-        other.iter().flatten().all(|a| rows.contains(&a.row)),
-        "--against is an evaluation of other questions: it has rows that {} has not",
-        asked.data.test
-    );
+    let same = |a: &&Answered| rows.get(&a.row).is_some_and(|ours| a.question_digest.iter().all(|its| its == ours));
+    if let Some(Answered { row, .. }) = other.iter().flatten().find(|a| !same(a)) {
+        anyhow::bail!(
+            "--against is an evaluation of other questions: {} has no row {row} with its images and label",
+            asked.data.test
+        );
+    }
     if let Some(before) = other.iter().flatten().next() {
         ensure!(
             before.samples == asked.eval.samples,

@@ -109,7 +109,8 @@ fn response(
     let end = if said.finish == Finish::Length { "cut off" } else { "ended" };
     let logprob = logprob.map_or_else(String::new, |nats| format!(", log-prob {nats:.2}"));
     let tokens = count(said.tokens.len() as u64, "token");
-    line!(out, ", {end} after {tokens}{logprob}, view {}", said.view);
+    let spans = said.spans.iter().map(|span| format!(", version {} from token {}", span.version, span.start + 1));
+    line!(out, ", {end} after {tokens}{logprob}, view {}{}", said.view, spans.collect::<String>());
     lines(out, "  | ", &said.text);
 }
 

@@ -145,6 +145,7 @@ pub(super) fn read(text: &str) -> Option<String> {
         let lower = line.to_lowercase();
         let announced = ["new question:", "question:"].iter().find_map(|word| Some(lower.find(word)? + word.len()));
         let line = announced.and_then(|at| line.get(at..)).unwrap_or(line);
+        let line = line.strip_prefix("Q:").unwrap_or(line);
         line.trim_matches(|c: char| c.is_whitespace() || "*\"“”`".contains(c)).to_owned()
     };
     let asks = |line: &String| line.ends_with(['?', '？']) && LENGTH.contains(&line.chars().count());
@@ -165,6 +166,7 @@ mod tests {
             ("<think>Which one? Maybe this.</think>\n1. Which angle is larger?", Some("Which angle is larger?")),
             ("Question: 图中有几个苹果呢，请问是多少？", Some("图中有几个苹果呢，请问是多少？")),
             ("The digits are 3 and 7. \\boxed{10}", None),
+            ("Q: How many are left?", Some("How many are left?")),
             ("Why?", None),
         ] {
             assert_eq!(read(text).as_deref(), question, "{text}");

@@ -36,7 +36,7 @@ pub struct SynthesizeOptions {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub limit: Option<u32>,
     /// Questions that the model writes from each; without it 4, of pairs 16.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub each: Option<u32>,
     /// Answers to each new question, or words on each pair, by which it is judged; 0 keeps every question.
     #[arg(long, default_value_t = 8, value_name = "N")]

@@ -8,10 +8,11 @@ use crate::rundir::{LEDGER, REPORT};
 use anyhow::{Context, ensure};
 use prost::Message;
 use quorum_core::RunConfig;
-use quorum_core::config::DataSection;
+use quorum_core::config::{DataSection, Thinking};
 use quorum_core::vote::VoteRecord;
 use quorum_data::Record;
 use quorum_data::writer::write_parquet;
+use quorum_model::{Checkpoint, Processor};
 use quorum_proto::v1;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -32,7 +33,7 @@ pub(super) struct Sampled {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Said {
     pub text: String,
-    /// Probability of its first token.
+    /// Probability of its tokens up to the first with a letter: in `**Yes**` the stars say nothing.
     pub sure: f64,
     /// It was cut off at the length limit.
     pub cut: bool,
@@ -96,7 +97,9 @@ impl Asker<'_> {
         again.run(dir, &[format!("--config={}", file.display())])?;
         let report: serde_json::Value = read_json(&dir.join(REPORT))?;
         self.seconds.update(|before| before + report["seconds"].as_f64().unwrap_or(0.0));
-        read(dir)
+        let mut all = read(dir, &Checkpoint::open(Path::new(&self.config.model.path))?.processor)?;
+        all.iter_mut().for_each(|sampled| sampled.said.truncate(asking.samples as usize));
+        Ok(all)
     }
 }
 
@@ -125,9 +128,14 @@ fn sampling(
     c.data =
         DataSection { suffix: asking.suffix.to_owned(), paraphrases: Vec::new(), ..written(&given.data, data, images) };
     c.rollout.prompts_per_step = prompts.div_ceil(steps).max(1) as u32;
-    (c.rollout.group_size, c.rollout.temperature) = (asking.samples, asking.temperature);
+    // The smallest group has two.
+    (c.rollout.group_size, c.rollout.temperature) = (asking.samples.max(2), asking.temperature);
     c.rollout.repeats = false;
     c.rollout.max_new_tokens = asking.longest.map_or(c.rollout.max_new_tokens, |n| n.min(c.rollout.max_new_tokens));
+    if asking.longest.is_some() {
+        // Families that reason before they answer would use up these few tokens.
+        c.template.thinking = Thinking::Off;
+    }
     (c.vote.band_low, c.vote.band_high) = (0.0, 0.0);
     if !asking.answers {
         c.vote.extract_command.clear();
@@ -139,7 +147,7 @@ fn sampling(
 }
 
 /// All prompts of a finished run by row, each as it was asked first.
-fn read(dir: &Path) -> anyhow::Result<Vec<Sampled>> {
+fn read(dir: &Path, processor: &Processor) -> anyhow::Result<Vec<Sampled>> {
     let browser = Browser::new(&dir.join(LEDGER));
     let mut all: Vec<Sampled> = Vec::new();
     for step in 0.. {
@@ -151,7 +159,7 @@ fn read(dir: &Path) -> anyhow::Result<Vec<Sampled>> {
             let body = row.body.with_context(|| format!("{} no longer holds its responses", dir.display()))?;
             let group = v1::GroupMsg::decode(&*body)?;
             let said = |c: v1::CompletionMsg| Said {
-                sure: c.logprobs.first().map_or(0.0, |l| f64::from(*l).exp()),
+                sure: opening(&c, |token| processor.decode(&[token], true).unwrap_or_default()),
                 cut: c.finish == v1::Finish::Length as i32,
                 text: c.text,
             };
@@ -165,10 +173,26 @@ fn read(dir: &Path) -> anyhow::Result<Vec<Sampled>> {
     Ok(all)
 }
 
+/// [`Said::sure`] of a response; `spelt`: the text of a token.
+fn opening(response: &v1::CompletionMsg, spelt: impl Fn(u32) -> String) -> f64 {
+    let word = response.tokens.iter().position(|token| spelt(*token).contains(char::is_alphabetic));
+    word.map_or(0.0, |word| response.logprobs.iter().take(word + 1).map(|l| f64::from(*l)).sum::<f64>().exp())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use quorum_core::vote::vote;
+
+    #[test]
+    fn marks_before_a_word_do_not_stand_for_it() {
+        let sure = |tokens: &[u32]| {
+            let logprobs = [0.9f32, 0.2, 0.5].map(f32::ln).into();
+            let response = v1::CompletionMsg { tokens: tokens.into(), logprobs, ..Default::default() };
+            (1e3 * opening(&response, |token| ["**", "Yes"][token as usize].into())).round()
+        };
+        assert_eq!([[1, 0, 0], [0, 1, 0], [0, 0, 0]].map(|tokens| sure(&tokens)), [900.0, 180.0, 0.0]);
+    }
 
     #[test]
     fn a_run_that_asks_can_begin_and_pays_nobody() {
@@ -177,7 +201,7 @@ mod tests {
         let c = sampling(&given, (Path::new("d.parquet"), true), Path::new("d"), 130, &asking);
         checked(&c).unwrap();
         assert_eq!((c.run.steps, c.rollout.prompts_per_step, c.rollout.group_size), (3, 44, 4));
-        assert_eq!(c.rollout.max_new_tokens, 7);
+        assert_eq!((c.rollout.max_new_tokens, c.template.thinking), (7, Thinking::Off));
         for answers in [["1", "1", "2"], ["1", "1", "1"], ["1", "2", "3"]] {
             let vote = vote(&answers.map(|a| Some(a.to_owned())), &c.vote);
             assert!(!vote.outcome.pays() || vote.distinct == 1, "{vote:?}");

@@ -15,6 +15,9 @@ pub struct RolloutSection {
     /// that it began with; so the groups of every step come from the weights of that many steps before, and `objective.correction` weighs the difference.
     /// 0 = from the step's own weights, and workers wait for them.
     pub max_lag: u32,
+    /// With `rollout.max_lag`: responses that are under way go on by newer weights when these come, so that the longest ones of a step share their batch with
+    /// the next step (partial rollouts). The result then depends on who is quick: the same run twice does not end with the same bits.
+    pub partial: bool,
     /// Further prompts a step, at most, in place of groups that pay nobody (a tie, too few or no answers, a teacher that is not sure): they are sampled once
     /// all others of the step are, by the same weights. 0 = none, as in the method. More than `rollout.prompts_per_step` count as so many.
     pub refill: u32,
@@ -56,6 +59,7 @@ impl Default for RolloutSection {
         Self {
             prompts_per_step: 512,
             max_lag: 0,
+            partial: false,
             refill: 0,
             group_size: 10,
             train_size: 0,

@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
-# Inside the builder image: builds the executables for CUDA with deploy/cuda and collects them with the libraries that they load at run time.
-# Usage: deploy/docker/build-cuda.sh OUT     → OUT/bin, OUT/lib
+# Collects the executables of deploy/cuda/build.sh with the libraries that they load at run time.
+# Usage: deploy/docker/collect-cuda.sh OUT     → OUT/bin, OUT/lib
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 out=${1:?output directory}
-deploy/cuda/build.sh
 deploy/docker/collect.sh target/cuda/build/release "$out"
 eval "$(deploy/cuda/install-toolchain.sh target/cuda/toolchain)"
 mkdir -p "$out/lib"

@@ -1,0 +1,28 @@
+//! Partial rollouts with real processes: no bits are promised, but counts and the bound on lag are, whoever is killed.
+#![allow(clippy::unwrap_used)]
+
+use quorum_tests::{Cluster, coordinator};
+use std::time::Duration;
+
+#[test]
+fn every_prompt_is_trained_once_and_no_token_is_older_than_the_lag() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path().join("run");
+    // Sampling must take longer than training: else workers are idle when a version comes.
+    let slow =
+        ["rollout.group_size=48", "rollout.train_size=2", "rollout.temperature=1.5", "rollout.max_new_tokens=48"];
+    let set = [&slow[..], &["rollout.max_lag=2", "rollout.partial=true", "run.steps=12", "eval.every=6"]].concat();
+    let report = Cluster::killed_three_ways(&dir, &set, Duration::from_secs(120));
+    assert_eq!((&report["steps"], &report["samples"]), (&12.into(), &(12 * 10 * 48).into()));
+    let mut spans = 0;
+    for (step, slot) in (1..=12u64).flat_map(|step| (0..10).map(move |slot| (step, slot))) {
+        let line = ["ledger", dir.to_str().unwrap(), "show", &step.to_string(), &slot.to_string()];
+        let shown = String::from_utf8(coordinator(&line).output().unwrap().stdout).unwrap();
+        let number = |rest: &str| rest.split([' ', ',']).next().unwrap().parse::<u64>().unwrap();
+        let versions: Vec<u64> = shown.split(", version ").skip(1).map(number).collect();
+        let oldest = step.saturating_sub(3);
+        assert!(versions[0] == oldest && versions[1..].iter().all(|v| (oldest + 1..step).contains(v)), "{shown}");
+        spans += versions.len() - 1;
+    }
+    assert!(spans > 0, "no response went on by newer weights");
+}
