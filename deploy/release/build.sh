@@ -2,7 +2,7 @@
 # Makes an archive that runs anywhere: the three executables, what the bundled run reads, configurations and documents, with checksums.
 # Usage: [BASE=IMAGE] deploy/release/build.sh [BUILD_DIRECTORY]    target/release by default, which is built before; target/cuda/build/release after deploy/cuda/build.sh
 # Writes target/dist/quorum-VERSION-PLATFORM[-cuda].tar.gz and SHA256SUMS, then unpacks the archive elsewhere and runs a step from it.
-# With BASE, e.g. debian:bookworm-slim, also the image quorum:VERSION-cpu or -cuda on it, as …-image.tar.gz for `docker load`; that takes buildah or docker.
+# With BASE, e.g. debian:bookworm-slim, also the image quorum:VERSION-cpu or -cuda on it, as …-image.tar.gz (`gunzip < FILE | docker load`); that takes buildah or docker.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 from=${1:-target/release}
