@@ -183,8 +183,13 @@ fn versions_are_kept_while_they_are_sampled_from_and_refused_out_of_turn() {
     assert_eq!(s.reopen(0.0, 0, &[(0, by("a"))]), None, "it has been learned from");
     trained(&mut s, 0);
     assert!(s.done.is_empty());
-    let top_up = |partial| s.top_up(0.0, "a", 1, super::TopUp { version: 0, partial }).unwrap().len();
-    assert_eq!([false, true].map(top_up), [0, 1], "its prompts are of version 1");
+    let mut top_up = |version, partial| {
+        let grants = s.top_up(0.0, "a", 1, super::TopUp { version, partial }).unwrap();
+        s.ungrant(&grants);
+        grants.len()
+    };
+    assert_eq!([0, 1].map(|version| top_up(version, false)), [0, 1]);
+    assert_eq!(top_up(0, true), 1, "with partial rollouts prompts of version 1 join an engine of version 0");
 }
 
 #[test]
