@@ -46,6 +46,8 @@ struct Line<'a> {
     gflops: f64,
     share_of_peak: f64,
     peak_rss_mb: f64,
+    /// Of the weights after all steps, or of the tokens and their log-probs: a change that is only faster leaves it alone.
+    digest: String,
 }
 
 /// Sequences, tokens a sequence of the training step; prompt and new tokens of decoding; rows of decoding.
@@ -88,7 +90,7 @@ pub fn train(args: &Args) -> anyhow::Result<()> {
     let seen = prompts.len() * length * (length + 1) / 2;
     let rows = Rows { text: tokens, head: tokens, patches: patches(&prompts), seen };
     // The backward pass has two products for each one of the forward pass.
-    print("train", args, weights.len(), tokens, 3.0 * rows.operations(&config), &times)
+    print("train", args, weights.len(), tokens, 3.0 * rows.operations(&config), &times, digest(weights.iter().map(|w| w.to_bits())))
 }
 
 /// Batched sampling, prefill included.
@@ -108,7 +110,12 @@ pub fn decode(args: &Args) -> anyhow::Result<()> {
             policy: PolicyDist::unmasked(),
         })
         .collect();
-    let times = measure(args.repeats, || Ok(engine.generate(&weights, &requests, &|| false).map(drop)?))?;
+    let mut groups = Vec::new();
+    let times = measure(args.repeats, || {
+        groups = engine.generate(&weights, &requests, &|| false)?;
+        Ok(())
+    })?;
+    let drawn = groups.iter().flatten().flat_map(|s| s.tokens.iter().copied().chain(s.logprobs.iter().map(|l| l.to_bits())));
     // The last token is drawn and not read; a prompt is read once for all of its samples.
     let (new, length) = (shape.new as usize, prompts[0].ids.len());
     let rows = Rows {
@@ -117,7 +124,15 @@ pub fn decode(args: &Args) -> anyhow::Result<()> {
         patches: patches(&prompts),
         seen: prompts.len() * length * (length + 1) / 2 + shape.rows * (1..new).map(|t| length + t).sum::<usize>(),
     };
-    print("decode", args, weights.len(), shape.rows * new, rows.operations(&config), &times)
+    print("decode", args, weights.len(), shape.rows * new, rows.operations(&config), &times, digest(drawn))
+}
+
+fn digest(words: impl Iterator<Item = u32>) -> String {
+    let mut hasher = blake3::Hasher::new();
+    for word in words {
+        hasher.update(&word.to_le_bytes());
+    }
+    hasher.finalize().to_hex()[..16].to_owned()
 }
 
 /// Rows that a forward pass multiplies with the weights.
@@ -238,6 +253,7 @@ fn print(
     tokens: usize,
     operations: f64,
     [times, wall]: &[Vec<f64>; 2],
+    digest: String,
 ) -> anyhow::Result<()> {
     let median = times[times.len() / 2];
     let gflops = operations / median * 1e-6;
@@ -254,6 +270,7 @@ fn print(
         gflops,
         share_of_peak: gflops / crate::peak::gflops(),
         peak_rss_mb: peak_rss_mb(),
+        digest,
     };
     println!("{}", serde_json::to_string(&line)?);
     Ok(())
