@@ -131,19 +131,26 @@ impl ImageProcessor {
         let stride = image.width() as usize * 3;
         let raw = image.as_raw();
         let (plane, times) = (p * p, self.temporal_patch_size);
-        let mut patches = vec![0.0; gh * gw * 3 * times * plane];
-        for (i, patch) in patches.chunks_exact_mut(3 * times * plane).enumerate() {
+        // Written once and in order: a photograph's patches are larger than the caches.
+        let mut patches = Vec::with_capacity(gh * gw * 3 * times * plane);
+        let mut channels = vec![0.0; 3 * plane];
+        for i in 0..gh * gw {
             let (window, cell) = (i / (m * m), i % (m * m));
             let (wr, wc) = (window / (gw / m), window % (gw / m));
             let (top, left) = ((wr * m + cell / m) * p, (wc * m + cell % m) * p);
-            for (channel, (table, out)) in tables.iter().zip(patch.chunks_exact_mut(times * plane)).enumerate() {
-                let (first, again) = out.split_at_mut(plane);
-                for (y, out) in first.chunks_exact_mut(p).enumerate() {
-                    let (pixels, _) = raw[(top + y) * stride + left * 3..][..p * 3].as_chunks::<3>();
-                    out.iter_mut().zip(pixels).for_each(|(out, pixel)| *out = table[usize::from(pixel[channel])]);
+            let (red, rest) = channels.split_at_mut(plane);
+            let (green, blue) = rest.split_at_mut(plane);
+            for y in 0..p {
+                let (pixels, _) = raw[(top + y) * stride + left * 3..][..p * 3].as_chunks::<3>();
+                let line = y * p..(y + 1) * p;
+                let (red, green, blue) = (&mut red[line.clone()], &mut green[line.clone()], &mut blue[line]);
+                for (x, pixel) in pixels.iter().enumerate() {
+                    [red[x], green[x], blue[x]] = [0, 1, 2].map(|c| tables[c][usize::from(pixel[c])]);
                 }
+            }
+            for channel in channels.chunks_exact(plane) {
                 // A still image is repeated along time.
-                again.chunks_exact_mut(plane).for_each(|out| out.copy_from_slice(first));
+                (0..times).for_each(|_| patches.extend_from_slice(channel));
             }
         }
         EncodedImage { grid: [1, gh, gw], patches }

@@ -7,6 +7,8 @@ use std::arch::x86_64::*;
 /// Bits of a weight's lower part.
 const LOW: u32 = 11;
 const HALF: i32 = 1 << (PRECISION_BITS - 1);
+/// Rows that the horizontal pass sums at once.
+const ROWS: usize = 4;
 /// Columns that the vertical pass sums at once.
 const COLUMNS: usize = 16;
 
@@ -38,33 +40,51 @@ fn horizontal_avx2(source: &[u8], in_w: usize, taps: &[Taps]) -> Vec<u8> {
     // The lower parts for the lower half of a register, the upper ones for the upper.
     let halves = |[low, high]: [i32; 2]| _mm256_set_m128i(_mm_set1_epi32(high), _mm_set1_epi32(low));
     let weights: Vec<__m256i> = taps.iter().flat_map(|t| pairs(&t.weights, n)).map(halves).collect();
-    // r0 r1 g0 g1 b0 b1 0 0 of two pixels, each in 16 bits.
-    let spread = _mm256_broadcastsi128_si256(_mm_setr_epi8(0, -1, 3, -1, 1, -1, 4, -1, 2, -1, 5, -1, -1, -1, -1, -1));
-    let start = halves([HALF, 0]);
     // What is read behind a row has the weight 0, but must be there.
     let (stride, room) = (in_w * CHANNELS, n * 2 * CHANNELS + 8);
-    let mut tail = Vec::new();
+    let mut rows = vec![0u8; ROWS * (stride + room)];
+    let mut made = vec![[0u32; ROWS]; taps.len()];
     let mut out = vec![0u8; source.len() / in_w * taps.len()];
-    for (out, from) in out.chunks_exact_mut(taps.len() * CHANNELS).zip((0..).step_by(stride)) {
-        let row = source.get(from..from + stride + room).unwrap_or_else(|| {
-            tail = source[from..].to_vec();
-            tail.resize(stride + room, 0);
-            &tail
-        });
-        for ((t, weights), to) in taps.iter().zip(weights.chunks_exact(n)).zip(out.chunks_exact_mut(CHANNELS)) {
-            let mut sum = start;
-            for (weights, at) in weights.iter().zip((t.first * CHANNELS..).step_by(2 * CHANNELS)) {
-                let Some(&two) = row[at..].first_chunk() else { break };
-                let two = _mm256_shuffle_epi8(_mm256_set1_epi64x(i64::from_le_bytes(two)), spread);
-                sum = _mm256_add_epi32(sum, _mm256_madd_epi16(two, *weights));
+    for (source, out) in source.chunks(ROWS * stride).zip(out.chunks_mut(ROWS * taps.len() * CHANNELS)) {
+        for (to, from) in rows.chunks_exact_mut(stride + room).zip(source.chunks_exact(stride)) {
+            to[..stride].copy_from_slice(from);
+        }
+        for ((t, weights), made) in taps.iter().zip(weights.chunks_exact(n)).zip(&mut made) {
+            *made = pixels(&rows[t.first * CHANNELS..], stride + room, weights);
+        }
+        for (row, out) in out.chunks_exact_mut(taps.len() * CHANNELS).enumerate() {
+            for (to, made) in out.as_chunks_mut::<CHANNELS>().0.iter_mut().zip(&made) {
+                to.copy_from_slice(&made[row].to_le_bytes()[..CHANNELS]);
             }
-            let high = _mm_slli_epi32::<{ LOW as i32 }>(_mm256_extracti128_si256::<1>(sum));
-            let sum = _mm_srai_epi32::<{ PRECISION_BITS as i32 }>(_mm_add_epi32(_mm256_castsi256_si128(sum), high));
-            let bytes = _mm_packus_epi16(_mm_packs_epi32(sum, sum), sum);
-            to.copy_from_slice(&_mm_cvtsi128_si32(bytes).to_le_bytes()[..CHANNELS]);
         }
     }
     out
+}
+
+/// The weighted sum of the first pixels of each row; red is the lowest byte.
+#[target_feature(enable = "avx2")]
+#[inline]
+fn pixels(rows: &[u8], stride: usize, weights: &[__m256i]) -> [u32; ROWS] {
+    assert!((ROWS - 1) * stride + weights.len() * 2 * CHANNELS + 2 <= rows.len());
+    // r0 r1 g0 g1 b0 b1 0 0 of two pixels, each in 16 bits.
+    let spread = _mm256_broadcastsi128_si256(_mm_setr_epi8(0, -1, 3, -1, 1, -1, 4, -1, 2, -1, 5, -1, -1, -1, -1, -1));
+    let mut sums = [_mm256_set_m128i(_mm_setzero_si128(), _mm_set1_epi32(HALF)); ROWS];
+    for (pair, weights) in weights.iter().enumerate() {
+        for (row, sum) in sums.iter_mut().enumerate() {
+            // SAFETY: asserted above for the last pair of the last row.
+            let two = unsafe { rows.as_ptr().add(row * stride + pair * 2 * CHANNELS).cast::<i64>().read_unaligned() };
+            let two = _mm256_shuffle_epi8(_mm256_set1_epi64x(two), spread);
+            *sum = _mm256_add_epi32(*sum, _mm256_madd_epi16(two, *weights));
+        }
+    }
+    let joined = |a: __m256i, b: __m256i| {
+        let (low, high) = (_mm256_permute2x128_si256::<0x20>(a, b), _mm256_permute2x128_si256::<0x31>(a, b));
+        _mm256_srai_epi32::<{ PRECISION_BITS as i32 }>(_mm256_add_epi32(low, _mm256_slli_epi32::<{ LOW as i32 }>(high)))
+    };
+    let words = _mm256_packs_epi32(joined(sums[0], sums[2]), joined(sums[1], sums[3]));
+    let bytes = _mm_packus_epi16(_mm256_castsi256_si128(words), _mm256_extracti128_si256::<1>(words));
+    // SAFETY: both are sixteen bytes of any value.
+    unsafe { std::mem::transmute(bytes) }
 }
 
 /// As the plain one.
