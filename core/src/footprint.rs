@@ -1,9 +1,9 @@
 //! How much the processes hold at once. Whoever allocates takes these bounds, and `coordinator plan` adds them up: neither can change alone.
 
-/// Rows that small packs or prompts are run together in. Results do not depend on it.
+/// Rows that small packs or prompts are run together in. Samples and log-probs do not depend on it.
 pub const ROWS: usize = 384;
 /// Logits held at once, elements.
-pub const LOGITS: usize = 1 << 23;
+pub const LOGITS: usize = 1 << 24;
 /// Both on a GPU, where many rows at once pay.
 pub const GPU_ROWS: usize = 8192;
 pub const GPU_LOGITS: usize = 1 << 27;
@@ -17,8 +17,8 @@ pub const GPU_STRETCH: usize = 1 << 22;
 pub const PANEL: usize = 16;
 /// Depth of a block of a matrix product.
 pub const DEPTH: usize = 256;
-/// Elements of the panels made at once for a backward product.
-pub const BACKWARD: usize = 1 << 18;
+/// Elements of the left matrix that a product copies at once, to read them again for each panel: they stay in the second cache.
+pub const BLOCK: usize = 264 * DEPTH;
 /// Slabs of more elements are held in one version, by workers and as an engine's panels.
 pub const LARGE_SLAB: usize = 1 << 26;
 /// Versions that a coordinator keeps, and a worker holds: the newest, and the one that is still in use.

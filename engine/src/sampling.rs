@@ -1,7 +1,7 @@
 //! Drawing one token from a row of policy logits: greedy, or inverse CDF over the (possibly filtered) distribution.
 
 use crate::error::EngineError;
-use crate::kernels::exp::exp;
+use crate::kernels::exp::exp_in_place;
 use crate::kernels::isa::simd;
 use quorum_core::types::Sampling;
 
@@ -27,8 +27,9 @@ simd! {
     /// w ← exp((z − max) · ratio).
     fn weights_at(z: &[f32], max: f32, ratio: f32, w: &mut [f32]) {
         for (w, &z) in w.iter_mut().zip(z) {
-            *w = exp((z - max) * ratio);
+            *w = (z - max) * ratio;
         }
+        exp_in_place(w);
     }
 }
 
@@ -36,7 +37,9 @@ simd! {
 #[derive(Default)]
 pub struct DrawScratch {
     weights: Vec<f32>,
-    order: Vec<u32>,
+    /// Weight and place of each candidate, see [`ranked`].
+    ranks: Vec<u64>,
+    sums: Vec<f64>,
 }
 
 /// One row to draw from.
@@ -59,12 +62,12 @@ pub fn draw(row: DrawRow, s: &Sampling, u: impl FnOnce() -> f64, scratch: &mut D
     let ratio = 1.0 / (s.temperature * row.inverse_temperature);
     let plain = s.top_k == 0 && s.top_p >= 1.0;
     if plain && ratio == 1.0 {
-        return inverse_cdf(row.p, u());
+        return inverse_cdf(row.p, u(), &mut scratch.sums);
     }
     scratch.weights.resize(row.z.len(), 0.0);
     weights_at(row.z, row.max, ratio, &mut scratch.weights);
     filter(s.top_k as usize, s.top_p, scratch);
-    inverse_cdf(&scratch.weights, u())
+    inverse_cdf(&scratch.weights, u(), &mut scratch.sums)
 }
 
 /// First index of the largest element.
@@ -78,54 +81,87 @@ fn argmax(z: &[f32]) -> usize {
     best
 }
 
-/// The index where the running sum of weights passes u · Σ; never one of weight zero.
-fn inverse_cdf(w: &[f32], u: f64) -> usize {
-    let total: f64 = w.iter().map(|&x| f64::from(x)).sum();
-    let goal = u * total;
-    let (mut sum, mut last) = (0.0, 0);
-    for (i, &x) in w.iter().enumerate() {
-        if x > 0.0 {
-            sum += f64::from(x);
-            last = i;
-            if sum > goal {
-                return i;
-            }
+/// Weights that a draw passes over at once.
+const STRETCH: usize = 64;
+
+simd! {
+    /// The sum of each stretch of weights, in fixed lanes.
+    fn sum_stretches(w: &[f32], sums: &mut [f64]) {
+        for (w, sum) in w.chunks(STRETCH).zip(sums) {
+            let (whole, rest) = w.as_chunks::<8>();
+            let lanes = whole.iter().fold([0f64; 8], |lanes, c| std::array::from_fn(|l| lanes[l] + f64::from(c[l])));
+            *sum = lanes.into_iter().chain(rest.iter().map(|&x| f64::from(x))).sum();
         }
     }
-    last
 }
 
-/// Zeroes the weights that top-k and then top-p remove, as transformers' warpers do (ties at the k-th place stay).
-fn filter(top_k: usize, top_p: f32, scratch: &mut DrawScratch) {
-    let w = &mut scratch.weights;
-    let n = w.len();
-    if (top_k == 0 || top_k >= n) && top_p >= 1.0 {
-        return;
-    }
-    let order = &mut scratch.order;
-    order.clear();
-    order.extend((0..n as u32).filter(|&i| w[i as usize] > 0.0));
-    order.sort_by(|&a, &b| w[b as usize].total_cmp(&w[a as usize]));
-    let mut kept = order.len();
-    if top_k > 0 && top_k < kept {
-        let least = w[order[top_k - 1] as usize];
-        kept = order.iter().take_while(|&&i| w[i as usize] >= least).count();
-    }
-    if top_p < 1.0 {
-        let total: f64 = order[..kept].iter().map(|&i| f64::from(w[i as usize])).sum();
-        let limit = (1.0 - f64::from(top_p)) * total;
-        let mut tail = 0.0;
-        while kept > 1 {
-            tail += f64::from(w[order[kept - 1] as usize]);
-            if tail > limit {
-                break;
-            }
-            kept -= 1;
+/// The index where the running sum of weights passes u · Σ; never one of weight zero.
+fn inverse_cdf(w: &[f32], u: f64, sums: &mut Vec<f64>) -> usize {
+    sums.resize(w.len().div_ceil(STRETCH), 0.0);
+    sum_stretches(w, sums);
+    let goal = u * sums.iter().sum::<f64>();
+    let (stretch, before) = passing(sums.iter().copied(), 0.0, goal);
+    let inside = w[stretch * STRETCH..].iter().take(STRETCH).map(|&x| f64::from(x));
+    stretch * STRETCH + passing(inside, before, goal).0
+}
+
+/// The weight with which a sum that begins at `sum` passes `goal`, or the last above zero; and the sum before it.
+fn passing(weights: impl Iterator<Item = f64>, mut sum: f64, goal: f64) -> (usize, f64) {
+    let mut found = (0, sum);
+    for (i, x) in weights.enumerate().filter(|&(_, x)| x > 0.0) {
+        found = (i, sum);
+        sum += x;
+        if sum > goal {
+            break;
         }
     }
-    for &i in &order[kept..] {
-        w[i as usize] = 0.0;
+    found
+}
+
+/// A positive weight and its place as one number. The greater stays longer: the heavier, of equal ones the earlier.
+fn ranked(place: usize, weight: f32) -> u64 {
+    u64::from(weight.to_bits()) << 32 | u64::from(!(place as u32))
+}
+
+fn weight_of(rank: u64) -> f64 {
+    f64::from(f32::from_bits((rank >> 32) as u32))
+}
+
+/// Zeroes the weights that top-k and then top-p remove, as transformers' warpers do (ties at the k-th place stay). Nothing is sorted.
+fn filter(top_k: usize, top_p: f32, scratch: &mut DrawScratch) {
+    let DrawScratch { weights, ranks, .. } = scratch;
+    if (top_k == 0 || top_k >= weights.len()) && top_p >= 1.0 {
+        return;
     }
+    ranks.clear();
+    ranks.extend(weights.iter().enumerate().filter(|(_, w)| **w > 0.0).map(|(i, &w)| ranked(i, w)));
+    let mut least = 0;
+    if top_k > 0 && top_k < ranks.len() {
+        least = *ranks.select_nth_unstable_by(top_k - 1, |a, b| b.cmp(a)).1 >> 32 << 32;
+        ranks.retain(|&rank| rank >= least);
+    }
+    if top_p < 1.0 {
+        least = least_of_nucleus(ranks, top_p);
+    }
+    for (i, w) in weights.iter_mut().enumerate() {
+        *w = if ranked(i, *w) < least { 0.0 } else { *w };
+    }
+}
+
+/// The lowest rank that stays when the lightest are taken away until they would weigh more than 1 − `top_p` of all. The highest stays.
+fn least_of_nucleus(mut ranks: &mut [u64], top_p: f32) -> u64 {
+    let sum = |ranks: &[u64]| ranks.iter().map(|&rank| weight_of(rank)).sum::<f64>();
+    let (mut room, mut least) = ((1.0 - f64::from(top_p)) * sum(ranks), ranks.iter().copied().max().unwrap_or(0));
+    while !ranks.is_empty() {
+        let (lighter, &mut middle, heavier) = ranks.select_nth_unstable(ranks.len() / 2);
+        let weight = sum(lighter) + weight_of(middle);
+        if weight > room {
+            (ranks, least) = (lighter, middle);
+        } else {
+            (ranks, room) = (heavier, room - weight);
+        }
+    }
+    least
 }
 
 #[cfg(test)]
@@ -138,7 +174,7 @@ mod tests {
 
     fn probabilities(z: &[f32], s: &Sampling) -> Vec<f64> {
         let max = z.iter().copied().fold(f32::NEG_INFINITY, f32::max);
-        let mut scratch = DrawScratch { weights: vec![0.0; z.len()], order: Vec::new() };
+        let mut scratch = DrawScratch { weights: vec![0.0; z.len()], ..DrawScratch::default() };
         weights_at(z, max, 1.0 / s.temperature, &mut scratch.weights);
         filter(s.top_k as usize, s.top_p, &mut scratch);
         let total: f64 = scratch.weights.iter().map(|&x| f64::from(x)).sum();
@@ -170,11 +206,49 @@ mod tests {
 
     #[test]
     fn draws_follow_the_weights() {
+        let inverse_cdf = |w: &[f32], u| inverse_cdf(w, u, &mut Vec::new());
         let w = [0.0f32, 1.0, 0.0, 3.0, 0.0];
         assert_eq!(inverse_cdf(&w, 0.0), 1);
         assert_eq!(inverse_cdf(&w, 0.2499), 1);
         assert_eq!(inverse_cdf(&w, 0.25), 3);
         assert_eq!(inverse_cdf(&w, 1.0 - 1e-16), 3);
+    }
+
+    /// Multiples of 1/16, so that every order of summing them is exact; with ties, zeros, and whole stretches of zeros.
+    fn coarse(n: usize) -> Vec<f32> {
+        (0..n).map(|i| if i / STRETCH % 3 == 1 { 0.0 } else { ((i * 7919 + 5) % 23) as f32 / 16.0 }).collect()
+    }
+
+    #[test]
+    fn a_draw_by_stretches_is_that_of_the_running_sum() {
+        for w in [1, 63, 64, 65, 128, 1000].map(coarse) {
+            let running: Vec<f32> = (1..=w.len()).map(|n| w[..n].iter().sum()).collect();
+            for u in (0..4096).map(|i| f64::from(i) / 4096.0) {
+                let want = running.iter().position(|&sum| f64::from(sum) > u * f64::from(running[w.len() - 1]));
+                assert_eq!(Some(inverse_cdf(&w, u, &mut Vec::new())), want, "{u} of {} weights", w.len());
+            }
+        }
+    }
+
+    #[test]
+    fn filters_keep_what_sorting_would() {
+        for w in [1, 2, 40, 1000].map(coarse) {
+            let mut order: Vec<usize> = (0..w.len()).collect();
+            order.sort_by(|&a, &b| w[b].total_cmp(&w[a]));
+            for (top_k, top_p) in [0, 1, 7, 300].into_iter().flat_map(|k| [1e-30, 0.25, 0.5, 0.9, 1.0].map(|p| (k, p)))
+            {
+                let least = if top_k == 0 { 0.0 } else { w[order[top_k.min(w.len()) - 1]] };
+                let kept = &order[..order.iter().filter(|&&i| w[i] >= least).count()];
+                let from = |at: usize| kept[at..].iter().map(|&i| f64::from(w[i])).sum::<f64>();
+                let mut want = vec![0.0; w.len()];
+                for at in (0..kept.len()).filter(|&at| at == 0 || from(at) > (1.0 - f64::from(top_p)) * from(0)) {
+                    want[kept[at]] = w[kept[at]];
+                }
+                let mut scratch = DrawScratch { weights: w.clone(), ..DrawScratch::default() };
+                filter(top_k, top_p, &mut scratch);
+                assert!(scratch.weights == want, "top_k {top_k}, top_p {top_p} of {} weights", w.len());
+            }
+        }
     }
 
     #[test]

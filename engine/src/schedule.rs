@@ -36,9 +36,49 @@ fn cut(lengths: impl Iterator<Item = usize>, limit: usize) -> Vec<Range<usize>> 
     parts
 }
 
+/// How rows that are decoded together are shared out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Shards {
+    /// Rows of a shard, which reads all weights once a token.
+    pub rows: usize,
+    /// Threads inside each product of a shard.
+    pub inner: usize,
+}
+
+impl Shards {
+    /// The hidden width from which on a product is worth several threads, and the fewest rows that then are worth reading the weights for.
+    const WIDE: usize = 512;
+    const LEAST: usize = 8;
+    /// Weights that stay in the last cache, and the most rows whose keys and values do beside them.
+    const CACHED: usize = 1 << 21;
+    const MOST: usize = 24;
+
+    /// For a model of this hidden width whose matrices have `weights` elements.
+    pub fn of(rows: usize, threads: usize, hidden: usize, weights: usize) -> Self {
+        // So many at once that no thread is left over where that can be.
+        let abreast =
+            if hidden < Self::WIDE { threads } else { threads / threads.div_ceil((rows / Self::LEAST).max(1)) };
+        let inner = threads / abreast;
+        let turns = if weights <= Self::CACHED { rows.div_ceil(abreast * Self::MOST) } else { 1 };
+        Self { rows: rows.div_ceil(abreast * turns.max(1)).max(1), inner }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn few_rows_of_a_wide_model_share_its_weights_and_many_of_a_small_one_take_turns() {
+        let of = |rows, threads, hidden, weights| {
+            let Shards { rows, inner } = Shards::of(rows, threads, hidden, weights);
+            (rows, inner)
+        };
+        assert_eq!([1, 8, 64, 512].map(|rows| of(rows, 32, 3584, 7 << 30)), [(1, 32), (8, 32), (8, 4), (16, 1)]);
+        assert_eq!([0, 1, 24, 64].map(|rows| of(rows, 1, 128, 1 << 20)), [(1, 1), (1, 1), (24, 1), (22, 1)]);
+        assert_eq!([of(31, 32, 128, 1 << 20), of(20, 3, 512, 1 << 25)], [(1, 1), (20, 3)]);
+        assert_eq!([of(64, 2, 128, 1 << 20), of(64, 1, 128, 1 << 24)], [(16, 1), (64, 1)]);
+    }
 
     #[test]
     fn parts_are_full_and_a_long_item_goes_alone() {

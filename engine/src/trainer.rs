@@ -1,5 +1,6 @@
 //! Gradients of packs over a fixed number of lanes, then one fused AdamW step. Nothing here depends on threads or arrival (D3).
 
+use crate::alloc::advise_huge_pages;
 #[cfg(feature = "candle")]
 use crate::candle::Call;
 use crate::cpu::head::Policy;
@@ -9,6 +10,7 @@ use crate::cpu::weights::Grads;
 use crate::engine::Backend;
 use crate::engine::Engine;
 use crate::error::EngineError;
+use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
 use crate::kernels::threads::{share_slices, with_threads};
 use crate::schedule::batches;
@@ -26,7 +28,7 @@ pub struct Trainer {
     optim: AdamW,
     checkpointing: bool,
     /// Gradient slab of each lane.
-    lanes: Vec<Vec<f32>>,
+    lanes: Vec<Buffer>,
     /// Lanes from the first on that may hold something.
     used: usize,
     /// The stretch of the slab that the moments are of.
@@ -49,8 +51,10 @@ impl Trainer {
         let n = engine.layout().total();
         let owned = owned.start.min(n)..owned.end.clamp(owned.start.min(n), n);
         // Each allocated as zeros: memory that is never written is never resident.
-        let lanes = (0..lanes.max(1)).map(|_| vec![0.0; n]).collect();
+        let lanes = (0..lanes.max(1)).map(|_| Buffer::zeros(n)).collect();
         let (m, v) = (vec![0.0; owned.len()], vec![0.0; owned.len()]);
+        advise_huge_pages(&m);
+        advise_huge_pages(&v);
         Self { engine, optim, checkpointing: false, lanes, used: 0, owned, m, v, t: 0 }
     }
 
@@ -112,7 +116,7 @@ impl Trainer {
         let panels = engine.pool.panels(&engine.plan, weights, engine.threads)?;
         let w = panels.weights(weights);
         let rope = engine.pool.rope(&engine.plan, last);
-        let lanes: Vec<Mutex<&mut Vec<f32>>> = self.lanes.iter_mut().map(Mutex::new).collect();
+        let lanes: Vec<Mutex<&mut Buffer>> = self.lanes.iter_mut().map(Mutex::new).collect();
         let busy = count.min(packs.len());
         // With fewer lanes than threads, the others help inside the products.
         let inner = engine.threads / busy.clamp(1, engine.threads);
@@ -145,12 +149,12 @@ impl Trainer {
 
     /// One lane's own part of the gradient; empty if there is no such lane.
     pub fn lane(&self, lane: usize) -> &[f32] {
-        self.lanes.get(lane).map_or(&[], Vec::as_slice)
+        self.lanes.get(lane).map_or(&[], |lane| lane)
     }
 
     fn fold(&mut self) {
         if self.used > 1 {
-            fold(&mut self.lanes, self.used);
+            fold(&mut self.lanes, self.used, self.engine.threads);
             self.used = 1;
         }
     }
@@ -248,12 +252,17 @@ impl Trainer {
 }
 
 /// Adds the first `used` lanes to the first, in order, and zeroes the others of them. Lanes that nobody touched would only add zeros: one does.
-fn fold(lanes: &mut [Vec<f32>], used: usize) {
+fn fold(lanes: &mut [Buffer], used: usize, threads: usize) {
     let idle = used < lanes.len();
     let Some((first, rest)) = lanes.split_first_mut() else { return };
     for lane in rest.iter_mut().take(used.saturating_sub(1)) {
-        add_assign(first, lane);
-        lane.fill(0.0);
+        share_slices(threads, [first, lane], |[first, lane]| {
+            // In stretches that are still in the cache when they are zeroed.
+            for (first, lane) in first.chunks_mut(1 << 12).zip(lane.chunks_mut(1 << 12)) {
+                add_assign(first, lane);
+                lane.fill(0.0);
+            }
+        });
     }
     if idle {
         first.iter_mut().for_each(|x| *x += 0.0);

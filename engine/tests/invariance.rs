@@ -4,7 +4,7 @@
 
 mod common;
 
-use common::{Model, bits, model, model_of};
+use common::{Model, bits, model, model_of, model_sized};
 use quorum_core::types::Finish;
 use quorum_engine::{AdamW, EngineError, GenRequest, PackScores, Rollout, Sample, Trainer};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -60,6 +60,20 @@ fn samples_depend_on_nothing_else(m: &Model) {
     }
     let distinct: std::collections::HashSet<_> = together[2].iter().map(|s| &s.tokens).collect();
     assert!(distinct.len() > 1, "samples of a group must differ");
+}
+
+#[test]
+fn rows_that_take_turns_or_share_products_get_the_bits_that_they_have_alone() {
+    for m in [model(), model_sized(512, 4099)] {
+        let mut groups = [m.request(0, 30, 12), m.request(1, 1, 20), m.request(2, 29, 9)];
+        groups[1].policy.temperature = 0.5;
+        let alone: Vec<_> = groups.chunks(1).flat_map(|group| m.generate(1, group)).collect();
+        for threads in [1, 2, 12] {
+            assert_eq!(m.generate(threads, &groups), alone, "{threads} threads");
+        }
+        let scores = m.engine(3).score(&m.weights, &m.packs(&groups[..1], &alone[..1]), &m.policy()).unwrap();
+        assert_eq!(bits(&scores[0].logprobs), logprobs(&alone[..1]));
+    }
 }
 
 #[test]

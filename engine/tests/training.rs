@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 mod common;
 
-use common::{FAMILIES, Model, model, model_of};
+use common::{FAMILIES, Model, model, model_of, model_sized};
 use quorum_engine::{AdamW, GenRequest, Pack, PackScores, PolicyDist, Sample, Trainer};
 
 /// A fixed, uneven weight for each token: the loss is Σ weight · logp.
@@ -105,8 +105,21 @@ fn gradient_does_not_depend_on_threads() {
 fn shared_prefix_gradient_is_the_sum_over_completions() {
     let m = model();
     let (groups, samples) = sampled(&m);
-    let packs = m.packs(&groups[1..2], &samples[1..2]);
-    let together = gradient(&m, &packs, 1, 1);
+    is_the_sum_over_completions(&m, &m.packs(&groups[1..2], &samples[1..2]));
+}
+
+#[test]
+fn logits_that_are_computed_again_in_chunks_give_the_gradient_of_those_that_are_kept() {
+    // A chunk has 64 rows: a response fits, three do not.
+    let m = model_sized(16, quorum_core::footprint::LOGITS / 64);
+    let groups = [m.request(0, 3, 45)];
+    let samples = m.generate(1, &groups);
+    assert!(samples[0].iter().all(|s| s.tokens.len() == 45));
+    is_the_sum_over_completions(&m, &m.packs(&groups, &samples));
+}
+
+fn is_the_sum_over_completions(m: &Model, packs: &[Pack]) {
+    let together = gradient(m, packs, 1, 1);
     let mut trainer = Trainer::new(m.engine(1), 1, AdamW::default());
     for (c, &tokens) in packs[0].completions.iter().enumerate() {
         let one = Pack { prompt: packs[0].prompt, completions: vec![tokens] };

@@ -191,7 +191,7 @@ impl Generator {
         tasks.into_iter().zip(prepared).filter_map(sort).unzip()
     }
 
-    /// Votes on the samples of all views, which version `began`, and answers.
+    /// Votes on the samples of all views and answers. `began` is the version that drew their first tokens.
     fn conclude(&self, task: Task, (purpose, began): (Purpose, u64), views: impl Iterator<Item = Answer>) {
         let views = views.collect::<Result<Vec<_>, SampleError>>().map_err(PromptError::from);
         let group = views.and_then(|views| self.group(&task.leased.grant, (purpose, began), views.concat()));

@@ -18,7 +18,7 @@ const SPILLED: u64 = footprint::LARGE_VERSION as u64;
 const WORKER_CACHE: u64 = footprint::WORKER_IMAGES as u64;
 const LEARNER_CACHE: u64 = footprint::LEARNER_IMAGES as u64;
 const LARGE: u64 = footprint::LARGE_SLAB as u64;
-const PRODUCT: u64 = footprint::BACKWARD as u64;
+const PRODUCT: u64 = footprint::BLOCK as u64;
 /// Fewest rows of logits that are held at once: those of the kernel's tile.
 const LEAST_LOGIT_ROWS: u64 = 12;
 /// Executable, runtime and thread stacks; and the tokenizer, by entry of the vocabulary: measured.
@@ -214,7 +214,7 @@ fn scratch(b: &Blocks, n: u64, backward: bool) -> u64 {
         return forward;
     }
     let wide = b.up.max(b.qkv());
-    let products = PRODUCT.max(padded(wide.max(b.width)) * DEPTH);
+    let products = PRODUCT + padded(b.ffn.max(b.width).max(b.attended())) * DEPTH;
     forward + n * (b.width + wide + b.ffn.max(b.attended())) + products + packed
 }
 
@@ -226,13 +226,13 @@ fn vision_buffers(s: &Shapes, n: u64, backward: bool) -> u64 {
     forward + if backward { n * v.blocks.width + 2 * units * v.merged } else { 0 }
 }
 
-/// Head rows `m`: normed states and one chunk of logits and probabilities.
+/// Head rows `m`: normed states, one chunk of logits and one row of probabilities.
 fn head(s: &Shapes, m: u64, backward: bool) -> u64 {
     let chunk = (LOGITS / s.vocab.max(1)).max(LEAST_LOGIT_ROWS).min(m.max(1));
     let states = if backward { 4 } else { 2 };
     // The gradient product packs a chunk's states once more.
     let packed = if backward { padded(s.text.width) * chunk.min(DEPTH) } else { 0 };
-    m * s.text.width * states + 2 * chunk * s.vocab + packed
+    m * s.text.width * states + (chunk + 1) * s.vocab + packed
 }
 
 /// One thread's workspace for a training pass, elements.

@@ -37,6 +37,7 @@ fn forward(p: &PackRows, rows: usize, qkv: &[f32]) -> (Vec<f32>, Vec<f32>) {
         qkv,
         &mut att,
         Some(&mut stats),
+        false,
         &mut AttentionScratch::default(),
     );
     (att, stats)
@@ -110,7 +111,7 @@ fn decoding_a_row_is_the_packed_forward_bit_for_bit() {
             HEADS,
             |g| kv.segment(HEADS, 0, g),
             |r, g| own[r].segment(0, g),
-            &mut Vec::new(),
+            &mut Default::default(),
             &mut o,
             48,
         );
@@ -171,7 +172,7 @@ fn a_single_row_decodes_like_many() {
             HEADS,
             |g| kv.segment(HEADS, 0, g),
             |_, g| own.segment(0, g),
-            &mut Vec::new(),
+            &mut Default::default(),
             &mut o,
             48,
         );

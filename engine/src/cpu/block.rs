@@ -1,10 +1,11 @@
 //! One pre-norm transformer block, forward and explicit backward. All decoders and all vision towers are made of it; they differ in
 //! norms, biases, MLP, qk-norm, head counts, causality and in the tables of positions.
 
+use crate::cpu::merger::{put_rows, take_rows};
 use crate::cpu::mlp::MlpScratch;
 use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::attention::Heads;
-use crate::kernels::gemm::{Scratch, grow};
+use crate::kernels::buffer::Buffer;
 use crate::kernels::packs::{AttentionScratch, Geometry, PackRows, attend_packs, attend_packs_backward};
 use crate::kernels::rope::rotate;
 use crate::plan::Block;
@@ -22,41 +23,41 @@ pub struct Rows<'a> {
 /// What the backward pass needs of a forward pass; norms, activations and probabilities are recomputed.
 #[derive(Default)]
 pub struct Activations {
-    pub x_in: Vec<f32>,
+    pub x_in: Buffer,
     pub attention: Projected,
     /// (max, 1 / Σ) of each attention row: \[heads, n, 2\].
-    stats: Vec<f32>,
-    att: Vec<f32>,
-    x_mid: Vec<f32>,
+    stats: Buffer,
+    att: Buffer,
+    x_mid: Buffer,
     mlp: Hidden,
 }
 
 /// What the first half of a block makes of its rows.
 #[derive(Default)]
 pub struct Projected {
-    stats: Vec<f32>,
+    stats: Buffer,
     /// Rotated q (scaled), rotated k, v: \[n, (heads + 2 kv_heads) · head_dim\].
-    pub qkv: Vec<f32>,
+    pub qkv: Buffer,
     /// q|k before their norms, and 1 / deviation of each of their heads. Only with qk-norm.
-    raw: Vec<f32>,
-    raw_stats: Vec<f32>,
+    raw: Buffer,
+    raw_stats: Buffer,
 }
 
 /// What the second half of a block keeps.
 #[derive(Default)]
 pub struct Hidden {
-    stats: Vec<f32>,
-    hidden: Vec<f32>,
+    stats: Buffer,
+    hidden: Buffer,
 }
 
 /// Buffers that live for one block only.
 #[derive(Default)]
 pub struct BlockScratch {
-    h: Vec<f32>,
-    dh: Vec<f32>,
+    h: Buffer,
+    dh: Buffer,
     pub mlp: MlpScratch,
     attention: AttentionScratch,
-    pub gemm: Scratch,
+    pub gemm: Buffer,
 }
 
 impl Block {
@@ -88,11 +89,11 @@ impl Block {
         sin: &[f32],
         x: &[f32],
         p: &mut Projected,
-        h: &mut Vec<f32>,
+        h: &mut Buffer,
         save: bool,
     ) {
         let ld = self.qkv.n_out;
-        grow(&mut p.qkv, rows * ld);
+        p.qkv.reserve(rows * ld);
         self.norm1.forward(w, x, rows, &mut p.stats, h);
         self.qkv.forward(w, h, rows, &mut p.qkv);
         let qkv = &mut p.qkv[..rows * ld];
@@ -137,18 +138,32 @@ impl Block {
             keep(&mut a.x_in, &x[..n * d]);
         }
         self.project(w, n, rows.cos, rows.sin, x, &mut a.attention, &mut s.h, save);
-        grow(&mut a.att, n * self.out.n_in);
+        a.att.reserve(n * self.out.n_in);
         if save {
-            grow(&mut a.stats, self.heads.heads * n * 2);
+            a.stats.reserve(self.heads.heads * n * 2);
         }
         let stats = save.then_some(&mut a.stats[..]);
-        attend_packs(&self.geometry(), rows.packs, n, &a.attention.qkv, &mut a.att, stats, &mut s.attention);
+        attend_packs(&self.geometry(), rows.packs, n, &a.attention.qkv, &mut a.att, stats, false, &mut s.attention);
         let x_mid = &mut a.x_mid;
         self.finish(w, n, &a.att, x, &mut a.mlp, s, |x| {
             if save {
                 keep(x_mid, x);
             }
         });
+    }
+
+    /// [`Block::forward`] for the last block of a prefill: keys and values of all rows, but of `x` only the last row of each prefix changes.
+    pub fn forward_ends(&self, w: &Weights, rows: Rows, x: &mut [f32], a: &mut Activations, s: &mut BlockScratch) {
+        let (n, d, wide) = (rows.n, self.norm1.width(), self.out.n_in);
+        self.project(w, n, rows.cos, rows.sin, x, &mut a.attention, &mut s.h, false);
+        let att = a.att.room(n * wide);
+        attend_packs(&self.geometry(), rows.packs, n, &a.attention.qkv, att, None, true, &mut s.attention);
+        let ends: Vec<usize> = rows.packs.iter().filter_map(|p| p.prefix).map(|run| run.start + run.len - 1).collect();
+        let (mut own_att, mut own_x) = (vec![0.0; ends.len() * wide], vec![0.0; ends.len() * d]);
+        take_rows(att, &ends, wide, &mut own_att);
+        take_rows(x, &ends, d, &mut own_x);
+        self.finish(w, ends.len(), &own_att, &mut own_x, &mut a.mlp, s, |_| {});
+        put_rows(&own_x, &ends, d, x);
     }
 
     /// dx ← gradient of the block's input; gradients of trained tensors are added.
@@ -162,7 +177,7 @@ impl Block {
         s: &mut BlockScratch,
     ) {
         let n = rows.n;
-        grow(&mut s.dh, n * self.norm2.width());
+        s.dh.reserve(n * self.norm2.width());
         self.norm2.again(w, &a.x_mid, n, &a.mlp.stats, &mut s.h);
         self.mlp.backward(w, &s.h, &a.mlp.hidden, dx, n, &mut s.dh, grads, &mut s.mlp, &mut s.gemm);
         self.norm2.backward(w, &a.x_mid, n, &a.mlp.stats, &s.dh, dx, grads);
@@ -181,10 +196,10 @@ impl Block {
         let (n, ld) = (rows.n, self.qkv.n_out);
         let Heads { heads, kv_heads, hd } = self.heads;
         let MlpScratch { d_act: d_att, d_wide: d_qkv, .. } = &mut s.mlp;
-        grow(d_att, n * self.out.n_in);
-        grow(d_qkv, n * ld);
+        d_att.reserve(n * self.out.n_in);
+        d_qkv.reserve(n * ld);
         self.out.backward_weights(w, &a.att, dx, n, grads, &mut s.gemm);
-        self.out.backward_input(w, dx, n, d_att, &mut s.gemm);
+        self.out.backward_input(w, dx, n, d_att);
         let d_qkv = &mut d_qkv[..n * ld];
         d_qkv.fill(0.0);
         let qkv = &a.attention.qkv;
@@ -195,13 +210,13 @@ impl Block {
         }
         self.norm1.again(w, &a.x_in, n, &a.attention.stats, &mut s.h);
         self.qkv.backward_weights(w, &s.h, d_qkv, n, grads, &mut s.gemm);
-        self.qkv.backward_input(w, d_qkv, n, &mut s.dh, &mut s.gemm);
+        self.qkv.backward_input(w, d_qkv, n, &mut s.dh);
         self.norm1.backward(w, &a.x_in, n, &a.attention.stats, &s.dh, dx, grads);
     }
 }
 
 /// Copies a slice into a reused buffer.
-pub fn keep(to: &mut Vec<f32>, from: &[f32]) {
-    grow(to, from.len());
+pub fn keep(to: &mut Buffer, from: &[f32]) {
+    to.reserve(from.len());
     to[..from.len()].copy_from_slice(from);
 }

@@ -3,12 +3,12 @@
 
 use crate::cpu::block::{BlockScratch, Rows};
 use crate::cpu::head::{HeadBuffers, Policy};
-use crate::cpu::merger::{add_rows, take_rows};
+use crate::cpu::merger::{add_rows, put_rows, take_rows};
 use crate::cpu::tape::{Keep, Tape};
 use crate::cpu::vision::VisionBuffers;
 use crate::cpu::weights::{Grads, Weights};
 use crate::error::EngineError;
-use crate::kernels::gemm::grow;
+use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
 use crate::plan::Plan;
 use crate::plan::batch::TokenBatch;
@@ -26,8 +26,8 @@ pub struct Workspace {
     pub scratch: BlockScratch,
     pub head: HeadBuffers,
     /// Residual stream \[rows, hidden\]; after the forward pass, the last block's output.
-    pub x: Vec<f32>,
-    dx: Vec<f32>,
+    pub x: Buffer,
+    dx: Buffer,
 }
 
 /// How far down a gradient goes, and what is kept for it on the way up.
@@ -38,11 +38,15 @@ pub struct Reach {
     vision: bool,
     /// What is kept of the blocks that it enters.
     keep: Keep,
+    /// Whether of the last block's output only the last row of each prompt is read.
+    ends_only: bool,
 }
 
 impl Reach {
     /// Forward only.
-    pub const NONE: Self = Self { from: usize::MAX, vision: false, keep: Keep::Nothing };
+    pub const NONE: Self = Self { from: usize::MAX, vision: false, keep: Keep::Nothing, ends_only: false };
+    /// Forward only, for keys, values and the first token of a response.
+    pub const PREFILL: Self = Self { ends_only: true, ..Self::NONE };
 
     fn block(&self, i: usize) -> Keep {
         if i >= self.from { self.keep } else { Keep::Nothing }
@@ -65,7 +69,7 @@ impl Plan {
         let below = vision || grads.wants(&self.embed);
         let lowest = self.blocks.iter().position(|b| b.trained(grads)).unwrap_or(self.blocks.len());
         let keep = if checkpointing { Keep::Input } else { Keep::All };
-        Reach { from: if below { 0 } else { lowest }, vision, keep }
+        Reach { from: if below { 0 } else { lowest }, vision, keep, ends_only: false }
     }
 
     /// Runs the batch up to the last block, keeping what `reach` says. `after_block` sees (layer, q|k|v rows).
@@ -83,7 +87,12 @@ impl Plan {
         let rows = Rows { n, packs: &batch.packs, cos: &batch.cos, sin: &batch.sin };
         for (i, block) in self.blocks.iter().enumerate() {
             let x = &mut ws.x[..n * d];
-            after_block(i, ws.tape.forward(i, block, w, rows, x, reach.block(i), &mut ws.scratch));
+            let qkv = if reach.ends_only && i + 1 == self.blocks.len() {
+                ws.tape.forward_ends(block, w, rows, x, &mut ws.scratch)
+            } else {
+                ws.tape.forward(i, block, w, rows, x, reach.block(i), &mut ws.scratch)
+            };
+            after_block(i, qkv);
             if let (Some(_), Some(deep)) = (&vision, ws.vision.deep.get(i)) {
                 add_rows(&deep.out, &batch.image_rows, d, x);
             }
@@ -99,14 +108,12 @@ impl Plan {
         keep: Keep,
     ) -> Result<Option<VisionRows>, EngineError> {
         let d = self.hidden();
-        grow(&mut ws.x, batch.len() * d);
+        ws.x.reserve(batch.len() * d);
         self.embed_tokens(w, &batch.ids, &mut ws.x);
         let (Some(v), false) = (&self.vision, batch.images.is_empty()) else { return Ok(None) };
         let rows = VisionRows::new(&v.config, &batch.images)?;
         v.forward(w, &rows, &batch.images, &mut ws.vision, keep, &mut ws.scratch, &mut |_, _| {});
-        for (token, &row) in ws.vision.main.out.chunks_exact(d).zip(&batch.image_rows) {
-            ws.x[row * d..(row + 1) * d].copy_from_slice(token);
-        }
+        put_rows(&ws.vision.main.out, &batch.image_rows, d, &mut ws.x);
         Ok(Some(rows))
     }
 
@@ -149,10 +156,10 @@ impl Plan {
         self.head_scores(w, batch, &ws.x, policy, scores, &mut ws.head)?;
         let gradient = scores.iter().enumerate().map(|(i, s)| objective(i, s)).collect::<Result<Vec<_>, _>>()?;
         let (n, d) = (batch.len(), self.hidden());
-        grow(&mut ws.dx, n * d);
+        ws.dx.reserve(n * d);
         let dx = &mut ws.dx[..n * d];
         dx.fill(0.0);
-        self.head_backward(w, batch, policy, &gradient, dx, grads, &mut ws.head, &mut ws.scratch.gemm)?;
+        self.head_backward(w, batch, policy, &gradient, dx, grads, &mut ws.head, &mut ws.scratch.gemm);
         let rows = Rows { n, packs: &batch.packs, cos: &batch.cos, sin: &batch.sin };
         for (i, block) in self.blocks.iter().enumerate().skip(reach.from).rev() {
             if let (true, Some(deep)) = (reach.vision, ws.vision.deep.get_mut(i)) {

@@ -13,14 +13,14 @@ use crate::plan::batch::TokenBatch;
 use crate::plan::rope_table::RopeTable;
 use crate::response::Row;
 use crate::sampling::DrawScratch;
-use crate::schedule::prompts_within;
+use crate::schedule::{Shards, prompts_within};
 use crate::types::{GenRequest, Sample};
 use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
 use quorum_core::types::Span;
 use std::sync::{Arc, Mutex};
 
-/// Tokens that several threads decode before they meet and share the rows anew.
+/// Tokens that each of several shards decodes before the rows are shared anew.
 const BURST: usize = 8;
 
 /// The responses to one prompt, in the making. Dropping it gives them up.
@@ -70,14 +70,14 @@ pub struct Decoder<'a> {
     engine: &'a Engine,
     slab: &'a [f32],
     panels: Arc<Panels>,
-    /// One a thread.
+    /// One a shard.
     steps: Vec<Step>,
 }
 
 impl<'a> Decoder<'a> {
     pub(crate) fn new(engine: &'a Engine, slab: &'a [f32]) -> Result<Self, EngineError> {
         let panels = engine.pool.panels(&engine.plan, slab, engine.threads)?;
-        Ok(Self { engine, slab, panels, steps: (0..engine.threads).map(|_| Step::default()).collect() })
+        Ok(Self { engine, slab, panels, steps: Vec::new() })
     }
 
     /// Reads prompts and draws the first token of each response: a rollout a request, in order.
@@ -119,7 +119,7 @@ impl<'a> Decoder<'a> {
         }
         let runs: Vec<_> = batch.packs.iter().filter_map(|p| p.prefix).collect();
         let mut kv: Vec<PrefixKv> = runs.iter().map(|_| PrefixKv::default()).collect();
-        plan.forward(&weights, &batch, ws, Reach::NONE, &mut |layer, qkv| {
+        plan.forward(&weights, &batch, ws, Reach::PREFILL, &mut |layer, qkv| {
             let block = &plan.blocks[layer];
             for (kv, run) in kv.iter_mut().zip(&runs) {
                 kv.push(block.heads, run.len, &qkv[run.start * block.qkv.n_out..], block.qkv.n_out);
@@ -128,12 +128,10 @@ impl<'a> Decoder<'a> {
         let (d, mut scratch) = (plan.hidden(), DrawScratch::default());
         let mut rollouts = Vec::with_capacity(requests.len());
         let mut kv = kv.into_iter();
-        // The head's matrix is read once for all prompts with one policy.
-        for alike in policies.chunk_by(|a, b| a == b).flat_map(|alike| alike.chunks(plan.chunk())) {
-            let runs = &runs[rollouts.len()..][..alike.len()];
+        for (policies, runs) in policies.chunks(plan.chunk()).zip(runs.chunks(plan.chunk())) {
             let last: Vec<f32> = runs.iter().flat_map(|r| &ws.x[(r.start + r.len - 1) * d..][..d]).copied().collect();
-            plan.policy_rows(&weights, &last, alike.len(), &alike[0], &mut ws.head)?;
-            for (k, (policy, kv)) in alike.iter().cloned().zip(kv.by_ref()).enumerate() {
+            plan.sampling_rows(&weights, &last, runs.len(), &mut ws.head);
+            for (k, (policy, kv)) in policies.iter().cloned().zip(kv.by_ref()).enumerate() {
                 let group = rollouts.len();
                 let request = &requests[group];
                 let (sampling, stop) = (request.sampling, request.policy.stop.clone());
@@ -141,9 +139,10 @@ impl<'a> Decoder<'a> {
                 let prefix = Prefix { kv, next_position, rope: rope.clone(), sampling, policy, stop };
                 // The last token is drawn and not read.
                 let limit = (sampling.max_new_tokens as usize).saturating_sub(1);
+                let first = ws.head.read(k, plan.head.n_out, &prefix.policy)?;
                 let begin = |key| {
                     let mut row = Row::new(group, key);
-                    prefix.draw(plan, &mut row, k, &ws.head, &mut scratch);
+                    prefix.draw(&mut row, first, &mut scratch);
                     (row, plan.blocks.first().map(|block| OwnKv::new(block.heads, plan.blocks.len(), limit)))
                 };
                 let rows = request.samples.iter().map(begin).collect();
@@ -154,7 +153,7 @@ impl<'a> Decoder<'a> {
         Ok(rollouts)
     }
 
-    /// Decodes all living rows of these rollouts, which a decoder of this engine began, in one batch: one token, on several threads up to eight.
+    /// Decodes all living rows of these rollouts, which a decoder of this engine began, in one batch: one token, or up to eight where the rows are many.
     /// `cancel` is asked once a token.
     ///
     /// # Errors
@@ -167,8 +166,11 @@ impl<'a> Decoder<'a> {
         let (Engine { plan, pool, threads, .. }, weights) = (self.engine, self.panels.weights(self.slab));
         let mut rollouts: Vec<&mut Rollout> = rollouts.into_iter().collect();
         let mut rows = rollouts.iter_mut().flat_map(|r| r.living()).collect::<Vec<_>>().into_iter();
-        let share = rows.len().div_ceil(*threads).max(1);
-        let steps = self.steps.iter_mut().take(rows.len().div_ceil(share));
+        let Shards { rows: share, inner } =
+            Shards::of(rows.len(), *threads, plan.hidden(), plan.sizes.panels + plan.sizes.frozen_panels);
+        let count = rows.len().div_ceil(share);
+        self.steps.resize_with(count.max(self.steps.len()), Step::default);
+        let steps = self.steps.iter_mut().take(count);
         let shards: Vec<_> = steps.map(|step| Mutex::new((step, Vec::from_iter(rows.by_ref().take(share))))).collect();
         drop(rows);
         let burst = if shards.len() > 1 { BURST } else { 1 };
@@ -179,7 +181,7 @@ impl<'a> Decoder<'a> {
                     if cancel() {
                         return Err(EngineError::Cancelled);
                     }
-                    step.run(plan, &weights, rows, &mut ws.head)?;
+                    with_threads(inner, || step.run(plan, &weights, rows, &mut ws.head))?;
                     rows.retain(|living| living.row.finish.is_none());
                     if rows.is_empty() {
                         break;

@@ -3,12 +3,13 @@
 
 use crate::cpu::weights::{Grads, Weights};
 use crate::error::EngineError;
-use crate::kernels::gemm::{Scratch, grow};
-use crate::kernels::softmax::{PolicyRow, finite_sum, policy_row, scale};
+use crate::kernels::buffer::Buffer;
+use crate::kernels::softmax::{PolicyRow, finite_sum, policy_row, scaled_exp, temper};
 use crate::plan::Plan;
 use crate::plan::batch::{Target, TokenBatch};
 use crate::types::{PackScores, PolicyDist};
 use quorum_core::footprint::LOGITS;
+use std::ops::Range;
 
 /// A [`PolicyDist`] checked against a vocabulary.
 #[derive(Debug, Clone, PartialEq)]
@@ -46,16 +47,43 @@ impl Policy {
 /// Buffers of the head.
 #[derive(Default)]
 pub struct HeadBuffers {
-    x: Vec<f32>,
-    stats: Vec<f32>,
-    normed: Vec<f32>,
-    /// Logits / temperature of the current chunk.
-    pub z: Vec<f32>,
-    /// exp(z − max) of the current chunk.
-    pub p: Vec<f32>,
-    pub rows: Vec<PolicyRow>,
-    d_normed: Vec<f32>,
-    dx: Vec<f32>,
+    x: Buffer,
+    stats: Buffer,
+    normed: Buffer,
+    /// Logits of the current chunk; divided by the temperature in the rows that were read.
+    z: Buffer,
+    /// exp(z − max) of the row that was read last.
+    p: Buffer,
+    /// Normalisers of all rows that were scored.
+    rows: Vec<PolicyRow>,
+    d_normed: Buffer,
+    dx: Buffer,
+}
+
+impl HeadBuffers {
+    /// The policy of row `i` of the chunk, whose rows have `vocab` logits. Each row can be read once.
+    pub fn read(&mut self, i: usize, vocab: usize, policy: &Policy) -> Result<Distribution<'_>, EngineError> {
+        let (z, p) = (&mut self.z[i * vocab..][..vocab], self.p.room(vocab));
+        let row = policy_row(z, p, policy.inverse_temperature, &policy.forbidden);
+        Ok(Distribution { z, p, row: row.ok_or_else(|| EngineError::NotFinite("the logits".into()))? })
+    }
+}
+
+/// The policy at one position.
+#[derive(Clone, Copy)]
+pub struct Distribution<'a> {
+    /// Logits / temperature, −∞ where forbidden.
+    pub z: &'a [f32],
+    /// exp(z − max).
+    pub p: &'a [f32],
+    pub row: PolicyRow,
+}
+
+impl Distribution<'_> {
+    /// log p of a token, nats.
+    pub fn log_prob(&self, token: usize) -> f32 {
+        self.z[token] - self.row.max - self.row.ln_sum
+    }
 }
 
 impl Plan {
@@ -67,45 +95,29 @@ impl Plan {
     /// Copies rows of `x` and norms them.
     fn head_norm(&self, w: &Weights, x: &[f32], rows: impl ExactSizeIterator<Item = usize>, b: &mut HeadBuffers) {
         let (d, n) = (self.head.n_in, rows.len());
-        grow(&mut b.x, n * d);
+        b.x.reserve(n * d);
         for (i, row) in rows.enumerate() {
             b.x[i * d..(i + 1) * d].copy_from_slice(&x[row * d..(row + 1) * d]);
         }
         self.norm.forward(w, &b.x, n, &mut b.stats, &mut b.normed);
     }
 
-    /// Policy rows of normed rows `from..to`, into `b.z`, `b.p` and `b.rows`.
-    fn head_chunk(
-        &self,
-        w: &Weights,
-        policy: &Policy,
-        from: usize,
-        to: usize,
-        b: &mut HeadBuffers,
-    ) -> Result<(), EngineError> {
-        let (v, d, n) = (self.head.n_out, self.head.n_in, to - from);
-        grow(&mut b.z, n * v);
-        grow(&mut b.p, n * v);
-        self.head.forward(w, &b.normed[from * d..to * d], n, &mut b.z);
-        b.rows.clear();
-        for (z, p) in b.z.chunks_exact_mut(v).zip(b.p.chunks_exact_mut(v)).take(n) {
-            let row = policy_row(z, p, policy.inverse_temperature, &policy.forbidden);
-            b.rows.push(row.ok_or_else(|| EngineError::NotFinite("the logits".into()))?);
-        }
-        Ok(())
+    /// Logits of some of the normed rows, into `b.z`.
+    fn head_chunk(&self, w: &Weights, rows: Range<usize>, b: &mut HeadBuffers) {
+        let (v, d) = (self.head.n_out, self.head.n_in);
+        self.head.forward(w, &b.normed[rows.start * d..rows.end * d], rows.len(), b.z.room(rows.len() * v));
     }
 
-    /// Policy of `n` rows of `x` (at most one chunk), for sampling: `b.z`, `b.p`, `b.rows`.
-    pub fn policy_rows(
-        &self,
-        w: &Weights,
-        x: &[f32],
-        n: usize,
-        policy: &Policy,
-        b: &mut HeadBuffers,
-    ) -> Result<(), EngineError> {
+    /// `n` rows in chunks of about one size: each reads the whole matrix, however few its rows.
+    fn chunks(&self, n: usize) -> impl Iterator<Item = Range<usize>> {
+        let size = n.div_ceil(n.div_ceil(self.chunk()).max(1)).max(1);
+        (0..n).step_by(size).map(move |from| from..n.min(from + size))
+    }
+
+    /// Logits of `n` rows of `x` (at most one chunk), for sampling by [`HeadBuffers::read`].
+    pub fn sampling_rows(&self, w: &Weights, x: &[f32], n: usize, b: &mut HeadBuffers) {
         self.head_norm(w, x, 0..n, b);
-        self.head_chunk(w, policy, 0, n, b)
+        self.head_chunk(w, 0..n, b);
     }
 
     /// Plain logits of all `n` rows \[n, vocab\]; for inspection of short inputs.
@@ -128,19 +140,20 @@ impl Plan {
     ) -> Result<(), EngineError> {
         self.head_norm(w, x, batch.head_rows.iter().map(|h| h.row), b);
         let (n, v) = (batch.head_rows.len(), self.head.n_out);
-        for from in (0..n).step_by(self.chunk()) {
-            let to = n.min(from + self.chunk());
-            self.head_chunk(w, policy, from, to, b)?;
-            for (i, head) in batch.head_rows[from..to].iter().enumerate() {
-                let row = b.rows[i];
-                let allowed = (v - policy.forbidden.len()) as f32;
-                let mean = finite_sum(&b.z[i * v..(i + 1) * v]) / allowed;
+        let allowed = (v - policy.forbidden.len()) as f32;
+        b.rows.clear();
+        for rows in self.chunks(n) {
+            self.head_chunk(w, rows.clone(), b);
+            for (i, head) in batch.head_rows[rows].iter().enumerate() {
+                let all @ Distribution { row, .. } = b.read(i, v, policy)?;
+                let mean = finite_sum(all.z) / allowed;
                 for t in &batch.targets[head.targets.clone()] {
                     let s = &mut scores[t.pack];
-                    s.logprobs[t.completion][t.at] = log_prob(b.z[i * v + t.token as usize], &row);
+                    s.logprobs[t.completion][t.at] = all.log_prob(t.token as usize);
                     s.entropy[t.completion][t.at] = row.entropy;
                     s.certainty[t.completion][t.at] = row.max + row.ln_sum - mean - allowed.ln();
                 }
+                b.rows.push(row);
             }
         }
         Ok(())
@@ -157,41 +170,37 @@ impl Plan {
         dx: &mut [f32],
         grads: &mut Grads,
         b: &mut HeadBuffers,
-        s: &mut Scratch,
-    ) -> Result<(), EngineError> {
+        s: &mut Buffer,
+    ) {
         let (n, v, d) = (batch.head_rows.len(), self.head.n_out, self.head.n_in);
-        grow(&mut b.d_normed, n * d);
-        for from in (0..n).step_by(self.chunk()) {
-            let to = n.min(from + self.chunk());
-            // A single chunk still holds its probabilities from the scoring pass.
-            if n > self.chunk() {
-                self.head_chunk(w, policy, from, to, b)?;
+        b.d_normed.reserve(n * d);
+        for rows in self.chunks(n) {
+            // A single chunk still holds its logits from the scoring pass.
+            let again = rows.len() < n;
+            if again {
+                self.head_chunk(w, rows.clone(), b);
             }
-            for (i, head) in batch.head_rows[from..to].iter().enumerate() {
-                let targets = &batch.targets[head.targets.clone()];
-                let p = &mut b.p[i * v..(i + 1) * v];
+            for (at, z) in rows.clone().zip(b.z.chunks_exact_mut(v)) {
+                if again {
+                    temper(z, policy.inverse_temperature, &policy.forbidden);
+                }
+                let targets = &batch.targets[batch.head_rows[at].targets.clone()];
                 let of = |t: &Target| gradient[t.pack][t.completion][t.at];
                 let total: f32 = targets.iter().map(of).sum();
-                scale(p, -total * policy.inverse_temperature / b.rows[i].sum);
+                scaled_exp(z, b.rows[at].max, -total * policy.inverse_temperature / b.rows[at].sum);
                 for t in targets {
-                    p[t.token as usize] += of(t) * policy.inverse_temperature;
+                    z[t.token as usize] += of(t) * policy.inverse_temperature;
                 }
             }
-            let (dz, rows) = (&b.p[..(to - from) * v], to - from);
-            self.head.backward_weights(w, &b.normed[from * d..to * d], dz, rows, grads, s);
-            self.head.backward_input(w, dz, rows, &mut b.d_normed[from * d..to * d], s);
+            let (dz, states) = (&b.z[..rows.len() * v], rows.start * d..rows.end * d);
+            self.head.backward_weights(w, &b.normed[states.clone()], dz, rows.len(), grads, s);
+            self.head.backward_input(w, dz, rows.len(), &mut b.d_normed[states]);
         }
-        grow(&mut b.dx, n * d);
+        b.dx.reserve(n * d);
         b.dx[..n * d].fill(0.0);
         self.norm.backward(w, &b.x, n, &b.stats, &b.d_normed, &mut b.dx, grads);
         for (head, from) in batch.head_rows.iter().zip(b.dx.chunks_exact(d)) {
             dx[head.row * d..(head.row + 1) * d].copy_from_slice(from);
         }
-        Ok(())
     }
-}
-
-/// log p of a token from its scaled logit.
-pub fn log_prob(z: f32, row: &PolicyRow) -> f32 {
-    z - row.max - row.ln_sum
 }

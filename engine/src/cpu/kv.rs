@@ -1,8 +1,9 @@
 //! Keys and values of decoding: one prefix a group, shared by its rows, and each row's own continuation.
 
 use crate::kernels::attention::{Heads, Segment};
-use crate::kernels::gemm::{NR, Panels, pack_rows, pack_transposed, padded};
-use crate::kernels::numbers::Values;
+use crate::kernels::buffer::Buffer;
+use crate::kernels::gemm::{NR, Panels, padded};
+use crate::kernels::panels::{pack_rows, pack_transposed};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Tokens of responses stored, and room for them, in all batches that this process is decoding.
@@ -46,7 +47,7 @@ impl Drop for KvCount {
 #[derive(Default)]
 pub struct PrefixKv {
     pub len: usize,
-    layers: Vec<Vec<f32>>,
+    layers: Vec<Buffer>,
 }
 
 fn prefix_sizes(h: Heads, len: usize) -> (usize, usize) {
@@ -58,7 +59,7 @@ impl PrefixKv {
     pub fn push(&mut self, h: Heads, len: usize, qkv: &[f32], ld: usize) {
         let (ks, vs) = prefix_sizes(h, len);
         self.len = len;
-        let mut layer = vec![0.0; (ks + vs) * h.kv_heads];
+        let mut layer = Buffer::zeros((ks + vs) * h.kv_heads);
         for (g, out) in layer.chunks_exact_mut(ks + vs).enumerate() {
             let (k, v) = out.split_at_mut(ks);
             pack_transposed(h.hd, len, &qkv[(h.heads + g) * h.hd..], ld, k);
@@ -68,6 +69,7 @@ impl PrefixKv {
     }
 
     /// The segment of one layer and kv head.
+    #[inline]
     pub fn segment(&self, h: Heads, layer: usize, g: usize) -> Segment<'_> {
         let (ks, vs) = prefix_sizes(h, self.len);
         let (k, v) = self.layers[layer][g * (ks + vs)..(g + 1) * (ks + vs)].split_at(ks);
@@ -87,14 +89,14 @@ pub struct OwnKv {
     capacity: usize,
     limit: usize,
     /// Keys, then values, of each kv head of each layer.
-    store: Vec<f32>,
+    store: Buffer,
     count: KvCount,
 }
 
 impl OwnKv {
     /// For up to `limit` tokens. Nothing is allocated yet.
     pub fn new(heads: Heads, layers: usize, limit: usize) -> Self {
-        Self { heads, layers, len: 0, capacity: 0, limit, store: Vec::new(), count: KvCount::new(limit) }
+        Self { heads, layers, len: 0, capacity: 0, limit, store: Buffer::default(), count: KvCount::new(limit) }
     }
 
     /// Makes room for one more token, which [`Self::set`] stores layer by layer; returns its number.
@@ -110,7 +112,8 @@ impl OwnKv {
     fn grow(&mut self, capacity: usize) {
         let (hd, before) = (self.heads.hd, std::mem::replace(&mut self.capacity, capacity));
         let token = hd + padded(hd);
-        let old = std::mem::replace(&mut self.store, vec![0.0; self.layers * self.heads.kv_heads * capacity * token]);
+        let old =
+            std::mem::replace(&mut self.store, Buffer::zeros(self.layers * self.heads.kv_heads * capacity * token));
         if before == 0 {
             return;
         }
@@ -141,16 +144,22 @@ impl OwnKv {
             for (line, &x) in panel.chunks_exact_mut(NR).zip(key) {
                 line[t % NR] = x;
             }
-            for (p, part) in value.chunks(NR).enumerate() {
-                self.store[v_at + (p * self.capacity + t) * NR..][..part.len()].copy_from_slice(part);
+            let (whole, rest) = value.as_chunks::<NR>();
+            let line = |p: usize| v_at + (p * self.capacity + t) * NR;
+            for (p, part) in whole.iter().enumerate() {
+                self.store[line(p)..][..NR].copy_from_slice(part);
+            }
+            if !rest.is_empty() {
+                self.store[line(whole.len())..][..rest.len()].copy_from_slice(rest);
             }
         }
     }
 
     /// All tokens of one layer and kv head.
+    #[inline]
     pub fn segment(&self, layer: usize, g: usize) -> Segment<'_> {
         let (k, v, end) = self.place(layer, g);
-        let values = Panels { data: Values::F32(&self.store[v..end]), stride: self.capacity * NR };
+        let values = Panels::new(&self.store[v..end], self.capacity);
         Segment { k: Panels::new(&self.store[k..v], self.heads.hd), v: values, len: self.len, first: None }
     }
 }

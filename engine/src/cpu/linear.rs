@@ -1,16 +1,14 @@
 //! A linear layer on slabs: forward, gradient of its input, gradient of its weights; low-rank adapters on ranges of its rows.
-//! Weights are packed into panels once a version; what the backward products need is made from them block by block.
+//! Weights are packed into panels once a version; the backward product reads the same ones.
 
 use crate::cpu::weights::{Grads, Weights};
-use crate::kernels::gemm::{
-    Init, Left, MR, NR, Panels, Scratch, accumulate_transposed, gemm, pack_rows, pack_transposed, padded, turn_panels,
-};
+use crate::kernels::buffer::Buffer;
+use crate::kernels::gemm::{Init, Left, Panels, accumulate_transposed, gemm};
 use crate::kernels::norm::add_columns;
 use crate::kernels::numbers::{Element, Values};
+use crate::kernels::panels::pack_transposed;
 use crate::kernels::softmax::scale;
-use crate::kernels::threads::share_rows;
 use crate::plan::{Adapter, Linear, Matrix};
-use quorum_core::footprint::BACKWARD;
 use quorum_model::Part;
 
 impl Matrix {
@@ -32,40 +30,10 @@ impl Matrix {
         gemm(rows, self.n_out, self.n_in, Left::rows(x, self.n_in), panels, y, ld, init);
     }
 
-    /// dx = init + dy·W, dy's rows `ld` apart. The sum over rows of W runs in ascending order, whatever the block.
-    fn back(&self, w: &Weights, dy: &[f32], ld: usize, rows: usize, dx: &mut [f32], keep: bool, s: &mut Scratch) {
-        if rows == 0 {
-            return;
-        }
-        let (no, ni) = (self.n_out, self.n_in);
-        let block = (BACKWARD / padded(ni) / NR * NR).max(NR);
-        let own = std::sync::Mutex::new(Some(s));
-        share_rows(rows, MR, rows * no * ni, dx, ni, |part, dx| {
-            let mut fresh = Scratch::default();
-            let mine = own.lock().ok().and_then(|mut s| s.take());
-            let s = mine.unwrap_or(&mut fresh);
-            for from in (0..no).step_by(block) {
-                let n = block.min(no - from);
-                let panels = s.panels(padded(ni) * n);
-                self.rows_as_panels(w, from, n, panels);
-                let init = if from > 0 || keep { Init::Keep } else { Init::Zero };
-                let left = Left::rows(&dy[part.start * ld + from..], ld);
-                gemm(part.len(), ni, n, left, Panels::new(panels, n), dx, ni, init);
-            }
-        });
-    }
-
-    /// Rows `from..from + n` of W as panels.
-    fn rows_as_panels(&self, w: &Weights, from: usize, n: usize, out: &mut [f32]) {
-        let ni = self.n_in;
-        match self.panels(w) {
-            Values::F32(_) if self.param.trained() => {
-                let start = self.param.range.start + from * ni;
-                pack_rows(n, ni, &w.slab[start..start + n * ni], ni, out);
-            }
-            Values::F32(v) => turn_panels(ni, v, from, n, out),
-            Values::Bf16(v) => turn_panels(ni, v, from, n, out),
-        }
+    /// dx = init + dy·W, dy's rows `ld` apart.
+    fn back(&self, w: &Weights, dy: &[f32], ld: usize, rows: usize, dx: &mut [f32], init: Init) {
+        let panels = Panels::of(self.panels(w), self.n_in).transposed();
+        gemm(rows, self.n_in, self.n_out, Left::rows(dy, ld), panels, dx, self.n_in, init);
     }
 }
 
@@ -80,10 +48,10 @@ impl Adapter {
     }
 
     /// scale · dy·B \[rows, rank\], dy's rows `ld` apart.
-    fn returned(&self, w: &Weights, dy: &[f32], ld: usize, rows: usize, s: &mut Scratch) -> Vec<f32> {
+    fn returned(&self, w: &Weights, dy: &[f32], ld: usize, rows: usize) -> Vec<f32> {
         let rank = self.down.n_out;
         let mut t = vec![0.0; rows * rank];
-        self.up.back(w, &dy[self.first..], ld, rows, &mut t, false, s);
+        self.up.back(w, &dy[self.first..], ld, rows, &mut t, Init::Zero);
         scale(&mut t, self.scale);
         t
     }
@@ -123,24 +91,16 @@ impl Linear {
     }
 
     /// dx = dy·W, adapters included.
-    pub fn backward_input(&self, w: &Weights, dy: &[f32], rows: usize, dx: &mut [f32], s: &mut Scratch) {
-        self.weight.back(w, dy, self.n_out, rows, dx, false, s);
+    pub fn backward_input(&self, w: &Weights, dy: &[f32], rows: usize, dx: &mut [f32]) {
+        self.weight.back(w, dy, self.n_out, rows, dx, Init::Zero);
         for a in self.adapters.iter().filter(|_| rows > 0) {
-            let t = a.returned(w, dy, self.n_out, rows, s);
-            a.down.back(w, &t, a.down.n_out, rows, dx, true, s);
+            let t = a.returned(w, dy, self.n_out, rows);
+            a.down.back(w, &t, a.down.n_out, rows, dx, Init::Keep);
         }
     }
 
     /// dW += dyᵀ·x, db += Σ dy and the adapters' gradients, into the gradient slab; nothing for what is frozen.
-    pub fn backward_weights(
-        &self,
-        w: &Weights,
-        x: &[f32],
-        dy: &[f32],
-        rows: usize,
-        grads: &mut Grads,
-        s: &mut Scratch,
-    ) {
+    pub fn backward_weights(&self, w: &Weights, x: &[f32], dy: &[f32], rows: usize, grads: &mut Grads, s: &mut Buffer) {
         let (no, ni) = (self.n_out, self.n_in);
         if let Some(dw) = grads.of(&self.weight.param) {
             accumulate_transposed(no, ni, rows, dy, no, x, ni, dw, ni, s);
@@ -151,7 +111,7 @@ impl Linear {
         for a in self.adapters.iter().filter(|_| rows > 0) {
             let rank = a.down.n_out;
             if let Some(da) = grads.of(&a.down.param) {
-                let t = a.returned(w, dy, no, rows, s);
+                let t = a.returned(w, dy, no, rows);
                 accumulate_transposed(rank, ni, rows, &t, rank, x, ni, da, ni, s);
             }
             if let Some(db) = grads.of(&a.up.param) {

@@ -3,21 +3,21 @@
 
 use crate::cpu::block::{BlockScratch, keep};
 use crate::cpu::weights::{Grads, Weights};
-use crate::kernels::gemm::grow;
+use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
 use crate::plan::Merger;
 
 /// Buffers of one merger, kept for the backward pass.
 #[derive(Default)]
 pub struct MergerBuffers {
-    x: Vec<f32>,
-    stats: Vec<f32>,
-    normed: Vec<f32>,
-    hidden: Vec<f32>,
-    merged: Vec<f32>,
+    x: Buffer,
+    stats: Buffer,
+    normed: Buffer,
+    hidden: Buffer,
+    merged: Buffer,
     /// Merged tokens in raster order \[units, out_hidden\]; on the way back, their gradient.
-    pub out: Vec<f32>,
-    d_normed: Vec<f32>,
+    pub out: Buffer,
+    d_normed: Buffer,
 }
 
 impl Merger {
@@ -39,12 +39,10 @@ impl Merger {
         keep(&mut b.x, &x[..n]);
         self.norm.forward(w, &b.x, rows, &mut b.stats, &mut b.normed);
         self.mlp.inner(w, &b.normed, units, &mut b.hidden, &mut s.mlp.act);
-        grow(&mut b.merged, units * o);
-        grow(&mut b.out, units * o);
+        b.merged.reserve(units * o);
+        b.out.reserve(units * o);
         self.mlp.down.forward(w, &s.mlp.act, units, &mut b.merged);
-        for (from, &to) in b.merged.chunks_exact(o).zip(raster) {
-            b.out[to * o..(to + 1) * o].copy_from_slice(from);
-        }
+        put_rows(&b.merged, raster, o, &mut b.out);
     }
 
     /// dx += gradient of the states, from that of the merged tokens in `b.out`; gradients of trained tensors are added.
@@ -62,7 +60,7 @@ impl Merger {
         for (to, &from) in b.merged.chunks_exact_mut(o).zip(raster) {
             to.copy_from_slice(&b.out[from * o..(from + 1) * o]);
         }
-        grow(&mut b.d_normed, n);
+        b.d_normed.reserve(n);
         self.norm.again(w, &b.x, rows, &b.stats, &mut b.normed);
         let (mlp, gemm) = (&mut s.mlp, &mut s.gemm);
         self.mlp.backward(w, &b.normed, &b.hidden, &b.merged, units, &mut b.d_normed, grads, mlp, gemm);
@@ -81,5 +79,12 @@ pub fn add_rows(tokens: &[f32], rows: &[usize], width: usize, x: &mut [f32]) {
 pub fn take_rows(x: &[f32], rows: &[usize], width: usize, tokens: &mut [f32]) {
     for (token, &row) in tokens.chunks_exact_mut(width).zip(rows) {
         token.copy_from_slice(&x[row * width..(row + 1) * width]);
+    }
+}
+
+/// x\[row\] ← token for each row.
+pub fn put_rows(tokens: &[f32], rows: &[usize], width: usize, x: &mut [f32]) {
+    for (token, &row) in tokens.chunks_exact(width).zip(rows) {
+        x[row * width..(row + 1) * width].copy_from_slice(token);
     }
 }

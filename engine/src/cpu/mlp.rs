@@ -5,7 +5,7 @@ use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::act::{
     gelu, gelu_backward, gelu_tanh, gelu_tanh_backward, sigmoid_gate, sigmoid_gate_backward, swiglu, swiglu_backward,
 };
-use crate::kernels::gemm::{Scratch, grow};
+use crate::kernels::buffer::Buffer;
 use crate::plan::{Act, Mlp};
 
 impl Act {
@@ -37,9 +37,9 @@ impl Act {
 /// Buffers of a backward pass.
 #[derive(Default)]
 pub struct MlpScratch {
-    pub act: Vec<f32>,
-    pub d_act: Vec<f32>,
-    pub d_wide: Vec<f32>,
+    pub act: Buffer,
+    pub d_act: Buffer,
+    pub d_wide: Buffer,
 }
 
 impl Mlp {
@@ -49,10 +49,10 @@ impl Mlp {
     }
 
     /// `hidden` ← up(x) and `act` ← its activation, for the caller to send through `down`. Both grow as needed.
-    pub fn inner(&self, w: &Weights, x: &[f32], rows: usize, hidden: &mut Vec<f32>, act: &mut Vec<f32>) {
+    pub fn inner(&self, w: &Weights, x: &[f32], rows: usize, hidden: &mut Buffer, act: &mut Buffer) {
         let (n, wide) = (rows * self.down.n_in, rows * self.up.n_out);
-        grow(hidden, wide);
-        grow(act, n);
+        hidden.reserve(wide);
+        act.reserve(n);
         self.up.forward(w, x, rows, hidden);
         self.act.forward(&hidden[..wide], self.down.n_in, &mut act[..n]);
     }
@@ -68,17 +68,17 @@ impl Mlp {
         dx: &mut [f32],
         grads: &mut Grads,
         s: &mut MlpScratch,
-        gemm: &mut Scratch,
+        gemm: &mut Buffer,
     ) {
         let (n, wide) = (rows * self.down.n_in, rows * self.up.n_out);
-        grow(&mut s.act, n);
-        grow(&mut s.d_act, n);
-        grow(&mut s.d_wide, wide);
-        self.down.backward_input(w, dy, rows, &mut s.d_act, gemm);
+        s.act.reserve(n);
+        s.d_act.reserve(n);
+        s.d_wide.reserve(wide);
+        self.down.backward_input(w, dy, rows, &mut s.d_act);
         let (act, d_wide) = (&mut s.act[..n], &mut s.d_wide[..wide]);
         self.act.backward(&hidden[..wide], self.down.n_in, &s.d_act[..n], act, d_wide);
         self.down.backward_weights(w, &s.act, dy, rows, grads, gemm);
         self.up.backward_weights(w, x, &s.d_wide, rows, grads, gemm);
-        self.up.backward_input(w, &s.d_wide, rows, dx, gemm);
+        self.up.backward_input(w, &s.d_wide, rows, dx);
     }
 }

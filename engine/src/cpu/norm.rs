@@ -1,7 +1,7 @@
 //! The norm of a residual stream as a layer of the model: RMSNorm or LayerNorm, forward, again, and backward.
 
 use crate::cpu::weights::{Grads, Weights};
-use crate::kernels::gemm::grow;
+use crate::kernels::buffer::Buffer;
 use crate::kernels::layer_norm::{layer_norm, layer_norm_again, layer_norm_backward_input, layer_norm_backward_weight};
 use crate::kernels::norm::{add_columns, rms_norm, rms_norm_again, rms_norm_backward};
 use crate::plan::Norm;
@@ -24,10 +24,10 @@ impl Norm {
     }
 
     /// out ← norm(x); `stats` keeps what [`Norm::again`] and [`Norm::backward`] need. Both buffers grow as needed.
-    pub fn forward(&self, w: &Weights, x: &[f32], rows: usize, stats: &mut Vec<f32>, out: &mut Vec<f32>) {
+    pub fn forward(&self, w: &Weights, x: &[f32], rows: usize, stats: &mut Buffer, out: &mut Buffer) {
         let (x, n) = (&x[..rows * self.width()], rows * self.stats());
-        grow(out, x.len());
-        grow(stats, n);
+        out.reserve(x.len());
+        stats.reserve(n);
         match self {
             Self::Rms { weight, eps } => rms_norm(x, w.vector(weight), *eps, &mut stats[..n], out),
             Self::Layer { weight, bias, eps } => {
@@ -37,9 +37,9 @@ impl Norm {
     }
 
     /// The result of [`Norm::forward`] once more, bit for bit.
-    pub fn again(&self, w: &Weights, x: &[f32], rows: usize, stats: &[f32], out: &mut Vec<f32>) {
+    pub fn again(&self, w: &Weights, x: &[f32], rows: usize, stats: &[f32], out: &mut Buffer) {
         let x = &x[..rows * self.width()];
-        grow(out, x.len());
+        out.reserve(x.len());
         match self {
             Self::Rms { weight, .. } => rms_norm_again(x, w.vector(weight), stats, out),
             Self::Layer { weight, bias, .. } => layer_norm_again(x, w.vector(weight), w.vector(bias), stats, out),

@@ -6,6 +6,7 @@ use crate::cpu::weights::Weights;
 use crate::error::EngineError;
 use crate::kernels::isa::simd;
 use crate::kernels::numbers::{Element, Numbers, through_bf16};
+use crate::kernels::threads::all;
 use crate::plan::rope_table::RopeTable;
 use crate::plan::{Matrix, Plan};
 use quorum_core::config::Precision;
@@ -138,19 +139,13 @@ fn fill<T: Element>(matrices: &[&Matrix], slab: &[f32], panels: &mut [T], thread
         jobs.push((*m, own));
         rest = others;
     }
-    let threads = if slab.len() < 1 << 22 { 1 } else { threads };
+    let threads = if slab.len() < 1 << 18 { 1 } else { threads };
     let jobs = Mutex::new(jobs.into_iter());
-    let work = || {
+    all(0..threads, &|_| {
         loop {
             let Some((m, out)) = lock(&jobs).next() else { return };
             m.pack(slab, out);
         }
-    };
-    std::thread::scope(|scope| {
-        for _ in 1..threads {
-            scope.spawn(work);
-        }
-        work();
     });
 }
 

@@ -2,7 +2,7 @@
 
 use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::attention::Heads;
-use crate::kernels::gemm::grow;
+use crate::kernels::buffer::Buffer;
 use crate::kernels::head_norm::{head_norm, head_norm_backward_input, head_norm_backward_weight};
 use crate::plan::{Param, QkNorm};
 
@@ -25,20 +25,20 @@ impl QkNorm {
         h: Heads,
         qkv: &mut [f32],
         rows: usize,
-        raw: Option<&mut Vec<f32>>,
-        stats: &mut Vec<f32>,
+        raw: Option<&mut Buffer>,
+        stats: &mut Buffer,
     ) {
         if rows == 0 {
             return;
         }
         let (ld, width) = (qkv.len() / rows, (h.heads + h.kv_heads) * h.hd);
         if let Some(raw) = raw {
-            grow(raw, rows * width);
+            raw.reserve(rows * width);
             for (to, from) in raw.chunks_exact_mut(width).zip(qkv.chunks_exact(ld)) {
                 to.copy_from_slice(&from[..width]);
             }
         }
-        grow(stats, rows * (h.heads + h.kv_heads));
+        stats.reserve(rows * (h.heads + h.kv_heads));
         let mut stats = &mut stats[..];
         for (weight, at, heads) in self.parts(h) {
             let (own, rest) = stats.split_at_mut(rows * heads);

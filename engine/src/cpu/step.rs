@@ -1,14 +1,14 @@
 //! One step of decoding: the next token of each of some rows, whatever their prompts and however far each has come.
 
 use crate::cpu::block::{BlockScratch, Hidden, Projected};
-use crate::cpu::head::{HeadBuffers, Policy, log_prob};
+use crate::cpu::head::{Distribution, HeadBuffers, Policy};
 use crate::cpu::kv::{OwnKv, PrefixKv};
 use crate::cpu::weights::Weights;
 use crate::error::EngineError;
 use crate::kernels::attention::attend_step;
-use crate::kernels::gemm::grow;
-use crate::plan::Plan;
+use crate::kernels::buffer::Buffer;
 use crate::plan::rope_table::RopeTable;
+use crate::plan::{Block, Plan};
 use crate::response::Row;
 use crate::sampling::{DrawRow, DrawScratch, draw};
 use quorum_core::types::Sampling;
@@ -27,13 +27,12 @@ pub struct Prefix {
 }
 
 impl Prefix {
-    /// Draws a token from row `k` of the head's buffers and books it.
-    pub fn draw(&self, plan: &Plan, row: &mut Row, k: usize, head: &HeadBuffers, scratch: &mut DrawScratch) {
-        let v = plan.head.n_out;
-        let (z, p, policy) = (&head.z[k * v..(k + 1) * v], &head.p[k * v..(k + 1) * v], &head.rows[k]);
-        let from = DrawRow { z, p, max: policy.max, inverse_temperature: self.policy.inverse_temperature };
+    /// Draws a token and books it.
+    pub fn draw(&self, row: &mut Row, all: Distribution, scratch: &mut DrawScratch) {
+        let from =
+            DrawRow { z: all.z, p: all.p, max: all.row.max, inverse_temperature: self.policy.inverse_temperature };
         let token = draw(from, &self.sampling, || row.uniform(), scratch);
-        row.push(&self.stop, &self.sampling, token as u32, log_prob(z[token], policy));
+        row.push(&self.stop, &self.sampling, token as u32, all.log_prob(token));
     }
 }
 
@@ -44,16 +43,16 @@ pub struct Living<'a> {
     pub kv: &'a mut OwnKv,
 }
 
-/// Buffers of one thread.
+/// Buffers of one shard of the rows.
 #[derive(Default)]
 pub struct Step {
-    x: Vec<f32>,
-    h: Vec<f32>,
+    x: Buffer,
+    h: Buffer,
     projected: Projected,
-    att: Vec<f32>,
+    att: Buffer,
     hidden: Hidden,
     block: BlockScratch,
-    scores: Vec<f32>,
+    scores: Buffer,
     cos: Vec<f32>,
     sin: Vec<f32>,
     draw: DrawScratch,
@@ -69,15 +68,11 @@ impl Step {
         head: &mut HeadBuffers,
     ) -> Result<(), EngineError> {
         self.forward(plan, w, rows);
-        let (d, mut at) = (plan.hidden(), 0);
-        let alike = rows.chunk_by_mut(|a, b| a.prefix.policy == b.prefix.policy);
-        for part in alike.flat_map(|rows| rows.chunks_mut(plan.chunk())) {
-            let n = part.len();
-            plan.policy_rows(w, &self.x[at * d..(at + n) * d], n, &part[0].prefix.policy, head)?;
-            for (k, living) in part.iter_mut().enumerate() {
-                living.prefix.draw(plan, living.row, k, head, &mut self.draw);
+        for (part, x) in rows.chunks_mut(plan.chunk()).zip(self.x.chunks(plan.chunk() * plan.hidden())) {
+            plan.sampling_rows(w, x, part.len(), head);
+            for (k, Living { prefix, row, .. }) in part.iter_mut().enumerate() {
+                prefix.draw(row, head.read(k, plan.head.n_out, &prefix.policy)?, &mut self.draw);
             }
-            at += n;
         }
         Ok(())
     }
@@ -86,7 +81,7 @@ impl Step {
     fn forward(&mut self, plan: &Plan, w: &Weights, rows: &mut [Living]) {
         let (n, d) = (rows.len(), plan.hidden());
         let ids: Vec<u32> = rows.iter().filter_map(|l| l.row.tokens.last().copied()).collect();
-        grow(&mut self.x, n * d);
+        self.x.reserve(n * d);
         plan.embed_tokens(w, &ids, &mut self.x[..n * d]);
         self.cos.clear();
         self.sin.clear();
@@ -95,29 +90,38 @@ impl Step {
             prefix.rope.extend([position; 3], &mut self.cos, &mut self.sin);
         }
         for (layer, block) in plan.blocks.iter().enumerate() {
-            let (ld, ldo) = (block.qkv.n_out, block.out.n_in);
             block.project(w, n, &self.cos, &self.sin, &self.x, &mut self.projected, &mut self.h, false);
-            let qkv = &self.projected.qkv;
-            for (living, qkv) in rows.iter_mut().zip(qkv.chunks_exact(ld)) {
+            self.attend(block, layer, rows);
+            block.finish(w, n, &self.att, &mut self.x[..n * d], &mut self.hidden, &mut self.block, |_| {});
+        }
+    }
+
+    /// Stores the keys and values of `self.projected`, and attends with its queries, into `self.att`.
+    fn attend(&mut self, block: &Block, layer: usize, rows: &mut [Living]) {
+        let (ld, ldo) = (block.qkv.n_out, block.out.n_in);
+        let (qkv, att) = (&self.projected.qkv, self.att.room(rows.len() * ldo));
+        let mut at = 0;
+        while let Some(prefix) = rows.get(at).map(|first| first.prefix) {
+            let n = rows[at..].iter().take_while(|living| std::ptr::eq(living.prefix, prefix)).count();
+            // Only now: the rows before have fetched what is written to.
+            for (living, qkv) in rows[at..at + n].iter_mut().zip(qkv[at * ld..].chunks_exact(ld)) {
                 living.kv.set(layer, qkv);
             }
-            grow(&mut self.att, n * ldo);
-            let mut at = 0;
-            for part in rows.chunk_by(|a, b| std::ptr::eq(a.prefix, b.prefix)) {
-                attend_step(
-                    &qkv[at * ld..],
-                    ld,
-                    part.len(),
-                    block.heads,
-                    |g| part[0].prefix.kv.segment(block.heads, layer, g),
-                    |r, g| part[r].kv.segment(layer, g),
-                    &mut self.scores,
-                    &mut self.att[at * ldo..],
-                    ldo,
-                );
-                at += part.len();
-            }
-            block.finish(w, n, &self.att, &mut self.x[..n * d], &mut self.hidden, &mut self.block, |_| {});
+            let row = |r: usize| &rows[(at + r).min(rows.len() - 1)];
+            let shared = |r: usize, g| row(r).prefix.kv.segment(block.heads, layer, g);
+            let own = |r: usize, g| row(r).kv.segment(layer, g);
+            attend_step(
+                &qkv[at * ld..],
+                ld,
+                n,
+                block.heads,
+                |g| shared(0, g).then(shared(n, g)),
+                |r, g| own(r, g).then(own(r + 1, g)),
+                &mut self.scores,
+                &mut att[at * ldo..],
+                ldo,
+            );
+            at += n;
         }
     }
 }

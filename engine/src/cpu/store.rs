@@ -2,8 +2,9 @@
 //! nothing is held twice.
 
 use crate::error::EngineError;
-use crate::kernels::gemm::{NR, pack_panel};
+use crate::kernels::gemm::NR;
 use crate::kernels::numbers::{Element, Numbers, Values};
+use crate::kernels::panels::pack_panel;
 use crate::plan::{Matrix, Plan};
 use quorum_model::{Entry, Part, Partition, RawTensor};
 use std::collections::HashSet;

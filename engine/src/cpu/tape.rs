@@ -3,6 +3,7 @@
 
 use crate::cpu::block::{Activations, BlockScratch, Rows, keep};
 use crate::cpu::weights::{Grads, Weights};
+use crate::kernels::buffer::Buffer;
 use crate::plan::Block;
 
 /// What is kept of one block.
@@ -23,7 +24,7 @@ pub struct Tape {
     blocks: Vec<(Keep, Activations)>,
     /// Buffers of a block of which not all is kept.
     passing: Activations,
-    x: Vec<f32>,
+    x: Buffer,
 }
 
 impl Tape {
@@ -49,6 +50,19 @@ impl Tape {
         let a = if what == Keep::All { own } else { &mut self.passing };
         block.forward(w, rows, x, a, what == Keep::All, s);
         &a.attention.qkv
+    }
+
+    /// Runs the last block of a prefill, see [`Block::forward_ends`]. Returns its rotated q|k|v rows.
+    pub fn forward_ends(
+        &mut self,
+        block: &Block,
+        w: &Weights,
+        rows: Rows,
+        x: &mut [f32],
+        s: &mut BlockScratch,
+    ) -> &[f32] {
+        block.forward_ends(w, rows, x, &mut self.passing, s);
+        &self.passing.attention.qkv
     }
 
     /// Backward pass of block `i`, which must have been run with [`Keep::All`] or [`Keep::Input`].

@@ -5,7 +5,7 @@ use crate::cpu::block::{BlockScratch, Rows};
 use crate::cpu::merger::MergerBuffers;
 use crate::cpu::tape::{Keep, Tape};
 use crate::cpu::weights::{Grads, Weights};
-use crate::kernels::gemm::grow;
+use crate::kernels::buffer::Buffer;
 use crate::plan::VisionPlan;
 use crate::plan::vision_rows::VisionRows;
 use quorum_model::EncodedImage;
@@ -13,15 +13,15 @@ use quorum_model::EncodedImage;
 /// Buffers of the tower; what the backward pass needs stays in them.
 #[derive(Default)]
 pub struct VisionBuffers {
-    patches: Vec<f32>,
+    patches: Buffer,
     tape: Tape,
     /// States in the order of the rows; after the forward pass, the last block's output.
-    x: Vec<f32>,
-    position: Vec<f32>,
+    x: Buffer,
+    position: Buffer,
     pub main: MergerBuffers,
     /// One for each deepstack merger.
     pub deep: Vec<MergerBuffers>,
-    dx: Vec<f32>,
+    dx: Buffer,
 }
 
 /// Stages of the tower, for whoever watches a forward pass.
@@ -61,7 +61,7 @@ impl VisionPlan {
     ) {
         let (d, dim) = (self.config.hidden_size, self.patch.n_in);
         self.gather(r, images, &mut b.patches);
-        grow(&mut b.x, r.n * d);
+        b.x.reserve(r.n * d);
         self.patch.forward(w, &b.patches[..r.n * dim], r.n, &mut b.x);
         watch(Stage::Patches, &b.x[..r.n * d]);
         self.add_positions(w, r, b);
@@ -79,9 +79,9 @@ impl VisionPlan {
     }
 
     /// Patches of all images in the order of the rows.
-    fn gather(&self, r: &VisionRows, images: &[&EncodedImage], out: &mut Vec<f32>) {
+    fn gather(&self, r: &VisionRows, images: &[&EncodedImage], out: &mut Buffer) {
         let dim = self.patch.n_in;
-        grow(out, r.n * dim);
+        out.reserve(r.n * dim);
         let mut first = 0;
         let mut row = 0;
         for image in images {
@@ -99,7 +99,7 @@ impl VisionPlan {
     fn add_positions(&self, w: &Weights, r: &VisionRows, b: &mut VisionBuffers) {
         let Some(table) = &self.positions else { return };
         let d = self.config.hidden_size;
-        grow(&mut b.position, 2 * d);
+        b.position.reserve(2 * d);
         let (sum, row) = b.position[..2 * d].split_at_mut(d);
         for (x, taps) in b.x.chunks_exact_mut(d).zip(&r.taps) {
             sum.fill(0.0);
@@ -122,7 +122,7 @@ impl VisionPlan {
         s: &mut BlockScratch,
     ) {
         let d = self.config.hidden_size;
-        grow(&mut b.dx, r.n * d);
+        b.dx.reserve(r.n * d);
         let dx = &mut b.dx[..r.n * d];
         dx.fill(0.0);
         self.merger.backward(w, &r.unit, &mut b.main, dx, grads, s);

@@ -1,16 +1,34 @@
 //! Activations with their gradients: SwiGLU on fused gate|up rows, the exact (erf) GELU of the vision mergers, and the two cheap GELUs
 //! of vision blocks.
 
-use super::exp::{exp, sigmoid};
+use super::exp::{exp, exp_in_place, sigmoid};
 use super::isa::simd;
+use super::micro::prefetch_all;
+
+/// Elements of a row whose sigmoids are computed at once.
+const STRETCH: usize = 128;
+
+/// e^−gate of a stretch of gates. Meanwhile the same stretch of the next row of gate|up, each `n` wide, is fetched.
+#[inline(always)]
+fn exp_of_gates(gate: &[f32], n: usize, out: &mut [f32]) {
+    prefetch_all(gate.as_ptr().wrapping_add(2 * n), gate.len());
+    prefetch_all(gate.as_ptr().wrapping_add(3 * n), gate.len());
+    for (out, gate) in out.iter_mut().zip(gate) {
+        *out = -gate;
+    }
+    exp_in_place(out);
+}
 
 simd! {
     /// out\[row, i\] = silu(gate) · up where a row of `gu` is gate|up, each `n` wide.
     pub fn swiglu(gu: &[f32], n: usize, out: &mut [f32]) {
         for (gu, out) in gu.chunks_exact(2 * n).zip(out.chunks_exact_mut(n)) {
             let (g, u) = gu.split_at(n);
-            for i in 0..n {
-                out[i] = g[i] * sigmoid(g[i]) * u[i];
+            for ((g, u), out) in g.chunks(STRETCH).zip(u.chunks(STRETCH)).zip(out.chunks_mut(STRETCH)) {
+                exp_of_gates(g, n, out);
+                for ((out, g), u) in out.iter_mut().zip(g).zip(u) {
+                    *out = g * (1.0 / (1.0 + *out)) * u;
+                }
             }
         }
     }
@@ -23,8 +41,11 @@ simd! {
         for (((gu, dout), out), dgu) in rows {
             let (g, u) = gu.split_at(n);
             let (dg, du) = dgu.split_at_mut(n);
+            for (g, out) in g.chunks(STRETCH).zip(out.chunks_mut(STRETCH)) {
+                exp_of_gates(g, n, out);
+            }
             for i in 0..n {
-                let s = sigmoid(g[i]);
+                let s = 1.0 / (1.0 + out[i]);
                 let silu = g[i] * s;
                 out[i] = silu * u[i];
                 du[i] = dout[i] * silu;

@@ -4,9 +4,11 @@
 //! Scores of segment s start at column Σ padded(len) of the earlier ones; a score is one chain over head_dim, the sum of
 //! exponentials runs in 16 fixed lanes by column, a value is a product of `gemm.rs` over the keys in order. Masked places hold exactly 0.
 
-use super::gemm::{Init, Left, Panels, gemm, grow, pack_rows, padded};
-use super::norm::row_dot;
-use super::softmax::{scale, scale_heads, softmax_again, softmax_backward, softmax_row, softmax_rows};
+use super::buffer::Buffer;
+use super::gemm::{Init, Left, Panels, gemm, padded};
+use super::norm::row_dots;
+use super::panels::pack_rows;
+use super::softmax::{normalise_rows, softmax_backward, softmax_rows};
 
 /// Query rows handled at once.
 pub const TILE: usize = 48;
@@ -24,6 +26,11 @@ pub struct Segment<'a> {
 }
 
 impl Segment<'_> {
+    /// Says that `next` is read soon after this one: decoding reads each key once, and would wait for memory.
+    pub fn then(self, next: Self) -> Self {
+        Self { k: self.k.then(next.k), v: self.v.then(next.v), ..self }
+    }
+
     /// Keys seen by the last row of a tile of `m` rows.
     pub fn visible(&self, m: usize) -> usize {
         self.first.map_or(self.len, |f| self.len.min(f + m))
@@ -59,28 +66,24 @@ pub fn attend(
     m: usize,
     hd: usize,
     segments: &[Segment],
-    buf: &mut Vec<f32>,
+    buf: &mut Buffer,
     o: &mut [f32],
     ldo: usize,
     stats: Option<&mut [f32]>,
 ) {
     let w = width(segments, m);
-    grow(buf, m * w + 2 * m);
+    buf.reserve(m * w + 2 * m);
     let (s, own_stats) = buf[..m * w + 2 * m].split_at_mut(m * w);
-    let stats = stats.unwrap_or(own_stats);
+    let stats = &mut stats.unwrap_or(own_stats).as_chunks_mut().0[..m];
     scores(q, m, hd, segments, s, w);
-    for (row, st) in s.chunks_exact_mut(w).zip(stats.chunks_exact_mut(2)) {
-        (st[0], st[1]) = softmax_row(row);
-    }
+    softmax_rows(s, w, stats);
     let mut at = 0;
     for (x, seg) in segments.iter().enumerate() {
         let init = if x == 0 { Init::Zero } else { Init::Keep };
         gemm(m, hd, seg.visible(m), Left::rows(&s[at..], w), seg.v, o, ldo, init);
         at += padded(seg.visible(m));
     }
-    for (o, st) in o.chunks_mut(ldo).zip(stats.chunks_exact(2)).take(m) {
-        scale(&mut o[..hd], st[1]);
-    }
+    normalise_rows(o, ldo, hd, stats);
 }
 
 /// One new token of each of `rows` branches that share a prefix: the same arithmetic as [`attend`] with the segments
@@ -92,7 +95,7 @@ pub fn attend_step<'a>(
     heads: Heads,
     prefix: impl Fn(usize) -> Segment<'a>,
     own: impl Fn(usize, usize) -> Segment<'a>,
-    buf: &mut Vec<f32>,
+    buf: &mut Buffer,
     o: &mut [f32],
     ldo: usize,
 ) {
@@ -100,8 +103,8 @@ pub fn attend_step<'a>(
     let rep = nh / kv_heads;
     let wp = padded(prefix(0).len);
     let w = wp + padded(own(0, 0).len);
-    grow(buf, rows * nh * (w + 1));
-    let (s, inverse) = buf[..rows * nh * (w + 1)].split_at_mut(rows * nh * w);
+    let (s, stats) = buf.room(rows * nh * (w + 2)).split_at_mut(rows * nh * w);
+    let (stats, _) = stats.as_chunks_mut();
     for g in 0..kv_heads {
         let (pre, h) = (prefix(g), g * rep);
         by_rows_or_heads(rows, rep, |r, h0, m, along_rows| {
@@ -119,7 +122,7 @@ pub fn attend_step<'a>(
             }
         }
     }
-    softmax_rows(s, w, inverse);
+    softmax_rows(s, w, stats);
     for g in 0..kv_heads {
         let (pre, h) = (prefix(g), g * rep);
         by_rows_or_heads(rows, rep, |r, h0, m, along_rows| {
@@ -133,8 +136,8 @@ pub fn attend_step<'a>(
             gemm(rep, hd, own.len, left, own.v, &mut o[r * ldo + h * hd..], hd, Init::Keep);
         }
     }
-    for (o, inverse) in o.chunks_mut(ldo).zip(inverse.chunks_exact(nh)) {
-        scale_heads(&mut o[..nh * hd], inverse, hd);
+    for (o, stats) in o.chunks_mut(ldo).zip(stats.chunks_exact(nh)) {
+        normalise_rows(o, hd, hd, stats);
     }
 }
 
@@ -172,10 +175,11 @@ pub struct SegmentGrad<'a> {
 /// Buffers of [`attend_backward`].
 #[derive(Default)]
 pub struct BackwardScratch {
-    p: Vec<f32>,
-    dp: Vec<f32>,
-    q_rows: Vec<f32>,
-    do_rows: Vec<f32>,
+    p: Buffer,
+    dp: Buffer,
+    delta: Buffer,
+    q_rows: Buffer,
+    do_rows: Buffer,
 }
 
 /// Gradients of one tile: dQ is written at `dqkv[dq..]`, dK and dV are added at the segments' places (all rows `ld` apart).
@@ -196,27 +200,23 @@ pub fn attend_backward(
     b: &mut BackwardScratch,
 ) {
     let w = width(segments, m);
-    grow(&mut b.p, m * w);
-    grow(&mut b.dp, m * w);
-    grow(&mut b.q_rows, padded(hd) * m);
-    grow(&mut b.do_rows, padded(hd) * m);
+    b.p.reserve(m * w);
+    b.dp.reserve(m * w);
+    b.q_rows.reserve(padded(hd) * m);
+    b.do_rows.reserve(padded(hd) * m);
     pack_rows(m, hd, q.data, q.rs, &mut b.q_rows);
     pack_rows(m, hd, d_o, ldo, &mut b.do_rows);
     let (p, dp) = (&mut b.p[..m * w], &mut b.dp[..m * w]);
     scores(q, m, hd, segments, p, w);
-    for (row, st) in p.chunks_exact_mut(w).zip(stats.chunks_exact(2)) {
-        softmax_again(row, st[0], st[1]);
-    }
     let mut at = 0;
     for (seg, g) in segments.iter().zip(grads) {
         let n = padded(seg.visible(m));
         gemm(m, n, hd, Left::rows(d_o, ldo), g.vt, &mut dp[at..], w, Init::Zero);
         at += n;
     }
-    for (i, (p, dp)) in p.chunks_exact(w).zip(dp.chunks_exact_mut(w)).enumerate() {
-        let delta = row_dot(&d_o[i * ldo..i * ldo + hd], &o[i * ldo..i * ldo + hd]);
-        softmax_backward(p, dp, delta);
-    }
+    let delta = b.delta.room(m);
+    row_dots(d_o, o, ldo, hd, delta);
+    softmax_backward(p, dp, w, stats.as_chunks().0, delta);
     let mut at = 0;
     for (x, (seg, g)) in segments.iter().zip(grads).enumerate() {
         let n = seg.visible(m);

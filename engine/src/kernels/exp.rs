@@ -7,27 +7,53 @@ const LN2_LO: f32 = -2.121_944_4e-4;
 const LOWEST: f32 = -87.336_54;
 const HIGHEST: f32 = 88.376_26;
 
+/// Elements whose exponentials are worth computing side by side: each step of one waits for the step before.
+pub const ABREAST: usize = 32;
+
 /// e^x with a relative error below 2e-7; 0 below −87.3 (−∞ included), clamped above 88.4, NaN for NaN. Inlined into the caller's loop.
 #[inline(always)]
 pub fn exp(x: f32) -> f32 {
-    let c = if x > HIGHEST { HIGHEST } else { x };
-    let c = if c < LOWEST { LOWEST } else { c };
-    let n = c.mul_add(LOG2E, 0.5).floor();
-    let r = n.mul_add(-LN2_HI, c);
-    let r = n.mul_add(-LN2_LO, r);
-    let p = 1.987_569_1e-4f32;
-    let p = p.mul_add(r, 1.398_199_9e-3);
-    let p = p.mul_add(r, 8.333_452e-3);
-    let p = p.mul_add(r, 4.166_579_6e-2);
-    let p = p.mul_add(r, 1.666_666_5e-1);
-    let p = p.mul_add(r, 0.5);
-    let y = p.mul_add(r * r, r) + 1.0;
-    // 2^n by way of 1.5·2^23: the sum's low mantissa bits hold n as an integer, without a float → int conversion.
-    let bits = (n + 12_582_912.0).to_bits();
-    let scale = f32::from_bits(bits.wrapping_add(127) << 23);
-    let y = y * scale;
-    let y = if x < LOWEST { 0.0 } else { y };
-    if x.is_nan() { x } else { y }
+    exps([x])[0]
+}
+
+/// [`exp`] of each, every step for all of them before the next.
+#[inline(always)]
+pub fn exps<const N: usize>(x: [f32; N]) -> [f32; N] {
+    let (mut n, mut r, mut y) = ([0f32; N], x, [1.987_569_1e-4f32; N]);
+    for i in 0..N {
+        r[i] = if r[i] > HIGHEST { HIGHEST } else { r[i] };
+        r[i] = if r[i] < LOWEST { LOWEST } else { r[i] };
+        n[i] = r[i].mul_add(LOG2E, 0.5).floor();
+    }
+    for part in [LN2_HI, LN2_LO] {
+        for i in 0..N {
+            r[i] = n[i].mul_add(-part, r[i]);
+        }
+    }
+    for coefficient in [1.398_199_9e-3, 8.333_452e-3, 4.166_579_6e-2, 1.666_666_5e-1, 0.5] {
+        for i in 0..N {
+            y[i] = y[i].mul_add(r[i], coefficient);
+        }
+    }
+    for i in 0..N {
+        // 2^n by way of 1.5·2^23: the sum's low mantissa bits hold n as an integer, without a float → int conversion.
+        let scale = f32::from_bits((n[i] + 12_582_912.0).to_bits().wrapping_add(127) << 23);
+        y[i] = (y[i].mul_add(r[i] * r[i], r[i]) + 1.0) * scale;
+        y[i] = if x[i] < LOWEST { 0.0 } else { y[i] };
+    }
+    y
+}
+
+/// x ← e^x.
+#[inline(always)]
+pub fn exp_in_place(x: &mut [f32]) {
+    let (blocks, rest) = x.as_chunks_mut::<ABREAST>();
+    for block in blocks {
+        *block = exps(*block);
+    }
+    for x in rest {
+        *x = exp(*x);
+    }
 }
 
 /// 1 / (1 + e^−x).

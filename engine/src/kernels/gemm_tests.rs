@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::kernels::isa::{Isa, choose, isa};
+use crate::kernels::numbers::Element;
+use crate::kernels::panels::pack_transposed;
 use crate::kernels::threads::with_threads;
 
 fn numbers(n: usize, salt: u64) -> Vec<f32> {
@@ -20,7 +22,7 @@ fn chain(m: usize, n: usize, k: usize, a: Left, b: &[f32], start: impl Fn(usize,
     out
 }
 
-const SHAPES: [(usize, usize, usize); 14] = [
+const SHAPES: [(usize, usize, usize); 17] = [
     (1, 1, 1),
     (1, 32, 128),
     (2, 33, 5),
@@ -35,6 +37,9 @@ const SHAPES: [(usize, usize, usize); 14] = [
     (5, 3, 0),
     (254, 150, 270),
     (15, 176, 6),
+    (270, 97, 140),
+    (541, 130, 9),
+    (12, 80, 2),
 ];
 
 #[test]
@@ -57,7 +62,7 @@ fn every_element_is_the_documented_chain_on_every_instruction_set() {
                 }
             }
             let mut c = old.clone();
-            accumulate_transposed(m, n, k, &a, m, &b, n, &mut c, n, &mut Scratch::default());
+            accumulate_transposed(m, n, k, &a, m, &b, n, &mut c, n, &mut Buffer::default());
             assert!(
                 c == chain(m, n, k, Left::transposed(&a, m), &b, |i, j| old[i * n + j]),
                 "Aᵀ·B {m}×{n}×{k} on {set:?}"
@@ -162,7 +167,7 @@ fn threads_and_bf16_change_no_bit() {
             let (mut c, mut d) = (old.clone(), vec![0.5; k * n]);
             with_threads(threads, || {
                 gemm(m, n, k, Left::rows(&a, k), Panels::of(values, k), &mut c, n, Init::Keep);
-                accumulate_transposed(k, n, m, &a, k, &c, n, &mut d, n, &mut Scratch::default());
+                accumulate_transposed(k, n, m, &a, k, &c, n, &mut d, n, &mut Buffer::default());
             });
             let want = want.get_or_insert_with(|| (c.clone(), d.clone()));
             assert!(*want == (c, d), "{threads} threads on {set:?}");
@@ -172,17 +177,43 @@ fn threads_and_bf16_change_no_bit() {
 }
 
 #[test]
-fn turned_panels_are_the_packed_rows() {
-    for (_, n, k) in SHAPES.into_iter().filter(|s| s.2 > 0) {
-        let w = numbers(n * k, 9);
-        let mut forward = vec![0.0f32; padded(n) * k];
-        pack_transposed(k, n, &w, k, &mut forward);
-        for from in (0..n).step_by(NR) {
-            let rows = (n - from).min(2 * NR);
-            let (mut turned, mut packed) = (vec![0.0; padded(k) * rows], vec![0.0; padded(k) * rows]);
-            turn_panels(k, &forward, from, rows, &mut turned);
-            pack_rows(rows, k, &w[from * k..], k, &mut packed);
-            assert_eq!(turned, packed, "{n}×{k} from {from}");
+fn a_product_with_turned_panels_is_the_same_chain() {
+    let best = isa();
+    for set in [best, Isa::Avx2, Isa::Baseline] {
+        choose(set);
+        for (m, n, k) in SHAPES {
+            let (a, old) = (numbers(m * k, 1), numbers(m * n, 3));
+            let b: Vec<f32> = numbers(k * n, 9).iter().map(|&x| u16::round(x).widen()).collect();
+            let (mut wide, mut narrow) = (vec![0f32; padded(k) * n], vec![0u16; padded(k) * n]);
+            pack_transposed(n, k, &b, n, &mut wide);
+            pack_transposed(n, k, &b, n, &mut narrow);
+            let want = chain(m, n, k, Left::rows(&a, k), &b, |i, j| old[i * n + j]);
+            for values in [Values::F32(&wide), Values::Bf16(&narrow)] {
+                let mut c = old.clone();
+                gemm(m, n, k, Left::rows(&a, k), Panels::of(values, n).transposed(), &mut c, n, Init::Keep);
+                assert!(c == want, "{m}×{n}×{k} on {set:?}");
+            }
+        }
+    }
+    choose(best);
+}
+
+#[test]
+fn threads_that_share_columns_compute_the_same_chain_and_touch_nothing_else() {
+    let (n, k, ldc) = (1499, 300, 1505);
+    let (b, bias) = (numbers(k * n, 2), numbers(n, 4));
+    let (mut plain, mut turned) = (vec![0.0; padded(n) * k], vec![0.0; padded(k) * n]);
+    pack_rows(k, n, &b, n, &mut plain);
+    pack_transposed(n, k, &b, n, &mut turned);
+    for (m, threads) in [(1, 2), (3, 3), (50, 7)] {
+        let a = numbers(m * k, 1);
+        let want = chain(m, n, k, Left::rows(&a, k), &b, |_, j| bias[j]);
+        for panels in [Panels::new(&plain, k), Panels::new(&turned, n).transposed()] {
+            let mut c = vec![7.0; m * ldc];
+            with_threads(threads, || gemm(m, n, k, Left::rows(&a, k), panels, &mut c, ldc, Init::Bias(&bias)));
+            for (row, want) in c.chunks(ldc).zip(want.chunks(n)) {
+                assert!(row[..n] == *want && row[n..].iter().all(|&x| x == 7.0), "{m} rows on {threads} threads");
+            }
         }
     }
 }

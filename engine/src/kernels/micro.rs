@@ -1,5 +1,6 @@
-//! The register tiles of the matrix product, one per instruction set. Unsafe and unchecked: `gemm.rs` checks the bounds.
+//! The register tiles of the matrix product, one per instruction set. Unsafe and unchecked: `gemm.rs` checks the bounds, `strip.rs` walks them.
 
+use super::buffer::LINE;
 use super::isa::Isa;
 use super::numbers::Element;
 use quorum_core::footprint::PANEL;
@@ -23,25 +24,62 @@ pub const fn shape(isa: Isa, m: usize) -> (usize, usize) {
     }
 }
 
-/// C\[rows, columns\] = start + A · B, where start is C (`keep`), a bias (not null) or zero. The product is summed from zero and the start
-/// added once: a large start would round every step of the sum at its own magnitude.
+/// Tiles below one another: C\[rows, columns\] = start + A · B, where start is C (`keep`), a bias (not null) or zero. The product is summed
+/// from zero and the start added once: a large start would round every step of the sum at its own magnitude.
 #[derive(Clone, Copy)]
-pub struct Tile<T> {
+pub struct Tiles<T> {
+    pub count: usize,
     pub k: usize,
-    /// Element (i, k) at `i * rs + k * cs`; one of the two is 1.
-    pub a: *const f32,
-    pub rs: usize,
-    pub cs: usize,
+    pub a: Rows,
+    /// If not null, it receives the rows of A side by side, as [`Rows::side_by_side`] reads them. Only for tiles of full size.
+    pub copy: *mut f32,
     /// Panels `stride` apart.
     pub b: *const T,
     pub stride: usize,
-    /// What to fetch meanwhile, `share` elements a k: a part of the next panels. Only a hint, it may lie outside of B.
-    pub next: *const T,
-    pub share: usize,
+    pub next: Fetch<T>,
     pub c: *mut f32,
     pub ldc: usize,
     pub keep: bool,
     pub bias: *const f32,
+}
+
+/// Rows of A: element (i, k) of a tile at `i * rs + k * cs`, one of the two being 1; `tile` elements from one tile to the next.
+#[derive(Clone, Copy)]
+pub struct Rows {
+    pub data: *const f32,
+    pub rs: usize,
+    pub cs: usize,
+    pub tile: usize,
+}
+
+impl Rows {
+    /// Tiles of `height` rows, each one stream of `height` elements a k.
+    pub fn side_by_side(data: *const f32, height: usize, k: usize) -> Self {
+        Self { data, rs: 1, cs: height, tile: height * k }
+    }
+}
+
+/// What tiles fetch while they sum: a part of the next panels each. Only a hint, it may lie outside of B.
+#[derive(Clone, Copy)]
+pub struct Fetch<T> {
+    pub data: *const T,
+    /// Elements from one k, one panel and one tile to the next.
+    pub share: usize,
+    pub panel: usize,
+    pub tile: usize,
+}
+
+/// Asks for the cache line of an element; it need not exist.
+#[inline(always)]
+pub fn prefetch<T>(at: *const T) {
+    // SAFETY: a hint reads nothing, and every x86-64 has the instruction.
+    unsafe { _mm_prefetch::<_MM_HINT_T0>(at.cast()) }
+}
+
+/// Asks for the cache lines of `n` elements.
+#[inline(always)]
+pub fn prefetch_all<T>(at: *const T, n: usize) {
+    (0..n).step_by(LINE / size_of::<T>()).for_each(|i| prefetch(at.wrapping_add(i)));
 }
 
 /// Loads of consecutive elements of B, widened to f32.
@@ -95,10 +133,12 @@ trait Vector: Copy {
     unsafe fn fma(x: Self, y: Self, z: Self) -> Self;
     unsafe fn add(x: Self, y: Self) -> Self;
     unsafe fn store(self, to: *mut f32);
+    /// Itself, computed before anything further is loaded. The compiler would load all elements of A first, and run out of registers.
+    unsafe fn settled(self) -> Self;
 }
 
 macro_rules! vector {
-    ($type:ty, $load:ident, $zero:ident, $splat:ident, $fma:ident, $add:ident, $store:ident) => {
+    ($type:ty, $feature:literal, $class:ident, $load:ident, $zero:ident, $splat:ident, $fma:ident, $add:ident, $store:ident) => {
         impl Vector for $type {
             #[inline(always)]
             unsafe fn zero() -> Self {
@@ -130,34 +170,72 @@ macro_rules! vector {
                 // SAFETY: as above, and the elements are writable.
                 unsafe { $store(to, self) }
             }
+            #[inline]
+            #[target_feature(enable = $feature)]
+            unsafe fn settled(mut self) -> Self {
+                // SAFETY: no instruction.
+                unsafe { std::arch::asm!("/* {} */", inout($class) self, options(nostack, preserves_flags)) };
+                self
+            }
         }
     };
 }
 
-vector!(__m512, sixteen, _mm512_setzero_ps, _mm512_set1_ps, _mm512_fmadd_ps, _mm512_add_ps, _mm512_storeu_ps);
-vector!(__m256, eight, _mm256_setzero_ps, _mm256_set1_ps, _mm256_fmadd_ps, _mm256_add_ps, _mm256_storeu_ps);
+vector!(
+    __m512,
+    "avx512f",
+    zmm_reg,
+    sixteen,
+    _mm512_setzero_ps,
+    _mm512_set1_ps,
+    _mm512_fmadd_ps,
+    _mm512_add_ps,
+    _mm512_storeu_ps
+);
+vector!(
+    __m256,
+    "avx",
+    ymm_reg,
+    eight,
+    _mm256_setzero_ps,
+    _mm256_set1_ps,
+    _mm256_fmadd_ps,
+    _mm256_add_ps,
+    _mm256_storeu_ps
+);
 
-/// Computes `rows` rows of `panels` panels.
+/// How tiles read A: by rows, by rows that they copy meanwhile, by columns, or side by side.
+const BY_ROWS: u8 = 0;
+const COPYING: u8 = 1;
+const BY_COLUMNS: u8 = 2;
+const SIDE_BY_SIDE: u8 = 3;
+
+/// Computes tiles of `rows` rows and `panels` panels.
 ///
 /// # Safety
 /// `rows` and `panels` are those of `shape(isa)` or fewer, but at least 1; A, B and C are valid at their strides; the processor has `isa`.
 #[inline]
-pub unsafe fn tile<T: Load>(isa: Isa, rows: usize, panels: usize, t: &Tile<T>) {
+pub unsafe fn tiles<T: Load>(isa: Isa, rows: usize, panels: usize, t: &Tiles<T>) {
     macro_rules! by_rows {
         ($f:ident, $w:literal, $($m:literal)*) => {
-            match (rows, t.rs == 1) {
-                $(($m, true) => $f::<$m, $w, true, T>(t), ($m, false) => $f::<$m, $w, false, T>(t),)*
+            match (rows, t.a.cs == 1) {
+                $(($m, true) => $f::<$m, $w, BY_ROWS, T>(t), ($m, false) => $f::<$m, $w, BY_COLUMNS, T>(t),)*
                 _ => std::hint::unreachable_unchecked(),
             }
         };
     }
+    let side_by_side = (t.a.rs, t.a.cs) == (1, rows);
     // SAFETY: handed on from the caller.
     unsafe {
         match (isa, panels) {
+            (Isa::Avx512, _) if !t.copy.is_null() => wide::<12, 2, COPYING, T>(t),
+            (Isa::Avx512, 2) if side_by_side && rows == 12 => wide::<12, 2, SIDE_BY_SIDE, T>(t),
             (Isa::Avx512, 1) => by_rows!(wide, 1, 1 2 3 4 5 6 7 8 9 10 11 12),
             (Isa::Avx512, 2) => by_rows!(wide, 2, 1 2 3 4 5 6 7 8 9 10 11 12),
             (Isa::Avx512, 3) => by_rows!(wide, 3, 1 2 3),
             (Isa::Avx512, _) => by_rows!(wide, 4, 1 2 3),
+            (Isa::Avx2, _) if !t.copy.is_null() => narrow::<6, 2, COPYING, T>(t),
+            (Isa::Avx2, 1) if side_by_side && rows == 6 => narrow::<6, 2, SIDE_BY_SIDE, T>(t),
             (Isa::Avx2, 1) => by_rows!(narrow, 2, 1 2 3 4 5 6),
             (Isa::Avx2, 2) => by_rows!(narrow, 4, 1 2 3),
             (Isa::Avx2, 3) => by_rows!(narrow, 6, 1),
@@ -168,115 +246,115 @@ pub unsafe fn tile<T: Load>(isa: Isa, rows: usize, panels: usize, t: &Tile<T>) {
 }
 
 #[target_feature(enable = "avx512f")]
-unsafe fn wide<const M: usize, const W: usize, const LINE: bool, T: Load>(t: &Tile<T>) {
-    // SAFETY: see `tile`.
-    unsafe { sum::<__m512, M, W, NR, LINE, T>(t) }
+unsafe fn wide<const M: usize, const W: usize, const A: u8, T: Load>(t: &Tiles<T>) {
+    // SAFETY: see `tiles`.
+    unsafe { all::<__m512, M, W, NR, A, T>(t) }
 }
 
 #[target_feature(enable = "avx2,fma")]
-unsafe fn narrow<const M: usize, const W: usize, const LINE: bool, T: Load>(t: &Tile<T>) {
-    // SAFETY: see `tile`.
-    unsafe { sum::<__m256, M, W, { NR / 2 }, LINE, T>(t) }
+unsafe fn narrow<const M: usize, const W: usize, const A: u8, T: Load>(t: &Tiles<T>) {
+    // SAFETY: see `tiles`.
+    unsafe { all::<__m256, M, W, { NR / 2 }, A, T>(t) }
 }
 
-/// M rows of W vectors of L elements each. `LINE`: a column of A is consecutive, else a row of it.
+/// Tiles of M rows of W vectors of L elements each.
 #[inline(always)]
-unsafe fn sum<V: Vector, const M: usize, const W: usize, const L: usize, const LINE: bool, T: Load>(t: &Tile<T>) {
-    // SAFETY: see `tile`.
-    unsafe {
-        // C is on its way while the sum runs: reading it at the end would wait for every line.
-        for i in 0..M {
-            let row = t.c.add(i * t.ldc);
-            _mm_prefetch::<_MM_HINT_T0>(row.cast());
-            _mm_prefetch::<_MM_HINT_T0>(row.add(W * L - 1).cast());
+unsafe fn all<V: Vector, const M: usize, const W: usize, const L: usize, const A: u8, T: Load>(t: &Tiles<T>) {
+    for at in 0..t.count {
+        // SAFETY: see `tiles`.
+        unsafe {
+            let c = t.c.add(at * M * t.ldc);
+            // C is on its way while the sum runs: reading it at the end would wait for every line.
+            for i in 0..M {
+                prefetch(c.add(i * t.ldc));
+                prefetch(c.add(i * t.ldc + W * L - 1));
+            }
+            for (i, row) in sum::<V, M, W, L, A, T>(t, at).iter_mut().enumerate() {
+                let out = c.add(i * t.ldc);
+                let start = if t.keep { out.cast_const() } else { t.bias };
+                for (w, sum) in row.iter_mut().enumerate() {
+                    if !start.is_null() {
+                        *sum = V::add(V::load(start.add(w * L)), *sum);
+                    }
+                    sum.store(out.add(w * L));
+                }
+            }
         }
-        let (rs, cs) = if LINE { (1, t.cs) } else { (t.rs, 1) };
+    }
+}
+
+/// The product of tile `at`.
+#[inline(always)]
+unsafe fn sum<V: Vector, const M: usize, const W: usize, const L: usize, const A: u8, T: Load>(
+    t: &Tiles<T>,
+    at: usize,
+) -> [[V; W]; M] {
+    let (rs, cs) = match A {
+        BY_COLUMNS => (1, t.a.cs),
+        SIDE_BY_SIDE => (1, M),
+        _ => (t.a.rs, 1),
+    };
+    // SAFETY: see `tiles`.
+    unsafe {
         let mut acc = [[V::zero(); W]; M];
-        let (mut a, mut b, mut next) = (t.a, t.b, t.next);
+        let (mut a, mut b, mut copy) = (t.a.data.add(at * t.a.tile), t.b, t.copy.wrapping_add(at * M * t.k));
+        let (mut next, Fetch { share, panel, .. }, stride) =
+            (t.next.data.wrapping_add(at * t.next.tile), t.next, t.stride);
+        macro_rules! one_k {
+            () => {
+                let column = |w: usize| V::load(b.add(w * L / NR * stride + w * L % NR));
+                // The shorter side stays in registers.
+                if M < W {
+                    let rows: [V; M] = std::array::from_fn(|i| V::splat(*a.add(i * rs)));
+                    for w in 0..W {
+                        let column = column(w);
+                        for i in 0..M {
+                            acc[i][w] = V::fma(rows[i], column, acc[i][w]).settled();
+                        }
+                    }
+                } else {
+                    let columns: [V; W] = std::array::from_fn(column);
+                    for (i, row) in acc.iter_mut().enumerate() {
+                        let x = *a.add(i * rs);
+                        for (sum, column) in row.iter_mut().zip(columns) {
+                            *sum = V::fma(V::splat(x), column, *sum).settled();
+                        }
+                        if A == COPYING {
+                            copy.add(i).write(x);
+                        }
+                    }
+                }
+                (a, b, copy) = (a.wrapping_add(cs), b.wrapping_add(NR), copy.wrapping_add(M));
+            };
+        }
         for _ in 0..t.k / UNROLL {
             for _ in 0..UNROLL {
-                add::<V, M, W, L, T>(&mut acc, a, rs, b, t.stride);
-                for panel in 0..W * L / NR {
-                    _mm_prefetch::<_MM_HINT_T0>(next.wrapping_add(panel * t.stride).cast());
-                }
-                (a, b, next) = (a.wrapping_add(cs), b.wrapping_add(NR), next.wrapping_add(t.share));
+                one_k!();
+                (0..W * L / NR).for_each(|p| prefetch(next.wrapping_add(p * panel)));
+                next = next.wrapping_add(share);
             }
         }
         for _ in 0..t.k % UNROLL {
-            add::<V, M, W, L, T>(&mut acc, a, rs, b, t.stride);
-            (a, b) = (a.wrapping_add(cs), b.wrapping_add(NR));
+            one_k!();
         }
-        for (i, row) in acc.iter_mut().enumerate() {
-            let out = t.c.add(i * t.ldc);
-            let start = if t.keep { out.cast_const() } else { t.bias };
-            for (w, sum) in row.iter_mut().enumerate() {
-                if !start.is_null() {
-                    *sum = V::add(V::load(start.add(w * L)), *sum);
-                }
-                sum.store(out.add(w * L));
-            }
-        }
+        acc
     }
 }
 
-/// One k of the sum.
-#[inline(always)]
-unsafe fn add<V: Vector, const M: usize, const W: usize, const L: usize, T: Load>(
-    acc: &mut [[V; W]; M],
-    a: *const f32,
-    rs: usize,
-    b: *const T,
-    stride: usize,
-) {
-    // SAFETY: see `tile`.
+unsafe fn portable<T: Load>(rows: usize, panels: usize, t: &Tiles<T>) {
+    // SAFETY: see `tiles`.
     unsafe {
-        let columns: [V; W] = std::array::from_fn(|w| V::load(b.add(w * L / NR * stride + w * L % NR)));
-        for (i, row) in acc.iter_mut().enumerate() {
-            let x = V::splat(*a.add(i * rs));
-            for (sum, column) in row.iter_mut().zip(columns) {
-                *sum = V::fma(x, column, *sum);
-            }
-        }
-    }
-}
-
-/// Four consecutive elements of each of H rows, `rs` apart, as four columns; H is a multiple of 4, or 2 more.
-///
-/// # Safety
-/// The rows hold them.
-#[inline(always)]
-pub unsafe fn turn_four<const H: usize>(a: *const f32, rs: usize, out: &mut [[f32; H]; 4]) {
-    // SAFETY: the rows hold what is read, `out` what is written; every x86-64 has these instructions.
-    unsafe {
-        let row = |r: usize| _mm_loadu_ps(a.add(r * rs));
-        let at = out.as_mut_ptr().cast::<f32>();
-        for r in (0..H / 4 * 4).step_by(4) {
-            let [mut a, mut b, mut c, mut d] = [row(r), row(r + 1), row(r + 2), row(r + 3)];
-            _MM_TRANSPOSE4_PS(&mut a, &mut b, &mut c, &mut d);
-            [a, b, c, d].into_iter().enumerate().for_each(|(kk, x)| _mm_storeu_ps(at.add(kk * H + r), x));
-        }
-        if H % 4 == 2 {
-            let (a, b) = (row(H - 2), row(H - 1));
-            for (i, two) in [_mm_unpacklo_ps(a, b), _mm_unpackhi_ps(a, b)].into_iter().enumerate() {
-                let two = _mm_castps_pd(two);
-                let to = |column: usize| at.add((column + 1) * H - 2).cast::<f64>();
-                to(2 * i).write_unaligned(_mm_cvtsd_f64(two));
-                to(2 * i + 1).write_unaligned(_mm_cvtsd_f64(_mm_unpackhi_pd(two, two)));
-            }
-        }
-    }
-}
-
-unsafe fn portable<T: Load>(rows: usize, panels: usize, t: &Tile<T>) {
-    // SAFETY: see `tile`.
-    unsafe {
-        for i in 0..rows {
+        for (at, i) in (0..t.count * rows).map(|row| (row / rows, row % rows)) {
             for j in 0..panels * NR {
-                let out = t.c.add(i * t.ldc + j);
+                let out = t.c.add((at * rows + i) * t.ldc + j);
                 let column = t.b.add(j / NR * t.stride + j % NR);
                 let mut acc = 0f32;
                 for kk in 0..t.k {
-                    acc = (*t.a.add(i * t.rs + kk * t.cs)).mul_add((*column.add(kk * NR)).widen(), acc);
+                    let x = *t.a.data.add(at * t.a.tile + i * t.a.rs + kk * t.a.cs);
+                    acc = x.mul_add((*column.add(kk * NR)).widen(), acc);
+                    if !t.copy.is_null() {
+                        t.copy.add((at * t.k + kk) * rows + i).write(x);
+                    }
                 }
                 *out = if t.keep {
                     *out + acc
@@ -291,80 +369,5 @@ unsafe fn portable<T: Load>(rows: usize, panels: usize, t: &Tile<T>) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Two registers of AVX2 in place of one of AVX-512, so that its tiles are tested where the processor has none.
-    #[derive(Clone, Copy)]
-    struct Double(__m256, __m256);
-
-    impl Vector for Double {
-        unsafe fn zero() -> Self {
-            unsafe { Self(__m256::zero(), __m256::zero()) }
-        }
-        unsafe fn load<T: Load>(at: *const T) -> Self {
-            unsafe { Self(T::eight(at), T::eight(at.add(8))) }
-        }
-        unsafe fn splat(x: f32) -> Self {
-            unsafe { Self(__m256::splat(x), __m256::splat(x)) }
-        }
-        unsafe fn fma(x: Self, y: Self, z: Self) -> Self {
-            unsafe { Self(__m256::fma(x.0, y.0, z.0), __m256::fma(x.1, y.1, z.1)) }
-        }
-        unsafe fn add(x: Self, y: Self) -> Self {
-            unsafe { Self(__m256::add(x.0, y.0), __m256::add(x.1, y.1)) }
-        }
-        unsafe fn store(self, to: *mut f32) {
-            unsafe {
-                self.0.store(to);
-                self.1.store(to.add(8));
-            }
-        }
-    }
-
-    fn agrees<const M: usize, const W: usize, const LINE: bool>(k: usize) {
-        let number = |i: usize| ((i * 7919) % 1009) as f32 / 500.0 - 1.0;
-        let a: Vec<f32> = (0..(M + 1) * (k + 3)).map(number).collect();
-        let b: Vec<f32> = (7..7 + W * (k + 1) * NR).map(number).collect();
-        let bias: Vec<f32> = (3..3 + W * NR).map(number).collect();
-        let (rs, cs) = if LINE { (1, M + 1) } else { (k + 2, 1) };
-        for (keep, bias) in [(false, std::ptr::null()), (true, std::ptr::null()), (false, bias.as_ptr())] {
-            let mut c = [0, 1].map(|_| vec![0.25f32; M * (W * NR + 1)]);
-            let [mine, want] = c.each_mut().map(|c| Tile {
-                k,
-                a: a.as_ptr(),
-                rs,
-                cs,
-                b: b.as_ptr(),
-                next: b.as_ptr(),
-                share: 0,
-                stride: (k + 1) * NR,
-                c: c.as_mut_ptr(),
-                ldc: W * NR + 1,
-                keep,
-                bias,
-            });
-            // SAFETY: the buffers have these shapes; without AVX2 nothing is called.
-            unsafe {
-                if !is_x86_feature_detected!("avx2") || !is_x86_feature_detected!("fma") {
-                    return;
-                }
-                sum::<Double, M, W, NR, LINE, f32>(&mine);
-                portable(M, W, &want);
-            }
-            assert!(c[0] == c[1], "{M} rows, {W} panels, k {k}, columns in line: {LINE}");
-        }
-    }
-
-    #[test]
-    fn tiles_of_avx512_have_every_shape_right() {
-        for k in [0, 1, 4, 7, 30] {
-            agrees::<12, 2, true>(k);
-            agrees::<12, 2, false>(k);
-            agrees::<5, 1, true>(k);
-            agrees::<7, 1, false>(k);
-            agrees::<3, 3, true>(k);
-            agrees::<1, 4, false>(k);
-        }
-    }
-}
+#[path = "micro_tests.rs"]
+mod tests;

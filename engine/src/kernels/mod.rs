@@ -2,6 +2,7 @@
 
 pub mod act;
 pub mod attention;
+pub mod buffer;
 pub mod exp;
 pub mod gemm;
 pub mod head_norm;
@@ -11,6 +12,8 @@ pub mod micro;
 pub mod norm;
 pub mod numbers;
 pub mod packs;
+pub mod panels;
 pub mod rope;
 pub mod softmax;
+pub mod strip;
 pub mod threads;

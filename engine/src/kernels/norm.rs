@@ -54,9 +54,11 @@ pub fn dot_of_three(a: &[f32], b: &[f32], c: &[f32]) -> f32 {
 }
 
 simd! {
-    /// Σ aᵢ bᵢ of two rows.
-    pub fn row_dot(a: &[f32], b: &[f32]) -> f32 {
-        dot(a, b)
+    /// Σ aᵢ bᵢ over the first `n` elements of rows that lie `ld` apart, for as many as `out` holds.
+    pub fn row_dots(a: &[f32], b: &[f32], ld: usize, n: usize, out: &mut [f32]) {
+        for (row, out) in out.iter_mut().enumerate() {
+            *out = dot(&a[row * ld..][..n], &b[row * ld..][..n]);
+        }
     }
 }
 

@@ -1,13 +1,14 @@
 //! Weights as f32 or as bf16. Widening is exact, so a kernel gives the same bits for bf16 values as for the same values in f32.
 
+use super::buffer::Buffer;
 use super::isa::simd;
 use quorum_core::digest::round_bf16;
 
 /// Owned weights.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub enum Numbers {
-    F32(Vec<f32>),
-    Bf16(Vec<u16>),
+    F32(Buffer<f32>),
+    Bf16(Buffer<u16>),
 }
 
 /// Borrowed weights.
@@ -19,14 +20,14 @@ pub enum Values<'a> {
 
 impl Default for Numbers {
     fn default() -> Self {
-        Self::F32(Vec::new())
+        Self::F32(Buffer::default())
     }
 }
 
 impl Numbers {
     /// `n` zeros.
     pub fn zeros(n: usize, bf16: bool) -> Self {
-        if bf16 { Self::Bf16(vec![0; n]) } else { Self::F32(vec![0.0; n]) }
+        if bf16 { Self::Bf16(Buffer::zeros(n)) } else { Self::F32(Buffer::zeros(n)) }
     }
 
     pub fn values(&self) -> Values<'_> {

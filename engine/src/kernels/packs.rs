@@ -2,7 +2,9 @@
 //! arithmetic is `attention.rs`. A vision window is a pack without branches and without causality.
 
 use super::attention::{BackwardScratch, Heads, Segment, SegmentGrad, TILE, attend, attend_backward};
-use super::gemm::{Left, Panels, grow, pack_rows, pack_transposed, padded};
+use super::buffer::Buffer;
+use super::gemm::{Left, Panels, padded};
+use super::panels::{pack_rows, pack_transposed};
 
 /// A run of consecutive rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,10 +46,10 @@ impl Geometry {
 #[derive(Default)]
 struct Packed {
     run: Option<Run>,
-    k: Vec<f32>,
-    v: Vec<f32>,
-    vt: Vec<f32>,
-    kr: Vec<f32>,
+    k: Buffer,
+    v: Buffer,
+    vt: Buffer,
+    kr: Buffer,
 }
 
 impl Packed {
@@ -82,13 +84,13 @@ impl Packed {
     }
 }
 
-fn pack_keys(hd: usize, n: usize, src: &[f32], ld: usize, out: &mut Vec<f32>) {
-    grow(out, padded(n) * hd);
+fn pack_keys(hd: usize, n: usize, src: &[f32], ld: usize, out: &mut Buffer) {
+    out.reserve(padded(n) * hd);
     pack_transposed(hd, n, src, ld, out);
 }
 
-fn pack_values(hd: usize, n: usize, src: &[f32], ld: usize, out: &mut Vec<f32>) {
-    grow(out, padded(hd) * n);
+fn pack_values(hd: usize, n: usize, src: &[f32], ld: usize, out: &mut Buffer) {
+    out.reserve(padded(hd) * n);
     pack_rows(n, hd, src, ld, out);
 }
 
@@ -97,11 +99,12 @@ fn pack_values(hd: usize, n: usize, src: &[f32], ld: usize, out: &mut Vec<f32>) 
 pub struct AttentionScratch {
     prefix: Packed,
     own: Packed,
-    scores: Vec<f32>,
+    scores: Buffer,
     backward: BackwardScratch,
 }
 
 /// `att`\[rows, heads · hd\] from `qkv`\[rows, ld\] (rotated, q scaled). `stats`, if given, is \[heads, rows, 2\].
+/// With `ends_only` just the last row of each run is written.
 pub fn attend_packs(
     geo: &Geometry,
     packs: &[PackRows],
@@ -109,6 +112,7 @@ pub fn attend_packs(
     qkv: &[f32],
     att: &mut [f32],
     mut stats: Option<&mut [f32]>,
+    ends_only: bool,
     sc: &mut AttentionScratch,
 ) {
     let Heads { heads, kv_heads, hd } = geo.heads;
@@ -120,7 +124,7 @@ pub fn attend_packs(
             for (run, is_prefix) in runs(pack) {
                 let own = if is_prefix { &mut sc.prefix } else { &mut sc.own };
                 own.load(geo, run, qkv, g, false);
-                for t in (0..run.len).step_by(TILE) {
+                for t in (if ends_only { run.len - 1 } else { 0 }..run.len).step_by(TILE) {
                     let m = TILE.min(run.len - t);
                     let row = run.start + t;
                     let (segments, n) = segments(&sc.prefix, &sc.own, is_prefix, hd, geo.causal.then_some(t));

@@ -1,10 +1,12 @@
 //! Row softmax in the two forms the engine needs: attention rows with masked tails, and the policy distribution over a vocabulary.
 
-use super::exp::exp;
+use super::exp::exp_in_place;
 use super::isa::simd;
 use super::norm::fold;
 
 const LANES: usize = 16;
+/// Elements that stay in the first cache from one pass over them to the next.
+const STRETCH: usize = 2048;
 
 /// Largest element; NaN elements are skipped (their exponentials stay NaN and show in the sum).
 #[inline(always)]
@@ -20,63 +22,60 @@ fn largest(x: &[f32]) -> f32 {
     for (l, &v) in rest.iter().enumerate() {
         lanes[l] = if v > lanes[l] { v } else { lanes[l] };
     }
-    lanes.into_iter().fold(f32::NEG_INFINITY, |a, b| if b > a { b } else { a })
-}
-
-/// x ← exp(x − shift); returns the sum in fixed lanes.
-#[inline(always)]
-fn exp_sum(x: &mut [f32], shift: f32) -> f32 {
-    let mut lanes = [0f32; LANES];
-    let mut chunks = x.chunks_exact_mut(LANES);
-    for c in &mut chunks {
-        for l in 0..LANES {
-            let e = exp(c[l] - shift);
-            c[l] = e;
-            lanes[l] += e;
+    for w in [8, 4, 2, 1] {
+        for l in 0..w {
+            lanes[l] = if lanes[l + w] > lanes[l] { lanes[l + w] } else { lanes[l] };
         }
     }
-    for (l, v) in chunks.into_remainder().iter_mut().enumerate() {
-        *v = exp(*v - shift);
-        lanes[l] += *v;
-    }
-    fold(lanes)
+    lanes[0]
 }
 
 simd! {
-    /// x ← exp(x − max x), masked places (−∞) becoming 0; returns (max, 1 / Σ).
-    pub fn softmax_row(x: &mut [f32]) -> (f32, f32) {
-        let m = largest(x);
-        let s = exp_sum(x, m);
-        (m, 1.0 / s)
-    }
-}
-
-simd! {
-    /// [`softmax_row`] of every row of `w`, inverse sums into `inverse`.
-    pub fn softmax_rows(x: &mut [f32], w: usize, inverse: &mut [f32]) {
-        for (row, inv) in x.chunks_exact_mut(w).zip(inverse) {
-            let m = largest(row);
-            *inv = 1.0 / exp_sum(row, m);
-        }
-    }
-}
-
-simd! {
-    /// Each head of `hd` elements times its factor.
-    pub fn scale_heads(x: &mut [f32], factors: &[f32], hd: usize) {
-        for (head, &f) in x.chunks_exact_mut(hd).zip(factors) {
-            for v in head {
-                *v *= f;
+    /// x ← exp(x − max x) in every row of `w`, masked places (−∞) becoming 0; `stats` receives (max, 1 / Σ) of each.
+    pub fn softmax_rows(x: &mut [f32], w: usize, stats: &mut [[f32; 2]]) {
+        let rows = STRETCH.div_ceil(w);
+        for (x, stats) in x.chunks_mut(rows * w).zip(stats.chunks_mut(rows)) {
+            for (row, [max, _]) in x.chunks_exact(w).zip(&mut *stats) {
+                *max = largest(row);
+            }
+            exp_of_rows(x, w, stats);
+            for (row, [_, inverse]) in x.chunks_exact(w).zip(stats) {
+                let mut lanes = [0f32; LANES];
+                add_in_lanes(&mut lanes, row);
+                *inverse = 1.0 / fold(lanes);
             }
         }
     }
 }
 
+/// Adds element i to lane i mod 16.
+#[inline(always)]
+fn add_in_lanes(lanes: &mut [f32; LANES], x: &[f32]) {
+    let (whole, rest) = x.as_chunks::<LANES>();
+    let mut sums = *lanes;
+    for c in whole {
+        sums = std::array::from_fn(|l| sums[l] + c[l]);
+    }
+    *lanes = sums;
+    lanes.iter_mut().zip(rest).for_each(|(lane, x)| *lane += x);
+}
+
+/// x ← exp(x − the maximum of its row).
+#[inline(always)]
+fn exp_of_rows(x: &mut [f32], w: usize, stats: &[[f32; 2]]) {
+    for (row, &[max, _]) in x.chunks_exact_mut(w).zip(stats) {
+        row.iter_mut().for_each(|v| *v -= max);
+    }
+    exp_in_place(x);
+}
+
 simd! {
-    /// x ← exp(x − shift) · factor: probabilities again from a stored maximum and inverse sum.
-    pub fn softmax_again(x: &mut [f32], shift: f32, factor: f32) {
-        for v in x {
-            *v = exp(*v - shift) * factor;
+    /// The first `n` elements of each row, `ld` apart, divided by its sum in `stats`.
+    pub fn normalise_rows(x: &mut [f32], ld: usize, n: usize, stats: &[[f32; 2]]) {
+        for (row, &[_, inverse]) in x.chunks_mut(ld).zip(stats) {
+            for v in &mut row[..n] {
+                *v *= inverse;
+            }
         }
     }
 }
@@ -91,10 +90,19 @@ simd! {
 }
 
 simd! {
-    /// ds = p (dp − delta), into `dp`.
-    pub fn softmax_backward(p: &[f32], dp: &mut [f32], delta: f32) {
-        for (d, &p) in dp.iter_mut().zip(p) {
-            *d = p * (*d - delta);
+    /// Rows of `w` scores become probabilities p again by the `stats` of [`softmax_rows`], and dp ← p (dp − the row's `delta`).
+    pub fn softmax_backward(p: &mut [f32], dp: &mut [f32], w: usize, stats: &[[f32; 2]], delta: &[f32]) {
+        let rows = STRETCH.div_ceil(w);
+        let parts = p.chunks_mut(rows * w).zip(dp.chunks_mut(rows * w));
+        for ((p, dp), (stats, delta)) in parts.zip(stats.chunks(rows).zip(delta.chunks(rows))) {
+            exp_of_rows(p, w, stats);
+            let rows = p.chunks_exact_mut(w).zip(dp.chunks_exact_mut(w));
+            for ((p, dp), (&[_, inverse], &delta)) in rows.zip(stats.iter().zip(delta)) {
+                for (p, dp) in p.iter_mut().zip(dp) {
+                    *p *= inverse;
+                    *dp = *p * (*dp - delta);
+                }
+            }
         }
     }
 }
@@ -108,13 +116,30 @@ pub struct PolicyRow {
     pub entropy: f32,
 }
 
+/// z ← z / temperature (`inverse` = 1 / temperature), forbidden places −∞.
+pub fn temper(z: &mut [f32], inverse: f32, forbidden: &[usize]) {
+    for &f in forbidden {
+        z[f] = f32::NEG_INFINITY;
+    }
+    if inverse != 1.0 {
+        scale(z, inverse);
+    }
+}
+
 simd! {
-    /// z ← z / temperature (`inverse` = 1 / temperature); returns the largest.
-    fn scaled_max(z: &mut [f32], inverse: f32) -> f32 {
-        for v in z.iter_mut() {
-            *v *= inverse;
-        }
+    fn maximum(z: &[f32]) -> f32 {
         largest(z)
+    }
+}
+
+simd! {
+    /// z ← exp(z − max) · factor.
+    pub fn scaled_exp(z: &mut [f32], max: f32, factor: f32) {
+        for z in z.chunks_mut(STRETCH) {
+            z.iter_mut().for_each(|z| *z -= max);
+            exp_in_place(z);
+            z.iter_mut().for_each(|z| *z *= factor);
+        }
     }
 }
 
@@ -122,24 +147,19 @@ simd! {
     /// p ← exp(z − max); returns (Σ p, Σ p (z − max)) in fixed lanes.
     fn exp_and_moments(z: &[f32], max: f32, p: &mut [f32]) -> (f32, f32) {
         let (mut s, mut t) = ([0f32; LANES], [0f32; LANES]);
-        let zc = z.chunks_exact(LANES);
-        let zr = zc.remainder();
-        let mut pc = p.chunks_exact_mut(LANES);
-        for (z, p) in zc.zip(&mut pc) {
-            for l in 0..LANES {
-                let d = z[l] - max;
-                let e = exp(d);
-                p[l] = e;
-                s[l] += e;
-                t[l] += if e > 0.0 { e * d } else { 0.0 };
+        for (z, p) in z.chunks(STRETCH).zip(p.chunks_mut(STRETCH)) {
+            for (p, z) in p.iter_mut().zip(z) {
+                *p = z - max;
             }
-        }
-        for (l, (&z, p)) in zr.iter().zip(pc.into_remainder()).enumerate() {
-            let d = z - max;
-            let e = exp(d);
-            *p = e;
-            s[l] += e;
-            t[l] += if e > 0.0 { e * d } else { 0.0 };
+            exp_in_place(p);
+            add_in_lanes(&mut s, p);
+            let mut moments = [0f32; STRETCH / 8];
+            for (z, p) in z.chunks(moments.len()).zip(p.chunks(moments.len())) {
+                for ((moment, z), &e) in moments.iter_mut().zip(z).zip(p) {
+                    *moment = if e > 0.0 { e * (z - max) } else { 0.0 };
+                }
+                add_in_lanes(&mut t, &moments[..z.len()]);
+            }
         }
         (fold(s), fold(t))
     }
@@ -149,10 +169,12 @@ simd! {
     /// Sum of the finite elements, in fixed lanes.
     pub fn finite_sum(z: &[f32]) -> f32 {
         let mut lanes = [0f32; LANES];
-        for c in z.chunks(LANES) {
-            for (l, &v) in c.iter().enumerate() {
-                lanes[l] += if v > f32::NEG_INFINITY { v } else { 0.0 };
+        let mut finite = [0f32; STRETCH / 8];
+        for z in z.chunks(finite.len()) {
+            for (finite, &z) in finite.iter_mut().zip(z) {
+                *finite = if z > f32::NEG_INFINITY { z } else { 0.0 };
             }
+            add_in_lanes(&mut lanes, &finite[..z.len()]);
         }
         fold(lanes)
     }
@@ -161,10 +183,8 @@ simd! {
 /// Policy softmax of one row of logits: z ← logits / temperature with forbidden places −∞, p ← exp(z − max) (not normalised).
 /// `None` if a logit that counts is not finite.
 pub fn policy_row(z: &mut [f32], p: &mut [f32], inverse_temperature: f32, forbidden: &[usize]) -> Option<PolicyRow> {
-    for &f in forbidden {
-        z[f] = f32::NEG_INFINITY;
-    }
-    let max = scaled_max(z, inverse_temperature);
+    temper(z, inverse_temperature, forbidden);
+    let max = maximum(z);
     let (sum, moment) = exp_and_moments(z, max, p);
     if !(max.is_finite() && sum.is_finite() && sum > 0.0) {
         return None;

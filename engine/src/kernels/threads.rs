@@ -1,14 +1,17 @@
-//! Threads inside one matrix product, for models too large to give every thread a lane of its own. Rows are shared out, so no bit depends on it.
+//! Threads inside one matrix product, for models too large to give every thread a lane of its own. Rows or columns are shared out, so no bit depends on it.
 
+use rayon_core::{ThreadPool, ThreadPoolBuilder};
 use std::cell::Cell;
 use std::ops::Range;
 
 thread_local! {
     static THREADS: Cell<usize> = const { Cell::new(1) };
+    /// This thread's helpers, from its first work that is shared on. Not rayon's global ones, which are one a core whatever was asked for.
+    static HELPERS: Cell<Option<ThreadPool>> = const { Cell::new(None) };
 }
 
-/// Multiply-adds below which starting a thread costs more than it saves.
-const WORTH: usize = 1 << 24;
+/// Multiply-adds that are worth waking a thread for.
+const WORTH: usize = 1 << 21;
 
 /// Runs `f` with up to `n` threads inside each large product that this thread computes.
 pub fn with_threads<R>(n: usize, f: impl FnOnce() -> R) -> R {
@@ -22,57 +25,70 @@ pub fn with_threads<R>(n: usize, f: impl FnOnce() -> R) -> R {
     f()
 }
 
-/// Calls `job(rows, their part of c)` for all of `0..rows`, cut at multiples of `unit` among the threads if `work` multiply-adds are worth it.
-/// Rows of `c` lie `ld` apart; the last may be shorter.
-pub fn share_rows(
-    rows: usize,
-    unit: usize,
-    work: usize,
-    c: &mut [f32],
-    ld: usize,
-    job: impl Fn(Range<usize>, &mut [f32]) + Sync,
-) {
-    let threads = THREADS.get().min(rows / unit);
-    if threads <= 1 || work < WORTH {
-        return job(0..rows, c);
+/// Calls `job` with stretches that cover `0..n`, cut at multiples of `unit` among as many threads as `work` multiply-adds are worth.
+#[inline(always)]
+pub fn share(n: usize, unit: usize, work: usize, job: impl Fn(Range<usize>) + Sync) {
+    let threads = if work < 2 * WORTH { 1 } else { THREADS.get().min(n / unit).min(work / WORTH) };
+    if threads <= 1 {
+        return job(0..n);
     }
-    let share = rows.div_ceil(threads).next_multiple_of(unit);
-    std::thread::scope(|scope| {
-        let mut rest = c;
-        let mut at = 0;
-        while at + share < rows {
-            let (mine, others) = rest.split_at_mut(share * ld);
-            let job = &job;
-            scope.spawn(move || job(at..at + share, mine));
-            (rest, at) = (others, at + share);
-        }
-        job(at..rows, rest);
-    });
+    let share = n.div_ceil(threads).next_multiple_of(unit);
+    all((0..n).step_by(share).map(|at| at..n.min(at + share)), &job);
 }
 
 /// Cuts several slices of equal length alike among `threads` threads; `job` sees the same stretch of each.
 pub fn share_slices<const N: usize>(threads: usize, slices: [&mut [f32]; N], job: impl Fn([&mut [f32]; N]) + Sync) {
     let n = slices[0].len();
-    if threads <= 1 || n < WORTH / 16 {
+    if threads <= 1 || n < WORTH / 8 {
         return job(slices);
     }
     let share = n.div_ceil(threads).next_multiple_of(16);
-    std::thread::scope(|scope| {
-        let mut rest = slices;
-        loop {
-            let last = rest[0].len() <= share;
-            let cut = rest[0].len().min(share);
-            let mut tails: [&mut [f32]; N] = std::array::from_fn(|_| &mut [][..]);
-            let mut heads: [&mut [f32]; N] = std::array::from_fn(|_| &mut [][..]);
-            for (i, s) in rest.into_iter().enumerate() {
-                (heads[i], tails[i]) = s.split_at_mut(cut);
-            }
-            if last {
-                return job(heads);
-            }
-            let job = &job;
-            scope.spawn(move || job(heads));
-            rest = tails;
-        }
+    let mut chunks = slices.map(|slice| slice.chunks_mut(share));
+    all((0..n.div_ceil(share)).map(|_| chunks.each_mut().map(|c| c.next().unwrap_or_default())), &job);
+}
+
+/// The first part on this thread, the others on helpers that stay from one call to the next; all here if the system gives no threads.
+pub fn all<P: Send>(parts: impl ExactSizeIterator<Item = P>, job: &(impl Fn(P) + Sync)) {
+    let others = parts.len().saturating_sub(1);
+    if others == 0 {
+        return parts.for_each(job);
+    }
+    let start = || ThreadPoolBuilder::new().num_threads(others).thread_name(|_| "engine-helper".into()).build().ok();
+    let Some(helpers) = HELPERS.take().filter(|kept| kept.current_num_threads() >= others).or_else(start) else {
+        return parts.for_each(job);
+    };
+    helpers.in_place_scope(|scope| {
+        let mut parts = parts;
+        let first = parts.next();
+        parts.for_each(|part| scope.spawn(move |_| job(part)));
+        first.into_iter().for_each(job);
     });
+    HELPERS.set(Some(helpers));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Mutex;
+
+    /// Threads that `n` parts ran on, each waiting for all to begin.
+    fn threads_of(n: usize) -> std::collections::HashSet<std::thread::ThreadId> {
+        let seen = Mutex::new(std::collections::HashSet::new());
+        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
+        all(0..n, &|_| {
+            seen.lock().unwrap().insert(std::thread::current().id());
+            while seen.lock().unwrap().len() < n && std::time::Instant::now() < deadline {
+                std::thread::yield_now();
+            }
+        });
+        seen.into_inner().unwrap()
+    }
+
+    #[test]
+    fn helpers_are_as_many_as_needed_and_stay() {
+        assert!(threads_of(1).len() == 1 && HELPERS.take().is_none());
+        assert_eq!(threads_of(2).len(), 2);
+        let five = threads_of(5);
+        assert!(five.len() == 5 && five == threads_of(5));
+    }
 }

@@ -51,6 +51,16 @@ pub fn model_of(name: &str) -> Model {
     Model { checkpoint, weights, prompts }
 }
 
+/// The Qwen2 text fixture's tokenizer and prompts with random weights of other sizes, for code that only large models reach.
+pub fn model_sized(hidden: usize, vocab: usize) -> Model {
+    let mut m = model_of("qwen2_text");
+    let text = &mut m.checkpoint.config.text;
+    (text.hidden_size, text.intermediate_size, text.vocab_size, text.num_layers) = (hidden, 2 * hidden, vocab, 1);
+    m.checkpoint.layout = quorum_model::Layout::of(&m.checkpoint.config).into();
+    m.weights = quorum_model::random_weights(&m.checkpoint.config, 1);
+    m
+}
+
 impl Model {
     pub fn engine(&self, threads: usize) -> Engine {
         Engine::new(&self.checkpoint.config, self.checkpoint.layout.clone(), threads).unwrap()
