@@ -21,4 +21,4 @@ for _ in range((int(sys.argv[2]) if len(sys.argv) > 2 else 3) + 1):
     times.append(time.process_time() - start)
 times = sorted(times[1:])
 print(json.dumps({"peer": f"{type(processor).__name__}, torch {torch.__version__}", "images": len(files),
-                  "images_per_cpu_second": len(files) / times[len(times) // 2]}))
+                  "cpu_ms_median": times[len(times) // 2] / len(files) * 1e3, "images_per_cpu_second": len(files) / times[len(times) // 2]}))

@@ -25,6 +25,7 @@ struct Line {
     images: usize,
     images_per_cpu_second: f64,
     /// Of each image.
+    cpu_ms_median: f64,
     decode_ms: f64,
     resize_and_cut_ms: f64,
 }
@@ -66,6 +67,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     let line = Line {
         images: files.len(),
         images_per_cpu_second: n / (decoding + encoding),
+        cpu_ms_median: (decoding + encoding) / n * 1e3,
         decode_ms: decoding / n * 1e3,
         resize_and_cut_ms: encoding / n * 1e3,
     };

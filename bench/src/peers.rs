@@ -1,10 +1,11 @@
-//! Speed beside PyTorch: both sides in turn, each in a process of its own, so that a ratio is of one moment of the machine. Prints a table.
+//! Speed beside PyTorch, vLLM or an earlier build: both sides in turn, each in a process of its own, so that a ratio is of one moment of the machine. Prints a table.
 
 use crate::fanout::median;
 use crate::peak::cpu_model;
 use anyhow::{Context, ensure};
 use quorum_engine::instruction_set;
 use serde::Deserialize;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -12,8 +13,11 @@ use std::process::Command;
 #[derive(clap::Args)]
 pub struct Args {
     /// A Python with torch and transformers (bench/peers/torch_speed.py says how to make one).
-    #[arg(long)]
-    python: PathBuf,
+    #[arg(long, required_unless_present = "before")]
+    python: Option<PathBuf>,
+    /// In its place: `quorum-bench` as it was built before a change.
+    #[arg(long, conflicts_with_all = ["python", "compiled", "vllm", "images"])]
+    before: Option<PathBuf>,
     /// Folders of bench/configs.
     #[arg(long, value_delimiter = ',', default_value = "T,V,L")]
     configs: Vec<String>,
@@ -28,6 +32,12 @@ pub struct Args {
     /// Only decoding, beside vLLM, which this Python has (bench/engines/install.sh); text models only.
     #[arg(long, conflicts_with = "compiled")]
     vllm: bool,
+    /// With it: weights as bf16 on both sides.
+    #[arg(long, requires = "vllm")]
+    bf16: bool,
+    /// Also this folder of photographs to patches (see `images`); the Python needs torchvision.
+    #[arg(long, conflicts_with = "vllm")]
+    images: Option<PathBuf>,
 }
 
 /// Arguments of `threads`.
@@ -40,14 +50,16 @@ pub struct ThreadsArgs {
     threads: usize,
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
+    /// Only decoding, of so few responses at once.
+    #[arg(long)]
+    rows: Option<u16>,
 }
 
 /// What both sides print.
 #[derive(Deserialize)]
 struct Line {
     cpu_ms_median: f64,
-    #[serde(default)]
-    share_of_peak: f64,
+    share_of_peak: Option<f64>,
     #[serde(default)]
     wall_ms_median: f64,
 }
@@ -62,19 +74,54 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         args.rounds
     );
     println!("| | Quorum, ms | share of peak | peer, ms | peer ÷ Quorum |\n|---|---|---|---|---|");
-    for config in &args.configs {
-        if args.vllm {
-            row(args, config, "decode", "vLLM", &[])?;
-            continue;
-        }
-        for bench in ["train", "decode"] {
-            row(args, config, bench, if config == "V" { "transformers" } else { "lean PyTorch" }, &[])?;
-            if args.compiled && bench == "train" && config != "V" {
-                row(args, config, bench, "torch.compile", &["compiled"])?;
+    let (this, repeats) = (std::env::current_exe()?, args.repeats.to_string());
+    let bf16 = |word| args.bf16.then_some(word);
+    for (config, bench) in args.configs.iter().flat_map(|config| [(config, "train"), (config, "decode")]) {
+        let engine = |program: &Path| {
+            command(program, [bench, "--config", config, "--repeats", &repeats].into_iter().chain(bf16("--bf16")))
+        };
+        let beside = |peer: &str, theirs| row(args.rounds, &format!("{config} {bench}"), engine(&this), peer, theirs);
+        match (&args.python, &args.before) {
+            (Some(python), _) if args.vllm && bench == "decode" => {
+                let words = [config, repeats.as_str()].into_iter().chain(bf16("bf16"));
+                beside(if args.bf16 { "vLLM, bf16" } else { "vLLM" }, script(python, "vllm_speed.py", words))?;
             }
+            (Some(python), _) if !args.vllm => {
+                let torch = |more| script(python, "torch_speed.py", [config, &repeats, bench].into_iter().chain(more));
+                beside(if config == "V" { "transformers" } else { "lean PyTorch" }, torch(None))?;
+                if args.compiled && bench == "train" && config != "V" {
+                    beside("torch.compile", torch(Some("compiled")))?;
+                }
+            }
+            (_, Some(before)) => beside("before", engine(before))?,
+            _ => {}
         }
     }
+    if let (Some(python), Some(dir)) = (&args.python, &args.images) {
+        let ours = command(&this, [OsStr::new("images"), dir.as_os_str()]);
+        row(args.rounds, "a photograph", ours, "Pillow, transformers", script(python, "images.py", [dir]))?;
+    }
     Ok(())
+}
+
+fn command(program: &Path, words: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
+    let mut command = Command::new(program);
+    command.args(words);
+    command
+}
+
+/// A script of bench/peers, held to the instruction set that the engine uses.
+fn script(python: &Path, name: &str, words: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
+    let mut command = command(python, [Path::new(env!("CARGO_MANIFEST_DIR")).join("peers").join(name)]);
+    command.args(words);
+    if instruction_set() == "avx2" {
+        command.envs([
+            ("ATEN_CPU_CAPABILITY", "avx2"),
+            ("ONEDNN_MAX_CPU_ISA", "AVX2"),
+            ("MKL_ENABLE_INSTRUCTIONS", "AVX2"),
+        ]);
+    }
+    command
 }
 
 /// The engine on several threads beside itself on one, by the clock.
@@ -82,9 +129,13 @@ pub fn threads(args: &ThreadsArgs) -> anyhow::Result<()> {
     println!("{}, {}; medians of {} rounds\n", cpu_model(), instruction_set(), args.rounds);
     println!("| | 1 thread, ms | {} threads, ms | times as fast |\n|---|---|---|---|", args.threads);
     for (config, bench) in args.configs.iter().flat_map(|config| [(config, "train"), (config, "decode")]) {
+        if args.rows.is_some() && bench == "train" {
+            continue;
+        }
+        let rows = args.rows.iter().flat_map(|rows| ["--rows".to_owned(), rows.to_string()]);
         let wall = |threads: usize| -> anyhow::Result<f64> {
             let words = [bench, "--config", config, "--repeats", "3", "--threads", &threads.to_string()];
-            Ok(line(Command::new(std::env::current_exe()?).args(words))?.wall_ms_median)
+            Ok(line(Command::new(std::env::current_exe()?).args(words).args(rows.clone()))?.wall_ms_median)
         };
         let pairs = (0..args.rounds).map(|_| Ok((wall(1)?, wall(args.threads)?)));
         let (one, many): (Vec<f64>, Vec<f64>) = pairs.collect::<anyhow::Result<_>>()?;
@@ -101,44 +152,24 @@ fn spread(mut ratios: Vec<f64>) -> String {
     format!("**{:.2}** [{low:.2}, {high:.2}]", median(ratios))
 }
 
-fn row(args: &Args, config: &str, bench: &str, peer: &str, more: &[&str]) -> anyhow::Result<()> {
-    let repeats = args.repeats.to_string();
-    let ours = || {
-        let mut command = Command::new(std::env::current_exe()?);
-        line(command.args([bench, "--config", config, "--repeats", &repeats]))
-    };
-    let theirs = || {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join(if args.vllm {
-            "peers/vllm_speed.py"
-        } else {
-            "peers/torch_speed.py"
-        });
-        let mut command = Command::new(&args.python);
-        command.arg(script).args([config, &repeats, bench]).args(more);
-        if instruction_set() == "avx2" {
-            let limits =
-                [("ATEN_CPU_CAPABILITY", "avx2"), ("ONEDNN_MAX_CPU_ISA", "AVX2"), ("MKL_ENABLE_INSTRUCTIONS", "AVX2")];
-            command.envs(limits);
-        }
-        line(&mut command)
-    };
+fn row(rounds: usize, work: &str, mut ours: Command, peer: &str, mut theirs: Command) -> anyhow::Result<()> {
     let (mut own, mut other, mut ratios, mut shares) = (vec![], vec![], vec![], vec![]);
-    for round in 0..args.rounds {
+    for round in 0..rounds {
         // Who is first changes, so that a machine that grows slower favours nobody.
         let (a, b) = if round % 2 == 0 {
-            let a = ours()?;
-            (a, theirs()?)
+            let a = line(&mut ours)?;
+            (a, line(&mut theirs)?)
         } else {
-            let b = theirs()?;
-            (ours()?, b)
+            let b = line(&mut theirs)?;
+            (line(&mut ours)?, b)
         };
         own.push(a.cpu_ms_median);
         other.push(b.cpu_ms_median);
         ratios.push(b.cpu_ms_median / a.cpu_ms_median);
-        shares.push(a.share_of_peak);
+        shares.extend(a.share_of_peak);
     }
-    let [own, other, share] = [own, other, shares].map(median);
-    println!("| {config} {bench} | {own:.0} | {:.0} % | {other:.0} ({peer}) | {} |", share * 100.0, spread(ratios));
+    let share = if shares.is_empty() { "–".into() } else { format!("{:.0} %", median(shares) * 100.0) };
+    println!("| {work} | {:.0} | {share} | {:.0} ({peer}) | {} |", median(own), median(other), spread(ratios));
     Ok(())
 }
 

@@ -2,13 +2,14 @@
 //! (`bench/peers/`), the configurations T (text), V (vision-language), L (larger text), S135 (SmolLM2-135M) and Q05 (Qwen2.5-0.5B).
 
 use anyhow::{Context, ensure};
+use quorum_core::config::Precision;
 use quorum_core::purpose::Purpose;
 use quorum_core::seed::SampleKey;
 use quorum_core::types::Sampling;
 use quorum_engine::{
     AdamW, Engine, GenRequest, Pack, PackScores, PolicyDist, Trainer, instruction_set, tune_allocator,
 };
-use quorum_model::{EncodedImage, EncodedPrompt, Layout, ModelConfig, random_weights};
+use quorum_model::{EncodedImage, EncodedPrompt, Layout, ModelConfig, Partition, random_weights};
 use serde::Serialize;
 use std::path::Path;
 use std::sync::Arc;
@@ -22,12 +23,27 @@ pub struct Args {
     /// Repeats after one warm-up; the median and the best are printed.
     #[arg(long, default_value_t = 9)]
     repeats: usize,
-    /// Decode only: samples a prompt (64 rows in all). 1 = 64 different prompts, as the peers do.
+    /// Decode only: responses that are sampled together.
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..))]
+    rows: u16,
+    /// Decode only: the nucleus that is sampled from.
+    #[arg(long, default_value_t = 1.0)]
+    top_p: f32,
+    /// Decode only: samples a prompt. 1 = all prompts differ, as with the peers.
     #[arg(long, default_value_t = 1)]
     group: usize,
     /// Threads; for training also lanes.
     #[arg(long, default_value_t = 1)]
     threads: usize,
+    /// Compute with weights that are kept as bf16, as `train.precision = "bf16"` does.
+    #[arg(long)]
+    bf16: bool,
+}
+
+impl Args {
+    fn precision(&self) -> Precision {
+        if self.bf16 { Precision::Bf16 } else { Precision::F32 }
+    }
 }
 
 /// One JSON line.
@@ -50,26 +66,25 @@ struct Line<'a> {
     digest: String,
 }
 
-/// Sequences, tokens a sequence of the training step; prompt and new tokens of decoding; rows of decoding.
+/// Sequences, tokens a sequence of the training step; prompt and new tokens of decoding.
 struct Shape {
     sequences: usize,
     length: usize,
     prompt: usize,
     new: u32,
-    rows: usize,
 }
 
 fn shape(name: &str) -> Shape {
     match name {
-        "V" => Shape { sequences: 32, length: 64, prompt: 32, new: 48, rows: 64 },
-        "L" | "S135" | "Q05" => Shape { sequences: 8, length: 256, prompt: 32, new: 48, rows: 64 },
-        _ => Shape { sequences: 32, length: 96, prompt: 32, new: 48, rows: 64 },
+        "V" => Shape { sequences: 32, length: 64, prompt: 32, new: 48 },
+        "L" | "S135" | "Q05" => Shape { sequences: 8, length: 256, prompt: 32, new: 48 },
+        _ => Shape { sequences: 32, length: 96, prompt: 32, new: 48 },
     }
 }
 
 /// A training step: forward, backward, clip, AdamW.
 pub fn train(args: &Args) -> anyhow::Result<()> {
-    let (config, engine, mut weights) = open(&args.config, args.threads)?;
+    let (config, engine, mut weights) = open(&args.config, args.threads, args.precision())?;
     let shape = shape(&args.config);
     // The peers' loss covers all but the first token; with an image the text follows it.
     let (first, rest) = if config.vision.is_some() { (0, shape.length) } else { (1, shape.length - 1) };
@@ -90,16 +105,25 @@ pub fn train(args: &Args) -> anyhow::Result<()> {
     let seen = prompts.len() * length * (length + 1) / 2;
     let rows = Rows { text: tokens, head: tokens, patches: patches(&prompts), seen };
     // The backward pass has two products for each one of the forward pass.
-    print("train", args, weights.len(), tokens, 3.0 * rows.operations(&config), &times, digest(weights.iter().map(|w| w.to_bits())))
+    print(
+        "train",
+        args,
+        weights.len(),
+        tokens,
+        3.0 * rows.operations(&config),
+        &times,
+        digest(weights.iter().map(|w| w.to_bits())),
+    )
 }
 
 /// Batched sampling, prefill included.
 pub fn decode(args: &Args) -> anyhow::Result<()> {
-    let (config, engine, weights) = open(&args.config, args.threads)?;
+    let (config, engine, weights) = open(&args.config, args.threads, args.precision())?;
     let shape = shape(&args.config);
-    ensure!(args.group > 0 && shape.rows.is_multiple_of(args.group), "--group must divide {}", shape.rows);
-    let prompts: Vec<_> = (0..shape.rows / args.group).map(|i| prompt(&config, shape.prompt, i)).collect();
-    let sampling = Sampling { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens: shape.new };
+    let responses = usize::from(args.rows);
+    ensure!(args.group > 0 && responses.is_multiple_of(args.group), "--group must divide --rows {responses}");
+    let prompts: Vec<_> = (0..responses / args.group).map(|i| prompt(&config, shape.prompt, i)).collect();
+    let sampling = Sampling { temperature: 1.0, top_p: args.top_p, top_k: 0, max_new_tokens: shape.new };
     let key = |prompt, sample| SampleKey { seed: 1, purpose: Purpose::Train, step: 0, prompt, sample, view: 0 };
     let requests: Vec<_> = (0u64..)
         .zip(&prompts)
@@ -115,16 +139,22 @@ pub fn decode(args: &Args) -> anyhow::Result<()> {
         groups = engine.generate(&weights, &requests, &|| false)?;
         Ok(())
     })?;
-    let drawn = groups.iter().flatten().flat_map(|s| s.tokens.iter().copied().chain(s.logprobs.iter().map(|l| l.to_bits())));
+    let drawn =
+        groups.iter().flatten().flat_map(|s| s.tokens.iter().copied().chain(s.logprobs.iter().map(|l| l.to_bits())));
     // The last token is drawn and not read; a prompt is read once for all of its samples.
     let (new, length) = (shape.new as usize, prompts[0].ids.len());
     let rows = Rows {
-        text: prompts.len() * length + shape.rows * (new - 1),
-        head: shape.rows * new,
+        text: prompts.len() * length + responses * (new - 1),
+        head: responses * new,
         patches: patches(&prompts),
-        seen: prompts.len() * length * (length + 1) / 2 + shape.rows * (1..new).map(|t| length + t).sum::<usize>(),
+        seen: prompts.len() * length * (length + 1) / 2 + responses * (1..new).map(|t| length + t).sum::<usize>(),
     };
-    print("decode", args, weights.len(), shape.rows * new, rows.operations(&config), &times, digest(drawn))
+    // In the last block, a prompt's rows but the last only give keys and values.
+    let text = &config.text;
+    let attended = text.num_heads * text.head_dim;
+    let behind = (length - 1) * (text.hidden_size * (attended + 3 * text.intermediate_size) + attended * length);
+    let spared = (2 * prompts.len() * behind) as f64;
+    print("decode", args, weights.len(), responses * new, rows.operations(&config) - spared, &times, digest(drawn))
 }
 
 fn digest(words: impl Iterator<Item = u32>) -> String {
@@ -175,10 +205,15 @@ fn patches(prompts: &[EncodedPrompt]) -> usize {
     prompts.iter().flat_map(|p| &p.images).map(|i| i.grid.iter().product::<usize>()).sum()
 }
 
-pub(crate) fn open(name: &str, threads: usize) -> anyhow::Result<(ModelConfig, Engine, Vec<f32>)> {
+pub(crate) fn open(
+    name: &str,
+    threads: usize,
+    precision: Precision,
+) -> anyhow::Result<(ModelConfig, Engine, Vec<f32>)> {
     tune_allocator();
     let config = model_config(name)?;
-    let engine = Engine::new(&config, Arc::new(Layout::of(&config)), threads)?;
+    let parts = Partition { precision, ..Partition::full(Arc::new(Layout::of(&config))) };
+    let engine = Engine::loader(&config, parts, false, threads)?.finish()?;
     let weights = random_weights(&config, 1);
     Ok((config, engine, weights))
 }

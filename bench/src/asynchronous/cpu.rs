@@ -2,6 +2,7 @@
 
 use super::lengths;
 use crate::speed::{cpu_seconds, open, prompt};
+use quorum_core::config::Precision;
 use quorum_core::purpose::Purpose;
 use quorum_engine::{GenRequest, PolicyDist, Rollout, SampleKey, Sampling};
 use serde_json::json;
@@ -11,7 +12,7 @@ const SLOTS: usize = 16;
 const GROUPS: u32 = 12;
 
 pub fn run(name: &str) -> anyhow::Result<()> {
-    let (config, engine, weights) = open(name, 1)?;
+    let (config, engine, weights) = open(name, 1, Precision::F32)?;
     let prompt = prompt(&config, 32, 0);
     // Random weights know no end: a request a response, whose limit is its length.
     let request = |(sample, tokens): (u32, usize)| GenRequest {
