@@ -163,8 +163,8 @@ impl Serving {
             .await
     }
 
-    /// Answers one set of leases, version by version. An engine that was given all it takes is topped up, until `closing`; whoever was given less would
-    /// hold up the others with more.
+    /// Answers one set of leases, version by version; with partial rollouts those of steps at once. An engine that was given all it takes is topped up,
+    /// until `closing`; whoever was given less would hold up the others with more.
     async fn round(
         &self,
         engine: &EngineHandle,
@@ -175,15 +175,16 @@ impl Serving {
         self.vitals.leases.fetch_add(leases.len() as u32, Ordering::Relaxed);
         leases.first().inspect(|l| about_step(l.step));
         leases.sort_by_key(|l| l.version);
-        let mut versions = leases.chunk_by(|a, b| a.version == b.version).peekable();
-        while let Some(part) = versions.next() {
-            let topped_up = full && engine.batching != Batching::Whole && versions.peek().is_none();
+        let goes_on = |l: &v1::LeaseGrant| engine.batching == Batching::Partial && l.purpose() == v1::Purpose::Train;
+        let mut parts = leases.chunk_by(|a, b| a.version == b.version || goes_on(a) && goes_on(b)).peekable();
+        while let Some(part) = parts.next() {
+            let topped_up = full && engine.batching != Batching::Whole && parts.peek().is_none();
             self.batches(engine, part, received, topped_up.then_some(closing)).await?;
         }
         Ok(())
     }
 
-    /// Answers leases of one version, and further ones as there is room until `closing`; without that, these alone.
+    /// Answers leases, oldest version first, and further ones as there is room until `closing`; without that, these alone.
     async fn batches(
         &self,
         engine: &EngineHandle,
@@ -191,7 +192,7 @@ impl Serving {
         received: Instant,
         closing: Option<&CancellationToken>,
     ) -> Result<(), WorkerError> {
-        let Some(&v1::LeaseGrant { mut version, deadline_seconds, .. }) = first.first() else { return Ok(()) };
+        let Some(&v1::LeaseGrant { mut version, deadline_seconds, .. }) = first.last() else { return Ok(()) };
         let room = Room::new(self.capacity());
         let begin = |leases: &[v1::LeaseGrant], received: Instant| {
             let seated = leases.iter().map(|l| (l.clone(), room.take())).collect();
@@ -200,9 +201,10 @@ impl Serving {
         let partial = engine.batching == Batching::Partial;
         let ask =
             |version, pause| closing.map(|closing| Box::pin(self.top_up(&room, (version, partial), pause, closing)));
-        let mut batches = FuturesUnordered::from_iter([begin(first, received)]);
+        let versions = first.chunk_by(|a, b| a.version == b.version);
+        let mut batches: FuturesUnordered<_> = versions.map(|part| begin(part, received)).collect();
         // When each batch that is under way was leased, oldest first.
-        let (mut leased_at, mut asks) = (vec![received], ask(version, Duration::ZERO));
+        let (mut leased_at, mut asks) = (vec![received; batches.len()], ask(version, Duration::ZERO));
         loop {
             tokio::select! {
                 biased;
