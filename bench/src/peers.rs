@@ -55,6 +55,14 @@ pub struct ThreadsArgs {
     rows: Option<u16>,
 }
 
+/// Who runs beside the engine, by the path of its program.
+#[derive(Clone, Copy)]
+enum Peer<'a> {
+    Torch(&'a Path),
+    Vllm(&'a Path),
+    Before(&'a Path),
+}
+
 /// What both sides print.
 #[derive(Deserialize)]
 struct Line {
@@ -76,25 +84,27 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     println!("| | Quorum, ms | share of peak | peer, ms | peer ÷ Quorum |\n|---|---|---|---|---|");
     let (this, repeats) = (std::env::current_exe()?, args.repeats.to_string());
     let bf16 = |word| args.bf16.then_some(word);
-    for (config, bench) in args.configs.iter().flat_map(|config| [(config, "train"), (config, "decode")]) {
+    let python = args.python.as_deref().map(if args.vllm { Peer::Vllm } else { Peer::Torch });
+    let peer = python.or(args.before.as_deref().map(Peer::Before)).context("name a peer: --python or --before")?;
+    let benches: &[&str] = if args.vllm { &["decode"] } else { &["train", "decode"] };
+    for (config, &bench) in args.configs.iter().flat_map(|config| benches.iter().map(move |bench| (config, bench))) {
         let engine = |program: &Path| {
             command(program, [bench, "--config", config, "--repeats", &repeats].into_iter().chain(bf16("--bf16")))
         };
         let beside = |peer: &str, theirs| row(args.rounds, &format!("{config} {bench}"), engine(&this), peer, theirs);
-        match (&args.python, &args.before) {
-            (Some(python), _) if args.vllm && bench == "decode" => {
+        match peer {
+            Peer::Vllm(python) => {
                 let words = [config, repeats.as_str()].into_iter().chain(bf16("bf16"));
                 beside(if args.bf16 { "vLLM, bf16" } else { "vLLM" }, script(python, "vllm_speed.py", words))?;
             }
-            (Some(python), _) if !args.vllm => {
+            Peer::Torch(python) => {
                 let torch = |more| script(python, "torch_speed.py", [config, &repeats, bench].into_iter().chain(more));
                 beside(if config == "V" { "transformers" } else { "lean PyTorch" }, torch(None))?;
                 if args.compiled && bench == "train" && config != "V" {
                     beside("torch.compile", torch(Some("compiled")))?;
                 }
             }
-            (_, Some(before)) => beside("before", engine(before))?,
-            _ => {}
+            Peer::Before(program) => beside("before", engine(program))?,
         }
     }
     if let (Some(python), Some(dir)) = (&args.python, &args.images) {

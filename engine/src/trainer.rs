@@ -245,6 +245,9 @@ impl Trainer {
                 return Err(EngineError::SlabLength { what, found, expected });
             }
         }
+        // Not copied into the slabs that are there, which would hold both for a while.
+        advise_huge_pages(&m);
+        advise_huge_pages(&v);
         (self.m, self.v, self.t) = (m, v, t);
         self.clear();
         Ok(())

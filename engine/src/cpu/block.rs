@@ -217,6 +217,5 @@ impl Block {
 
 /// Copies a slice into a reused buffer.
 pub fn keep(to: &mut Buffer, from: &[f32]) {
-    to.reserve(from.len());
-    to[..from.len()].copy_from_slice(from);
+    to.room(from.len()).copy_from_slice(from);
 }

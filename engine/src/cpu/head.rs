@@ -196,8 +196,7 @@ impl Plan {
             self.head.backward_weights(w, &b.normed[states.clone()], dz, rows.len(), grads, s);
             self.head.backward_input(w, dz, rows.len(), &mut b.d_normed[states]);
         }
-        b.dx.reserve(n * d);
-        b.dx[..n * d].fill(0.0);
+        b.dx.room(n * d).fill(0.0);
         self.norm.backward(w, &b.x, n, &b.stats, &b.d_normed, &mut b.dx, grads);
         for (head, from) in batch.head_rows.iter().zip(b.dx.chunks_exact(d)) {
             dx[head.row * d..(head.row + 1) * d].copy_from_slice(from);

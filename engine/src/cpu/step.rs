@@ -81,8 +81,7 @@ impl Step {
     fn forward(&mut self, plan: &Plan, w: &Weights, rows: &mut [Living]) {
         let (n, d) = (rows.len(), plan.hidden());
         let ids: Vec<u32> = rows.iter().filter_map(|l| l.row.tokens.last().copied()).collect();
-        self.x.reserve(n * d);
-        plan.embed_tokens(w, &ids, &mut self.x[..n * d]);
+        plan.embed_tokens(w, &ids, self.x.room(n * d));
         self.cos.clear();
         self.sin.clear();
         for Living { prefix, kv, .. } in rows.iter_mut() {

@@ -1,7 +1,7 @@
 //! Activations with their gradients: SwiGLU on fused gate|up rows, the exact (erf) GELU of the vision mergers, and the two cheap GELUs
 //! of vision blocks.
 
-use super::exp::{exp, exp_in_place, sigmoid};
+use super::exp::{exp, exp_in_place, sigmoid, sigmoid_by};
 use super::isa::simd;
 use super::micro::prefetch_all;
 
@@ -27,7 +27,7 @@ simd! {
             for ((g, u), out) in g.chunks(STRETCH).zip(u.chunks(STRETCH)).zip(out.chunks_mut(STRETCH)) {
                 exp_of_gates(g, n, out);
                 for ((out, g), u) in out.iter_mut().zip(g).zip(u) {
-                    *out = g * (1.0 / (1.0 + *out)) * u;
+                    *out = g * sigmoid_by(*out) * u;
                 }
             }
         }
@@ -45,7 +45,7 @@ simd! {
                 exp_of_gates(g, n, out);
             }
             for i in 0..n {
-                let s = 1.0 / (1.0 + out[i]);
+                let s = sigmoid_by(out[i]);
                 let silu = g[i] * s;
                 out[i] = silu * u[i];
                 du[i] = dout[i] * silu;

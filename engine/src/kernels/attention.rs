@@ -72,8 +72,7 @@ pub fn attend(
     stats: Option<&mut [f32]>,
 ) {
     let w = width(segments, m);
-    buf.reserve(m * w + 2 * m);
-    let (s, own_stats) = buf[..m * w + 2 * m].split_at_mut(m * w);
+    let (s, own_stats) = buf.room(m * w + 2 * m).split_at_mut(m * w);
     let stats = &mut stats.unwrap_or(own_stats).as_chunks_mut().0[..m];
     scores(q, m, hd, segments, s, w);
     softmax_rows(s, w, stats);

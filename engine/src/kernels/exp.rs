@@ -8,7 +8,7 @@ const LOWEST: f32 = -87.336_54;
 const HIGHEST: f32 = 88.376_26;
 
 /// Elements whose exponentials are worth computing side by side: each step of one waits for the step before.
-pub const ABREAST: usize = 32;
+const ABREAST: usize = 32;
 
 /// e^x with a relative error below 2e-7; 0 below −87.3 (−∞ included), clamped above 88.4, NaN for NaN. Inlined into the caller's loop.
 #[inline(always)]
@@ -18,7 +18,7 @@ pub fn exp(x: f32) -> f32 {
 
 /// [`exp`] of each, every step for all of them before the next.
 #[inline(always)]
-pub fn exps<const N: usize>(x: [f32; N]) -> [f32; N] {
+fn exps<const N: usize>(x: [f32; N]) -> [f32; N] {
     let (mut n, mut r, mut y) = ([0f32; N], x, [1.987_569_1e-4f32; N]);
     for i in 0..N {
         r[i] = if r[i] > HIGHEST { HIGHEST } else { r[i] };
@@ -59,7 +59,13 @@ pub fn exp_in_place(x: &mut [f32]) {
 /// 1 / (1 + e^−x).
 #[inline(always)]
 pub fn sigmoid(x: f32) -> f32 {
-    1.0 / (1.0 + exp(-x))
+    sigmoid_by(exp(-x))
+}
+
+/// [`sigmoid`] of x, given e^−x.
+#[inline(always)]
+pub fn sigmoid_by(exp: f32) -> f32 {
+    1.0 / (1.0 + exp)
 }
 
 #[cfg(test)]

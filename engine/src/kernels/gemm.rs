@@ -49,7 +49,7 @@ impl<'a> Left<'a> {
 #[derive(Clone, Copy)]
 pub struct Panels<'a> {
     pub data: Values<'a>,
-    pub stride: usize,
+    stride: usize,
     /// The panels are those of the transpose: element (k, j) lies where (j, k) would.
     turned: bool,
     /// Address of panels like these that are read soon after: a product fetches them meanwhile, instead of its own next ones.
@@ -80,6 +80,13 @@ impl<'a> Panels<'a> {
     pub fn transposed(self) -> Self {
         Self { turned: !self.turned, ..self }
     }
+
+    /// Where element (k, j) lies.
+    #[inline(always)]
+    fn at(&self, k: usize, j: usize) -> usize {
+        let (down, across) = if self.turned { (j, k) } else { (k, j) };
+        across / NR * self.stride + down * NR + across % NR
+    }
 }
 
 /// What the product is added to.
@@ -101,8 +108,7 @@ pub fn gemm(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &mut [f32], ldc
     assert!(a.rs == 1 || a.cs == 1, "gemm: neither rows nor columns of A are consecutive");
     if k > 0 {
         assert!((m - 1) * a.rs + (k - 1) * a.cs < a.data.len(), "gemm: A is too small");
-        let (across, down) = if b.turned { (k, n) } else { (n, k) };
-        assert!((across.div_ceil(NR) - 1) * b.stride + down * NR <= b.data.len(), "gemm: B is too small");
+        assert!(padded(b.at(k - 1, n - 1) + 1) <= b.data.len(), "gemm: B is too small");
     }
     if let Init::Bias(bias) = init {
         assert!(bias.len() >= n, "gemm: bias is too small");
@@ -115,7 +121,7 @@ pub fn gemm(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &mut [f32], ldc
     share(whole, unit, m.max(NR) * n * k, |part| {
         let (rows, columns) = if by_columns { (0..m, part) } else { (part, 0..n) };
         let a = Left { data: &a.data[(rows.start * a.rs).min(a.data.len())..], ..a };
-        let first = if b.turned { columns.start * NR } else { columns.start / NR * b.stride };
+        let first = b.at(0, columns.start);
         let init = if let Init::Bias(bias) = init { Init::Bias(&bias[columns.start..]) } else { init };
         let (m, n) = (rows.len(), columns.len());
         // SAFETY: the assertions above bound every row, column and k, and no two parts have an element of C in common.
@@ -171,7 +177,7 @@ unsafe fn product<T: Load>(
                 let a =
                     Rows { data: a.data.as_ptr().add(i0 * a.rs + k0 * a.cs), rs: a.rs, cs: a.cs, tile: height * a.rs };
                 let strip = Strip { isa, m, n, k, height, panels, a, c: c.add(i0 * ldc), ldc, init };
-                let first = if b.turned { k0 / NR * b.stride } else { k0 * NR };
+                let first = b.at(k0, 0);
                 let own = data.as_ptr().wrapping_add(panels * b.stride);
                 let ahead = b.then.map_or(own, |at| std::ptr::without_provenance(at.get()));
                 strip.run(&data[first..], b.stride, b.turned, ahead.wrapping_add(first));

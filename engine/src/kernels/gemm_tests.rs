@@ -3,7 +3,7 @@
 use super::*;
 use crate::kernels::isa::{Isa, choose, isa};
 use crate::kernels::numbers::Element;
-use crate::kernels::panels::pack_transposed;
+use crate::kernels::panels::{pack_transposed, turn_panel};
 use crate::kernels::threads::with_threads;
 
 fn numbers(n: usize, salt: u64) -> Vec<f32> {
@@ -174,6 +174,21 @@ fn threads_and_bf16_change_no_bit() {
         }
     }
     choose(best);
+}
+
+#[test]
+fn turned_panels_are_the_packed_rows() {
+    for (_, n, k) in SHAPES.into_iter().filter(|s| s.2 > 0) {
+        let w = numbers(k * n, 9);
+        let (mut forward, mut packed) = (vec![0f32; padded(k) * n], vec![0f32; padded(n) * k]);
+        pack_transposed(n, k, &w, n, &mut forward);
+        pack_rows(k, n, &w, n, &mut packed);
+        for (first, want) in (0..n).step_by(NR).zip(packed.chunks(k * NR)) {
+            let mut turned = vec![f32::NAN; padded(k) * NR];
+            turn_panel(k, NR.min(n - first), &forward[first * NR..], n * NR, &mut turned);
+            assert_eq!(&turned[..k * NR], want, "{k}×{n} from column {first}");
+        }
+    }
 }
 
 #[test]
