@@ -1,4 +1,4 @@
-//! Photographs to patches, as workers and learner prepare them: JPEG decoded, turned, resized and cut for Qwen2.5-VL. One thread, processor time.
+//! Photographs to patches, as workers and learner prepare them: JPEG hashed, decoded, turned, resized and cut for Qwen2.5-VL. One thread, processor time.
 
 use crate::speed::{cpu_seconds, model_config};
 use anyhow::{Context, ensure};
@@ -47,14 +47,19 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     let config = model_config("V")?;
     let vision = config.vision.as_ref().context("V has no vision tower")?;
     let processor = ImageProcessor::from_json("defaults", b"{}", vision)?;
-    let mut times = Vec::new();
+    // The engine cuts them into memory that it keeps.
+    let (mut times, mut rows) = (Vec::new(), Vec::new());
     for _ in 0..=args.repeats.max(1) {
         let (mut decoding, mut encoding) = (0.0, 0.0);
         for bytes in &files {
             let start = cpu_seconds();
+            std::hint::black_box(blake3::hash(bytes));
             let image = decode(bytes, &Limits::default())?;
             let decoded = cpu_seconds();
-            processor.encode(&image)?;
+            let patches = processor.encode(&image)?.patches;
+            rows.resize(rows.len().max(patches.numbers()), 0.0);
+            patches.write(rows[..patches.numbers()].chunks_mut(vision.patch_dim()).enumerate());
+            std::hint::black_box(&rows);
             decoding += decoded - start;
             encoding += cpu_seconds() - decoded;
         }

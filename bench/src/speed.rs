@@ -3,11 +3,12 @@
 
 use anyhow::{Context, ensure};
 use quorum_core::config::Precision;
+use quorum_core::digest::slab_digest;
 use quorum_core::purpose::Purpose;
 use quorum_core::seed::SampleKey;
 use quorum_core::types::Sampling;
 use quorum_engine::{
-    AdamW, Engine, GenRequest, Pack, PackScores, PolicyDist, Trainer, instruction_set, tune_allocator,
+    AdamW, Engine, GenRequest, Pack, PackScores, PolicyDist, Sample, Trainer, instruction_set, tune_allocator,
 };
 use quorum_model::{EncodedImage, EncodedPrompt, Layout, ModelConfig, Partition, random_weights};
 use serde::Serialize;
@@ -105,15 +106,7 @@ pub fn train(args: &Args) -> anyhow::Result<()> {
     let seen = prompts.len() * length * (length + 1) / 2;
     let rows = Rows { text: tokens, head: tokens, patches: patches(&prompts), seen };
     // The backward pass has two products for each one of the forward pass.
-    print(
-        "train",
-        args,
-        weights.len(),
-        tokens,
-        3.0 * rows.operations(&config),
-        &times,
-        digest(weights.iter().map(|w| w.to_bits())),
-    )
+    print("train", args, weights.len(), tokens, 3.0 * rows.operations(&config), &times, slab_digest(&weights))
 }
 
 /// Batched sampling, prefill included.
@@ -139,8 +132,8 @@ pub fn decode(args: &Args) -> anyhow::Result<()> {
         groups = engine.generate(&weights, &requests, &|| false)?;
         Ok(())
     })?;
-    let drawn =
-        groups.iter().flatten().flat_map(|s| s.tokens.iter().copied().chain(s.logprobs.iter().map(|l| l.to_bits())));
+    let numbers = |s: &Sample| s.tokens.iter().map(|&t| t as f32).chain(s.logprobs.clone()).collect::<Vec<_>>();
+    let drawn: Vec<f32> = groups.iter().flatten().flat_map(numbers).collect();
     // The last token is drawn and not read; a prompt is read once for all of its samples.
     let (new, length) = (shape.new as usize, prompts[0].ids.len());
     let rows = Rows {
@@ -154,15 +147,15 @@ pub fn decode(args: &Args) -> anyhow::Result<()> {
     let attended = text.num_heads * text.head_dim;
     let behind = (length - 1) * (text.hidden_size * (attended + 3 * text.intermediate_size) + attended * length);
     let spared = (2 * prompts.len() * behind) as f64;
-    print("decode", args, weights.len(), responses * new, rows.operations(&config) - spared, &times, digest(drawn))
-}
-
-fn digest(words: impl Iterator<Item = u32>) -> String {
-    let mut hasher = blake3::Hasher::new();
-    for word in words {
-        hasher.update(&word.to_le_bytes());
-    }
-    hasher.finalize().to_hex()[..16].to_owned()
+    print(
+        "decode",
+        args,
+        weights.len(),
+        responses * new,
+        rows.operations(&config) - spared,
+        &times,
+        slab_digest(&drawn),
+    )
 }
 
 /// Rows that a forward pass multiplies with the weights.
@@ -235,8 +228,8 @@ pub(crate) fn prompt(config: &ModelConfig, text: usize, salt: usize) -> EncodedP
     let mut tokens = Vec::new();
     let mut images = Vec::new();
     if let (Some(v), Some(image)) = (&config.vision, config.image_token_id) {
-        let patches = (0..16 * v.patch_dim()).map(|i| ((i * 31 + salt) % 200) as f32 * 0.01 - 1.0).collect();
-        images.push(EncodedImage { grid: [1, 4, 4], patches });
+        let patches: Vec<f32> = (0..16 * v.patch_dim()).map(|i| ((i * 31 + salt) % 200) as f32 * 0.01 - 1.0).collect();
+        images.push(EncodedImage { grid: [1, 4, 4], patches: patches.into() });
         tokens.extend([507, image, image, image, image, 508]);
     }
     tokens.extend(ids(text, salt));

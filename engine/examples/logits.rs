@@ -50,7 +50,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ("logits", floats(vec![n, logits.len() / n.max(1)], &logits)),
     ];
     if !prompt.images.is_empty() {
-        let patches: Vec<f32> = prompt.images.iter().flat_map(|i| i.patches.iter().copied()).collect();
+        let patches: Vec<f32> = prompt.images.iter().flat_map(|i| i.patches.to_vec()).collect();
         let rows: usize = prompt.images.iter().map(|i| i.grid.iter().product::<usize>()).sum();
         tensors.push(("patches", floats(vec![rows, patches.len() / rows], &patches)));
         let grid = prompt.images.iter().flat_map(|i| i.grid).map(|g| g as i32);

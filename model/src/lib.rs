@@ -31,7 +31,7 @@ pub use frozen::{FrozenError, FrozenSink, FrozenSource};
 pub use json::parse_json;
 pub use layout::{Entry, Layout};
 pub use partition::{Lora, Part, Partition};
-pub use pixels::{AlphaMode, EncodedImage, ImageProcessor, resize_bicubic, smart_resize, to_rgb};
+pub use pixels::{AlphaMode, EncodedImage, ImageProcessor, Patches, resize_bicubic, smart_resize, to_rgb};
 pub use processor::{EncodedPrompt, Processor, PromptLength, TemplateOptions};
 pub use template::ChatTemplate;
 pub use tokens::TextTokenizer;

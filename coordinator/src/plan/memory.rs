@@ -256,12 +256,12 @@ fn scoring_workspace(s: &Shapes, d: &Demand, pack_rows: u64, head_rows: u64) -> 
     text + s.vision.map_or(0, |v| one(&v.blocks, patches)) + vision_buffers(s, patches, false)
 }
 
-/// Encoded images of `prompts` prompts in `views` views each, bytes: pixels as patches.
+/// Encoded images of `prompts` prompts in `views` views each, bytes: resized pixels.
 fn encoded(s: &Shapes, d: &Demand, prompts: u64, views: u64) -> u64 {
     let views = views.max(1);
-    let patch = s.vision.map_or(0, |v| v.patch);
+    let patch = s.vision.map_or(0, |v| v.patch_bytes);
     let usual = prompts.saturating_sub(1) * d.prompt.usual_patches + d.prompt.longest_patches;
-    usual * patch * F32 * views + prompts * views * d.prompt.longest_tokens * 24
+    usual * patch * views + prompts * views * d.prompt.longest_tokens * 24
 }
 
 /// Keys and values of one lease batch, bytes: a prefix a (prompt, view), and each sample's own tokens.

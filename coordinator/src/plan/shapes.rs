@@ -43,6 +43,8 @@ pub struct Vision {
     pub blocks: Blocks,
     /// Elements of a flattened patch.
     pub patch: u64,
+    /// Bytes of its pixels.
+    pub patch_bytes: u64,
     /// Patches that become one token.
     pub merge: u64,
     /// Width of a merged token before and after the merger.
@@ -102,6 +104,7 @@ impl Shapes {
                 qk_norm: false,
             },
             patch: v.patch_dim() as u64,
+            patch_bytes: (v.patch_dim() / v.temporal_patch_size) as u64,
             merge: (v.spatial_merge_size * v.spatial_merge_size) as u64,
             merged: v.merged_size() as u64,
             out: v.out_hidden_size as u64,

@@ -106,11 +106,8 @@ fn order(r: &VisionRows, device: &Device) -> Result<Order> {
 
 /// Patches of all images in the order of the tower's rows: `[n, dim]`.
 fn gather(r: &VisionRows, images: &[&EncodedImage], dim: usize, device: &Device) -> Result<Tensor> {
-    let all: Vec<&[f32]> = images.iter().flat_map(|image| image.patches.chunks_exact(dim)).collect();
-    let mut values = Vec::with_capacity(r.n * dim);
-    for &from in &r.source {
-        values.extend_from_slice(all[from]);
-    }
+    let mut values = vec![0.0; r.n * dim];
+    r.gather(images, dim, &mut values);
     Ok(Tensor::from_vec(values, (r.n, dim), device)?)
 }
 

@@ -156,8 +156,7 @@ impl Plan {
         self.head_scores(w, batch, &ws.x, policy, scores, &mut ws.head)?;
         let gradient = scores.iter().enumerate().map(|(i, s)| objective(i, s)).collect::<Result<Vec<_>, _>>()?;
         let (n, d) = (batch.len(), self.hidden());
-        ws.dx.reserve(n * d);
-        let dx = &mut ws.dx[..n * d];
+        let dx = ws.dx.room(n * d);
         dx.fill(0.0);
         self.head_backward(w, batch, policy, &gradient, dx, grads, &mut ws.head, &mut ws.scratch.gemm);
         let rows = Rows { n, packs: &batch.packs, cos: &batch.cos, sin: &batch.sin };
@@ -201,7 +200,7 @@ mod tests {
         let checkpoint = Checkpoint::open(&dir).unwrap();
         let parts = Partition::of(&checkpoint.config, &checkpoint.layout, train).unwrap();
         let plan = Plan::new(&checkpoint.config, &parts).unwrap();
-        let picture = EncodedImage { grid: [1, 2, 2], patches: Vec::new() };
+        let picture = EncodedImage { grid: [1, 2, 2], patches: Vec::new().into() };
         let mut batch = TokenBatch::default();
         if image {
             batch.images.push(&picture);

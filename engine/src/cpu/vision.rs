@@ -60,7 +60,7 @@ impl VisionPlan {
         watch: &mut dyn FnMut(Stage, &[f32]),
     ) {
         let (d, dim) = (self.config.hidden_size, self.patch.n_in);
-        self.gather(r, images, &mut b.patches);
+        r.gather(images, dim, b.patches.room(r.n * dim));
         b.x.reserve(r.n * d);
         self.patch.forward(w, &b.patches[..r.n * dim], r.n, &mut b.x);
         watch(Stage::Patches, &b.x[..r.n * d]);
@@ -78,29 +78,11 @@ impl VisionPlan {
         self.merger.forward(w, &b.x, &r.unit, &mut b.main, s);
     }
 
-    /// Patches of all images in the order of the rows.
-    fn gather(&self, r: &VisionRows, images: &[&EncodedImage], out: &mut Buffer) {
-        let dim = self.patch.n_in;
-        out.reserve(r.n * dim);
-        let mut first = 0;
-        let mut row = 0;
-        for image in images {
-            let n = image.patches.len() / dim;
-            for _ in 0..n {
-                let from = r.source[row] - first;
-                out[row * dim..(row + 1) * dim].copy_from_slice(&image.patches[from * dim..(from + 1) * dim]);
-                row += 1;
-            }
-            first += n;
-        }
-    }
-
     /// x += Σ weight · table row over each patch's taps, the sum taken first.
     fn add_positions(&self, w: &Weights, r: &VisionRows, b: &mut VisionBuffers) {
         let Some(table) = &self.positions else { return };
         let d = self.config.hidden_size;
-        b.position.reserve(2 * d);
-        let (sum, row) = b.position[..2 * d].split_at_mut(d);
+        let (sum, row) = b.position.room(2 * d).split_at_mut(d);
         for (x, taps) in b.x.chunks_exact_mut(d).zip(&r.taps) {
             sum.fill(0.0);
             for &(at, weight) in taps {
@@ -122,8 +104,7 @@ impl VisionPlan {
         s: &mut BlockScratch,
     ) {
         let d = self.config.hidden_size;
-        b.dx.reserve(r.n * d);
-        let dx = &mut b.dx[..r.n * d];
+        let dx = b.dx.room(r.n * d);
         dx.fill(0.0);
         self.merger.backward(w, &r.unit, &mut b.main, dx, grads, s);
         for (i, block) in self.blocks.iter().enumerate().rev() {

@@ -42,14 +42,24 @@ impl VisionRows {
         self.unit.len()
     }
 
+    /// Writes the patches of the images that these rows are of, in the order of the rows: `[n, dim]`.
+    pub fn gather(&self, images: &[&EncodedImage], dim: usize, out: &mut [f32]) {
+        let (mut rows, mut first) = (self.source.iter().zip(out.chunks_exact_mut(dim)), 0);
+        for image in images {
+            let n = image.patches.numbers() / dim;
+            image.patches.write(rows.by_ref().take(n).map(|(from, row)| (from - first, row)));
+            first += n;
+        }
+    }
+
     fn add(&mut self, config: &VisionConfig, image: &EncodedImage) -> Result<(), EngineError> {
         let [t, h, w] = image.grid;
         let merge = config.spatial_merge_size;
         let patches = t.checked_mul(h).and_then(|x| x.checked_mul(w)).and_then(|x| x.checked_mul(config.patch_dim()));
-        if t == 0 || h == 0 || w == 0 || h % merge != 0 || w % merge != 0 || patches != Some(image.patches.len()) {
+        if t == 0 || h == 0 || w == 0 || h % merge != 0 || w % merge != 0 || patches != Some(image.patches.numbers()) {
             return Err(EngineError::Request(format!(
                 "image grid {t}×{h}×{w} does not fit {} patch values; encode the image with this model's processor",
-                image.patches.len()
+                image.patches.numbers()
             )));
         }
         let (uh, uw, per_unit) = (h / merge, w / merge, merge * merge);

@@ -55,7 +55,7 @@ pub(super) fn encode(
     let full = ops::mask(n, device, dtype, |i, j| places[i].frame == places[j].frame)?;
     let windowed = ops::mask(n, device, dtype, |i, j| places[i].window == places[j].window)?;
 
-    let patches = Tensor::from_slice(&image.patches, (n, config.patch_dim()), device)?.to_dtype(dtype)?;
+    let patches = Tensor::from_vec(image.patches.to_vec(), (n, config.patch_dim()), device)?.to_dtype(dtype)?;
     let kernel = weights.get("visual.patch_embed.proj.weight")?.reshape((hidden, config.patch_dim()))?;
     let mut x = ops::linear(&patches, &kernel, None)?;
     for layer in 0..config.depth {
@@ -68,8 +68,8 @@ pub(super) fn encode(
 fn check(config: &VisionConfig, image: &EncodedImage) -> Result<(), CandleError> {
     let [t, h, w] = image.grid;
     let merge = config.spatial_merge_size;
-    if t * h * w == 0 || h % merge != 0 || w % merge != 0 || image.patches.len() != t * h * w * config.patch_dim() {
-        let found = image.patches.len();
+    if t * h * w == 0 || h % merge != 0 || w % merge != 0 || image.patches.numbers() != t * h * w * config.patch_dim() {
+        let found = image.patches.numbers();
         return Err(CandleError::request(format!(
             "image grid {:?} does not fit merge size {merge} and {found} patch values",
             image.grid

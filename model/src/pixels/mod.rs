@@ -7,5 +7,5 @@ mod resize;
 
 pub use color::{AlphaMode, to_rgb};
 pub use geometry::smart_resize;
-pub use patches::{EncodedImage, ImageProcessor};
+pub use patches::{EncodedImage, ImageProcessor, Patches};
 pub use resize::resize_bicubic;

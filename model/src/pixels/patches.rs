@@ -16,7 +16,56 @@ pub struct EncodedImage {
     /// Patches along time, height and width, before merging.
     pub grid: [usize; 3],
     /// `[t·h·w, channels·temporal·patch·patch]` row-major; rows are ordered by merge window (window row, window column, row, column inside).
-    pub patches: Vec<f32>,
+    pub patches: Patches,
+}
+
+/// The numbers of an image's patches. Those of a processor are kept as its pixels, an eighth of their size: the learner holds every view of a step.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Patches(Held);
+
+#[derive(Debug, Clone, PartialEq)]
+enum Held {
+    Numbers(Vec<f32>),
+    Pixels(RgbImage, ImageProcessor),
+}
+
+impl From<Vec<f32>> for Patches {
+    fn from(numbers: Vec<f32>) -> Self {
+        Self(Held::Numbers(numbers))
+    }
+}
+
+impl Patches {
+    /// How many numbers all patches have.
+    pub fn numbers(&self) -> usize {
+        match &self.0 {
+            Held::Numbers(numbers) => numbers.len(),
+            Held::Pixels(image, by) => image.as_raw().len() * by.temporal_patch_size,
+        }
+    }
+
+    /// Writes each patch that is named into its row, which is as long as a patch.
+    ///
+    /// # Panics
+    /// There is no such patch.
+    pub fn write<'a>(&self, rows: impl Iterator<Item = (usize, &'a mut [f32])>) {
+        match &self.0 {
+            Held::Numbers(all) => rows.for_each(|(i, row)| row.copy_from_slice(&all[i * row.len()..][..row.len()])),
+            Held::Pixels(image, by) => by.cut(image, rows),
+        }
+    }
+
+    /// All patches, one after another.
+    pub fn to_vec(&self) -> Vec<f32> {
+        match &self.0 {
+            Held::Numbers(numbers) => numbers.clone(),
+            Held::Pixels(_, by) => {
+                let mut all = vec![0.0; self.numbers()];
+                self.write(all.chunks_mut(3 * by.temporal_patch_size * by.patch_size.pow(2)).enumerate());
+                all
+            }
+        }
+    }
 }
 
 /// Settings of the reference image processor.
@@ -114,46 +163,39 @@ impl ImageProcessor {
         grid.iter().product::<usize>() / (self.merge_size * self.merge_size)
     }
 
-    /// Resizes, normalises and cuts into patches.
+    /// Resizes; it is normalised and cut when its patches are read.
     ///
     /// # Errors
     /// As for [`smart_resize`].
     pub fn encode(&self, image: &RgbImage) -> Result<EncodedImage, ModelError> {
         let (height, width) = self.target_size(image.height() as usize, image.width() as usize)?;
-        Ok(self.cut(&resize_bicubic(image, width, height)))
+        let patches = Patches(Held::Pixels(resize_bicubic(image, width, height), self.clone()));
+        Ok(EncodedImage { grid: [1, height / self.patch_size, width / self.patch_size], patches })
     }
 
-    /// Normalises and cuts an image whose sides are already multiples of patch × merge.
-    fn cut(&self, image: &RgbImage) -> EncodedImage {
-        let (p, m) = (self.patch_size, self.merge_size);
-        let (gh, gw) = (image.height() as usize / p, image.width() as usize / p);
-        let tables = self.tables();
-        let stride = image.width() as usize * 3;
-        let raw = image.as_raw();
-        let (plane, times) = (p * p, self.temporal_patch_size);
-        // Written once and in order: a photograph's patches are larger than the caches.
-        let mut patches = Vec::with_capacity(gh * gw * 3 * times * plane);
-        let mut channels = vec![0.0; 3 * plane];
-        for i in 0..gh * gw {
+    /// Normalises and cuts an image whose sides are multiples of patch × merge: each patch that is named, into its row.
+    fn cut<'a>(&self, image: &RgbImage, rows: impl Iterator<Item = (usize, &'a mut [f32])>) {
+        let (p, m, tables) = (self.patch_size, self.merge_size, self.tables());
+        let (windows, stride) = (image.width() as usize / (p * m), image.width() as usize * 3);
+        let (plane, channel) = (p * p, p * p * self.temporal_patch_size);
+        for (i, row) in rows {
             let (window, cell) = (i / (m * m), i % (m * m));
-            let (wr, wc) = (window / (gw / m), window % (gw / m));
-            let (top, left) = ((wr * m + cell / m) * p, (wc * m + cell % m) * p);
-            let (red, rest) = channels.split_at_mut(plane);
-            let (green, blue) = rest.split_at_mut(plane);
+            let (top, left) = ((window / windows * m + cell / m) * p, (window % windows * m + cell % m) * p);
+            let (red, rest) = row.split_at_mut(channel);
+            let (green, blue) = rest.split_at_mut(channel);
             for y in 0..p {
-                let (pixels, _) = raw[(top + y) * stride + left * 3..][..p * 3].as_chunks::<3>();
+                let (pixels, _) = image.as_raw()[(top + y) * stride + left * 3..][..p * 3].as_chunks::<3>();
                 let line = y * p..(y + 1) * p;
                 let (red, green, blue) = (&mut red[line.clone()], &mut green[line.clone()], &mut blue[line]);
                 for (x, pixel) in pixels.iter().enumerate() {
                     [red[x], green[x], blue[x]] = [0, 1, 2].map(|c| tables[c][usize::from(pixel[c])]);
                 }
             }
-            for channel in channels.chunks_exact(plane) {
-                // A still image is repeated along time.
-                (0..times).for_each(|_| patches.extend_from_slice(channel));
+            // A still image is repeated along time.
+            for frames in [red, green, blue] {
+                (plane..channel).step_by(plane).for_each(|at| frames.copy_within(..plane, at));
             }
         }
-        EncodedImage { grid: [1, gh, gw], patches }
     }
 
     /// Normalised value of every grey level per channel, in the reference's order of roundings.

@@ -65,22 +65,19 @@ fn pixel_values_equal_the_reference() {
         let processor = processor(&expected[part]);
         for (file, case) in expected[part]["images"].as_object().unwrap() {
             let encoded = processor.encode(&rgb(&format!("images/{file}"))).unwrap();
-            let case = &case["pil"];
+            let (case, patches) = (&case["pil"], encoded.patches.to_vec());
             assert_eq!(serde_json::json!(encoded.grid), case["grid_thw"]);
             let dim = case["dim"].as_u64().unwrap() as usize;
-            assert_eq!(encoded.patches.len(), case["n_patches"].as_u64().unwrap() as usize * dim);
+            assert_eq!(patches.len(), case["n_patches"].as_u64().unwrap() as usize * dim);
             let mut check = |got: &[f32], wanted: Vec<f32>| {
                 assert_eq!(got.len(), wanted.len());
                 worst = got.iter().zip(wanted).fold(worst, |w, (a, b)| w.max((a - b).abs()));
             };
-            check(&encoded.patches[..8], serde_json::from_value(case["first8"].clone()).unwrap());
-            check(
-                &encoded.patches[encoded.patches.len() - 8..],
-                serde_json::from_value(case["last8"].clone()).unwrap(),
-            );
-            let sum: f64 = encoded.patches.iter().map(|&x| f64::from(x)).sum();
+            check(&patches[..8], serde_json::from_value(case["first8"].clone()).unwrap());
+            check(&patches[patches.len() - 8..], serde_json::from_value(case["last8"].clone()).unwrap());
+            let sum: f64 = patches.iter().map(|&x| f64::from(x)).sum();
             assert!(
-                (sum - case["sum"].as_f64().unwrap()).abs() < 0.01 * encoded.patches.len() as f64 * 1e-4,
+                (sum - case["sum"].as_f64().unwrap()).abs() < 0.01 * patches.len() as f64 * 1e-4,
                 "{part} {file}: {sum}"
             );
             let name = format!("{part}.{}.pixel_values_t0", file.strip_suffix(".png").unwrap());
@@ -88,8 +85,8 @@ fn pixel_values_equal_the_reference() {
             let wanted: Vec<f32> = view.data().as_chunks::<4>().0.iter().map(|b| f32::from_le_bytes(*b)).collect();
             // The fixture keeps the first of the two equal time steps of every channel.
             let area = dim / 6;
-            let first: Vec<f32> = encoded.patches.chunks(area).step_by(2).flatten().copied().collect();
-            let second: Vec<f32> = encoded.patches.chunks(area).skip(1).step_by(2).flatten().copied().collect();
+            let first: Vec<f32> = patches.chunks(area).step_by(2).flatten().copied().collect();
+            let second: Vec<f32> = patches.chunks(area).skip(1).step_by(2).flatten().copied().collect();
             assert_eq!(first, second);
             check(&first, wanted);
             full += 1;

@@ -53,12 +53,12 @@ pub fn check(f: &Fixture, report: &mut Report) -> Result<()> {
             &encoded.grid.map(|x| x as u32).to_vec(),
             &ids(&info["pil"]["grid_thw"]),
         );
-        pixels(info, &encoded.patches, stem, report);
+        let patches = encoded.patches.to_vec();
+        pixels(info, &patches, stem, report);
         if let Some((shape, want)) = values.f32(&format!("{patch}.{stem}.pixel_values_t0")) {
             let frame = shape[2] * shape[3];
             let first = |t: usize| {
-                encoded
-                    .patches
+                patches
                     .chunks_exact(frame)
                     .enumerate()
                     .filter(move |(i, _)| i % 2 == t)
