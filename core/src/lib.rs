@@ -4,6 +4,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod advantage;
+pub mod anchor;
 pub mod answer;
 pub mod config;
 mod correction;

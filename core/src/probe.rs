@@ -117,32 +117,20 @@ fn percent(share: f64) -> String {
     format!("{:.0} %", 100.0 * share)
 }
 
-/// Votes of the cluster in this place.
-fn votes(vote: &VoteRecord, place: usize) -> u32 {
-    vote.clusters.get(place).map_or(0, |c| c.samples.len() as u32)
-}
-
 /// Whether so many tenths of the responses agree, or more; in whole votes, so that no rounding decides.
 fn agrees(vote: &VoteRecord, tenths: u32) -> bool {
-    10 * votes(vote, 0) >= tenths * vote.pool()
+    10 * vote.votes(0) >= tenths * vote.pool()
 }
 
-/// Whether the majority leads by a standard deviation of that lead or more: another group would most likely have it, too.
+/// Whether another group would most likely have this majority, too.
 fn is_sure(vote: &VoteRecord) -> bool {
-    let (first, second) = (votes(vote, 0), votes(vote, 1));
-    (first - second).pow(2) >= first + second
+    vote.leads_by(1)
 }
 
 /// Share of the questions with images whose majority does not need them.
 fn blind(groups: &[Sampled<'_>]) -> Option<f64> {
-    let same: Vec<bool> = groups.iter().filter_map(|g| needs_no_image(g.vote, g.blind?)).collect();
+    let same: Vec<bool> = groups.iter().filter_map(|g| g.vote.stands_in(g.blind?)).collect();
     share(&same, |same| *same)
-}
-
-/// Whether the answer that leads with the images leads without them, too. None if none leads with them, or the question was given up without.
-pub fn needs_no_image<'a>(seen: &'a VoteRecord, blind: &'a VoteRecord) -> Option<bool> {
-    let leader = |vote: &'a VoteRecord| vote.clusters.first().filter(|_| vote.margin > 0.0).map(|c| &c.key);
-    leader(seen).filter(|_| blind.pool() > 0).map(|key| leader(blind) == Some(key))
 }
 
 fn wrong(groups: &[Sampled<'_>], config: &RunConfig) -> Option<Reason> {

@@ -21,12 +21,14 @@ pub enum Purpose {
     Teach,
     /// A training question with grey images in place of its own: what the policy answers without seeing. Nothing is paid or learned.
     Blind,
+    /// A training question that the start model answered, asked again and again to see whether the policy stands by it. Nothing is paid or learned.
+    Anchor,
 }
 
 impl Purpose {
     /// Every purpose, in the order of their keys.
-    pub const ALL: [Self; 6] =
-        [Self::Train, Self::EvalGreedy, Self::EvalSampled, Self::EvalCool, Self::Teach, Self::Blind];
+    pub const ALL: [Self; 7] =
+        [Self::Train, Self::EvalGreedy, Self::EvalSampled, Self::EvalCool, Self::Teach, Self::Blind, Self::Anchor];
     /// What an evaluation asks of every question.
     pub const EVALUATION: [Self; 3] = [Self::EvalGreedy, Self::EvalSampled, Self::EvalCool];
 
@@ -39,6 +41,7 @@ impl Purpose {
             Self::EvalCool => 3,
             Self::Teach => 4,
             Self::Blind => 5,
+            Self::Anchor => 6,
         }
     }
 
@@ -51,6 +54,7 @@ impl Purpose {
             Self::EvalCool => "cool",
             Self::Teach => "teach",
             Self::Blind => "blind",
+            Self::Anchor => "anchor",
         }
     }
 
@@ -63,7 +67,15 @@ impl Purpose {
     pub fn trains(self) -> bool {
         match self {
             Self::Train => true,
-            Self::EvalGreedy | Self::EvalSampled | Self::EvalCool | Self::Teach | Self::Blind => false,
+            Self::EvalGreedy | Self::EvalSampled | Self::EvalCool | Self::Teach | Self::Blind | Self::Anchor => false,
+        }
+    }
+
+    /// Whether a step asks it, and waits for it: `rollout.max_lag` lets older weights answer, ahead of training.
+    pub fn is_of_step(self) -> bool {
+        match self {
+            Self::Train | Self::Blind | Self::Anchor => true,
+            Self::EvalGreedy | Self::EvalSampled | Self::EvalCool | Self::Teach => false,
         }
     }
 
@@ -71,14 +83,14 @@ impl Purpose {
     pub fn grades(self) -> bool {
         match self {
             Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => true,
-            Self::Train | Self::Teach | Self::Blind => false,
+            Self::Train | Self::Teach | Self::Blind | Self::Anchor => false,
         }
     }
 
     /// (sample, view) of every response to a prompt.
     pub fn samples(self, config: &RunConfig) -> Vec<(u32, u32)> {
         match self {
-            Self::Train | Self::Blind => {
+            Self::Train | Self::Blind | Self::Anchor => {
                 (0..config.rollout.group_size).map(|i| (i, i % config.view.count.max(1))).collect()
             }
             Self::EvalGreedy => vec![(0, 0)],
@@ -92,7 +104,7 @@ impl Purpose {
         let (rollout, eval) = (&config.rollout, &config.eval);
         let plain = |temperature| Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: config.eval_tokens() };
         match self {
-            Self::Train | Self::Blind => Sampling {
+            Self::Train | Self::Blind | Self::Anchor => Sampling {
                 temperature: rollout.temperature,
                 top_p: rollout.top_p,
                 top_k: rollout.top_k,
@@ -116,7 +128,7 @@ impl Purpose {
         let strength = match self {
             Self::Teach => config.teacher.view_strength,
             Self::Train if step < ramp_steps => (step + 1) as f32 / ramp_steps as f32,
-            Self::Train | Self::Blind | Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => 1.0,
+            Self::Train | Self::Blind | Self::Anchor | Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => 1.0,
         };
         ViewSection {
             count,

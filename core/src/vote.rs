@@ -193,6 +193,27 @@ impl VoteRecord {
     pub fn pool(&self) -> u32 {
         self.answered + self.missing
     }
+
+    /// Votes of the cluster in this place; 0 is the largest.
+    pub fn votes(&self, place: usize) -> u32 {
+        self.clusters.get(place).map_or(0, |c| c.samples.len() as u32)
+    }
+
+    /// Whether the largest cluster leads by so many standard deviations of a lead between equals.
+    pub fn leads_by(&self, deviations: u32) -> bool {
+        let (first, second) = (u64::from(self.votes(0)), u64::from(self.votes(1)));
+        first.abs_diff(second).pow(2) >= u64::from(deviations).pow(2) * (first + second)
+    }
+
+    /// Whether the answer that leads here leads in another vote on the question, too. None if none leads here, or the other was given up.
+    pub fn stands_in(&self, other: &Self) -> Option<bool> {
+        self.leader().filter(|_| other.pool() > 0).map(|key| other.leader() == Some(key))
+    }
+
+    /// The answer with more votes than any other, whether it is paid or not.
+    pub fn leader(&self) -> Option<&str> {
+        self.clusters.first().filter(|_| self.margin > 0.0).map(|c| c.key.as_str())
+    }
 }
 
 /// The answer of each completion, as it votes: where it may stand says `rule`; a truncated response has none if `truncated` punishes it.

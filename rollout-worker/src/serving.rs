@@ -18,8 +18,8 @@ use futures::{StreamExt, TryFutureExt};
 use quorum_cluster::logging::about_step;
 use quorum_cluster::member::{ClientError, Heartbeat, Pulse, Session, Vitals, set_ready};
 use quorum_cluster::weights::PolicyVersion;
-use quorum_core::metric;
-use quorum_proto::{SUBMISSIONS, v1};
+use quorum_core::{Purpose, metric};
+use quorum_proto::{SUBMISSIONS, v1, wire};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -175,7 +175,9 @@ impl Serving {
         self.vitals.leases.fetch_add(leases.len() as u32, Ordering::Relaxed);
         leases.first().inspect(|l| about_step(l.step));
         leases.sort_by_key(|l| l.version);
-        let goes_on = |l: &v1::LeaseGrant| engine.batching == Batching::Partial && l.purpose() == v1::Purpose::Train;
+        let goes_on = |l: &v1::LeaseGrant| {
+            engine.batching == Batching::Partial && wire::purpose(l.purpose).is_ok_and(Purpose::is_of_step)
+        };
         let mut parts = leases.chunk_by(|a, b| a.version == b.version || goes_on(a) && goes_on(b)).peekable();
         while let Some(part) = parts.next() {
             let topped_up = full && engine.batching != Batching::Whole && parts.peek().is_none();
@@ -192,7 +194,8 @@ impl Serving {
         received: Instant,
         closing: Option<&CancellationToken>,
     ) -> Result<(), WorkerError> {
-        let Some(&v1::LeaseGrant { mut version, deadline_seconds, .. }) = first.last() else { return Ok(()) };
+        let Some(mut version) = first.last().map(|l| l.version) else { return Ok(()) };
+        let deadline_seconds = first.iter().map(|l| l.deadline_seconds).fold(f64::INFINITY, f64::min);
         let room = Room::new(self.capacity());
         let begin = |leases: &[v1::LeaseGrant], received: Instant| {
             let seated = leases.iter().map(|l| (l.clone(), room.take())).collect();

@@ -75,6 +75,7 @@ fn only_what_is_paid_is_judged() {
     for (purpose, set) in [
         (v1::Purpose::EvalSampled, &[][..]),
         (v1::Purpose::Blind, &[]),
+        (v1::Purpose::Anchor, &[]),
         (v1::Purpose::Teach, &[]),
         (v1::Purpose::Train, &["rollout.reward=soft"]),
         // Three tokens hold no box.

@@ -17,10 +17,16 @@ const TABLE: &str = "docs/metrics.md";
 const CHART_FILES: &str = "deploy/helm/quorum/files";
 
 /// Metrics that need no panel, and why.
-const ON_NO_DASHBOARD: &[(&str, &str)] = &[(
-    "quorum_vote_blind_agreement_ratio",
-    "off by default (`rollout.blind_share`); metrics.jsonl has it as `blind_agreement_ratio`",
-)];
+const ON_NO_DASHBOARD: &[(&str, &str)] = &[
+    (
+        "quorum_vote_anchor_kept_ratio",
+        "off by default (`rollout.anchor_share`); metrics.jsonl has it as `anchor_kept_ratio`",
+    ),
+    (
+        "quorum_vote_blind_agreement_ratio",
+        "off by default (`rollout.blind_share`); metrics.jsonl has it as `blind_agreement_ratio`",
+    ),
+];
 
 #[derive(clap::Args)]
 pub struct Args {

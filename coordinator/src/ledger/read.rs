@@ -198,10 +198,10 @@ pub(super) fn groups(c: &Connection, step: u64) -> rusqlite::Result<EncodedGroup
     rows.collect()
 }
 
-/// The votes of a step on prompts without their images.
-pub(super) fn blind_votes(c: &Connection, step: u64) -> rusqlite::Result<Vec<EvalRow>> {
+/// The votes that a step took beside those of its groups.
+pub(super) fn side_votes(c: &Connection, step: u64, purpose: Purpose) -> rusqlite::Result<Vec<EvalRow>> {
     let mut statement = c.prepare_cached(&format!("SELECT {EVAL} FROM evals WHERE version = ?1 AND purpose = ?2"))?;
-    statement.query_map(params![int(step), Purpose::Blind.name()], eval_row)?.collect()
+    statement.query_map(params![int(step), purpose.name()], eval_row)?.collect()
 }
 
 fn collect<T>(c: &Connection, sql: &str, map: impl FnMut(&Row<'_>) -> rusqlite::Result<T>) -> rusqlite::Result<Vec<T>> {

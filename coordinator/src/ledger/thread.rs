@@ -5,6 +5,7 @@ use super::write::{self, Write};
 use super::writer::{Change, Note, Request, Room, Writer};
 use super::{LedgerError, begin, mend, open, schema};
 use crate::ledger::moments::reached;
+use quorum_core::Purpose;
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -170,12 +171,12 @@ impl Ledger {
         self.ask(|reply| Request::Groups(step, reply)).await
     }
 
-    /// The votes of a step on prompts without their images.
+    /// The votes that a step took beside those of its groups.
     ///
     /// # Errors
     /// The ledger cannot be read.
-    pub async fn blind_votes(&self, step: u64) -> Result<Vec<EvalRow>, LedgerError> {
-        self.ask(|reply| Request::BlindVotes(step, reply)).await
+    pub async fn side_votes(&self, step: u64, purpose: Purpose) -> Result<Vec<EvalRow>, LedgerError> {
+        self.ask(|reply| Request::SideVotes(step, purpose, reply)).await
     }
 
     async fn ask<T>(

@@ -3,6 +3,7 @@
 use super::read::{EncodedGroups, EvalRow};
 use super::write::{self, Write};
 use super::{LedgerError, read, schema};
+use quorum_core::Purpose;
 use quorum_core::metric;
 use rusqlite::{Connection, TransactionBehavior};
 use std::path::{Path, PathBuf};
@@ -37,7 +38,7 @@ pub(super) struct Change {
 pub(super) enum Request {
     Write(Change),
     Groups(u64, Reply<EncodedGroups>),
-    BlindVotes(u64, Reply<Vec<EvalRow>>),
+    SideVotes(u64, Purpose, Reply<Vec<EvalRow>>),
     #[cfg(test)]
     Sql(&'static str),
 }
@@ -116,8 +117,8 @@ impl Writer {
         match request {
             Request::Write(_) => {}
             Request::Groups(step, reply) => drop(reply.send(read::groups(&self.connection, step).map_err(wrap))),
-            Request::BlindVotes(step, reply) => {
-                drop(reply.send(read::blind_votes(&self.connection, step).map_err(wrap)))
+            Request::SideVotes(step, purpose, reply) => {
+                drop(reply.send(read::side_votes(&self.connection, step, purpose).map_err(wrap)))
             }
             #[cfg(test)]
             Request::Sql(sql) => drop(self.connection.execute_batch(sql)),

@@ -1,5 +1,6 @@
 //! The arithmetic of a run: prompts, samples, tokens, gradient batches, epochs, leases. No divisibility rules: what does not divide is uneven. Pure.
 
+use quorum_core::anchor::Anchors;
 use quorum_core::config::RunConfig;
 use serde::Serialize;
 
@@ -58,7 +59,11 @@ pub fn batch(c: &RunConfig, train: u64, test: u64) -> Amounts {
         steps: c.run.steps,
         optimizer_steps: c.run.steps * parts,
         epochs: if train == 0 { 0.0 } else { (c.run.steps * prompts) as f64 / train as f64 },
-        training_leases: if supervised { 0 } else { c.run.steps * prompts },
+        training_leases: if supervised {
+            0
+        } else {
+            c.run.steps * prompts + Anchors::of(c, train as usize).of_run(c.run.steps)
+        },
         teacher_leases: lessons.iter().sum(),
         most_taught: lessons.iter().copied().max().unwrap_or(0),
         evaluation_leases: evaluations * 3 * test,

@@ -107,7 +107,7 @@ pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option
     };
     match task.purpose {
         Purpose::Train => {}
-        Purpose::Teach | Purpose::Blind => {
+        Purpose::Teach | Purpose::Blind | Purpose::Anchor => {
             let tokens = group.completions.iter().map(|c| c.tokens.len() as u64).sum();
             if task.purpose != Purpose::Teach || !material.config.imitates() {
                 return Ok(Checked::Taught(Lesson::of(group.vote), tokens));

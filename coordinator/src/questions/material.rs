@@ -4,6 +4,7 @@ use crate::questions::lesson::{Lesson, Response};
 use crate::questions::teacher::Votes;
 use crate::questions::vocabulary::Vocabulary;
 use crate::state::Task;
+use quorum_core::anchor::Anchors;
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
@@ -59,6 +60,9 @@ pub struct Material {
     lessons: BTreeMap<u64, Vec<usize>>,
     /// What it voted so far.
     pub teacher: Votes,
+    pub anchors: Anchors,
+    /// Their indices into the training data.
+    anchor_indices: Vec<usize>,
     /// Grey images that were given out, by BLAKE3: one a size.
     greys: Mutex<HashMap<String, Arc<[u8]>>>,
 }
@@ -128,6 +132,10 @@ impl Material {
         }
         let config_digest = quorum_core::config::digest(&config);
         let lessons = lessons(&config, train.len());
+        let anchors = Anchors::of(&config, train.len());
+        // Those that are trained last, if ever.
+        let anchor_indices =
+            quorum_data::order(config.run.seed, 0, train.len()).into_iter().rev().take(anchors.all as usize).collect();
         let (orders, teacher, greys) = Default::default();
         Self {
             config,
@@ -141,6 +149,8 @@ impl Material {
             orders,
             lessons,
             teacher,
+            anchors,
+            anchor_indices,
             greys,
         }
     }
@@ -273,6 +283,10 @@ impl Material {
         let slot = task.slot as usize;
         let found = match task.purpose {
             Purpose::Train | Purpose::Blind => self.order(task.step).get(slot).and_then(|&i| self.train.get(i)),
+            Purpose::Anchor => {
+                let anchor = self.anchors.in_slot(task.step, task.slot);
+                anchor.and_then(|anchor| self.train.get(*self.anchor_indices.get(anchor)?))
+            }
             Purpose::Teach => self.lessons.get(&task.step).and_then(|l| l.get(slot)).and_then(|&i| self.train.get(i)),
             Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
                 self.test.as_ref().filter(|_| task.slot < self.questions()).and_then(|t| t.get(slot))

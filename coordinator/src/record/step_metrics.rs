@@ -7,11 +7,13 @@ use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
 use quorum_core::types::Finish;
 use quorum_core::vote::Outcome;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Names of the numbers in metrics.jsonl, the learner's among them; no run has all of them.
-pub const METRICS: [&str; 44] = [
+pub const METRICS: [&str; 47] = [
     "agreement_mean",
+    "anchor_groups",
+    "anchor_kept_ratio",
     "answered_ratio",
     "blank_questions_ratio",
     "blind_agreement_ratio",
@@ -19,6 +21,7 @@ pub const METRICS: [&str; 44] = [
     "clip_low",
     "common_answer_ratio",
     "distinct_answers_mean",
+    "distinct_majorities",
     "entropy",
     "entropy_sampled",
     "grad_clipped",
@@ -140,6 +143,8 @@ fn votes(full: &[&Group], put: &mut dyn FnMut(&str, f64)) {
     put("distinct_answers_mean", mean(sum(&|g| f64::from(g.vote.distinct)), n));
     put("answered_ratio", mean(sum(&|g| f64::from(g.vote.answered)), sum(&|g| f64::from(g.vote.pool()))));
     put("common_answer_ratio", if voting > 0.0 { common_answer(full) } else { f64::NAN });
+    let leaders: BTreeSet<&str> = full.iter().filter_map(|g| g.vote.leader()).collect();
+    put("distinct_majorities", if voting > 0.0 { leaders.len() as f64 } else { f64::NAN });
     for outcome in Outcome::ALL {
         put(&format!("votes_{}", outcome.label()), full.iter().filter(|g| g.vote.outcome == outcome).count() as f64);
     }
@@ -259,6 +264,7 @@ mod tests {
         let entropy = -(2.0f64 / 3.0 * (2.0f64 / 3.0).ln() + (1.0f64 / 3.0) * (1.0f64 / 3.0).ln());
         assert!((of("vote_entropy_mean") - entropy).abs() < 1e-6);
         assert_eq!((of("common_answer_ratio"), of("blank_questions_ratio")), (0.5, 0.5));
+        assert_eq!(of("distinct_majorities"), 1.0);
     }
 
     #[test]

@@ -81,6 +81,7 @@ pub fn terms_of(material: &Material) -> Terms {
         max_lag: if material.supervised() { 0 } else { c.rollout.max_lag.into() },
         refill: material.refill(),
         blind: material.blind(),
+        anchors: material.anchors,
         questions: if c.eval.enabled { material.questions() } else { 0 },
         eval_every: c.eval.every,
         lessons: material.lessons(),

@@ -65,7 +65,9 @@ impl Actor {
         let slots = match task.purpose {
             Purpose::Train => self.material.config.rollout.prompts_per_step,
             Purpose::Teach => self.state.terms().lessons.get(&task.step).copied().unwrap_or(0),
-            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool | Purpose::Blind => return false,
+            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool | Purpose::Blind | Purpose::Anchor => {
+                return false;
+            }
         };
         // Further prompts in place of others are no more than that.
         task.slot < slots && self.given_up.count(task) >= slots && slots > 1
@@ -85,10 +87,11 @@ impl Actor {
                 self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?
             }
             // The prompt itself is not to blame: it is not set aside.
-            Purpose::Blind => {
+            Purpose::Blind | Purpose::Anchor => {
                 let (step, why) = (task.step + 1, reasons.last().map_or("", String::as_str));
-                self.observed
-                    .note(format!("step {step}: row {row} has no vote without its images, and counts in full: {why}"));
+                let blind = task.purpose == Purpose::Blind;
+                let how = if blind { "without its images, and counts in full" } else { "as an anchor" };
+                self.observed.note(format!("step {step}: row {row} has no vote {how}: {why}"));
                 return Ok(vec![self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?]);
             }
             Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {

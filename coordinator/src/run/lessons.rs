@@ -1,4 +1,4 @@
-//! Votes that are taken beside those of a step's own groups: the teacher's, told when all of them are there, and those on prompts without their images.
+//! Votes that are taken beside those of a step's own groups: the teacher's, told when all of them are there, those on prompts without their images, and those on anchors.
 
 use super::actor::Actor;
 use super::error::RunError;

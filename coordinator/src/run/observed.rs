@@ -167,11 +167,15 @@ impl Observed {
             metric::REWARD_ZERO_VARIANCE_GROUPS_RATIO.with([]).set(flat);
         }
         let metrics = record.figures.clone();
+        if let Some(kept) = metrics.get("anchor_kept_ratio").and_then(serde_json::Value::as_f64) {
+            metric::VOTE_ANCHOR_KEPT_RATIO.with(["train"]).set(kept);
+        }
         if let Some(same) = metrics.get("blind_agreement_ratio").and_then(serde_json::Value::as_f64) {
             metric::VOTE_BLIND_AGREEMENT_RATIO.with(["train"]).set(same);
         }
         self.tally.last_step = Some(metrics.clone());
-        self.tally.pace.add(record.took);
+        // The first step asks all anchors.
+        self.tally.pace.add(record.took, request.step > 0 || terms.anchors.all == 0);
         self.observer.event(&Event::Step {
             step: request.step,
             steps,

@@ -59,18 +59,19 @@ pub(super) struct Took {
 pub(super) struct Pace {
     newest: Option<Took>,
     smoothed: f64,
+    /// Whether `smoothed` is of steps like those to come.
+    typical: bool,
     /// When the teacher began to answer, and the seconds that it last took for a question.
     asked: Option<Seconds>,
     lesson: f64,
 }
 
 impl Pace {
-    /// A step was done.
-    pub(super) fn add(&mut self, took: Took) {
+    /// A step was done. One that is not `typical` says what is left only until the next is done.
+    pub(super) fn add(&mut self, took: Took, typical: bool) {
         let seconds = took.seconds;
-        self.smoothed =
-            if self.newest.is_some() { self.smoothed + SMOOTHING * (seconds - self.smoothed) } else { seconds };
-        self.newest = Some(took);
+        self.smoothed = if self.typical { self.smoothed + SMOOTHING * (seconds - self.smoothed) } else { seconds };
+        (self.newest, self.typical) = (Some(took), typical);
     }
 
     /// The newest step since this start.

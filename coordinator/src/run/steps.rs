@@ -193,7 +193,8 @@ impl Actor {
         let step = request.step;
         let (groups, unseen) = self.complete(step).await?.ok_or(RunError::Spoilt { step })?;
         let groups = groups.into_iter().map(Group::try_from).collect::<Result<Vec<_>, _>>()?;
-        let record = self.observed.tally.record(&self.epoch, &self.material, &groups, &unseen, request);
+        let beside = (&unseen, self.anchors_kept(step).await?);
+        let record = self.observed.tally.record(&self.epoch, &self.material, &groups, beside, request);
         let checkpoint = (!request.checkpoint.is_empty()).then(|| CheckpointRow {
             name: request.checkpoint.clone(),
             steps: request.version,

@@ -6,6 +6,7 @@ use super::pace::{OpenStep, Pace, Took};
 use super::unseen::Unseen;
 use crate::questions::material::Material;
 use crate::record::step_metrics::{self, Responses};
+use quorum_core::anchor::Kept;
 use quorum_core::group::Group;
 use serde_json::Value;
 
@@ -40,7 +41,7 @@ impl Tally {
         epoch: &Epoch,
         material: &Material,
         groups: &[Group],
-        unseen: &Unseen,
+        (unseen, anchors): (&Unseen, Kept),
         request: &Committing,
     ) -> StepRecord {
         if material.supervised() {
@@ -61,6 +62,9 @@ impl Tally {
             figures.insert("groups_refilled".into(), groups.len().saturating_sub(own) as f64);
         }
         figures.extend(unseen.share().map(|same| ("blind_agreement_ratio".into(), same)));
+        if let Some(kept) = anchors.share() {
+            figures.extend([("anchor_kept_ratio".into(), kept), ("anchor_groups".into(), anchors.clear.into())]);
+        }
         let flat = groups.iter().filter(|g| g.rewards.windows(2).all(|w| w[0] == w[1])).count();
         let metrics =
             step_metrics::line(step, version, digest, groups, Responses::of(&material.config), blank, &figures);

@@ -1,9 +1,11 @@
-//! Which groups of a step vote as they do without their images. Read from the ledger each time, so that a replayed step learns what it learned before.
+//! Votes beside those of a step's groups: which groups vote as they do without their images, and which anchors stand. Read from the ledger each time, so
+//! that a replayed step learns what it learned before.
 
 use super::actor::Actor;
 use super::error::RunError;
 use crate::questions::lesson::Lesson;
-use quorum_core::probe::needs_no_image;
+use quorum_core::Purpose;
+use quorum_core::anchor::Kept;
 use quorum_core::vote::VoteRecord;
 use quorum_proto::v1;
 use std::collections::{BTreeMap, HashMap};
@@ -30,18 +32,29 @@ impl Actor {
         if self.material.blind() == 0 {
             return Ok(Unseen::default());
         }
-        let mut blind = HashMap::new();
-        for vote in self.ledger.blind_votes(step).await? {
-            if self.material.training_record(vote.row).is_some_and(|record| !record.images.is_empty()) {
-                blind.insert(vote.row, serde_json::from_str::<Lesson>(&vote.outcome)?.vote);
-            }
-        }
+        let mut blind = self.side_votes(step, Purpose::Blind).await?;
+        blind.retain(|row, _| self.material.training_record(*row).is_some_and(|record| !record.images.is_empty()));
         let mut same = BTreeMap::new();
         for group in groups.iter().filter(|group| !group.completions.is_empty()) {
             let Some(blind) = blind.get(&group.prompt) else { continue };
             let seen: VoteRecord = serde_json::from_str(&group.vote_json)?;
-            same.extend(needs_no_image(&seen, blind).map(|is| (group.slot, is)));
+            same.extend(seen.stands_in(blind).map(|is| (group.slot, is)));
         }
         Ok(Unseen(same))
+    }
+
+    /// Compares the anchors of a complete step with the start model's votes, which are those of the first.
+    pub(super) async fn anchors_kept(&self, step: u64) -> Result<Kept, RunError> {
+        if step == 0 || self.material.anchors.all == 0 {
+            return Ok(Kept::default());
+        }
+        let (start, now) = (self.side_votes(0, Purpose::Anchor).await?, self.side_votes(step, Purpose::Anchor).await?);
+        Ok(Kept::of(now.iter().filter_map(|(row, now)| Some((start.get(row)?, now)))))
+    }
+
+    /// By row.
+    async fn side_votes(&self, step: u64, purpose: Purpose) -> Result<HashMap<u64, VoteRecord>, RunError> {
+        let rows = self.ledger.side_votes(step, purpose).await?.into_iter();
+        rows.map(|vote| Ok((vote.row, serde_json::from_str::<Lesson>(&vote.outcome)?.vote))).collect()
     }
 }

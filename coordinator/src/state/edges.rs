@@ -91,6 +91,22 @@ fn deadlines_count_heartbeats_and_leave_out_a_standstill() {
 }
 
 #[test]
+fn an_anchor_that_was_answered_ahead_is_not_asked_again() {
+    let mut config = quorum_core::RunConfig::default();
+    config.rollout.anchor_share = 1.0;
+    let anchors = quorum_core::anchor::Anchors::of(&config, 1);
+    let mut s = of(Terms { steps: 2, leased_slots: 1, max_lag: 1, anchors, ..terms() }, &["a"]);
+    let grants = s.grant(0.0, "a", 9).unwrap();
+    assert_eq!(grants.iter().map(|g| (g.task.step, g.version)).collect::<Vec<_>>(), [(0, 0), (0, 0), (1, 0), (1, 0)]);
+    for g in grants {
+        s.submit(1.0, "a", g.lease, g.fence, 0).unwrap();
+        s.recorded(1.0, g.task);
+    }
+    s.commit(2.0, 0, "next");
+    assert_eq!(s.phase(), Phase::Train { step: 1 });
+}
+
+#[test]
 fn a_learner_is_late_though_later_steps_are_answered_but_not_while_it_replays() {
     let mut s = of(Terms { leased_slots: 1, max_lag: 1, ..terms() }, &["a"]);
     let g = one(&mut s, 0.0, "a");

@@ -14,6 +14,7 @@ pub(super) fn terms() -> Terms {
         max_lag: 0,
         refill: 0,
         blind: 0,
+        anchors: Default::default(),
         questions: 2,
         eval_every: 2,
         lessons: BTreeMap::new(),

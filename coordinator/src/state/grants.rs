@@ -6,7 +6,6 @@ use super::members::Refusal;
 use super::phase::MISSED_HEARTBEATS;
 use super::run::RunState;
 use super::speed::{Cost, part};
-use quorum_core::Purpose;
 use quorum_proto::v1::Role;
 use std::collections::HashSet;
 
@@ -57,9 +56,8 @@ impl RunState {
         let most = self.first_part(now, id, batch).min(capacity as usize);
         let mut tasks = self.board.free(id, most, self.alone(), |asked| self.has(asked));
         // Where prompts of another version are first in line, the engine must come to its end for them.
-        let joins = |(task, version): (Task, u64)| {
-            version == engine.version || engine.partial && task.purpose == Purpose::Train
-        };
+        let joins =
+            |(task, version): (Task, u64)| version == engine.version || engine.partial && task.purpose.is_of_step();
         tasks.truncate(tasks.iter().take_while(|&&task| joins(self.board.asked(task))).count());
         Ok(if tasks.is_empty() { Vec::new() } else { self.hand_out(now, id, &tasks, batch) })
     }

@@ -119,8 +119,8 @@ impl RunState {
         self.digests.insert(step + 1, digest.to_owned());
         self.committed += 1;
         self.progress_at = self.progress_at.max(now);
-        // Groups of later steps may be there already.
-        let later = |task: &Task| task.purpose.trains() && task.step > step;
+        // Groups and anchors of later steps may be there already.
+        let later = |task: &Task| task.purpose.is_of_step() && task.step > step;
         self.done.retain(later);
         self.spoilt.retain(|task, _| later(task));
         self.unpaid.retain(later);

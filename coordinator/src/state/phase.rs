@@ -1,6 +1,7 @@
 //! What the run is doing, and what comes next: a function of the committed steps and the finished evaluations.
 
 use super::lease::Task;
+use quorum_core::anchor::Anchors;
 use quorum_core::{Purpose, footprint};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -18,6 +19,7 @@ pub struct Terms {
     pub refill: u32,
     /// The first prompts of a step that are also asked without their images.
     pub blind: u32,
+    pub anchors: Anchors,
     /// Questions of an evaluation; 0 = no evaluation.
     pub questions: u32,
     /// Evaluate also every this many steps; 0 = never.
@@ -63,10 +65,7 @@ impl Terms {
 
     /// Version of the policy that does a task.
     pub fn version(&self, task: Task) -> u64 {
-        match task.purpose {
-            Purpose::Train | Purpose::Blind => task.step.saturating_sub(self.max_lag),
-            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool | Purpose::Teach => task.step,
-        }
+        if task.purpose.is_of_step() { task.step.saturating_sub(self.max_lag) } else { task.step }
     }
 
     /// Versions that the store keeps.
@@ -92,7 +91,8 @@ impl Terms {
             Phase::Sample { step } => {
                 let of = |purpose| move |slot| Task { purpose, step, slot };
                 let blind = (0..self.blind).map(of(Purpose::Blind));
-                (0..self.leased_slots).map(of(Purpose::Train)).chain(blind).collect()
+                let anchors = (0..self.anchors.of_step(step)).map(of(Purpose::Anchor));
+                (0..self.leased_slots).map(of(Purpose::Train)).chain(blind).chain(anchors).collect()
             }
             Phase::Evaluate { version } => Purpose::EVALUATION
                 .into_iter()

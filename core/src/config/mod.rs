@@ -76,7 +76,7 @@ impl RunConfig {
         let paid = match purpose {
             Purpose::Train => self.objective.kind.samples() && self.objective.kind.is_paid(),
             Purpose::Teach => self.imitates(),
-            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool | Purpose::Blind => false,
+            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool | Purpose::Blind | Purpose::Anchor => false,
         };
         paid && self.rollout.reward.rule().judged.is_some()
     }
@@ -90,7 +90,7 @@ impl RunConfig {
 
     /// Whether responses of this purpose may go on by newer weights than those they were leased for, up to the ones that their step trains.
     pub fn is_partial(&self, purpose: crate::Purpose) -> bool {
-        self.rollout.partial && purpose == crate::Purpose::Train
+        self.rollout.partial && purpose.is_of_step()
     }
 
     /// Version of the policy that the groups of `step` are sampled from.

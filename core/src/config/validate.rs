@@ -74,6 +74,7 @@ fn rollout_and_vote(c: &RunConfig, need: &mut Need) {
         "rollout.overlong_buffer must not exceed rollout.max_new_tokens; 0 switches it off",
     );
     need((0.0..=1.0).contains(&c.rollout.blind_share), "rollout.blind_share must be between 0 and 1; 0 = none");
+    need((0.0..=1.0).contains(&c.rollout.anchor_share), "rollout.anchor_share must be between 0 and 1; 0 = none");
     need(
         c.rollout.reward_seconds > 0.0 && c.rollout.reward_seconds <= 1e6,
         "rollout.reward_seconds must be above 0, at most 1,000,000",

@@ -34,6 +34,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("rollout.max_lag", "0")],
     &[("rollout.partial", "false")],
     &[("rollout.blind_share", "0.0")],
+    &[("rollout.anchor_share", "0.0")],
     &[("rollout.reward_command", "''"), ("rollout.reward_seconds", "30.0")],
     &[("vote.min_answered", "0.0")],
     &[("vote.gate_all", "false")],

@@ -27,6 +27,8 @@
 //! | `accuracy` | held-out accuracy (greedy or mean) fell by more than 2 points and 2 standard errors | fell by more than 1 point and 1 standard error, or is 0 |
 //! | `one_answer` | half of all groups or more vote for one same answer, 30 points more than at the start; or 10 points more, while agreement rose by 20 points to 90 % or more | 15 points more than at the start, and at least 3 in 10 |
 //! | `blind` | with `rollout.blind_share`: half of the majorities or more are the same without the images, 30 points more than at the start | 15 points more than at the start |
+//! | `drift` | with `rollout.anchor_share`: 20 points fewer of the start model's clear majorities stand than at the start, and 3 standard errors | 10 points and 2 standard errors; neither where labels, a program or another run teach |
+//! | `variety` | | the groups of a step vote for less than half as many different answers as at the start |
 //! | `falling_apart` | agreement is 20 points below the start and the entropy of votes 0.4 nats above it | agreement is 10 points below the start |
 //! | `missing` | half of all responses or more have no answer, 30 points more than at the start | 10 points more than at the start |
 //! | `length` | responses are shorter than a third of the start, or 30 points more are cut off | shorter than half, or 10 points more are cut off |
@@ -202,17 +204,18 @@ fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict
     let mut found = Reasons::default();
     trend::judge(head, tail, probes, &mut found);
     trend::blind(head, tail, config.rollout.blind_share.into(), &mut found);
+    trend::drift(head, tail, config, &mut found);
     setup::judge(points, recent(points, w), config, &mut found);
     let mut reasons = found.0;
     if config.objective.distils() {
         // Nobody is paid by a vote: responses without an answer, cut off or all alike, teach as well. The KL is that to a teacher with another look.
         let votes = ["missing", "dropped", "scattered", "unanimous", "nothing_learned", "falling_apart", "one_answer"];
-        reasons.retain(|r| !votes.contains(&r.rule) && !["cut_off", "kl"].contains(&r.rule));
+        reasons.retain(|r| !votes.contains(&r.rule) && !["cut_off", "kl", "variety"].contains(&r.rule));
     }
     let reward = config.rollout.reward.rule();
     if reward.judged.is_some() || reward.between_views {
         // Texts differ, and no answer of theirs has to agree with another.
-        reasons.retain(|r| !["scattered", "unanimous", "falling_apart", "one_answer"].contains(&r.rule));
+        reasons.retain(|r| !["scattered", "unanimous", "falling_apart", "one_answer", "variety"].contains(&r.rule));
     }
     if config.imitates() {
         // What a teacher agrees on whole is learned like anything else.

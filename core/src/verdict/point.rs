@@ -29,8 +29,13 @@ pub struct Point {
     pub unanimous: Option<f64>,
     /// Share of groups whose largest cluster is the step's most frequent answer.
     pub common_answer: Option<f64>,
+    /// Different answers that lead in the step's groups.
+    pub majorities: Option<f64>,
     /// Share of the prompts that were also asked without their images whose majority is the same.
     pub blind: Option<f64>,
+    /// Clear majorities of the start model that were asked for again, and the share of them that stand.
+    pub anchors: Option<f64>,
+    pub anchor_kept: Option<f64>,
     /// Groups the learner left out because they pay nobody, those set aside among them.
     pub dropped: Option<f64>,
     /// Groups whose rewards differ: the ones that teach.
@@ -77,7 +82,10 @@ impl Point {
             tie: votes("tie"),
             unanimous: votes("zero_variance").map(|n| n + votes("above_band").unwrap_or(0.0)),
             common_answer: get("common_answer_ratio").filter(|_| get("answered_ratio") != Some(0.0)),
+            majorities: get("distinct_majorities"),
             blind: get("blind_agreement_ratio"),
+            anchors: get("anchor_groups"),
+            anchor_kept: get("anchor_kept_ratio"),
             dropped: get("groups_dropped"),
             used: get("groups_used"),
             blank: get("blank_questions_ratio"),
@@ -131,6 +139,12 @@ pub(super) fn largest(points: &[Point], get: impl Fn(&Point) -> Option<f64>) -> 
 pub(super) fn share(points: &[Point], get: impl Fn(&Point) -> Option<f64>) -> Option<f64> {
     let groups = sum(points, |p| p.groups)?;
     sum(points, get).map(|n| n / groups)
+}
+
+/// Share of the anchors of these steps that stand.
+pub(super) fn anchors_kept(points: &[Point]) -> Option<f64> {
+    let kept = sum(points, |p| Some(p.anchors? * p.anchor_kept?))?;
+    sum(points, |p| p.anchors).filter(|n| *n > 0.0).map(|n| kept / n)
 }
 
 /// Groups of these steps.

@@ -1,7 +1,7 @@
 //! The verdict that holds: follows a run step by step, and says when it is lost and up to which step it was sound. A function of the steps alone, so that a
 //! run that was killed trips where it would have. What is done then is the coordinator's business.
 
-use super::point::{Point, Probe, groups, mean};
+use super::point::{Point, Probe, anchors_kept, groups, mean};
 use super::rollback::Rollbacks;
 use super::setup::ANOTHER_MODEL;
 use super::trend::FAR;
@@ -9,10 +9,11 @@ use super::{Level, Reason, SPREAD, ends, is_early, of_stretch, window};
 use crate::config::RunConfig;
 
 /// Rules that can say that a run collapses or fails.
-pub const GRAVE: [&str; 17] = [
+pub const GRAVE: [&str; 18] = [
     "accuracy",
     "blind",
     "cut_off",
+    "drift",
     "dropped",
     "falling_apart",
     "finite",
@@ -32,7 +33,7 @@ pub const GRAVE: [&str; 17] = [
 /// Shares that are high in a run that works. One of them falls before the verdict is a bad one, whichever way a run collapses.
 const SIGNS: [fn(&Point) -> Option<f64>; 3] = [|p| p.agreement, |p| p.answered, |p| Some(1.0 - p.common_answer?)];
 /// Rules that tell of a turn where these shares may not show it, at any level.
-const TURNS: [&str; 4] = ["accuracy", "blind", "kl", "length"];
+const TURNS: [&str; 5] = ["accuracy", "blind", "drift", "kl", "length"];
 /// A fall below the best so far that is none.
 const SLIGHT: f64 = 0.05;
 
@@ -137,18 +138,21 @@ impl Sentinel {
     /// The last step at which every sign that fell far since was still as good as ever, within a tenth of its fall.
     fn turn(&self) -> u64 {
         let points = &self.points;
-        let now = points.get(points.len().saturating_sub(window(points))..).unwrap_or_default();
-        let held = |k: usize| {
-            let (sign, best) = (*SIGNS.get(k)?, self.best.get(k)?.as_ref()?.0);
-            let now = mean(now, sign)?;
+        let (head, now) = ends(points, window(points)).unwrap_or_default();
+        let held = |figure: &dyn Fn(&[Point]) -> Option<f64>, best: f64| {
+            let now = figure(now)?;
             let limit = best - (best - now) / 10.0;
             let good = |end: &usize| {
                 let few = points.get(end.saturating_sub(FEW)..*end).unwrap_or_default();
-                mean(few, sign).is_some_and(|value| value >= limit)
+                figure(few).is_some_and(|value| value >= limit)
             };
             (best - now > 2.0 * SLIGHT).then(|| (1..=points.len()).rev().find(good).unwrap_or(0) as u64)
         };
-        (0..SIGNS.len()).filter_map(held).min().unwrap_or(u64::MAX)
+        let signs = SIGNS.iter().zip(self.best).filter_map(|(sign, best)| held(&|steps| mean(steps, sign), best?.0));
+        // No sign like the others: some anchors fall in a run that works, too.
+        let drifts = self.reason.as_ref().is_some_and(|reason| reason.rule == "drift");
+        let anchors = anchors_kept(head).filter(|_| drifts).and_then(|first| held(&anchors_kept, first));
+        signs.chain(anchors).min().unwrap_or(u64::MAX)
     }
 }
 
@@ -239,6 +243,14 @@ mod tests {
                 assert!((45..=60).contains(&sound), "{rule} within {steps} steps: sound until {sound}");
             }
         }
+    }
+
+    #[test]
+    fn a_drift_is_sound_until_its_first_anchors_fell() {
+        let kept = |step: usize| 1.0 - 0.01 * step.saturating_sub(30) as f64;
+        let point = |step| Point { anchors: Some(20.0), anchor_kept: Some(kept(step)), ..Point::of(&start()) };
+        // Steps 50 to 59 are 24.5 points down, and the fifth window beyond 20. Steps 31 to 33 are the last within a tenth of that.
+        assert_eq!(follow(&(1..=90).map(point).collect::<Vec<_>>(), &[]), (Some((59, "drift")), 33));
     }
 
     #[test]

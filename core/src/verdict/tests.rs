@@ -99,6 +99,36 @@ fn a_teacher_is_told_of_as_one() {
 }
 
 #[test]
+fn a_policy_that_drifts_is_told_by_as_many_anchors_as_it_takes() {
+    let told = |set: &str, anchors: f64, to: f64| {
+        let config =
+            crate::config::load(None, &["model.path=m", "data.train=d", "data.train_labels=l", set].map(str::to_owned))
+                .unwrap();
+        let steps =
+            |kept: f64| vec![Point::of(&with(json!({"anchor_groups": anchors, "anchor_kept_ratio": kept}))); 25];
+        let said = super::verdict(&[steps(0.95), steps(to)].concat(), &[], &config);
+        assert!(said.reasons.iter().all(|reason| reason.rule == "drift"), "{said:?}");
+        said.level
+    };
+    use Level::{Collapsing, Healthy, Watch};
+    let own = "rollout.reward=majority";
+    assert_eq!([0.86, 0.84, 0.76, 0.74].map(|to| told(own, 20.0, to)), [Healthy, Watch, Watch, Collapsing]);
+    // Twenty at each end: falls of 23, 25, 41 and 43 points are 1.96, 2.08, 2.97 and 3.08 standard errors.
+    assert_eq!([0.72, 0.7, 0.54, 0.52].map(|to| told(own, 2.0, to)), [Healthy, Watch, Watch, Collapsing]);
+    assert_eq!(told("rollout.reward=ground_truth", 20.0, 0.3), Healthy);
+}
+
+#[test]
+fn fewer_answers_over_all_prompts_are_a_doubt() {
+    let told = |steps: usize, from: f64, to: f64| {
+        let of = |majorities: f64| vec![Point::of(&with(json!({"distinct_majorities": majorities}))); steps];
+        verdict(&[of(from), of(to)].concat(), &[]).reasons.iter().map(|r| (r.rule, r.level)).collect::<Vec<_>>()
+    };
+    assert_eq!([told(25, 20.0, 9.0), told(25, 4.0, 1.0)], [[("variety", Level::Watch)]; 2]);
+    assert_eq!([told(25, 20.0, 10.0), told(3, 4.0, 1.0)], [[]; 2]);
+}
+
+#[test]
 fn a_policy_that_stops_looking_is_told_by_as_many_blind_votes_as_it_takes() {
     let told = |share: f32, from: f64, to: f64| {
         let mut config = RunConfig::default();

@@ -1,7 +1,10 @@
 //! Relative rules: has the run changed for the worse since its start? Whether it could learn to begin with is `setup`'s business.
 
-use super::point::{Point, Probe, groups, mean, sum};
+use super::point::{Point, Probe, anchors_kept, groups, mean, sum};
 use super::{Level, Reasons, SPREAD, level, percent};
+use crate::anchor::MOST;
+use crate::config::RunConfig;
+use crate::reward::RewardSource;
 use crate::words::count;
 
 /// What is changed first when training goes too far.
@@ -15,6 +18,7 @@ const CERTAIN: f64 = 0.01;
 pub(super) fn judge(head: &[Point], tail: &[Point], probes: &[Probe], found: &mut Reasons) {
     accuracy(probes, found);
     votes(head, tail, found);
+    variety(head, tail, found);
     lengths(head, tail, found);
     policy(head, tail, found);
 }
@@ -92,6 +96,34 @@ pub(super) fn blind(head: &[Point], tail: &[Point], asked: f64, found: &mut Reas
     );
     let level = level(Level::Collapsing, b >= 0.5 && b - a >= 0.3f64.max(chance), b - a >= 0.15f64.max(chance));
     found.add("blind", level, &["optim.learning_rate", "objective.beta", "objective.blind_weight"], text);
+}
+
+/// Whether the policy gives up what the start model was clear about. The first steps say how much of that is chance.
+pub(super) fn drift(head: &[Point], tail: &[Point], config: &RunConfig, found: &mut Reasons) {
+    // Who is taught from outside may know better.
+    let reward = config.rollout.reward;
+    let outside = reward.rule().needs_labels || reward == RewardSource::Command || !config.teacher.run.is_empty();
+    let Some((a, b)) = anchors_kept(head).zip(anchors_kept(tail)).filter(|_| !outside) else { return };
+    // An anchor that is asked twice tells little more.
+    let inverse = |steps| 1.0 / sum(steps, |p| p.anchors).unwrap_or(1.0).min(MOST.into());
+    let both = (a + b) / 2.0;
+    let error = (both * (1.0 - both) * (inverse(head) + inverse(tail))).sqrt();
+    let text = format!(
+        "the policy stands by {} of the start model's clear majorities ({} at the start): it drifts from what it knew",
+        percent(b),
+        percent(a)
+    );
+    let worse = a - b >= 0.2f64.max(3.0 * error);
+    found.add("drift", level(Level::Collapsing, worse, a - b >= 0.1f64.max(2.0 * error)), SLOWER, text);
+}
+
+/// Never more than a doubt: a policy that learns to write a choice in one way gives fewer answers, too.
+fn variety(head: &[Point], tail: &[Point], found: &mut Reasons) {
+    let Some((a, b)) = pair(head, tail, |p| p.majorities) else { return };
+    let text = format!("the groups of a step vote for {b:.0} different answers ({a:.0} at the start)");
+    // A count differs by its root at most.
+    let chance = 2.0 * ((a + b) / tail.len() as f64).sqrt();
+    found.add("variety", level(Level::Watch, b < a / 2.0 && a - b > chance, false), SLOWER, text);
 }
 
 fn lengths(head: &[Point], tail: &[Point], found: &mut Reasons) {

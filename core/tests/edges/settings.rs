@@ -20,6 +20,7 @@ const BOUNDS: &[(&str, &str, &str, &str)] = &[
     ("", "vote.band_low vote.band_high", "0 1", "-0.1 1.1"),
     ("rollout.blind_share=0.1", "objective.negative_below objective.blind_weight", "0 1", "-0.1 1.1"),
     ("", "objective.blind_weight", "1", "0.5"),
+    ("", "rollout.anchor_share", "0 1", "-0.1 1.1"),
     ("teacher.samples=8", "objective.negative_below", "0", "0.5"),
     ("objective.kind=dpo rollout.blind_share=1", "objective.blind_weight", "1", "0.5"),
     ("", "vote.soft_power", "0.1 2", "0 inf"),

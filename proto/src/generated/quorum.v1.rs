@@ -725,6 +725,7 @@ pub enum Purpose {
     EvalCool = 4,
     Teach = 5,
     Blind = 6,
+    Anchor = 7,
 }
 impl Purpose {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -740,6 +741,7 @@ impl Purpose {
             Self::EvalCool => "PURPOSE_EVAL_COOL",
             Self::Teach => "PURPOSE_TEACH",
             Self::Blind => "PURPOSE_BLIND",
+            Self::Anchor => "PURPOSE_ANCHOR",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -752,6 +754,7 @@ impl Purpose {
             "PURPOSE_EVAL_COOL" => Some(Self::EvalCool),
             "PURPOSE_TEACH" => Some(Self::Teach),
             "PURPOSE_BLIND" => Some(Self::Blind),
+            "PURPOSE_ANCHOR" => Some(Self::Anchor),
             _ => None,
         }
     }

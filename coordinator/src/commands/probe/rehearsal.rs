@@ -97,6 +97,7 @@ fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images
     c.rollout.prompts_per_step = u32::try_from(prompts).unwrap_or(u32::MAX);
     c.rollout.repeats = false;
     (c.rollout.refill, c.rollout.blind_share, c.objective.blind_weight) = (0, 0.0, 1.0);
+    c.rollout.anchor_share = 0.0;
     // As most of the run will see the images.
     c.view.ramp_steps = 0;
     if c.rollout.reward.rule().needs_labels {

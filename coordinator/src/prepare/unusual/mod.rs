@@ -43,6 +43,7 @@ pub fn unusual(c: &RunConfig, known: &Known<'_>) -> Vec<String> {
     found.extend(seen_clearly(c, known));
     found.extend(blind_teacher(c, known));
     found.extend(nothing_to_blank(c, known));
+    found.extend(never_clear(c));
     if let Some(test) = known.test {
         found.extend(origin::differs(known.train, test));
         found.extend(label_form(c, test));
@@ -95,6 +96,13 @@ fn ungated(c: &RunConfig) -> Option<String> {
     idle.into_iter().find_map(|(is, line)| is.then(|| line.to_owned()))
 }
 
+/// Anchors in groups too small for a clear majority.
+fn never_clear(c: &RunConfig) -> Option<String> {
+    (c.rollout.anchor_share > 0.0 && c.rollout.group_size < 4).then(|| {
+        "rollout.anchor_share has no effect: no majority of fewer than 4 responses is clear; raise rollout.group_size".into()
+    })
+}
+
 /// Blind votes on text.
 fn nothing_to_blank(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     (c.rollout.blind_share > 0.0 && known.train.records().iter().all(|r| r.images.is_empty()))
@@ -141,6 +149,7 @@ fn idle(c: &RunConfig) -> Option<String> {
         ("rollout.train_size", set.train_size != usual.train_size),
         ("rollout.refill", set.refill != usual.refill),
         ("rollout.max_lag", set.max_lag != usual.max_lag),
+        ("rollout.anchor_share", set.anchor_share != usual.anchor_share),
         ("rollout.blind_share", set.blind_share != usual.blind_share),
         ("objective.entropy_bonus", c.objective.entropy_bonus > 0.0),
     ];

@@ -50,6 +50,10 @@ pub struct RolloutSection {
     /// Share of a step's prompts that are also asked with grey images in place of their own, from 0 to 1; 0 = none. How many get the same majority is
     /// `blind_agreement_ratio` of metrics.jsonl: near 1, the run pays what the model expects, not what it sees. These answers are never learned from; see `objective.blind_weight`.
     pub blind_share: f32,
+    /// Further prompts of a step, as a share of its own from 0 to 1, that ask again what the start model has answered; 0 = none. They are taken in turn from 256 training
+    /// questions, all of which the first step asks. How many of its clear majorities still stand is `anchor_kept_ratio` of metrics.jsonl: the sentinel sees by it a
+    /// policy that drifts while its votes agree. These answers are never learned from.
+    pub anchor_share: f32,
     /// Let a prompt come twice in a step where two epochs meet: it gets the same samples and counts twice. Older runs did; new ones have no reason to.
     pub repeats: bool,
 }
@@ -75,6 +79,7 @@ impl Default for RolloutSection {
             truncated: crate::vote::Truncated::AsVoted,
             overlong_buffer: 0,
             blind_share: 0.0,
+            anchor_share: 0.0,
             repeats: false,
         }
     }

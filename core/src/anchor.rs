@@ -1,0 +1,104 @@
+//! Anchors: training questions that the start model answers and the policy is asked again. A vote teaches nothing that its voter did not know, so a policy
+//! that gives up what the start model was clear about has not learned better: it drifts, however well its own votes agree. Pure.
+
+use crate::config::RunConfig;
+use crate::vote::VoteRecord;
+
+/// Anchors of a run with so many questions or more: a share of them is known to about six points.
+pub const MOST: u32 = 256;
+
+/// Which anchors a step asks: the first all, each later one the next few.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Anchors {
+    /// How many there are; 0 in a run without.
+    pub all: u32,
+    each: u32,
+}
+
+impl Anchors {
+    /// Those of a run with so many training questions.
+    pub fn of(config: &RunConfig, questions: usize) -> Self {
+        let wanted = (config.rollout.anchor_share * config.rollout.prompts_per_step as f32).ceil() as u32;
+        let all = if wanted > 0 && config.objective.kind.samples() { questions.min(MOST as usize) as u32 } else { 0 };
+        Self { all, each: wanted.min(all) }
+    }
+
+    /// How many `step` asks, counted from 0.
+    pub fn of_step(self, step: u64) -> u32 {
+        if step == 0 { self.all } else { self.each }
+    }
+
+    /// How many a run of so many steps asks in all.
+    pub fn of_run(self, steps: u64) -> u64 {
+        steps.checked_sub(1).map_or(0, |later| u64::from(self.all) + later * u64::from(self.each))
+    }
+
+    /// The anchor in a slot of a step; none if the step has no such slot.
+    pub fn in_slot(self, step: u64, slot: u32) -> Option<usize> {
+        let all = u64::from(self.all);
+        let place = || (step.saturating_sub(1) % all * u64::from(self.each) + u64::from(slot)) % all;
+        (slot < self.of_step(step)).then(|| place() as usize)
+    }
+}
+
+/// What has become of the start model's clear majorities among the anchors of a step.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Kept {
+    /// Those that led by two standard deviations, as 7 of 8 do, and were voted on again.
+    pub clear: u32,
+    kept: u32,
+}
+
+impl Kept {
+    /// From the start model's vote and the policy's on each question.
+    pub fn of<'a>(votes: impl IntoIterator<Item = (&'a VoteRecord, &'a VoteRecord)>) -> Self {
+        let clear = votes.into_iter().filter(|(start, _)| start.leads_by(2));
+        let count = |sum: Self, stands| Self { clear: sum.clear + 1, kept: sum.kept + u32::from(stands) };
+        clear.filter_map(|(start, now)| start.stands_in(now)).fold(Self::default(), count)
+    }
+
+    /// The share that stands; none of none.
+    pub fn share(self) -> Option<f64> {
+        (self.clear > 0).then(|| f64::from(self.kept) / f64::from(self.clear))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::vote::{VoteRule, vote};
+
+    fn anchors(share: f32, questions: usize) -> Anchors {
+        let mut config = RunConfig::default();
+        (config.rollout.anchor_share, config.rollout.prompts_per_step) = (share, 10);
+        Anchors::of(&config, questions)
+    }
+
+    #[test]
+    fn the_first_step_asks_all_and_later_ones_take_turns() {
+        let asked = |of: Anchors, step| (0..999).map_while(|slot| of.in_slot(step, slot)).collect::<Vec<_>>();
+        let few = anchors(0.25, 7);
+        assert_eq!(asked(few, 0), [0, 1, 2, 3, 4, 5, 6]);
+        assert_eq!([1, 2, 3, 4].map(|step| asked(few, step)), [[0, 1, 2], [3, 4, 5], [6, 0, 1], [2, 3, 4]]);
+        assert_eq!(asked(anchors(1.0, 2), 5), [0, 1], "none twice in a step");
+        assert_eq!([0, 1].map(|step| anchors(0.01, 9000).of_step(step)), [256, 1]);
+        assert_eq!([0, 1, 4].map(|steps| few.of_run(steps)), [0, 7, 16]);
+        assert!(asked(anchors(0.0, 7), 0).is_empty() && asked(anchors(1.0, 0), 1).is_empty());
+    }
+
+    #[test]
+    fn only_clear_majorities_count_and_only_a_majority_keeps_them() {
+        // A letter a response; a dot has no answer.
+        let of = |said: &str| {
+            let answers: Vec<_> = said.chars().map(|c| (c != '.').then(|| c.to_string())).collect();
+            vote(&answers, &VoteRule::default())
+        };
+        let kept = |start, now| Kept::of([(&of(start), &of(now))]).share();
+        assert_eq!(kept("11111112", "11122345"), Some(1.0));
+        assert_eq!(["22211345", "11112222", "........"].map(|now| kept("11111112", now)), [Some(0.0); 3]);
+        assert_eq!([kept("11111123", "22222222"), kept("111", "222"), kept("....", "2222")], [None; 3], "not clear");
+        assert_eq!(kept("11111111", ""), None, "given up");
+        let (one, two) = (of("1111"), of("2222"));
+        assert_eq!(Kept::of([(&one, &one), (&one, &two), (&two, &two)]), Kept { clear: 3, kept: 2 });
+    }
+}
