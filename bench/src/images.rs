@@ -35,6 +35,7 @@ const FILES: u32 = 16;
 
 /// Prints the line.
 pub fn run(args: &Args) -> anyhow::Result<()> {
+    quorum_engine::tune_allocator();
     if !args.dir.exists() {
         make(&args.dir)?;
     }
