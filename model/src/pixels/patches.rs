@@ -5,6 +5,7 @@ use crate::config::VisionConfig;
 use crate::error::ModelError;
 use crate::json::{Object, parse_object};
 use image::RgbImage;
+use std::sync::Arc;
 
 /// Bounds on untrusted settings: small images are enlarged to `min_pixels`, so that one decides how much memory an image takes.
 const MAX_PIXELS: usize = 1 << 40;
@@ -76,8 +77,8 @@ pub struct ImageProcessor {
     pub patch_size: usize,
     pub temporal_patch_size: usize,
     pub merge_size: usize,
-    pub mean: [f32; 3],
-    pub std: [f32; 3],
+    /// What each grey level of a channel is normalised to.
+    levels: Arc<[[f32; 256]; 3]>,
 }
 
 impl ImageProcessor {
@@ -109,14 +110,18 @@ impl ImageProcessor {
             let Some(s) = &size else { return Ok(default) };
             Ok(s.size_opt(new, MAX_PIXELS)?.or(s.size_opt(old, MAX_PIXELS)?).unwrap_or(default))
         };
+        let mean = triple(&c, "image_mean", [0.481_454_66, 0.457_827_5, 0.408_210_73])?;
+        let std = triple(&c, "image_std", [0.268_629_54, 0.261_302_6, 0.275_777_1])?;
+        if std.iter().any(|&s| s <= 0.0) {
+            return Err(c.error("image_std", "must be positive"));
+        }
         let this = Self {
             min_pixels: bound("min_pixels", "shortest_edge", 56 * 56)?,
             max_pixels: bound("max_pixels", "longest_edge", 28 * 28 * 1280)?,
             patch_size: c.size_opt("patch_size", 1 << 10)?.unwrap_or(14),
             temporal_patch_size: c.size_opt("temporal_patch_size", 64)?.unwrap_or(2),
             merge_size: c.size_opt("merge_size", 64)?.unwrap_or(2),
-            mean: triple(&c, "image_mean", [0.481_454_66, 0.457_827_5, 0.408_210_73])?,
-            std: triple(&c, "image_std", [0.268_629_54, 0.261_302_6, 0.275_777_1])?,
+            levels: Arc::new(levels(mean, std)),
         };
         this.check(&c, vision)?;
         Ok(this)
@@ -143,9 +148,6 @@ impl ImageProcessor {
         }
         if self.min_pixels > self.max_pixels {
             return Err(c.error("min_pixels", format!("is {}, above max_pixels {}", self.min_pixels, self.max_pixels)));
-        }
-        if self.std.iter().any(|&s| s <= 0.0) {
-            return Err(c.error("image_std", "must be positive"));
         }
         Ok(())
     }
@@ -175,35 +177,37 @@ impl ImageProcessor {
 
     /// Normalises and cuts an image whose sides are multiples of patch × merge: each patch that is named, into its row.
     fn cut<'a>(&self, image: &RgbImage, rows: impl Iterator<Item = (usize, &'a mut [f32])>) {
-        let (p, m, tables) = (self.patch_size, self.merge_size, self.tables());
+        let (p, m, levels) = (self.patch_size, self.merge_size, &*self.levels);
         let (windows, stride) = (image.width() as usize / (p * m), image.width() as usize * 3);
-        let (plane, channel) = (p * p, p * p * self.temporal_patch_size);
+        // A patch is made here, so that its row is written from its first number to its last.
+        let mut planes = vec![0.0; 3 * p * p];
         for (i, row) in rows {
             let (window, cell) = (i / (m * m), i % (m * m));
             let (top, left) = ((window / windows * m + cell / m) * p, (window % windows * m + cell % m) * p);
-            let (red, rest) = row.split_at_mut(channel);
-            let (green, blue) = rest.split_at_mut(channel);
+            // The next patch's end, in all its lines at once: the processor does not fetch ahead in so many.
+            let ahead = image.as_raw().iter().skip(top * stride + (left + 2 * p) * 3).step_by(stride).take(p);
+            std::hint::black_box(ahead.fold(0, |all, byte| all | byte));
+            let (red, rest) = planes.split_at_mut(p * p);
+            let (green, blue) = rest.split_at_mut(p * p);
             for y in 0..p {
                 let (pixels, _) = image.as_raw()[(top + y) * stride + left * 3..][..p * 3].as_chunks::<3>();
                 let line = y * p..(y + 1) * p;
                 let (red, green, blue) = (&mut red[line.clone()], &mut green[line.clone()], &mut blue[line]);
                 for (x, pixel) in pixels.iter().enumerate() {
-                    [red[x], green[x], blue[x]] = [0, 1, 2].map(|c| tables[c][usize::from(pixel[c])]);
+                    [red[x], green[x], blue[x]] = [0, 1, 2].map(|c| levels[c][usize::from(pixel[c])]);
                 }
             }
             // A still image is repeated along time.
-            for frames in [red, green, blue] {
-                (plane..channel).step_by(plane).for_each(|at| frames.copy_within(..plane, at));
+            for (frames, plane) in row.chunks_exact_mut(p * p * self.temporal_patch_size).zip(planes.chunks_exact(p * p)) {
+                frames.chunks_exact_mut(p * p).for_each(|frame| frame.copy_from_slice(plane));
             }
         }
     }
+}
 
-    /// Normalised value of every grey level per channel, in the reference's order of roundings.
-    fn tables(&self) -> [[f32; 256]; 3] {
-        std::array::from_fn(|c| {
-            std::array::from_fn(|level| (((level as f64) * (1.0 / 255.0)) as f32 - self.mean[c]) / self.std[c])
-        })
-    }
+/// Normalised value of every grey level per channel, in the reference's order of roundings.
+fn levels(mean: [f32; 3], std: [f32; 3]) -> [[f32; 256]; 3] {
+    std::array::from_fn(|c| std::array::from_fn(|level| (((level as f64) * (1.0 / 255.0)) as f32 - mean[c]) / std[c]))
 }
 
 fn triple(c: &Object, key: &str, default: [f32; 3]) -> Result<[f32; 3], ModelError> {

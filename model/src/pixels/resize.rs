@@ -3,16 +3,17 @@
 mod wide;
 
 use image::RgbImage;
-use std::borrow::Cow;
 
 /// Fraction bits of the fixed-point weights: 32 bits less 8 for the pixel and 2 for overshoot.
 const PRECISION_BITS: u32 = 32 - 8 - 2;
+/// What sums begin with, so that they are rounded.
+const HALF: i32 = 1 << (PRECISION_BITS - 1);
 /// The cubic kernel reaches this many source pixels at scale 1.
 const SUPPORT: f64 = 2.0;
 const CHANNELS: usize = 3;
 
-/// One of the two: from the pixels, their number in a row, and the weights of each row or column to make.
-type Pass = fn(&[u8], usize, &[Taps]) -> Vec<u8>;
+/// Rows of the result that are made together: what they read of the horizontal pass stays in the cache.
+const BAND: usize = 16;
 
 /// Resizes to `width` × `height` (both > 0).
 pub fn resize_bicubic(image: &RgbImage, width: usize, height: usize) -> RgbImage {
@@ -20,12 +21,39 @@ pub fn resize_bicubic(image: &RgbImage, width: usize, height: usize) -> RgbImage
     if in_w == 0 || in_h == 0 || width == 0 || height == 0 {
         return RgbImage::new(width as u32, height as u32);
     }
-    let (across, down): (Pass, Pass) =
-        if wide::supported() { (wide::horizontal, wide::vertical) } else { (horizontal, vertical) };
-    let source = image.as_raw();
-    let narrowed = if width == in_w { Cow::from(source) } else { across(source, in_w, &taps(in_w, width)).into() };
-    let out = if height == in_h { narrowed.into_owned() } else { down(&narrowed, width, &taps(in_h, height)) };
+    let out = match (in_w, in_h) == (width, height) {
+        true => image.as_raw().clone(),
+        false => resized(image.as_raw(), (in_w, in_h), (width, height), wide::Wide::of_this_processor()),
+    };
     RgbImage::from_raw(width as u32, height as u32, out).unwrap_or_default()
+}
+
+/// Both passes, band by band. Along a side that keeps its length the weights are a 1 among zeros.
+fn resized(source: &[u8], from: (usize, usize), to: (usize, usize), wide: Option<wide::Wide>) -> Vec<u8> {
+    let (across, down) = (taps(from.0, to.0), taps(from.1, to.1));
+    let (in_stride, stride) = (from.0 * CHANNELS, to.0 * CHANNELS);
+    let mut narrower = wide.map(|wide| wide.narrower(&across, from.0));
+    let mut out = Vec::with_capacity(to.1 * stride);
+    // Rows `held` of the horizontal pass.
+    let (mut narrowed, mut held) = (Vec::new(), 0..0);
+    for band in down.chunks(BAND) {
+        let wanted = band[0].first..band.iter().map(|t| t.first + t.weights.len()).fold(held.end, usize::max);
+        narrowed.drain(..(wanted.start - held.start) * stride);
+        let new = &source[held.end * in_stride..wanted.end * in_stride];
+        match &mut narrower {
+            Some(narrower) => narrower.append(new, &mut narrowed),
+            None => horizontal(new, from.0, &across, &mut narrowed),
+        }
+        held = wanted;
+        for t in band {
+            let rows = &narrowed[(t.first - held.start) * stride..];
+            match wide.filter(|_| stride >= wide::COLUMNS) {
+                Some(wide) => wide.vertical(rows, stride, &t.weights, &mut out),
+                None => vertical(rows, stride, &t.weights, &mut out),
+            }
+        }
+    }
+    out
 }
 
 /// Weights of one output pixel over source pixels `first..first + weights.len()`.
@@ -70,54 +98,60 @@ fn to_u8(sum: i32) -> u8 {
     (sum >> PRECISION_BITS).clamp(0, 255) as u8
 }
 
-/// Rows of `in_w` pixels to rows of as many as there are taps.
-fn horizontal(source: &[u8], in_w: usize, taps: &[Taps]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(source.len() / in_w * taps.len());
+/// Appends for each row of `in_w` pixels one of as many as there are taps.
+fn horizontal(source: &[u8], in_w: usize, taps: &[Taps], out: &mut Vec<u8>) {
     for row in source.chunks_exact(in_w * CHANNELS) {
         for t in taps {
-            let mut sums = [1i32 << (PRECISION_BITS - 1); CHANNELS];
+            let mut sums = [HALF; CHANNELS];
             for (pixel, &w) in row[t.first * CHANNELS..].chunks_exact(CHANNELS).zip(&t.weights) {
                 sums.iter_mut().zip(pixel).for_each(|(s, &p)| *s += i32::from(p) * w);
             }
             out.extend(sums.map(to_u8));
         }
     }
-    out
 }
 
-/// As many rows of `width` pixels as there are taps.
-fn vertical(source: &[u8], width: usize, taps: &[Taps]) -> Vec<u8> {
-    let stride = width * CHANNELS;
-    let mut out = Vec::with_capacity(taps.len() * stride);
-    let mut sums = vec![0i32; stride];
-    for t in taps {
-        sums.fill(1 << (PRECISION_BITS - 1));
-        for (row, &w) in source[t.first * stride..].chunks_exact(stride).zip(&t.weights) {
-            sums.iter_mut().zip(row).for_each(|(s, &p)| *s += i32::from(p) * w);
-        }
-        out.extend(sums.iter().map(|&s| to_u8(s)));
+/// Appends the weighted sum of the first rows, which have `stride` bytes each.
+fn vertical(rows: &[u8], stride: usize, weights: &[i32], out: &mut Vec<u8>) {
+    let mut sums = vec![HALF; stride];
+    for (row, &w) in rows.chunks_exact(stride).zip(weights) {
+        sums.iter_mut().zip(row).for_each(|(s, &p)| *s += i32::from(p) * w);
     }
-    out
+    out.extend(sums.into_iter().map(to_u8));
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn both_ways_to_sum_give_the_same_bytes() {
-        if !wide::supported() {
-            return;
+    /// As the reference: each pass over the whole image, and none along a side that keeps its length.
+    fn whole(source: &[u8], from: (usize, usize), to: (usize, usize)) -> Vec<u8> {
+        let (mut narrowed, mut out, stride) = (Vec::new(), Vec::new(), to.0 * CHANNELS);
+        match from.0 == to.0 {
+            true => narrowed.extend(source),
+            false => horizontal(source, from.0, &taps(from.0, to.0), &mut narrowed),
         }
-        for (w, h, to_w, to_h) in
-            [(1, 1, 5, 3), (7, 5, 3, 9), (64, 33, 28, 56), (101, 87, 56, 28), (300, 9, 28, 28), (19, 400, 84, 29)]
-        {
-            let source: Vec<u8> =
-                (0..w * h * CHANNELS).map(|i| ((i * 7919) >> 3) as u8 * u8::from(i % 5 != 0)).collect();
-            let (across, down) = (taps(w, to_w), taps(h, to_h));
-            let narrowed = horizontal(&source, w, &across);
-            assert!(narrowed == wide::horizontal(&source, w, &across), "{w} × {h} to {to_w} wide");
-            assert!(vertical(&narrowed, to_w, &down) == wide::vertical(&narrowed, to_w, &down), "{h} to {to_h} high");
+        if from.1 == to.1 {
+            return narrowed;
+        }
+        taps(from.1, to.1).iter().for_each(|t| vertical(&narrowed[t.first * stride..], stride, &t.weights, &mut out));
+        out
+    }
+
+    #[test]
+    fn bands_and_both_ways_to_sum_give_the_same_bytes() {
+        let sizes = [1, 3, 7, 11, 28, 33, 56, 101, 300].into_iter();
+        let sides: Vec<(usize, usize)> = sizes.clone().flat_map(|a| sizes.clone().map(move |b| (a, b))).collect();
+        // Each change of width and of height twice, beside different changes of the other.
+        for turn in [7, 40] {
+            for (&(w, to_w), &(h, to_h)) in sides.iter().zip(sides.iter().cycle().skip(turn)) {
+                let source: Vec<u8> =
+                    (0..w * h * CHANNELS).map(|i| ((i * 7919) >> 3) as u8 * u8::from(i % 5 != 0)).collect();
+                let wanted = whole(&source, (w, h), (to_w, to_h));
+                for wide in [None, wide::Wide::of_this_processor()] {
+                    assert!(resized(&source, (w, h), (to_w, to_h), wide) == wanted, "{w} × {h} to {to_w} × {to_h}");
+                }
+            }
         }
     }
 }

@@ -1,20 +1,44 @@
 //! The sums of a resize on AVX2, two taps a multiplication: a weight of 22 fraction bits is split into two that fit 16 bits, and the sums
 //! of both parts are put together at the end. Integers: the result is that of the plain loops.
 
-use super::{CHANNELS, PRECISION_BITS, Taps};
+use super::{CHANNELS, HALF, PRECISION_BITS, Taps};
 use std::arch::x86_64::*;
 
 /// Bits of a weight's lower part.
 const LOW: u32 = 11;
-const HALF: i32 = 1 << (PRECISION_BITS - 1);
 /// Rows that the horizontal pass sums at once.
 const ROWS: usize = 4;
-/// Columns that the vertical pass sums at once.
-const COLUMNS: usize = 16;
+/// Bytes of a row that the vertical pass sums at once, and the fewest that it takes.
+pub const COLUMNS: usize = 32;
 
-/// Whether this processor has the instructions.
-pub fn supported() -> bool {
-    is_x86_feature_detected!("avx2")
+/// Who has one is on a processor with these instructions.
+#[derive(Clone, Copy)]
+pub struct Wide(());
+
+impl Wide {
+    pub fn of_this_processor() -> Option<Self> {
+        is_x86_feature_detected!("avx2").then_some(Self(()))
+    }
+
+    /// The horizontal pass for rows of `in_w` pixels.
+    pub fn narrower(self, taps: &[Taps], in_w: usize) -> Narrower {
+        // As many for each pixel: a loop that is now longer, now shorter is guessed wrong.
+        let n = taps.iter().map(|t| t.weights.len().div_ceil(2)).max().unwrap_or(0);
+        let halves = |[low, high]: [i32; 2]| [low, low, low, low, high, high, high, high];
+        Narrower {
+            firsts: taps.iter().map(|t| t.first * CHANNELS).collect(),
+            weights: taps.iter().flat_map(|t| pairs(&t.weights, n)).map(halves).collect(),
+            stride: in_w * CHANNELS,
+            padded: Vec::new(),
+            made: vec![0; ROWS * (taps.len() * CHANNELS + 1)],
+        }
+    }
+
+    /// As the plain one, for rows of [`COLUMNS`] bytes or more.
+    pub fn vertical(self, rows: &[u8], stride: usize, weights: &[i32], out: &mut Vec<u8>) {
+        // SAFETY: there is a `Wide`.
+        unsafe { vertical(&rows[..weights.len() * stride], stride, weights, out) }
+    }
 }
 
 /// Weights two by two, the lower and the upper parts of them in 16 bits each; `n` pairs, the last ones filled up with 0.
@@ -27,54 +51,65 @@ fn pairs(weights: &[i32], n: usize) -> impl Iterator<Item = [i32; 2]> + '_ {
     })
 }
 
-/// As the plain one.
-pub fn horizontal(source: &[u8], in_w: usize, taps: &[Taps]) -> Vec<u8> {
-    // SAFETY: the callers have asked `supported`.
-    unsafe { horizontal_avx2(source, in_w, taps) }
+/// The horizontal pass of one image.
+pub struct Narrower {
+    /// The first byte that each pixel of the result reads.
+    firsts: Vec<usize>,
+    /// Equally many pairs for each: the lower parts for the lower half of a register, the upper ones for the upper.
+    weights: Vec<[i32; 8]>,
+    stride: usize,
+    /// The last rows, and zeros: what is read behind a row has the weight 0, but must be there.
+    padded: Vec<u8>,
+    /// Rows of the result, each with a byte to spare: pixels are written as four.
+    made: Vec<u8>,
 }
 
-#[target_feature(enable = "avx2")]
-fn horizontal_avx2(source: &[u8], in_w: usize, taps: &[Taps]) -> Vec<u8> {
-    // As many for each pixel: a loop that is now longer, now shorter is guessed wrong.
-    let n = taps.iter().map(|t| t.weights.len().div_ceil(2)).max().unwrap_or(0);
-    // The lower parts for the lower half of a register, the upper ones for the upper.
-    let halves = |[low, high]: [i32; 2]| _mm256_set_m128i(_mm_set1_epi32(high), _mm_set1_epi32(low));
-    let weights: Vec<__m256i> = taps.iter().flat_map(|t| pairs(&t.weights, n)).map(halves).collect();
-    // What is read behind a row has the weight 0, but must be there.
-    let (stride, room) = (in_w * CHANNELS, n * 2 * CHANNELS + 8);
-    let mut rows = vec![0u8; ROWS * (stride + room)];
-    let mut made = vec![[0u32; ROWS]; taps.len()];
-    let mut out = vec![0u8; source.len() / in_w * taps.len()];
-    for (source, out) in source.chunks(ROWS * stride).zip(out.chunks_mut(ROWS * taps.len() * CHANNELS)) {
-        for (to, from) in rows.chunks_exact_mut(stride + room).zip(source.chunks_exact(stride)) {
-            to[..stride].copy_from_slice(from);
-        }
-        for ((t, weights), made) in taps.iter().zip(weights.chunks_exact(n)).zip(&mut made) {
-            *made = pixels(&rows[t.first * CHANNELS..], stride + room, weights);
-        }
-        for (row, out) in out.chunks_exact_mut(taps.len() * CHANNELS).enumerate() {
-            for (to, made) in out.as_chunks_mut::<CHANNELS>().0.iter_mut().zip(&made) {
-                to.copy_from_slice(&made[row].to_le_bytes()[..CHANNELS]);
+impl Narrower {
+    /// As the plain pass.
+    pub fn append(&mut self, source: &[u8], out: &mut Vec<u8>) {
+        // SAFETY: only a `Wide` makes a `Narrower`.
+        unsafe { self.append_avx2(source, out) }
+    }
+
+    #[target_feature(enable = "avx2")]
+    fn append_avx2(&mut self, source: &[u8], out: &mut Vec<u8>) {
+        let (n, line) = (self.weights.len() / self.firsts.len(), self.made.len() / ROWS);
+        let read = ROWS * self.stride + n * 2 * CHANNELS + 2;
+        for at in (0..source.len()).step_by(ROWS * self.stride) {
+            let mut rows = &source[at..];
+            let count = (rows.len() / self.stride).min(ROWS);
+            if rows.len() < read {
+                self.padded.clear();
+                self.padded.extend_from_slice(rows);
+                self.padded.resize(read, 0);
+                rows = &self.padded;
             }
+            for (x, (first, weights)) in self.firsts.iter().zip(self.weights.chunks_exact(n)).enumerate() {
+                for (row, pixel) in pixels(&rows[*first..], self.stride, weights).into_iter().enumerate() {
+                    self.made[row * line + x * CHANNELS..][..4].copy_from_slice(&pixel.to_le_bytes());
+                }
+            }
+            self.made.chunks_exact(line).take(count).for_each(|row| out.extend_from_slice(&row[..line - 1]));
         }
     }
-    out
 }
 
 /// The weighted sum of the first pixels of each row; red is the lowest byte.
 #[target_feature(enable = "avx2")]
 #[inline]
-fn pixels(rows: &[u8], stride: usize, weights: &[__m256i]) -> [u32; ROWS] {
+fn pixels(rows: &[u8], stride: usize, weights: &[[i32; 8]]) -> [u32; ROWS] {
     assert!((ROWS - 1) * stride + weights.len() * 2 * CHANNELS + 2 <= rows.len());
     // r0 r1 g0 g1 b0 b1 0 0 of two pixels, each in 16 bits.
     let spread = _mm256_broadcastsi128_si256(_mm_setr_epi8(0, -1, 3, -1, 1, -1, 4, -1, 2, -1, 5, -1, -1, -1, -1, -1));
     let mut sums = [_mm256_set_m128i(_mm_setzero_si128(), _mm_set1_epi32(HALF)); ROWS];
     for (pair, weights) in weights.iter().enumerate() {
+        // SAFETY: both are 32 bytes of any value.
+        let weights = unsafe { std::mem::transmute::<[i32; 8], __m256i>(*weights) };
         for (row, sum) in sums.iter_mut().enumerate() {
             // SAFETY: asserted above for the last pair of the last row.
             let two = unsafe { rows.as_ptr().add(row * stride + pair * 2 * CHANNELS).cast::<i64>().read_unaligned() };
             let two = _mm256_shuffle_epi8(_mm256_set1_epi64x(two), spread);
-            *sum = _mm256_add_epi32(*sum, _mm256_madd_epi16(two, *weights));
+            *sum = _mm256_add_epi32(*sum, _mm256_madd_epi16(two, weights));
         }
     }
     let joined = |a: __m256i, b: __m256i| {
@@ -87,66 +122,42 @@ fn pixels(rows: &[u8], stride: usize, weights: &[__m256i]) -> [u32; ROWS] {
     unsafe { std::mem::transmute(bytes) }
 }
 
-/// As the plain one.
-pub fn vertical(source: &[u8], width: usize, taps: &[Taps]) -> Vec<u8> {
-    // SAFETY: the callers have asked `supported`.
-    unsafe { vertical_avx2(source, width, taps) }
-}
-
 #[target_feature(enable = "avx2")]
-fn vertical_avx2(source: &[u8], width: usize, taps: &[Taps]) -> Vec<u8> {
-    let stride = width * CHANNELS;
-    let mut out = vec![0u8; taps.len() * stride];
-    for (t, out) in taps.iter().zip(out.chunks_exact_mut(stride)) {
-        let weights: Vec<[i32; 2]> = pairs(&t.weights, t.weights.len().div_ceil(2)).collect();
-        for (at, out) in (0..stride).step_by(COLUMNS).zip(out.chunks_mut(COLUMNS)) {
-            let sums = columns(&source[t.first * stride..], stride, at, t.weights.len(), &weights);
-            out.copy_from_slice(&sums[..out.len()]);
-        }
+fn vertical(rows: &[u8], stride: usize, weights: &[i32], out: &mut Vec<u8>) {
+    let weights: Vec<[i32; 2]> = pairs(weights, weights.len().div_ceil(2)).collect();
+    for at in (0..stride).step_by(COLUMNS) {
+        // The last columns begin among those before them.
+        let again = (at + COLUMNS).saturating_sub(stride);
+        out.truncate(out.len() - again);
+        out.extend_from_slice(&columns(rows, stride, at - again, &weights));
     }
-    out
 }
 
-/// Columns `at..at + 16` of a weighted sum of `rows` rows.
+/// Columns `at..at + 32` of the weighted sum of all rows.
 #[target_feature(enable = "avx2")]
 #[inline]
-fn columns(source: &[u8], stride: usize, at: usize, rows: usize, weights: &[[i32; 2]]) -> [u8; COLUMNS] {
+fn columns(rows: &[u8], stride: usize, at: usize, weights: &[[i32; 2]]) -> [u8; COLUMNS] {
+    assert!(at + COLUMNS <= stride && stride <= rows.len());
+    // The weight of a row that is missing is 0: the last stands for it.
+    // SAFETY: asserted above for the last row.
+    let row = |i: usize| unsafe { _mm256_loadu_si256(rows.as_ptr().add((i * stride).min(rows.len() - stride) + at).cast()) };
     let zero = _mm256_setzero_si256();
-    let (mut low, mut high) = ([_mm256_set1_epi32(HALF); 2], [zero; 2]);
+    let (mut low, mut high) = ([_mm256_set1_epi32(HALF); 4], [zero; 4]);
     for (i, &[l, h]) in weights.iter().enumerate() {
-        let a = sixteen(source, i * 2 * stride + at);
-        // The weight of a row that is missing is 0.
-        let b = if i * 2 + 1 < rows { sixteen(source, (i * 2 + 1) * stride + at) } else { a };
-        let (l, h) = (_mm256_set1_epi32(l), _mm256_set1_epi32(h));
-        let mixed = [_mm_unpacklo_epi8(a, b), _mm_unpackhi_epi8(a, b)];
-        for (k, mixed) in mixed.into_iter().enumerate() {
-            let both = _mm256_cvtepu8_epi16(mixed);
-            low[k] = _mm256_add_epi32(low[k], _mm256_madd_epi16(both, l));
-            high[k] = _mm256_add_epi32(high[k], _mm256_madd_epi16(both, h));
+        let (a, b, l, h) = (row(2 * i), row(2 * i + 1), _mm256_set1_epi32(l), _mm256_set1_epi32(h));
+        for (k, mixed) in [_mm256_unpacklo_epi8(a, b), _mm256_unpackhi_epi8(a, b)].into_iter().enumerate() {
+            for (k, both) in [(2 * k, _mm256_unpacklo_epi8(mixed, zero)), (2 * k + 1, _mm256_unpackhi_epi8(mixed, zero))] {
+                low[k] = _mm256_add_epi32(low[k], _mm256_madd_epi16(both, l));
+                high[k] = _mm256_add_epi32(high[k], _mm256_madd_epi16(both, h));
+            }
         }
     }
     let sum = |k: usize| {
         let sum = _mm256_add_epi32(low[k], _mm256_slli_epi32::<{ LOW as i32 }>(high[k]));
         _mm256_srai_epi32::<{ PRECISION_BITS as i32 }>(sum)
     };
-    // Packing works on halves of a register; the permutation puts the quarters in order.
-    let words = _mm256_permute4x64_epi64::<0b11_01_10_00>(_mm256_packs_epi32(sum(0), sum(1)));
-    let bytes = _mm_packus_epi16(_mm256_castsi256_si128(words), _mm256_extracti128_si256::<1>(words));
-    let mut out = [0; COLUMNS];
-    // SAFETY: the array has 16 bytes.
-    unsafe { _mm_storeu_si128(out.as_mut_ptr().cast(), bytes) };
-    out
-}
-
-/// Sixteen bytes from `at` on, zeros behind the end.
-#[target_feature(enable = "avx2")]
-#[inline]
-fn sixteen(source: &[u8], at: usize) -> __m128i {
-    let rest = source.get(at..).unwrap_or_default();
-    let bytes: [u8; COLUMNS] = match rest.first_chunk() {
-        Some(whole) => *whole,
-        None => std::array::from_fn(|i| rest.get(i).copied().unwrap_or(0)),
-    };
-    // SAFETY: the array has 16 bytes.
-    unsafe { _mm_loadu_si128(bytes.as_ptr().cast()) }
+    // Packing works on halves of a register, as unpacking did: it undoes it.
+    let bytes = _mm256_packus_epi16(_mm256_packs_epi32(sum(0), sum(1)), _mm256_packs_epi32(sum(2), sum(3)));
+    // SAFETY: both are 32 bytes of any value.
+    unsafe { std::mem::transmute(bytes) }
 }
