@@ -5,7 +5,7 @@
 //! exponentials runs in 16 fixed lanes by column, a value is a product of `gemm.rs` over the keys in order. Masked places hold exactly 0.
 
 use super::buffer::Buffer;
-use super::gemm::{Init, Left, Panels, gemm, padded};
+use super::gemm::{Init, Left, Panels, gemm, padded, thin};
 use super::norm::row_dots;
 use super::panels::pack_rows;
 use super::softmax::{normalise_rows, softmax_backward, softmax_rows};
@@ -109,12 +109,12 @@ pub fn attend_step<'a>(
         by_rows_or_heads(rows, rep, |r, h0, m, along_rows| {
             let (lda, ldc) = if along_rows { (ldq, nh * w) } else { (hd, w) };
             let left = Left::rows(&q[r * ldq + (h + h0) * hd..], lda);
-            gemm(m, wp, hd, left, pre.k, &mut s[(r * nh + h + h0) * w..], ldc, Init::Zero);
+            thin(m, wp, hd, left, pre.k, &mut s[(r * nh + h + h0) * w..], ldc, Init::Zero);
         });
         for r in 0..rows {
             let own = own(r, g);
             let s = &mut s[(r * nh + h) * w..][..rep * w];
-            gemm(rep, w - wp, hd, Left::rows(&q[r * ldq + h * hd..], hd), own.k, &mut s[wp..], w, Init::Zero);
+            thin(rep, w - wp, hd, Left::rows(&q[r * ldq + h * hd..], hd), own.k, &mut s[wp..], w, Init::Zero);
             for row in s.chunks_exact_mut(w) {
                 row[pre.len..wp].fill(f32::NEG_INFINITY);
                 row[wp + own.len..].fill(f32::NEG_INFINITY);
@@ -127,12 +127,12 @@ pub fn attend_step<'a>(
         by_rows_or_heads(rows, rep, |r, h0, m, along_rows| {
             let (lda, ldc) = if along_rows { (nh * w, ldo) } else { (w, hd) };
             let left = Left::rows(&s[(r * nh + h + h0) * w..], lda);
-            gemm(m, hd, pre.len, left, pre.v, &mut o[r * ldo + (h + h0) * hd..], ldc, Init::Zero);
+            thin(m, hd, pre.len, left, pre.v, &mut o[r * ldo + (h + h0) * hd..], ldc, Init::Zero);
         });
         for r in 0..rows {
             let own = own(r, g);
             let left = Left::rows(&s[(r * nh + h) * w + wp..], w);
-            gemm(rep, hd, own.len, left, own.v, &mut o[r * ldo + h * hd..], hd, Init::Keep);
+            thin(rep, hd, own.len, left, own.v, &mut o[r * ldo + h * hd..], hd, Init::Keep);
         }
     }
     for (o, stats) in o.chunks_mut(ldo).zip(stats.chunks_exact(nh)) {

@@ -6,7 +6,7 @@
 
 use super::buffer::Buffer;
 use super::isa::isa;
-use super::micro::{self, Load, Rows};
+use super::micro::{self, Fetch, Load, Rows, Tiles};
 use super::numbers::Values;
 use super::panels::pack_rows;
 use super::strip::Strip;
@@ -104,12 +104,7 @@ pub fn gemm(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &mut [f32], ldc
     if m == 0 || n == 0 {
         return;
     }
-    assert!((m - 1) * ldc + n <= c.len() && (m == 1 || n <= ldc), "gemm: C is too small");
-    assert!(a.rs == 1 || a.cs == 1, "gemm: neither rows nor columns of A are consecutive");
-    if k > 0 {
-        assert!((m - 1) * a.rs + (k - 1) * a.cs < a.data.len(), "gemm: A is too small");
-        assert!(padded(b.at(k - 1, n - 1) + 1) <= b.data.len(), "gemm: B is too small");
-    }
+    check(m, n, k, a, b, c, ldc);
     if let Init::Bias(bias) = init {
         assert!(bias.len() >= n, "gemm: bias is too small");
     }
@@ -124,7 +119,7 @@ pub fn gemm(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &mut [f32], ldc
         let first = b.at(0, columns.start);
         let init = if let Init::Bias(bias) = init { Init::Bias(&bias[columns.start..]) } else { init };
         let (m, n) = (rows.len(), columns.len());
-        // SAFETY: the assertions above bound every row, column and k, and no two parts have an element of C in common.
+        // SAFETY: `check` and the assertion above bound every row, column and k, and no two parts have an element of C in common.
         unsafe {
             let c = c.at(rows.start * ldc + columns.start);
             match b.data.tail(first.min(b.data.len())) {
@@ -133,6 +128,49 @@ pub fn gemm(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &mut [f32], ldc
             }
         }
     });
+}
+
+/// [`gemm`] for the attention of one new token, whose products are so small that finding their blocks would take as long as they do.
+#[inline(always)]
+pub fn thin(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &mut [f32], ldc: usize, init: Init) {
+    let isa = isa();
+    let (height, panels) = micro::shape(isa, m);
+    let one_tile = (1..=height).contains(&m) && (1..=DEPTH).contains(&k) && n > 0 && n.is_multiple_of(NR);
+    let (Values::F32(data), Some(then), Init::Zero | Init::Keep, true) = (b.data, b.then, init, one_tile && !b.turned)
+    else {
+        return gemm(m, n, k, a, b, c, ldc, init);
+    };
+    check(m, n, k, a, b, c, ldc);
+    for j in (0..n).step_by(panels * NR) {
+        let first = j / NR * b.stride;
+        let ahead = std::ptr::without_provenance::<f32>(then.get()).wrapping_add(first);
+        let tile = Tiles {
+            count: 1,
+            k,
+            a: Rows { data: a.data.as_ptr(), rs: a.rs, cs: a.cs, tile: 0 },
+            copy: std::ptr::null_mut(),
+            b: data[first..].as_ptr(),
+            stride: b.stride,
+            next: Fetch { data: ahead, share: NR, panel: b.stride, tile: 0 },
+            c: c[j..].as_mut_ptr(),
+            ldc,
+            keep: matches!(init, Init::Keep),
+            bias: std::ptr::null(),
+        };
+        // SAFETY: `check` bounds every row, column and k, and the tile is at most that of `shape`.
+        unsafe { micro::tiles(isa, m, panels.min((n - j) / NR), &tile) }
+    }
+}
+
+/// Panics unless the matrices hold a product of these sizes; m and n are not 0.
+#[inline(always)]
+fn check(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &[f32], ldc: usize) {
+    assert!((m - 1) * ldc + n <= c.len() && (m == 1 || n <= ldc), "gemm: C is too small");
+    assert!(a.rs == 1 || a.cs == 1, "gemm: neither rows nor columns of A are consecutive");
+    if k > 0 {
+        assert!((m - 1) * a.rs + (k - 1) * a.cs < a.data.len(), "gemm: A is too small");
+        assert!(padded(b.at(k - 1, n - 1) + 1) <= b.data.len(), "gemm: B is too small");
+    }
 }
 
 /// C, of which several threads write a part each.

@@ -22,7 +22,7 @@ fn chain(m: usize, n: usize, k: usize, a: Left, b: &[f32], start: impl Fn(usize,
     out
 }
 
-const SHAPES: [(usize, usize, usize); 17] = [
+const SHAPES: [(usize, usize, usize); 21] = [
     (1, 1, 1),
     (1, 32, 128),
     (2, 33, 5),
@@ -40,6 +40,10 @@ const SHAPES: [(usize, usize, usize); 17] = [
     (270, 97, 140),
     (541, 130, 9),
     (12, 80, 2),
+    (1, 112, 17),
+    (2, 48, 32),
+    (3, 80, 256),
+    (6, 48, 40),
 ];
 
 #[test]
@@ -59,6 +63,9 @@ fn every_element_is_the_documented_chain_on_every_instruction_set() {
                     gemm(m, n, k, left, Panels::new(&panels, k), &mut c, n, init);
                     let want = chain(m, n, k, left, &b, |i, j| [0.0, old[i * n + j], bias[j]][start]);
                     assert!(c == want, "{m}×{n}×{k} on {set:?}, start {start}");
+                    c.copy_from_slice(&old);
+                    thin(m, n, k, left, Panels::new(&panels, k).then(Panels::new(&b, k)), &mut c, n, init);
+                    assert!(c == want, "thin {m}×{n}×{k} on {set:?}, start {start}");
                 }
             }
             let mut c = old.clone();

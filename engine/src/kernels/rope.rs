@@ -2,6 +2,20 @@
 
 use super::isa::simd;
 
+/// Pairs that are rotated at once.
+const FEW: usize = 8;
+
+/// Rotates the first N pairs, and multiplies them by `f`.
+#[inline(always)]
+fn turn<const N: usize>(a: &mut [f32], b: &mut [f32], cos: &[f32], sin: &[f32], sign: f32, f: f32) {
+    let (a, b, cos, sin) = (&mut a[..N], &mut b[..N], &cos[..N], &sin[..N]);
+    for i in 0..N {
+        let (x, y, s) = (a[i], b[i], sign * sin[i]);
+        a[i] = (x * cos[i] - y * s) * f;
+        b[i] = (y * cos[i] + x * s) * f;
+    }
+}
+
 simd! {
     /// Rotates `heads` heads of `hd` at the start of each row of `x` (rows `ld` apart), the first `scaled` heads times `scale`.
     /// `sign` −1 rotates back (the gradient). cos and sin: \[rows, hd / 2\].
@@ -11,10 +25,13 @@ simd! {
             for (h, head) in row[..heads * hd].chunks_exact_mut(hd).enumerate() {
                 let f = if h < scaled { scale } else { 1.0 };
                 let (a, b) = head.split_at_mut(half);
-                for i in 0..half {
-                    let (x, y, s) = (a[i], b[i], sign * sin[i]);
-                    a[i] = (x * cos[i] - y * s) * f;
-                    b[i] = (y * cos[i] + x * s) * f;
+                // Left to itself, the compiler takes vectors only for more elements than half a head has.
+                let whole = half / FEW * FEW;
+                for i in (0..whole).step_by(FEW) {
+                    turn::<FEW>(&mut a[i..], &mut b[i..], &cos[i..], &sin[i..], sign, f);
+                }
+                for i in whole..half {
+                    turn::<1>(&mut a[i..], &mut b[i..], &cos[i..], &sin[i..], sign, f);
                 }
             }
         }

@@ -32,6 +32,12 @@ impl RopeTable {
 
     /// Appends the row of a token at these positions, which must lie in the table.
     pub fn extend(&self, position: [i32; 3], cos: &mut Vec<f32>, sin: &mut Vec<f32>) {
+        // Text: all axes alike.
+        if position == [position[0]; 3] {
+            let at = position[0] as usize * self.half;
+            cos.extend_from_slice(&self.cos[at..at + self.half]);
+            return sin.extend_from_slice(&self.sin[at..at + self.half]);
+        }
         for (i, &a) in self.axis.iter().enumerate() {
             let at = position[a as usize] as usize * self.half + i;
             cos.push(self.cos[at]);
