@@ -198,7 +198,9 @@ impl ImageProcessor {
                 }
             }
             // A still image is repeated along time.
-            for (frames, plane) in row.chunks_exact_mut(p * p * self.temporal_patch_size).zip(planes.chunks_exact(p * p)) {
+            for (frames, plane) in
+                row.chunks_exact_mut(p * p * self.temporal_patch_size).zip(planes.chunks_exact(p * p))
+            {
                 frames.chunks_exact_mut(p * p).for_each(|frame| frame.copy_from_slice(plane));
             }
         }

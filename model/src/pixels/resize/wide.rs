@@ -140,13 +140,16 @@ fn columns(rows: &[u8], stride: usize, at: usize, weights: &[[i32; 2]]) -> [u8; 
     assert!(at + COLUMNS <= stride && stride <= rows.len());
     // The weight of a row that is missing is 0: the last stands for it.
     // SAFETY: asserted above for the last row.
-    let row = |i: usize| unsafe { _mm256_loadu_si256(rows.as_ptr().add((i * stride).min(rows.len() - stride) + at).cast()) };
+    let row =
+        |i: usize| unsafe { _mm256_loadu_si256(rows.as_ptr().add((i * stride).min(rows.len() - stride) + at).cast()) };
     let zero = _mm256_setzero_si256();
     let (mut low, mut high) = ([_mm256_set1_epi32(HALF); 4], [zero; 4]);
     for (i, &[l, h]) in weights.iter().enumerate() {
         let (a, b, l, h) = (row(2 * i), row(2 * i + 1), _mm256_set1_epi32(l), _mm256_set1_epi32(h));
         for (k, mixed) in [_mm256_unpacklo_epi8(a, b), _mm256_unpackhi_epi8(a, b)].into_iter().enumerate() {
-            for (k, both) in [(2 * k, _mm256_unpacklo_epi8(mixed, zero)), (2 * k + 1, _mm256_unpackhi_epi8(mixed, zero))] {
+            for (k, both) in
+                [(2 * k, _mm256_unpacklo_epi8(mixed, zero)), (2 * k + 1, _mm256_unpackhi_epi8(mixed, zero))]
+            {
                 low[k] = _mm256_add_epi32(low[k], _mm256_madd_epi16(both, l));
                 high[k] = _mm256_add_epi32(high[k], _mm256_madd_epi16(both, h));
             }
