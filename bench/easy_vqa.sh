@@ -2,7 +2,8 @@
 # The easy-VQA benchmark from nothing to test accuracy: fetch (PyPI), convert, warm a small model up, train it without labels, report.
 # Usage: bench/easy_vqa.sh [fetch|convert|warmup|train|all]   (default: all; each stage needs the ones before it)
 # Settings: DIR (default runs/easy-vqa), WORKERS (2), PYTHON (python3, needs pip; used for the download alone),
-# CONFIG (of the training run; default configs/easy-vqa.toml, configs/easy-vqa-grpo.toml is the method), TRAIN_SETS (more arguments of the training run, e.g. "--set run.steps=40").
+# CONFIG (of the training run; default configs/easy-vqa.toml, configs/easy-vqa-grpo.toml is the method), TRAIN_SETS (more arguments of the training run, e.g. "--set run.steps=40"),
+# WARMUP_SETS (likewise of the warm-up), QUESTIONS (only so many unlabelled ones).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -23,16 +24,17 @@ fetch() {
 }
 
 convert() {
-    target/release/quorum-bench easy-vqa --package "$DIR/package/easy_vqa/data" --out "$DIR/data"
+    target/release/quorum-bench easy-vqa --package "$DIR/package/easy_vqa/data" --out "$DIR/data" ${QUESTIONS:+--unlabelled "$QUESTIONS"}
 }
 
 warmup() {
     rm -rf "$DIR/tokenizer" "$DIR/new-model" "$DIR/warmup" "$DIR/seed-model"
     target/release/xtask train-tokenizer --text "$DIR/data/warmup.parquet" --out "$DIR/tokenizer"
     target/release/xtask new-model --tokenizer "$DIR/tokenizer" --out "$DIR/new-model" --seed 1
+    # shellcheck disable=SC2086 # WARMUP_SETS is a list of arguments
     target/release/coordinator --config configs/easy-vqa-warmup.toml --workers "$WORKERS" --progress plain \
         --set model.path="$DIR/new-model" --set data.train="$DIR/data/warmup.parquet" \
-        --set data.test="$DIR/data/validation.parquet" --set run.dir="$DIR/warmup"
+        --set data.test="$DIR/data/validation.parquet" --set run.dir="$DIR/warmup" ${WARMUP_SETS:-}
     target/release/coordinator export "$DIR/warmup" --to "$DIR/seed-model" --dtype bf16
 }
 

@@ -22,6 +22,9 @@ pub struct Args {
     /// RL seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Seven further data sets in place of the six.
+    #[arg(long)]
+    further: bool,
     /// Rollout workers.
     #[arg(long, default_value_t = 2)]
     workers: u32,
@@ -34,36 +37,43 @@ pub struct Args {
 #[derive(Clone, Copy)]
 enum Change {
     None,
-    /// Images turned by up to so many degrees.
-    Turned(f32),
-    /// Noise of up to this share of white.
-    Noisy(f32),
+    /// Each image is replaced by a view of it.
+    View(ViewConfig),
     /// The images show nothing: what can be known of an answer is in the question's words.
     Blank,
     /// Twice the result is asked for, which the model was never taught.
     Doubled,
 }
 
+const STILL: ViewConfig =
+    ViewConfig { count: 2, shift: 0.0, rotate_degrees: 0.0, scale: 0.0, contrast: 0.0, noise: 0.0 };
+
 const SETS: [(&str, Change); 6] = [
     ("plain", Change::None),
-    ("noisy", Change::Noisy(0.5)),
-    ("turned", Change::Turned(25.0)),
-    ("hopeless", Change::Turned(45.0)),
+    ("noisy", Change::View(ViewConfig { noise: 0.5, ..STILL })),
+    ("turned", Change::View(ViewConfig { rotate_degrees: 25.0, ..STILL })),
+    ("hopeless", Change::View(ViewConfig { rotate_degrees: 45.0, ..STILL })),
     ("prior", Change::Blank),
     ("doubled", Change::Doubled),
 ];
 
+const FURTHER: [(&str, Change); 7] = [
+    ("grainy", Change::View(ViewConfig { noise: 0.3, ..STILL })),
+    ("snowy", Change::View(ViewConfig { noise: 0.9, ..STILL })),
+    ("faded", Change::View(ViewConfig { contrast: 0.9, ..STILL })),
+    ("moved", Change::View(ViewConfig { shift: 0.08, ..STILL })),
+    ("lost", Change::View(ViewConfig { shift: 0.25, ..STILL })),
+    ("zoomed", Change::View(ViewConfig { scale: 0.3, ..STILL })),
+    ("spun", Change::View(ViewConfig { rotate_degrees: 120.0, ..STILL })),
+];
+
 impl Change {
     fn of(self, mut record: Record) -> anyhow::Result<Record> {
-        let still = || ViewConfig { count: 2, shift: 0.0, rotate_degrees: 0.0, scale: 0.0, contrast: 0.0, noise: 0.0 };
         for image in &mut record.images {
             let seen = image::load_from_memory(&image.bytes)?.into_rgb8();
             let changed = match self {
                 Self::None | Self::Doubled => continue,
-                Self::Turned(rotate_degrees) => {
-                    view::apply(&seen, 1, &ViewConfig { rotate_degrees, ..still() }, record.row)
-                }
-                Self::Noisy(noise) => view::apply(&seen, 1, &ViewConfig { noise, ..still() }, record.row),
+                Self::View(config) => view::apply(&seen, 1, &config, record.row),
                 Self::Blank => RgbImage::from_pixel(seen.width(), seen.height(), image::Rgb([128; 3])),
             };
             let mut png = Cursor::new(Vec::new());
@@ -92,7 +102,7 @@ impl Change {
 pub fn run(args: &Args) -> anyhow::Result<()> {
     build()?;
     let (mut teach, mut greedy, mut cool) = (Vec::new(), Vec::new(), Vec::new());
-    for (name, change) in SETS {
+    for (name, change) in if args.further { &FURTHER[..] } else { &SETS } {
         let dir = args.out.join(name);
         let mut sets = SHORT.map(str::to_owned).to_vec();
         for (key, part) in [("train", "unlabelled"), ("test", "test")] {

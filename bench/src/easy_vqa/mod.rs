@@ -31,6 +31,9 @@ pub struct Args {
     /// Training images whose questions are held out for choosing settings.
     #[arg(long, default_value_t = 250)]
     validation: usize,
+    /// Only so many questions of the unlabelled part, its first ones.
+    #[arg(long)]
+    unlabelled: Option<usize>,
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -56,7 +59,8 @@ pub fn run(args: &Args) -> Result<()> {
     let test = read(&args.package.join("test"), "test")?;
     let Parts { warmup, validation, unlabelled } = deal(&train, args)?;
     write(&args.out, "warmup", &annotated(&warmup, args)?)?;
-    let unlabelled = shuffled(records(&unlabelled), args.seed, 1);
+    let mut unlabelled = shuffled(records(&unlabelled), args.seed, 1);
+    unlabelled.truncate(args.unlabelled.unwrap_or(usize::MAX));
     write_labels(&args.out.join("unlabelled.labels.jsonl"), &unlabelled)?;
     let bare: Vec<Record> = unlabelled.into_iter().map(|r| Record { answer: None, ..r }).collect();
     write(&args.out, "unlabelled", &bare)?;
@@ -218,8 +222,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         package(dir.path());
         let out = dir.path().join("out");
-        let args =
-            Args { package: dir.path().into(), out: out.clone(), warmup: 12, wrong_rate: 0.5, validation: 4, seed: 3 };
+        let args = Args {
+            package: dir.path().into(),
+            out: out.clone(),
+            warmup: 12,
+            wrong_rate: 0.5,
+            validation: 4,
+            unlabelled: None,
+            seed: 3,
+        };
         run(&args).unwrap();
         let open = |name: &str| Dataset::open(&out.join(name), &OpenOptions::default()).unwrap();
         let (warmup, validation, test) = (open("warmup.parquet"), open("validation.parquet"), open("test.parquet"));
@@ -245,5 +256,7 @@ mod tests {
         let first = fs::read(out.join("warmup.parquet")).unwrap();
         run(&args).unwrap();
         assert_eq!(first, fs::read(out.join("warmup.parquet")).unwrap());
+        run(&Args { unlabelled: Some(5), ..args }).unwrap();
+        assert_eq!(open("unlabelled.parquet").len(), 5);
     }
 }
