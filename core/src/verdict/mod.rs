@@ -9,7 +9,7 @@
 //! |---|---|---|
 //! | `missing` | more than half of the responses have no answer, beyond a standard error | more than half |
 //! | `cut_off` | more than half are cut off at `rollout.max_new_tokens`, likewise | more than half |
-//! | `dropped` | more than half of the groups pay nobody: too few answers, a tie, below the band | more than half |
+//! | `dropped` | more than half of the groups pay nobody: too few answers, a tie; below the band 9 in 10, or 20 points more than at first and beyond chance | more than half |
 //! | `scattered` | agreement is within 1.3 votes of a group: every response says something else | within 1.6 |
 //! | `no_question` | half of the prompts or more hold no question | |
 //! | `set_aside` | half of the prompts or more could not be answered | |

@@ -111,6 +111,23 @@ mod tests {
     }
 
     #[test]
+    fn a_band_that_drops_ever_more_is_a_fall_and_a_lucky_first_step_is_none() {
+        let config = RunConfig::default();
+        let after = |groups: f64, first: f64, later: f64| {
+            let mut sentinel = Sentinel::default();
+            for share in [vec![first], vec![later; 30]].concat() {
+                let below = Some(share * groups);
+                let point = Point { groups: Some(groups), below_band: below, dropped: below, ..Point::default() };
+                sentinel.add(point, &[], &config);
+            }
+            (sentinel.bad().is_some(), sentinel.incurable(&config))
+        };
+        assert_eq!(after(128.0, 0.6, 0.85), (true, false));
+        assert_eq!(after(128.0, 0.95, 0.95), (true, true));
+        assert_eq!([after(8.0, 0.25, 0.75), after(32.0, 0.5, 0.72)], [(false, false); 2]);
+    }
+
+    #[test]
     fn each_rollback_is_more_careful() {
         assert_eq!([0, 1, 3].map(rate_factor), [1.0, 0.5, 0.125]);
         let gates = |band| {

@@ -127,7 +127,9 @@ impl Sentinel {
     /// Whether the run fails by a rule that its first step broke already, before anything was learned: going back would change nothing.
     pub fn incurable(&self, config: &RunConfig) -> bool {
         let Some(reason) = self.reason.as_ref().filter(|r| r.level == Level::Failing) else { return false };
-        of_stretch(self.points.get(..1).unwrap_or_default(), &[], config).reasons.iter().any(|r| r.rule == reason.rule)
+        let first = of_stretch(self.points.get(..1).unwrap_or_default(), &[], config).reasons;
+        // A band may drop most groups of a run that works.
+        first.iter().any(|r| r.rule == reason.rule && (r.rule != "dropped" || r.level == Level::Failing))
     }
 
     /// Those of the steps so far.

@@ -21,7 +21,7 @@ pub(super) fn judge(points: &[Point], recent: &[Point], c: &RunConfig, found: &m
     set_aside(recent, found);
     missing(recent, c, found);
     cut_off(recent, found);
-    dropped(recent, c, found);
+    dropped(points, recent, c, found);
     scattered(recent, c, found);
     same_answers(points, recent, found);
     nothing_learned(points, recent, c, found);
@@ -103,16 +103,13 @@ fn cut_off(recent: &[Point], found: &mut Reasons) {
 
 /// Groups that pay nobody. Those that too few answers explain are told as `missing`, those without two like answers as `scattered`; groups above
 /// the band have agreed.
-fn dropped(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
-    let of = |get: fn(&Point) -> Option<f64>| share(recent, get).unwrap_or(0.0);
-    let (few, tie, below) = (of(|p| p.no_majority), of(|p| p.tie), of(|p| p.below_band));
-    // Rewards that no vote decides drop nothing.
-    let left_out = of(|p| Some(p.dropped? - p.quarantined.unwrap_or(0.0)));
-    let dropped = (few + tie + below).min(left_out);
+fn dropped(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reasons) {
+    let (dropped, [few, tie, below]) = unpaid(recent);
     if found.has("missing") && few >= dropped / 2.0 {
         return;
     }
     let seen = format!("{} of the groups pay nobody and teach nothing", percent(dropped));
+    let mut level = most(recent, dropped);
     let (keys, text): Advice = if few >= tie.max(below) {
         told(&seen, advice::too_few(c))
     } else if tie > below {
@@ -123,12 +120,29 @@ fn dropped(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
             ),
         )
     } else {
+        // A band is there to drop groups, and those that it leaves teach: unless hardly any are left, or ever fewer.
+        let mut starts = (1..points.len()).filter_map(|n| points.get(..n));
+        let start = starts.find(|start| groups(start) >= ENOUGH).unwrap_or(points);
+        // A group is dropped or not: its deviation is a half at most.
+        let error = 0.5 * (1.0 / groups(start).max(1.0) + 1.0 / groups(recent).max(1.0)).sqrt();
+        if dropped < 0.9 && dropped - unpaid(start).0 < 0.2f64.max(3.0 * error) {
+            level = level.min(Some(Level::Watch));
+        }
         (
             &["vote.band_low", "rollout.group_size"],
             format!("{seen}: they agree less than vote.band_low; lower it, or ask easier questions"),
         )
     };
-    found.add("dropped", most(recent, dropped), keys, text);
+    found.add("dropped", level, keys, text);
+}
+
+/// The share of the groups that pay nobody, and the shares with too few answers, with a tie, and below the band.
+fn unpaid(steps: &[Point]) -> (f64, [f64; 3]) {
+    let of = |get: fn(&Point) -> Option<f64>| share(steps, get).unwrap_or(0.0);
+    let causes = [of(|p| p.no_majority), of(|p| p.tie), of(|p| p.below_band)];
+    // Rewards that no vote decides drop nothing.
+    let left_out = of(|p| Some(p.dropped? - p.quarantined.unwrap_or(0.0)));
+    (causes.iter().sum::<f64>().min(left_out), causes)
 }
 
 /// Every response says something else.

@@ -163,7 +163,8 @@ fn what_cannot_learn_is_a_failure_from_the_first_step_on() {
         ),
         always("50.5 % missing", with(json!({"answered_ratio": 0.495})), Watch, "missing", "vote.extract"),
         always("cut off but answered", with(cut), Failing, "cut_off", "rollout.max_new_tokens"),
-        always("below the band", with(outcomes("below_threshold", 100.0)), Failing, "dropped", "vote.band_low"),
+        always("below the band", with(outcomes("below_threshold", 120.0)), Failing, "dropped", "vote.band_low"),
+        always("a fifth in the band", with(outcomes("below_threshold", 100.0)), Watch, "dropped", "vote.band_low"),
         always("ties", with(outcomes("tie", 100.0)), Failing, "dropped", "rollout.group_size"),
         always(
             "too few votes",

@@ -35,6 +35,16 @@ const RUNS: &[(&str, &str)] = &[
         "failing missing, failing dropped",
     ),
     ("votes_tie=3000 groups_dropped=2000 groups_quarantined=2000", ""),
+    ("votes_below_threshold=8000 groups_dropped=8000", "watch dropped"),
+    ("votes_below_threshold=9000 groups_dropped=9000", "failing dropped"),
+    (
+        "votes_below_threshold=1000 groups_dropped=1000 | votes_below_threshold=2000 groups_dropped=2000",
+        "watch dropped",
+    ),
+    (
+        "votes_below_threshold=100 groups_dropped=100 | votes_below_threshold=2000 groups_dropped=2000",
+        "failing dropped",
+    ),
     ("answered_ratio=1 agreement_mean=0.34 samples=3000", "failing scattered"),
     ("votes_used=24 groups_used=0", ""),
     ("votes_used=25 groups_used=0", "failing nothing_learned"),
