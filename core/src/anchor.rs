@@ -18,8 +18,9 @@ pub struct Anchors {
 impl Anchors {
     /// Those of a run with so many training questions.
     pub fn of(config: &RunConfig, questions: usize) -> Self {
-        let wanted = (config.rollout.anchor_share * config.rollout.prompts_per_step as f32).ceil() as u32;
-        let all = if wanted > 0 && config.objective.kind.samples() { questions.min(MOST as usize) as u32 } else { 0 };
+        let wanted = config.prompts_of_share(config.rollout.anchor_share);
+        let votes = config.objective.kind.samples() || config.imitates();
+        let all = if wanted > 0 && votes { questions.min(MOST as usize) as u32 } else { 0 };
         Self { all, each: wanted.min(all) }
     }
 

@@ -87,9 +87,14 @@ impl Purpose {
         }
     }
 
+    /// The purpose whose settings it is asked with. A policy that imitates has none for sampling: it answers anchors as its teacher answers.
+    fn asked_as(self, config: &RunConfig) -> Self {
+        if self == Self::Anchor && config.imitates() { Self::Teach } else { self }
+    }
+
     /// (sample, view) of every response to a prompt.
     pub fn samples(self, config: &RunConfig) -> Vec<(u32, u32)> {
-        match self {
+        match self.asked_as(config) {
             Self::Train | Self::Blind | Self::Anchor => {
                 (0..config.rollout.group_size).map(|i| (i, i % config.view.count.max(1))).collect()
             }
@@ -103,7 +108,7 @@ impl Purpose {
     pub fn sampling(self, config: &RunConfig) -> Sampling {
         let (rollout, eval) = (&config.rollout, &config.eval);
         let plain = |temperature| Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: config.eval_tokens() };
-        match self {
+        match self.asked_as(config) {
             Self::Train | Self::Blind | Self::Anchor => Sampling {
                 temperature: rollout.temperature,
                 top_p: rollout.top_p,
@@ -125,7 +130,7 @@ impl Purpose {
     /// How far its views may be from the image as it is, in a step.
     pub fn views(self, config: &RunConfig, step: u64) -> ViewSection {
         let ViewSection { count, shift, rotate, scale, contrast, ramp_steps } = config.view;
-        let strength = match self {
+        let strength = match self.asked_as(config) {
             Self::Teach => config.teacher.view_strength,
             Self::Train if step < ramp_steps => (step + 1) as f32 / ramp_steps as f32,
             Self::Train | Self::Blind | Self::Anchor | Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => 1.0,
@@ -151,6 +156,16 @@ mod tests {
             assert_eq!(usize::from(purpose.key()), at);
             assert_eq!(Purpose::named(purpose.name()), Some(purpose));
         }
+    }
+
+    #[test]
+    fn a_policy_that_imitates_answers_anchors_as_its_teacher() {
+        let asked = |preset: &str, purpose: Purpose| {
+            let config = crate::config::load(None, &[format!("preset={preset}")]).unwrap();
+            (purpose.samples(&config), purpose.sampling(&config), purpose.views(&config, 9))
+        };
+        assert_eq!(asked("digits", Purpose::Anchor), asked("digits", Purpose::Teach));
+        assert_eq!(asked("digits-taught", Purpose::Anchor), asked("digits-taught", Purpose::Train));
     }
 
     #[test]

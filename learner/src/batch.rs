@@ -125,9 +125,8 @@ impl Batch {
             let below = below_gate(&group, head.rollbacks, config)?;
             gated += u64::from(below);
             let barred = below || head.rollback_to.is_some();
-            let weight = if head.same_blind.contains(&group.slot) { config.objective.blind_weight } else { 1.0 };
             let (usage, sequences) =
-                if barred { (Usage::Dropped, Vec::new()) } else { sequences(group, weight, config)? };
+                if barred { (Usage::Dropped, Vec::new()) } else { sequences(group, head, config)? };
             read.push(Item { prompt, usage, sequences, worker, instruction_set });
         }
         let v1::BatchHead { expected_digest, checkpoint, rollback_to, rollbacks, .. } = head.clone();
@@ -147,7 +146,11 @@ fn below_gate(group: &v1::GroupMsg, rollbacks: u32, config: &RunConfig) -> Resul
 }
 
 /// The trained sequences of a group, with advantages over exactly these; masked ones count in the advantages and are left out.
-fn sequences(group: v1::GroupMsg, weight: f32, config: &RunConfig) -> Result<(Usage, Vec<Sequence>), WireError> {
+fn sequences(
+    group: v1::GroupMsg,
+    head: &v1::BatchHead,
+    config: &RunConfig,
+) -> Result<(Usage, Vec<Sequence>), WireError> {
     let supervised = !config.objective.kind.samples();
     let unpaid = || match config.pays_by_own_vote() {
         true => vote_drops(&group),
@@ -188,8 +191,7 @@ fn sequences(group: v1::GroupMsg, weight: f32, config: &RunConfig) -> Result<(Us
     } else {
         let whole =
             advantages(group.rewards.get(..trained).unwrap_or_default(), &AdvantageRule::from(&config.objective));
-        let below = config.objective.negative_below;
-        let doubted = below > 0.0 && record(&group)?.agreement < below;
+        let doubted = is_doubted(&group, head, config)?;
         whole.into_iter().map(|a| if doubted && a > 0.0 { 0.0 } else { a }).collect()
     };
     let mut out = Vec::with_capacity(trained);
@@ -206,8 +208,19 @@ fn sequences(group: v1::GroupMsg, weight: f32, config: &RunConfig) -> Result<(Us
         false => Usage::Train,
     };
     // Only now: a group of weight 0 still counts in the mean and in the KL term, as one of a small weight does.
-    out.iter_mut().for_each(|s| s.advantage *= weight);
+    if head.same_blind.contains(&group.slot) {
+        out.iter_mut().for_each(|s| s.advantage *= config.objective.blind_weight);
+    }
     Ok((usage, out))
+}
+
+/// Whether the vote that pays a group agrees less than `objective.negative_below`: its own, or the teacher's.
+fn is_doubted(group: &v1::GroupMsg, head: &v1::BatchHead, config: &RunConfig) -> Result<bool, WireError> {
+    let below = config.objective.negative_below;
+    Ok(match config.teacher.votes() {
+        true => head.doubted.contains(&group.slot),
+        false => below > 0.0 && record(group)?.agreement < below,
+    })
 }
 
 /// The best and the worst paid response of one view, the better first with advantage 1, the other with −1: of the view in which they differ most. Of equally

@@ -217,11 +217,15 @@ fn runs_with_every_other_reward_end_with_the_same_bits() {
 
 #[test]
 fn anchors_change_no_weight_and_are_counted_alike_whoever_is_killed() {
-    let set = ["rollout.max_lag=1", "rollout.group_size=8", "rollout.temperature=0.3"];
-    let mut anchored = survives(&[&set[..], &["rollout.anchor_share=1"]].concat());
-    let dir = tempfile::tempdir().unwrap();
+    anchored(&["rollout.max_lag=1", "rollout.group_size=8", "rollout.temperature=0.3"]);
+    anchored(&["objective.kind=imitation", "objective.beta=0", "teacher.samples=8", "teacher.temperature=0.3"]);
+}
+
+fn anchored(set: &[&str]) {
+    let mut anchored = survives(&[set, &["rollout.anchor_share=1"]].concat());
+    let dir = tempfile::tempdir().expect("a scratch directory");
     let run = dir.path().join("run");
-    let plain = figures(&end_state(&Cluster::fresh(&run, 1, &set).finish(LIMIT), &run).1);
+    let plain = figures(&end_state(&Cluster::fresh(&run, 1, set).finish(LIMIT), &run).1);
     for step in anchored.iter_mut().skip(1).filter_map(Value::as_object_mut) {
         assert!(step.shift_remove("anchor_groups").is_some() && step.shift_remove("anchor_kept_ratio").is_some());
     }

@@ -73,7 +73,7 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
         let purpose =
             Purpose::named(&row.purpose).ok_or_else(|| damaged(format!("unknown purpose {}", row.purpose)))?;
         recovered.done.insert(Task { purpose, step: row.version, slot: row.slot });
-        if matches!(purpose, Purpose::Teach | Purpose::Blind | Purpose::Anchor) {
+        if !purpose.grades() && !purpose.trains() {
             let lesson = serde_json::from_str(&row.outcome).map_err(|e| damaged(e.to_string()))?;
             if purpose == Purpose::Teach {
                 taught.push((row.version, row.row, lesson));

@@ -23,6 +23,7 @@ pub struct Amounts {
     pub epochs: f64,
     /// Leases of training and of all evaluations.
     pub training_leases: u64,
+    pub anchor_leases: u64,
     /// Questions that the teacher answers, over all its lessons.
     pub teacher_leases: u64,
     /// Questions of its largest lesson.
@@ -59,11 +60,8 @@ pub fn batch(c: &RunConfig, train: u64, test: u64) -> Amounts {
         steps: c.run.steps,
         optimizer_steps: c.run.steps * parts,
         epochs: if train == 0 { 0.0 } else { (c.run.steps * prompts) as f64 / train as f64 },
-        training_leases: if supervised {
-            0
-        } else {
-            c.run.steps * prompts + Anchors::of(c, train as usize).of_run(c.run.steps)
-        },
+        training_leases: if supervised { 0 } else { c.run.steps * prompts },
+        anchor_leases: Anchors::of(c, train as usize).of_run(c.run.steps),
         teacher_leases: lessons.iter().sum(),
         most_taught: lessons.iter().copied().max().unwrap_or(0),
         evaluation_leases: evaluations * 3 * test,

@@ -56,7 +56,7 @@ pub fn disk(
         published,
         ledger: groups * (GROUP + batch.group_size * SAMPLE)
             + whole
-            + (batch.evaluation_leases + batch.teacher_leases) * ANSWER
+            + (batch.evaluation_leases + batch.teacher_leases + batch.anchor_leases) * ANSWER
             + lessons,
         export: elements * 2,
     }

@@ -171,15 +171,13 @@ fn batch_text(out: &mut Sheet, b: &Amounts, questions: u64) {
     line(out, "steps", format!("{} = {}", grouped(b.steps), count(b.optimizer_steps, "optimiser step")));
     line(out, "epochs over the data", format!("{:.2}", b.epochs));
     let evaluated = format!("{} of {} × 3", count(b.evaluations, "evaluation"), count(questions, "question"));
-    let taught = match b.teacher_leases {
-        0 => String::new(),
-        n => format!("{} for the teacher, ", grouped(n)),
-    };
+    let some = |n: u64, whom: &str| if n == 0 { String::new() } else { format!("{} for {whom}, ", grouped(n)) };
+    let beside = some(b.teacher_leases, "the teacher") + &some(b.anchor_leases, "anchors");
     line(
         out,
         "leases",
         format!(
-            "{} for training, {taught}{} for {evaluated}",
+            "{} for training, {beside}{} for {evaluated}",
             grouped(b.training_leases),
             grouped(b.evaluation_leases)
         ),

@@ -134,8 +134,10 @@ impl Material {
         let lessons = lessons(&config, train.len());
         let anchors = Anchors::of(&config, train.len());
         // Those that are trained last, if ever.
-        let anchor_indices =
-            quorum_data::order(config.run.seed, 0, train.len()).into_iter().rev().take(anchors.all as usize).collect();
+        let anchor_indices = match anchors.all as usize {
+            0 => Vec::new(),
+            all => quorum_data::order(config.run.seed, 0, train.len()).into_iter().rev().take(all).collect(),
+        };
         let (orders, teacher, greys) = Default::default();
         Self {
             config,
@@ -253,8 +255,7 @@ impl Material {
         if self.supervised() || rollout.blind_share <= 0.0 || self.train.records().iter().all(|r| r.images.is_empty()) {
             return 0;
         }
-        let blind = (rollout.blind_share * rollout.prompts_per_step as f32).ceil() as u32;
-        blind.min(rollout.prompts_per_step)
+        self.config.prompts_of_share(rollout.blind_share).min(rollout.prompts_per_step)
     }
 
     /// Indices into the training data of the prompts of `step`, slot by slot; behind its own those that may come in their place.

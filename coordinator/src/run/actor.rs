@@ -18,8 +18,9 @@ use crate::rundir::RunDir;
 use crate::state::{Phase, Recovered, Refusal, RunState, Terms};
 use crate::weights::{WeightStore, kept};
 use quorum_core::metric;
+use quorum_core::vote::VoteRecord;
 use quorum_proto::v1;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -57,6 +58,8 @@ pub(super) struct Actor {
     /// Newest first.
     pub(super) checkpoints: Vec<CheckpointRow>,
     pub(super) answers: Answers,
+    /// The start model's votes on the anchors by row, once they were needed.
+    pub(super) start_votes: HashMap<u64, VoteRecord>,
     pub(super) given_up: GivenUp,
     /// The phase that was announced last.
     announced: Option<Phase>,
@@ -127,6 +130,7 @@ pub fn start(parts: Parts) -> Handle {
         evaluations: recovery.evaluations,
         checkpoints: recovery.checkpoints,
         answers: Answers::default(),
+        start_votes: HashMap::new(),
         given_up: GivenUp::new(recovery.bad_rows),
         announced: None,
         sound: None,

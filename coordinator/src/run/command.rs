@@ -68,6 +68,7 @@ pub enum Head {
         rollback_to: Option<v1::CheckpointRef>,
         rollbacks: u32,
         same_blind: Vec<u32>,
+        doubted: Vec<u32>,
     },
 }
 

@@ -8,6 +8,7 @@ use crate::questions::lesson::Lesson;
 use crate::state::Task;
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
+use quorum_proto::v1;
 
 /// The ledger's row of a group that is imitated: its votes are the teacher's, one response is there, and what is paid is one reward a vote.
 pub(super) fn imitated_row(group: &Group) -> Result<Write, RunError> {
@@ -29,6 +30,13 @@ impl Actor {
             self.material.teacher.add(task.step, row, lesson);
         }
         Ok(Write::Eval { version: task.step, purpose: task.purpose.name(), slot: task.slot, row, outcome: json })
+    }
+
+    /// Slots of a step on whose questions the teacher agrees less than `objective.negative_below`.
+    pub(super) fn doubted(&self, step: u64, groups: &[v1::GroupMsg]) -> Vec<u32> {
+        let below = self.material.config.objective.negative_below;
+        let doubts = |row| self.material.teacher.of(step, row).is_some_and(|lesson| lesson.vote.agreement < below);
+        groups.iter().filter(|group| doubts(group.prompt)).map(|group| group.slot).collect()
     }
 
     /// Says how sure the teacher is, once it has answered everything.

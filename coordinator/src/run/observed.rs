@@ -89,7 +89,7 @@ impl Observed {
 
     /// Leases went out.
     pub(super) fn leased(&mut self, now: Seconds, worker: &str, grants: &[Grant], material: &Material) {
-        if grants.iter().any(|g| g.task.purpose.trains()) {
+        if grants.iter().any(|g| g.task.purpose.is_of_step()) {
             self.tally.step.lease(now);
         }
         if grants.iter().any(|g| g.task.purpose == Purpose::Teach) {
@@ -167,11 +167,13 @@ impl Observed {
             metric::REWARD_ZERO_VARIANCE_GROUPS_RATIO.with([]).set(flat);
         }
         let metrics = record.figures.clone();
-        if let Some(kept) = metrics.get("anchor_kept_ratio").and_then(serde_json::Value::as_f64) {
-            metric::VOTE_ANCHOR_KEPT_RATIO.with(["train"]).set(kept);
-        }
-        if let Some(same) = metrics.get("blind_agreement_ratio").and_then(serde_json::Value::as_f64) {
-            metric::VOTE_BLIND_AGREEMENT_RATIO.with(["train"]).set(same);
+        for (key, gauge) in [
+            ("anchor_kept_ratio", &metric::VOTE_ANCHOR_KEPT_RATIO),
+            ("blind_agreement_ratio", &metric::VOTE_BLIND_AGREEMENT_RATIO),
+        ] {
+            if let Some(share) = metrics.get(key).and_then(serde_json::Value::as_f64) {
+                gauge.with(["train"]).set(share);
+            }
         }
         self.tally.last_step = Some(metrics.clone());
         // The first step asks all anchors.

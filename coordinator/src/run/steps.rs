@@ -107,7 +107,11 @@ impl Actor {
         let named = |steps| self.checkpoints.iter().find(|c| c.steps == steps).map(reference).unwrap_or_default();
         let (rollback_to, rollbacks) = (self.rollback_to(step).map(named), self.rollbacks_before(step));
         let same_blind = unseen.slots();
-        Ok(Batch { head: Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks, same_blind }, groups })
+        let doubted = self.doubted(step, &groups);
+        Ok(Batch {
+            head: Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks, same_blind, doubted },
+            groups,
+        })
     }
 
     /// The groups of a step and what their blind votes say; none if some must be sampled again.

@@ -1,4 +1,4 @@
-//! Votes beside those of a step's groups: which groups vote as they do without their images, and which anchors stand. Read from the ledger each time, so
+//! Votes beside those of a step's groups: which groups vote as they do without their images, and which anchors stand. Read from the ledger, so
 //! that a replayed step learns what it learned before.
 
 use super::actor::Actor;
@@ -44,12 +44,15 @@ impl Actor {
     }
 
     /// Compares the anchors of a complete step with the start model's votes, which are those of the first.
-    pub(super) async fn anchors_kept(&self, step: u64) -> Result<Kept, RunError> {
+    pub(super) async fn anchors_kept(&mut self, step: u64) -> Result<Kept, RunError> {
         if step == 0 || self.material.anchors.all == 0 {
             return Ok(Kept::default());
         }
-        let (start, now) = (self.side_votes(0, Purpose::Anchor).await?, self.side_votes(step, Purpose::Anchor).await?);
-        Ok(Kept::of(now.iter().filter_map(|(row, now)| Some((start.get(row)?, now)))))
+        if self.start_votes.is_empty() {
+            self.start_votes = self.side_votes(0, Purpose::Anchor).await?;
+        }
+        let now = self.side_votes(step, Purpose::Anchor).await?;
+        Ok(Kept::of(now.iter().filter_map(|(row, now)| Some((self.start_votes.get(row)?, now)))))
     }
 
     /// By row.

@@ -28,12 +28,13 @@ impl LearnerService {
         let head = match batch.head {
             Head::Pending => of(BatchState::Pending),
             Head::RunComplete => of(BatchState::RunComplete),
-            Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks, same_blind } => v1::BatchHead {
+            Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks, same_blind, doubted } => v1::BatchHead {
                 expected_digest,
                 checkpoint,
                 rollback_to,
                 rollbacks,
                 same_blind,
+                doubted,
                 ..of(BatchState::Ready)
             },
         };

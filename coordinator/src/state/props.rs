@@ -4,6 +4,8 @@
 use super::fixtures::RANKS;
 use super::world::{Op, WORKERS, World};
 use proptest::prelude::*;
+use quorum_core::anchor::Anchors;
+use quorum_core::{Purpose, RunConfig};
 
 fn op() -> impl Strategy<Value = Op> {
     let w = 0..WORKERS.len();
@@ -31,8 +33,11 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_interleaving_keeps_the_invariants_and_ends(ranks in 1..4usize, lag in 0..4u64, ops in prop::collection::vec(op(), 0..250)) {
-        let mut world = World::new(ranks, lag);
+    fn any_interleaving_keeps_the_invariants_and_ends(ranks in 1..4usize, lag in 0..4u64, anchors in 0..3usize, ops in prop::collection::vec(op(), 0..250)) {
+        // All of them in the first step, and one in each later one.
+        let mut config = RunConfig::default();
+        (config.rollout.anchor_share, config.rollout.prompts_per_step) = (0.25, 4);
+        let mut world = World::anchored(ranks, lag, Anchors::of(&config, anchors));
         for op in &ops {
             world.apply(op);
         }
@@ -42,7 +47,9 @@ proptest! {
         for step in 0..3 {
             prop_assert_eq!(world.groups_of(step).count(), 4);
         }
-        let evaluated = |v: u64| world.durable.keys().filter(|w| !w.purpose.trains() && w.step == v).count();
+        let anchored = |step: u64| world.durable.keys().filter(|w| w.purpose == Purpose::Anchor && w.step == step).count();
+        prop_assert_eq!([0, 1, 2, 3].map(anchored), [anchors, anchors.min(1), anchors.min(1), 0]);
+        let evaluated = |v: u64| world.durable.keys().filter(|w| !w.purpose.is_of_step() && w.step == v).count();
         // Two questions in three ways each, and those of the teacher.
         prop_assert_eq!([0, 1, 2, 3].map(evaluated), [6 + 3, 0, 6 + 1, 6]);
         prop_assert_eq!(world.digests.len(), 4);

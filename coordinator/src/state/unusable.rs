@@ -85,7 +85,7 @@ impl RunState {
             return Spoilt::Again;
         }
         let of = match task.purpose {
-            Purpose::Train | Purpose::Blind | Purpose::Anchor => format!("step {}", task.step + 1),
+            purpose if purpose.is_of_step() => format!("step {}", task.step + 1),
             Purpose::Teach => format!("the teacher's questions of version {}", task.step),
             _ => format!("the evaluation of version {}", task.step),
         };

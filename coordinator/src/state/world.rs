@@ -4,6 +4,7 @@
 use super::fixtures::{ID, LEARNER, RANKS, digest, meeting, terms};
 use super::*;
 use quorum_core::Purpose;
+use quorum_core::anchor::Anchors;
 use quorum_proto::v1::Role;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -62,9 +63,13 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(ranks: usize, max_lag: u64) -> Self {
+        Self::anchored(ranks, max_lag, Anchors::default())
+    }
+
+    pub(super) fn anchored(ranks: usize, max_lag: u64, anchors: Anchors) -> Self {
         let recovered = Recovered { epoch: 1, ..Recovered::default() };
         Self {
-            state: RunState::new(taught(ranks, max_lag), recovered),
+            state: RunState::new(Terms { anchors, ..taught(ranks, max_lag) }, recovered),
             now: 0.0,
             epoch: 1,
             grants: Vec::new(),
@@ -119,7 +124,7 @@ impl World {
             assert!(g.fence > self.highest_fence, "fences rise, over restarts too");
             self.highest_fence = g.fence;
             // INV-3: how old the weights are that sample a step is known before anything happens.
-            let lag = if g.task.purpose.trains() { self.state.terms().max_lag } else { 0 };
+            let lag = if g.task.purpose.is_of_step() { self.state.terms().max_lag } else { 0 };
             assert_eq!(g.version, g.task.step.saturating_sub(lag));
             assert!((self.committed..=self.committed + lag).contains(&g.task.step));
             assert!(!self.durable.contains_key(&g.task), "what is durable is not leased again");
@@ -186,7 +191,8 @@ impl World {
             return assert_eq!(self.state.phase(), phase);
         }
         assert_eq!((phase, self.state.phase()), (Phase::Train { step }, Phase::Sample { step }));
-        assert_eq!(self.state.counts(), (4, 1, 0, 1), "the other groups stay");
+        let anchors = self.state.terms().anchors.of_step(step) as usize;
+        assert_eq!(self.state.counts(), (4 + anchors, 1, 0, 1), "the other groups stay");
         self.durable.remove(&Task { purpose: Purpose::Train, step, slot }).unwrap();
     }
 
@@ -356,7 +362,7 @@ impl World {
             done: self.durable.keys().filter(open).copied().collect(),
             epoch: self.epoch,
         };
-        self.state = RunState::new(taught(ranks, self.state.terms().max_lag), recovered);
+        self.state = RunState::new(self.state.terms().clone(), recovered);
         assert_eq!(self.state.committed(), self.committed);
         assert_eq!(self.state.served(), None);
     }

@@ -93,6 +93,11 @@ impl RunConfig {
         self.rollout.partial && purpose.is_of_step()
     }
 
+    /// So many prompts are this share of a step's, rounded up.
+    pub fn prompts_of_share(&self, share: f32) -> u32 {
+        (share * self.rollout.prompts_per_step as f32).ceil() as u32
+    }
+
     /// Version of the policy that the groups of `step` are sampled from.
     pub fn sampled_by(&self, step: u64) -> u64 {
         let lag = if self.objective.kind.samples() { self.rollout.max_lag } else { 0 };

@@ -233,8 +233,8 @@ fn doubt(c: &RunConfig, need: &mut Need) {
         "objective.blind_weight is for prompts that are also asked without their images: set rollout.blind_share above 0",
     );
     need(
-        (o.negative_below == 0.0 && o.blind_weight == 1.0) || (o.kind == ObjectiveKind::Grpo && !c.teacher.votes()),
-        "objective.negative_below and objective.blind_weight weigh advantages by a group's own vote: they need objective.kind = \"grpo\" and teacher.samples = 0",
+        (o.negative_below == 0.0 && o.blind_weight == 1.0) || o.kind == ObjectiveKind::Grpo,
+        "objective.negative_below and objective.blind_weight weigh advantages: they need objective.kind = \"grpo\"",
     );
 }
 

@@ -58,6 +58,18 @@ fn a_doubtful_majority_is_not_reinforced_and_one_that_needs_no_image_counts_less
 }
 
 #[test]
+fn where_a_teacher_pays_its_doubt_counts_and_not_the_groups() {
+    let learned = |doubted: &[u32]| {
+        let head = v1::BatchHead { items: 1, doubted: doubted.into(), ..Default::default() };
+        let config = config("objective.scale_advantages=false teacher.samples=8 objective.negative_below=0.8");
+        let item = Batch::read(&head, vec![item("aaab", &[1.0, 1.0, 1.0, 0.0])], &config).unwrap().items.remove(0);
+        item.sequences.iter().map(|s| s.advantage).collect::<Vec<_>>()
+    };
+    assert_eq!(learned(&[1]), [0.25, 0.25, 0.25, -0.75]);
+    assert_eq!(learned(&[0]), [0.0, 0.0, 0.0, -0.75]);
+}
+
+#[test]
 fn a_preference_is_between_whole_judged_answers_of_the_view_where_they_differ_most() {
     let set = "objective.kind=dpo rollout.reward=judge rollout.truncated=mask train.micro_batch_tokens=1";
     let mut odd = item("aaaa-", &[3.0, 2.0, 1.0, 1.0, 1.0]);

@@ -606,6 +606,9 @@ pub struct BatchHead {
     /// Slots whose majority is the same without the images: objective.blind_weight is for them.
     #[prost(uint32, repeated, tag = "8")]
     pub same_blind: ::prost::alloc::vec::Vec<u32>,
+    /// Where a teacher votes: slots on which it agrees less than objective.negative_below.
+    #[prost(uint32, repeated, tag = "9")]
+    pub doubted: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishChunk {

@@ -7,6 +7,7 @@ use crate::record::step_metrics::{self, Responses};
 use crate::rundir::LEDGER;
 use anyhow::{Context, anyhow, ensure};
 use prost::Message;
+use quorum_core::anchor::Anchors;
 use quorum_core::answer::canonical_in;
 use quorum_core::group::Group;
 use quorum_core::probe::{Forecast, Sampled, forecast};
@@ -63,6 +64,10 @@ pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<Seen
         }
         false => (sampling + training) * trained,
     };
+    let anchors = Anchors::of(real, rehearsal.questions as usize).of_run(steps);
+    let asks_blind = real.objective.kind.samples() && !blind.is_empty();
+    let blinded = if asks_blind { steps * u64::from(real.prompts_of_share(real.rollout.blind_share)) } else { 0 };
+    let seconds = seconds + sampling * (anchors + blinded) as f64;
     let blind = blind.into_iter().map(|(question, (group, _))| (question, group)).collect();
     let (forecast, right) = judged(&seen, &blind, rehearsal)?;
     Ok(Seen { forecast, group_size: rehearsal.config.rollout.group_size, right, steps, prompts_per_step, seconds })

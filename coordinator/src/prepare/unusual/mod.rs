@@ -98,8 +98,12 @@ fn ungated(c: &RunConfig) -> Option<String> {
 
 /// Anchors in groups too small for a clear majority.
 fn never_clear(c: &RunConfig) -> Option<String> {
-    (c.rollout.anchor_share > 0.0 && c.rollout.group_size < 4).then(|| {
-        "rollout.anchor_share has no effect: no majority of fewer than 4 responses is clear; raise rollout.group_size".into()
+    let (size, key) = match c.imitates() {
+        true => (c.teacher.samples, "teacher.samples"),
+        false => (c.rollout.group_size, "rollout.group_size"),
+    };
+    (c.rollout.anchor_share > 0.0 && size < 4).then(|| {
+        format!("rollout.anchor_share has no effect: no majority of fewer than 4 responses is clear; raise {key}")
     })
 }
 
@@ -149,7 +153,7 @@ fn idle(c: &RunConfig) -> Option<String> {
         ("rollout.train_size", set.train_size != usual.train_size),
         ("rollout.refill", set.refill != usual.refill),
         ("rollout.max_lag", set.max_lag != usual.max_lag),
-        ("rollout.anchor_share", set.anchor_share != usual.anchor_share),
+        ("rollout.anchor_share", !c.imitates() && set.anchor_share != usual.anchor_share),
         ("rollout.blind_share", set.blind_share != usual.blind_share),
         ("objective.entropy_bonus", c.objective.entropy_bonus > 0.0),
     ];

@@ -118,7 +118,7 @@ pub struct ObjectiveSection {
     /// Leave groups whose samples are all paid alike out of the batch: they have no advantage, and without this flag
     /// they still count in the loss mean and, with β > 0, in the KL term.
     pub skip_flat_groups: bool,
-    /// In groups whose agreement is below this, only responses that are paid less than the others are learned from: a doubtful majority is not reinforced
+    /// In groups whose agreement is below this (the teacher's, if one votes), only responses that are paid less than the others are learned from: a doubtful majority is not reinforced
     /// (negative sample reinforcement); 0 = in none. Groups below `vote.band_low` are dropped as ever.
     pub negative_below: f32,
     /// Factor on the advantages of a group whose majority is the same without its images, 0 to 1; 1 = it counts like any other. Only the prompts of

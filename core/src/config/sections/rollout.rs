@@ -52,7 +52,7 @@ pub struct RolloutSection {
     pub blind_share: f32,
     /// Further prompts of a step, as a share of its own from 0 to 1, that ask again what the start model has answered; 0 = none. They are taken in turn from 256 training
     /// questions, all of which the first step asks. How many of its clear majorities still stand is `anchor_kept_ratio` of metrics.jsonl: the sentinel sees by it a
-    /// policy that drifts while its votes agree. These answers are never learned from.
+    /// policy that drifts while its votes agree. These answers are never learned from. With `imitation` they are asked as the teacher is.
     pub anchor_share: f32,
     /// Let a prompt come twice in a step where two epochs meet: it gets the same samples and counts twice. Older runs did; new ones have no reason to.
     pub repeats: bool,
