@@ -27,7 +27,7 @@
 //! | `accuracy` | held-out accuracy (greedy or mean) fell by more than 2 points and 2 standard errors | fell by more than 1 point and 1 standard error, or is 0 |
 //! | `one_answer` | half of all groups or more vote for one same answer, 30 points more than at the start; or 10 points more, while agreement rose by 20 points to 90 % or more | 15 points more than at the start, and at least 3 in 10 |
 //! | `blind` | with `rollout.blind_share`: half of the majorities or more are the same without the images, 30 points more than at the start | 15 points more than at the start |
-//! | `drift` | with `rollout.anchor_share`: 20 points fewer of the start model's clear majorities stand than at the start, and 3 standard errors | 10 points and 2 standard errors; neither where labels, a program or another run teach |
+//! | `drift` | with `rollout.anchor_share`: 20 points fewer of the start model's clear majorities stand than at the start (taken as 75 % at least), and 3 standard errors | 10 points and 2 standard errors; neither where labels, a program or another run teach |
 //! | `variety` | | the groups of a step vote for less than half as many different answers as at the start |
 //! | `falling_apart` | agreement is 20 points below the start and the entropy of votes 0.4 nats above it | agreement is 10 points below the start |
 //! | `missing` | half of all responses or more have no answer, 30 points more than at the start | 10 points more than at the start |

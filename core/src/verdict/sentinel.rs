@@ -4,7 +4,7 @@
 use super::point::{Point, Probe, anchors_kept, groups, mean};
 use super::rollback::Rollbacks;
 use super::setup::ANOTHER_MODEL;
-use super::trend::FAR;
+use super::trend::{FAR, STANDING};
 use super::{Level, Reason, SPREAD, ends, is_early, of_stretch, window};
 use crate::config::RunConfig;
 
@@ -153,7 +153,7 @@ impl Sentinel {
         let signs = SIGNS.iter().zip(self.best).filter_map(|(sign, best)| held(&|steps| mean(steps, sign), best?.0));
         // No sign like the others: some anchors fall in a run that works, too.
         let drifts = self.reason.as_ref().is_some_and(|reason| reason.rule == "drift");
-        let anchors = anchors_kept(head).filter(|_| drifts).and_then(|first| held(&anchors_kept, first));
+        let anchors = held(&anchors_kept, anchors_kept(head).unwrap_or(0.0).max(STANDING)).filter(|_| drifts);
         signs.chain(anchors).min().unwrap_or(u64::MAX)
     }
 }
@@ -220,6 +220,16 @@ mod tests {
                 _ => assert!(trip.is_none() && level == Level::Healthy, "{name}: {trip:?}"),
             }
         }
+    }
+
+    #[test]
+    fn anchors_that_fall_at_once_trip_and_leave_no_step_sound() {
+        let run = |kept: f64| {
+            let first = Point::of(&start());
+            [vec![first], vec![Point { anchors: Some(7.0), anchor_kept: Some(kept), ..first }; 40]].concat()
+        };
+        assert_eq!(follow(&run(0.0), &[]), (Some((9, "drift")), 0));
+        assert_eq!(follow(&run(0.6), &[]).0, None);
     }
 
     #[test]

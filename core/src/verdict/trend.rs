@@ -98,20 +98,26 @@ pub(super) fn blind(head: &[Point], tail: &[Point], asked: f64, found: &mut Reas
     found.add("blind", level, &["optim.learning_rate", "objective.beta", "objective.blind_weight"], text);
 }
 
+/// Share of its clear majorities that a model stands by, at least, when it is asked again. Where the first steps show less, they were too late.
+pub(super) const STANDING: f64 = 0.75;
+
 /// Whether the policy gives up what the start model was clear about. The first steps say how much of that is chance.
 pub(super) fn drift(head: &[Point], tail: &[Point], config: &RunConfig, found: &mut Reasons) {
     // Who is taught from outside may know better.
     let reward = config.rollout.reward;
     let outside = reward.rule().needs_labels || reward == RewardSource::Command || !config.teacher.run.is_empty();
-    let Some((a, b)) = anchors_kept(head).zip(anchors_kept(tail)).filter(|_| !outside) else { return };
+    let Some(b) = anchors_kept(tail).filter(|_| !outside) else { return };
+    let first = anchors_kept(head).filter(|a| *a >= STANDING);
+    let a = first.unwrap_or(STANDING);
     // An anchor that is asked twice tells little more.
     let inverse = |steps| 1.0 / sum(steps, |p| p.anchors).unwrap_or(1.0).min(MOST.into());
     let both = (a + b) / 2.0;
-    let error = (both * (1.0 - both) * (inverse(head) + inverse(tail))).sqrt();
+    let error = (both * (1.0 - both) * (first.map_or(0.0, |_| inverse(head)) + inverse(tail))).sqrt();
     let text = format!(
-        "the policy stands by {} of the start model's clear majorities ({} at the start): it drifts from what it knew",
+        "the policy stands by {} of the start model's clear majorities ({} {}): it drifts from what it knew",
         percent(b),
-        percent(a)
+        percent(a),
+        if first.is_some() { "at the start" } else { "or more would without training" }
     );
     let worse = a - b >= 0.2f64.max(3.0 * error);
     found.add("drift", level(Level::Collapsing, worse, a - b >= 0.1f64.max(2.0 * error)), SLOWER, text);
