@@ -153,7 +153,7 @@ impl Sentinel {
         let signs = SIGNS.iter().zip(self.best).filter_map(|(sign, best)| held(&|steps| mean(steps, sign), best?.0));
         // No sign like the others: some anchors fall in a run that works, too.
         let drifts = self.reason.as_ref().is_some_and(|reason| reason.rule == "drift");
-        let anchors = held(&anchors_kept, anchors_kept(head).unwrap_or(0.0).max(STANDING)).filter(|_| drifts);
+        let anchors = if drifts { held(&anchors_kept, anchors_kept(head).unwrap_or(0.0).max(STANDING)) } else { None };
         signs.chain(anchors).min().unwrap_or(u64::MAX)
     }
 }

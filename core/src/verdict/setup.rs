@@ -120,13 +120,8 @@ fn dropped(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reason
             ),
         )
     } else {
-        // A band is there to drop groups, and those that it leaves teach: unless hardly any are left, or ever fewer.
-        let mut starts = (1..points.len()).filter_map(|n| points.get(..n));
-        let start = starts.find(|start| groups(start) >= ENOUGH).unwrap_or(points);
-        // A group is dropped or not: its deviation is a half at most.
-        let error = 0.5 * (1.0 / groups(start).max(1.0) + 1.0 / groups(recent).max(1.0)).sqrt();
-        if dropped < 0.9 && dropped - unpaid(start).0 < 0.2f64.max(3.0 * error) {
-            level = level.min(Some(Level::Watch));
+        if level == Some(Level::Failing) && leaves_enough(points, recent, dropped) {
+            level = Some(Level::Watch);
         }
         (
             &["vote.band_low", "rollout.group_size"],
@@ -134,6 +129,15 @@ fn dropped(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reason
         )
     };
     found.add("dropped", level, keys, text);
+}
+
+/// A band is there to drop groups, and those that it leaves teach: unless hardly any are left, or ever fewer.
+fn leaves_enough(points: &[Point], recent: &[Point], dropped: f64) -> bool {
+    let mut starts = (1..points.len()).filter_map(|n| points.get(..n));
+    let start = starts.find(|start| groups(start) >= ENOUGH).unwrap_or(points);
+    // A group is dropped or not: its deviation is a half at most.
+    let error = 0.5 * (1.0 / groups(start).max(1.0) + 1.0 / groups(recent).max(1.0)).sqrt();
+    dropped < 0.9 && dropped - unpaid(start).0 < 0.2f64.max(3.0 * error)
 }
 
 /// The share of the groups that pay nobody, and the shares with too few answers, with a tie, and below the band.
