@@ -143,14 +143,15 @@ mod tests {
         let sizes = [1, 3, 7, 11, 28, 33, 56, 101, 300].into_iter();
         let sides: Vec<(usize, usize)> = sizes.clone().flat_map(|a| sizes.clone().map(move |b| (a, b))).collect();
         // Each change of width and of height twice, beside different changes of the other.
-        for turn in [7, 40] {
-            for (&(w, to_w), &(h, to_h)) in sides.iter().zip(sides.iter().cycle().skip(turn)) {
-                let source: Vec<u8> =
-                    (0..w * h * CHANNELS).map(|i| ((i * 7919) >> 3) as u8 * u8::from(i % 5 != 0)).collect();
-                let wanted = whole(&source, (w, h), (to_w, to_h));
-                for wide in [None, wide::Wide::of_this_processor()] {
-                    assert!(resized(&source, (w, h), (to_w, to_h), wide) == wanted, "{w} × {h} to {to_w} × {to_h}");
-                }
+        let mixed = [7, 40].into_iter().flat_map(|turn| sides.iter().zip(sides.iter().cycle().skip(turn)));
+        let chosen =
+            [(1, 1, 5, 3), (7, 5, 3, 9), (64, 33, 28, 56), (101, 87, 56, 28), (300, 9, 28, 28), (19, 400, 84, 29)];
+        for (w, h, to_w, to_h) in mixed.map(|(&(w, to_w), &(h, to_h))| (w, h, to_w, to_h)).chain(chosen) {
+            let source: Vec<u8> =
+                (0..w * h * CHANNELS).map(|i| ((i * 7919) >> 3) as u8 * u8::from(i % 5 != 0)).collect();
+            let wanted = whole(&source, (w, h), (to_w, to_h));
+            for wide in [None, wide::Wide::of_this_processor()] {
+                assert!(resized(&source, (w, h), (to_w, to_h), wide) == wanted, "{w} × {h} to {to_w} × {to_h}");
             }
         }
     }
