@@ -2,7 +2,7 @@
 # Runs a test executable on an emulated processor with AVX-512 (Bochs), for those who change kernels on a machine without it. Arithmetic is some
 # thousand times slower there: choose small tests. It says nothing of speed. See docs/determinism.md.
 #   apt-get install bochs bochsbios bochs-term vgabios isolinux syslinux-common xorriso busybox-static cpio
-#   tests/avx512.sh target/release/deps/quorum_engine-HASH kernels::      # `cargo test --release --workspace --no-run` names it
+#   tests/avx512.sh target/release/deps/quorum_engine-HASH attention_tests::instruction_sets      # `cargo test --release --workspace --no-run` names it
 # Settings: KERNEL (a Linux image; default: Debian's, downloaded), MINUTES (30).
 set -euo pipefail
 [ $# -ge 1 ] || { echo "usage: tests/avx512.sh EXECUTABLE [ARGUMENTS]" >&2; exit 2; }

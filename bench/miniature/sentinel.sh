@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The sentinel, told no label, on a task that chose none of its limits: runs of the miniature that collapse and runs that work, three seeds. It goes on where it was.
+# The sentinel, told no label, on another task than the digits: runs of the miniature that collapse and runs that work, three seeds. It goes on where it was.
 # Needs: cargo build --release --workspace && target/release/xtask miniature. Arguments go to `quorum-bench rewards`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
