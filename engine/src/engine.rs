@@ -13,10 +13,11 @@ use crate::error::EngineError;
 use crate::kernels::isa::{Isa, isa};
 use crate::kernels::threads::with_threads;
 use crate::plan::Plan;
-use crate::plan::batch::{TokenBatch, check_prompt};
+use crate::plan::batch::{Sharing, TokenBatch, check_prompt};
 use crate::sampling::check;
-use crate::schedule::batches;
+use crate::schedule::packs_within;
 use crate::types::{GenRequest, Pack, PackScores, PolicyDist, Sample};
+use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
 use quorum_model::{Layout, ModelConfig, Partition, RawTensor};
 use std::sync::Arc;
@@ -182,11 +183,11 @@ impl Engine {
         let panels = self.pool.panels(&self.plan, weights, self.threads)?;
         let rope = self.pool.rope(&self.plan, last);
         let order: Vec<usize> = (0..packs.len()).collect();
-        let parts = batches(packs, &order);
+        let parts = packs_within(packs, &order, Sharing::Stems, ROWS);
         let inner = self.threads / parts.len().clamp(1, self.threads);
         let results = parallel(self.threads, parts.len(), EngineError::Thread, |i| {
             let members = &order[parts[i].clone()];
-            let (batch, mut scores) = self.batch(packs, members, &rope);
+            let (batch, mut scores) = self.batch(packs, members, Sharing::Stems, &rope);
             let w = panels.weights(weights);
             let score = |ws: &mut _| self.plan.score(&w, &batch, &policy, &mut scores, ws);
             with_threads(inner, || self.pool.with_workspace(score))?;
@@ -200,9 +201,10 @@ impl Engine {
         &self,
         packs: &[Pack<'a>],
         members: &[usize],
+        sharing: Sharing,
         rope: &crate::plan::rope_table::RopeTable,
     ) -> (TokenBatch<'a>, Vec<PackScores>) {
-        let mut batch = TokenBatch::default();
+        let mut batch = TokenBatch { sharing, ..TokenBatch::default() };
         let mut scores = Vec::with_capacity(members.len());
         for &i in members {
             batch.push(&self.plan, rope, packs[i].prompt, &packs[i].completions);

@@ -1,18 +1,12 @@
 //! How work is cut. Results do not depend on it.
 
-use crate::plan::batch::pack_len;
+use crate::plan::batch::Sharing;
 use crate::types::{GenRequest, Pack};
-use quorum_core::footprint::ROWS;
 use std::ops::Range;
 
-/// Cuts `order` into consecutive batches of about [`ROWS`] rows.
-pub fn batches(packs: &[Pack], order: &[usize]) -> Vec<Range<usize>> {
-    packs_within(packs, order, ROWS)
-}
-
 /// Cuts `order` into consecutive batches of at most `limit` rows, or a single pack.
-pub fn packs_within(packs: &[Pack], order: &[usize], limit: usize) -> Vec<Range<usize>> {
-    cut(order.iter().map(|&i| pack_len(packs[i].prompt, &packs[i].completions)), limit)
+pub fn packs_within(packs: &[Pack], order: &[usize], sharing: Sharing, limit: usize) -> Vec<Range<usize>> {
+    cut(order.iter().map(|&i| sharing.rows(packs[i].prompt, &packs[i].completions)), limit)
 }
 
 /// Consecutive groups whose prompts have at most `limit` rows together, or a single one.

@@ -13,8 +13,10 @@ use crate::error::EngineError;
 use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
 use crate::kernels::threads::{share_slices, with_threads};
-use crate::schedule::batches;
+use crate::plan::batch::Sharing;
+use crate::schedule::packs_within;
 use crate::types::{AdamW, OptimState, Pack, PackScores, PolicyDist, StepStats};
+use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
@@ -27,6 +29,7 @@ pub struct Trainer {
     engine: Engine,
     optim: AdamW,
     checkpointing: bool,
+    sharing: Sharing,
     /// Gradient slab of each lane.
     lanes: Vec<Buffer>,
     /// Lanes from the first on that may hold something.
@@ -55,12 +58,18 @@ impl Trainer {
         let (m, v) = (vec![0.0; owned.len()], vec![0.0; owned.len()]);
         advise_huge_pages(&m);
         advise_huge_pages(&v);
-        Self { engine, optim, checkpointing: false, lanes, used: 0, owned, m, v, t: 0 }
+        Self { engine, optim, checkpointing: false, sharing: Sharing::Stems, lanes, used: 0, owned, m, v, t: 0 }
     }
 
     /// Keeps only each block's input for the backward pass and computes the rest again; no bit of the result changes.
     pub fn with_checkpointing(mut self, on: bool) -> Self {
         self.checkpointing = on;
+        self
+    }
+
+    /// Whether the exact backend computes once what completions of a pack begin with alike, as it does unless told. The gradient's last bits depend on it.
+    pub fn with_shared_prefixes(mut self, on: bool) -> Self {
+        self.sharing = if on { Sharing::Stems } else { Sharing::Prompt };
         self
     }
 
@@ -125,9 +134,9 @@ impl Trainer {
             let mut grads = Grads::new(&mut slab);
             let order: Vec<usize> = (lane..packs.len()).step_by(count).collect();
             let mut all = Vec::with_capacity(order.len());
-            for part in batches(packs, &order) {
+            for part in packs_within(packs, &order, self.sharing, ROWS) {
                 let members = &order[part];
-                let (batch, mut scores) = engine.batch(packs, members, &rope);
+                let (batch, mut scores) = engine.batch(packs, members, self.sharing, &rope);
                 let ask = |k: usize, s: &PackScores| checked(members[k], objective(members[k], s), s);
                 let train = |ws: &mut _| {
                     engine.plan.train(&w, &batch, &policy, &mut scores, &ask, &mut grads, self.checkpointing, ws)

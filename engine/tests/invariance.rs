@@ -6,7 +6,8 @@ mod common;
 
 use common::{Model, bits, model, model_of, model_sized};
 use quorum_core::types::Finish;
-use quorum_engine::{AdamW, EngineError, GenRequest, PackScores, Rollout, Sample, Trainer};
+use quorum_engine::{AdamW, EngineError, GenRequest, Pack, PackScores, Rollout, Sample, Trainer};
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 fn logprobs(samples: &[Vec<Sample>]) -> Vec<Vec<u32>> {
@@ -58,7 +59,7 @@ fn samples_depend_on_nothing_else(m: &Model) {
             assert_eq!(&m.generate(1, &[alone])[0][0], want, "a row alone");
         }
     }
-    let distinct: std::collections::HashSet<_> = together[2].iter().map(|s| &s.tokens).collect();
+    let distinct: HashSet<_> = together[2].iter().map(|s| &s.tokens).collect();
     assert!(distinct.len() > 1, "samples of a group must differ");
 }
 
@@ -114,10 +115,42 @@ fn scores_depend_on_nothing_else(m: &Model) {
         let alone = m.engine(1).score(&m.weights, std::slice::from_ref(pack), &m.policy()).unwrap();
         assert_eq!(&alone[0], want);
         for (c, &tokens) in pack.completions.iter().enumerate() {
-            let one = quorum_engine::Pack { prompt: pack.prompt, completions: vec![tokens] };
+            let one = Pack { prompt: pack.prompt, completions: vec![tokens] };
             let row = m.engine(1).score(&m.weights, &[one], &m.policy()).unwrap();
             assert_eq!(row[0].logprobs[0], want.logprobs[c]);
             assert_eq!(row[0].entropy[0], want.entropy[c]);
+        }
+    }
+}
+
+#[test]
+fn responses_that_begin_alike_are_scored_as_they_are_alone() {
+    for m in SHAPES.map(model_of) {
+        let responses = common::forking();
+        let pack = |of: &[Vec<u32>]| -> PackScores {
+            let pack = Pack { prompt: &m.prompts[0], completions: of.iter().map(Vec::as_slice).collect() };
+            m.engine(1).score(&m.weights, &[pack], &m.policy()).unwrap().remove(0)
+        };
+        let together = pack(&responses);
+        for (c, alone) in responses.chunks(1).map(pack).enumerate() {
+            assert_eq!((&alone.logprobs[0], &alone.entropy[0]), (&together.logprobs[c], &together.entropy[c]), "{c}");
+        }
+    }
+}
+
+#[test]
+fn responses_that_begin_alike_are_sampled_as_they_are_alone() {
+    for (m, threads) in SHAPES.map(model_of).iter().zip([1, 2, 3, 2]) {
+        // Two tokens to choose from: each step parts about half of those that were alike. The same prompt twice is two prompts.
+        let mut groups = [m.request(0, 40, 12), m.request(0, 9, 12)];
+        groups.iter_mut().for_each(|g| g.sampling.top_k = 2);
+        groups[1].policy.temperature = 0.5;
+        let together = m.generate(threads, &groups);
+        let beginnings = |n| together[0].iter().map(|s| s.tokens.get(..n)).collect::<HashSet<_>>().len();
+        assert!(beginnings(1) < beginnings(4) && beginnings(4) < beginnings(12));
+        for (g, want) in groups.iter().zip(&together) {
+            let alone = g.samples.iter().map(|key| GenRequest { samples: vec![*key], ..g.clone() });
+            assert_eq!(&m.generate(1, &alone.collect::<Vec<_>>()).concat(), want);
         }
     }
 }

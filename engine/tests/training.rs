@@ -118,6 +118,16 @@ fn logits_that_are_computed_again_in_chunks_give_the_gradient_of_those_that_are_
     is_the_sum_over_completions(&m, &m.packs(&groups, &samples));
 }
 
+#[test]
+fn tokens_that_responses_begin_with_alike_get_the_gradient_of_all() {
+    for name in ["qwen2_5_vl", "qwen3_text"] {
+        let m = model_of(name);
+        let responses = common::forking();
+        let completions = responses.iter().map(Vec::as_slice).collect();
+        is_the_sum_over_completions(&m, &[Pack { prompt: &m.prompts[0], completions }]);
+    }
+}
+
 fn is_the_sum_over_completions(m: &Model, packs: &[Pack]) {
     let together = gradient(m, packs, 1, 1);
     let mut trainer = Trainer::new(m.engine(1), 1, AdamW::default());

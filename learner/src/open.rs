@@ -36,7 +36,8 @@ impl<'g> Learner<'g> {
         let share = group.share();
         let zero = Zero::new(engine.partition().trainable.total(), share, config.learner.reduction);
         let trainer = Trainer::sharded(engine, share.own_lanes(), adamw(&config), zero.owned());
-        let trainer = trainer.with_checkpointing(config.train.checkpointing);
+        let trainer =
+            trainer.with_checkpointing(config.train.checkpointing).with_shared_prefixes(config.learner.share_prefixes);
         let rule = Rule::of(&config.objective);
         #[cfg(feature = "nccl")]
         let broadcaster =

@@ -36,5 +36,8 @@ fn a_run_of_version_0_1_0_ends_as_one_of_today() {
     let mut command = coordinator(&["--workers", "1", "--progress", "plain", "--resume"]);
     command.arg(&old).args(places.iter().flat_map(|place| ["--set", place]));
     let gone_on = digest(Cluster::spawn(&old, &mut command).finish(LIMIT));
-    assert!(gone_on.is_some() && gone_on == digest(Cluster::fresh(&new, 1, &SETTINGS).finish(LIMIT)));
+    let as_then = [&SETTINGS[..], &["learner.share_prefixes=false"]].concat();
+    assert!(gone_on.is_some() && gone_on == digest(Cluster::fresh(&new, 1, &as_then).finish(LIMIT)));
+    let shared = digest(Cluster::fresh(&scratch.path().join("shared"), 1, &SETTINGS).finish(LIMIT));
+    assert!(shared.is_some() && shared != gone_on, "learner.share_prefixes reaches the engine");
 }

@@ -20,6 +20,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("data.max_pixels", "0")],
     &[("learner.ranks", "1"), ("learner.reduction", "'fast'")],
     &[("learner.max_mismatch_nats", "1.0")],
+    &[("learner.share_prefixes", "false")],
     &[
         ("cluster.relay_fanout", "4"),
         ("cluster.relay_seconds", "5.0"),

@@ -9,7 +9,7 @@ use crate::cpu::head::Policy;
 use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::plan::Plan;
-use crate::plan::batch::TokenBatch;
+use crate::plan::batch::{Sharing, TokenBatch};
 use crate::schedule::packs_within;
 use crate::types::{Pack, PackScores};
 use candle_core::{DType, Device};
@@ -95,9 +95,9 @@ impl Shard {
         let policy = place.policy(call.policy)?;
         let rope = call.engine.pool.rope(&call.engine.plan, call.last);
         let mut all = Vec::with_capacity(call.members.len());
-        for part in packs_within(call.packs, call.members, self.rows()) {
+        for part in packs_within(call.packs, call.members, Sharing::Prompt, self.rows()) {
             let members = &call.members[part];
-            let (batch, mut scores) = call.engine.batch(call.packs, members, &rope);
+            let (batch, mut scores) = call.engine.batch(call.packs, members, Sharing::Prompt, &rope);
             if !batch.head_rows.is_empty() {
                 step(&place, &batch, &policy, members, &mut scores)?;
             }

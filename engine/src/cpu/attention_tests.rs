@@ -12,7 +12,7 @@ fn numbers(n: usize, salt: usize) -> Vec<f32> {
 }
 
 fn pack(prefix: usize, branches: &[usize]) -> (PackRows, usize) {
-    let mut p = PackRows { prefix: Some(Run { start: 0, len: prefix }), branches: Vec::new() };
+    let mut p = PackRows { prefix: Some(Run { start: 0, len: prefix }), ..PackRows::default() };
     let mut at = prefix;
     for &len in branches {
         p.branches.push(Run { start: at, len });

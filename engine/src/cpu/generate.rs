@@ -58,6 +58,13 @@ impl Rollout {
         self.rows.iter_mut().filter_map(move |(row, kv)| Some(Living { prefix: prefix?, row, kv: kv.as_mut()? }))
     }
 
+    /// [`Self::living`], those that are alike so far side by side.
+    fn twins_together(&mut self) -> Vec<Living<'_>> {
+        let mut rows: Vec<Living> = self.living().collect();
+        rows.sort_unstable_by(|a, b| a.row.tokens.cmp(&b.row.tokens));
+        rows
+    }
+
     /// Frees what only ended responses needed.
     fn release(&mut self) {
         self.rows.iter_mut().filter(|(row, _)| row.finish.is_some()).for_each(|(_, kv)| *kv = None);
@@ -165,13 +172,14 @@ impl<'a> Decoder<'a> {
     ) -> Result<(), EngineError> {
         let (Engine { plan, pool, threads, .. }, weights) = (self.engine, self.panels.weights(self.slab));
         let mut rollouts: Vec<&mut Rollout> = rollouts.into_iter().collect();
-        let mut rows = rollouts.iter_mut().flat_map(|r| r.living()).collect::<Vec<_>>().into_iter();
+        let rows: Vec<Living> = rollouts.iter_mut().flat_map(|r| r.twins_together()).collect();
+        let twins: Vec<usize> = rows.chunk_by(Living::is_twin).map(<[_]>::len).collect();
         let Shards { rows: share, inner } =
-            Shards::of(rows.len(), *threads, plan.hidden(), plan.sizes.panels + plan.sizes.frozen_panels);
-        let count = rows.len().div_ceil(share);
-        self.steps.resize_with(count.max(self.steps.len()), Step::default);
-        let steps = self.steps.iter_mut().take(count);
-        let shards: Vec<_> = steps.map(|step| Mutex::new((step, Vec::from_iter(rows.by_ref().take(share))))).collect();
+            Shards::of(twins.len(), *threads, plan.hidden(), plan.sizes.panels + plan.sizes.frozen_panels);
+        self.steps.resize_with(twins.len().div_ceil(share).max(self.steps.len()), Step::default);
+        let mut rows = rows.into_iter();
+        let parts = twins.chunks(share).map(|twins| Vec::from_iter(rows.by_ref().take(twins.iter().sum())));
+        let shards: Vec<_> = self.steps.iter_mut().zip(parts).map(Mutex::new).collect();
         drop(rows);
         let burst = if shards.len() > 1 { BURST } else { 1 };
         parallel(*threads, shards.len(), EngineError::Thread, |i| {

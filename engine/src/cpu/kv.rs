@@ -99,14 +99,13 @@ impl OwnKv {
         Self { heads, layers, len: 0, capacity: 0, limit, store: Buffer::default(), count: KvCount::new(limit) }
     }
 
-    /// Makes room for one more token, which [`Self::set`] stores layer by layer; returns its number.
-    pub fn push(&mut self) -> usize {
+    /// Makes room for one more token, which [`Self::set`] stores layer by layer.
+    pub fn push(&mut self) {
         if self.len == self.capacity {
             self.grow((2 * self.capacity).max(PAGE).min(padded(self.limit)));
         }
         self.count.add(1);
         self.len += 1;
-        self.len - 1
     }
 
     fn grow(&mut self, capacity: usize) {

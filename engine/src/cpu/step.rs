@@ -43,6 +43,16 @@ pub struct Living<'a> {
     pub kv: &'a mut OwnKv,
 }
 
+impl Living<'_> {
+    /// Whether it is the same response to the same prompt so far, with the same keys and values: what follows for one, follows for both.
+    pub fn is_twin(&self, other: &Self) -> bool {
+        std::ptr::eq(self.prefix, other.prefix) && self.row.tokens == other.row.tokens
+    }
+}
+
+/// Twins, which are computed as one row.
+type Twins<'r, 'a> = &'r mut [Living<'a>];
+
 /// Buffers of one shard of the rows.
 #[derive(Default)]
 pub struct Step {
@@ -59,7 +69,7 @@ pub struct Step {
 }
 
 impl Step {
-    /// Gives every row its next token.
+    /// Gives every row its next token. Twins that stand together are computed once, and those that stay twins stay together.
     pub fn run(
         &mut self,
         plan: &Plan,
@@ -67,25 +77,31 @@ impl Step {
         rows: &mut [Living],
         head: &mut HeadBuffers,
     ) -> Result<(), EngineError> {
-        self.forward(plan, w, rows);
+        let mut rows: Vec<Twins> = rows.chunk_by_mut(Living::is_twin).collect();
+        self.forward(plan, w, &mut rows);
         for (part, x) in rows.chunks_mut(plan.chunk()).zip(self.x.chunks(plan.chunk() * plan.hidden())) {
             plan.sampling_rows(w, x, part.len(), head);
-            for (k, Living { prefix, row, .. }) in part.iter_mut().enumerate() {
-                prefix.draw(row, head.read(k, plan.head.n_out, &prefix.policy)?, &mut self.draw);
+            for (k, twins) in part.iter_mut().enumerate() {
+                let prefix = twins[0].prefix;
+                let all = head.read(k, plan.head.n_out, &prefix.policy)?;
+                twins.iter_mut().for_each(|living| prefix.draw(living.row, all, &mut self.draw));
+                twins.sort_unstable_by_key(|living| living.row.tokens.last().copied());
             }
         }
         Ok(())
     }
 
     /// Hidden states of the newest token of every row, into `self.x`.
-    fn forward(&mut self, plan: &Plan, w: &Weights, rows: &mut [Living]) {
+    fn forward(&mut self, plan: &Plan, w: &Weights, rows: &mut [Twins]) {
         let (n, d) = (rows.len(), plan.hidden());
-        let ids: Vec<u32> = rows.iter().filter_map(|l| l.row.tokens.last().copied()).collect();
+        let ids: Vec<u32> = rows.iter().filter_map(|twins| twins[0].row.tokens.last().copied()).collect();
         plan.embed_tokens(w, &ids, self.x.room(n * d));
         self.cos.clear();
         self.sin.clear();
-        for Living { prefix, kv, .. } in rows.iter_mut() {
-            let position = prefix.next_position + kv.push() as i32;
+        for twins in rows.iter_mut() {
+            twins.iter_mut().for_each(|living| living.kv.push());
+            let Living { prefix, row, .. } = &twins[0];
+            let position = prefix.next_position + row.tokens.len() as i32 - 1;
             prefix.rope.extend([position; 3], &mut self.cos, &mut self.sin);
         }
         for (layer, block) in plan.blocks.iter().enumerate() {
@@ -96,17 +112,17 @@ impl Step {
     }
 
     /// Stores the keys and values of `self.projected`, and attends with its queries, into `self.att`.
-    fn attend(&mut self, block: &Block, layer: usize, rows: &mut [Living]) {
+    fn attend(&mut self, block: &Block, layer: usize, rows: &mut [Twins]) {
         let (ld, ldo) = (block.qkv.n_out, block.out.n_in);
         let (qkv, att) = (&self.projected.qkv, self.att.room(rows.len() * ldo));
         let mut at = 0;
-        while let Some(prefix) = rows.get(at).map(|first| first.prefix) {
-            let n = rows[at..].iter().take_while(|living| std::ptr::eq(living.prefix, prefix)).count();
+        while let Some(prefix) = rows.get(at).map(|first| first[0].prefix) {
+            let n = rows[at..].iter().take_while(|twins| std::ptr::eq(twins[0].prefix, prefix)).count();
             // Only now: the rows before have fetched what is written to.
-            for (living, qkv) in rows[at..at + n].iter_mut().zip(qkv[at * ld..].chunks_exact(ld)) {
-                living.kv.set(layer, qkv);
+            for (twins, qkv) in rows[at..at + n].iter_mut().zip(qkv[at * ld..].chunks_exact(ld)) {
+                twins.iter_mut().for_each(|living| living.kv.set(layer, qkv));
             }
-            let row = |r: usize| &rows[(at + r).min(rows.len() - 1)];
+            let row = |r: usize| &rows[(at + r).min(rows.len() - 1)][0];
             let shared = |r: usize, g| row(r).prefix.kv.segment(block.heads, layer, g);
             let own = |r: usize, g| row(r).kv.segment(layer, g);
             attend_step(

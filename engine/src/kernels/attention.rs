@@ -13,6 +13,20 @@ use super::softmax::{normalise_rows, softmax_backward, softmax_rows};
 /// Query rows handled at once.
 pub const TILE: usize = 48;
 
+/// A run of consecutive rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Run {
+    pub start: usize,
+    pub len: usize,
+}
+
+impl Run {
+    /// Their numbers.
+    pub fn rows(&self) -> std::ops::Range<usize> {
+        self.start..self.start + self.len
+    }
+}
+
 /// One run of keys and values of one kv head.
 #[derive(Clone, Copy)]
 pub struct Segment<'a> {
@@ -166,7 +180,8 @@ pub struct SegmentGrad<'a> {
     pub vt: Panels<'a>,
     /// Keys: \[len, head_dim\].
     pub kr: Panels<'a>,
-    /// Where the first key's and value's gradients lie in `dqkv`.
+    /// The rows of `dqkv` that its keys are of, in order, and the columns at which the gradients of key and value begin.
+    pub rows: &'a [Run],
     pub dk: usize,
     pub dv: usize,
 }
@@ -221,8 +236,15 @@ pub fn attend_backward(
         let n = seg.visible(m);
         let init = if x == 0 { Init::Zero } else { Init::Keep };
         gemm(m, hd, n, Left::rows(&dp[at..], w), g.kr, &mut dqkv[dq..], ld, init);
-        gemm(n, hd, m, Left::transposed(&dp[at..], w), Panels::new(&b.q_rows, m), &mut dqkv[g.dk..], ld, Init::Keep);
-        gemm(n, hd, m, Left::transposed(&p[at..], w), Panels::new(&b.do_rows, m), &mut dqkv[g.dv..], ld, Init::Keep);
+        let mut key = 0;
+        for run in g.rows {
+            let keys = run.len.min(n - key);
+            for (left, right, column) in [(&*dp, &b.q_rows, g.dk), (&*p, &b.do_rows, g.dv)] {
+                let (left, to) = (Left::transposed(&left[at + key..], w), &mut dqkv[run.start * ld + column..]);
+                gemm(keys, hd, m, left, Panels::new(right, m), to, ld, Init::Keep);
+            }
+            key += keys;
+        }
         at += padded(n);
     }
 }

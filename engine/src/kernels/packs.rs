@@ -1,23 +1,19 @@
 //! Attention over packs: rows of a prefix followed by the rows of the branches that continue it. Walks heads and tiles; the
 //! arithmetic is `attention.rs`. A vision window is a pack without branches and without causality.
 
+pub use super::attention::Run;
 use super::attention::{BackwardScratch, Heads, Segment, SegmentGrad, TILE, attend, attend_backward};
 use super::buffer::Buffer;
 use super::gemm::{Left, Panels, padded};
 use super::panels::{pack_rows, pack_transposed};
-
-/// A run of consecutive rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Run {
-    pub start: usize,
-    pub len: usize,
-}
 
 /// Rows of one pack.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PackRows {
     pub prefix: Option<Run>,
     pub branches: Vec<Run>,
+    /// Branches that begin as others do: the runs of others that they continue, then their own.
+    pub forks: Vec<Vec<Run>>,
 }
 
 /// Where q, k, v lie in a row of `ld` elements: heads of q, then of k, then of v.
@@ -42,10 +38,13 @@ impl Geometry {
     }
 }
 
-/// Packed keys and values of one run and kv head.
+/// Packed keys and values of one path and kv head.
 #[derive(Default)]
 struct Packed {
-    run: Option<Run>,
+    /// Keys; 0 = none was loaded.
+    len: usize,
+    /// Key and value of each row, where they lie in several runs.
+    gathered: Buffer,
     k: Buffer,
     v: Buffer,
     vt: Buffer,
@@ -53,10 +52,20 @@ struct Packed {
 }
 
 impl Packed {
-    fn load(&mut self, geo: &Geometry, run: Run, qkv: &[f32], g: usize, backward: bool) {
-        let (hd, ld, n) = (geo.heads.hd, geo.ld(), run.len);
-        let keys = &qkv[run.start * ld + geo.k_col(g)..];
-        let values = &qkv[run.start * ld + geo.v_col(g)..];
+    fn load(&mut self, geo: &Geometry, path: &[Run], qkv: &[f32], g: usize, backward: bool) {
+        let (hd, n) = (geo.heads.hd, path.iter().map(|run| run.len).sum());
+        let of = |row: usize| [geo.k_col(g), geo.v_col(g)].map(|column| &qkv[row * geo.ld() + column..]);
+        let ([keys, values], ld) = if let [run] = path {
+            (of(run.start), geo.ld())
+        } else {
+            let both = path.iter().flat_map(Run::rows).flat_map(of);
+            self.gathered
+                .room(n * 2 * hd)
+                .chunks_exact_mut(hd)
+                .zip(both)
+                .for_each(|(to, x)| to.copy_from_slice(&x[..hd]));
+            ([&self.gathered[..], &self.gathered[hd..]], 2 * hd)
+        };
         pack_keys(hd, n, keys, ld, &mut self.k);
         if backward {
             pack_keys(hd, n, values, ld, &mut self.vt);
@@ -64,22 +73,21 @@ impl Packed {
         } else {
             pack_values(hd, n, values, ld, &mut self.v);
         }
-        self.run = Some(run);
+        self.len = n;
     }
 
     fn segment(&self, hd: usize, first: Option<usize>) -> Segment<'_> {
-        let len = self.run.map_or(0, |r| r.len);
-        Segment { k: Panels::new(&self.k, hd), v: Panels::new(&self.v, len), len, first }
+        Segment { k: Panels::new(&self.k, hd), v: Panels::new(&self.v, self.len), len: self.len, first }
     }
 
-    fn grad(&self, geo: &Geometry, g: usize) -> SegmentGrad<'_> {
-        let run = self.run.unwrap_or(Run { start: 0, len: 0 });
-        let row = run.start * geo.ld();
+    /// `rows` is the path that was loaded.
+    fn grad<'a>(&'a self, geo: &Geometry, rows: &'a [Run], g: usize) -> SegmentGrad<'a> {
         SegmentGrad {
             vt: Panels::new(&self.vt, geo.heads.hd),
-            kr: Panels::new(&self.kr, run.len),
-            dk: row + geo.k_col(g),
-            dv: row + geo.v_col(g),
+            kr: Panels::new(&self.kr, self.len),
+            rows,
+            dk: geo.k_col(g),
+            dv: geo.v_col(g),
         }
     }
 }
@@ -120,14 +128,15 @@ pub fn attend_packs(
     let ldo = heads * hd;
     for pack in packs {
         for g in 0..kv_heads {
-            sc.prefix.run = None;
-            for (run, is_prefix) in runs(pack) {
+            sc.prefix.len = 0;
+            for (path, run, is_prefix) in paths(pack) {
                 let own = if is_prefix { &mut sc.prefix } else { &mut sc.own };
-                own.load(geo, run, qkv, g, false);
+                own.load(geo, path, qkv, g, false);
+                let stem = own.len - run.len;
                 for t in (if ends_only { run.len - 1 } else { 0 }..run.len).step_by(TILE) {
                     let m = TILE.min(run.len - t);
                     let row = run.start + t;
-                    let (segments, n) = segments(&sc.prefix, &sc.own, is_prefix, hd, geo.causal.then_some(t));
+                    let (segments, n) = segments(&sc.prefix, &sc.own, is_prefix, hd, geo.causal.then_some(stem + t));
                     for h in g * rep..(g + 1) * rep {
                         let q = Left::rows(&qkv[row * geo.ld() + h * hd..], geo.ld());
                         let st = stats.as_deref_mut().map(|s| &mut s[(h * rows + row) * 2..(h * rows + row + m) * 2]);
@@ -156,15 +165,16 @@ pub fn attend_packs_backward(
     let (ld, ldo) = (geo.ld(), heads * hd);
     for pack in packs {
         for g in 0..kv_heads {
-            sc.prefix.run = None;
-            for (run, is_prefix) in runs(pack) {
+            sc.prefix.len = 0;
+            for (path, run, is_prefix) in paths(pack) {
                 let own = if is_prefix { &mut sc.prefix } else { &mut sc.own };
-                own.load(geo, run, qkv, g, true);
+                own.load(geo, path, qkv, g, true);
+                let stem = own.len - run.len;
                 for t in (0..run.len).step_by(TILE) {
                     let m = TILE.min(run.len - t);
                     let row = run.start + t;
-                    let (segments, n) = segments(&sc.prefix, &sc.own, is_prefix, hd, geo.causal.then_some(t));
-                    let (a, b) = (sc.prefix.grad(geo, g), sc.own.grad(geo, g));
+                    let (segments, n) = segments(&sc.prefix, &sc.own, is_prefix, hd, geo.causal.then_some(stem + t));
+                    let (a, b) = (sc.prefix.grad(geo, pack.prefix.as_slice(), g), sc.own.grad(geo, path, g));
                     let grads = if n == 2 {
                         [a, b]
                     } else if is_prefix {
@@ -198,9 +208,11 @@ pub fn attend_packs_backward(
     }
 }
 
-/// The runs of a pack, its prefix first.
-fn runs(pack: &PackRows) -> impl Iterator<Item = (Run, bool)> + '_ {
-    pack.prefix.iter().map(|&r| (r, true)).chain(pack.branches.iter().map(|&r| (r, false)))
+/// The runs of a pack, its prefix first: (all rows behind the prefix that it ends, the run, whether it is the prefix).
+fn paths(pack: &PackRows) -> impl Iterator<Item = (&[Run], Run, bool)> {
+    let behind = pack.branches.chunks(1).chain(pack.forks.iter().map(Vec::as_slice));
+    let all = [(pack.prefix.as_slice(), true)].into_iter().chain(behind.map(|path| (path, false)));
+    all.filter_map(|(path, is_prefix)| Some((path, *path.last()?, is_prefix)))
 }
 
 /// Segments that rows of a run see, and how many of the two there are.
@@ -214,7 +226,7 @@ fn segments<'a>(
     if is_prefix {
         let s = prefix.segment(hd, first);
         ([s, s], 1)
-    } else if prefix.run.is_some() {
+    } else if prefix.len > 0 {
         ([prefix.segment(hd, None), own.segment(hd, first)], 2)
     } else {
         let s = own.segment(hd, first);

@@ -22,9 +22,49 @@ pub struct HeadRow {
     pub targets: std::ops::Range<usize>,
 }
 
-/// A ragged batch. Packs lie one after another: prefix rows, then those rows of each completion that predict something.
+/// What the completions of a pack have the same rows for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Sharing {
+    #[default]
+    Prompt,
+    /// Also the tokens that they begin with alike. Such a batch has [`PackRows::forks`], which the exact backend alone reads.
+    Stems,
+}
+
+impl Sharing {
+    /// The earlier completion whose rows serve most of the last one's, and how many.
+    fn stem(self, completions: &[&[u32]]) -> Option<(usize, usize)> {
+        let (own, earlier) = completions.split_last().filter(|_| self == Self::Stems)?;
+        let alike = |other: &&[u32]| read(own).iter().zip(read(other)).take_while(|(a, b)| a == b).count();
+        earlier.iter().map(alike).enumerate().filter(|&(_, len)| len > 0).max_by_key(|&(_, len)| len)
+    }
+
+    /// Rows that a pack will occupy.
+    pub fn rows(self, prompt: &EncodedPrompt, completions: &[&[u32]]) -> usize {
+        let own = |c: usize| read(completions[c]).len() - self.stem(&completions[..=c]).map_or(0, |(_, len)| len);
+        prompt.ids.len() + (0..completions.len()).map(own).sum::<usize>()
+    }
+}
+
+/// The tokens of a completion that have a row: the last one predicts nothing.
+fn read(completion: &[u32]) -> &[u32] {
+    completion.split_last().map_or(&[], |(_, before)| before)
+}
+
+/// The first `len` rows of some runs.
+fn first_rows(runs: &[Run], mut len: usize) -> Vec<Run> {
+    let cut = |run: &Run| {
+        let own = run.len.min(len);
+        len -= own;
+        (own > 0).then_some(Run { start: run.start, len: own })
+    };
+    runs.iter().map_while(cut).collect()
+}
+
+/// A ragged batch. Packs lie one after another: prefix rows, then those rows of each completion that predict something and that no earlier one has.
 #[derive(Default)]
 pub struct TokenBatch<'a> {
+    pub sharing: Sharing,
     pub ids: Vec<u32>,
     pub packs: Vec<PackRows>,
     /// Rotary tables \[rows, head_dim / 2\].
@@ -40,7 +80,6 @@ pub struct TokenBatch<'a> {
 impl<'a> TokenBatch<'a> {
     /// Adds one pack; `completions` may be empty (prefill).
     pub fn push(&mut self, plan: &Plan, rope: &RopeTable, prompt: &'a EncodedPrompt, completions: &[&[u32]]) {
-        let pack = self.packs.len();
         let prefix = Run { start: self.ids.len(), len: prompt.ids.len() };
         for (i, &id) in prompt.ids.iter().enumerate() {
             if plan.vision.is_some() && Some(id) == plan.config.image_token_id {
@@ -50,27 +89,40 @@ impl<'a> TokenBatch<'a> {
             self.row(rope, id, p);
         }
         self.images.extend(&prompt.images);
-        let mut branches = Vec::new();
-        let first = self.targets.len();
+        let mut rows = PackRows { prefix: Some(prefix), ..PackRows::default() };
+        // The rows of each completion.
+        let mut paths: Vec<Vec<Run>> = Vec::with_capacity(completions.len());
         for (c, tokens) in completions.iter().enumerate() {
-            self.targets.extend(tokens.first().map(|&token| Target { pack, completion: c, at: 0, token }));
-        }
-        if self.targets.len() > first {
-            self.head_rows.push(HeadRow { row: prefix.start + prefix.len - 1, targets: first..self.targets.len() });
-        }
-        for (c, tokens) in completions.iter().enumerate() {
-            let start = self.ids.len();
-            for (t, pair) in tokens.windows(2).enumerate() {
-                let n = self.targets.len();
-                self.targets.push(Target { pack, completion: c, at: t + 1, token: pair[1] });
-                self.head_rows.push(HeadRow { row: self.ids.len(), targets: n..n + 1 });
-                self.row(rope, pair[0], [prompt.next_position + t as i32; 3]);
+            let stem = self.sharing.stem(&completions[..=c]);
+            let (mut path, shared) = stem.map_or((Vec::new(), 0), |(of, len)| (first_rows(&paths[of], len), len));
+            let own = Run { start: self.ids.len(), len: read(tokens).len() - shared };
+            for (t, &id) in read(tokens).iter().enumerate().skip(shared) {
+                self.row(rope, id, [prompt.next_position + t as i32; 3]);
             }
-            if self.ids.len() > start {
-                branches.push(Run { start, len: self.ids.len() - start });
+            if own.len > 0 {
+                path.push(own);
+                if shared == 0 { rows.branches.push(own) } else { rows.forks.push(path.clone()) }
             }
+            paths.push(path);
         }
-        self.packs.push(PackRows { prefix: Some(prefix), branches });
+        self.aim(prefix.start + prefix.len - 1, &paths, completions);
+        self.packs.push(rows);
+    }
+
+    /// Gives each token of the next pack to the row before it, the first ones to `last_of_prompt`.
+    fn aim(&mut self, last_of_prompt: usize, paths: &[Vec<Run>], completions: &[&[u32]]) {
+        let (pack, mut aimed) = (self.packs.len(), Vec::new());
+        for (completion, (path, tokens)) in paths.iter().zip(completions).enumerate() {
+            let rows = std::iter::once(last_of_prompt).chain(path.iter().flat_map(Run::rows));
+            let targets = tokens.iter().enumerate().map(|(at, &token)| Target { pack, completion, at, token });
+            aimed.extend(rows.zip(targets));
+        }
+        aimed.sort_by_key(|&(row, _)| row);
+        for of_row in aimed.chunk_by(|a, b| a.0 == b.0) {
+            let first = self.targets.len();
+            self.targets.extend(of_row.iter().map(|&(_, target)| target));
+            self.head_rows.push(HeadRow { row: of_row[0].0, targets: first..self.targets.len() });
+        }
     }
 
     fn row(&mut self, rope: &RopeTable, id: u32, position: [i32; 3]) {
@@ -82,11 +134,6 @@ impl<'a> TokenBatch<'a> {
     pub fn len(&self) -> usize {
         self.ids.len()
     }
-}
-
-/// Rows that a pack will occupy.
-pub fn pack_len(prompt: &EncodedPrompt, completions: &[&[u32]]) -> usize {
-    prompt.ids.len() + completions.iter().map(|c| c.len().saturating_sub(1)).sum::<usize>()
 }
 
 /// Largest position a pack of completions of `longest` tokens reaches, or what is wrong with the prompt.
@@ -134,4 +181,28 @@ pub fn check_prompt(plan: &Plan, prompt: &EncodedPrompt, longest: usize) -> Resu
         ));
     }
     Ok((last as i32).max(highest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorum_model::{Checkpoint, Partition};
+
+    #[test]
+    fn what_responses_begin_with_alike_has_one_row() {
+        let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/qwen2_text");
+        let Checkpoint { config, layout, .. } = Checkpoint::open(dir.as_ref()).unwrap();
+        let (plan, rope) = (Plan::new(&config, &Partition::full(layout)).unwrap(), RopeTable::new(&config.text, 9));
+        let positions = [vec![0], vec![0], vec![0]];
+        let prompt = EncodedPrompt { ids: vec![9], positions, next_position: 1, images: Vec::new() };
+        let responses: [&[u32]; 5] = [&[1, 2, 3, 0], &[1, 4, 5, 0], &[1, 2, 3, 0], &[6, 0], &[1, 4, 7, 0]];
+        let mut batch = TokenBatch { sharing: Sharing::Stems, ..TokenBatch::default() };
+        batch.push(&plan, &rope, &prompt, &responses);
+        assert_eq!(batch.ids, [9, 1, 2, 3, 4, 5, 6, 7]);
+        let run = |start, len| Run { start, len };
+        assert_eq!(batch.packs[0].branches, [run(1, 3), run(6, 1)]);
+        assert_eq!(batch.packs[0].forks, [vec![run(1, 1), run(4, 2)], vec![run(1, 1), run(4, 1), run(7, 1)]]);
+        assert_eq!(batch.head_rows.iter().map(|h| h.targets.len()).collect::<Vec<_>>(), [5, 4, 2, 2, 2, 1, 1, 1]);
+        assert_eq!([Sharing::Stems, Sharing::Prompt].map(|s| s.rows(&prompt, &responses)), [8, 14]);
+    }
 }

@@ -108,5 +108,5 @@ impl RopeAxis {
 }
 
 fn run(start: usize, end: usize) -> PackRows {
-    PackRows { prefix: Some(Run { start, len: end - start }), branches: Vec::new() }
+    PackRows { prefix: Some(Run { start, len: end - start }), ..PackRows::default() }
 }

@@ -116,10 +116,20 @@ pub struct LearnerSection {
     /// learner's log, the number in metrics.jsonl, by the verdict and an alert. It holds where rounding may differ (GPUs, other devices or instruction
     /// sets); between processes on `cpu` with one instruction set the difference is 0, and anything above ends the run.
     pub max_mismatch_nats: f32,
+    /// Whether tokens that responses to one prompt begin with alike are trained on once, with the sum of their weights: the same gradient for less work,
+    /// with other last bits. On `cpu` alone.
+    pub share_prefixes: bool,
 }
 
 impl Default for LearnerSection {
     fn default() -> Self {
-        Self { lanes: 8, threads: 0, ranks: 1, reduction: Reduction::Fast, max_mismatch_nats: 1.0 }
+        Self {
+            lanes: 8,
+            threads: 0,
+            ranks: 1,
+            reduction: Reduction::Fast,
+            max_mismatch_nats: 1.0,
+            share_prefixes: true,
+        }
     }
 }

@@ -140,10 +140,10 @@ impl Bench {
         let (quarter, eighth) = (s.rows / 4, s.rows / 8);
         let branches = (0..4).map(|i| run(quarter + i * eighth, eighth)).collect();
         let causal = vec![
-            PackRows { prefix: Some(run(0, quarter)), branches },
-            PackRows { prefix: Some(run(s.rows - quarter, quarter)), branches: Vec::new() },
+            PackRows { prefix: Some(run(0, quarter)), branches, ..PackRows::default() },
+            PackRows { prefix: Some(run(s.rows - quarter, quarter)), ..PackRows::default() },
         ];
-        let windows = (0..s.rows / 64).map(|i| PackRows { prefix: Some(run(i * 64, 64)), branches: Vec::new() });
+        let windows = (0..s.rows / 64).map(|i| PackRows { prefix: Some(run(i * 64, 64)), ..PackRows::default() });
         let [q, d] = [self.random(&[s.rows, s.heads, s.head])?, self.random(&[s.rows, s.heads, s.head])?];
         let [k, v] = [self.random(&[s.rows, s.kv_heads, s.head])?, self.random(&[s.rows, s.kv_heads, s.head])?];
         let scale = 1.0 / (s.head as f64).sqrt();
