@@ -7,6 +7,7 @@ use super::eval::EvalOptions;
 use super::extend::ExtendOptions;
 use super::ledger::LedgerOptions;
 use super::options::RunOptions;
+use super::peers::PeersOptions;
 use super::plan::PlanOptions;
 use super::probe::ProbeOptions;
 use super::synthesize::SynthesizeOptions;
@@ -93,6 +94,8 @@ pub enum Command {
     Eval(EvalOptions),
     /// Have the model write questions about data it has, and keep those on whose answer it agrees with itself: a new data set for --data.
     Synthesize(SynthesizeOptions),
+    /// Have two models teach each other: in each generation (teacher.every) both answer, and each learns from the other's votes; goes on where it stopped.
+    Peers(PeersOptions),
     /// Compare methods over training data, seeds and test sets in one table; goes on where it stopped.
     Table(TableOptions),
     /// Say what a run paid for which answers, and why, while it runs or afterwards.

@@ -14,6 +14,7 @@ mod import;
 mod ledger;
 mod lines;
 mod options;
+mod peers;
 mod plan;
 mod print;
 mod probe;
@@ -77,6 +78,7 @@ pub fn dispatch(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Ledger(options)) => ledger::ledger(&cli.run, &options).map(done),
         Some(Command::Eval(options)) => eval::eval(cli.run, &options).map(done),
         Some(Command::Synthesize(options)) => synthesize::synthesize(&cli.run, &options).map(done),
+        Some(Command::Peers(options)) => peers::peers(&cli.run, &options),
         Some(Command::Table(options)) => table::table(&cli.run, &options).map(done),
         Some(Command::Probe(options)) => probe::probe(cli.run, &options),
         Some(Command::Config { explain }) => config::config(&cli.run, explain.as_deref()).map(done),

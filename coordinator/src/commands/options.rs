@@ -77,6 +77,9 @@ pub struct RunOptions {
     /// After the end of the run keep serving the page until SIGTERM: for supervisors that start again whatever ends.
     #[arg(long)]
     pub stay: bool,
+    /// End once the start model has answered all questions of the run as its teacher, for another run to learn from (teacher.run).
+    #[arg(long, conflicts_with = "stay")]
+    pub answers_only: bool,
     /// Allow addresses beyond this machine without TLS and token.
     #[arg(long)]
     pub insecure: bool,
@@ -180,6 +183,11 @@ impl RunOptions {
         }
         set.extend(self.set.iter().cloned());
         set.extend(self.ranks.map(|ranks| format!("learner.ranks={ranks}")));
+        if self.answers_only {
+            set.extend(
+                ["teacher.every=0", "teacher.rate=1", "teacher.final_rate=0", "eval.enabled=false"].map(str::to_owned),
+            );
+        }
         RunRequest { config: self.config.clone(), set, resume: self.resume.clone(), insecure: self.insecure }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::options::RunOptions;
 use super::running::{FAREWELL, begin};
+use super::scratch::until;
 use crate::hub::{self, Part};
 use crate::launcher;
 use crate::ledger::Ledger;
@@ -16,13 +17,14 @@ use crate::rundir::{ENDPOINTS, REPORT, RunDir};
 use crate::service::bind;
 use crate::show::{Progress, Report, Style, report, say, table};
 use crate::trace;
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
 use quorum_cluster::watchdog::Watchdog;
 use quorum_core::config::RunConfig;
 use quorum_core::shell;
 use quorum_core::words;
+use serde_json::Value;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -32,7 +34,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// Exit status after SIGUSR1: the batch system starts the job again.
 const AGAIN: u8 = 75;
 /// Exit status of a run that its sentinel ended; that of `coordinator probe` where a run could not learn.
-const HALTED: u8 = 3;
+pub(super) const HALTED: u8 = 3;
+/// In place of the number of a signal: `--answers-only` has stopped the run.
+const ANSWERED: u8 = u8::MAX;
 const PARTIAL: &str = "rollout.partial: responses go on by whichever weights have come, so the same run twice ends alike, not with the same bits";
 /// Time for the last copy to run.mirror after a run that is over.
 const LAST_COPY: Duration = Duration::from_secs(600);
@@ -63,7 +67,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     if crate::prepare::is_biased(&config) {
         tracing::warn!("{}", crate::prepare::BIASED);
     }
-    check_children(options, &config)?;
+    check_flags(options, &config)?;
     let place = mirror::wanted(&config.run.mirror).context("run.mirror")?;
     let config = hub::fetched(config, Part::Whole)?;
     let sockets = bind(&config.cluster)?;
@@ -86,7 +90,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     };
     let (ledger, running) = begin(options, &traces, prepared, sockets, progress.clone(), mirror.clone())?;
     let watchdog = watch_over(&running.handle, &material.config, &resuming(&dir, options))?;
-    let (end, signal) = wait(&running.handle, &mut give_back).await?;
+    let (end, signal) = wait(&running.handle, &mut give_back, options.answers_only).await?;
     let over = matches!(end, RunEnd::Complete | RunEnd::Halted(_));
     if let Some(mirror) = mirror {
         mirror.finish(if over { LAST_COPY } else { FAREWELL }).await;
@@ -120,9 +124,13 @@ fn watch_over(run: &Handle, config: &RunConfig, again: &str) -> anyhow::Result<W
     Watchdog::start(run.ticks(), seconds, error).context("cannot start the watchdog")
 }
 
-/// The processes that are to be started here.
-fn check_children(options: &RunOptions, config: &RunConfig) -> anyhow::Result<()> {
+/// Whether the flags fit the run, and the processes that are to be started here.
+fn check_flags(options: &RunOptions, config: &RunConfig) -> anyhow::Result<()> {
     options.check_engines(config)?;
+    ensure!(
+        config.teacher.votes() || !options.answers_only,
+        "--answers-only needs a teacher: set teacher.samples, e.g. to 16"
+    );
     match (options.workers, options.devices() == launcher::Devices::default()) {
         (0, true) => Ok(()),
         (0, false) => {
@@ -144,6 +152,10 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
             logging::tell(&format!("gave the machine back; go on with: {again}"));
             Ok(ExitCode::from(AGAIN))
         }
+        RunEnd::Stopped if signal == ANSWERED => {
+            say(&format!("the teacher has answered; learn from it with --set teacher.run={}", shell::path(dir.path())));
+            Ok(ExitCode::SUCCESS)
+        }
         RunEnd::Stopped => {
             logging::tell(&format!("stopped; go on with: {again}"));
             Ok(ExitCode::from(128u8.saturating_add(signal)))
@@ -154,9 +166,10 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
 /// The command that goes on with the run, with processes of its own if it had them.
 fn resuming(dir: &RunDir, options: &RunOptions) -> String {
     let children = if options.workers > 0 { format!(" --workers {}", options.workers) } else { String::new() };
+    let only = if options.answers_only { " --answers-only" } else { "" };
     let word = |word: &String| if word.starts_with("--") { word.clone() } else { shell::word(word).into_owned() };
     let places: String = options.places().iter().map(|w| format!(" {}", word(w))).collect();
-    format!("coordinator --resume {}{children}{places}", shell::path(dir.path()))
+    format!("coordinator --resume {}{children}{places}{only}", shell::path(dir.path()))
 }
 
 /// The directory of the run that `--continue` goes on with; none if it must be started.
@@ -209,14 +222,16 @@ fn complete(prepared: &Prepared) -> bool {
     state.phase() == crate::state::Phase::Complete
 }
 
-/// Waits for the end of the run or a signal; with the signal's number.
-async fn wait(handle: &Handle, give_back: &mut Signal) -> anyhow::Result<(RunEnd, u8)> {
+/// Waits for the end of the run, a signal, or with `answers_only` for the teacher's answers; with the signal's number.
+async fn wait(handle: &Handle, give_back: &mut Signal, answers_only: bool) -> anyhow::Result<(RunEnd, u8)> {
     let mut stop = StopSignals::watch()?;
+    let answered = |status: &Value| matches!(status["doing"]["phase"].as_str(), Some("sample" | "train"));
     let number = loop {
         tokio::select! {
             end = handle.ended() => return Ok((end, 0)),
             _ = give_back.recv() => handle.preempt().await,
             number = stop.next() => break number,
+            () = until(handle, answered), if answers_only => break ANSWERED,
         }
     };
     handle.stop(RunEnd::Stopped).await;

@@ -194,20 +194,24 @@ pub(super) fn run_until(
 
 /// Ends the run once it is enough.
 async fn watched(run: &Handle, mut stop: StopSignals, enough: impl Fn(&Value) -> bool) -> anyhow::Result<RunEnd> {
-    loop {
-        tokio::select! {
-            end = run.ended() => return Ok(end),
-            _ = stop.next() => {
-                run.stop(RunEnd::Stopped).await;
-                run.ended().await;
-                bail!("stopped before enough was sampled");
-            }
-            () = tokio::time::sleep(GLANCE) => {}
-        }
-        if enough(&run.status().await.unwrap_or_default()) {
+    tokio::select! {
+        end = run.ended() => Ok(end),
+        _ = stop.next() => {
             run.stop(RunEnd::Stopped).await;
-            return Ok(run.ended().await);
+            run.ended().await;
+            bail!("stopped before enough was sampled");
         }
+        () = until(run, enough) => {
+            run.stop(RunEnd::Stopped).await;
+            Ok(run.ended().await)
+        }
+    }
+}
+
+/// Returns once the run's status says that it is enough.
+pub(super) async fn until(run: &Handle, enough: impl Fn(&Value) -> bool) {
+    while !enough(&run.status().await.unwrap_or_default()) {
+        tokio::time::sleep(GLANCE).await;
     }
 }
 
@@ -278,5 +282,18 @@ impl Again {
             false => command.args(arguments),
         };
         finish(&mut command)
+    }
+
+    /// Writes the model of a finished run bit for bit, unless it is there: it has its name only once it is whole.
+    pub fn export(&self, run: &Path, model: &Path) -> anyhow::Result<()> {
+        if model.exists() {
+            return Ok(());
+        }
+        let draft = model.with_added_extension("part");
+        if draft.exists() {
+            std::fs::remove_dir_all(&draft).with_context(|| format!("cannot remove {}", draft.display()))?;
+        }
+        finish(self.command()?.arg("export").arg(run).args(["--dtype", "f32", "--to"]).arg(&draft))?;
+        std::fs::rename(&draft, model).with_context(|| format!("cannot write {}", model.display()))
     }
 }

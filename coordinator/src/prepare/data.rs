@@ -1,9 +1,11 @@
 //! Training and test data as a run takes them: with the columns it needs, without what the model cannot take.
 
 use super::error::PrepareError;
+use super::fit::fit_positions;
 use super::lengths::{Followed, Ruler};
 use quorum_core::config::{DataSection, RunConfig};
 use quorum_data::{Dataset, OpenOptions};
+use quorum_model::Checkpoint;
 use std::path::Path;
 
 /// Sets aside what the model cannot take; something must be left.
@@ -13,6 +15,15 @@ pub(super) fn usable(key: &str, ruler: &Ruler<'_>, data: &mut Dataset, followed:
         Some(first) if data.is_empty() => Err(PrepareError::Unfit(format!("{key}: no record can be used; {first}"))),
         _ => Ok(()),
     }
+}
+
+/// The training data as a run of this configuration would take it.
+pub(crate) fn usable_training_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    let processor = Checkpoint::open(Path::new(&config.model.path))?.configured(config)?.processor;
+    let (config, _) = fit_positions(config.clone(), processor.max_positions());
+    let mut train = training_data(&config)?;
+    usable("data.train", &Ruler::new(&config, &processor), &mut train, Followed::of_training(&config))?;
+    Ok(train)
 }
 
 /// Training data, and test data if it is evaluated on. What is wrong with either is told at once.

@@ -9,7 +9,7 @@ pub mod resume;
 mod taught;
 pub mod unusual;
 
-pub(crate) use data::{test_data, training_data};
+pub(crate) use data::{test_data, training_data, usable_training_data};
 pub use error::PrepareError;
 pub use model::Hashes;
 pub(crate) use model::hash_model;

@@ -71,16 +71,10 @@ impl Program<'_> {
         }
     }
 
-    /// The model of a finished run, which has its name only once it is whole.
+    /// The model of a finished run.
     fn exported(&self, run: &Path) -> anyhow::Result<PathBuf> {
         let model = model_of(run);
-        if !model.exists() {
-            let draft = suffixed(&model, ".part");
-            remove(&draft)?;
-            finish(self.again.command()?.arg("export").arg(run).args(["--dtype", "f32", "--to"]).arg(&draft))?;
-            std::fs::rename(&draft, &model).with_context(|| format!("cannot write {}", model.display()))?;
-        }
-        Ok(model)
+        self.again.export(run, &model).map(|()| model)
     }
 
     /// Answers of the model of `run`, or of the start model, which are in `to` once they are complete.

@@ -1,0 +1,159 @@
+//! `coordinator peers`: two models that teach each other. In each generation both answer the questions to come, and each then learns from what the other
+//! answered (`teacher.run`). Every part is a run of its own, so the same command goes on after whatever ended it.
+
+use super::options::RunOptions;
+use super::run::HALTED;
+use super::scratch::{Again, checked};
+use crate::hub::{self, Part};
+use crate::prepare::fit::{fit, lacking};
+use crate::prepare::{configuration, usable_training_data};
+use crate::rundir::LEDGER;
+use crate::show::say;
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use quorum_cluster::process::dies_with_us;
+use quorum_core::RunConfig;
+use quorum_core::words::count;
+use std::path::{Path, PathBuf};
+use std::process::{ExitCode, Stdio};
+
+#[derive(Debug, Clone, Args)]
+pub struct PeersOptions {
+    /// The second model, of another seed, size or family than --model: a checkpoint directory, or hf://ORGANISATION/NAME.
+    #[arg(long, value_name = "DIR")]
+    pub with: String,
+    /// Directory for the runs and models of all generations.
+    #[arg(long, value_name = "DIR")]
+    pub to: PathBuf,
+}
+
+/// What the parts of the two are called.
+const NAMES: [&str; 2] = ["first", "second"];
+
+/// The sentinel has ended a part, which has said why.
+#[derive(Debug, thiserror::Error)]
+#[error("halted")]
+struct Halted;
+
+pub(super) fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<ExitCode> {
+    ensure!(
+        run.resume.is_none() && !run.answers_only,
+        "--resume and --answers-only are for a single run; peers go on by the same command"
+    );
+    ensure!(
+        run.engine_url.is_empty(),
+        "a server holds one model, and peers are two that change: leave --engine-url out"
+    );
+    match all_generations(run, options) {
+        Err(error) if error.is::<Halted>() => Ok(ExitCode::from(HALTED)),
+        done => done.map(|()| ExitCode::SUCCESS),
+    }
+}
+
+fn all_generations(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
+    let config = configuration(&run.request())?;
+    check(&config)?;
+    let mut second = config.clone();
+    second.model.path.clone_from(&options.with);
+    let (config, second) = (hub::fetched(config, Part::Whole)?, hub::fetched(second, Part::Whole)?);
+    let mut models = [PathBuf::from(&config.model.path), std::path::absolute(&second.model.path)?];
+    let questions = common_questions(&config, &second)?;
+    let (config, _) = fit(config, questions);
+    let generations = config.lessons();
+    ensure!(!generations.is_empty(), "there is no step to learn in: set run.steps or run.epochs");
+    let (again, to) = (Again::of(run, run.workers.max(1)), std::path::absolute(&options.to)?);
+    for (before, steps) in (0..).zip(&generations) {
+        let dir = to.join(format!("generation-{}", before + 1));
+        let mut config = config.clone();
+        // Another order of the data, other views and samples.
+        config.run.seed = config.run.seed.wrapping_add(before);
+        (config.run.steps, config.teacher.every) = (steps.end - steps.start, 0);
+        let title = format!("generation {} of {}", before + 1, generations.len());
+        models = Generation { again: &again, config, dir, title, models }.learn()?;
+    }
+    let [first, second] = models.each_ref().map(|model| model.display());
+    say(&format!("\nafter {} the models are {first} and {second}", count(generations.len() as u64, "generation")));
+    Ok(())
+}
+
+/// Refuses settings that peers cannot have.
+fn check(config: &RunConfig) -> anyhow::Result<()> {
+    if let Some(line) = lacking(config) {
+        bail!(line);
+    }
+    let teacher = &config.teacher;
+    ensure!(
+        teacher.votes(),
+        "peers are each other's teachers: set teacher.samples, e.g. to 16, and teacher.every for generations"
+    );
+    ensure!(teacher.run.is_empty(), "each peer is taught by the other: leave teacher.run out");
+    ensure!(!teacher.averages(), "peers answer as they are: leave teacher.rate at 1");
+    ensure!(config.run.mirror.is_empty(), "run.mirror holds one run, and peers are several: leave it out");
+    Ok(())
+}
+
+/// How many questions both are asked.
+fn common_questions(first: &RunConfig, second: &RunConfig) -> anyhow::Result<u64> {
+    let (first, second) = (usable_training_data(first)?, usable_training_data(second).context("the model of --with")?);
+    ensure!(
+        first.shown_digest() == second.shown_digest(),
+        "the two models do not take the same questions ({} and {}), as their tokens or positions differ: raise rollout.max_prompt_tokens, or take the \
+         records out that `coordinator plan` sets aside for either",
+        first.len(),
+        second.len()
+    );
+    Ok(first.len() as u64)
+}
+
+/// Steps in which both models learn from the same answers of the other.
+struct Generation<'a> {
+    again: &'a Again,
+    config: RunConfig,
+    dir: PathBuf,
+    title: String,
+    /// As they are before it.
+    models: [PathBuf; 2],
+}
+
+impl Generation<'_> {
+    /// Does what is not done yet; returns the two models after it.
+    fn learn(&self) -> anyhow::Result<[PathBuf; 2]> {
+        std::fs::create_dir_all(&self.dir).with_context(|| format!("cannot make {}", self.dir.display()))?;
+        let of = |kind: &str| NAMES.map(|name| self.dir.join(format!("{name}{kind}")));
+        let (answers, runs, models) = (of("-answers"), of(""), of("-model"));
+        for (own, other) in [(0, 1), (1, 0)] {
+            // A run copies its teacher's answers when it begins.
+            if !runs[other].join(LEDGER).exists() {
+                say(&format!("\n{}: the {} model answers", self.title, NAMES[own]));
+                self.run(own, &answers[own], None)?;
+            }
+        }
+        for (own, other) in [(0, 1), (1, 0)] {
+            say(&format!("\n{}: the {} model learns from the {}", self.title, NAMES[own], NAMES[other]));
+            self.run(own, &runs[own], Some(&answers[other]))?;
+            self.again.export(&runs[own], &models[own])?;
+        }
+        Ok(models)
+    }
+
+    /// Begins a run of one of the models or goes on with it. Without a `teacher` it only answers.
+    fn run(&self, model: usize, dir: &Path, teacher: Option<&Path>) -> anyhow::Result<()> {
+        let mut config = self.config.clone();
+        config.model.path = self.models[model].display().to_string();
+        config.run.dir = dir.display().to_string();
+        config.teacher.run = teacher.map(|run| run.display().to_string()).unwrap_or_default();
+        let file = dir.with_extension("toml");
+        std::fs::write(&file, checked(&config)?).with_context(|| format!("cannot write {}", file.display()))?;
+        let mut command = self.again.command()?;
+        command.arg("--continue").arg("--config").arg(file).args(teacher.is_none().then_some("--answers-only"));
+        dies_with_us(&mut command, libc::SIGTERM);
+        let status = command.stdin(Stdio::null()).status().context("cannot start this program again")?;
+        ensure!(status.code() != Some(HALTED.into()), Halted);
+        ensure!(
+            status.success(),
+            "{} ended with {status}, as said above; the same command goes on with it",
+            dir.display()
+        );
+        Ok(())
+    }
+}
