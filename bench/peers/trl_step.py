@@ -4,6 +4,7 @@ majority. Wall time on all cores, both sides in turn; of each run the median ste
     python -m venv V && V/bin/pip install torch torchvision trl pillow && V/bin/python bench/peers/trl_step.py [rounds]
 """
 import contextlib, io, json, os, re, subprocess, sys, tempfile, time
+from functools import partial
 from pathlib import Path
 from statistics import median, mode
 
@@ -13,11 +14,11 @@ from PIL import Image
 PROMPTS, SAMPLES, TOKENS = 16, 8, 32
 
 
-def ours(beta, scratch):
-    # Every group is trained on, as there.
+def ours(workers, beta, scratch):
+    # Every group is trained on, as there. Prefixes are shared as by default; the preset alone does not.
     settings = f"""run.dir={scratch}/run run.steps=20 eval.enabled=false view.count=1 vote.band_low=0 vote.tie=first objective.skip_flat_groups=false objective.beta={beta}
-        optim.learning_rate=1e-6 rollout.temperature=1 rollout.prompts_per_step={PROMPTS} rollout.group_size={SAMPLES} rollout.max_new_tokens={TOKENS}"""
-    line = ["target/release/coordinator", "--preset", "digits-grpo", "--workers", "2", *(word for s in settings.split() for word in ("--set", s))]
+        learner.share_prefixes=true optim.learning_rate=1e-6 rollout.temperature=1 rollout.prompts_per_step={PROMPTS} rollout.group_size={SAMPLES} rollout.max_new_tokens={TOKENS}"""
+    line = ["target/release/coordinator", "--preset", "digits-grpo", "--workers", str(workers), *(word for s in settings.split() for word in ("--set", s))]
     subprocess.run(line, check=True, capture_output=True)
     return median(json.loads(step)["step_seconds"] for step in Path(scratch, "run/timing.jsonl").read_text().splitlines()[1:])
 
@@ -47,12 +48,15 @@ def theirs(beta, scratch):
 
 if __name__ == "__main__":
     torch.set_num_threads(len(os.sched_getaffinity(0)))
-    print(f"TRL {trl.__version__}, torch {torch.__version__}, {torch.get_num_threads()} cores\n\n| β | Quorum, s | TRL, s | TRL ÷ Quorum |\n|---|---|---|---|")
+    print(f"TRL {trl.__version__}, torch {torch.__version__}, {torch.get_num_threads()} cores\n\n| β | workers | Quorum, s | TRL, s | TRL ÷ Quorum |\n|---|---|---|---|---|")
+    # One worker has all cores; each further one fetches and checks the weights once more.
+    sides = {1: partial(ours, 1), "TRL": theirs, 2: partial(ours, 2)}
     for beta in (0.0, 0.01):
-        times = {ours: [], theirs: []}
+        times = {name: [] for name in sides}
         for turn in range(int(sys.argv[1]) if len(sys.argv) > 1 else 5):
-            for side in (ours, theirs) if turn % 2 else (theirs, ours):
+            for name in sides if turn % 2 else reversed(sides):
                 with tempfile.TemporaryDirectory() as scratch:
-                    times[side].append(side(beta, scratch))
-        ratios = [b / a for a, b in zip(times[ours], times[theirs])]
-        print(f"| {beta} | {median(times[ours]):.3f} | {median(times[theirs]):.2f} | **{median(ratios):.1f}** [{min(ratios):.1f}, {max(ratios):.1f}] |", flush=True)
+                    times[name].append(sides[name](beta, scratch))
+        for workers in (1, 2):
+            ratios = [b / a for a, b in zip(times[workers], times["TRL"])]
+            print(f"| {beta} | {workers} | {median(times[workers]):.3f} | {median(times['TRL']):.2f} | **{median(ratios):.1f}** [{min(ratios):.1f}, {max(ratios):.1f}] |", flush=True)
