@@ -1,9 +1,10 @@
 //! Two models that teach each other, and a run that only answers.
 #![allow(clippy::unwrap_used)]
 
-use quorum_tests::{Cluster, coordinator, copy_model, report, small};
+use quorum_tests::{Cluster, coordinator, copy_model, kill, report, small};
+use std::fs::File;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(240);
 const IMITATES: [&str; 4] = ["eval.enabled=false", "objective.kind=imitation", "objective.beta=0", "teacher.samples=4"];
@@ -47,15 +48,10 @@ fn each_peer_learns_from_the_other_as_that_is_then_also_after_a_kill() {
     killed.wait_for("the second model's run", LIMIT, |to| {
         to.join("generation-1/second/ledger.db").exists().then_some(())
     });
-    killed.kill();
-    // Its part ends after it.
-    let lock = std::fs::File::open(at("peers/generation-1/second/lock")).unwrap();
-    let begun = Instant::now();
-    while lock.try_lock().is_err() {
-        assert!(begun.elapsed() < LIMIT, "the part outlives the command");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    drop(lock);
+    kill(killed.pid());
+    killed.wait_for("the end of its part", LIMIT, |to| {
+        File::open(to.join("generation-1/second/lock")).ok()?.try_lock().ok()
+    });
     succeeds(peers(&at("peers"), second, &["run.seed=5"]));
 
     let one = ["run.steps=2", "run.seed=5"];
