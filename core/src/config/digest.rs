@@ -1,6 +1,6 @@
 //! The digest of what determines a run's result, and younger keys that leave it as it was.
 
-use super::{CheckpointSection, ClusterSection, Reduction, RolloutSection, RunConfig, SentinelSection};
+use super::{CacheSection, CheckpointSection, ClusterSection, Reduction, RolloutSection, RunConfig, SentinelSection};
 use crate::objective::Correction;
 
 /// BLAKE3 of what determines the result of a run: everything but directories, addresses, deadlines, thread counts and what programs of the user's are called.
@@ -20,6 +20,7 @@ pub fn digest(config: &RunConfig) -> String {
     c.checkpoint = CheckpointSection::default();
     // It may be told otherwise when a run goes on: what it did before is in the ledger.
     c.sentinel = SentinelSection::default();
+    c.cache = CacheSection::default();
     c.learner.threads = 0;
     if c.rollout.max_lag == 0 {
         // Where log-probs agree there is nothing to correct, and elsewhere no bits are promised.

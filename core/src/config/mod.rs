@@ -58,6 +58,7 @@ pub struct RunConfig {
     pub sentinel: SentinelSection,
     pub cluster: ClusterSection,
     pub learner: LearnerSection,
+    pub cache: CacheSection,
 }
 
 impl RunConfig {

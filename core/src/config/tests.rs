@@ -90,6 +90,8 @@ fn resolved_configuration_reads_back() {
 fn the_digest_ignores_places_and_sees_settings() {
     let a = digest(&set(&[]).unwrap());
     assert_eq!(a, digest(&set(&["run.dir=x", "cluster.listen=127.0.0.1:0", "learner.threads=3"]).unwrap()));
+    assert_eq!(a, digest(&set(&["cache.dir=elsewhere", "cache.max_mb=0"]).unwrap()));
+    assert_ne!(a, digest(&set(&["data.tiles=false"]).unwrap()));
     assert_eq!(a, digest(&set(&["sentinel.on_trip=stop", "sentinel.patience=9"]).unwrap()));
     assert_ne!(a, digest(&set(&["run.seed=2"]).unwrap()));
 }

@@ -76,6 +76,8 @@ const YOUNGER: &[&[Younger]] = &[
     &[("teacher.run", "''")],
     &[("teacher.rate", "1.0"), ("teacher.final_rate", "0.0")],
     &[("sentinel.on_trip", "'note'"), ("sentinel.patience", "5")],
+    &[("data.tiles", "true")],
+    &[("cache.dir", "''"), ("cache.max_mb", "4096")],
 ];
 
 /// What runs did before the key existed.

@@ -16,10 +16,11 @@ use std::sync::OnceLock;
 use toml::{Table, Value};
 
 /// Where the types of the configuration are written down.
-const SOURCES: [&str; 14] = [
+const SOURCES: [&str; 15] = [
     include_str!("../mod.rs"),
     include_str!("../sections/run.rs"),
     include_str!("../sections/sentinel.rs"),
+    include_str!("../sections/cache.rs"),
     include_str!("../sections/data.rs"),
     include_str!("../sections/rollout.rs"),
     include_str!("../sections/teacher.rs"),

@@ -74,6 +74,8 @@ pub struct DataSection {
     pub min_pixels: u64,
     /// Larger images are shrunk to so many pixels for the model, whatever its processor says; 0 = the processor's own bound. The method: 1204224.
     pub max_pixels: u64,
+    /// Split images into tiles where the checkpoint's processor does (SmolVLM). false = one view of the whole image, which is much faster and shows less detail.
+    pub tiles: bool,
     /// Images with more pixels are refused: a guard against damaged or hostile files.
     pub max_image_pixels: u64,
     /// Encoded images with more bytes are refused.
@@ -103,6 +105,7 @@ impl Default for DataSection {
             image_root: String::new(),
             min_pixels: 0,
             max_pixels: 0,
+            tiles: true,
             max_image_pixels: 64 << 20,
             max_image_bytes: 32 << 20,
             max_record_bytes: 4 << 20,

@@ -2,6 +2,7 @@
 //!
 //! The comments of the keys are what `coordinator config` prints and `docs/configuration.md` holds: they are written for users.
 
+mod cache;
 mod cluster;
 mod data;
 mod judge;
@@ -11,6 +12,7 @@ mod run;
 mod sentinel;
 mod teacher;
 
+pub use cache::*;
 pub use cluster::*;
 pub use data::*;
 pub use judge::*;
