@@ -1,18 +1,25 @@
 //! Fetching a repository into the hub's cache. The client is the hub's own: it takes `HF_ENDPOINT`, `HF_TOKEN` (or what `hf auth login` left), `HF_HOME` and `HF_HUB_CACHE`, repeats
 //! what failed, and keeps what is there.
 
+use super::progress::{Arrived, Bar, Seen};
 use super::{Name, Part};
 use crate::record::one_line;
-use hf_hub::progress::{DownloadEvent, ProgressEvent, ProgressHandler};
 use hf_hub::{HFClient, HFError, HFRepository, RepoType};
 use quorum_cluster::{logging, tls};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often the progress is told.
-const TOLD: Duration = Duration::from_secs(10);
+/// Configuration, tokenizer, processor and chat template.
+const SIDE_FILES: [&str; 4] = ["*.json", "*.jinja", "*.txt", "*.model"];
+const WEIGHTS: &str = "model.safetensors";
+const INDEX: &str = "model.safetensors.index.json";
+
+/// How often the progress is checked.
+const TICK: Duration = Duration::from_millis(200);
+/// How long the hub may take to list the files of a model that is cached.
+const CACHED_SILENCE: Duration = Duration::from_secs(10);
 /// How long nothing may arrive. Before the first byte the hub is asked for each file.
 const SILENCE: Duration = Duration::from_secs(300);
 
@@ -52,23 +59,39 @@ impl Hub {
     async fn fetch(&self, name: &Name, part: Part) -> Result<PathBuf, String> {
         let client = self.client().map_err(|e| e.to_string())?;
         if name.data {
-            return self.download(client.dataset(&name.owner, &name.name), name, None, vec![".git*"]).await;
+            return self.download(client.dataset(&name.owner, &name.name), name, None, &[".git*"], self.silence).await;
         }
-        let files = ["*.safetensors", "*.json", "*.jinja", "*.txt", "*.model"];
-        // Below the first level, and beside the shards, are other forms of the same weights.
-        let others = vec!["*/*", "consolidated*"];
-        let ignored = match part {
-            Part::Whole => others,
-            Part::Shapes => others.into_iter().chain(["*.safetensors", "*.safetensors.index.json"]).collect(),
-        };
-        let dir = self.download(client.model(&name.owner, &name.name), name, Some(files.to_vec()), ignored).await?;
-        // A plan leaves a directory without them.
-        if self.offline && part == Part::Whole && !holds_weights(&dir) {
+        let cached = Self { offline: true, ..self.clone() }.model(&client, name, part, self.silence).await;
+        match cached {
+            _ if self.offline => cached,
+            Err(_) => self.model(&client, name, part, self.silence).await,
+            Ok(dir) => self.model(&client, name, part, self.silence.min(CACHED_SILENCE)).await.or_else(|reason| {
+                logging::tell(&format!("using the cached copy of {}: {reason}", name.id()));
+                Ok(dir)
+            }),
+        }
+    }
+
+    /// Fetches the side files and one set of weights: the single file, or else the shards that the index names.
+    async fn model(&self, client: &HFClient, name: &Name, part: Part, wait: Duration) -> Result<PathBuf, String> {
+        let repository = || client.model(&name.owner, &name.name);
+        let files = SIDE_FILES.into_iter().chain((part == Part::Whole).then_some(WEIGHTS)).map(str::to_owned);
+        // Sub-folders hold the same weights in other formats.
+        let dir = self.download(repository(), name, Some(files.collect()), &["*/*", "*.index.json"], wait).await?;
+        if part == Part::Shapes || holds_weights(&dir) {
+            return Ok(dir);
+        }
+        if self.offline {
             return Err(
-                "HF_HUB_OFFLINE is set, and the cache holds no weights of this model: fetch it once without".to_owned()
+                "HF_HUB_OFFLINE is set, and the cache holds no weights of this model: fetch it once without".into()
             );
         }
-        Ok(dir)
+        let commit = Name { revision: dir.file_name().map(|hash| hash.to_string_lossy().into()), ..name.clone() };
+        self.download(repository(), &commit, Some(vec![INDEX.to_owned()]), &[], self.silence).await?;
+        let shards = shards(&dir).ok_or_else(|| {
+            format!("the repository has neither {WEIGHTS} nor a usable {INDEX}; only whole models in safetensors format are read")
+        })?;
+        self.download(repository(), &commit, Some(shards.into_iter().collect()), &["*/*"], self.silence).await
     }
 
     fn client(&self) -> Result<HFClient, HFError> {
@@ -82,41 +105,42 @@ impl Hub {
         builder.build()
     }
 
+    /// `wait`: how long the hub may take to list the files.
     async fn download<T: RepoType>(
         &self,
         repository: HFRepository<T>,
         name: &Name,
-        files: Option<Vec<&str>>,
-        ignored: Vec<&str>,
+        files: Option<Vec<String>>,
+        ignored: &[&str],
+        wait: Duration,
     ) -> Result<PathBuf, String> {
-        let owned = |patterns: Vec<&str>| patterns.into_iter().map(str::to_owned).collect::<Vec<_>>();
         let arrived = Arc::new(Arrived::default());
         let download = repository
             .snapshot_download()
             .maybe_revision(name.revision.clone())
-            .maybe_allow_patterns(files.map(owned))
-            .ignore_patterns(owned(ignored))
+            .maybe_allow_patterns(files)
+            .ignore_patterns(ignored.iter().copied().map(str::to_owned).collect::<Vec<_>>())
             .local_files_only(self.offline)
             .progress(arrived.clone())
             .send();
         let mut download = std::pin::pin!(download);
         let (mut last, mut since) = (Seen::default(), Instant::now());
-        let every = TOLD.min(self.silence / 2);
+        let mut bar = Bar::default();
         loop {
             tokio::select! {
                 done = &mut download => return done.map_err(|error| self.reason(name, &error)),
-                () = tokio::time::sleep(every) => {}
+                () = tokio::time::sleep(TICK) => {}
             }
             let now = arrived.seen();
+            let limit = if now.total.is_some() { self.silence } else { wait };
             if now != last {
-                logging::tell(&format!("fetching {}: {:.1} of {:.1} GB", name.id(), gb(now.bytes()), gb(now.total)));
+                bar.show(&name.id(), &now);
                 (last, since) = (now, Instant::now());
-            } else if since.elapsed() >= self.silence {
+            } else if since.elapsed() >= limit {
                 return Err(format!(
-                    "nothing came from the hub for {:.0} s, after {:.1} of {:.1} GB; start again; files that are whole are kept",
-                    self.silence.as_secs_f64(),
-                    gb(now.bytes()),
-                    gb(now.total)
+                    "nothing came from the hub for {:.0} s, after {}; complete files are kept for the next try",
+                    limit.as_secs_f64(),
+                    now.amount()
                 ));
             }
         }
@@ -150,9 +174,14 @@ impl Hub {
     }
 }
 
+/// The files that the index in `dir` names.
+fn shards(dir: &Path) -> Option<BTreeSet<String>> {
+    let index: serde_json::Value = serde_json::from_slice(&std::fs::read(dir.join(INDEX)).ok()?).ok()?;
+    index.get("weight_map")?.as_object()?.values().map(|file| file.as_str().map(str::to_owned)).collect()
+}
+
 fn holds_weights(dir: &Path) -> bool {
-    let files = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    files.map(|file| file.path()).any(|file| file.extension().is_some_and(|e| e == "safetensors"))
+    dir.join(WEIGHTS).is_file() || shards(dir).is_some_and(|files| files.iter().all(|file| dir.join(file).is_file()))
 }
 
 /// Whether the files are there, but not for this caller.
@@ -161,48 +190,5 @@ fn refused(error: &HFError) -> bool {
         HFError::Forbidden { .. } => true,
         HFError::Http { context } => [401, 403].contains(&context.status.as_u16()),
         _ => false,
-    }
-}
-
-fn gb(bytes: u64) -> f64 {
-    bytes as f64 / 1e9
-}
-
-/// What has arrived so far.
-#[derive(Default)]
-struct Arrived(Mutex<Seen>);
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Seen {
-    total: u64,
-    files: BTreeMap<String, u64>,
-    /// Of files that come in pieces, which the client does not tell apart.
-    pieces: u64,
-}
-
-impl Seen {
-    fn bytes(&self) -> u64 {
-        self.files.values().sum::<u64>().max(self.pieces)
-    }
-}
-
-impl Arrived {
-    fn seen(&self) -> Seen {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-}
-
-impl ProgressHandler for Arrived {
-    fn on_progress(&self, event: &ProgressEvent) {
-        let ProgressEvent::Download(event) = event else { return };
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match event {
-            DownloadEvent::Start { total_bytes, .. } => seen.total = *total_bytes,
-            DownloadEvent::Progress { files } => {
-                seen.files.extend(files.iter().map(|file| (file.filename.clone(), file.bytes_completed)));
-            }
-            DownloadEvent::AggregateProgress { bytes_completed, .. } => seen.pieces = *bytes_completed,
-            DownloadEvent::Complete => {}
-        }
     }
 }

@@ -1,8 +1,10 @@
-//! Models and data sets by their name on the Hugging Face hub: `hf://ORGANISATION/NAME[@REVISION]`. They are fetched into the hub's usual cache, where `hf download` and
+//! Models and data sets by their name on the Hugging Face hub: `hf://ORGANISATION/NAME[@REVISION]`, models also without `hf://`. They are fetched into the hub's usual cache, where `hf download` and
 //! transformers find them too, and the run goes on with the directory there. The network part is behind the cargo feature `hub`.
 
 #[cfg(feature = "hub")]
 mod fetch;
+#[cfg(feature = "hub")]
+mod progress;
 #[cfg(all(test, feature = "hub"))]
 mod tests;
 
@@ -43,6 +45,17 @@ pub(crate) fn is_name(path: &str) -> bool {
     path.starts_with(SCHEME)
 }
 
+/// Whether `model.path` names a model on the hub: with the scheme, or as `ORGANISATION/NAME` if there is no such local path.
+pub(crate) fn is_model_name(path: &str) -> bool {
+    // A preset that is started outside the repository must not download somebody's `assets/model`.
+    let has_owner = |(name, _): (Name, &str)| !matches!(name.owner.as_str(), "" | "assets");
+    is_name(path) || (parse(path, false).is_ok_and(has_owner) && Path::new(path).symlink_metadata().is_err())
+}
+
+fn is_remote(key: &str, place: &str) -> bool {
+    if key == "model.path" { is_model_name(place) } else { is_name(place) }
+}
+
 /// The keys that may name something of the hub, with their values.
 fn places(config: &mut RunConfig) -> [(&'static str, &mut String); 4] {
     let data = &mut config.data;
@@ -56,7 +69,7 @@ fn places(config: &mut RunConfig) -> [(&'static str, &mut String); 4] {
 
 /// Whether anything is to be fetched.
 pub(crate) fn is_asked(config: &mut RunConfig) -> bool {
-    places(config).iter().any(|(_, place)| is_name(place))
+    places(config).iter().any(|(key, place)| is_remote(key, place))
 }
 
 /// The configuration with directories where it names repositories of the hub; what is not there yet is fetched.
@@ -64,12 +77,14 @@ pub(crate) fn is_asked(config: &mut RunConfig) -> bool {
 /// # Errors
 /// By key: a name that is none, a repository that is not there or not for everybody, a hub that is not reached or falls silent.
 pub fn fetched(mut config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
-    for (key, place) in places(&mut config).into_iter().filter(|(_, place)| is_name(place)) {
+    for (key, place) in places(&mut config).into_iter().filter(|(key, place)| is_remote(key, place)) {
         let found = parse(place, key != "model.path").and_then(|(name, split)| {
             let directory = directory(&name, part)?;
             Ok(format!("{}{split}", std::path::absolute(&directory).unwrap_or(directory).display()))
         });
-        *place = found.map_err(|reason| HubError { key, place: place.clone(), reason })?;
+        let local =
+            if is_name(place) { "" } else { "there is no such local directory, so it was tried as a hub name: " };
+        *place = found.map_err(|reason| HubError { key, place: place.clone(), reason: format!("{local}{reason}") })?;
     }
     Ok(config)
 }
@@ -78,7 +93,7 @@ pub fn fetched(mut config: RunConfig, part: Part) -> Result<RunConfig, HubError>
 pub(crate) fn keep(config: &mut RunConfig, mut then: RunConfig) {
     for ((key, place), (_, before)) in places(config).into_iter().zip(places(&mut then)) {
         let asked = parse(place, key != "model.path").ok().map(|(name, split)| name.id() + split);
-        if is_name(place) && asked.is_some() && asked == named(before) {
+        if is_remote(key, place) && asked.is_some() && asked == named(before) {
             place.clone_from(before);
         }
     }
@@ -166,6 +181,17 @@ mod names {
     }
 
     #[test]
+    fn a_model_needs_no_scheme_and_a_local_directory_wins() {
+        for name in ["HuggingFaceTB/SmolVLM-256M-Instruct", "a/b@refs/pr/1", "hf://gpt2", "hf://src/hub"] {
+            assert!(is_model_name(name), "{name}");
+        }
+        for path in ["src/hub", "", "model", "./model", "../model", "/a/b", "~/b", "a/b/", "a/b/c", "assets/model"] {
+            assert!(!is_model_name(path), "{path}");
+        }
+        assert!(!is_remote("data.train", "a/b"));
+    }
+
+    #[test]
     fn a_directory_of_the_cache_goes_by_its_repository() {
         let name = |path| named(path).unwrap_or_default();
         assert_eq!(name("/cache/huggingface/hub/models--Qwen--Qwen2-VL-2B/snapshots/0a1b"), "Qwen/Qwen2-VL-2B");
@@ -176,7 +202,7 @@ mod names {
     #[test]
     fn a_run_keeps_the_directories_it_began_with() {
         let (mut now, mut then) = (RunConfig::default(), RunConfig::default());
-        now.model.path = "hf://a/model".into();
+        now.model.path = "a/model".into();
         now.data.train = "hf://datasets/a/data#train".into();
         now.data.test = "hf://b/data#test".into();
         then.model.path = "/c/models--a--model/snapshots/01".into();

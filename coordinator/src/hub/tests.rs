@@ -10,10 +10,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";
-const FILES: [(&str, &str); 7] = [
+const FILES: [(&str, &str); 11] = [
     ("config.json", "{}"),
     ("tokenizer.json", "{\"version\": 1}"),
     ("model.safetensors", "weights"),
+    ("model.fp16.safetensors", "a variant"),
+    ("model.safetensors.index.json", r#"{"weight_map": {"a": "part-1.safetensors", "b": "part-2.safetensors"}}"#),
+    ("part-1.safetensors", "wei"),
+    ("part-2.safetensors", "ghts"),
     ("pytorch_model.bin", "the same weights"),
     ("consolidated.safetensors", "and again"),
     ("onnx/model.safetensors", "and again"),
@@ -43,6 +47,7 @@ fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Opt
     let (method, path) = request.strip_suffix(" HTTP/1.1")?.split_once(' ')?;
     let tree: Vec<_> = FILES
         .iter()
+        .filter(|(file, _)| !path.contains("/sharded") || *file != "model.safetensors")
         .map(|(path, text)| serde_json::json!({"type": "file", "oid": "0", "size": text.len(), "path": path}))
         .collect();
     let file = path.split_once(&format!("/resolve/{COMMIT}/")).and_then(|(_, name)| FILES.iter().find(|f| f.0 == name));
@@ -110,11 +115,33 @@ fn a_model_is_fetched_once_and_found_without_the_hub() {
 }
 
 #[test]
+fn only_the_shards_of_the_index_are_fetched_and_all_are_needed_offline() {
+    let tmp = tempfile::tempdir().unwrap();
+    let (hub, model) = (at(&hub(false).0, tmp.path()), name("a/sharded", false));
+    let dir = hub.snapshot(&model, Part::Whole).unwrap();
+    let weights = ["model.safetensors.index.json", "part-1.safetensors", "part-2.safetensors"];
+    assert_eq!(names(&dir), [&["config.json"], &weights[..], &["tokenizer.json"]].concat());
+    let offline = Hub { offline: true, ..hub };
+    assert_eq!(offline.snapshot(&model, Part::Whole).unwrap(), dir);
+    std::fs::remove_file(dir.join("part-2.safetensors")).unwrap();
+    assert!(offline.snapshot(&model, Part::Whole).unwrap_err().contains("no weights"));
+}
+
+#[test]
+fn a_cached_model_is_used_when_the_hub_does_not_answer() {
+    let tmp = tempfile::tempdir().unwrap();
+    let model = name("a/model", false);
+    let dir = at(&hub(false).0, tmp.path()).snapshot(&model, Part::Whole).unwrap();
+    let silent = Hub { silence: Duration::from_millis(400), ..at(&hub(true).0, tmp.path()) };
+    assert_eq!(silent.snapshot(&model, Part::Whole).unwrap(), dir);
+}
+
+#[test]
 fn a_data_set_comes_whole() {
     let tmp = tempfile::tempdir().unwrap();
     let (endpoint, asked) = hub(false);
     let dir = at(&endpoint, tmp.path()).snapshot(&name("hf://a/data@v1#train", true), Part::Whole).unwrap();
-    assert_eq!((names(&dir).len(), names(&dir.join("onnx"))), (6, vec!["model.safetensors".to_owned()]));
+    assert_eq!((names(&dir).len(), names(&dir.join("onnx"))), (10, vec!["model.safetensors".to_owned()]));
     assert!(asked.lock().unwrap().iter().any(|request| request.contains("/api/datasets/a/data/revision/v1")));
 }
 
