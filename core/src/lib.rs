@@ -12,6 +12,7 @@ pub mod digest;
 pub mod footprint;
 pub mod group;
 pub mod judge;
+pub mod list_text;
 pub mod metric;
 pub mod objective;
 pub mod parallel;

@@ -53,7 +53,8 @@ pub struct VoteRule {
     /// For `rollout.reward = "margin"`: δ, the share of the pool by more than which it must lead.
     pub margin_lead: f32,
     /// Which ways of writing an answer are read: "wide" as a careful reader would (60° is 60, "B. 12" is B, x > 3 is (3, ∞)), "common" LaTeX and
-    /// plain ASCII mathematics alone, as public graders do. `coordinator grade` and `coordinator vote` try either on your own answers.
+    /// plain ASCII mathematics alone, as public graders do, "text" as words (`--short-answers` sets it). `coordinator grade` and `coordinator vote`
+    /// try each on your own answers.
     pub notation: Notation,
     /// A program of yours that takes the answers out of responses, a shell command. The coordinator starts it and writes one JSON line a group to its input;
     /// it answers each with a line `{"answers": [...]}`, a text or null for each response, in `rollout.reward_seconds` (docs/label-free.md). Empty = Quorum

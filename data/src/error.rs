@@ -41,7 +41,7 @@ pub enum DataError {
         example: String,
     },
     #[error(
-        "data set {path}: {}, but no questions: put a metadata.csv (first row file_name,question, then a row an image) into the directory, or set data.template to one question for all of them, without {{question}}",
+        "data set {path}: {}, but no questions: pass --question \"…\" (or set data.template) to ask the same about all of them, or put a metadata.csv (header file_name,question, then one row per image) into the directory",
         count(*.images as u64, "image")
     )]
     NoQuestions { path: PathBuf, images: usize },

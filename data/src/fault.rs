@@ -1,5 +1,6 @@
 //! Why a record cannot be used, and the list of such records. Nothing here decides that.
 
+use crate::dataset::Skipped;
 use serde::Serialize;
 use std::fmt;
 use std::path::PathBuf;
@@ -16,6 +17,8 @@ pub struct Fault {
     /// What sort of reason, as the label `reason` of `quorum_data_records_rejected_total`.
     pub kind: &'static str,
     pub reason: String,
+    /// What could be read of the row.
+    pub row: Option<Box<Skipped>>,
 }
 
 impl Fault {
@@ -40,7 +43,11 @@ impl Fault {
 
     /// A fault whose reason is one line of bounded length, whatever it quotes.
     pub fn new(kind: &'static str, reason: impl Into<String>) -> Self {
-        Self { kind, reason: shortened(&reason.into(), MAX_REASON) }
+        Self { kind, reason: shortened(&reason.into(), MAX_REASON), row: None }
+    }
+
+    pub(crate) fn about(self, row: Skipped) -> Self {
+        Self { row: Some(Box::new(row)), ..self }
     }
 
     /// More bytes of text than `data.max_record_bytes`.

@@ -8,7 +8,6 @@ pub mod dataset;
 pub mod decode;
 pub mod error;
 pub mod fault;
-mod list_text;
 pub mod order;
 pub mod prompt;
 pub mod record;
@@ -19,7 +18,7 @@ pub mod view;
 pub mod writer;
 
 pub use blank::blank;
-pub use dataset::{Dataset, ImageCheck, OpenOptions};
+pub use dataset::{Dataset, ImageCheck, OpenOptions, Skipped};
 pub use decode::{DecodeError, Limits, decode};
 pub use error::DataError;
 pub use fault::{Fault, SET_ASIDE_KEPT, SetAside};

@@ -34,7 +34,7 @@ pub struct Record {
     pub question: String,
     /// Empty for a text question.
     pub images: Vec<ImageBytes>,
-    /// Reference answer; unlabelled data has none.
+    /// Reference answer, or several as [`quorum_core::answer::Label`] joins them; unlabelled data has none.
     pub answer: Option<String>,
     /// Worked solution to imitate (SFT).
     pub response: Option<String>,

@@ -1,6 +1,6 @@
 //! `data.template`: how a question is shown. Column names in braces and nothing else; the chat template is the model's business.
 
-use crate::list_text;
+use quorum_core::list_text;
 
 /// A cell that a template shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +58,16 @@ impl Template {
     /// `{{` and `}}` are braces; any other brace stands for itself.
     pub fn parse(text: &str, is_column: impl Fn(&str) -> bool) -> Self {
         Self(text.split('\n').map(|line| parse_line(line, &is_column)).collect())
+    }
+
+    /// The template that shows exactly this text, braces included.
+    pub fn literal(text: &str) -> String {
+        text.replace('{', "{{").replace('}', "}}")
+    }
+
+    /// Whether it shows no column, so that every record gets the same question.
+    pub fn is_fixed(&self) -> bool {
+        self.0.iter().flatten().all(|part| matches!(part, Part::Literal(_)))
     }
 
     /// What a template shows where there are no columns at all.

@@ -6,8 +6,9 @@ use crate::show::Style;
 use anyhow::{bail, ensure};
 use clap::Args;
 use quorum_cluster::logging::LogSpec;
-use quorum_core::config::RunConfig;
+use quorum_core::config::{RunConfig, SHORT_ANSWERS};
 use quorum_core::words::count;
+use quorum_data::template::Template;
 use std::path::PathBuf;
 
 /// What a run takes.
@@ -42,7 +43,7 @@ pub struct RunOptions {
     /// Directory in which these servers find each version of the weights, which are as large as the model; without it, that for temporary files.
     #[arg(long, value_name = "DIR", global = true)]
     pub engine_dir: Option<PathBuf>,
-    /// The model that learns, a Hugging Face checkpoint directory, or hf://ORGANISATION/NAME[@REVISION] on the hub; short for `--set model.path=DIR`.
+    /// The model that learns, a Hugging Face checkpoint directory, or [hf://]ORGANISATION/NAME[@REVISION] on the hub; short for `--set model.path=DIR`.
     #[arg(long, value_name = "DIR", global = true)]
     pub model: Option<PathBuf>,
     /// Unlabelled training questions, a file, a directory or DIR#SPLIT, or hf://ORGANISATION/NAME#SPLIT on the hub; short for `--set data.train=PATH`.
@@ -51,6 +52,14 @@ pub struct RunOptions {
     /// Labelled questions to measure held-out accuracy on; short for `--set data.test=PATH`. Without them there is no evaluation.
     #[arg(long, value_name = "PATH", global = true)]
     pub test: Option<PathBuf>,
+    /// One question for every image, e.g. of a folder given as --data. It also replaces the questions in data files, those of --test included. Short for
+    /// `--set data.template=TEXT`, with braces taken literally.
+    #[arg(long, value_name = "TEXT", global = true, value_parser = question)]
+    pub question: Option<String>,
+    /// For models that answer in a few words and box nothing: no reasoning suffix, at most 16 new tokens, and the whole response is the answer, compared
+    /// as text (case, punctuation, articles and English plurals do not count). Stronger than file and recipe, weaker than settings.
+    #[arg(long, global = true)]
+    pub short_answers: bool,
     /// Bundled run by name: digits = the bundled model and data with their settings, which is also what runs when nothing is said of model, data or file. It is for
     /// that small model alone. Weaker than file and settings.
     #[arg(long, value_name = "NAME", global = true)]
@@ -101,6 +110,10 @@ pub struct RunOptions {
     /// never holds the run up.
     #[arg(long, value_name = "CMD")]
     pub exec_on_step: Option<String>,
+}
+
+fn question(text: &str) -> Result<String, &'static str> {
+    if text.trim().is_empty() { Err("the question is empty") } else { Ok(text.to_owned()) }
 }
 
 /// Every `--set` of a command line, in order. The parser keeps of a flag that may stand before and behind a sub-command only what stands behind it.
@@ -169,6 +182,11 @@ impl RunOptions {
         flags.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value.clone()?])).flatten().collect()
     }
 
+    /// What `--short-answers` sets; nothing without the flag.
+    pub(super) fn short_answer_settings(&self) -> impl Iterator<Item = String> {
+        SHORT_ANSWERS.into_iter().filter(|_| self.short_answers).map(str::to_owned)
+    }
+
     /// The request, with settings of the environment variable QUORUM_SET (separated by `;`) before those of the command line.
     pub fn request(&self) -> RunRequest {
         let environment = std::env::var("QUORUM_SET").unwrap_or_default();
@@ -176,11 +194,12 @@ impl RunOptions {
             environment.split(';').map(str::trim).filter(|s| !s.is_empty()).map(str::to_owned).collect();
         let text = |key: &str, value: &str| format!("{key}={}", toml::Value::from(value));
         // Weaker than every setting.
-        set.splice(0..0, self.recipe.iter().map(|name| text("recipe", name)));
+        set.splice(0..0, self.recipe.iter().map(|name| text("recipe", name)).chain(self.short_answer_settings()));
         set.extend(self.preset.iter().map(|name| text("preset", name)));
         for (key, path) in [("model.path", &self.model), ("data.train", &self.data), ("data.test", &self.test)] {
             set.extend(path.iter().map(|path| text(key, &path.to_string_lossy())));
         }
+        set.extend(self.question.iter().map(|question| text("data.template", &Template::literal(question))));
         set.extend(self.set.iter().cloned());
         set.extend(self.ranks.map(|ranks| format!("learner.ranks={ranks}")));
         if self.answers_only {

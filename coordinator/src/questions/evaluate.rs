@@ -1,6 +1,6 @@
 //! Held-out accuracy: grading one question, and the figures over all of them with their intervals. Pure.
 
-use quorum_core::answer::{Notation, canonical_in};
+use quorum_core::answer::{Label, Notation, canonical_in};
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
 use quorum_core::seed::Stream;
@@ -38,14 +38,15 @@ pub struct Graded {
 impl Graded {
     /// Grades a group against the label. The vote of an evaluation needs no quorum and no band; a tie is wrong.
     pub fn grade(group: &Group, answers: Vec<Option<String>>, label: &str, notation: Notation) -> Self {
-        let truth = canonical_in(label, notation);
+        let label = Label::parse(label, notation);
+        let accepts = |key: &str| label.as_ref().is_some_and(|label| label.accepts(key));
         let key = |a: &Option<String>| a.as_deref().and_then(|a| canonical_in(a, notation));
         let rule = VoteRule { min_votes: 1, min_answered: 0.0, notation, ..VoteRule::default() };
         let record = vote(&answers, &rule);
         let winner = record.winner();
         Self {
-            correct: answers.iter().map(|a| truth.is_some() && key(a) == truth).collect(),
-            vote_correct: winner.is_some_and(|w| truth.as_ref().is_some_and(|t| t.as_str() == w.key)),
+            correct: answers.iter().map(|a| key(a).is_some_and(|key| accepts(key.as_str()))).collect(),
+            vote_correct: winner.is_some_and(|w| accepts(&w.key)),
             vote: winner.map(|w| w.example.clone()),
             truncated: group.completions.iter().filter(|c| c.finish == Finish::Length).count() as u32,
             tokens: group.completions.iter().map(|c| c.tokens.len() as u64).sum(),
@@ -285,6 +286,17 @@ mod tests {
             truncated: 0,
             tokens: 1,
         }
+    }
+
+    #[test]
+    fn every_accepted_answer_is_correct() {
+        let vote = vote(&[], &VoteRule::default());
+        let group = Group { step: 0, slot: 0, prompt: 0, version: 0, completions: vec![], vote, rewards: vec![] };
+        let answers = ["Aubergines.", "Aubergine", "An eggplant", "Plum"].map(|a| Some(a.to_owned())).to_vec();
+        let label = Label::join(&["eggplant".into(), "aubergine".into()]).unwrap();
+        let graded = Graded::grade(&group, answers, &label, Notation::Text);
+        assert_eq!(graded.correct, [true, true, true, false]);
+        assert_eq!((graded.vote.as_deref(), graded.vote_correct), (Some("Aubergine"), true));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Grading of answer pairs and of whole responses, one JSON object a line: the arithmetic behind `coordinator grade`.
 
-use super::{ExtractRule, Notation, canonical_in, extract};
+use super::{ExtractRule, Label, Notation, canonical_in, extract};
 use serde_json::{Map, Value};
 
 /// A line that cannot be graded.
@@ -27,20 +27,22 @@ pub fn grade(line: &Value, notation: Notation) -> Result<Value, GradeError> {
     Ok(Value::Object(graded))
 }
 
-/// Adds `"extracted"` (the answer taken out of `text`, or null) and `"equivalent"` (whether it is `answer`) to an object with a response.
+/// Adds `"extracted"` (the answer taken out of `text`, or null) and `"equivalent"` (whether it is `answer`, or one of a list of them) to an object with a response.
 ///
 /// # Errors
 /// Not an object, a key missing, or a text or answer of another type.
 pub fn grade_response(line: &Value, rule: &ExtractRule, notation: Notation) -> Result<Value, GradeError> {
     let mut graded = line.as_object().ok_or(GradeError::NotAnObject("\"text\" and \"answer\""))?.clone();
-    let label = answer(&graded, "answer")?;
+    let label = label(&graded)?;
     let text = match graded.get("text") {
         None => return Err(GradeError::Missing("text")),
         Some(Value::String(s)) => s,
         Some(other) => return Err(GradeError::NotAText(kind(other))),
     };
     let extracted = extract(text, rule);
-    let equivalent = same(extracted.as_deref(), label.as_deref(), notation);
+    let label = label.and_then(|label| Label::parse(&label, notation));
+    let key = extracted.as_deref().and_then(|answer| canonical_in(answer, notation));
+    let equivalent = label.zip(key).is_some_and(|(label, key)| label.accepts(key.as_str()));
     graded.insert("extracted".into(), extracted.map_or(Value::Null, Value::String));
     graded.insert("equivalent".into(), Value::Bool(equivalent));
     Ok(Value::Object(graded))
@@ -50,6 +52,13 @@ pub fn grade_response(line: &Value, rule: &ExtractRule, notation: Notation) -> R
 fn same(a: Option<&str>, b: Option<&str>, notation: Notation) -> bool {
     let key = |x: Option<&str>| x.and_then(|x| canonical_in(x, notation));
     key(a).is_some_and(|a| Some(a) == key(b))
+}
+
+/// The label in `answer`, which may be a list of accepted answers.
+fn label(line: &Map<String, Value>) -> Result<Option<String>, GradeError> {
+    let Some(Value::Array(list)) = line.get("answer") else { return answer(line, "answer") };
+    let accepted = list.iter().filter_map(|item| text(item, "answer").transpose());
+    Ok(Label::join(&accepted.collect::<Result<Vec<_>, _>>()?))
 }
 
 fn kind(v: &Value) -> &'static str {
@@ -64,11 +73,14 @@ fn kind(v: &Value) -> &'static str {
 }
 
 fn answer(line: &Map<String, Value>, key: &'static str) -> Result<Option<String>, GradeError> {
-    match line.get(key) {
-        None => Err(GradeError::Missing(key)),
-        Some(Value::Null) => Ok(None),
-        Some(Value::String(s)) => Ok(Some(s.clone())),
-        Some(Value::Number(n)) => Ok(Some(n.to_string())),
-        Some(other) => Err(GradeError::NotAnAnswer(key, kind(other))),
+    text(line.get(key).ok_or(GradeError::Missing(key))?, key)
+}
+
+fn text(value: &Value, key: &'static str) -> Result<Option<String>, GradeError> {
+    match value {
+        Value::Null => Ok(None),
+        Value::String(s) => Ok(Some(s.clone())),
+        Value::Number(n) => Ok(Some(n.to_string())),
+        other => Err(GradeError::NotAnAnswer(key, kind(other))),
     }
 }

@@ -6,9 +6,11 @@
 mod expr;
 mod extract;
 mod grade;
+mod label;
 mod lex;
 mod parse;
 mod shape;
+mod text;
 mod units;
 mod value;
 mod wide;
@@ -16,6 +18,7 @@ mod work;
 
 pub use extract::{ExtractRule, extract};
 pub use grade::{GradeError, grade, grade_response};
+pub use label::Label;
 
 use serde::{Deserialize, Serialize};
 use work::Budget;
@@ -30,6 +33,8 @@ pub enum Notation {
     /// Markdown, and CJK punctuation and units: what a careful reader would take for the same.
     #[default]
     Wide,
+    /// Words: case, punctuation, articles and English plurals do not count ("The apples." is "apple"), and nothing is computed (1/2 is not 0.5).
+    Text,
 }
 
 /// The canonical key of an answer: equal keys mean equivalent answers.
@@ -69,6 +74,9 @@ pub fn canonical_in(answer: &str, notation: Notation) -> Option<Canonical> {
 pub fn canonical_counted(answer: &str, notation: Notation) -> (Option<Canonical>, u64) {
     // Blanks around an answer are not part of it, and so not of its length.
     let answer = answer.trim();
+    if notation == Notation::Text {
+        return (text::key(answer).map(Canonical), answer.len() as u64);
+    }
     if answer.len() > MAX_BYTES {
         let plain: String = answer.chars().filter(|c| !c.is_whitespace()).flat_map(char::to_lowercase).collect();
         return (shows_something(answer, notation).then(|| Canonical(shape::text_key(&plain))), answer.len() as u64);

@@ -13,6 +13,8 @@ pub fn digest(config: &RunConfig) -> String {
     c.data.train_labels = String::new();
     c.data.test = String::new();
     c.data.image_root = String::new();
+    // The content hash of the data covers it.
+    c.data.answer_lists = false;
     // Its answers are in the ledger.
     c.teacher.run = String::new();
     // The deadlines as they were when the first digests were made.

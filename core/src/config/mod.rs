@@ -37,6 +37,18 @@ use crate::reward::RewardSource;
 use crate::verdict::ANOTHER_MODEL;
 use serde::{Deserialize, Serialize};
 
+/// The settings of `--short-answers`, for models that answer in a few words and box nothing.
+pub const SHORT_ANSWERS: [&str; 8] = [
+    "data.suffix=",
+    "vote.extract.whole=true",
+    "vote.extract.phrase=false",
+    "vote.extract.last_number=false",
+    "vote.notation=text",
+    "rollout.max_new_tokens=16",
+    "rollout.overlong_buffer=0",
+    "eval.max_new_tokens=0",
+];
+
 /// Everything a run needs to know. An unknown key is an error that names the nearest right one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]

@@ -76,6 +76,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("teacher.run", "''")],
     &[("teacher.rate", "1.0"), ("teacher.final_rate", "0.0")],
     &[("sentinel.on_trip", "'note'"), ("sentinel.patience", "5")],
+    &[("data.answer_lists", "false")],
     &[("data.tiles", "true")],
     &[("cache.dir", "''"), ("cache.max_mb", "4096")],
 ];

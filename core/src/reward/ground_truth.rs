@@ -1,7 +1,7 @@
-//! 1 for the reference answer, for comparisons. Without one nobody is paid.
+//! 1 for an answer that the label accepts, for comparisons. Without one nobody is paid.
 
 use super::{Payment, Pool, Rule};
-use crate::answer::canonical_in;
+use crate::answer::Label;
 
 pub(super) static RULE: Rule = Rule {
     name: "ground_truth",
@@ -17,8 +17,8 @@ pub(super) static RULE: Rule = Rule {
 };
 
 fn pay(pool: &Pool, payment: &mut Payment) {
-    let truth = pool.label.and_then(|label| canonical_in(label, pool.rule.notation));
-    if let Some(truth) = truth {
-        payment.pay(pool.answering(truth.as_str()), 1.0);
+    let Some(label) = pool.label.and_then(|label| Label::parse(label, pool.rule.notation)) else { return };
+    for cluster in pool.record.clusters.iter().filter(|cluster| label.accepts(&cluster.key)) {
+        payment.pay(&cluster.samples, 1.0);
     }
 }

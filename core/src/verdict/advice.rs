@@ -22,7 +22,7 @@ pub(super) fn unanswered(c: &RunConfig) -> Advice {
     let off = [("vote.extract.phrase", extract.phrase), ("vote.extract.last_number", extract.last_number)];
     let off: Vec<String> = off.iter().filter(|(_, on)| !on).map(|(key, _)| format!("{key} = true")).collect();
     let found = off.join(" and ");
-    match (asks(c), off.is_empty()) {
+    let (keys, text): Advice = match (asks(c), off.is_empty()) {
         (false, false) => (
             &["data.suffix", "vote.extract"],
             format!(
@@ -43,7 +43,8 @@ pub(super) fn unanswered(c: &RunConfig) -> Advice {
             &["model.path", "data.suffix"],
             "they end without anything that is read as one, though the prompts ask for it: begin with a model that follows instructions".to_owned(),
         ),
-    }
+    };
+    (keys, if extract.whole { text } else { text + "; if the model answers in a few words, pass --short-answers" })
 }
 
 /// Groups have too few answers to vote: which of both limits holds them back.
@@ -104,6 +105,8 @@ mod tests {
         let unanswered = |set: &[&str]| unanswered(&with(set));
         let (keys, text) = unanswered(&[]);
         assert!(!text.contains("data.suffix") && text.contains("vote.extract.last_number = true"), "{text}");
+        assert!(text.contains("--short-answers"), "{text}");
+        assert!(!unanswered(&crate::config::SHORT_ANSWERS).1.contains("--short-answers"));
         assert!(!keys.contains(&"data.suffix"), "{keys:?}");
         let (_, text) = unanswered(&["data.suffix= Answer in \\boxed{}.", "vote.extract.phrase=true"]);
         assert!(!text.contains("data.suffix") && !text.contains("vote.extract.phrase"), "{text}");

@@ -77,7 +77,7 @@ fn missing(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
         Some(length) if length <= NOTHING_SAID => (
             &["model.path", "template.system", "data.suffix"],
             format!(
-                "{seen}: they end after {length:.1} tokens; does the checkpoint at model.path chat, with this template and data.suffix?"
+                "{seen}: they end after {length:.1} tokens; does the checkpoint at model.path chat, with this template and data.suffix? If it answers in a word, pass --short-answers"
             ),
         ),
         _ => told(&seen, advice::unanswered(c)),

@@ -1,16 +1,16 @@
 //! From one row's cells to a record, or the reason against it. The same for every kind of file.
 
-use super::OpenOptions;
 use super::cells::{Cells, ImageCell};
 use super::chat::{Conversation, is_conversation};
 use super::columns::Chosen;
 use super::images::{ImageRoots, load};
 use super::object;
+use super::{OpenOptions, Skipped};
 use crate::fault::Fault;
 use crate::prompt::{number_images, place_images};
 use crate::record::Record;
 use crate::template::{QUESTION, Shown, Template};
-use quorum_core::answer::{ExtractRule, extract};
+use quorum_core::answer::{ExtractRule, Label, extract};
 use quorum_core::config::{AnswerForm, ImagePlacement};
 use quorum_core::parallel::each;
 use serde_json::Value;
@@ -31,12 +31,18 @@ pub(super) struct Reading {
     pub cut: u64,
     /// What is worth knowing of the columns.
     pub note: Option<String>,
+    /// Whether the file has an image column.
+    pub has_images: bool,
+    /// As [`Chosen::replaced`].
+    pub replaced: Option<String>,
 }
 
 impl Reading {
     pub fn of(chosen: Option<&Chosen>) -> Self {
         let note = chosen.and_then(|c| c.unshown.clone());
-        Self { columns: chosen.map(Chosen::summary), note, ..Self::default() }
+        let has_images = chosen.is_some_and(|c| !c.images.is_empty());
+        let replaced = chosen.and_then(|c| c.replaced.clone());
+        Self { columns: chosen.map(Chosen::summary), note, has_images, replaced, ..Self::default() }
     }
 
     pub fn push(&mut self, row: u64, line: Option<u64>, outcome: Result<Record, Fault>) {
@@ -57,6 +63,29 @@ pub(super) fn build(
     place: &ImageRoots,
     options: &OpenOptions,
 ) -> Result<Record, Fault> {
+    record(cells, chosen, place, options).map_err(|fault| fault.about(identify(cells, chosen, options)))
+}
+
+/// What can be read of a row that makes no record.
+fn identify(cells: &impl Cells, chosen: &Chosen, options: &OpenOptions) -> Skipped {
+    let fits = |text: &String| text.len() as u64 <= options.max_record_bytes;
+    let name = |cell| match cell {
+        ImageCell::Bytes(_, name) => name,
+        ImageCell::Path(name) => Some(name),
+    };
+    let question = match &chosen.question {
+        Some(column) => question(cells, column).ok().map(|told| told.question),
+        None => Some(chosen.template.render(|_| None)),
+    };
+    Skipped {
+        id: chosen.id.as_ref().and_then(|column| cells.text(column).ok()?).filter(fits),
+        images: images(cells, chosen, Vec::new()).into_iter().flatten().filter_map(name).filter(fits).collect(),
+        question: question.filter(fits),
+        ..Skipped::default()
+    }
+}
+
+fn record(cells: &impl Cells, chosen: &Chosen, place: &ImageRoots, options: &OpenOptions) -> Result<Record, Fault> {
     let mut shown: Vec<(&str, Option<Shown>)> = Vec::new();
     let mut told = Conversation::default();
     if let Some(column) = &chosen.question {
@@ -76,8 +105,9 @@ pub(super) fn build(
     let (question, images) = number_images(&question, images);
     let question = place_images(&question, images.len(), options.placement)?;
     let text = |column: &Option<String>| column.as_ref().map_or(Ok(None), |c| answered(cells, c));
-    let answer = text(&chosen.answer)?.filter(|a| !a.trim().is_empty());
-    let answer = answer.map(|a| formed(&a, options.answer_form, shown.iter().filter_map(|(_, s)| s.as_ref())));
+    let answers = chosen.answer.as_ref().map_or(Ok(Vec::new()), |c| accepted(cells, c, options.answer_lists))?;
+    let form = |a: &String| formed(a, options.answer_form, shown.iter().filter_map(|(_, s)| s.as_ref()));
+    let answer = Label::join(&answers.iter().filter(|a| !a.trim().is_empty()).map(form).collect::<Vec<_>>());
     let response = text(&chosen.response)?.or(told.response).filter(|r| !r.trim().is_empty());
     let id = text(&chosen.id)?;
     let length: usize =
@@ -109,6 +139,20 @@ fn answered(cells: &impl Cells, column: &str) -> Result<Option<String>, Fault> {
     }
 }
 
+/// The accepted answers in a cell: the items of its list, or else its one answer.
+pub(super) fn accepted(cells: &impl Cells, column: &str, lists: bool) -> Result<Vec<String>, Fault> {
+    let is_scalar = |item: &Value| !item.is_array() && !item.is_object();
+    match cells.list(column).filter(|list| list.len() > 1 && list.iter().all(is_scalar)) {
+        Some(list) if lists => list.iter().filter_map(|item| object::text(column, item).transpose()).collect(),
+        Some(_) => {
+            let reason =
+                format!("column `{column}` holds a list; set data.answer_lists = true to accept any of its items");
+            Err(Fault::new(Fault::BAD_VALUE, reason))
+        }
+        None => Ok(answered(cells, column)?.into_iter().collect()),
+    }
+}
+
 /// Images of the chosen columns, else those of the conversation.
 fn images(cells: &impl Cells, chosen: &Chosen, told: Vec<Value>) -> Result<Vec<ImageCell>, Fault> {
     let mut found = None;
@@ -132,16 +176,21 @@ fn images(cells: &impl Cells, chosen: &Chosen, told: Vec<Value>) -> Result<Vec<I
 pub(super) fn lone_images(paths: &[&Path], root: &Path, options: &OpenOptions) -> Outcomes {
     let one = |path: &&Path| {
         let place = ImageRoots { base: path.parent().unwrap_or(Path::new("")), root };
-        lone_image(path, &place, options)
+        let name = path.strip_prefix(root).unwrap_or(path).display().to_string();
+        lone_image(path, name.clone(), &place, options).map_err(|fault| {
+            let question = Some(Template::fixed_words(&options.template));
+            fault.about(Skipped { id: Some(name.clone()), images: vec![name], question, ..Skipped::default() })
+        })
     };
     let failed = || Err(Fault::new(Fault::IMAGE_PATH, "reading it ended abnormally"));
     (0..).zip(each(paths, one, failed)).collect()
 }
 
 /// A directory's image, as a question in the words of the template.
-fn lone_image(path: &Path, place: &ImageRoots, options: &OpenOptions) -> Result<Record, Fault> {
-    let name = path.strip_prefix(place.root).unwrap_or(path).display().to_string();
-    let image = load(ImageCell::Path(path.display().to_string()), place, options)?;
+fn lone_image(path: &Path, name: String, place: &ImageRoots, options: &OpenOptions) -> Result<Record, Fault> {
+    let absolute = std::path::absolute(path).map_err(|e| Fault::new(Fault::IMAGE_PATH, e.to_string()))?;
+    let mut image = load(ImageCell::Path(absolute.display().to_string()), place, options)?;
+    image.path = Some(name.clone());
     let question = place_images(&Template::fixed_words(&options.template), 1, ImagePlacement::FirstIfNone)?;
     Ok(Record { row: 0, id: Some(name), question, images: vec![image], answer: None, response: None })
 }

@@ -24,6 +24,8 @@ pub(super) struct Chosen {
     pub cut: Cell<u64>,
     /// Choices that the template does not show.
     pub unshown: Option<String>,
+    /// The question column of a labelled file, if one fixed question replaces it.
+    pub replaced: Option<String>,
 }
 
 /// A column that is not there.
@@ -58,6 +60,7 @@ impl Chosen {
             template,
             cut: Cell::new(0),
             unshown: None,
+            replaced: None,
         };
         if chosen.images.is_empty() && !columns.image.trim().eq("none") && !missing.iter().any(|m| m.role == "image") {
             let meant = |name: &String| missing.iter().any(|m| m.near.as_ref() == Some(name));
@@ -75,6 +78,9 @@ impl Chosen {
             }
         }
         chosen.unshown = choices::unshown(available, &chosen.template, |name| chosen.reads(name), options);
+        if chosen.template.is_fixed() && chosen.answer.is_some() {
+            chosen.replaced = choose("question", &columns.question, available).ok().flatten().and_then(|mut c| c.pop());
+        }
         Ok(chosen)
     }
 
@@ -161,7 +167,10 @@ impl Missing {
             (Some(near), "template") => format!("did you mean `{near}`? {template}"),
             (None, "template") => template.to_string(),
             (Some(near), role) => format!("did you mean `{near}`? set data.{role}_column"),
-            (None, "question") => "set data.question_column, or data.template to fixed words for all".to_string(),
+            (None, "question") => {
+                "set data.question_column, or ask all records the same with --question \"…\" (data.template)"
+                    .to_string()
+            }
             (None, role) => format!("set data.{role}_column"),
         };
         hint + if self.role == "image" { " (\"none\" = text only)" } else { "" }

@@ -23,6 +23,8 @@ const READ: &str =
 const DESCRIPTIONS: [&str; 6] =
     ["dataset_info.json", "dataset_infos.json", "dataset_dict.json", "state.json", "config.json", "croissant.json"];
 
+const UNSUPPORTED_IMAGES: &[&str] = &["tiff", "tif", "heic", "heif", "avif", "svg", "pdf", "ico", "ppm", "jxl"];
+
 /// Endings that are not read, with what would work.
 const OTHERS: [(&[&str], &str); 10] = [
     (&["gz", "zst", "bz2", "xz", "lz4", "zip", "7z", "rar", "tgz"], "unpack it first"),
@@ -34,7 +36,7 @@ const OTHERS: [(&[&str], &str); 10] = [
         "write it as parquet: pandas.DataFrame(rows).to_parquet('NEW.parquet')",
     ),
     (&["feather"], "python -c \"import pandas; pandas.read_feather('OLD').to_parquet('NEW.parquet')\""),
-    (&["tiff", "tif", "heic", "heif", "avif", "svg", "pdf", "ico", "ppm", "jxl"], "convert the images to PNG or JPEG"),
+    (UNSUPPORTED_IMAGES, "convert the images to PNG or JPEG"),
     (&["mp4", "avi", "mov", "mkv", "webm"], "videos are not read: take still images out of them"),
     (&["tfrecord", "lance", "orc", "avro", "mds"], "write it as parquet"),
     (&["db", "sqlite", "sqlite3", "mdb", "lmdb"], "export the table as CSV or parquet"),
@@ -55,6 +57,11 @@ pub(super) fn kind_of(path: &Path) -> Option<Kind> {
 /// Whether a file only describes others.
 pub(super) fn is_description(path: &Path) -> bool {
     path.file_name().and_then(OsStr::to_str).is_some_and(|name| DESCRIPTIONS.contains(&name))
+}
+
+/// Whether a file is an image in a format that is not read.
+pub(super) fn is_unsupported_image(path: &Path) -> bool {
+    ending(path).is_some_and(|ending| UNSUPPORTED_IMAGES.contains(&ending.as_str()))
 }
 
 fn ending(path: &Path) -> Option<String> {

@@ -1,12 +1,14 @@
 //! Answers from a file beside an unlabelled data set, for the ground-truth comparison alone.
 
 use super::Dataset;
+use super::build::accepted;
 use super::cells::Cells;
 use super::lines::Lines;
 use super::nan;
 use super::object::Wanted;
 use crate::error::DataError;
 use crate::fault::Fault;
+use quorum_core::answer::Label;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::fs::File;
@@ -17,7 +19,7 @@ use std::path::Path;
 const MAX_LINE: u64 = 1 << 20;
 
 impl Dataset {
-    /// Fills in answers from JSON lines `{"row": 3, "answer": "12"}` or `{"id": "q-3", "answer": "12"}`. Labels of records that were set aside are ignored. Returns how many records now have an answer.
+    /// Fills in answers from JSON lines `{"row": 3, "answer": "12"}` or `{"id": "q-3", "answer": ["12", "twelve"]}`. Labels of records that were set aside are ignored. Returns how many records now have an answer.
     ///
     /// # Errors
     /// The first line that is no such object; nothing is changed then.
@@ -34,7 +36,8 @@ impl Dataset {
             }
             let object = nan::read(Wanted::All, &line).map_err(|e| fail(format!("not a JSON object ({e})")))?;
             let text = |key: &str| object.text(key).map_err(|f: Fault| fail(f.reason));
-            let answer = text("answer")?.ok_or_else(|| fail("no `answer`".to_string()))?;
+            let answers = accepted(&object, "answer", true).map_err(|f| fail(f.reason))?;
+            let answer = Label::join(&answers).ok_or_else(|| fail("no `answer`".to_string()))?;
             match (object.0.get("row").and_then(Value::as_u64), text("id")?) {
                 (Some(row), _) => drop(by_row.insert(row, answer)),
                 (None, Some(id)) => drop(by_id.insert(id, answer)),

@@ -8,6 +8,7 @@ mod choices;
 mod columns;
 mod csv;
 mod encoding;
+mod folder;
 mod images;
 mod items;
 mod jsonl;
@@ -22,16 +23,17 @@ mod parquet_file;
 mod picture;
 mod repeats;
 mod rows;
+mod skipped;
 mod source;
 mod whole;
 
 pub use options::{ImageCheck, OpenOptions};
+pub use skipped::Skipped;
 
 use crate::error::DataError;
 use crate::fault::{Fault, SET_ASIDE_KEPT, SetAside};
 use crate::record::Record;
 use crate::template::Template;
-use images::ImageRoots;
 use quorum_core::words::count;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -43,6 +45,7 @@ pub struct Dataset {
     records: Vec<Record>,
     files: Vec<FileRows>,
     set_aside: Vec<SetAside>,
+    skipped: Vec<Skipped>,
     by_kind: BTreeMap<&'static str, u64>,
     notes: Vec<String>,
 }
@@ -64,10 +67,10 @@ impl Dataset {
     /// A missing or unreadable file, a missing column, a directory of several splits, or not one usable record.
     pub fn open(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
         Template::check(&options.template).map_err(|e| DataError::Template { reason: e.to_string() })?;
-        let source = source::find(path)?;
+        let source = source::find(path, options)?;
         let mut data = Self::absent(path);
         let (mut rows, mut cut, mut clipped) = (0, 0, 0);
-        let mut same = SameColumns::default();
+        let (mut same, mut replaced) = (SameColumns::default(), None);
         if source.files.iter().all(|f| f.kind == source::Kind::Image)
             && Template::fixed_words(&options.template).trim().is_empty()
         {
@@ -75,15 +78,10 @@ impl Dataset {
         }
         let (images, others): (Vec<_>, Vec<_>) = source.files.into_iter().partition(|f| f.kind == source::Kind::Image);
         for file in others {
-            let place = ImageRoots { base: file.path.parent().unwrap_or(Path::new("")), root: &source.root };
-            let reading = match file.kind {
-                source::Kind::Parquet => parquet_file::read(&file.path, &place, options)?,
-                source::Kind::Jsonl | source::Kind::Json => jsonl::read(&file.path, &place, options)?,
-                source::Kind::Csv => csv::read(&file.path, &place, options)?,
-                source::Kind::Image => continue,
-            };
+            let reading = file.read(&source.root, options)?;
             same.check(path, source::stem(&file), &reading)?;
             cut += reading.cut;
+            replaced = replaced.or(reading.replaced);
             data.notes.extend(reading.note.filter(|note| !data.notes.contains(note)));
             let next = reading.outcomes.last().map_or(0, |(row, _)| row + 1);
             data.files.push(FileRows { first: rows, path: file.path, lines: reading.lines });
@@ -106,6 +104,7 @@ impl Dataset {
         if choices::are_in_the_questions(&data.records) {
             data.notes.clear();
         }
+        data.notes.extend(source.notes.into_iter().chain(replaced.as_deref().map(folder::replaced)));
         let repeats = repeats::count(&data.records);
         if repeats > 0 {
             let all = count(data.len() as u64, "question");
@@ -135,6 +134,7 @@ impl Dataset {
             records: Vec::new(),
             files: Vec::new(),
             set_aside: Vec::new(),
+            skipped: Vec::new(),
             by_kind: BTreeMap::new(),
             notes: Vec::new(),
         }
@@ -147,20 +147,22 @@ impl Dataset {
         for ((row, outcome), look) in outcomes.into_iter().zip(looked) {
             let row = row + offset;
             clipped += look.clipped;
-            match outcome.and_then(|record| look.fault.map_or(Ok(record), Err)) {
-                Ok(record) => self.records.push(Record { row, ..record }),
-                Err(fault) => self.put_aside(row, fault),
+            match (outcome, look.fault) {
+                (Ok(record), None) => self.records.push(Record { row, ..record }),
+                (Ok(record), Some(fault)) => self.put_aside(row, fault.about(Skipped::of(&record))),
+                (Err(fault), _) => self.put_aside(row, fault),
             }
         }
         clipped
     }
 
     fn put_aside(&mut self, row: u64, fault: Fault) {
-        *self.by_kind.entry(fault.kind).or_default() += 1;
+        let Fault { kind, reason, row: known } = fault;
+        self.skipped.push(Skipped { row, reason: reason.clone(), ..*known.unwrap_or_default() });
+        *self.by_kind.entry(kind).or_default() += 1;
         if self.set_aside.len() >= SET_ASIDE_KEPT {
             return;
         }
-        let Fault { kind, reason } = fault;
         let aside = self.located(row, kind, reason);
         self.set_aside.push(aside);
     }
@@ -187,13 +189,14 @@ impl Dataset {
         let mut found = Vec::new();
         self.records.retain(|record| {
             let reason = unfit(record);
-            found.extend(reason.iter().map(|r| (record.row, r.clone())));
+            found.extend(reason.iter().map(|r| (record.row, Fault::new(Fault::UNFIT, r).about(Skipped::of(record)))));
             reason.is_none()
         });
-        for (row, reason) in found {
-            self.put_aside(row, Fault::new(Fault::UNFIT, reason));
+        for (row, fault) in found {
+            self.put_aside(row, fault);
         }
         self.set_aside.sort_by_key(|s| s.row);
+        self.skipped.sort_by_key(|s| s.row);
         before - self.records.len()
     }
 
@@ -235,6 +238,11 @@ impl Dataset {
     /// Records that cannot be used, in the order of the files: the first [`SET_ASIDE_KEPT`].
     pub fn set_aside(&self) -> &[SetAside] {
         &self.set_aside
+    }
+
+    /// Every row that cannot be used, in row order.
+    pub fn skipped(&self) -> &[Skipped] {
+        &self.skipped
     }
 
     /// How many records cannot be used.

@@ -23,6 +23,8 @@ pub struct OpenOptions {
     /// As `data.template`.
     pub template: String,
     pub answer_form: AnswerForm,
+    /// As `data.answer_lists`.
+    pub answer_lists: bool,
     /// Where image paths start, and what they may not leave; `None` = the directory of the data.
     pub image_root: Option<PathBuf>,
     pub limits: Limits,
@@ -58,6 +60,7 @@ impl From<&DataSection> for OpenOptions {
             placement: section.image_placement,
             template: section.template.clone(),
             answer_form: section.answer_form,
+            answer_lists: section.answer_lists,
             image_root: (!section.image_root.is_empty()).then(|| PathBuf::from(&section.image_root)),
             limits: Limits::from(section),
             max_record_bytes: section.max_record_bytes,

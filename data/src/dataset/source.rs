@@ -1,7 +1,10 @@
-//! Which files a path stands for: a file, a directory of data files or images, one split of a directory (`DIR#SPLIT`). Names alone decide; nothing is read.
+//! Which files a path stands for: a file, a directory of data files or images, one split of a directory (`DIR#SPLIT`).
 
+use super::build::Reading;
+use super::images::ImageRoots;
 pub(super) use super::kinds::Kind;
 use super::kinds::{is_description, kind_of, not_found, nothing_in, unknown};
+use super::{OpenOptions, csv, folder, jsonl, parquet_file};
 use crate::error::DataError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -15,11 +18,26 @@ pub(super) struct Input {
     pub kind: Kind,
 }
 
+impl Input {
+    /// The rows of a data file below `root`; an image has none.
+    pub fn read(&self, root: &Path, options: &OpenOptions) -> Result<Reading, DataError> {
+        let place = ImageRoots { base: self.path.parent().unwrap_or(Path::new("")), root };
+        match self.kind {
+            Kind::Parquet => parquet_file::read(&self.path, &place, options),
+            Kind::Jsonl | Kind::Json => jsonl::read(&self.path, &place, options),
+            Kind::Csv => csv::read(&self.path, &place, options),
+            Kind::Image => Ok(Reading::default()),
+        }
+    }
+}
+
 /// Files in the order they are read, and the directory that image paths may not leave.
 #[derive(Debug)]
 pub(super) struct Source {
     pub root: PathBuf,
     pub files: Vec<Input>,
+    /// What was skipped in a folder of images.
+    pub notes: Vec<String>,
 }
 
 /// Missing files that are named.
@@ -46,7 +64,7 @@ const SPLIT_WORDS: [(&str, &str); 10] = [
 ];
 
 /// The files of `path`.
-pub(super) fn find(path: &Path) -> Result<Source, DataError> {
+pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataError> {
     let (place, wanted) = match path.to_str().and_then(|p| p.rsplit_once('#')) {
         Some((place, split)) if !path.exists() => (PathBuf::from(place), Some(split)),
         _ => (path.to_path_buf(), None),
@@ -59,16 +77,20 @@ pub(super) fn find(path: &Path) -> Result<Source, DataError> {
             return Err(not_found(path));
         }
         let root = place.parent().unwrap_or(Path::new("")).to_path_buf();
-        return Ok(Source { root, files: vec![Input { path: place, kind }] });
+        return Ok(Source { root, files: vec![Input { path: place, kind }], notes: Vec::new() });
     }
     let mut found = Walk::default();
     found.walk(&place, DEPTH)?;
-    let mut files = found.files;
+    let has_images = found.files.iter().any(|f| f.kind == Kind::Image);
+    let (stray, mut files): (Vec<_>, Vec<_>) =
+        found.files.into_iter().partition(|f| has_images && folder::is_stray(f, &place, options));
     // A list beside tables describes them or says the same again; images beside data files are what those point to.
     let tables = files.iter().any(|f| matches!(f.kind, Kind::Parquet | Kind::Jsonl | Kind::Csv));
     files.retain(|f| f.kind != Kind::Json || !tables && !is_description(&f.path));
     if files.iter().any(|f| f.kind != Kind::Image) {
         files.retain(|f| f.kind != Kind::Image);
+        found.others.clear();
+        found.too_deep.clear();
     }
     files.sort_by(|a, b| a.path.cmp(&b.path));
     if files.is_empty() {
@@ -77,7 +99,7 @@ pub(super) fn find(path: &Path) -> Result<Source, DataError> {
     let files = one_split(&place, files, wanted)?;
     whole(&place, &files)?;
     one_subset(&place, &files)?;
-    Ok(Source { root: place, files })
+    Ok(Source { root: place, files, notes: folder::skipped(&stray, &found.others, &found.too_deep) })
 }
 
 /// Files below a directory.
@@ -86,6 +108,8 @@ struct Walk {
     files: Vec<Input>,
     /// Some of those that are not read.
     others: Vec<PathBuf>,
+    /// Directories below [`DEPTH`].
+    too_deep: Vec<PathBuf>,
     /// Where links have led: each directory is entered once, so that no circle is walked.
     seen: BTreeSet<PathBuf>,
 }
@@ -107,6 +131,8 @@ impl Walk {
             if path.is_dir() {
                 if depth > 0 {
                     self.walk(&path, depth - 1)?;
+                } else {
+                    self.too_deep.push(path);
                 }
                 continue;
             }

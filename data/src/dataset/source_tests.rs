@@ -122,3 +122,7 @@ fn linked_directories_are_entered_once() {
     std::os::unix::fs::symlink(elsewhere.path().join("more"), only.path().join("data")).unwrap();
     assert_eq!(found(&only, "").unwrap(), ["data/c.parquet"]);
 }
+
+fn find(path: &Path) -> Result<Source, DataError> {
+    super::find(path, &OpenOptions::default())
+}

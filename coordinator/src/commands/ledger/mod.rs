@@ -142,7 +142,10 @@ pub(super) fn ledger(run: &RunOptions, options: &LedgerOptions) -> anyhow::Resul
         Ask::Find(wanted) => super::print::show(&find::list(&open(None)?, wanted)?),
         Ask::Rescore(asked) => {
             let books = open(asked.labels.as_deref())?;
-            let rule = rescore::rule(&options.run_dir, &run.set, asked)?;
+            // Prompts and lengths of recorded responses cannot change.
+            let short = run.short_answer_settings().filter(|set| set.starts_with("vote."));
+            let set: Vec<String> = short.chain(run.set.iter().cloned()).collect();
+            let rule = rescore::rule(&options.run_dir, &set, asked)?;
             super::print::show(&rescore::rescore(&books, &rule, asked)?)
         }
         Ask::Export { parquet } => super::print::show(&export::responses(&open(None)?, parquet)?),

@@ -7,7 +7,7 @@ use crate::questions::pay::{Due, answers, blanks, pay, pay_teacher, use_of};
 use crate::rundir::CONFIG;
 use anyhow::{bail, ensure};
 use quorum_core::RunConfig;
-use quorum_core::answer::canonical_in;
+use quorum_core::answer::Label;
 use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
 use quorum_core::vote::{self, VoteRecord};
@@ -208,8 +208,8 @@ fn verify(entry: &Entry, rewards: &[f32]) -> anyhow::Result<()> {
 
 /// Whether the answer that pays is the label's; none where either is missing.
 fn right(config: &RunConfig, label: Option<&str>, vote: &VoteRecord, rewards: &[f32]) -> Option<bool> {
-    let truth = canonical_in(label?, config.vote.notation)?;
-    Some(paying(vote, rewards)? == truth.as_str())
+    let truth = Label::parse(label?, config.vote.notation)?;
+    Some(truth.accepts(paying(vote, rewards)?))
 }
 
 /// The sums as a table: what was paid, and what would have been if that is another rule.

@@ -239,7 +239,7 @@ fn answer_form(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     }
     (!asks(&suffix) && 2 * by_themselves < all && !read.phrase && !read.last_number && !read.whole).then(|| {
         "the prompts do not ask for the answer in \\boxed{}, and nothing else is read: unless the model was trained to box its answers, they will be \
-         missing; set data.suffix = \"method\", or vote.extract.phrase = true and vote.extract.last_number = true"
+         missing; pass --short-answers, or set data.suffix = \"method\", or vote.extract.phrase = true and vote.extract.last_number = true"
             .into()
     })
 }

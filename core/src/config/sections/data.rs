@@ -59,6 +59,7 @@ pub struct DataSection {
     /// Where the images stand in the prompt.
     pub image_placement: ImagePlacement,
     /// Question as shown: `{question}` and `{COLUMN}` (or `{a|b|none}`) are filled in; a list becomes lines `(A) …`; a line of empty columns alone is left out.
+    /// `coordinator --question TEXT` sets it to one question for all records.
     pub template: String,
     /// Appended to every question. "method" = the method's, which asks for reasoning and an answer in `\boxed{}`: a new line, then "Please reason step
     /// by step, and put your final answer within \boxed{}." Empty = nothing. Whatever it asks for must be what `vote.extract` reads.
@@ -68,6 +69,9 @@ pub struct DataSection {
     pub paraphrases: Vec<String>,
     /// What is taken out of the answer column.
     pub answer_form: AnswerForm,
+    /// A list in the answer column holds accepted answers, any of which is correct. false = records with a list of several are set aside, for data whose
+    /// lists are the parts of one answer. Not part of the digest: the content hash is recorded instead.
+    pub answer_lists: bool,
     /// Directory that image paths are relative to and may not leave. Empty = that of the data. Not part of the digest.
     pub image_root: String,
     /// Smaller images are enlarged to so many pixels (width × height) for the model, whatever its processor says; 0 = the processor's own bound. The method: 262144.
@@ -102,6 +106,7 @@ impl Default for DataSection {
             suffix: "method".into(),
             paraphrases: Vec::new(),
             answer_form: AnswerForm::AsWritten,
+            answer_lists: true,
             image_root: String::new(),
             min_pixels: 0,
             max_pixels: 0,

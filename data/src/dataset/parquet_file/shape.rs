@@ -138,6 +138,8 @@ fn may_be_nested(columns: &[(usize, &ColumnDescriptor)], all: &[(usize, &ColumnD
         _ if columns.is_empty() => all.iter().any(in_list),
         "image" => columns.iter().all(in_list) && columns.iter().any(|(_, c)| c.max_rep_level() > 1 || !is_text(c)),
         "template" => !columns.iter().any(|(_, c)| c.physical_type() == Physical::INT96),
+        // A list of accepted answers.
+        "answer" if matches!(columns, [(_, only)] if only.max_rep_level() == 1) => true,
         _ => columns.iter().any(|c| in_list(c) && is_turn(c)),
     }
 }

@@ -1,7 +1,7 @@
 //! Lists of texts that were written out as text, in the way of JSON or of Python: `["5", "7"]`, `['5', "7'"]`.
 
 /// The items, if `text` is such a list of quoted texts and nothing else; an empty list is one.
-pub(crate) fn items(text: &str) -> Option<Vec<String>> {
+pub fn items(text: &str) -> Option<Vec<String>> {
     let inside = text.trim().strip_prefix('[')?.strip_suffix(']')?;
     if let Ok(items) = serde_json::from_str(text.trim()) {
         return Some(items);
