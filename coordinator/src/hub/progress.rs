@@ -54,7 +54,8 @@ impl ProgressHandler for Arrived {
         let ProgressEvent::Download(event) = event else { return };
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match event {
-            DownloadEvent::Start { total_bytes, .. } => seen.total = Some(*total_bytes),
+            // The client announces the whole snapshot, and then each file again.
+            DownloadEvent::Start { total_bytes, .. } => seen.total = seen.total.max(Some(*total_bytes)),
             DownloadEvent::Progress { files } => {
                 seen.files.extend(files.iter().map(|file| (file.filename.clone(), file.bytes_completed)));
             }
@@ -97,6 +98,15 @@ impl Drop for Bar {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_start_of_one_file_does_not_replace_the_total() {
+        let arrived = Arrived::default();
+        for (total_files, total_bytes) in [(2, 500), (1, 3)] {
+            arrived.on_progress(&ProgressEvent::Download(DownloadEvent::Start { total_files, total_bytes }));
+        }
+        assert_eq!(arrived.seen().total, Some(500));
+    }
 
     #[test]
     fn the_bar_shows_the_share_that_has_arrived() {
