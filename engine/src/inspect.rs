@@ -20,7 +20,7 @@ pub struct VisionTrace {
     pub blocks: Vec<Vec<f32>>,
     /// Merged tokens \[units, out_hidden\], in raster order.
     pub out: Vec<f32>,
-    /// What each deepstack merger adds to the decoder's states \[units, out_hidden\], in raster order.
+    /// What each deepstack projector adds to the decoder's states \[units, out_hidden\], in raster order.
     pub deepstack: Vec<Vec<f32>>,
 }
 
@@ -58,7 +58,7 @@ impl Engine {
             return backend.vision_trace(self, weights, images);
         }
         let panels = self.pool.panels(&self.plan, weights, self.threads)?;
-        let rows = VisionRows::new(&vision.config, images)?;
+        let rows = VisionRows::new(vision, images)?;
         let d = vision.config.hidden_size;
         let mut trace = VisionTrace { patch_embed: vec![0.0; rows.n * d], ..VisionTrace::default() };
         self.pool.with_workspace(|ws| {

@@ -73,19 +73,20 @@ pub fn save_adapter(
     })
 }
 
-/// The name a module has inside the Python model: vision-language models keep their decoder under `model.language_model`, whatever their files say.
+/// The name a module has inside the Python model, which for a vision-language model may differ from that in its files.
 fn module(model: &Checkpoint, name: &str) -> String {
     match (&model.config.vision, name.strip_prefix(model.config.family.decoder.prefix)) {
-        (Some(_), Some(rest)) => format!("model.language_model.{rest}"),
+        (Some(vision), Some(rest)) => format!("{}{rest}", vision.tower.design.decoder_module),
         _ => name.to_owned(),
     }
 }
 
 fn config(model: &Checkpoint, lora: &Lora, base: &str) -> Value {
     // The vision tower has layers of the same names, which carry no adapter.
-    let targets = match model.config.vision {
-        Some(_) => {
-            Value::from(format!(r"model\.language_model\.layers\.\d+\.(self_attn|mlp)\.({})", lora.targets.join("|")))
+    let targets = match &model.config.vision {
+        Some(vision) => {
+            let decoder = vision.tower.design.decoder_module.replace('.', r"\.");
+            Value::from(format!(r"{decoder}layers\.\d+\.(self_attn|mlp)\.({})", lora.targets.join("|")))
         }
         None => Value::from(lora.targets.clone()),
     };

@@ -3,6 +3,7 @@
 mod parse;
 mod rope;
 
+pub(crate) use parse::{MAX_LAYERS, MAX_WIDTH};
 pub use rope::RopeScaling;
 
 use crate::families::{Activation, Family, Tower};

@@ -1,9 +1,6 @@
 //! Name → range table of the flat f32 slabs (parameters, gradients, optimiser moments).
 
-mod tensors;
-
-pub(crate) use tensors::elements;
-
+use crate::config::ModelConfig;
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -27,6 +24,13 @@ pub struct Layout {
 }
 
 impl Layout {
+    /// All tensors of a model: vision tower (if any), embedding, decoder layers, final norm, and `lm_head` if it is not tied.
+    ///
+    /// Neighbours are chosen so that fused GEMM views are contiguous: q, k, v weights (then their biases), gate and up.
+    pub fn of(config: &ModelConfig) -> Self {
+        Self::new(config.spec().tensors().map(|tensor| (tensor.name.clone(), tensor.shape.clone())))
+    }
+
     /// Lays out `(name, shape)` pairs one after another.
     pub fn new(tensors: impl IntoIterator<Item = (String, Vec<usize>)>) -> Self {
         let mut entries = Vec::new();

@@ -18,6 +18,7 @@ pub mod partition;
 pub mod pixels;
 pub mod positions;
 pub mod processor;
+pub mod spec;
 pub mod template;
 pub mod tokens;
 pub mod weights;

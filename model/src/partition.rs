@@ -6,6 +6,7 @@ use crate::error::ModelError;
 use crate::layout::{Entry, Layout};
 use quorum_core::config::{Precision, TrainSection};
 use quorum_core::seed::Stream;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// One of the two slabs.
@@ -60,7 +61,9 @@ impl Partition {
         if train.freeze.is_empty() {
             return Ok(Self { precision: train.precision, ..Self::full(layout.clone()) });
         }
-        let frozen = |e: &&Entry| train.freeze.iter().any(|p| p == part_of(config, &e.name));
+        let spec = config.spec();
+        let vision = spec.vision_names();
+        let frozen = |e: &&Entry| train.freeze.iter().any(|p| p == part_of(config, &vision, &e.name));
         let trainable = layout_of(layout.entries().iter().filter(|e| !frozen(e)));
         if trainable.total() == 0 {
             let problem = format!("train.freeze = {:?} leaves nothing of this model to learn", train.freeze);
@@ -122,8 +125,8 @@ impl Partition {
 }
 
 /// The part of the model a tensor belongs to, as `train.freeze` names it.
-fn part_of<'a>(config: &ModelConfig, name: &str) -> &'a str {
-    if config.family.vision_prefix().is_some_and(|p| name.starts_with(p)) {
+fn part_of(config: &ModelConfig, vision: &HashSet<&str>, name: &str) -> &'static str {
+    if vision.contains(name) {
         "vision"
     } else if name == config.embedding_name() || name == config.head_name() {
         "embeddings"

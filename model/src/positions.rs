@@ -1,4 +1,4 @@
-//! Rotary positions on three axes (temporal, height, width) for text with images spliced in (the reference's `get_rope_index`).
+//! Rotary positions of a prompt: sequential, or on three axes (temporal, height, width) for text with images spliced in (the reference's `get_rope_index`).
 
 use crate::error::ModelError;
 
@@ -7,6 +7,14 @@ use crate::error::ModelError;
 pub struct Positions {
     pub axes: [Vec<i32>; 3],
     pub next: i32,
+}
+
+impl Positions {
+    /// 0, 1, 2, … for `tokens` tokens, on every axis.
+    pub fn sequential(tokens: usize) -> Self {
+        let next = i32::try_from(tokens).unwrap_or(i32::MAX);
+        Self { axes: [(); 3].map(|()| (0..next).collect()), next }
+    }
 }
 
 /// Positions of `ids`, in which the images' pad tokens are already expanded.

@@ -11,7 +11,8 @@ use crate::config::ModelConfig;
 use crate::error::ModelError;
 use crate::json::parse_object;
 use crate::pixels::{EncodedImage, ImageProcessor};
-use crate::positions::rope_positions;
+use crate::positions::{Positions, rope_positions};
+use crate::spec::PositionKind;
 use crate::template::{ChatTemplate, template_source};
 use crate::tokens::TextTokenizer;
 use image::RgbImage;
@@ -44,6 +45,7 @@ pub struct Processor {
     images: Option<ImageProcessor>,
     image_token: Option<u32>,
     video_token: Option<u32>,
+    positions: PositionKind,
     max_positions: usize,
 }
 
@@ -65,7 +67,16 @@ impl Processor {
         let (image_token, video_token, max_positions) =
             (config.image_token_id, config.video_token_id, config.text.max_positions);
         let options = TemplateOptions::default();
-        Ok(Self { tokenizer, template, options, images, image_token, video_token, max_positions })
+        Ok(Self {
+            tokenizer,
+            template,
+            options,
+            images,
+            image_token,
+            video_token,
+            positions: config.spec().positions,
+            max_positions,
+        })
     }
 
     /// The same processor with these choices for the chat template. The vocabulary is shared.
@@ -137,7 +148,10 @@ impl Processor {
             return Err(ModelError::Prompt(problem));
         }
         let merge = self.images.as_ref().map_or(1, |p| p.merge_size);
-        let positions = rope_positions(&ids, self.image_token, &grids, merge)?;
+        let positions = match self.positions {
+            PositionKind::Sequential => Positions::sequential(ids.len()),
+            PositionKind::MRope => rope_positions(&ids, self.image_token, &grids, merge)?,
+        };
         Ok(EncodedPrompt { ids, positions: positions.axes, next_position: positions.next, images })
     }
 

@@ -222,8 +222,8 @@ fn scratch(b: &Blocks, n: u64, backward: bool) -> u64 {
 fn vision_buffers(s: &Shapes, n: u64, backward: bool) -> u64 {
     let Some(v) = &s.vision else { return 0 };
     let units = n / v.merge.max(1);
-    let forward = n * (v.patch + 2 * v.blocks.width) + v.mergers * units * (2 * v.merged + 2 * v.out);
-    forward + if backward { n * v.blocks.width + 2 * units * v.merged } else { 0 }
+    let forward = n * (v.patch + v.blocks.width) + units * v.projected;
+    forward + if backward { n * v.blocks.width } else { 0 }
 }
 
 /// Head rows `m`: normed states, one chunk of logits and one row of probabilities.

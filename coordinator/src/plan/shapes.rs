@@ -1,7 +1,8 @@
-//! A model's shapes as far as memory depends on them, taken from its configuration and tensor table.
+//! A model's shapes as far as memory depends on them, taken from the description of its parts.
 
 use quorum_core::footprint::PANEL;
-use quorum_model::{Entry, Layout, ModelConfig, TowerMlp};
+use quorum_model::spec::{Layer, ModelSpec, Step};
+use quorum_model::{Entry, Layout, ModelConfig};
 use serde::Serialize;
 
 /// `n` rounded up to whole panels.
@@ -10,7 +11,7 @@ pub(super) fn padded(n: u64) -> u64 {
 }
 
 /// Blocks of one tower. Units: elements.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Blocks {
     pub count: u64,
     pub width: u64,
@@ -26,6 +27,20 @@ pub struct Blocks {
 }
 
 impl Blocks {
+    /// The layers of a tower are all alike.
+    fn of(layers: &[Layer]) -> Self {
+        layers.first().map_or_else(Self::default, |Layer { attention, mlp, .. }| Self {
+            count: layers.len() as u64,
+            width: attention.qkv.n_in() as u64,
+            heads: attention.heads as u64,
+            kv_heads: attention.kv_heads as u64,
+            head_dim: attention.head_dim as u64,
+            up: mlp.up.n_out() as u64,
+            ffn: mlp.down.n_in() as u64,
+            qk_norm: attention.qk_norm.is_some(),
+        })
+    }
+
     /// Columns of q, k and v together.
     pub fn qkv(&self) -> u64 {
         (self.heads + 2 * self.kv_heads) * self.head_dim
@@ -52,6 +67,18 @@ pub struct Vision {
     pub out: u64,
     /// Mergers: 1, and those that feed early decoder layers.
     pub mergers: u64,
+    /// Elements that all projectors together hold for one token.
+    pub projected: u64,
+}
+
+/// Elements that a projector holds for a token that begins `width` wide: the input of each step, and the output in two orders.
+fn projected(steps: &[Step], width: usize) -> u64 {
+    let (inputs, out) = steps.iter().fold((0, width), |(sum, width), step| match step {
+        Step::Shuffle => (sum, width),
+        Step::Norm(_) | Step::Act(_) => (sum + width, width),
+        Step::Linear(linear) => (sum + width, width / linear.n_in() * linear.n_out()),
+    });
+    (inputs + 2 * out) as u64
 }
 
 /// Elements by part, in the order of the forward pass.
@@ -81,44 +108,25 @@ pub struct Shapes {
 impl Shapes {
     /// Reads configuration and tensor table.
     pub fn of(config: &ModelConfig, layout: &Layout) -> Self {
-        let t = &config.text;
-        let text = Blocks {
-            count: t.num_layers as u64,
-            width: t.hidden_size as u64,
-            heads: t.num_heads as u64,
-            kv_heads: t.num_kv_heads as u64,
-            head_dim: t.head_dim as u64,
-            up: 2 * t.intermediate_size as u64,
-            ffn: t.intermediate_size as u64,
-            qk_norm: t.qk_norm,
-        };
-        let vision = config.vision.as_ref().map(|v| Vision {
-            blocks: Blocks {
-                count: v.depth as u64,
-                width: v.hidden_size as u64,
-                heads: v.num_heads as u64,
-                kv_heads: v.num_heads as u64,
-                head_dim: (v.hidden_size / v.num_heads.max(1)) as u64,
-                up: v.intermediate_size as u64 * if v.tower.mlp == TowerMlp::Gated { 2 } else { 1 },
-                ffn: v.intermediate_size as u64,
-                qk_norm: false,
-            },
+        let (t, spec) = (&config.text, config.spec());
+        let vision = config.vision.as_ref().zip(spec.vision.as_ref()).map(|(v, tower)| Vision {
+            blocks: Blocks::of(&tower.encoder.layers),
             patch: v.patch_dim() as u64,
             patch_bytes: (v.patch_dim() / v.temporal_patch_size) as u64,
             merge: (v.spatial_merge_size * v.spatial_merge_size) as u64,
             merged: v.merged_size() as u64,
             out: v.out_hidden_size as u64,
-            mergers: 1 + v.deepstack_blocks.len() as u64,
+            mergers: tower.projectors().count() as u64,
+            projected: tower.projectors().map(|steps| projected(steps, v.merged_size())).sum(),
         });
-        let embedding = config.embedding_name();
-        let visual = config.family.vision_prefix();
+        let (visual, head) = (spec.vision_names(), config.head_name());
         let mut parts = Parts::default();
         for e in layout.entries() {
             let n = e.range.len() as u64;
             match e.name.as_str() {
-                name if visual.is_some_and(|p| name.starts_with(p)) => parts.vision += n,
-                name if name == embedding => parts.embedding += n,
-                "lm_head.weight" => parts.head += n,
+                name if visual.contains(name) => parts.vision += n,
+                name if name == spec.embedding.name => parts.embedding += n,
+                name if name == head => parts.head += n,
                 _ => parts.decoder += n,
             }
         }
@@ -126,7 +134,7 @@ impl Shapes {
             elements: layout.total() as u64,
             parts,
             largest: layout.entries().iter().map(|e| e.range.len() as u64).max().unwrap_or(0),
-            text,
+            text: Blocks::of(&spec.layers),
             vision,
             vocab: t.vocab_size as u64,
             max_positions: t.max_positions as u64,
@@ -135,10 +143,10 @@ impl Shapes {
 }
 
 /// Elements of the panels of a tensor that inputs are multiplied with; `None` for vectors and tables.
-pub(super) fn panel_elements(config: &ModelConfig, entry: &Entry) -> Option<u64> {
+pub(super) fn panel_elements(spec: &ModelSpec, entry: &Entry) -> Option<u64> {
     // Learned positions are added, not multiplied with; the embedding is a table unless it is the output matrix too.
-    let table = entry.name == config.embedding_name() && !config.tie_word_embeddings;
-    if entry.shape.len() < 2 || table || entry.name.ends_with("pos_embed.weight") {
+    let table = spec.is_table(&entry.name) && spec.head.weights.iter().all(|head| head.name != entry.name);
+    if entry.shape.len() < 2 || table {
         return None;
     }
     let n_out = entry.shape.first().copied().unwrap_or(1).max(1) as u64;

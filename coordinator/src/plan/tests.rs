@@ -55,7 +55,8 @@ fn published_models_have_their_published_sizes() {
         assert_eq!(parts.vision + parts.embedding + parts.decoder + parts.head, s.elements);
         // Everything but norms, biases and an untied embedding is multiplied with.
         let table = if parts.head > 0 { parts.embedding } else { 0 };
-        let panels: u64 = m.layout.entries().iter().filter_map(|e| panel_elements(&m.config, e)).sum();
+        let spec = m.config.spec();
+        let panels: u64 = m.layout.entries().iter().filter_map(|e| panel_elements(&spec, e)).sum();
         let share = panels as f64 / (s.elements - table) as f64;
         assert!((0.999..1.01).contains(&share), "{name}: {share}");
     }

@@ -29,22 +29,23 @@ pub(super) fn training(
     stored_bf16: bool,
 ) -> Result<Training, String> {
     let partition = Partition::of(model, layout, train).map_err(|e| e.to_string())?;
+    let spec = model.spec();
     let bf16 = train.precision == Precision::Bf16;
     let held = if bf16 || stored_bf16 { 2 } else { 4 };
-    let frozen_bytes = partition.frozen.entries().iter().map(|e| match panel_elements(model, e) {
+    let frozen_bytes = partition.frozen.entries().iter().map(|e| match panel_elements(&spec, e) {
         Some(n) => n * held,
         None if e.name == model.embedding_name() => e.range.len() as u64 * held,
         None => e.range.len() as u64 * 4,
     });
-    let panels = partition.trainable.entries().iter().filter_map(|e| panel_elements(model, e));
-    let vision = model.family.vision_prefix();
+    let panels = partition.trainable.entries().iter().filter_map(|e| panel_elements(&spec, e));
+    let vision = spec.vision_names();
     Ok(Training {
         trainable: partition.trainable.total() as u64,
         frozen: partition.frozen.total() as u64,
         panels: panels.sum(),
         panel_bytes: if bf16 { 2 } else { 4 },
         frozen_bytes: frozen_bytes.sum(),
-        vision_trained: vision.is_some_and(|p| partition.trainable.entries().iter().any(|e| e.name.starts_with(p))),
+        vision_trained: vision.iter().any(|name| partition.trainable.get(name).is_some()),
         checkpointing: train.checkpointing,
     })
 }

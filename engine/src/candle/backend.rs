@@ -206,7 +206,7 @@ impl Backend {
             };
             let tower = place.weights.whole();
             let seen = tower.see(vision, images, Keeping::Nothing, place.dtype, place.device, &mut watch)?;
-            let (rows, d) = (VisionRows::new(&vision.config, images)?, vision.config.hidden_size);
+            let (rows, d) = (VisionRows::new(vision, images)?, vision.config.hidden_size);
             let mut patch_embed = vec![0.0; patches.len()];
             for (row, &to) in patches.chunks_exact(d).zip(&rows.source) {
                 patch_embed[to * d..(to + 1) * d].copy_from_slice(row);

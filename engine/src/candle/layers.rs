@@ -127,7 +127,7 @@ impl Weights<'_> {
 const TANH_SCALE: f64 = 0.797_884_560_802_865_4; // √(2/π)
 const TANH_CUBE: f64 = 0.044_715;
 
-fn activate(act: Act, hidden: &Tensor) -> candle_core::Result<Tensor> {
+pub fn activate(act: Act, hidden: &Tensor) -> candle_core::Result<Tensor> {
     if act == Act::SwiGlu {
         return ops::swiglu(hidden);
     }
@@ -150,7 +150,7 @@ fn inner(x: &Tensor) -> candle_core::Result<Tensor> {
 }
 
 /// (activation again, gradient of the hidden rows).
-fn activate_backward(act: Act, hidden: &Tensor, d: &Tensor) -> candle_core::Result<(Tensor, Tensor)> {
+pub fn activate_backward(act: Act, hidden: &Tensor, d: &Tensor) -> candle_core::Result<(Tensor, Tensor)> {
     if act == Act::SwiGlu {
         return ops::swiglu_backward(hidden, d);
     }

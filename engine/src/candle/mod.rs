@@ -26,11 +26,11 @@ mod group;
 mod head;
 mod kv;
 mod layers;
-mod merger;
 mod model;
 #[cfg(all(feature = "cuda", feature = "nccl"))]
 mod nccl;
 mod ops;
+mod projector;
 #[cfg(any(feature = "cuda", test))]
 mod recording;
 mod rows;

@@ -4,7 +4,7 @@
 use super::group::Peer;
 use super::slices::Slices;
 use crate::error::EngineError;
-use crate::plan::{Block, Linear, Merger, Norm, Param, Plan};
+use crate::plan::{Block, Linear, Norm, Param, Plan, Step};
 use candle_core::{DType, Device, Tensor};
 use quorum_model::{Entry, Part, Partition};
 use std::collections::{BTreeMap, HashMap};
@@ -128,8 +128,11 @@ pub fn params(plan: &Plan) -> Vec<(&Param, Vec<usize>)> {
         let width = v.config.hidden_size;
         all.extend(v.positions.as_ref().map(|p| (p, vec![p.len() / width, width])));
         v.blocks.iter().for_each(|b| block_norms(b, &mut all));
-        let mergers = std::iter::once(&v.merger).chain(v.deepstack.iter().map(|d| &d.1));
-        mergers.for_each(|m: &Merger| norm(&m.norm, &mut all));
+        for step in v.steps() {
+            if let Step::Norm(n) = step {
+                norm(n, &mut all);
+            }
+        }
     }
     let mut seen = std::collections::HashSet::new();
     all.retain(|(p, _)| seen.insert((p.part, p.range.start)));

@@ -1,7 +1,7 @@
 //! The vision tower of all families on device tensors. Its geometry comes from the same [`VisionRows`] as the `cpu` backend's.
 
 use super::block::{Keeping, Tape};
-use super::merger::{Merged, Order};
+use super::projector::{Merged, Order};
 use super::rows::Rows;
 use super::store::{Grads, Weights};
 use crate::cpu::vision::Stage;
@@ -20,7 +20,7 @@ pub struct Seen {
     order: Order,
     patches: Tensor,
     tape: Vec<Tape>,
-    /// The merged tokens, and those of each deepstack merger.
+    /// The merged tokens, and those of each deepstack projector.
     pub main: Merged,
     pub deep: Vec<Merged>,
     /// Rows of the learned table `[n · 4]` and their weights `[n, 4, 1]`.
@@ -38,7 +38,7 @@ impl Weights<'_> {
         device: &Device,
         watch: &mut dyn FnMut(Stage, &Tensor) -> Result<()>,
     ) -> Result<Seen> {
-        let r = VisionRows::new(&v.config, images)?;
+        let r = VisionRows::new(v, images)?;
         let heads = v.config.num_heads;
         let rows = |packs| Rows::new(packs, &r.cos, &r.sin, r.n, heads, false, device);
         let (windows, full) = (rows(&r.windows)?, rows(&r.full)?);
@@ -58,15 +58,15 @@ impl Weights<'_> {
             tape.push(keep.of(kept, &x));
             x = y;
             watch(Stage::Block, &x)?;
-            for (_, merger) in v.deepstack.iter().filter(|(at, _)| *at == i) {
-                deep.push(self.merge(merger, &x, &order)?);
+            for (_, projector) in v.deepstack.iter().filter(|(at, _)| *at == i) {
+                deep.push(self.merge(projector, &x, &order)?);
             }
         }
-        let main = self.merge(&v.merger, &x, &order)?;
+        let main = self.merge(&v.projector, &x, &order)?;
         Ok(Seen { windows, full, order, patches, tape, main, deep, taps })
     }
 
-    /// Adds the tower's gradients from those of its merged tokens (`deep` in the order of the mergers).
+    /// Adds the tower's gradients from those of its merged tokens (`deep` in the order of the projectors).
     pub fn see_backward(
         &self,
         v: &VisionPlan,
@@ -76,11 +76,11 @@ impl Weights<'_> {
         grads: &mut Grads,
     ) -> Result<()> {
         let width = v.config.hidden_size;
-        let mut dx = self.merge_backward(&v.merger, &seen.main, d_main, width, &seen.order, grads)?;
+        let mut dx = self.merge_backward(&v.projector, &seen.main, d_main, width, &seen.order, grads)?;
         for (i, (block, tape)) in v.blocks.iter().zip(seen.tape).enumerate().rev() {
             let deep = v.deepstack.iter().zip(&seen.deep).zip(d_deep);
-            for (((_, merger), kept), d) in deep.filter(|(((at, _), _), _)| *at == i) {
-                dx = (dx + self.merge_backward(merger, kept, d, width, &seen.order, grads)?)?;
+            for (((_, projector), kept), d) in deep.filter(|(((at, _), _), _)| *at == i) {
+                dx = (dx + self.merge_backward(projector, kept, d, width, &seen.order, grads)?)?;
             }
             let rows = if v.config.full_attention_blocks.contains(&i) { &seen.full } else { &seen.windows };
             dx = self.block_backward(block, rows, tape, &dx, grads)?;

@@ -1,8 +1,8 @@
 //! One pre-norm transformer block, forward and explicit backward. All decoders and all vision towers are made of it; they differ in
 //! norms, biases, MLP, qk-norm, head counts, causality and in the tables of positions.
 
-use crate::cpu::merger::{put_rows, take_rows};
 use crate::cpu::mlp::MlpScratch;
+use crate::cpu::projector::{put_rows, take_rows};
 use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::attention::Heads;
 use crate::kernels::buffer::Buffer;

@@ -3,7 +3,7 @@
 
 use crate::cpu::block::{BlockScratch, Rows};
 use crate::cpu::head::{HeadBuffers, Policy};
-use crate::cpu::merger::{add_rows, put_rows, take_rows};
+use crate::cpu::projector::{add_rows, put_rows, take_rows};
 use crate::cpu::tape::{Keep, Tape};
 use crate::cpu::vision::VisionBuffers;
 use crate::cpu::weights::{Grads, Weights};
@@ -111,7 +111,7 @@ impl Plan {
         ws.x.reserve(batch.len() * d);
         self.embed_tokens(w, &batch.ids, &mut ws.x);
         let (Some(v), false) = (&self.vision, batch.images.is_empty()) else { return Ok(None) };
-        let rows = VisionRows::new(&v.config, &batch.images)?;
+        let rows = VisionRows::new(v, &batch.images)?;
         v.forward(w, &rows, &batch.images, &mut ws.vision, keep, &mut ws.scratch, &mut |_, _| {});
         put_rows(&ws.vision.main.out, &batch.image_rows, d, &mut ws.x);
         Ok(Some(rows))

@@ -1,4 +1,4 @@
-//! Two linear layers with an activation between, forward and backward: the MLP of blocks and mergers. What comes before (a norm) and
+//! Two linear layers with an activation between, forward and backward: the MLP of a block. What comes before (a norm) and
 //! behind (a residual sum or not) belongs to the caller.
 
 use crate::cpu::weights::{Grads, Weights};
@@ -10,7 +10,7 @@ use crate::plan::{Act, Mlp};
 
 impl Act {
     /// out\[rows, n\] from the first layer's output.
-    fn forward(self, hidden: &[f32], n: usize, out: &mut [f32]) {
+    pub fn forward(self, hidden: &[f32], n: usize, out: &mut [f32]) {
         match self {
             Self::SwiGlu => swiglu(hidden, n, out),
             Self::SigmoidGate(f) => sigmoid_gate(f, hidden, out),
@@ -20,7 +20,7 @@ impl Act {
     }
 
     /// From the first layer's output and d(out): out again, and the gradient of the first layer's output.
-    fn backward(self, hidden: &[f32], n: usize, dout: &[f32], out: &mut [f32], dhidden: &mut [f32]) {
+    pub fn backward(self, hidden: &[f32], n: usize, dout: &[f32], out: &mut [f32], dhidden: &mut [f32]) {
         match self {
             Self::SwiGlu => swiglu_backward(hidden, n, dout, out, dhidden),
             Self::SigmoidGate(f) => sigmoid_gate_backward(f, hidden, dout, out, dhidden),

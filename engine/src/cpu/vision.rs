@@ -1,8 +1,8 @@
-//! The vision tower of all families: patch embedding, learned positions (if any), blocks, mergers. Forward and explicit backward.
+//! The vision tower of all families: patch embedding, learned positions (if any), blocks, projectors. Forward and explicit backward.
 //! What differs between families is in the plan and in the rows.
 
 use crate::cpu::block::{BlockScratch, Rows};
-use crate::cpu::merger::MergerBuffers;
+use crate::cpu::projector::ProjectorBuffers;
 use crate::cpu::tape::{Keep, Tape};
 use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::buffer::Buffer;
@@ -18,9 +18,9 @@ pub struct VisionBuffers {
     /// States in the order of the rows; after the forward pass, the last block's output.
     x: Buffer,
     position: Buffer,
-    pub main: MergerBuffers,
-    /// One for each deepstack merger.
-    pub deep: Vec<MergerBuffers>,
+    pub main: ProjectorBuffers,
+    /// One for each deepstack projector.
+    pub deep: Vec<ProjectorBuffers>,
     dx: Buffer,
 }
 
@@ -39,8 +39,7 @@ impl VisionPlan {
         self.patch.trained(grads)
             || self.positions.as_ref().is_some_and(|p| grads.wants(p))
             || self.blocks.iter().any(|b| b.trained(grads))
-            || self.merger.trained(grads)
-            || self.deepstack.iter().any(|d| d.1.trained(grads))
+            || self.steps().any(|step| step.trained(grads))
     }
 
     fn rows<'a>(&self, r: &'a VisionRows, block: usize) -> Rows<'a> {
@@ -48,7 +47,7 @@ impl VisionPlan {
         Rows { n: r.n, packs, cos: &r.cos, sin: &r.sin }
     }
 
-    /// Fills the mergers' outputs with the merged tokens of all images. `keep` says what is kept of each block.
+    /// Fills the projectors' outputs with the merged tokens of all images. `keep` says what is kept of each block.
     pub fn forward(
         &self,
         w: &Weights,
@@ -65,17 +64,17 @@ impl VisionPlan {
         self.patch.forward(w, &b.patches[..r.n * dim], r.n, &mut b.x);
         watch(Stage::Patches, &b.x[..r.n * d]);
         self.add_positions(w, r, b);
-        b.deep.resize_with(self.deepstack.len(), MergerBuffers::default);
+        b.deep.resize_with(self.deepstack.len(), ProjectorBuffers::default);
         for (i, block) in self.blocks.iter().enumerate() {
             b.tape.forward(i, block, w, self.rows(r, i), &mut b.x, keep, s);
             watch(Stage::Block, &b.x[..r.n * d]);
-            for ((at, merger), deep) in self.deepstack.iter().zip(&mut b.deep) {
+            for ((at, projector), deep) in self.deepstack.iter().zip(&mut b.deep) {
                 if *at == i {
-                    merger.forward(w, &b.x, &r.unit, deep, s);
+                    projector.forward(w, &b.x[..r.n * d], &r.unit, deep);
                 }
             }
         }
-        self.merger.forward(w, &b.x, &r.unit, &mut b.main, s);
+        self.projector.forward(w, &b.x[..r.n * d], &r.unit, &mut b.main);
     }
 
     /// x += Σ weight · table row over each patch's taps, the sum taken first.
@@ -93,7 +92,7 @@ impl VisionPlan {
         }
     }
 
-    /// Adds the tower's gradients, the mergers' buffers holding the gradients of the merged tokens. Follows [`VisionPlan::forward`]
+    /// Adds the tower's gradients, the projectors' buffers holding the gradients of the merged tokens. Follows [`VisionPlan::forward`]
     /// of the same rows that kept something.
     pub fn backward(
         &self,
@@ -106,11 +105,11 @@ impl VisionPlan {
         let d = self.config.hidden_size;
         let dx = b.dx.room(r.n * d);
         dx.fill(0.0);
-        self.merger.backward(w, &r.unit, &mut b.main, dx, grads, s);
+        self.projector.backward(w, &r.unit, &b.main, dx, grads, s);
         for (i, block) in self.blocks.iter().enumerate().rev() {
-            for ((at, merger), deep) in self.deepstack.iter().zip(&mut b.deep) {
+            for ((at, projector), deep) in self.deepstack.iter().zip(&mut b.deep) {
                 if *at == i {
-                    merger.backward(w, &r.unit, deep, dx, grads, s);
+                    projector.backward(w, &r.unit, deep, dx, grads, s);
                 }
             }
             b.tape.backward(i, block, w, self.rows(r, i), dx, grads, s);

@@ -1,4 +1,4 @@
-//! Activations with their gradients: SwiGLU on fused gate|up rows, the exact (erf) GELU of the vision mergers, and the two cheap GELUs
+//! Activations with their gradients: SwiGLU on fused gate|up rows, the exact (erf) GELU of the vision projectors, and the two cheap GELUs
 //! of vision blocks.
 
 use super::exp::{exp, exp_in_place, sigmoid, sigmoid_by};

@@ -1,7 +1,9 @@
-//! Finds tensors in the two slabs by name, checks their shapes and makes linear layers of them, with the adapters that belong to them.
+//! Binds the parts of a model's description to places in the two slabs, with their adapters. It checks shapes and knows no tensor's name.
 
 use crate::error::EngineError;
-use crate::plan::{Adapter, Linear, Matrix, Param};
+use crate::kernels::attention::Heads;
+use crate::plan::{Act, Adapter, Block, Linear, Matrix, Mlp, Norm, Param, Projector, QkNorm, Step};
+use quorum_model::spec::{self, Tensor};
 use quorum_model::{Entry, Part, Partition};
 
 /// Elements of the slab and of the panels.
@@ -32,7 +34,7 @@ impl<'a> Finder<'a> {
     }
 
     /// A tensor that is no linear layer, or an embedding read row by row.
-    pub fn tensor(&self, name: &str, shape: &[usize]) -> Result<Param, EngineError> {
+    pub fn tensor(&self, Tensor { name, shape }: &Tensor) -> Result<Param, EngineError> {
         let wrong = |found: String| EngineError::Tensor { name: name.to_owned(), expected: shape.to_vec(), found };
         let (part, entry) = self.parts.get(name).ok_or_else(|| wrong("no such tensor".into()))?;
         let same = entry.shape.iter().product::<usize>() == shape.iter().product::<usize>()
@@ -41,36 +43,81 @@ impl<'a> Finder<'a> {
     }
 
     /// Side-by-side tensors as one range.
-    fn joined(&self, parts: &[(&str, Vec<usize>)]) -> Result<Param, EngineError> {
+    fn joined(&self, parts: &[Tensor]) -> Result<Param, EngineError> {
         let mut all: Option<Param> = None;
-        for (name, shape) in parts {
-            let p = self.tensor(name, shape)?;
+        for tensor in parts {
+            let p = self.tensor(tensor)?;
             all = Some(match all {
                 None => p,
                 Some(a) if a.part == p.part && a.range.end == p.range.start => {
                     Param { part: a.part, range: a.range.start..p.range.end }
                 }
-                Some(_) => return Err(EngineError::Shape(format!("{name} must follow {} in the layout", parts[0].0))),
+                Some(_) => {
+                    return Err(EngineError::Shape(format!(
+                        "{} must follow {} in the layout",
+                        tensor.name, parts[0].name
+                    )));
+                }
             });
         }
         all.ok_or_else(|| EngineError::Shape("a layer without tensors".into()))
     }
 
-    /// A layer whose rows are the named tensors one after another; `biases` likewise, or none.
-    pub fn linear(&mut self, weights: &[(&str, usize)], n_in: usize, biases: &[&str]) -> Result<Linear, EngineError> {
-        let n_out = weights.iter().map(|w| w.1).sum();
-        let parts: Vec<_> = weights.iter().map(|&(n, rows)| (n, vec![rows, n_in])).collect();
-        let param = self.joined(&parts)?;
-        let parts: Vec<_> = biases.iter().zip(weights).map(|(&n, w)| (n, vec![w.1])).collect();
-        let bias = if biases.is_empty() { None } else { Some(self.joined(&parts)?) };
-        let weight = self.matrix(param, n_out, n_in);
+    pub fn linear(&mut self, linear: &spec::Linear) -> Result<Linear, EngineError> {
+        let (n_out, n_in) = (linear.n_out(), linear.n_in());
+        let bias = if linear.biases.is_empty() { None } else { Some(self.joined(&linear.biases)?) };
+        let weight = self.matrix(self.joined(&linear.weights)?, n_out, n_in);
         let mut adapters = Vec::new();
         let mut first = 0;
-        for &(name, rows) in weights {
-            adapters.extend(self.adapter(name, rows, n_in, first)?);
-            first += rows;
+        for part in &linear.weights {
+            adapters.extend(self.adapter(&part.name, part.rows(), n_in, first)?);
+            first += part.rows();
         }
         Ok(Linear { weight, bias, n_out, n_in, adapters })
+    }
+
+    pub fn norm(&self, norm: &spec::Norm) -> Result<Norm, EngineError> {
+        let (weight, eps) = (self.tensor(&norm.weight)?, norm.eps);
+        Ok(match &norm.bias {
+            None => Norm::Rms { weight, eps },
+            Some(bias) => Norm::Layer { weight, bias: self.tensor(bias)?, eps },
+        })
+    }
+
+    pub fn blocks(&mut self, layers: &[spec::Layer]) -> Result<Vec<Block>, EngineError> {
+        layers.iter().map(|layer| self.block(layer)).collect()
+    }
+
+    fn block(&mut self, spec::Layer { norms, attention, mlp }: &spec::Layer) -> Result<Block, EngineError> {
+        let qk_norm = match &attention.qk_norm {
+            Some([q, k]) => Some(QkNorm { q: self.tensor(&q.weight)?, k: self.tensor(&k.weight)?, eps: q.eps }),
+            None => None,
+        };
+        let act = mlp.activation.map_or(Act::SwiGlu, Act::from);
+        Ok(Block {
+            norm1: self.norm(&norms[0])?,
+            qkv: self.linear(&attention.qkv)?,
+            qk_norm,
+            out: self.linear(&attention.out)?,
+            norm2: self.norm(&norms[1])?,
+            mlp: Mlp { up: self.linear(&mlp.up)?, act, down: self.linear(&mlp.down)? },
+            heads: Heads { heads: attention.heads, kv_heads: attention.kv_heads, hd: attention.head_dim },
+            causal: attention.causal,
+        })
+    }
+
+    pub fn projector(&mut self, described: &[spec::Step]) -> Result<Projector, EngineError> {
+        let mut steps = Vec::new();
+        for step in described {
+            steps.push(match step {
+                spec::Step::Norm(norm) => Step::Norm(self.norm(norm)?),
+                spec::Step::Linear(linear) => Step::Linear(self.linear(linear)?),
+                spec::Step::Act(activation) => Step::Act((*activation).into()),
+                // The patches of a token are neighbouring rows already.
+                spec::Step::Shuffle => continue,
+            });
+        }
+        Ok(Projector { steps })
     }
 
     fn adapter(&mut self, name: &str, rows: usize, n_in: usize, first: usize) -> Result<Option<Adapter>, EngineError> {

@@ -2,7 +2,7 @@
 
 use crate::kernels::attention::Heads;
 use crate::kernels::gemm::padded;
-use quorum_model::{Part, VisionConfig};
+use quorum_model::{Activation, Part, VisionConfig};
 use std::ops::Range;
 
 /// One tensor, or several that lie side by side, of the model: a range of the slab it belongs to.
@@ -85,6 +85,17 @@ pub enum Act {
     GeluTanh,
 }
 
+impl From<Activation> for Act {
+    fn from(activation: Activation) -> Self {
+        match activation {
+            Activation::Silu => Self::SigmoidGate(1.0),
+            Activation::QuickGelu => Self::SigmoidGate(1.702),
+            Activation::Gelu => Self::Gelu,
+            Activation::GeluTanh => Self::GeluTanh,
+        }
+    }
+}
+
 /// down(act(up(x))).
 #[derive(Debug, Clone)]
 pub struct Mlp {
@@ -144,11 +155,18 @@ impl Block {
     }
 }
 
-/// Where a merger's tensors lie. The width of the norm says whether it comes before or behind the joining.
+/// From the encoder's states to tokens of the decoder's width.
 #[derive(Debug, Clone)]
-pub struct Merger {
-    pub norm: Norm,
-    pub mlp: Mlp,
+pub struct Projector {
+    pub steps: Vec<Step>,
+}
+
+/// One step of a projector. It reads its input as rows of its own width: patches, or whole tokens.
+#[derive(Debug, Clone)]
+pub enum Step {
+    Norm(Norm),
+    Linear(Linear),
+    Act(Act),
 }
 
 /// Where the tower's tensors lie.
@@ -159,17 +177,23 @@ pub struct VisionPlan {
     pub patch: Linear,
     /// Learned positions \[grid², hidden\], interpolated to each image's grid.
     pub positions: Option<Param>,
+    /// Base of the 2-D rotary positions, if it has them.
+    pub rope_theta: Option<f64>,
     pub blocks: Vec<Block>,
-    pub merger: Merger,
-    /// (block, merger of its output); merger j feeds the decoder's states after layer j.
-    pub deepstack: Vec<(usize, Merger)>,
+    pub projector: Projector,
+    /// (block, projector of its output); projector j feeds the decoder's states after layer j.
+    pub deepstack: Vec<(usize, Projector)>,
 }
 
 impl VisionPlan {
+    /// The steps of all projectors.
+    pub fn steps(&self) -> impl Iterator<Item = &Step> {
+        std::iter::once(&self.projector).chain(self.deepstack.iter().map(|d| &d.1)).flat_map(|p| &p.steps)
+    }
+
     /// Every linear layer.
     pub fn linears(&self) -> impl Iterator<Item = &Linear> {
-        let mergers = std::iter::once(&self.merger).chain(self.deepstack.iter().map(|d| &d.1));
-        let mergers = mergers.flat_map(|m| [&m.mlp.up, &m.mlp.down]);
-        std::iter::once(&self.patch).chain(mergers).chain(self.blocks.iter().flat_map(Block::linears))
+        let projectors = self.steps().filter_map(|step| if let Step::Linear(l) = step { Some(l) } else { None });
+        std::iter::once(&self.patch).chain(projectors).chain(self.blocks.iter().flat_map(Block::linears))
     }
 }

@@ -1,7 +1,6 @@
 //! A model as layers in the slabs, and the rows that run through it. Every backend follows the same plan.
 
 pub mod batch;
-mod decoder;
 pub mod finder;
 mod layers;
 pub mod rope_table;
@@ -10,5 +9,5 @@ mod tower;
 pub mod vision_rows;
 mod whole;
 
-pub use layers::{Act, Adapter, Block, Linear, Matrix, Merger, Mlp, Norm, Param, QkNorm, VisionPlan};
+pub use layers::{Act, Adapter, Block, Linear, Matrix, Mlp, Norm, Param, Projector, QkNorm, Step, VisionPlan};
 pub use whole::Plan;

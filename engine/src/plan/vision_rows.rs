@@ -4,9 +4,10 @@
 use crate::error::EngineError;
 use crate::kernels::packs::{PackRows, Run};
 use crate::kernels::rope::{cos_sin, inverse_frequencies};
+use crate::plan::VisionPlan;
 use crate::plan::taps::learned;
 use crate::plan::tower::windows;
-use quorum_model::{EncodedImage, VisionConfig};
+use quorum_model::EncodedImage;
 
 /// Rows of all images of a batch; the patches of a merge unit lie together.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -29,10 +30,10 @@ pub struct VisionRows {
 
 impl VisionRows {
     /// Lays out `images`; a grid that is empty, not divisible by the merge size or not as long as its patches is an error.
-    pub fn new(config: &VisionConfig, images: &[&EncodedImage]) -> Result<Self, EngineError> {
+    pub fn new(tower: &VisionPlan, images: &[&EncodedImage]) -> Result<Self, EngineError> {
         let mut rows = Self::default();
         for image in images {
-            rows.add(config, image)?;
+            rows.add(tower, image)?;
         }
         Ok(rows)
     }
@@ -52,8 +53,8 @@ impl VisionRows {
         }
     }
 
-    fn add(&mut self, config: &VisionConfig, image: &EncodedImage) -> Result<(), EngineError> {
-        let [t, h, w] = image.grid;
+    fn add(&mut self, tower: &VisionPlan, image: &EncodedImage) -> Result<(), EngineError> {
+        let (config, [t, h, w]) = (&tower.config, image.grid);
         let merge = config.spatial_merge_size;
         let patches = t.checked_mul(h).and_then(|x| x.checked_mul(w)).and_then(|x| x.checked_mul(config.patch_dim()));
         if t == 0 || h == 0 || w == 0 || h % merge != 0 || w % merge != 0 || patches != Some(image.patches.numbers()) {
@@ -65,7 +66,7 @@ impl VisionRows {
         let (uh, uw, per_unit) = (h / merge, w / merge, merge * merge);
         let (first_row, first_unit) = (self.n, self.unit.len());
         let windows = windows(config, uh, uw);
-        let table = RopeAxis::new(config, h.max(w));
+        let table = RopeAxis::new(tower, h.max(w));
         for frame in 0..t {
             let frame_start = self.n;
             for window in &windows {
@@ -93,9 +94,11 @@ impl VisionRows {
 struct RopeAxis(Vec<Vec<(f32, f32)>>);
 
 impl RopeAxis {
-    fn new(config: &VisionConfig, positions: usize) -> Self {
-        let hd = config.hidden_size / config.num_heads;
-        let frequencies = inverse_frequencies(hd / 2, config.rope_theta);
+    fn new(tower: &VisionPlan, positions: usize) -> Self {
+        let hd = tower.config.hidden_size / tower.config.num_heads;
+        // A tower without rope rotates by zero, which changes no value.
+        let frequencies =
+            tower.rope_theta.map_or_else(|| vec![0.0; hd / 4], |theta| inverse_frequencies(hd / 2, theta));
         Self((0..positions).map(|p| frequencies.iter().map(|&f| cos_sin(p as i32, f)).collect()).collect())
     }
 

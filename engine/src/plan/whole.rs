@@ -1,6 +1,6 @@
 //! Where everything of a model lies in the slabs, found once and checked against the shapes.
 
-use super::{decoder, tower};
+use super::tower;
 use crate::error::EngineError;
 use crate::plan::finder::{Finder, Sizes};
 use crate::plan::{Block, Linear, Norm, Param, VisionPlan};
@@ -28,13 +28,11 @@ impl Plan {
         check_text(t)?;
         let vision = tower::tower(&mut f, config)?;
         if vision.as_ref().is_some_and(|v| v.deepstack.len() > t.num_layers) {
-            return Err(EngineError::Shape("more deepstack mergers than decoder layers".into()));
+            return Err(EngineError::Shape("more deepstack projectors than decoder layers".into()));
         }
-        let embed = f.tensor(&config.embedding_name(), &[t.vocab_size, t.hidden_size])?;
-        let blocks = (0..t.num_layers).map(|i| decoder::block(&mut f, config, i)).collect::<Result<_, _>>()?;
-        let weight = f.tensor(&config.text_name("norm.weight"), &[t.hidden_size])?;
-        let norm = Norm::Rms { weight, eps: t.rms_norm_eps };
-        let head = f.linear(&[(&config.head_name(), t.vocab_size)], t.hidden_size, &[])?;
+        let spec = config.spec();
+        let (embed, blocks) = (f.tensor(&spec.embedding)?, f.blocks(&spec.layers)?);
+        let (norm, head) = (f.norm(&spec.norm)?, f.linear(&spec.head)?);
         Ok(Self { config: config.clone(), vision, embed, blocks, norm, head, sizes: f.sizes() })
     }
 

@@ -3,27 +3,19 @@
 mod quantized;
 mod rope;
 mod text;
-mod vision;
 mod windows;
 
 use super::ModelConfig;
 use crate::error::ModelError;
 use crate::families::Family;
 use crate::json::{Object, parse_object};
-use crate::layout::elements;
 use serde_json::Map;
 
 const FILE: &str = "config.json";
-/// Ids of the special tokens of vision-language models, and what they are where the file is silent.
-const TOKENS: [(&str, u32); 4] = [
-    ("image_token_id", 151_655),
-    ("video_token_id", 151_656),
-    ("vision_start_token_id", 151_652),
-    ("vision_end_token_id", 151_653),
-];
+const IMAGE_TOKEN: &str = "image_token_id";
 /// Bounds on untrusted sizes: generous for any real model, small enough that products of two cannot overflow.
-const MAX_WIDTH: usize = 1 << 22;
-const MAX_LAYERS: usize = 1 << 10;
+pub(crate) const MAX_WIDTH: usize = 1 << 22;
+pub(crate) const MAX_LAYERS: usize = 1 << 10;
 /// Elements of all tensors together: far above any real model, far below what overflows.
 const MAX_ELEMENTS: u128 = 1 << 42;
 
@@ -47,22 +39,23 @@ impl ModelConfig {
             Some(known) => {
                 let given = root.object("vision_config", "vision_config.")?;
                 let tower = given.unwrap_or(Object::new(FILE, "vision_config.", &empty));
-                Some(vision::read(&tower, known, &text)?)
+                Some((known.design.read)(&root, &tower, known, &text)?)
             }
         };
-        let token = |place: usize| match vision {
+        let tokens = family.tower.as_ref().map_or(&[][..], |tower| tower.design.tokens);
+        let token = |key: &str| match tokens.iter().find(|(known, _)| *known == key) {
             None => Ok(None),
-            Some(_) => token(&root, TOKENS[place], text.vocab_size),
+            Some(&known) => token(&root, known, text.vocab_size),
         };
         // transformers 4.5x writes it into text_config alone.
         let says = |c: &Object| Ok::<_, ModelError>(c.boolean("tie_word_embeddings")?.unwrap_or(false));
         let tied = says(&root)? || says(&body)?;
         let config = Self {
             family,
-            image_token_id: token(0)?,
-            video_token_id: token(1)?,
-            vision_start_token_id: token(2)?,
-            vision_end_token_id: token(3)?,
+            image_token_id: token(IMAGE_TOKEN)?,
+            video_token_id: token("video_token_id")?,
+            vision_start_token_id: token("vision_start_token_id")?,
+            vision_end_token_id: token("vision_end_token_id")?,
             tie_word_embeddings: tied,
             text,
             vision,
@@ -78,6 +71,12 @@ impl ModelConfig {
     }
 }
 
+/// Elements of all tensors of a model, without overflow.
+fn elements(config: &ModelConfig) -> u128 {
+    let product = |shape: &[usize]| shape.iter().fold(1u128, |n, &side| n.saturating_mul(side as u128));
+    config.spec().tensors().fold(0, |sum, tensor| sum.saturating_add(product(&tensor.shape)))
+}
+
 /// An id of a vision-language model. One that the vocabulary has no room for can only be a default, and then the model has no such token.
 fn token(root: &Object, (key, default): (&str, u32), vocab_size: usize) -> Result<Option<u32>, ModelError> {
     match root.token(key)? {
@@ -86,7 +85,7 @@ fn token(root: &Object, (key, default): (&str, u32), vocab_size: usize) -> Resul
         }
         Some(id) => Ok(Some(id)),
         None if (default as usize) < vocab_size => Ok(Some(default)),
-        None if key == TOKENS[0].0 => Err(root.missing(key)),
+        None if key == IMAGE_TOKEN => Err(root.missing(key)),
         None => Ok(None),
     }
 }

@@ -1,12 +1,17 @@
-//! Families of checkpoints, a file each: how their `config.json` is read, what their tensors are called, how their towers are wired, what GGUF
-//! calls them. Reading, layout, engine and memory plan follow from these descriptors; the arithmetic is common to all families.
+//! Families of checkpoints, a file each: how their `config.json` is read and becomes a description of their parts ([`crate::spec`]), and what GGUF
+//! calls them. The arithmetic is common to all families.
 
+mod decoder;
 mod llama;
 mod qwen2;
 mod qwen2_5_vl;
 mod qwen2_vl;
 mod qwen3;
 mod qwen3_vl;
+mod qwen_vision;
+mod vision;
+
+pub use vision::VisionDesign;
 
 /// Every family that can be read; an unknown `model_type` is answered with this list.
 pub static FAMILIES: [&Family; 6] =
@@ -37,7 +42,8 @@ impl Family {
         FAMILIES.map(|family| family.model_type).join(", ")
     }
 
-    /// What the names of the vision tower's tensors start with at the hub; `None` for text families.
+    /// What the names of the vision encoder's tensors start with at the hub; `None` for text families. A projector may lie elsewhere: see
+    /// [`crate::spec::ModelSpec::vision_names`].
     pub fn vision_prefix(&self) -> Option<&'static str> {
         self.tower.as_ref().map(|tower| tower.prefix)
     }
@@ -121,6 +127,8 @@ impl DecoderDefaults {
 /// Patch embedding, blocks with attention and an MLP, and a merger of neighbouring patches, as in all towers, and what differs.
 #[derive(Debug, PartialEq)]
 pub struct Tower {
+    /// Reads and describes the tower, by the fields below.
+    pub design: VisionDesign,
     /// What the names of its tensors start with at the hub.
     pub prefix: &'static str,
     /// LayerNorm with weight and bias; otherwise RMSNorm with a weight.

@@ -1,12 +1,13 @@
 //! Qwen2.5-VL: a ViT with RMSNorm and SwiGLU whose blocks attend inside windows, except a few that see the whole frame; 2-D rope, one merger.
 //! The decoder is Qwen2-VL's.
 
-use super::{Activation, Family, Tower, TowerDefaults, TowerMlp, qwen2_vl};
+use super::{Activation, Family, Tower, TowerDefaults, TowerMlp, qwen_vision, qwen2_vl};
 
 pub(super) static FAMILY: Family = Family {
     model_type: "qwen2_5_vl",
     decoder: qwen2_vl::DECODER,
     tower: Some(Tower {
+        design: qwen_vision::DESIGN,
         prefix: "visual.",
         layer_norm: false,
         mlp: TowerMlp::Gated,

@@ -1,7 +1,7 @@
 //! Qwen2-VL: a ViT with LayerNorm, a two-layer MLP with the quick GELU and full attention inside a frame, 2-D rope, one merger.
 //! The decoder is Qwen2's with three axes of positions.
 
-use super::{Activation, Bias, Decoder, DecoderDefaults, Family, HeadDim, Tower, TowerDefaults, TowerMlp};
+use super::{Activation, Bias, Decoder, DecoderDefaults, Family, HeadDim, Tower, TowerDefaults, TowerMlp, qwen_vision};
 
 /// Qwen2.5-VL's, too.
 pub(super) const DECODER: Decoder = Decoder {
@@ -31,6 +31,7 @@ pub(super) static FAMILY: Family = Family {
     model_type: "qwen2_vl",
     decoder: DECODER,
     tower: Some(Tower {
+        design: qwen_vision::DESIGN,
         prefix: "visual.",
         layer_norm: true,
         mlp: TowerMlp::Layers(["mlp.fc1", "mlp.fc2"]),

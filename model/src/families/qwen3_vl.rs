@@ -2,7 +2,7 @@
 //! and further mergers ("deepstack") whose outputs are added to the image tokens' states behind the decoder's first layers.
 //! The decoder is Qwen3's with three axes of positions that take turns.
 
-use super::{Activation, Bias, Decoder, DecoderDefaults, Family, HeadDim, Tower, TowerDefaults, TowerMlp};
+use super::{Activation, Bias, Decoder, DecoderDefaults, Family, HeadDim, Tower, TowerDefaults, TowerMlp, qwen_vision};
 
 pub(super) static FAMILY: Family = Family {
     model_type: "qwen3_vl",
@@ -22,6 +22,7 @@ pub(super) static FAMILY: Family = Family {
         },
     },
     tower: Some(Tower {
+        design: qwen_vision::DESIGN,
         prefix: "model.visual.",
         layer_norm: true,
         mlp: TowerMlp::Layers(["mlp.linear_fc1", "mlp.linear_fc2"]),

@@ -18,7 +18,7 @@ const RESIDUAL: [&str; 5] =
 /// Small models leave the plateau before they read images several times sooner with this than with N(0, 0.02²) throughout.
 /// The draw of a tensor depends on the seed, its name and its size alone, not on its place in the layout.
 pub fn random_weights(config: &ModelConfig, seed: u64) -> Vec<f32> {
-    let layout = Layout::of(config);
+    let (spec, layout) = (config.spec(), Layout::of(config));
     let mut slab = vec![0.0; layout.total()];
     for entry in layout.entries() {
         let values = &mut slab[entry.range.clone()];
@@ -32,7 +32,7 @@ pub fn random_weights(config: &ModelConfig, seed: u64) -> Vec<f32> {
         }
         let fan_in: usize = entry.shape.iter().skip(1).product();
         let residual = RESIDUAL.iter().any(|end| name.ends_with(end));
-        let std = match (name.contains("embed_tokens") || name.contains("pos_embed"), residual) {
+        let std = match (spec.is_table(name), residual) {
             (true, _) => EMBEDDING_STD,
             (false, true) => RESIDUAL_SCALE / (fan_in.max(1) as f64).sqrt(),
             (false, false) => 1.0 / (fan_in.max(1) as f64).sqrt(),

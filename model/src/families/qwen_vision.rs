@@ -1,14 +1,59 @@
-//! The vision tower's part of config.json.
+//! The vision tower that the Qwen-VL families share: its keys in config.json, and its parts. Each family's [`Tower`] says how it differs.
 
-use super::{MAX_LAYERS, MAX_WIDTH};
-use crate::config::{TextConfig, VisionConfig};
+use super::vision::{MAX_MERGE, MAX_PATCH, activation};
+use super::{Activation, Tower, TowerDefaults, VisionDesign};
+use crate::config::{MAX_LAYERS, MAX_WIDTH, TextConfig, VisionConfig};
 use crate::error::ModelError;
-use crate::families::{Activation, Tower, TowerDefaults, TowerMlp};
 use crate::json::Object;
+use crate::spec::{Attention, Encoder, ImageLayout, Layer, Linear, Step, Tensor, VisionSpec};
 
-/// Pixels a patch may be wide, and patches a merged cell or a moment may be: an image is at least one merged cell large.
-const MAX_PATCH: usize = 256;
-const MAX_MERGE: usize = 16;
+pub(super) const DESIGN: VisionDesign = VisionDesign {
+    name: "qwen_vl",
+    read,
+    describe,
+    tokens: &[
+        ("image_token_id", 151_655),
+        ("video_token_id", 151_656),
+        ("vision_start_token_id", 151_652),
+        ("vision_end_token_id", 151_653),
+    ],
+    decoder_module: "model.language_model.",
+};
+
+fn describe(v: &VisionConfig) -> VisionSpec {
+    let (width, rows) = (v.hidden_size, v.num_position_embeddings);
+    let layer = |at: String| Layer {
+        norms: ["norm1", "norm2"].map(|name| v.norm(&format!("{at}.{name}"), width)),
+        attention: Attention::bidirectional(
+            v.linear(&format!("{at}.attn.qkv"), 3 * width, width),
+            v.linear(&format!("{at}.attn.proj"), width, width),
+            v.num_heads,
+        ),
+        mlp: v.mlp(&at),
+    };
+    let kernel = [width, v.in_channels, v.temporal_patch_size, v.patch_size, v.patch_size];
+    let deep = |(j, &block)| (block, merger(v, &format!("deepstack_merger_list.{j}"), false));
+    VisionSpec {
+        images: ImageLayout::Dynamic,
+        encoder: Encoder {
+            patch: Linear::new(&v.module("patch_embed.proj"), &kernel, v.tower.patch_bias),
+            positions: (rows > 0).then(|| Tensor::weight(&v.module("pos_embed"), &[rows, width])),
+            rope_theta: Some(v.rope_theta),
+            layers: (0..v.depth).map(|i| layer(format!("blocks.{i}"))).collect(),
+        },
+        projector: merger(v, "merger", true),
+        deepstack: v.deepstack_blocks.iter().enumerate().map(deep).collect(),
+    }
+}
+
+/// A norm, before or after the shuffle, and a two-layer MLP.
+fn merger(v: &VisionConfig, at: &str, norm_first: bool) -> Vec<Step> {
+    let ((norm, [first, second]), merged) = (v.tower.merger, v.merged_size());
+    let norm = |width| Step::Norm(v.norm(&format!("{at}.{norm}"), width));
+    let linear = |name, n_out| Step::Linear(v.linear(&format!("{at}.{name}"), n_out, merged));
+    let [a, b] = if norm_first { [norm(v.hidden_size), Step::Shuffle] } else { [Step::Shuffle, norm(merged)] };
+    vec![a, b, linear(first, merged), Step::Act(Activation::Gelu), linear(second, v.out_hidden_size)]
+}
 
 /// Widths whose keys differ between the towers.
 struct Widths {
@@ -18,7 +63,7 @@ struct Widths {
 }
 
 /// Reads `vision_config`; keys it does not have are the defaults of transformers.
-pub(super) fn read(c: &Object, tower: &'static Tower, text: &TextConfig) -> Result<VisionConfig, ModelError> {
+fn read(_: &Object, c: &Object, tower: &'static Tower, text: &TextConfig) -> Result<VisionConfig, ModelError> {
     let d = &tower.defaults;
     // `in_chans` of published files is read by no module.
     let in_channels = c.size_or("in_channels", 16, d.in_channels)?;
@@ -101,26 +146,6 @@ fn widths(c: &Object, tower: &Tower) -> Result<Widths, ModelError> {
         return Err(c.error("mlp_ratio", format!("is {ratio}; embed_dim × mlp_ratio must be from 1 to {MAX_WIDTH}")));
     }
     Ok(Widths { hidden, intermediate, out: c.size_or("hidden_size", MAX_WIDTH, d.out_hidden_size)? })
-}
-
-fn activation(c: &Object, tower: &Tower) -> Result<Activation, ModelError> {
-    let given = c.string("hidden_act")?;
-    if tower.mlp == TowerMlp::Gated {
-        return match given {
-            None | Some("silu" | "swish") => Ok(Activation::Silu),
-            Some(other) => Err(c.error("hidden_act", format!("is {other:?}; this family uses \"silu\""))),
-        };
-    }
-    match given {
-        None => Ok(tower.activation),
-        Some("quick_gelu") => Ok(Activation::QuickGelu),
-        Some("gelu_pytorch_tanh" | "gelu_new") => Ok(Activation::GeluTanh),
-        Some("gelu") => Ok(Activation::Gelu),
-        Some("silu" | "swish") => Ok(Activation::Silu),
-        Some(other) => Err(
-            c.error("hidden_act", format!("is {other:?}; quick_gelu, gelu_pytorch_tanh, gelu and silu are supported"))
-        ),
-    }
 }
 
 /// Checks what all towers have in common, then what some have.

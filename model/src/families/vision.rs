@@ -1,0 +1,93 @@
+//! What a vision-language family provides besides its decoder, and the pieces that families have in common.
+
+use super::{Activation, Tower, TowerMlp};
+use crate::config::{TextConfig, VisionConfig};
+use crate::error::ModelError;
+use crate::json::Object;
+use crate::spec::{Linear, Mlp, Norm, VisionSpec};
+
+/// Pixels a patch may be wide, and patches a merged cell or a moment may be: an image is at least one merged cell large.
+pub(super) const MAX_PATCH: usize = 256;
+pub(super) const MAX_MERGE: usize = 16;
+
+/// Reads the tower's shapes from the root of config.json and its `vision_config`.
+type Read = fn(&Object, &Object, &'static Tower, &TextConfig) -> Result<VisionConfig, ModelError>;
+
+/// How a family's config.json becomes the description of its vision tower.
+pub struct VisionDesign {
+    pub(crate) name: &'static str,
+    pub(crate) read: Read,
+    pub(crate) describe: fn(&VisionConfig) -> VisionSpec,
+    /// The keys of config.json that hold special tokens, with their defaults.
+    pub(crate) tokens: &'static [(&'static str, u32)],
+    /// Where the decoder lies in the Python model, whatever the files call it. PEFT adapters are named by it.
+    pub(crate) decoder_module: &'static str,
+}
+
+impl PartialEq for VisionDesign {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl std::fmt::Debug for VisionDesign {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+impl VisionConfig {
+    /// The tower's parts, with the name and shape of every tensor.
+    pub fn spec(&self) -> VisionSpec {
+        (self.tower.design.describe)(self)
+    }
+
+    /// The hub name of a module of the tower.
+    pub(super) fn module(&self, name: &str) -> String {
+        format!("{}{name}", self.tower.prefix)
+    }
+
+    pub(super) fn norm(&self, name: &str, width: usize) -> Norm {
+        let norm = if self.tower.layer_norm { Norm::layer } else { Norm::rms };
+        norm(&self.module(name), width, self.norm_eps)
+    }
+
+    /// A layer with a bias.
+    pub(super) fn linear(&self, name: &str, n_out: usize, n_in: usize) -> Linear {
+        Linear::new(&self.module(name), &[n_out, n_in], true)
+    }
+
+    /// The MLP of the encoder layer called `layer`.
+    pub(super) fn mlp(&self, layer: &str) -> Mlp {
+        let (width, inner) = (self.hidden_size, self.intermediate_size);
+        match self.tower.mlp {
+            TowerMlp::Gated => Mlp::swiglu(&self.module(&format!("{layer}.mlp")), width, inner, true),
+            TowerMlp::Layers([up, down]) => Mlp {
+                up: self.linear(&format!("{layer}.{up}"), inner, width),
+                activation: Some(self.activation),
+                down: self.linear(&format!("{layer}.{down}"), width, inner),
+            },
+        }
+    }
+}
+
+/// `hidden_act` of `vision_config`.
+pub(super) fn activation(c: &Object, tower: &Tower) -> Result<Activation, ModelError> {
+    let given = c.string("hidden_act")?;
+    if tower.mlp == TowerMlp::Gated {
+        return match given {
+            None | Some("silu" | "swish") => Ok(Activation::Silu),
+            Some(other) => Err(c.error("hidden_act", format!("is {other:?}; this family uses \"silu\""))),
+        };
+    }
+    match given {
+        None => Ok(tower.activation),
+        Some("quick_gelu") => Ok(Activation::QuickGelu),
+        Some("gelu_pytorch_tanh" | "gelu_new") => Ok(Activation::GeluTanh),
+        Some("gelu") => Ok(Activation::Gelu),
+        Some("silu" | "swish") => Ok(Activation::Silu),
+        Some(other) => Err(
+            c.error("hidden_act", format!("is {other:?}; quick_gelu, gelu_pytorch_tanh, gelu and silu are supported"))
+        ),
+    }
+}
