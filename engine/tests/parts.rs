@@ -229,3 +229,14 @@ fn a_partition_holds_every_tensor_once_and_says_what_is_wrong() {
     assert!(loader.put("visual.merger.ln_q.weight", &RawTensor::new(SaveDtype::F32, &[0; 4])).is_err());
     assert!(loader.finish().err().unwrap().to_string().contains("visual."));
 }
+
+#[test]
+fn fresh_adapters_leave_every_family_as_it_is() {
+    for family in common::FAMILIES {
+        let m = common::model_of(family);
+        let train = common::lora(2, &["q_proj"]);
+        let frozen = common::loaded(quorum_engine::Device::Cpu, &m.checkpoint, &m.weights, &train, false, 1).unwrap();
+        let logits = frozen.logits(&frozen.partition().fresh_adapters(1), &m.prompts[3]).unwrap();
+        assert!(logits == m.engine(1).logits(&m.weights, &m.prompts[3]).unwrap(), "{family}");
+    }
+}

@@ -63,13 +63,14 @@ pub struct Frozen {
     /// Rows of the token embedding where no linear layer shares it.
     rows: Numbers,
     embedding: Embedding,
+    /// Of the token embedding in the slab; empty if it is trained.
+    tokens: Range<usize>,
 }
 
 /// Where the rows of a frozen embedding are read.
 #[derive(Debug, Default, Clone)]
 enum Embedding {
     #[default]
-    Trained,
     Rows,
     /// The output layer's panels (tied).
     Panels(Matrix),
@@ -85,10 +86,11 @@ impl Frozen {
         self.vectors.get(range)
     }
 
+    /// A row of the table at `range`: the token embedding, or a tower's learned positions.
     pub fn copy_row(&self, range: &Range<usize>, row: usize, out: &mut [f32]) {
         let n = out.len();
         match &self.embedding {
-            Embedding::Trained => out.copy_from_slice(&self.vectors.get(range)[row * n..(row + 1) * n]),
+            _ if *range != self.tokens => out.copy_from_slice(&self.vectors.get(range)[row * n..(row + 1) * n]),
             Embedding::Rows => widen(self.rows.values().part(row * n, n), 1, out),
             Embedding::Panels(m) => {
                 let panel = self.panels(m).tail(row / NR * NR * n);
@@ -116,7 +118,7 @@ pub struct Filler {
     frozen: Frozen,
     /// Frozen linears by the start of their weight.
     linears: Vec<Matrix>,
-    embedding: Range<usize>,
+    bf16: bool,
     seen: HashSet<String>,
     threads: usize,
 }
@@ -135,7 +137,6 @@ impl Filler {
         let tied = linears.iter().find(|m| m.param.range == embedding).cloned();
         let rows = if tied.is_some() { 0 } else { embedding.len() };
         let place = match tied {
-            _ if embedding.is_empty() => Embedding::Trained,
             Some(head) => Embedding::Panels(head),
             None => Embedding::Rows,
         };
@@ -144,8 +145,9 @@ impl Filler {
             panels: Numbers::zeros(plan.sizes.frozen_panels, bf16),
             rows: Numbers::zeros(rows, bf16),
             embedding: place,
+            tokens: embedding,
         };
-        Self { frozen, linears, embedding, seen: HashSet::new(), threads }
+        Self { frozen, linears, bf16, seen: HashSet::new(), threads }
     }
 
     /// Takes one tensor over. With bf16, values are rounded to the nearest (exact for what is bf16 already).
@@ -161,7 +163,7 @@ impl Filler {
                 Numbers::F32(v) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
                 Numbers::Bf16(v) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
             }
-        } else if entry.range == self.embedding {
+        } else if entry.range == self.frozen.tokens {
             match &mut self.frozen.rows {
                 Numbers::F32(v) => tensor.read(0, v),
                 Numbers::Bf16(v) => {
@@ -173,7 +175,12 @@ impl Filler {
                 }
             }
         } else {
-            tensor.read(0, self.frozen.vectors.get_mut(&entry.range));
+            let values = self.frozen.vectors.get_mut(&entry.range);
+            tensor.read(0, values);
+            // Workers receive a table of positions rounded, like any matrix.
+            if self.bf16 && entry.shape.len() > 1 {
+                values.iter_mut().for_each(|x| *x = u16::round(*x).widen());
+            }
         }
         self.seen.insert(entry.name.clone());
         Ok(())
