@@ -40,6 +40,11 @@ fn qwen3_vl_agrees_with_transformers() {
 }
 
 #[test]
+fn smolvlm_agrees_with_transformers() {
+    all_ok("smolvlm", 85);
+}
+
+#[test]
 fn llama_text_agrees_with_transformers() {
     all_ok("llama_text", 45);
 }

@@ -6,7 +6,8 @@ use crate::error::ModelError;
 use crate::hints;
 use crate::json::{parse_object, to_text};
 use crate::layout::Layout;
-use crate::processor::{Processor, TemplateOptions};
+use crate::pixels::{ImageProcessor, SPLITTING};
+use crate::processor::{Processor, TemplateOptions, image_settings};
 use crate::weights::{SaveDtype, ShardLimit, StoredWeights, write_model};
 use quorum_core::config::RunConfig;
 use serde_json::{Map, Value};
@@ -194,7 +195,8 @@ impl Checkpoint {
     }
 
     /// Writes a model directory that the Python ecosystem loads unchanged: weights under hub names and the side files as they were,
-    /// except that config.json names the saved type. The directory appears whole or not at all; it must not exist, or be empty.
+    /// except that config.json names the saved type, and the image processor has no tiles if the run had none.
+    /// The directory appears whole or not at all; it must not exist, or be empty.
     ///
     /// # Errors
     /// The slab does not fit the layout, a value is not finite or does not fit the type, or the directory cannot be written.
@@ -210,7 +212,7 @@ impl Checkpoint {
         let dtype = options.dtype;
         write_directory(dir, |temporary| {
             for (name, bytes) in &self.side_files {
-                let renamed = if name == CONFIG { config_with_dtype(bytes, dtype)? } else { None };
+                let renamed = if name == CONFIG { config_with_dtype(bytes, dtype)? } else { self.without_tiles(name)? };
                 write_file(&temporary.join(name), |out| Ok(out.write_all(renamed.as_ref().unwrap_or(bytes))?))?;
             }
             for (name, text) in &options.extra {
@@ -218,6 +220,23 @@ impl Checkpoint {
             }
             write_model(temporary, &self.layout, weights, dtype, ShardLimit(options.shard_bytes))
         })
+    }
+
+    /// The side file `name` with tiles turned off, if they are off and it holds the image processor's settings.
+    fn without_tiles(&self, name: &str) -> Result<Option<Vec<u8>>, ModelError> {
+        if self.processor.image_processor().and_then(ImageProcessor::splits) != Some(false) {
+            return Ok(None);
+        }
+        let (file, bytes) = image_settings(&self.side_files)?;
+        if file != name {
+            return Ok(None);
+        }
+        let mut map = parse_object(file, bytes)?;
+        match map.get_mut("image_processor") {
+            Some(Value::Object(nested)) => nested.insert(SPLITTING.to_owned(), false.into()),
+            _ => map.insert(SPLITTING.to_owned(), false.into()),
+        };
+        Ok(Some(to_text(&map).into_bytes()))
     }
 }
 

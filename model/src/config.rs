@@ -107,6 +107,7 @@ pub struct VisionConfig {
     pub num_position_embeddings: usize,
     /// Of all norms of the tower, RMS or layer.
     pub norm_eps: f32,
+    /// 0 for a tower without rope.
     pub rope_theta: f64,
 }
 

@@ -1,6 +1,7 @@
 //! Text and images → model input: chat template, tokenizer, image patches, image-token expansion and positions together.
 
 mod bounds;
+mod image_tokens;
 mod length;
 mod options;
 
@@ -12,7 +13,7 @@ use crate::error::ModelError;
 use crate::json::parse_object;
 use crate::pixels::{EncodedImage, ImageProcessor};
 use crate::positions::{Positions, rope_positions};
-use crate::spec::PositionKind;
+use crate::spec::{ImageLayout, PositionKind};
 use crate::template::{ChatTemplate, template_source};
 use crate::tokens::TextTokenizer;
 use image::RgbImage;
@@ -32,7 +33,7 @@ pub struct EncodedPrompt {
     pub positions: [Vec<i32>; 3],
     /// Position, on all axes, of the first generated token.
     pub next_position: i32,
-    /// Images in order of their pads.
+    /// Images, or their tiles, in order of their pads.
     pub images: Vec<EncodedImage>,
 }
 
@@ -45,6 +46,9 @@ pub struct Processor {
     images: Option<ImageProcessor>,
     image_token: Option<u32>,
     video_token: Option<u32>,
+    layout: ImageLayout,
+    /// A message of text alone is a list of parts, too.
+    content_as_parts: bool,
     positions: PositionKind,
     max_positions: usize,
 }
@@ -66,7 +70,7 @@ impl Processor {
         };
         let (image_token, video_token, max_positions) =
             (config.image_token_id, config.video_token_id, config.text.max_positions);
-        let options = TemplateOptions::default();
+        let (options, spec) = (TemplateOptions::default(), config.spec());
         Ok(Self {
             tokenizer,
             template,
@@ -74,7 +78,9 @@ impl Processor {
             images,
             image_token,
             video_token,
-            positions: config.spec().positions,
+            layout: spec.vision.map_or(ImageLayout::Dynamic, |vision| vision.images),
+            content_as_parts: config.vision.as_ref().is_some_and(|vision| vision.tower.design.content_as_parts),
+            positions: spec.positions,
             max_positions,
         })
     }
@@ -120,9 +126,12 @@ impl Processor {
         if images > 0 && self.images.is_none() {
             return Err(blind());
         }
-        let content = if marks == 0 { Value::from(text) } else { interleave(text) };
+        let plain =
+            |text: &str| if self.content_as_parts { json!([{"type": "text", "text": text}]) } else { json!(text) };
+        let content = if marks == 0 { plain(text) } else { interleave(text) };
         let mut messages = vec![];
-        messages.extend(system.or(self.options.system.as_deref()).map(|s| json!({"role": "system", "content": s})));
+        messages
+            .extend(system.or(self.options.system.as_deref()).map(|s| json!({"role": "system", "content": plain(s)})));
         messages.push(json!({"role": "user", "content": content}));
         Ok(Value::from(messages))
     }
@@ -133,15 +142,19 @@ impl Processor {
     /// The template refuses it, the images do not match its image parts, an image cannot be encoded, or the prompt is too long.
     pub fn encode_messages(&self, messages: &Value, images: &[RgbImage]) -> Result<EncodedPrompt, ModelError> {
         let ids = self.conversation_ids(messages)?;
+        let ids = self.expand(&ids, &self.crops(images.iter().map(RgbImage::dimensions))?)?;
         let images = self.encode_images(images)?;
         let grids: Vec<[usize; 3]> = images.iter().map(|i| i.grid).collect();
-        let ids = self.expand(&ids, &grids)?;
         if ids.is_empty() {
             return Err(ModelError::Prompt("it has no tokens; the chat template wrote nothing".to_owned()));
         }
         if ids.len() > self.max_positions {
+            let remedy = match self.layout {
+                ImageLayout::Dynamic => "lower max_pixels",
+                ImageLayout::Tiled { .. } => "set data.tiles = false",
+            };
             let problem = format!(
-                "it has {} tokens but the model has {} positions; shorten it or lower max_pixels",
+                "it has {} tokens but the model has {} positions; shorten it or {remedy}",
                 ids.len(),
                 self.max_positions
             );
@@ -156,11 +169,11 @@ impl Processor {
     }
 
     fn encode_images(&self, images: &[RgbImage]) -> Result<Vec<EncodedImage>, ModelError> {
-        match &self.images {
-            Some(processor) => images.iter().map(|image| processor.encode(image)).collect(),
-            None if images.is_empty() => Ok(Vec::new()),
-            None => Err(blind()),
+        let mut crops = Vec::new();
+        for image in images {
+            crops.extend(self.images.as_ref().ok_or_else(blind)?.encode_crops(image)?);
         }
+        Ok(crops)
     }
 
     /// The text of a conversation before tokenizing, one image token an image.
@@ -174,29 +187,6 @@ impl Processor {
     /// Ids of a conversation, one image token an image. Control tokens spelled out in the messages stay ordinary text.
     fn conversation_ids(&self, messages: &Value) -> Result<Vec<u32>, ModelError> {
         self.tokenizer.encode_conversation(messages, |m| self.render(m))
-    }
-
-    /// One pad a merged cell instead of one an image.
-    fn expand(&self, ids: &[u32], grids: &[[usize; 3]]) -> Result<Vec<u32>, ModelError> {
-        if self.video_token.is_some_and(|v| ids.contains(&v)) {
-            return Err(ModelError::Prompt("it holds a video, which is not supported; use still images".to_owned()));
-        }
-        let pads = ids.iter().filter(|&&id| Some(id) == self.image_token).count();
-        if pads != grids.len() {
-            let problem = format!(
-                "it has {} but {}; the chat template must write one for each image",
-                count(pads as u64, "image token"),
-                count(grids.len() as u64, "image")
-            );
-            return Err(ModelError::Prompt(problem));
-        }
-        let mut counts = grids.iter().map(|&g| self.images.as_ref().map_or(1, |p| p.tokens(g)));
-        let mut out = Vec::with_capacity(ids.len());
-        for &id in ids {
-            let times = if Some(id) == self.image_token { counts.next().unwrap_or(1) } else { 1 };
-            out.extend(std::iter::repeat_n(id, times));
-        }
-        Ok(out)
     }
 
     /// Ids of plain text: no template, nothing added.
@@ -238,7 +228,7 @@ impl Processor {
 
 /// The file with the image processor's settings, chosen as in transformers: processor_config.json where it has an `image_processor`,
 /// else preprocessor_config.json; without that, a processor_config.json that has the settings at its top.
-fn image_settings(files: &BTreeMap<String, Vec<u8>>) -> Result<(&'static str, &[u8]), ModelError> {
+pub(crate) fn image_settings(files: &BTreeMap<String, Vec<u8>>) -> Result<(&'static str, &[u8]), ModelError> {
     let [nested, flat] = ["processor_config.json", "preprocessor_config.json"].map(|f| (f, files.get(f)));
     if let (file, Some(bytes)) = nested {
         let map = parse_object(file, bytes)?;

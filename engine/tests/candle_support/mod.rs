@@ -147,7 +147,9 @@ pub fn max_abs_diff(a: &[f32], b: &[f32]) -> f32 {
 /// The largest relative distance ‖a − b‖ / ‖b‖ of a tensor, with its name. Infinite where only `b` is 0 or a number is not one.
 pub fn worst_tensor(layout: &Layout, a: &[f32], b: &[f32]) -> (f64, String) {
     let mut worst = (0.0, "any tensor".to_owned());
-    for entry in layout.entries() {
+    // Without rope, the bias of the keys shifts all scores of a row alike: its gradient is rounding noise.
+    let noise = |name: &str| name.contains("vision_model.") && name.ends_with("k_proj.bias");
+    for entry in layout.entries().iter().filter(|entry| !noise(&entry.name)) {
         let (a, b) = (&a[entry.range.clone()], &b[entry.range.clone()]);
         let difference: Vec<f32> = a.iter().zip(b).map(|(a, b)| a - b).collect();
         let distance = match (norm(&difference), norm(b)) {

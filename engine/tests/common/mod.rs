@@ -20,8 +20,8 @@ pub fn fixture(name: &str) -> PathBuf {
 }
 
 /// The fixtures of all families.
-pub const FAMILIES: [&str; 7] =
-    ["qwen2_5_vl", "qwen2_text", "qwen2_vl", "qwen3_text", "qwen3_vl", "llama_text", "llama_rope"];
+pub const FAMILIES: [&str; 8] =
+    ["qwen2_5_vl", "qwen2_text", "qwen2_vl", "qwen3_text", "qwen3_vl", "llama_text", "llama_rope", "smolvlm"];
 
 /// The Qwen2.5-VL fixture with prompts of different images and lengths.
 pub fn model() -> Model {

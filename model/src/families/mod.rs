@@ -9,13 +9,22 @@ mod qwen2_vl;
 mod qwen3;
 mod qwen3_vl;
 mod qwen_vision;
+mod smolvlm;
 mod vision;
 
 pub use vision::VisionDesign;
 
 /// Every family that can be read; an unknown `model_type` is answered with this list.
-pub static FAMILIES: [&Family; 6] =
-    [&qwen2_5_vl::FAMILY, &qwen2_vl::FAMILY, &qwen3_vl::FAMILY, &qwen2::FAMILY, &qwen3::FAMILY, &llama::FAMILY];
+pub static FAMILIES: [&Family; 8] = [
+    &qwen2_5_vl::FAMILY,
+    &qwen2_vl::FAMILY,
+    &qwen3_vl::FAMILY,
+    &qwen2::FAMILY,
+    &qwen3::FAMILY,
+    &llama::FAMILY,
+    &smolvlm::IDEFICS3,
+    &smolvlm::SMOLVLM,
+];
 
 /// What sets the checkpoints of one `model_type` apart.
 #[derive(Debug, PartialEq)]
@@ -134,13 +143,13 @@ pub struct Tower {
     /// LayerNorm with weight and bias; otherwise RMSNorm with a weight.
     pub layer_norm: bool,
     pub mlp: TowerMlp,
-    /// Names inside a merger: its norm and its two layers.
+    /// Names inside a merger: its norm and its two layers. Empty where the projector is of another kind.
     pub merger: (&'static str, [&'static str; 2]),
-    /// `patch_embed.proj.bias` exists.
+    /// The patch embedding has a bias.
     pub patch_bias: bool,
     /// Most blocks attend inside windows.
     pub windows: bool,
-    /// A learned table of positions besides rope.
+    /// A learned table of positions.
     pub learned_positions: bool,
     /// Further mergers (norm after the merge) feed early decoder layers.
     pub deepstack: bool,

@@ -18,6 +18,7 @@ pub(super) const DESIGN: VisionDesign = VisionDesign {
         ("vision_end_token_id", 151_653),
     ],
     decoder_module: "model.language_model.",
+    content_as_parts: false,
 };
 
 fn describe(v: &VisionConfig) -> VisionSpec {
@@ -150,19 +151,7 @@ fn widths(c: &Object, tower: &Tower) -> Result<Widths, ModelError> {
 
 /// Checks what all towers have in common, then what some have.
 fn check(c: &Object, v: &VisionConfig, text: &TextConfig) -> Result<(), ModelError> {
-    // The 2-D rope splits half a head evenly between rows and columns.
-    if !v.hidden_size.is_multiple_of(v.num_heads) || !(v.hidden_size / v.num_heads).is_multiple_of(4) {
-        return Err(c.error(
-            "num_heads",
-            format!(
-                "is {}; it must divide the tower's width {} into heads whose size is a multiple of 4",
-                v.num_heads, v.hidden_size
-            ),
-        ));
-    }
-    if v.in_channels != 3 {
-        return Err(c.error("in_channels", format!("is {}; images have 3 channels", v.in_channels)));
-    }
+    v.check_encoder(c, "num_heads", "in_channels")?;
     if v.out_hidden_size != text.hidden_size {
         let key = if v.tower.embed_dim { "hidden_size" } else { "out_hidden_size" };
         let given = if c.has(key) { "" } else { " by default" };

@@ -22,6 +22,8 @@ pub struct VisionDesign {
     pub(crate) tokens: &'static [(&'static str, u32)],
     /// Where the decoder lies in the Python model, whatever the files call it. PEFT adapters are named by it.
     pub(crate) decoder_module: &'static str,
+    /// Messages are always lists of parts: some of its chat templates drop a plain string without a word.
+    pub(crate) content_as_parts: bool,
 }
 
 impl PartialEq for VisionDesign {
@@ -40,6 +42,24 @@ impl VisionConfig {
     /// The tower's parts, with the name and shape of every tensor.
     pub fn spec(&self) -> VisionSpec {
         (self.tower.design.describe)(self)
+    }
+
+    /// What every encoder needs. `heads` and `channels` are the family's keys for them.
+    pub(super) fn check_encoder(&self, c: &Object, heads: &str, channels: &str) -> Result<(), ModelError> {
+        // The 2-D rope splits half a head evenly between rows and columns.
+        if !self.hidden_size.is_multiple_of(self.num_heads) || !(self.hidden_size / self.num_heads).is_multiple_of(4) {
+            return Err(c.error(
+                heads,
+                format!(
+                    "is {}; it must divide the tower's width {} into heads whose size is a multiple of 4",
+                    self.num_heads, self.hidden_size
+                ),
+            ));
+        }
+        if self.in_channels != 3 {
+            return Err(c.error(channels, format!("is {}; images have 3 channels", self.in_channels)));
+        }
+        Ok(())
     }
 
     /// The hub name of a module of the tower.

@@ -1,36 +1,59 @@
-//! Bicubic resize with antialiasing, bit for bit as Pillow ≤ 12 does it for 8-bit images: horizontal pass, rounding to u8, vertical pass.
+//! Bicubic and Lanczos resize with antialiasing, bit for bit as Pillow does it for 8-bit images: one pass, rounding to u8, the other pass.
 
 mod wide;
 
 use image::RgbImage;
+use std::f64::consts::PI;
 
 /// Fraction bits of the fixed-point weights: 32 bits less 8 for the pixel and 2 for overshoot.
 const PRECISION_BITS: u32 = 32 - 8 - 2;
 /// What sums begin with, so that they are rounded.
 const HALF: i32 = 1 << (PRECISION_BITS - 1);
-/// The cubic kernel reaches this many source pixels at scale 1.
-const SUPPORT: f64 = 2.0;
 const CHANNELS: usize = 3;
 
 /// Rows of the result that are made together: what they read of the horizontal pass stays in the cache.
 const BAND: usize = 16;
 
-/// Resizes to `width` × `height` (both > 0).
+/// A kernel, and how many source pixels it reaches at scale 1.
+type Filter = (fn(f64) -> f64, f64);
+const BICUBIC: Filter = (cubic, 2.0);
+const LANCZOS: Filter = (lanczos, 3.0);
+
+/// Resizes to `width` × `height` (both > 0). The horizontal pass comes first, as in Pillow ≤ 12.
 pub fn resize_bicubic(image: &RgbImage, width: usize, height: usize) -> RgbImage {
+    resize(image, width, height, BICUBIC)
+}
+
+/// The same with a Lanczos filter. As in Pillow 13, the vertical pass comes first where the height shrinks over twice as much as the width.
+pub(super) fn resize_lanczos(image: &RgbImage, width: usize, height: usize) -> RgbImage {
+    let (in_w, in_h) = (image.width() as usize, image.height() as usize);
+    match in_h.saturating_sub(height) > 2 * in_w.saturating_sub(width) {
+        true => resize(&resize(image, in_w, height, LANCZOS), width, height, LANCZOS),
+        false => resize(image, width, height, LANCZOS),
+    }
+}
+
+fn resize(image: &RgbImage, width: usize, height: usize, filter: Filter) -> RgbImage {
     let (in_w, in_h) = (image.width() as usize, image.height() as usize);
     if in_w == 0 || in_h == 0 || width == 0 || height == 0 {
         return RgbImage::new(width as u32, height as u32);
     }
     let out = match (in_w, in_h) == (width, height) {
         true => image.as_raw().clone(),
-        false => resized(image.as_raw(), (in_w, in_h), (width, height), wide::Wide::of_this_processor()),
+        false => resized(image.as_raw(), (in_w, in_h), (width, height), filter, wide::Wide::of_this_processor()),
     };
     RgbImage::from_raw(width as u32, height as u32, out).unwrap_or_default()
 }
 
 /// Both passes, band by band. Along a side that keeps its length the weights are a 1 among zeros.
-fn resized(source: &[u8], from: (usize, usize), to: (usize, usize), wide: Option<wide::Wide>) -> Vec<u8> {
-    let (across, down) = (taps(from.0, to.0), taps(from.1, to.1));
+fn resized(
+    source: &[u8],
+    from: (usize, usize),
+    to: (usize, usize),
+    filter: Filter,
+    wide: Option<wide::Wide>,
+) -> Vec<u8> {
+    let (across, down) = (taps(from.0, to.0, filter), taps(from.1, to.1, filter));
     let (in_stride, stride) = (from.0 * CHANNELS, to.0 * CHANNELS);
     let mut narrower = wide.map(|wide| wide.narrower(&across, from.0));
     let mut out = Vec::with_capacity(to.1 * stride);
@@ -75,10 +98,16 @@ fn cubic(x: f64) -> f64 {
     }
 }
 
-fn taps(from: usize, to: usize) -> Vec<Taps> {
+/// A sinc in a window of three lobes.
+fn lanczos(x: f64) -> f64 {
+    let sinc = |x: f64| if x == 0.0 { 1.0 } else { (x * PI).sin() / (x * PI) };
+    if (-3.0..3.0).contains(&x) { sinc(x) * sinc(x / 3.0) } else { 0.0 }
+}
+
+fn taps(from: usize, to: usize, (kernel, support): Filter) -> Vec<Taps> {
     let scale = from as f64 / to as f64;
     let stretch = scale.max(1.0);
-    let support = SUPPORT * stretch;
+    let support = support * stretch;
     let one = f64::from(1u32 << PRECISION_BITS);
     (0..to)
         .map(|i| {
@@ -86,7 +115,7 @@ fn taps(from: usize, to: usize) -> Vec<Taps> {
             // `as usize` truncates towards zero and clamps negatives, which is what the reference's casts and checks do.
             let first = (center - support + 0.5) as usize;
             let end = ((center + support + 0.5) as usize).min(from);
-            let raw: Vec<f64> = (first..end).map(|x| cubic((x as f64 - center + 0.5) * (1.0 / stretch))).collect();
+            let raw: Vec<f64> = (first..end).map(|x| kernel((x as f64 - center + 0.5) * (1.0 / stretch))).collect();
             let sum: f64 = raw.iter().sum();
             let fixed = |w: &f64| (w / sum * one + if w / sum < 0.0 { -0.5 } else { 0.5 }) as i32;
             Taps { first, weights: raw.iter().map(fixed).collect() }
@@ -125,16 +154,18 @@ mod tests {
     use super::*;
 
     /// As the reference: each pass over the whole image, and none along a side that keeps its length.
-    fn whole(source: &[u8], from: (usize, usize), to: (usize, usize)) -> Vec<u8> {
+    fn whole(source: &[u8], from: (usize, usize), to: (usize, usize), filter: Filter) -> Vec<u8> {
         let (mut narrowed, mut out, stride) = (Vec::new(), Vec::new(), to.0 * CHANNELS);
         match from.0 == to.0 {
             true => narrowed.extend(source),
-            false => horizontal(source, from.0, &taps(from.0, to.0), &mut narrowed),
+            false => horizontal(source, from.0, &taps(from.0, to.0, filter), &mut narrowed),
         }
         if from.1 == to.1 {
             return narrowed;
         }
-        taps(from.1, to.1).iter().for_each(|t| vertical(&narrowed[t.first * stride..], stride, &t.weights, &mut out));
+        taps(from.1, to.1, filter)
+            .iter()
+            .for_each(|t| vertical(&narrowed[t.first * stride..], stride, &t.weights, &mut out));
         out
     }
 
@@ -149,9 +180,14 @@ mod tests {
         for (w, h, to_w, to_h) in mixed.map(|(&(w, to_w), &(h, to_h))| (w, h, to_w, to_h)).chain(chosen) {
             let source: Vec<u8> =
                 (0..w * h * CHANNELS).map(|i| ((i * 7919) >> 3) as u8 * u8::from(i % 5 != 0)).collect();
-            let wanted = whole(&source, (w, h), (to_w, to_h));
-            for wide in [None, wide::Wide::of_this_processor()] {
-                assert!(resized(&source, (w, h), (to_w, to_h), wide) == wanted, "{w} × {h} to {to_w} × {to_h}");
+            for filter in [BICUBIC, LANCZOS] {
+                let wanted = whole(&source, (w, h), (to_w, to_h), filter);
+                for wide in [None, wide::Wide::of_this_processor()] {
+                    assert!(
+                        resized(&source, (w, h), (to_w, to_h), filter, wide) == wanted,
+                        "{w} × {h} to {to_w} × {to_h}"
+                    );
+                }
             }
         }
     }

@@ -5,12 +5,23 @@ use crate::error::ModelError;
 use quorum_core::config::DataSection;
 
 impl Processor {
-    /// The same processor with `data.min_pixels` and `data.max_pixels` in place of its own bounds, where they are not 0. A text model has none.
+    /// The same processor with `data.min_pixels` and `data.max_pixels` in place of its own bounds, where they are not 0, and without
+    /// tiles if `data.tiles` says so. A text model has neither.
     ///
     /// # Errors
-    /// The lower bound is above the upper one, of which one may be the checkpoint's.
+    /// The lower bound is above the upper one, of which one may be the checkpoint's; or bounds are set for a model that sees tiles.
     pub fn with_bounds(mut self, section: &DataSection) -> Result<Self, ModelError> {
         let Some(images) = &mut self.images else { return Ok(self) };
+        if let Some(tiling) = &mut images.tiling {
+            if section.min_pixels > 0 || section.max_pixels > 0 {
+                return Err(ModelError::Image(format!(
+                    "data.min_pixels and data.max_pixels do not apply to this model, which sees tiles of {0}×{0} pixels; set both to 0, and \
+                     data.tiles = false for fewer image tokens",
+                    tiling.seen
+                )));
+            }
+            tiling.split &= section.tiles;
+        }
         let chosen = |n: u64, own: usize| if n == 0 { own } else { usize::try_from(n).unwrap_or(usize::MAX) };
         let (low, high) =
             (chosen(section.min_pixels, images.min_pixels), chosen(section.max_pixels, images.max_pixels));

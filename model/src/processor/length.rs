@@ -22,16 +22,11 @@ impl Processor {
     /// Marks and images differ in number, an image has an impossible shape, or the text does not render as a prompt with these images.
     pub fn prompt_length(&self, text: &str, images: &[(u32, u32)]) -> Result<PromptLength, ModelError> {
         let messages = self.conversation(None, text, images.len())?;
-        let mut grids = Vec::with_capacity(images.len());
-        for &(width, height) in images {
-            let processor = self.images.as_ref().ok_or_else(super::blind)?;
-            let (h, w) = processor.target_size(height as usize, width as usize)?;
-            grids.push([1, h / processor.patch_size, w / processor.patch_size]);
-        }
-        let ids = self.conversation_ids(&messages)?;
-        let image_tokens = self.images.as_ref().map_or(0, |p| grids.iter().map(|&g| p.tokens(g)).sum());
-        let patches = grids.iter().map(|g| g.iter().product::<usize>()).sum();
-        Ok(PromptLength { tokens: self.expand(&ids, &grids)?.len(), image_tokens, patches })
+        let crops = self.crops(images.iter().copied())?;
+        let ids = self.expand(&self.conversation_ids(&messages)?, &crops)?;
+        let image_tokens = ids.iter().filter(|&&id| Some(id) == self.image_token).count();
+        let patches = crops.iter().map(|c| c.count() * c.grid.iter().product::<usize>()).sum();
+        Ok(PromptLength { tokens: ids.len(), image_tokens, patches })
     }
 
     /// Positions the model has: prompt and response together must not pass them.

@@ -79,6 +79,9 @@ impl VisionSpec {
 pub enum ImageLayout {
     /// One grid of patches, as close to the image's own size as the pixel bounds allow.
     Dynamic,
+    /// Square tiles and a view of the whole image, each a pass of the encoder. `markup` writes the text of an image of so many rows and columns
+    /// of tiles, with one image token for each pass.
+    Tiled { markup: fn([usize; 2]) -> String },
 }
 
 /// A vision transformer.

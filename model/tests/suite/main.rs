@@ -11,6 +11,7 @@ mod gguf;
 mod images;
 mod prompts;
 mod saved;
+mod smolvlm;
 mod templates;
 mod text;
 mod tokens;

@@ -3,6 +3,7 @@
 use super::tensors::Tensors;
 use super::{Fixture, Report, Result, ids, max_diff};
 use image::RgbImage;
+use quorum_core::config::DataSection;
 use quorum_model::{AlphaMode, EncodedPrompt, TemplateOptions, resize_bicubic, to_rgb};
 use serde_json::Value;
 use std::path::Path;
@@ -21,14 +22,17 @@ pub fn encode(f: &Fixture, case: &Value) -> Result<EncodedPrompt> {
         .map(|n| open(&f.dir.join("../images").join(n)))
         .collect::<Result<Vec<_>>>()?;
     let options = TemplateOptions::from_variables(case["template_kwargs"].as_object().cloned().unwrap_or_default());
-    let processor = f.checkpoint.processor.with_template_options(options);
+    let data = DataSection { tiles: case["tiles"] != false, ..DataSection::default() };
+    let processor = f.checkpoint.processor.with_template_options(options).with_bounds(&data)?;
     Ok(processor.encode_messages(&case["messages"], &images)?)
 }
 
-/// Resizing and pixel values of the shared images, where they lie beside the directory.
+/// Resizing and pixel values of the shared images, where they lie beside the directory. They are those of models without tiles.
 pub fn check(f: &Fixture, report: &mut Report) -> Result<()> {
     let shared = f.dir.join("..");
-    let Some(processor) = f.checkpoint.processor.image_processor() else { return Ok(()) };
+    let Some(processor) = f.checkpoint.processor.image_processor().filter(|p| p.splits().is_none()) else {
+        return Ok(());
+    };
     let Ok(bytes) = std::fs::read(shared.join("images_expected.json")) else { return Ok(()) };
     let expected: Value = serde_json::from_slice(&bytes)?;
     let values = Tensors::read(&shared.join("images_pixel_values_full.safetensors"))?;

@@ -1,6 +1,7 @@
 //! The parity checks, shared by the example and the tests: reading the fixture, then images, forward passes, GRPO and AdamW.
 
 mod forward;
+mod gradient;
 mod grpo;
 mod images;
 mod tensors;
@@ -61,6 +62,7 @@ pub fn run(dir: &Path, devices: impl Into<Devices>) -> Result<Report> {
     images::check(&fixture, &mut report)?;
     fixture.prompts = fixture.cases().iter().map(|c| images::encode(&fixture, c)).collect::<Result<_>>()?;
     forward::check(&fixture, &mut report)?;
+    gradient::check(&fixture, &mut report)?;
     grpo::check(&fixture, &mut report)?;
     Ok(report)
 }
