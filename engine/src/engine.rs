@@ -14,12 +14,13 @@ use crate::kernels::isa::{Isa, isa};
 use crate::kernels::threads::with_threads;
 use crate::plan::Plan;
 use crate::plan::batch::{Sharing, TokenBatch, check_prompt};
+use crate::plan::frozen_tower::TowerLoader;
 use crate::sampling::check;
 use crate::schedule::packs_within;
 use crate::types::{GenRequest, Pack, PackScores, PolicyDist, Sample};
 use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
-use quorum_model::{Layout, ModelConfig, Partition, RawTensor};
+use quorum_model::{FeatureCache, Layout, ModelConfig, Partition, RawTensor};
 use std::sync::Arc;
 
 /// A model's arithmetic without its weights. Cheap to clone; clones share caches.
@@ -236,6 +237,7 @@ pub struct Loader {
     plan: Plan,
     parts: Partition,
     filler: Holder,
+    tower: Option<TowerLoader>,
     threads: usize,
     devices: Devices,
 }
@@ -265,7 +267,16 @@ impl Loader {
             _ if isa() == Isa::Baseline => return Err(EngineError::Processor),
             _ => Holder::Panels(Box::new(Filler::new(&plan, &parts, bf16, threads))),
         };
-        Ok(Self { plan, parts, filler, threads, devices })
+        let tower = TowerLoader::new(config, &parts, bf16, &devices);
+        Ok(Self { plan, parts, filler, tower, threads, devices })
+    }
+
+    /// Keeps the outputs of the vision tower in `cache`, if the tower is frozen. Call it before the first [`Loader::put`].
+    pub fn with_cache(mut self, cache: Option<FeatureCache>) -> Self {
+        if let Some(tower) = &mut self.tower {
+            tower.cache = cache;
+        }
+        self
     }
 
     /// Takes a frozen tensor over; a name that is not among the frozen ones is left alone.
@@ -274,6 +285,9 @@ impl Loader {
     /// A tensor of another size.
     pub fn put(&mut self, name: &str, tensor: &RawTensor) -> Result<(), EngineError> {
         let Some(entry) = self.parts.frozen.get(name) else { return Ok(()) };
+        if let Some(tower) = &mut self.tower {
+            tower.put(entry, tensor);
+        }
         match &mut self.filler {
             Holder::Panels(filler) => filler.put(entry, tensor),
             #[cfg(feature = "candle")]
@@ -285,11 +299,14 @@ impl Loader {
     ///
     /// # Errors
     /// Names a tensor that did not come.
-    pub fn finish(self) -> Result<Engine, EngineError> {
+    pub fn finish(mut self) -> Result<Engine, EngineError> {
+        self.plan.frozen_tower = self.tower.map(|tower| Arc::new(tower.finish()));
         let (frozen, backend) = match self.filler {
             Holder::Panels(filler) => (filler.finish(&self.parts)?, Backend::Cpu),
             #[cfg(feature = "candle")]
-            Holder::Candle(filler) => (Frozen::default(), Backend::Candle(Arc::new(filler.finish(&self.parts)?))),
+            Holder::Candle(filler) => {
+                (Frozen::default(), Backend::Candle(Arc::new(filler.finish(&self.plan, &self.parts)?)))
+            }
         };
         let pool = Arc::new(Pool::new(&self.plan, &self.parts, frozen));
         Ok(Engine {

@@ -7,6 +7,7 @@ use crate::cpu::vision::Stage;
 use crate::engine::Backend;
 use crate::engine::Engine;
 use crate::error::EngineError;
+use crate::plan::VisionPlan;
 use crate::plan::batch::{TokenBatch, check_prompt};
 use crate::plan::vision_rows::VisionRows;
 use quorum_model::{EncodedImage, EncodedPrompt};
@@ -46,13 +47,38 @@ impl Engine {
         })
     }
 
+    fn tower(&self) -> Result<&VisionPlan, EngineError> {
+        self.plan.vision.as_ref().ok_or_else(|| EngineError::Request("the model has no vision tower".into()))
+    }
+
+    /// The tokens \[units, out_hidden\] that the decoder gets of some images, by way of the cache if the tower has one.
+    ///
+    /// # Errors
+    /// A model without a vision tower, or an image that does not fit it.
+    pub fn image_features(&self, weights: &[f32], images: &[&EncodedImage]) -> Result<Vec<f32>, EngineError> {
+        let units = VisionRows::new(self.tower()?, images)?.units();
+        #[cfg(feature = "candle")]
+        if let Backend::Candle(backend) = &self.backend {
+            return backend.image_features(self, weights, images);
+        }
+        let panels = self.pool.panels(&self.plan, weights, self.threads)?;
+        self.pool.with_workspace(|ws| {
+            self.plan.see(&panels.weights(weights), images, &mut ws.vision, Keep::Nothing, &mut ws.scratch)?;
+            Ok(ws.vision.main.out[..units * self.plan.hidden()].to_vec())
+        })
+    }
+
+    /// Images and tiles that a frozen tower has computed, as its cache did not have them.
+    pub fn frozen_tower_passes(&self) -> u64 {
+        self.plan.frozen_tower.as_ref().map_or(0, |tower| tower.passes())
+    }
+
     /// Stages of the vision tower on some images.
     ///
     /// # Errors
     /// A model without a vision tower, or an image that does not fit it.
     pub fn vision_trace(&self, weights: &[f32], images: &[&EncodedImage]) -> Result<VisionTrace, EngineError> {
-        let vision =
-            self.plan.vision.as_ref().ok_or_else(|| EngineError::Request("the model has no vision tower".into()))?;
+        let vision = self.tower()?;
         #[cfg(feature = "candle")]
         if let Backend::Candle(backend) = &self.backend {
             return backend.vision_trace(self, weights, images);

@@ -14,7 +14,7 @@ use quorum_core::config::RunConfig;
 use quorum_core::digest::policy_digest;
 use quorum_core::metric;
 use quorum_engine::{AdamW, Device, Devices, Engine, PolicyDist, Trainer};
-use quorum_model::{Checkpoint, FrozenSource, Partition};
+use quorum_model::{Checkpoint, FeatureCache, FrozenSource, Partition};
 use quorum_proto::v1;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -163,7 +163,8 @@ fn engine(
         }
     }
     let at = |source| LearnerError::Engine { step: 0, source };
-    let mut loader = Engine::loader_on(devices.clone(), &model.config, parts, source.bf16(), threads).map_err(at)?;
+    let loader = Engine::loader_on(devices.clone(), &model.config, parts, source.bf16(), threads).map_err(at)?;
+    let mut loader = loader.with_cache(FeatureCache::configured(&config.cache));
     source.visit(|entry, tensor| loader.put(&entry.name, &tensor).map_err(at))?;
     loader.finish().map_err(at)
 }

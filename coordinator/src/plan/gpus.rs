@@ -205,7 +205,9 @@ fn pass(s: &Shapes, d: &Demand, rows: u64, trained: bool) -> u64 {
     let n = rows.max(ROWS);
     let images = (ROWS / d.prompt.usual_tokens.max(1)).max(1) * d.prompt.usual_patches;
     let patches = d.prompt.longest_patches.max(images);
-    let vision = s.vision.map_or(0, |v| tower(&v.blocks, patches, trained && d.vision_trained, d));
+    let vision = s
+        .vision
+        .map_or(0, |v| tower(&v.blocks, super::memory::tower_rows(s, d, patches), trained && d.vision_trained, d));
     // The model's logits, then scaled, as powers, without their bias, and their gradient.
     let copies = if trained { 4 } else { 3 };
     let logits = LOGITS.min(n * s.vocab) * (d.panel_bytes + copies * F32);

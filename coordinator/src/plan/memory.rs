@@ -218,6 +218,12 @@ fn scratch(b: &Blocks, n: u64, backward: bool) -> u64 {
     forward + n * (b.width + wide + b.ffn.max(b.attended())) + products + packed
 }
 
+/// How many of a batch's patches go through the tower at once: a frozen one takes one image or tile at a time.
+pub(super) fn tower_rows(s: &Shapes, d: &Demand, patches: u64) -> u64 {
+    let one = s.vision.and_then(|v| v.tile).unwrap_or(d.prompt.longest_patches);
+    if d.vision_trained { patches } else { patches.min(one) }
+}
+
 /// The vision tower's own buffers on `n` patches: `vision::VisionBuffers`.
 fn vision_buffers(s: &Shapes, n: u64, backward: bool) -> u64 {
     let Some(v) = &s.vision else { return 0 };
@@ -238,6 +244,7 @@ fn head(s: &Shapes, m: u64, backward: bool) -> u64 {
 /// One thread's workspace for a training pass, elements.
 fn training_workspace(s: &Shapes, d: &Demand) -> u64 {
     let (n, patches) = d.batch(d.prompt.longest_tokens + d.branch_rows());
+    let patches = tower_rows(s, d, patches);
     let stream = 2 * n * s.text.width;
     // Only the last row of a prompt predicts something, and every row of a response.
     let head_rows = n - d.prompt.longest_tokens.min(n) + 1;
@@ -251,6 +258,7 @@ fn training_workspace(s: &Shapes, d: &Demand) -> u64 {
 /// One thread's workspace for a pass without gradients, elements.
 fn scoring_workspace(s: &Shapes, d: &Demand, pack_rows: u64, head_rows: u64) -> u64 {
     let (n, patches) = d.batch(pack_rows);
+    let patches = tower_rows(s, d, patches);
     let one = |b: &Blocks, n: u64| passing(b, n) + scratch(b, n, false);
     let text = one(&s.text, n) + n * s.text.width + head(s, head_rows, false);
     text + s.vision.map_or(0, |v| one(&v.blocks, patches)) + vision_buffers(s, patches, false)

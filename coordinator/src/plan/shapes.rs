@@ -1,7 +1,7 @@
 //! A model's shapes as far as memory depends on them, taken from the description of its parts.
 
 use quorum_core::footprint::PANEL;
-use quorum_model::spec::{Layer, ModelSpec, Step};
+use quorum_model::spec::{ImageLayout, Layer, ModelSpec, Step};
 use quorum_model::{Entry, Layout, ModelConfig};
 use serde::Serialize;
 
@@ -69,6 +69,8 @@ pub struct Vision {
     pub mergers: u64,
     /// Elements that all projectors together hold for one token.
     pub projected: u64,
+    /// Patches of a tile, where images are cut into tiles.
+    pub tile: Option<u64>,
 }
 
 /// Elements that a projector holds for a token that begins `width` wide: the input of each step, and the output in two orders.
@@ -118,6 +120,7 @@ impl Shapes {
             out: v.out_hidden_size as u64,
             mergers: tower.projectors().count() as u64,
             projected: tower.projectors().map(|steps| projected(steps, v.merged_size())).sum(),
+            tile: matches!(tower.images, ImageLayout::Tiled { .. }).then_some(v.num_position_embeddings as u64),
         });
         let (visual, head) = (spec.vision_names(), config.head_name());
         let mut parts = Parts::default();

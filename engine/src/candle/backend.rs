@@ -6,6 +6,7 @@ use super::group::{Group, Peer};
 use super::model::Reach;
 use super::shard::{Call, Shard, Slab};
 use super::store::{Filler, Grads, Table};
+use super::vision::host;
 use crate::cpu::head::Policy;
 use crate::cpu::pool::fingerprint;
 use crate::cpu::vision::Stage;
@@ -58,9 +59,10 @@ impl BackendFiller {
         self.shards.iter_mut().try_for_each(|(shard, filler)| filler.put(entry, &values, &shard.slices))
     }
 
-    pub fn finish(self, parts: &Partition) -> Result<Backend> {
+    pub fn finish(self, plan: &Plan, parts: &Partition) -> Result<Backend> {
         let finish = |(mut shard, filler): (Shard, Filler)| {
             shard.frozen = filler.finish(&shard.plan, parts)?;
+            shard.plan.frozen_tower = plan.frozen_tower.clone();
             Ok(shard)
         };
         let shards = self.shards.into_iter().map(finish).collect::<Result<_>>()?;
@@ -187,12 +189,20 @@ impl Backend {
         })
     }
 
+    /// The tokens of some images.
+    pub fn image_features(&self, engine: &Engine, weights: &[f32], images: &[&EncodedImage]) -> Result<Vec<f32>> {
+        let slab = self.slab(engine, weights)?;
+        self.one(|shard, peer| {
+            let (tokens, _) = shard.place(&*shard.version(slab)?, peer).see(images, Keeping::Nothing)?;
+            tokens.first().map_or(Ok(Vec::new()), host)
+        })
+    }
+
     /// Stages of the vision tower, which every shard has whole.
     pub fn vision_trace(&self, engine: &Engine, weights: &[f32], images: &[&EncodedImage]) -> Result<VisionTrace> {
         let none = || EngineError::Request("the model has no vision tower".into());
         let vision = engine.plan.vision.as_ref().ok_or_else(none)?;
         let slab = self.slab(engine, weights)?;
-        let host = |x: &Tensor| Ok::<_, EngineError>(x.to_dtype(DType::F32)?.flatten_all()?.to_vec1::<f32>()?);
         self.one(|shard, peer| {
             let table = shard.version(slab)?;
             let place = shard.place(&table, peer);
@@ -226,7 +236,7 @@ impl Backend {
             let place = shard.place(&table, peer);
             let passed = place.forward(&batch, Reach::NONE, &mut |_, _| Ok(()))?;
             let logits = place.weights.linear(&place.plan.head, &place.head_norm(&passed.x)?)?;
-            Ok(logits.to_dtype(DType::F32)?.flatten_all()?.to_vec1()?)
+            host(&logits)
         })
     }
 }

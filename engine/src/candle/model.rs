@@ -92,33 +92,31 @@ impl OnDevice<'_> {
         let heads = plan.blocks.first().map_or(1, |b| b.heads.heads);
         let rows = Rows::new(&batch.packs, &batch.cos, &batch.sin, batch.len(), heads, true, self.device)?;
         let image_rows = self.ids(batch.image_rows.iter().map(|&r| r as u32).collect())?;
-        let (mut x, seen) = self.embed(batch, reach)?;
+        let (tokens, seen) = self.see(&batch.images, if reach.vision { reach.keep } else { Keeping::Nothing })?;
+        let mut x = self.embed(batch, tokens.first())?;
         let mut tape = Vec::with_capacity(plan.blocks.len());
         for (i, block) in plan.blocks.iter().enumerate() {
             let (y, kept) = self.weights.block(block, &x, &rows)?;
             watch(i, kept.projected())?;
             tape.push(reach.block(i).of(kept, &x));
             x = y;
-            if let Some(deep) = seen.as_ref().and_then(|s| s.deep.get(i)) {
-                x = x.index_add(&image_rows, &deep.out, 0)?;
+            if let Some(deep) = tokens.get(i + 1) {
+                x = x.index_add(&image_rows, deep, 0)?;
             }
         }
         Ok(Passed { x, rows, tape, seen, image_rows })
     }
 
     /// Token embeddings with the image rows replaced.
-    fn embed(&self, batch: &TokenBatch, reach: Reach) -> Result<(Tensor, Option<Seen>)> {
+    fn embed(&self, batch: &TokenBatch, images: Option<&Tensor>) -> Result<Tensor> {
         let x = self.embed_tokens(&self.ids(batch.ids.clone())?)?;
-        let (Some(v), false) = (&self.plan.vision, batch.images.is_empty()) else { return Ok((x, None)) };
-        let keep = if reach.vision { reach.keep } else { Keeping::Nothing };
-        let seen = self.weights.whole().see(v, &batch.images, keep, self.dtype, self.device, &mut |_, _| Ok(()))?;
+        let Some(images) = images else { return Ok(x) };
         let n = batch.len() as u32;
         let mut source: Vec<u32> = (0..n).collect();
         for (token, &row) in batch.image_rows.iter().enumerate() {
             source[row] = n + token as u32;
         }
-        let x = Tensor::cat(&[&x, &seen.main.out], 0)?.index_select(&self.ids(source)?, 0)?;
-        Ok((x, Some(seen)))
+        Ok(Tensor::cat(&[&x, images], 0)?.index_select(&self.ids(source)?, 0)?)
     }
 
     /// Adds all gradients below the last block's output, whose gradient is `dx`.

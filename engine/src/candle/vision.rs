@@ -1,6 +1,7 @@
 //! The vision tower of all families on device tensors. Its geometry comes from the same [`VisionRows`] as the `cpu` backend's.
 
 use super::block::{Keeping, Tape};
+use super::model::OnDevice;
 use super::projector::{Merged, Order};
 use super::rows::Rows;
 use super::store::{Grads, Weights};
@@ -25,6 +26,31 @@ pub struct Seen {
     pub deep: Vec<Merged>,
     /// Rows of the learned table `[n · 4]` and their weights `[n, 4, 1]`.
     taps: Option<(Tensor, Tensor)>,
+}
+
+impl Seen {
+    fn outputs(&self) -> Vec<Tensor> {
+        std::iter::once(&self.main).chain(&self.deep).map(|merged| merged.out.clone()).collect()
+    }
+}
+
+/// The elements of a tensor, on the host.
+pub fn host(x: &Tensor) -> Result<Vec<f32>> {
+    Ok(x.to_dtype(DType::F32)?.flatten_all()?.to_vec1()?)
+}
+
+impl OnDevice<'_> {
+    /// The tokens of all images by the main projector, then by the deepstack ones; and what a backward pass reads, unless the tower is frozen.
+    pub fn see(&self, images: &[&EncodedImage], keep: Keeping) -> Result<(Vec<Tensor>, Option<Seen>)> {
+        let (Some(v), false) = (&self.plan.vision, images.is_empty()) else { return Ok((Vec::new(), None)) };
+        let run = |images: &[&EncodedImage]| {
+            self.weights.whole().see(v, images, keep, self.dtype, self.device, &mut |_, _| Ok(()))
+        };
+        let Some(frozen) = &self.plan.frozen_tower else { return run(images).map(|seen| (seen.outputs(), Some(seen))) };
+        let outputs = frozen.outputs(images, |image| host(&Tensor::cat(&run(&[image])?.outputs(), 0)?))?;
+        let upload = |values| Tensor::from_vec(values, ((), self.plan.hidden()), self.device)?.to_dtype(self.dtype);
+        Ok((outputs.into_iter().map(upload).collect::<candle_core::Result<_>>()?, None))
+    }
 }
 
 impl Weights<'_> {

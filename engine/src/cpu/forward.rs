@@ -73,7 +73,7 @@ impl Plan {
     }
 
     /// Runs the batch up to the last block, keeping what `reach` says. `after_block` sees (layer, q|k|v rows).
-    /// Returns the geometry of the vision rows, if there are images.
+    /// Returns the geometry of the vision rows, if images went through a tower that is trained.
     pub fn forward(
         &self,
         w: &Weights,
@@ -93,7 +93,7 @@ impl Plan {
                 ws.tape.forward(i, block, w, rows, x, reach.block(i), &mut ws.scratch)
             };
             after_block(i, qkv);
-            if let (Some(_), Some(deep)) = (&vision, ws.vision.deep.get(i)) {
+            if let Some(deep) = ws.vision.deep.get(i) {
                 add_rows(&deep.out, &batch.image_rows, d, x);
             }
         }
@@ -110,11 +110,9 @@ impl Plan {
         let d = self.hidden();
         ws.x.reserve(batch.len() * d);
         self.embed_tokens(w, &batch.ids, &mut ws.x);
-        let (Some(v), false) = (&self.vision, batch.images.is_empty()) else { return Ok(None) };
-        let rows = VisionRows::new(v, &batch.images)?;
-        v.forward(w, &rows, &batch.images, &mut ws.vision, keep, &mut ws.scratch, &mut |_, _| {});
+        let rows = self.see(w, &batch.images, &mut ws.vision, keep, &mut ws.scratch)?;
         put_rows(&ws.vision.main.out, &batch.image_rows, d, &mut ws.x);
-        Ok(Some(rows))
+        Ok(rows)
     }
 
     /// x ← embedding rows of `ids`, which must lie in the vocabulary.

@@ -5,9 +5,10 @@ use crate::cpu::block::{BlockScratch, Rows};
 use crate::cpu::projector::ProjectorBuffers;
 use crate::cpu::tape::{Keep, Tape};
 use crate::cpu::weights::{Grads, Weights};
+use crate::error::EngineError;
 use crate::kernels::buffer::Buffer;
-use crate::plan::VisionPlan;
 use crate::plan::vision_rows::VisionRows;
+use crate::plan::{Plan, VisionPlan};
 use quorum_model::EncodedImage;
 
 /// Buffers of the tower; what the backward pass needs stays in them.
@@ -22,6 +23,38 @@ pub struct VisionBuffers {
     /// One for each deepstack projector.
     pub deep: Vec<ProjectorBuffers>,
     dx: Buffer,
+}
+
+impl VisionBuffers {
+    /// The output of the main projector, then those of the deepstack ones.
+    pub fn outputs(&mut self) -> impl Iterator<Item = &mut Buffer> {
+        std::iter::once(&mut self.main).chain(&mut self.deep).map(|projector| &mut projector.out)
+    }
+}
+
+impl Plan {
+    /// Fills the projectors' outputs with the tokens of all images. Returns the rows for a backward pass, unless the tower is frozen.
+    pub fn see(
+        &self,
+        w: &Weights,
+        images: &[&EncodedImage],
+        b: &mut VisionBuffers,
+        keep: Keep,
+        s: &mut BlockScratch,
+    ) -> Result<Option<VisionRows>, EngineError> {
+        let (Some(v), false) = (&self.vision, images.is_empty()) else { return Ok(None) };
+        let mut run = |images: &[&EncodedImage], b: &mut VisionBuffers| {
+            VisionRows::new(v, images).inspect(|rows| v.forward(w, rows, images, b, keep, s, &mut |_, _| {}))
+        };
+        let Some(frozen) = &self.frozen_tower else { return run(images, b).map(Some) };
+        let outputs = frozen.outputs(images, |image| {
+            let n = run(&[image], b)?.units() * self.hidden();
+            Ok(b.outputs().flat_map(|out| &out[..n]).copied().collect())
+        })?;
+        b.deep.resize_with(v.deepstack.len(), ProjectorBuffers::default);
+        b.outputs().zip(outputs).for_each(|(to, from)| to.room(from.len()).copy_from_slice(&from));
+        Ok(None)
+    }
 }
 
 /// Stages of the tower, for whoever watches a forward pass.

@@ -2,6 +2,7 @@
 
 pub mod batch;
 pub mod finder;
+pub mod frozen_tower;
 mod layers;
 pub mod rope_table;
 mod taps;

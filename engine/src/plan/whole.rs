@@ -3,14 +3,18 @@
 use super::tower;
 use crate::error::EngineError;
 use crate::plan::finder::{Finder, Sizes};
+use crate::plan::frozen_tower::FrozenTower;
 use crate::plan::{Block, Linear, Norm, Param, VisionPlan};
 use quorum_model::{ModelConfig, Partition, TextConfig};
+use std::sync::Arc;
 
 /// A model as ranges and shapes; it owns no weights.
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub config: ModelConfig,
     pub vision: Option<VisionPlan>,
+    /// Set, once the weights are loaded, if nothing of the tower is trained.
+    pub frozen_tower: Option<Arc<FrozenTower>>,
     /// Token embedding \[vocab, hidden\].
     pub embed: Param,
     pub blocks: Vec<Block>,
@@ -33,7 +37,7 @@ impl Plan {
         let spec = config.spec();
         let (embed, blocks) = (f.tensor(&spec.embedding)?, f.blocks(&spec.layers)?);
         let (norm, head) = (f.norm(&spec.norm)?, f.linear(&spec.head)?);
-        Ok(Self { config: config.clone(), vision, embed, blocks, norm, head, sizes: f.sizes() })
+        Ok(Self { config: config.clone(), vision, frozen_tower: None, embed, blocks, norm, head, sizes: f.sizes() })
     }
 
     /// Every linear layer.

@@ -1,6 +1,7 @@
 //! A resized image → normalised, flattened patches in the order the vision tower expects.
 
 use super::ImageProcessor;
+use crate::feature_cache::Key;
 use image::RgbImage;
 
 /// One image, or one tile of it, as the vision tower takes it.
@@ -10,6 +11,22 @@ pub struct EncodedImage {
     pub grid: [usize; 3],
     /// `[t·h·w, channels·temporal·patch·patch]` row-major; rows are ordered by merge window (window row, window column, row, column inside).
     pub patches: Patches,
+}
+
+impl EncodedImage {
+    /// Its key in the cache of the tower whose hash is `tower`. It covers the resized pixels and how they are normalised and cut.
+    pub fn key(&self, tower: &Key) -> Key {
+        let bytes = |numbers: &[f32]| Vec::from_iter(numbers.iter().flat_map(|x| x.to_le_bytes()));
+        let mut hasher = blake3::Hasher::new_keyed(tower.as_bytes());
+        match &self.patches.0 {
+            Held::Numbers(numbers) => hasher.update(format!("{:?}", self.grid).as_bytes()).update(&bytes(numbers)),
+            Held::Pixels(image, by) => {
+                let sizes = (self.grid, image.dimensions(), by.patch_size, by.temporal_patch_size, by.merge_size);
+                hasher.update(format!("{sizes:?}").as_bytes()).update(&bytes(by.levels.as_flattened())).update(image)
+            }
+        };
+        hasher.finalize()
+    }
 }
 
 /// The numbers of an image's patches. Those of a processor are kept as its pixels, an eighth of their size: the learner holds every view of a step.

@@ -1,0 +1,131 @@
+//! A vision tower that is not trained: it runs on one image or tile at a time, so its output depends on nothing else and can be cached.
+
+use crate::device::{Device, Devices};
+use crate::error::EngineError;
+use crate::kernels::numbers::Element;
+use quorum_model::feature_cache::{FeatureCache, Key};
+use quorum_model::{EncodedImage, Entry, ModelConfig, Partition, RawTensor, VisionConfig};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Stands for the kernels in every key: the digest of the fixtures' outputs, which a test keeps current. Entries of a release that rounds differently
+/// are thus never read.
+const ARITHMETIC: &str = "";
+/// Elements of a tensor hashed at once.
+const PIECE: usize = 1 << 14;
+
+/// The frozen tower of an engine.
+#[derive(Debug)]
+pub struct FrozenTower {
+    config: VisionConfig,
+    /// With the hash of all that outputs depend on besides the image.
+    cache: Option<(FeatureCache, Key)>,
+    passes: AtomicU64,
+}
+
+impl FrozenTower {
+    /// The tokens of all images, `[tokens, hidden]` for the main projector and then for each deepstack one. `run` computes the same for one image
+    /// that is not cached, projector after projector.
+    pub fn outputs(
+        &self,
+        images: &[&EncodedImage],
+        mut run: impl FnMut(&EncodedImage) -> Result<Vec<f32>, EngineError>,
+    ) -> Result<Vec<Vec<f32>>, EngineError> {
+        let v = &self.config;
+        let mut outputs = vec![Vec::new(); 1 + v.deepstack_blocks.len()];
+        for image in images {
+            let each = image.patches.numbers() / v.patch_dim() / v.spatial_merge_size.pow(2) * v.out_hidden_size;
+            let entry = self.cache.as_ref().map(|(cache, tower)| (cache, image.key(tower)));
+            let values = match entry.and_then(|(cache, key)| cache.get(&key, each * outputs.len())) {
+                Some(values) => values,
+                None => {
+                    let values = run(image)?;
+                    self.passes.fetch_add(1, Ordering::Relaxed);
+                    entry.inspect(|(cache, key)| cache.put(key, &values));
+                    values
+                }
+            };
+            outputs.iter_mut().zip(values.chunks(each)).for_each(|(all, own)| all.extend_from_slice(own));
+        }
+        Ok(outputs)
+    }
+
+    /// Images and tiles that it has computed.
+    pub fn passes(&self) -> u64 {
+        self.passes.load(Ordering::Relaxed)
+    }
+}
+
+/// Hashes a frozen tower's weights while they are loaded.
+pub struct TowerLoader {
+    config: VisionConfig,
+    pub cache: Option<FeatureCache>,
+    /// Whether matrices are held as bf16.
+    bf16: bool,
+    backend: String,
+    tensors: BTreeMap<String, Option<Key>>,
+}
+
+impl TowerLoader {
+    /// `None` if the model has no tower, or any of it is trained.
+    pub fn new(model: &ModelConfig, parts: &Partition, bf16: bool, devices: &Devices) -> Option<Self> {
+        let config = model.vision.clone()?;
+        let frozen = |name: &str| {
+            (parts.frozen.get(name).is_some() && parts.adapter(name).is_none()).then(|| (name.to_owned(), None))
+        };
+        let tensors = model.spec().vision_names().into_iter().map(frozen).collect::<Option<_>>()?;
+        // The GPUs of a machine share their entries.
+        let backend = match devices.first() {
+            Device::Cuda(_) => format!("cuda {:?}", parts.precision),
+            first => Devices::from(first).describe(),
+        };
+        Some(Self { config, cache: None, bf16, backend, tensors })
+    }
+
+    /// Hashes the values as the engine holds them: a learner reads them from the model's files, and a worker gets them converted.
+    pub fn put(&mut self, entry: &Entry, tensor: &RawTensor) {
+        let (Some(hash), Some(_)) = (self.tensors.get_mut(&entry.name), &self.cache) else { return };
+        let (mut hasher, mut values, mut bytes) = (blake3::Hasher::new(), vec![0.0; PIECE], Vec::new());
+        let narrow = self.bf16 && entry.shape.len() > 1;
+        for from in (0..tensor.len()).step_by(PIECE) {
+            let values = &mut values[..PIECE.min(tensor.len() - from)];
+            tensor.read(from, values);
+            bytes.clear();
+            bytes.extend(values.iter().map(|&x| if narrow { u16::round(x).widen() } else { x }.to_le_bytes()));
+            hasher.update(bytes.as_flattened());
+        }
+        *hash = Some(hasher.finalize());
+    }
+
+    pub fn finish(self) -> FrozenTower {
+        let Self { config, cache, backend, tensors, .. } = self;
+        // A cache that came after some tensor cannot tell this tower from another.
+        let cache = cache.filter(|_| tensors.values().all(Option::is_some));
+        let key = blake3::hash(format!("{ARITHMETIC} {backend} {config:?} {tensors:?}").as_bytes());
+        FrozenTower { config, cache: cache.map(|cache| (cache, key)), passes: AtomicU64::new(0) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Engine;
+    use quorum_model::Checkpoint;
+    use std::path::Path;
+
+    #[test]
+    fn keys_change_with_the_arithmetic() {
+        let mut hasher = blake3::Hasher::new();
+        for family in ["qwen2_vl", "qwen2_5_vl", "qwen3_vl", "smolvlm"] {
+            let model = Checkpoint::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(family))
+                .unwrap();
+            let image = image::RgbImage::from_fn(300, 280, |x, y| [x as u8, y as u8, (x * y) as u8].into());
+            let image = model.processor.image_processor().unwrap().encode(&image).unwrap();
+            let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
+            for x in engine.image_features(&model.load_weights().unwrap(), &[&image]).unwrap() {
+                hasher.update(&x.to_le_bytes());
+            }
+        }
+        assert_eq!(&hasher.finalize().to_hex()[..16], ARITHMETIC, "the towers give other bits: update the constant");
+    }
+}
