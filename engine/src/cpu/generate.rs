@@ -18,6 +18,7 @@ use crate::types::{GenRequest, Sample};
 use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
 use quorum_core::types::Span;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 /// Tokens that each of several shards decodes before the rows are shared anew.
@@ -72,6 +73,22 @@ impl Rollout {
     }
 }
 
+fn same_prompt(a: &GenRequest, b: &GenRequest) -> bool {
+    a.prompt == b.prompt
+}
+
+/// Splits requests into batches for `threads`, never between two that share a prompt.
+fn prefill_batches(requests: &[GenRequest], threads: usize) -> Vec<Range<usize>> {
+    let (mut distinct, mut starts) = (Vec::new(), vec![0]);
+    for alike in requests.chunk_by(same_prompt) {
+        starts.push(starts[distinct.len()] + alike.len());
+        distinct.push(alike[0].clone());
+    }
+    let total: usize = distinct.iter().map(|g| g.prompt.ids.len()).sum();
+    let parts = prompts_within(&distinct, ROWS.min(total.div_ceil(threads)));
+    parts.into_iter().map(|part| starts[part.start]..starts[part.end]).collect()
+}
+
 /// Samples by one version of the weights; made by [`Engine::decoder`].
 pub struct Decoder<'a> {
     engine: &'a Engine,
@@ -87,7 +104,8 @@ impl<'a> Decoder<'a> {
         Ok(Self { engine, slab, panels, steps: Vec::new() })
     }
 
-    /// Reads prompts and draws the first token of each response: a rollout a request, in order.
+    /// Reads prompts and draws the first token of each response: a rollout a request, in order. Adjacent requests with the same prompt, such as
+    /// a greedy and a sampled one, share its prefill.
     ///
     /// # Errors
     /// A request that does not fit the model, logits that are not finite, or [`EngineError::Cancelled`].
@@ -99,8 +117,7 @@ impl<'a> Decoder<'a> {
         let Engine { plan, pool, threads, .. } = self.engine;
         let (policies, last) = self.engine.check_requests(requests)?;
         let rope = pool.rope(plan, last);
-        let total: usize = requests.iter().map(|g| g.prompt.ids.len()).sum();
-        let parts = prompts_within(requests, ROWS.min(total.div_ceil(*threads)));
+        let parts = prefill_batches(requests, *threads);
         let inner = threads / parts.len().clamp(1, *threads);
         let read = |i: usize| {
             if cancel() {
@@ -121,8 +138,10 @@ impl<'a> Decoder<'a> {
     ) -> Result<Vec<Rollout>, EngineError> {
         let (plan, weights) = (&*self.engine.plan, self.panels.weights(self.slab));
         let mut batch = TokenBatch::default();
-        for request in requests {
-            batch.push(plan, rope, request.prompt, &[]);
+        let mut packs = Vec::with_capacity(requests.len());
+        for (pack, alike) in requests.chunk_by(same_prompt).enumerate() {
+            batch.push(plan, rope, alike[0].prompt, &[]);
+            packs.extend(std::iter::repeat_n(pack, alike.len()));
         }
         let runs: Vec<_> = batch.packs.iter().filter_map(|p| p.prefix).collect();
         let mut kv: Vec<PrefixKv> = runs.iter().map(|_| PrefixKv::default()).collect();
@@ -134,7 +153,9 @@ impl<'a> Decoder<'a> {
         })?;
         let (d, mut scratch) = (plan.hidden(), DrawScratch::default());
         let mut rollouts = Vec::with_capacity(requests.len());
-        let mut kv = kv.into_iter();
+        let shared: Vec<Arc<PrefixKv>> = kv.into_iter().map(Arc::new).collect();
+        let mut kv = packs.iter().map(|&pack| shared[pack].clone());
+        let runs: Vec<_> = packs.iter().map(|&pack| runs[pack]).collect();
         for (policies, runs) in policies.chunks(plan.chunk()).zip(runs.chunks(plan.chunk())) {
             let last: Vec<f32> = runs.iter().flat_map(|r| &ws.x[(r.start + r.len - 1) * d..][..d]).copied().collect();
             plan.sampling_rows(&weights, &last, runs.len(), &mut ws.head);
@@ -200,5 +221,34 @@ impl<'a> Decoder<'a> {
         })?;
         rollouts.into_iter().for_each(Rollout::release);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::PolicyDist;
+    use quorum_core::{Purpose, SampleKey, Sampling};
+    use quorum_model::Checkpoint;
+
+    #[test]
+    fn adjacent_requests_share_a_prefill_and_sample_as_they_do_alone() {
+        let model =
+            Checkpoint::open(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/qwen3_text").as_ref()).unwrap();
+        let (weights, engine) =
+            (model.load_weights().unwrap(), Engine::new(&model.config, model.layout.clone(), 2).unwrap());
+        let prompts = ["one", "one", "one", "two"].map(|text| model.processor.encode_prompt(text, &[]).unwrap());
+        let request = |(prompt, temperature)| GenRequest {
+            prompt,
+            samples: vec![SampleKey { seed: 1, purpose: Purpose::Train, step: 0, prompt: 0, sample: 0, view: 0 }],
+            sampling: Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: 4 },
+            policy: PolicyDist { temperature, ..PolicyDist::unmasked() },
+        };
+        let requests: Vec<_> = prompts.iter().zip([0.0, 0.7, 1.3, 0.7]).map(request).collect();
+        let rollouts = engine.decoder(&weights).unwrap().prefill(&requests, &|| false).unwrap();
+        let sharers: Vec<_> = rollouts.iter().map(|r| Arc::strong_count(&r.prefix.as_ref().unwrap().kv)).collect();
+        assert_eq!(sharers, [3, 3, 3, 1]);
+        let generate = |requests| engine.generate(&weights, requests, &|| false).unwrap();
+        assert_eq!(generate(&requests[..]), requests.chunks(1).flat_map(generate).collect::<Vec<_>>());
     }
 }

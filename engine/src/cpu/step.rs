@@ -16,7 +16,8 @@ use std::sync::Arc;
 
 /// What the rows of a prompt share.
 pub struct Prefix {
-    pub kv: PrefixKv,
+    /// Shared between requests with the same prompt.
+    pub kv: Arc<PrefixKv>,
     /// Position of the first token of a response.
     pub next_position: i32,
     /// Covers the longest response.
