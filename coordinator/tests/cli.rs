@@ -134,7 +134,7 @@ fn a_plan_tells_every_mistake_at_once() {
         "rollout.top_p=3.0",
         "cluster.listen=0.0.0.0:0",
         "cluster.token_file=no/token",
-        "model.path=no/model",
+        "model.path=./no/model",
         "data.train=no/train.parquet",
         "data.test=no/test.parquet",
     ];

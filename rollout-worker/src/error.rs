@@ -25,6 +25,8 @@ pub enum WorkerError {
     Relay { listen: String, reason: String },
     #[error("{0}")]
     Unserved(&'static str),
+    #[error("cannot write the model for the engine's server: {0}; --engine-dir names another directory")]
+    EngineDir(String),
     #[error("cannot start {what}: {source}")]
     Start { what: &'static str, source: std::io::Error },
 }

@@ -3,17 +3,17 @@
 use crate::error::WorkerError;
 use crate::options::Options;
 use crate::relay::Shelf;
-use crate::sampler::{Copies, FILES_ONLY, Needs, Program, Sampler, Served, Server, ServerKind, Way};
+use crate::sampler::{Copies, FILES_ONLY, FrozenFiles, Needs, Program, Sampler, Served, Server, ServerKind, Way};
 use bytes::Bytes;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::{Both, ContentError, Sink, Stream, fetch_blob, fetch_frozen, report_frozen};
 use quorum_engine::{Devices, Engine, EngineError, Loader};
-use quorum_model::{Checkpoint, FrozenSink, Partition};
+use quorum_model::{Checkpoint, FrozenSink, Layout, Partition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// Times `cluster.prompts_per_lease` that a server has at once: it tells of a prompt's responses only when the last has ended.
 const BATCHES: usize = 2;
 
@@ -57,16 +57,21 @@ impl Model {
             return Err(WorkerError::Unserved(reason));
         }
         let model = &self.checkpoint;
-        let parts = Partition::of(&model.config, &model.layout, &session.config.train)?;
+        let parts = self.partition(session)?;
         let (kind, adapters) = (options.server_kind(), parts.lora.is_some());
         if kind == ServerKind::Sglang && options.engine_nccl.is_some() {
             return Err(WorkerError::Unserved(FILES_ONLY));
         }
+        let copies = Arc::new(Copies::new(&options.engine_dir()));
+        let frozen = match parts.frozen.total() {
+            0 => None,
+            _ => Some(FrozenFiles::fetch(session, model, &parts, &copies).await?),
+        };
         let way = match options.engine_nccl {
             // Adapters are small, and are taken as files only.
             #[cfg(feature = "nccl")]
             Some(device) if !adapters => Way::Nccl(device),
-            _ => Way::Files(Arc::new(Copies::new(&options.engine_dir()))),
+            _ => Way::Files(copies),
         };
         let data = &session.config.data;
         let needs = Needs {
@@ -83,7 +88,8 @@ impl Model {
             };
             let key = program.as_ref().map(|program| program.key().to_owned()).or_else(Program::given_key);
             let server = Server::new(kind, url, key.as_deref(), adapters);
-            let server = Arc::new(Served::new(server, program, way.clone(), model.clone(), parts.clone()));
+            let server = Served::new(server, program, way.clone(), model.clone(), parts.clone());
+            let server = Arc::new(server.with_frozen(frozen.clone()));
             samplers.extend((0..BATCHES).map(|_| Sampler::Served(server.clone())));
         }
         Ok(samplers)
@@ -100,8 +106,8 @@ impl Model {
         threads: usize,
         shelf: &Shelf,
     ) -> Result<Vec<Engine>, WorkerError> {
-        let (model, train, bf16) = (&self.checkpoint, &session.config.train, session.reply.frozen_bf16);
-        let parts = &Partition::of(&model.config, &model.layout, train)?;
+        let (model, bf16) = (&self.checkpoint, session.reply.frozen_bf16);
+        let parts = &self.partition(session)?;
         let on = |devices: &Devices| Engine::loader_on(devices.clone(), &model.config, parts.clone(), bf16, threads);
         let new = || devices.iter().map(on).collect::<Result<Vec<_>, _>>();
         let finish = |loaders: Vec<Loader>| loaders.into_iter().map(Loader::finish).collect::<Result<Vec<_>, _>>();
@@ -134,8 +140,17 @@ impl Model {
     /// # Errors
     /// Settings that do not fit the model.
     pub fn trainable(&self, session: &Session) -> Result<usize, WorkerError> {
-        let model = &self.checkpoint;
-        Ok(Partition::of(&model.config, &model.layout, &session.config.train)?.trainable.total())
+        Ok(self.partition(session)?.trainable.total())
+    }
+
+    /// Which weights are frozen: all of them in a sample-only run.
+    fn partition(&self, session: &Session) -> Result<Partition, WorkerError> {
+        let (model, train) = (&self.checkpoint, &session.config.train);
+        if session.reply.sample_only {
+            let (frozen, trainable) = (model.layout.clone(), Arc::new(Layout::new([])));
+            return Ok(Partition { frozen, trainable, lora: None, precision: train.precision });
+        }
+        Ok(Partition::of(&model.config, &model.layout, train)?)
     }
 
     /// Whether a new session is about the same model.

@@ -78,6 +78,10 @@ impl WeightStore {
 
     /// The same of policy or teacher.
     pub(crate) async fn of(&mut self, session: &Session, author: Author) -> Result<Arc<PolicyVersion>, ClientError> {
+        if session.reply.sample_only {
+            let digest = session.reply.frozen_digest.clone();
+            return Ok(Arc::new(PolicyVersion { version: 0, slab: Vec::new(), digest }));
+        }
         if let Some(held) = self.held.get(&author).cloned().or_else(|| self.dropped.get(&author)?.upgrade()) {
             return Ok(held);
         }

@@ -1,6 +1,8 @@
 //! A worker whose engine is a vLLM or SGLang server (`--engine-url`): groups, weights, and the ways in which a server goes wrong.
 #![allow(clippy::unwrap_used)]
 
+#[path = "served/frozen.rs"]
+mod frozen;
 #[cfg(feature = "nccl")]
 #[path = "../../learner/tests/nccl_fake/mod.rs"]
 mod nccl_fake;

@@ -1,7 +1,8 @@
 //! `coordinator chaos`: the same run twice, once left alone and once with its processes killed, stopped and slowed. Both must end with the same bits.
 
 use super::options::RunOptions;
-use super::scratch::{Again, Scratch, checked, cluster, unless_stopped};
+use super::scratch::{Scratch, cluster, unless_stopped};
+use super::subrun::{Subruns, run_quietly};
 use crate::hub::{self, Part};
 use crate::launcher::members;
 use crate::prepare::{RunRequest, configuration, fit::lacking};
@@ -11,6 +12,7 @@ use crate::show::say;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use quorum_cluster::process::dies_with_us;
+use quorum_core::RunConfig;
 use quorum_core::seed::Stream;
 use quorum_core::shell;
 use quorum_core::words::count;
@@ -18,7 +20,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ExitCode, Stdio};
+use std::process::{Child, Command, ExitCode};
 use std::time::{Duration, Instant};
 
 /// Exit status where the two runs end apart.
@@ -76,17 +78,14 @@ pub(super) fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
     // Another run may have the usual ports.
     (config.cluster, config.run.mirror) = (cluster(&config.cluster), String::new());
-    let (settings, text) = (dir.join("config.toml"), checked(&config)?);
-    let before = std::fs::read_to_string(&settings).unwrap_or_else(|_| text.clone());
-    ensure!(before == text, "{} holds a test with other settings: remove it, or name another", dir.display());
-    std::fs::write(&settings, text).with_context(|| settings.display().to_string())?;
     let test = Test {
-        again: Again::of(run, run.workers.max(1)),
+        subruns: Subruns::new(run, None),
         dir: dir.clone(),
         kills: options.kills,
         pause: STOPPED * config.cluster.heartbeat_seconds,
         random: Stream::named("chaos", &[options.seed]),
         drawn: 0,
+        config,
     };
     let same = unless_stopped(move || test.run());
     if options.to.is_some() || !matches!(same, Ok(true)) {
@@ -98,7 +97,8 @@ pub(super) fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<
 
 /// Two runs of one configuration.
 struct Test {
-    again: Again,
+    subruns: Subruns,
+    config: RunConfig,
     dir: PathBuf,
     kills: u32,
     /// Longest stop, seconds.
@@ -113,7 +113,7 @@ impl Test {
         let (alone, hit) = (self.dir.join("undisturbed"), self.dir.join("disturbed"));
         say(&format!("the run, left alone; to watch it: coordinator status {} --watch", shell::path(&alone)));
         let began = Instant::now();
-        self.again.run(&alone, &self.arguments(&alone)).context("undisturbed")?;
+        run_quietly(&mut self.command(&alone)?).context("undisturbed")?;
         let seconds = began.elapsed().as_secs_f64();
         let reference = End::of(&alone)?;
         say(&format!("{reference}, {seconds:.0} s\nthe same, disturbed"));
@@ -128,9 +128,10 @@ impl Test {
         Ok(end == reference)
     }
 
-    fn arguments(&self, dir: &Path) -> Vec<String> {
-        let place = format!("run.dir={}", toml::Value::from(dir.display().to_string()));
-        vec![format!("--config={}", self.dir.join("config.toml").display()), format!("--set={place}")]
+    fn command(&self, dir: &Path) -> anyhow::Result<Command> {
+        let mut config = self.config.clone();
+        config.run.dir = dir.display().to_string();
+        self.subruns.train(&config)
     }
 
     fn uniform(&mut self) -> f64 {
@@ -178,11 +179,10 @@ impl Test {
     /// Begins the run in `dir`, or goes on with it.
     fn start(&self, dir: &Path) -> anyhow::Result<Child> {
         let log = File::options().create(true).append(true).open(self.dir.join("disturbed.log"))?;
-        let mut command = self.again.command()?;
-        command.arg("--continue").args(self.arguments(dir));
+        let mut command = self.command(dir)?;
         // Also while it is stopped.
         dies_with_us(&mut command, libc::SIGKILL);
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        command.stdout(log.try_clone()?).stderr(log);
         command.spawn().context("cannot start this program again")
     }
 

@@ -1,5 +1,7 @@
 //! Flags and sub-commands.
 
+use super::answer::AnswerOptions;
+use super::ask::AskOptions;
 use super::asking::StatusOptions;
 use super::certs::CertsOptions;
 use super::chaos::ChaosOptions;
@@ -12,6 +14,7 @@ use super::plan::PlanOptions;
 use super::probe::ProbeOptions;
 use super::synthesize::SynthesizeOptions;
 use super::table::TableOptions;
+use crate::questions::sample_only::SampleOnly;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
@@ -90,6 +93,16 @@ pub enum Command {
     /// Sample the model on some training questions and say what label-free training will do to them, before anything is trained. Status 3 if it is
     /// hopeless.
     Probe(ProbeOptions),
+    /// Ask a model, or a checkpoint of a run, one question and print its answer.
+    #[command(
+        override_usage = "coordinator ask --model MODEL [--image FILE]... QUESTION\n       coordinator ask RUN_DIR [--image FILE]... QUESTION"
+    )]
+    Ask(AskOptions),
+    /// Write a model's answer to every row of --data as JSONL, CSV or Parquet; the same command resumes.
+    Answer(AnswerOptions),
+    /// The child process of commands that sample without training.
+    #[command(hide = true)]
+    SampleOnly { kind: SampleOnly },
     /// Say how well a model, or a checkpoint of a run, answers labelled questions: greedy, sampled, by vote, with intervals.
     Eval(EvalOptions),
     /// Have the model write questions about data it has, and keep those on whose answer it agrees with itself: a new data set for --data.

@@ -1,5 +1,7 @@
 //! The command line: one file a sub-command.
 
+mod answer;
+mod ask;
 mod asking;
 mod at_rest;
 mod certs;
@@ -22,8 +24,11 @@ mod report;
 pub mod rewind;
 mod run;
 mod running;
+mod sample;
 mod scratch;
 mod status;
+mod subject;
+mod subrun;
 mod synthesize;
 mod table;
 mod view;
@@ -50,6 +55,10 @@ fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote:
 /// # Errors
 /// One line for the user.
 pub fn dispatch(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
+    execute(cli).or_else(|error| error.downcast().map(|subrun::Reported(status)| status.into()))
+}
+
+fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
     let done = |()| std::process::ExitCode::SUCCESS;
     match cli.command {
         None => run::run(cli.run),
@@ -76,11 +85,14 @@ pub fn dispatch(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
             report::report(&run_dir, to.as_deref(), data.as_deref()).map(done)
         }
         Some(Command::Ledger(options)) => ledger::ledger(&cli.run, &options).map(done),
-        Some(Command::Eval(options)) => eval::eval(cli.run, &options).map(done),
+        Some(Command::Ask(options)) => ask::ask(&cli.run, &options).map(done),
+        Some(Command::Answer(options)) => answer::answer(&cli.run, &options).map(done),
+        Some(Command::SampleOnly { kind }) => sample::sample(&cli.run, kind).map(done),
+        Some(Command::Eval(options)) => eval::eval(&cli.run, &options).map(done),
         Some(Command::Synthesize(options)) => synthesize::synthesize(&cli.run, &options).map(done),
-        Some(Command::Peers(options)) => peers::peers(&cli.run, &options),
+        Some(Command::Peers(options)) => peers::peers(&cli.run, &options).map(done),
         Some(Command::Table(options)) => table::table(&cli.run, &options).map(done),
-        Some(Command::Probe(options)) => probe::probe(cli.run, &options),
+        Some(Command::Probe(options)) => probe::probe(&cli.run, &options),
         Some(Command::Config { explain }) => config::config(&cli.run, explain.as_deref()).map(done),
     }
 }

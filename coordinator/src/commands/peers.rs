@@ -3,7 +3,7 @@
 
 use super::options::RunOptions;
 use super::run::HALTED;
-use super::scratch::{Again, checked};
+use super::subrun::{Reported, Subruns, run_visibly};
 use crate::hub::{self, Part};
 use crate::prepare::fit::{fit, lacking};
 use crate::prepare::{configuration, usable_training_data};
@@ -11,11 +11,9 @@ use crate::rundir::LEDGER;
 use crate::show::say;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use quorum_cluster::process::dies_with_us;
 use quorum_core::RunConfig;
 use quorum_core::words::count;
 use std::path::{Path, PathBuf};
-use std::process::{ExitCode, Stdio};
 
 #[derive(Debug, Clone, Args)]
 pub struct PeersOptions {
@@ -30,12 +28,7 @@ pub struct PeersOptions {
 /// What the parts of the two are called.
 const NAMES: [&str; 2] = ["first", "second"];
 
-/// The sentinel has ended a part, which has said why.
-#[derive(Debug, thiserror::Error)]
-#[error("halted")]
-struct Halted;
-
-pub(super) fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<ExitCode> {
+pub(super) fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
     ensure!(
         run.resume.is_none() && !run.answers_only,
         "--resume and --answers-only are for a single run; peers go on by the same command"
@@ -44,13 +37,6 @@ pub(super) fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<
         run.engine_url.is_empty(),
         "a server holds one model, and peers are two that change: leave --engine-url out"
     );
-    match all_generations(run, options) {
-        Err(error) if error.is::<Halted>() => Ok(ExitCode::from(HALTED)),
-        done => done.map(|()| ExitCode::SUCCESS),
-    }
-}
-
-fn all_generations(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
     let config = configuration(&run.request())?;
     check(&config)?;
     let mut second = config.clone();
@@ -61,7 +47,7 @@ fn all_generations(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<(
     let (config, _) = fit(config, questions);
     let generations = config.lessons();
     ensure!(!generations.is_empty(), "there is no step to learn in: set run.steps or run.epochs");
-    let (again, to) = (Again::of(run, run.workers.max(1)), std::path::absolute(&options.to)?);
+    let (subruns, to) = (Subruns::new(run, None), std::path::absolute(&options.to)?);
     for (before, steps) in (0..).zip(&generations) {
         let dir = to.join(format!("generation-{}", before + 1));
         let mut config = config.clone();
@@ -69,7 +55,7 @@ fn all_generations(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<(
         config.run.seed = config.run.seed.wrapping_add(before);
         (config.run.steps, config.teacher.every) = (steps.end - steps.start, 0);
         let title = format!("generation {} of {}", before + 1, generations.len());
-        models = Generation { again: &again, config, dir, title, models }.learn()?;
+        models = Generation { subruns: &subruns, config, dir, title, models }.learn()?;
     }
     let [first, second] = models.each_ref().map(|model| model.display());
     say(&format!("\nafter {} the models are {first} and {second}", count(generations.len() as u64, "generation")));
@@ -107,7 +93,7 @@ fn common_questions(first: &RunConfig, second: &RunConfig) -> anyhow::Result<u64
 
 /// Steps in which both models learn from the same answers of the other.
 struct Generation<'a> {
-    again: &'a Again,
+    subruns: &'a Subruns,
     config: RunConfig,
     dir: PathBuf,
     title: String,
@@ -118,7 +104,6 @@ struct Generation<'a> {
 impl Generation<'_> {
     /// Does what is not done yet; returns the two models after it.
     fn learn(&self) -> anyhow::Result<[PathBuf; 2]> {
-        std::fs::create_dir_all(&self.dir).with_context(|| format!("cannot make {}", self.dir.display()))?;
         let of = |kind: &str| NAMES.map(|name| self.dir.join(format!("{name}{kind}")));
         let (answers, runs, models) = (of("-answers"), of(""), of("-model"));
         for (own, other) in [(0, 1), (1, 0)] {
@@ -131,7 +116,7 @@ impl Generation<'_> {
         for (own, other) in [(0, 1), (1, 0)] {
             say(&format!("\n{}: the {} model learns from the {}", self.title, NAMES[own], NAMES[other]));
             self.run(own, &runs[own], Some(&answers[other]))?;
-            self.again.export(&runs[own], &models[own])?;
+            self.subruns.export(&runs[own], &models[own])?;
         }
         Ok(models)
     }
@@ -142,18 +127,11 @@ impl Generation<'_> {
         config.model.path = self.models[model].display().to_string();
         config.run.dir = dir.display().to_string();
         config.teacher.run = teacher.map(|run| run.display().to_string()).unwrap_or_default();
-        let file = dir.with_extension("toml");
-        std::fs::write(&file, checked(&config)?).with_context(|| format!("cannot write {}", file.display()))?;
-        let mut command = self.again.command()?;
-        command.arg("--continue").arg("--config").arg(file).args(teacher.is_none().then_some("--answers-only"));
-        dies_with_us(&mut command, libc::SIGTERM);
-        let status = command.stdin(Stdio::null()).status().context("cannot start this program again")?;
-        ensure!(status.code() != Some(HALTED.into()), Halted);
-        ensure!(
-            status.success(),
-            "{} ended with {status}, as said above; the same command goes on with it",
-            dir.display()
-        );
-        Ok(())
+        match run_visibly(self.subruns.train(&config)?.args(teacher.is_none().then_some("--answers-only"))) {
+            Err(error) if !matches!(error.downcast_ref(), Some(Reported(HALTED))) => {
+                bail!("{} did not finish ({error}); the same command resumes it", dir.display())
+            }
+            ended => ended,
+        }
     }
 }

@@ -2,7 +2,6 @@
 
 use super::options::RunOptions;
 use super::running::{FAREWELL, begin};
-use super::scratch::until;
 use crate::hub::{self, Part};
 use crate::launcher;
 use crate::ledger::Ledger;
@@ -38,13 +37,20 @@ pub(super) const HALTED: u8 = 3;
 /// In place of the number of a signal: `--answers-only` has stopped the run.
 const ANSWERED: u8 = u8::MAX;
 const PARTIAL: &str = "rollout.partial: responses go on by whichever weights have come, so the same run twice ends alike, not with the same bits";
+/// Between two looks at how far the run is.
+const GLANCE: Duration = Duration::from_millis(200);
 /// Time for the last copy to run.mirror after a run that is over.
 const LAST_COPY: Duration = Duration::from_secs(600);
 
 pub(super) fn run(options: RunOptions) -> anyhow::Result<ExitCode> {
+    block_on(drive(&options))
+}
+
+/// Drives a run on a runtime of its own.
+pub(super) fn block_on<T>(run: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(drive(&options));
+    let result = runtime.block_on(run);
     // Whatever still waits on a lost connection must not hold the process.
     runtime.shutdown_timeout(Duration::from_millis(500));
     result
@@ -115,7 +121,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
 }
 
 /// Ends this process if the run's owner stalls; `again` goes on with the run.
-fn watch_over(run: &Handle, config: &RunConfig, again: &str) -> anyhow::Result<Watchdog> {
+pub(super) fn watch_over(run: &Handle, config: &RunConfig, again: &str) -> anyhow::Result<Watchdog> {
     let seconds = config.cluster.stall_seconds;
     let error = format!(
         "the coordinator has stood still for {seconds} s (cluster.stall_seconds), its threads as shown above; does the file system of the run directory \
@@ -173,7 +179,7 @@ fn resuming(dir: &RunDir, options: &RunOptions) -> String {
 }
 
 /// The directory of the run that `--continue` goes on with; none if it must be started.
-fn begun(request: &RunRequest) -> anyhow::Result<Option<PathBuf>> {
+pub(super) fn begun(request: &RunRequest) -> anyhow::Result<Option<PathBuf>> {
     let config = configuration(request)?;
     let dir = PathBuf::from(&config.run.dir);
     let named = quorum_core::config::load(request.config.as_deref(), &request.set).is_ok_and(|c| !c.run.dir.is_empty());
@@ -216,9 +222,8 @@ fn conclude(report: &Report, style: Style) {
 }
 
 /// Whether nothing is left to do.
-fn complete(prepared: &Prepared) -> bool {
-    let plan = crate::run::terms_of(&prepared.material);
-    let state = crate::state::RunState::new(plan, prepared.recovery.recovered.clone());
+pub(super) fn complete(prepared: &Prepared) -> bool {
+    let state = crate::run::state_of(&prepared.material, prepared.recovery.recovered.clone());
     state.phase() == crate::state::Phase::Complete
 }
 
@@ -236,6 +241,13 @@ async fn wait(handle: &Handle, give_back: &mut Signal, answers_only: bool) -> an
     };
     handle.stop(RunEnd::Stopped).await;
     Ok((handle.ended().await, number))
+}
+
+/// Returns once the run's status says that it is enough.
+async fn until(run: &Handle, enough: impl Fn(&Value) -> bool) {
+    while !enough(&run.status().await.unwrap_or_default()) {
+        tokio::time::sleep(GLANCE).await;
+    }
 }
 
 /// Writes report.json and the per-question files from the ledger.

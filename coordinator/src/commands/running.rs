@@ -47,25 +47,14 @@ pub(super) fn begin(
     mirror: Option<Mirror>,
 ) -> anyhow::Result<(Ledger, Running)> {
     let page = install_metrics()?;
-    let Prepared { material, ledger, dir, recovery, run_id, epoch, notes, history: _ } = prepared;
     let (grpc, http) = (sockets.grpc.local_addr()?, sockets.http.local_addr()?);
-    let (train_aside, questions_aside) = material.set_aside_counts();
-    progress.start(&Start {
-        run_dir: &dir.path().display().to_string(),
-        grpc: &grpc.to_string(),
-        http: &http.to_string(),
-        tls: !material.config.cluster.tls_cert.is_empty(),
-        steps: (recovery.recovered.committed, material.config.run.steps),
-        train: material.train_len() as u64,
-        train_aside,
-        questions: u64::from(material.questions()),
-        questions_aside,
-        notes: &notes,
-    });
+    show_start(&progress, &prepared, grpc, http);
+    let Prepared { material, ledger, dir, recovery, run_id, epoch, .. } = prepared;
     let weights = WeightStore::new(material.config.rollout.max_lag);
     // Children are found before the run starts: a missing one is no reason to begin.
     let launches = match options.workers {
         0 => Vec::new(),
+        n if material.sample_only.is_some() => launcher::plan_workers(&wanted(options, &material, grpc, n))?,
         n => launcher::plan(&wanted(options, &material, grpc, if has_leases(&material) { n } else { 0 }))?,
     };
     let (tell, inbox) = launcher::hung();
@@ -104,6 +93,27 @@ pub(super) fn begin(
     };
     announce(&dir, &material.config.cluster, grpc, http)?;
     Ok((ledger, Running { handle, server, launcher, trace, hook }))
+}
+
+fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: SocketAddr) {
+    let Prepared { material, dir, recovery, notes, .. } = prepared;
+    let (train_aside, questions_aside) = material.set_aside_counts();
+    let opening = Start {
+        run_dir: &dir.path().display().to_string(),
+        grpc: &grpc.to_string(),
+        http: &http.to_string(),
+        tls: !material.config.cluster.tls_cert.is_empty(),
+        steps: (recovery.recovered.committed, material.config.run.steps),
+        train: material.train_len() as u64,
+        train_aside,
+        questions: u64::from(material.questions()),
+        questions_aside,
+        notes,
+    };
+    match material.sample_only {
+        Some(kind) => progress.start_sampling(&opening, kind.purposes().len()),
+        None => progress.start(&opening),
+    }
 }
 
 /// Processes of other machines find the run by this file: it is there once nothing else can fail.

@@ -13,6 +13,7 @@ mod tests;
 
 pub use launch::{Launch, LaunchError};
 pub use plan::{Devices, Wanted, check, plan};
+pub(crate) use plan::{check_workers, plan_workers};
 pub(crate) use proc::members;
 
 use child::Child;

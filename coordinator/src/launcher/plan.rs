@@ -57,6 +57,18 @@ impl Devices {
 /// An executable is missing.
 pub fn plan(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
     let own = std::env::current_exe().map_err(LaunchError::OwnPath)?;
+    let (ranks, devices) = (wanted.ranks.max(1), &wanted.devices.learner);
+    let threads = match wanted.learner_threads {
+        0 => (wanted.cores / ranks as usize).max(1),
+        n => n as usize,
+    };
+    let transport = Transport::of(ranks, devices);
+    let mut launches = transport.launches(&sibling(&own, "learner")?, ranks, threads, devices, &common_flags(wanted));
+    launches.extend(plan_workers(wanted)?);
+    Ok(launches)
+}
+
+fn common_flags(wanted: &Wanted) -> Vec<String> {
     let mut common = vec!["--coordinator".to_owned(), wanted.url.clone(), "--log".into(), wanted.log.clone()];
     let files = [
         ("--token-file", &wanted.token_file),
@@ -69,15 +81,13 @@ pub fn plan(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
             common.extend([flag.to_owned(), value.clone()]);
         }
     }
-    let all = wanted.cores.max(1);
-    let ranks = wanted.ranks.max(1);
-    let learner_threads = match wanted.learner_threads {
-        0 => (all / ranks as usize).max(1),
-        n => n as usize,
-    };
-    let transport = Transport::of(ranks, &wanted.devices.learner);
-    let mut launches =
-        transport.launches(&sibling(&own, "learner")?, ranks, learner_threads, &wanted.devices.learner, &common);
+    common
+}
+
+/// As [`plan`], for the rollout workers alone.
+pub(crate) fn plan_workers(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
+    let own = std::env::current_exe().map_err(LaunchError::OwnPath)?;
+    let (all, common, mut launches) = (wanted.cores.max(1), common_flags(wanted), Vec::new());
     if wanted.workers > 0 {
         let worker = sibling(&own, "rollout-worker")?;
         for i in 0..wanted.workers as usize {
@@ -111,12 +121,18 @@ pub fn plan(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
 /// What is missing.
 pub fn check(workers: u32, ranks: u32, devices: &Devices) -> Result<(), LaunchError> {
     let own = std::env::current_exe().map_err(LaunchError::OwnPath)?;
-    let (worker, learner) = (sibling(&own, "rollout-worker")?, sibling(&own, "learner")?);
+    let learner = sibling(&own, "learner")?;
     Transport::of(ranks, &devices.learner).check(&learner, ranks, &devices.learner)?;
+    check_workers(workers, devices)?;
+    devices.of_learner(ranks).iter().try_for_each(|device| computes_on(&learner, device))
+}
+
+/// As [`check`], for the rollout workers alone.
+pub(crate) fn check_workers(workers: u32, devices: &Devices) -> Result<(), LaunchError> {
+    let worker = sibling(&std::env::current_exe().map_err(LaunchError::OwnPath)?, "rollout-worker")?;
     let shares: BTreeSet<String> =
         (0..workers as usize).map(|i| devices.of_worker(workers as usize, i).join(",")).collect();
-    shares.iter().filter(|share| !share.is_empty()).try_for_each(|share| computes_on(&worker, share))?;
-    devices.of_learner(ranks).iter().try_for_each(|device| computes_on(&learner, device))
+    shares.iter().filter(|share| !share.is_empty()).try_for_each(|share| computes_on(&worker, share))
 }
 
 /// What worker `i` of `n` gets: every n-th, or one that it shares.

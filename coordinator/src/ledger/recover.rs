@@ -9,6 +9,11 @@ use quorum_core::purpose::Purpose;
 use quorum_core::verdict::Point;
 use std::collections::BTreeMap;
 
+/// Meta key that marks a sample-only run.
+pub(crate) const SAMPLE_ONLY: &str = "sample_only";
+/// Meta key of such a run: seconds from the first lease to the end of its last epoch.
+pub(crate) const SAMPLING_SECONDS: &str = "sampling_seconds";
+
 /// Everything the actor takes over from earlier epochs.
 #[derive(Debug, Default)]
 pub struct Recovery {
@@ -61,7 +66,7 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
         recovered.digests.insert(row.version, row.digest.clone());
     }
     for &(step, slot) in &history.open_groups {
-        if step > recovered.committed + u64::from(MOST_LAG) {
+        if step > recovered.committed + u64::from(MOST_LAG) && !history.meta.contains_key(SAMPLE_ONLY) {
             return Err(Contradiction::Group { step, open: recovered.committed });
         }
         recovered.done.insert(Task { purpose: Purpose::Train, step, slot });

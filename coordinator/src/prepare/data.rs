@@ -3,6 +3,7 @@
 use super::error::PrepareError;
 use super::fit::fit_positions;
 use super::lengths::{Followed, Ruler};
+use crate::questions::sample_only::SampleOnly;
 use quorum_core::config::{DataSection, RunConfig};
 use quorum_data::{Dataset, OpenOptions};
 use quorum_model::Checkpoint;
@@ -24,6 +25,37 @@ pub(crate) fn usable_training_data(config: &RunConfig) -> Result<Dataset, Prepar
     let mut train = training_data(&config)?;
     usable("data.train", &Ruler::new(&config, &processor), &mut train, Followed::of_training(&config))?;
     Ok(train)
+}
+
+/// The usable questions of steps, and those that are asked outside of steps.
+pub(super) fn usable_datasets(
+    config: &RunConfig,
+    ruler: &Ruler<'_>,
+    sample_only: Option<SampleOnly>,
+) -> Result<(Dataset, Option<Dataset>), PrepareError> {
+    let none = || Dataset::absent(Path::new(""));
+    let (train, mut test, key) = match sample_only {
+        Some(SampleOnly::Evaluation) => (none(), Some(test_data(config)?), "data.test"),
+        Some(SampleOnly::Greedy | SampleOnly::Vote) => (none(), Some(unlabelled_data(config)?), QUESTIONS),
+        Some(SampleOnly::Rollouts | SampleOnly::Probe) | None => {
+            let (mut train, test) = datasets(config)?;
+            usable("data.train", ruler, &mut train, Followed::of_training(config))?;
+            (train, test, "data.test")
+        }
+    };
+    if let Some(test) = &mut test {
+        usable(key, ruler, test, Followed::Evaluated)?;
+    }
+    Ok((train, test))
+}
+
+/// What errors call the input of `ask` and `answer`.
+const QUESTIONS: &str = "input";
+
+fn unlabelled_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    let questions = DataSection { answer_column: "none".into(), response_column: "none".into(), ..config.data.clone() };
+    Dataset::open(Path::new(&config.data.train), &OpenOptions::from(&questions))
+        .map_err(|e| PrepareError::data(QUESTIONS, e))
 }
 
 /// Training data, and test data if it is evaluated on. What is wrong with either is told at once.

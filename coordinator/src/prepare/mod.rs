@@ -15,14 +15,15 @@ pub use model::Hashes;
 pub(crate) use model::hash_model;
 
 use crate::hub;
-use crate::ledger::{History, Ledger, Recovery, Write, mended, recover, supervised_per_step};
-use crate::prepare::data::{datasets, usable};
+use crate::ledger::{History, Ledger, Recovery, SAMPLE_ONLY, Write, mended, recover, supervised_per_step};
+use crate::prepare::data::usable_datasets;
 use crate::prepare::fit::{fit, fit_positions, unevaluated};
-use crate::prepare::lengths::{Followed, Ruler};
+use crate::prepare::lengths::Ruler;
 use crate::prepare::model::weights;
 use crate::prepare::unusual::{Known, of_data, unusual};
 use crate::questions::evaluate::figures_by_version;
 use crate::questions::material::{Material, Model};
+use crate::questions::sample_only::SampleOnly;
 use crate::questions::vocabulary::Vocabulary;
 use crate::record::aside;
 use crate::rundir::{CONFIG, RunDir};
@@ -101,7 +102,8 @@ pub(crate) fn placed(mut config: RunConfig, request: &RunRequest) -> RunConfig {
     // A run can be resumed from another working directory.
     let data = &mut config.data;
     let paths = [&mut data.train, &mut data.train_labels, &mut data.test, &mut data.image_root];
-    for path in paths.into_iter().chain([&mut config.model.path, &mut config.teacher.run]) {
+    let model = Some(&mut config.model.path).filter(|path| !hub::is_model_name(path));
+    for path in paths.into_iter().chain(model).chain([&mut config.teacher.run]) {
         if !path.is_empty() && !hub::is_name(path) {
             *path = std::path::absolute(&*path).map_or_else(|_| path.clone(), |p| p.display().to_string());
         }
@@ -114,13 +116,26 @@ pub(crate) fn placed(mut config: RunConfig, request: &RunRequest) -> RunConfig {
 /// # Errors
 /// The first thing that is wrong.
 pub async fn prepare(request: &RunRequest, config: RunConfig) -> Result<Prepared, PrepareError> {
-    let stored = request.resume.as_deref().map(resume::stored).transpose()?;
+    prepare_as(None, request, config).await
+}
+
+/// As [`prepare`], for a run that trains or one that only samples.
+pub(crate) async fn prepare_as(
+    sample_only: Option<SampleOnly>,
+    request: &RunRequest,
+    config: RunConfig,
+) -> Result<Prepared, PrepareError> {
+    let stored = request.resume.as_deref().map(|dir| resume::stored_as(sample_only.is_some(), dir)).transpose()?;
     let (config, begun) = match &stored {
         Some(stored) => (resume::same_configuration(stored, config)?, true),
         None => (config, false),
     };
-    let Opened { material, hashes, fitted, unusual } = material(config, begun)?;
-    let mut notes = if begun { Vec::new() } else { notes(request, &material.config, fitted, unusual) };
+    let Opened { material, hashes, fitted, unusual } = material(config, begun, sample_only)?;
+    let mut notes = match sample_only {
+        _ if begun => Vec::new(),
+        None | Some(SampleOnly::Probe) => notes(request, &material.config, fitted, unusual),
+        Some(_) => fitted,
+    };
     let path = Path::new(&material.config.run.dir);
     let dir = match request.resume {
         None => RunDir::create(path)?,
@@ -143,6 +158,9 @@ pub async fn prepare(request: &RunRequest, config: RunConfig) -> Result<Prepared
         }
     };
     let (ledger, history) = Ledger::open(&dir.ledger())?;
+    if sample_only.is_some() {
+        ledger.commit(vec![Write::Meta { key: SAMPLE_ONLY, value: true.to_string() }]).await?;
+    }
     notes.extend(mended(&history));
     let per_step = supervised_per_step(&material.config);
     let recovery = recover(&history, per_step)?;
@@ -193,27 +211,24 @@ struct Opened {
 }
 
 /// Opens them. A run that has begun keeps its configuration.
-fn material(config: RunConfig, begun: bool) -> Result<Opened, PrepareError> {
+fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> Result<Opened, PrepareError> {
     let checkpoint = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?;
-    let (slab_bytes, frozen, read) = weights(&config, &checkpoint)?;
+    let (slab_bytes, frozen, mut hashes) = weights(&config, &checkpoint, sample_only.is_none())?;
     let positions = checkpoint.processor.max_positions();
     let (config, mut fitted) = if begun { (config, Vec::new()) } else { fit_positions(config, positions) };
-    let mut hashes = vec![("model_files", hash_model(Path::new(&config.model.path), &checkpoint, &read)?)];
-    hashes.extend(frozen.iter().map(|f| ("frozen_sha256", f.digest.clone())));
-    let ruler = Ruler::new(&config, &checkpoint.processor);
-    let (mut train, mut test) = datasets(&config)?;
-    usable("data.train", &ruler, &mut train, Followed::of_training(&config))?;
+    let (train, test) = usable_datasets(&config, &Ruler::new(&config, &checkpoint.processor), sample_only)?;
     hashes.push(("data_train", train.digest()));
-    if let Some(test) = &mut test {
-        usable("data.test", &ruler, test, Followed::Evaluated)?;
-    }
     hashes.push(("data_test", test.as_ref().map(Dataset::digest).unwrap_or_default()));
     let (config, by_data) = if begun { (config, Vec::new()) } else { fit(config, train.len() as u64) };
     fitted.extend(by_data);
-    fitted.extend(of_data(Some(&train), test.as_ref()));
+    let about_training = matches!(sample_only, None | Some(SampleOnly::Probe));
+    match about_training {
+        true => fitted.extend(of_data(Some(&train), test.as_ref())),
+        false => fitted.extend(test.iter().flat_map(Dataset::notes).cloned()),
+    }
     let (parameters, processor) = (checkpoint.layout.total() as u64, &checkpoint.processor);
     let known = Known { parameters, processor, train: &train, test: test.as_ref() };
-    let unusual = if begun { Vec::new() } else { unusual(&config, &known) };
+    let unusual = if begun || !about_training { Vec::new() } else { unusual(&config, &known) };
     let vocabulary = Vocabulary {
         size: checkpoint.config.text.vocab_size,
         forbidden: checkpoint.processor.forbidden_tokens(),
@@ -227,7 +242,9 @@ fn material(config: RunConfig, begun: bool) -> Result<Opened, PrepareError> {
         vocabulary: Some(vocabulary),
     };
     let toml = config::to_toml(&config)?;
-    Ok(Opened { material: Material::new(config, toml, train, test, model), hashes, fitted, unusual })
+    let mut material = Material::new(config, toml, train, test, model);
+    material.sample_only = sample_only;
+    Ok(Opened { material, hashes, fitted, unusual })
 }
 
 /// The questions of a run that is only looked at, and why there are none where the data is gone or is not what `seen`, the run's digest of it, says.

@@ -1,6 +1,6 @@
 //! What must be the same when a run goes on: settings that determine the result, and the contents of model and data.
 
-use crate::ledger::{History, Ledger, LedgerError};
+use crate::ledger::{History, Ledger, LedgerError, SAMPLE_ONLY};
 use crate::prepare::error::PrepareError;
 use crate::prepare::fit::{fit, fit_positions};
 use crate::prepare::model::Hashes;
@@ -19,6 +19,33 @@ pub struct Stored {
     /// Committed steps.
     steps: u64,
     meta: BTreeMap<String, String>,
+}
+
+impl Stored {
+    fn is_sample_only(&self) -> bool {
+        self.meta.contains_key(SAMPLE_ONLY)
+    }
+
+    /// Refuses to mix the responses of a sample-only run with others.
+    fn of_other(&self, what: &str) -> PrepareError {
+        let dir = quorum_core::shell::path(&self.path);
+        PrepareError::Unfit(format!(
+            "{dir} holds unfinished work with {what}; repeat the original command to finish it, or remove that directory to start over"
+        ))
+    }
+}
+
+/// As [`stored`], for resuming the run with or without a learner.
+pub(super) fn stored_as(sample_only: bool, dir: &Path) -> Result<Stored, PrepareError> {
+    let mut stored = stored(dir)?;
+    if sample_only {
+        // Runs that were started with an idle learner lack the mark.
+        stored.meta.insert(SAMPLE_ONLY.into(), true.to_string());
+    } else if stored.is_sample_only() {
+        let dir = dir.display();
+        return Err(PrepareError::Unfit(format!("{dir} is not a training run; repeat the command that started it")));
+    }
+    Ok(stored)
 }
 
 /// Reads it.
@@ -72,8 +99,13 @@ pub(crate) fn restore_configuration(dir: &Path) -> Result<(), PrepareError> {
 }
 
 /// The configuration to go on with: as given, or fitted to the run's data as it was when the run began. Fails with the keys that differ and matter.
-pub(crate) fn same_configuration(stored: &Stored, now: RunConfig) -> Result<RunConfig, PrepareError> {
-    let then = config::from_toml(&stored.config, "the ledger")?;
+pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<RunConfig, PrepareError> {
+    let mut then = config::from_toml(&stored.config, "the ledger")?;
+    // A run that began before labels could be lists keeps its records.
+    now.data.answer_lists &= then.data.answer_lists;
+    if stored.is_sample_only() {
+        then.train.lora.clone_from(&now.train.lora);
+    }
     let digest = config::digest(&then);
     if digest == config::digest(&now) {
         return Ok(now);
@@ -86,6 +118,9 @@ pub(crate) fn same_configuration(stored: &Stored, now: RunConfig) -> Result<RunC
         return Ok(now);
     }
     let keys = differing(&then, &now)?;
+    if stored.is_sample_only() {
+        return Err(stored.of_other(&format!("other settings: {}", keys.join(", "))));
+    }
     let ranks = keys.iter().any(|key| key.starts_with("learner.ranks"));
     let why = if ranks { "; with learner.reduction = \"fast\" the bits depend on the number of ranks" } else { "" };
     let (had, asked) = (then.run.steps, now.run.steps);
@@ -144,11 +179,14 @@ fn flat(table: &Table) -> BTreeMap<String, Value> {
 pub(crate) fn same_content(stored: &Stored, hashes: &Hashes) -> Result<(), PrepareError> {
     for (key, hash) in hashes {
         let name = match *key {
-            "model_files" | "frozen_sha256" => "model.path",
+            "model_files" | "side_files" | "frozen_sha256" => "model.path",
             "data_train" => "data.train",
             _ => "data.test",
         };
         if stored.meta.get(*key).is_some_and(|then| then != hash) {
+            if stored.is_sample_only() {
+                return Err(stored.of_other(if name == "model.path" { "another model" } else { "other data" }));
+            }
             return Err(PrepareError::Unfit(format!(
                 "the content of {name} changed since run {} began; put the old files back, or start a new run",
                 stored.path.display()

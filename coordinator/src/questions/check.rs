@@ -4,6 +4,7 @@ use crate::questions::evaluate::Graded;
 use crate::questions::lesson::Lesson;
 use crate::questions::material::{Material, NoSuchTask};
 use crate::questions::pay::{Due, pay, pay_teacher};
+use crate::questions::sample_only::SampleOnly;
 use crate::questions::vocabulary::{Impossible, Vocabulary};
 use crate::state::Task;
 use quorum_core::group::Group;
@@ -121,6 +122,10 @@ pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option
         Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
             let label = record.answer.as_deref().unwrap_or_default();
             let graded = Graded::grade(&group, answers, label, material.config.vote.notation);
+            if task.purpose == Purpose::EvalGreedy && material.sample_only.is_some_and(SampleOnly::keeps_responses) {
+                let whole = group.completions.first().map(|c| c.text.clone());
+                return Ok(Checked::Eval(Graded { tail: whole, ..graded }));
+            }
             let for_a_judge = task.purpose == Purpose::EvalGreedy && material.config.run.steps == 0;
             return Ok(Checked::Eval(if for_a_judge { graded.with_tail(&group) } else { graded }));
         }

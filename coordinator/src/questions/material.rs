@@ -1,6 +1,7 @@
 //! What a run is about: questions, images, labels and the model's side files. Which row stands in a slot is decided here, as a pure function of configuration and data.
 
 use crate::questions::lesson::{Lesson, Response};
+use crate::questions::sample_only::SampleOnly;
 use crate::questions::teacher::Votes;
 use crate::questions::vocabulary::Vocabulary;
 use crate::state::Task;
@@ -49,6 +50,8 @@ pub struct Material {
     pub config: RunConfig,
     pub config_toml: String,
     pub config_digest: String,
+    /// None in a run that trains.
+    pub sample_only: Option<SampleOnly>,
     train: Dataset,
     test: Option<Dataset>,
     model: Model,
@@ -143,6 +146,7 @@ impl Material {
             config,
             config_toml,
             config_digest,
+            sample_only: None,
             train,
             test,
             model,
@@ -235,6 +239,11 @@ impl Material {
     /// How many questions the teacher answers, by the version that does.
     pub fn lessons(&self) -> BTreeMap<u64, u32> {
         self.lessons.iter().map(|(version, rows)| (*version, u32::try_from(rows.len()).unwrap_or(u32::MAX))).collect()
+    }
+
+    /// The questions that are asked outside of steps.
+    pub fn test(&self) -> Option<&Dataset> {
+        self.test.as_ref()
     }
 
     /// Questions of an evaluation; 0 = none.

@@ -11,5 +11,6 @@ mod pay_properties;
 pub mod payer;
 pub(crate) mod program;
 pub mod reader;
+pub mod sample_only;
 pub mod teacher;
 pub mod vocabulary;

@@ -10,7 +10,7 @@ use super::observed::Observed;
 use super::pause::Pause;
 use super::preempt::Preempt;
 use crate::launcher::Roster;
-use crate::ledger::{CheckpointRow, Ledger, Recovery, Write};
+use crate::ledger::{CheckpointRow, Ledger, Recovery, SAMPLING_SECONDS, Write};
 use crate::questions::evaluate::Evaluation;
 use crate::questions::material::Material;
 use crate::record::Observer;
@@ -95,6 +95,14 @@ pub fn terms_of(material: &Material) -> Terms {
     }
 }
 
+/// The state that follows from the ledger alone.
+pub(crate) fn state_of(material: &Material, recovered: Recovered) -> RunState {
+    match material.sample_only {
+        Some(kind) => RunState::sample_only(terms_of(material), recovered, kind.purposes()),
+        None => RunState::new(terms_of(material), recovered),
+    }
+}
+
 /// Starts the actor on the current runtime.
 pub fn start(parts: Parts) -> Handle {
     let (commands, inbox) = mpsc::channel(QUEUE);
@@ -110,7 +118,6 @@ pub fn start(parts: Parts) -> Handle {
         changes: changes_seen,
         end: end_seen,
     };
-    let terms = terms_of(&parts.material);
     metric::COORDINATOR_EPOCH.with([]).set(parts.epoch as f64);
     let mut recovery = parts.recovery;
     parts.material.teacher.remember(std::mem::take(&mut recovery.taught));
@@ -119,7 +126,7 @@ pub fn start(parts: Parts) -> Handle {
     }
     let guard = Guard::begin(&recovery, &parts.material);
     let observed = Observed::begin(parts.observer, &recovery, &parts.material, &parts.dir);
-    let state = recalled(terms, recovery.recovered, &parts.material, &parts.dir, &parts.weights);
+    let state = recalled(recovery.recovered, &parts.material, &parts.dir, &parts.weights);
     let actor = Actor {
         state,
         epoch: Epoch::begin(parts.run_id, parts.epoch, recovery.seconds),
@@ -147,9 +154,9 @@ pub fn start(parts: Parts) -> Handle {
 }
 
 /// The state at a start, with the versions that are still sampled from and that an earlier coordinator kept.
-fn recalled(terms: Terms, recovered: Recovered, material: &Material, dir: &RunDir, weights: &WeightStore) -> RunState {
+fn recalled(recovered: Recovered, material: &Material, dir: &RunDir, weights: &WeightStore) -> RunState {
     let (committed, digests) = (recovered.committed, recovered.digests.clone());
-    let mut state = RunState::new(terms, recovered);
+    let mut state = state_of(material, recovered);
     if material.samples_ahead() {
         // A teacher's own weights are not kept: a learner brings them again, with the policy's of that version.
         let end = committed + u64::from(!material.config.average_answers(committed));
@@ -342,7 +349,10 @@ impl Actor {
     /// Keeps the wall time, so that it adds up over resumes.
     async fn note_time(&mut self) {
         let write = Write::Seconds { epoch: self.epoch.number, seconds: self.epoch.now() };
-        if let Err(e) = self.ledger.commit(vec![write]).await {
+        let sampling = self.observed.tally.first_lease.filter(|_| self.material.sample_only.is_some());
+        let sampling =
+            sampling.map(|began| Write::Meta { key: SAMPLING_SECONDS, value: (self.epoch.now() - began).to_string() });
+        if let Err(e) = self.ledger.commit([write].into_iter().chain(sampling).collect()).await {
             tracing::warn!("{e}");
         }
     }

@@ -190,6 +190,9 @@ impl Actor {
                 let _ = reply.send(Ok(reply_of(outcome, "")));
             }
             self.observed.progress(&self.state, tokens);
+            if self.material.sample_only.is_some() {
+                continue;
+            }
             if task.purpose.grades() && self.state.phase() != (Phase::Evaluate { version: task.step }) {
                 self.announce_evaluation(task.step);
             }

@@ -29,6 +29,7 @@ mod ticks;
 mod unseen;
 mod unusable;
 
+pub(crate) use actor::state_of;
 pub use actor::{Parts, start, terms_of};
 pub use command::{Batch, Committing, Delivery, Handle, Head, Joined, RunEnd, status_of};
 pub(crate) use leases::group_row;

@@ -89,6 +89,9 @@ impl Observed {
 
     /// Leases went out.
     pub(super) fn leased(&mut self, now: Seconds, worker: &str, grants: &[Grant], material: &Material) {
+        if !grants.is_empty() && self.tally.first_lease.is_none() {
+            self.tally.first_lease = Some(now);
+        }
         if grants.iter().any(|g| g.task.purpose.is_of_step()) {
             self.tally.step.lease(now);
         }

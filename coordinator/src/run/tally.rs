@@ -19,6 +19,8 @@ pub(super) struct Tally {
     /// The newest line of metrics.jsonl.
     pub(super) last_step: Option<Value>,
     pub(super) pace: Pace,
+    /// When the first lease of this epoch was granted.
+    pub(super) first_lease: Option<f64>,
 }
 
 /// A step as it is recorded with its commit.

@@ -50,6 +50,9 @@ impl ClusterService {
             ));
         }
         match Role::try_from(request.role) {
+            Ok(Role::Learner) if material.sample_only.is_some() => {
+                refuse("this run only samples and takes no learner".into())
+            }
             Ok(Role::Learner) if request.world.max(1) != material.config.learner.ranks => refuse(format!(
                 "this run has learner.ranks = {}, the caller is rank {} of {}",
                 material.config.learner.ranks, request.rank, request.world
@@ -93,6 +96,7 @@ impl Cluster for ClusterService {
             learner: joined.learner,
             frozen_digest: material.frozen().map(|f| f.digest.clone()).unwrap_or_default(),
             frozen_bf16: material.frozen().is_some_and(|f| f.source.bf16()),
+            sample_only: material.sample_only.is_some(),
         }))
     }
 

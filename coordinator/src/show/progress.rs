@@ -72,6 +72,9 @@ struct Shown {
     tokens: u64,
     /// Tasks of the phase: done, all.
     tasks: (usize, usize),
+    /// Tasks that were done before the phase's clock started, and tasks that count as one in what is shown.
+    done_before: Option<usize>,
+    unit: usize,
     /// Steps: committed, all; and the figures of the newest.
     steps: (u64, u64),
     figures: Vec<String>,
@@ -97,6 +100,8 @@ impl Progress {
             phase_began: now,
             tokens: 0,
             tasks: (0, 0),
+            done_before: None,
+            unit: 1,
             steps: (0, 0),
             figures: Vec::new(),
             waiting: None,
@@ -139,6 +144,18 @@ impl Progress {
         }
     }
 
+    /// As [`Self::start`], for a sample-only run, whose progress is shown in questions of `tasks` tasks each.
+    pub(crate) fn start_sampling(&self, start: &Start<'_>, tasks: usize) {
+        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        (shown.unit, shown.url) = (tasks.max(1), format!("http://{}", start.grpc));
+        let questions = count(start.train + start.questions, "question");
+        self.say(&match start.train_aside + start.questions_aside {
+            0 => questions,
+            skipped => format!("{questions} ({skipped} more skipped)"),
+        });
+        start.notes.iter().for_each(|note| self.say(note));
+    }
+
     fn say(&self, text: &str) {
         let fitted = |text: &str| match self.style {
             Style::Bar => wrapped(text, width()).join("\n"),
@@ -157,7 +174,7 @@ impl Progress {
         shown.phase = Some(phase);
         shown.phase_began = Instant::now();
         shown.tokens = 0;
-        shown.tasks = (0, 0);
+        (shown.tasks, shown.done_before) = ((0, 0), None);
         if self.style == Style::Plain && phase.asks() {
             line(&format!("{} …", phase.describe()));
         }
@@ -170,10 +187,12 @@ impl Progress {
     fn progress(&self, shown: &mut Shown, done: usize, all: usize, tokens: u64) {
         shown.tokens += tokens;
         shown.tasks = (done, all);
-        if self.style == Style::Plain && shown.last_line.elapsed() > QUIET {
+        shown.done_before.get_or_insert(done.saturating_sub(1));
+        let last = done == all && shown.phase == Some(Phase::Answer);
+        if self.style == Style::Plain && (last || shown.last_line.elapsed() > QUIET) {
             shown.last_line = Instant::now();
             let what = shown.phase.map(Phase::describe).unwrap_or_default();
-            line(&format!("{what}: {done} of {all}, {} tok/s", thousands(rate(shown))));
+            line(&format!("{what}: {}", pace(shown).join(", ")));
         }
         if done == all || shown.drawn.is_none_or(|at| at.elapsed() > FRAME) {
             self.draw(shown);
@@ -221,9 +240,7 @@ fn drawn(shown: &Shown, width: usize) -> String {
     let (done, all) = (shown.tasks.0 as u64, shown.tasks.1 as u64);
     match shown.phase {
         Some(phase) if phase.asks() => {
-            let seconds = shown.phase_began.elapsed().as_secs_f64();
-            let left = seconds / (done.max(1) as f64) * (all - done.min(all)) as f64;
-            let parts = [format!("{done} of {all}"), format!("{} left", duration(left)), tok(rate(shown))];
+            let parts = pace(shown);
             let shown = if done > 0 { &parts[..] } else { &[] };
             bar(&phase.describe(), done, all, shown, width)
         }
@@ -237,6 +254,14 @@ fn drawn(shown: &Shown, width: usize) -> String {
             bar(&format!("step {}/{}", shown.steps.0, shown.steps.1), shown.steps.0, shown.steps.1, &parts, width)
         }
     }
+}
+
+/// How far the phase is, the time left and the token rate.
+fn pace(shown: &Shown) -> [String; 3] {
+    let (done, all) = shown.tasks;
+    let timed = done.saturating_sub(shown.done_before.unwrap_or(0)).max(1);
+    let left = shown.phase_began.elapsed().as_secs_f64() / timed as f64 * all.saturating_sub(done) as f64;
+    [format!("{} of {}", done / shown.unit, all / shown.unit), format!("{} left", duration(left)), tok(rate(shown))]
 }
 
 fn rate(shown: &Shown) -> f64 {

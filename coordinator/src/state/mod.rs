@@ -24,6 +24,7 @@ mod phase;
 mod props;
 mod refill;
 mod run;
+mod sample_only;
 #[cfg(test)]
 mod seconds;
 mod speed;

@@ -78,7 +78,7 @@ impl Terms {
         let (open, first) = match phase {
             Phase::Evaluate { version } => (version, version),
             Phase::Sample { step } | Phase::Train { step } => (step, step + 1),
-            Phase::Teach { .. } | Phase::Complete => return Vec::new(),
+            Phase::Teach { .. } | Phase::Answer | Phase::Complete => return Vec::new(),
         };
         let end = if self.max_lag == 0 { first } else { (open + self.max_lag + 1).min(self.steps) };
         let free = |step: &u64| self.lessons.range(first..=*step).next().is_none();
@@ -102,7 +102,7 @@ impl Terms {
                 let questions = self.lessons.get(&version).copied().unwrap_or(0);
                 (0..questions).map(|slot| Task { purpose: Purpose::Teach, step: version, slot }).collect()
             }
-            Phase::Train { .. } | Phase::Complete => Vec::new(),
+            Phase::Train { .. } | Phase::Answer | Phase::Complete => Vec::new(),
         }
     }
 }
@@ -120,6 +120,8 @@ pub enum Phase {
     Train { step: u64 },
     /// All steps are committed and all evaluations done.
     Complete,
+    /// The only phase of a sample-only run: workers answer all of its prompts with version 0.
+    Answer,
 }
 
 impl Phase {
@@ -130,6 +132,7 @@ impl Phase {
             | Phase::Teach { version: n }
             | Phase::Sample { step: n }
             | Phase::Train { step: n } => Some(n),
+            Phase::Answer => Some(0),
             Phase::Complete => None,
         }
     }
@@ -141,6 +144,7 @@ impl Phase {
             Phase::Teach { version } => ("teach", Some(("version", version))),
             Phase::Sample { step } => ("sample", Some(("step", step + 1))),
             Phase::Train { step } => ("train", Some(("step", step + 1))),
+            Phase::Answer => ("answer", None),
             Phase::Complete => ("complete", None),
         }
     }
@@ -148,7 +152,7 @@ impl Phase {
     /// Whether questions are answered that belong to no step: each answer counts by itself.
     pub fn asks(self) -> bool {
         match self {
-            Phase::Evaluate { .. } | Phase::Teach { .. } => true,
+            Phase::Evaluate { .. } | Phase::Teach { .. } | Phase::Answer => true,
             Phase::Sample { .. } | Phase::Train { .. } | Phase::Complete => false,
         }
     }
@@ -160,6 +164,7 @@ impl Phase {
             Phase::Teach { version } => format!("version {version} answers as teacher"),
             Phase::Sample { step } => format!("sampling step {}", step + 1),
             Phase::Train { step } => format!("training step {}", step + 1),
+            Phase::Answer => "answering".into(),
             Phase::Complete => "complete".into(),
         }
     }

@@ -169,12 +169,16 @@ impl RunState {
     }
 
     /// Leaves a phase whose tasks are all durable. True if another phase must be opened, or more tasks of this one.
-    fn close(&mut self) -> bool {
+    pub(super) fn close(&mut self) -> bool {
         match self.phase {
             Phase::Evaluate { .. } | Phase::Teach { .. } => self.answered.insert(self.phase),
             Phase::Sample { .. } if self.tasks().len() > self.board.len() => true,
             Phase::Sample { step } => {
                 self.phase = Phase::Train { step };
+                false
+            }
+            Phase::Answer => {
+                self.phase = Phase::Complete;
                 false
             }
             Phase::Train { .. } | Phase::Complete => false,

@@ -4,7 +4,7 @@ use super::search::Needle;
 use super::source::{ApiError, Source};
 use crate::ledger::GroupRow;
 use prost::Message;
-use quorum_core::answer::{Canonical, canonical_in};
+use quorum_core::answer::Label;
 use quorum_core::purpose::Purpose;
 use quorum_core::vote::{Cluster, Outcome, VoteRecord};
 use quorum_proto::v1;
@@ -238,16 +238,16 @@ fn excerpt(text: &str) -> String {
 }
 
 /// The label of a question as answers are compared with it, where the data has one.
-fn truth(source: &Source, prompt: u64) -> Option<Canonical> {
+fn truth(source: &Source, prompt: u64) -> Option<Label> {
     let label = source.material.training_record(prompt).and_then(|r| r.answer.as_deref());
-    label.and_then(|l| canonical_in(l, source.material.config.vote.notation))
+    label.and_then(|l| Label::parse(l, source.material.config.vote.notation))
 }
 
 /// A group without its texts. `right` says of an answer whether it is the label, where the data has one: nobody is paid by it.
 fn summary(source: &Source, row: &GroupRow, vote: &VoteRecord, question: Option<&str>, change: Option<f64>) -> Value {
     let rewards: Vec<f64> = serde_json::from_str(&row.rewards).unwrap_or_default();
     let truth = truth(source, row.prompt);
-    let right = |key: &str| truth.as_ref().map(|t| t.as_str() == key);
+    let right = |key: &str| truth.as_ref().map(|t| t.accepts(key));
     let cluster = |c: &Cluster| json!({ "answer": c.example, "votes": c.samples.len(), "right": right(&c.key) });
     let clusters: Vec<Value> = vote.clusters.iter().map(cluster).collect();
     json!({
@@ -280,7 +280,7 @@ fn taught_by(source: &Source, prompt: u64, vote: &VoteRecord) -> Value {
         "agreement": vote.agreement,
         "pays": vote.outcome.pays(),
         "imitated": source.material.config.imitates(),
-        "right": truth(source, prompt).zip(first).map(|(truth, c)| truth.as_str() == c.key),
+        "right": truth(source, prompt).zip(first).map(|(truth, c)| truth.accepts(&c.key)),
     })
 }
 

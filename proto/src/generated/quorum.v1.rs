@@ -83,6 +83,9 @@ pub struct JoinReply {
     /// Their matrices are bf16, otherwise f32.
     #[prost(bool, tag = "11")]
     pub frozen_bf16: bool,
+    /// The run has no learner: all weights are frozen, whatever the configuration says, and leases name version 0, which is empty and is not fetched.
+    #[prost(bool, tag = "12")]
+    pub sample_only: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LearnerStart {

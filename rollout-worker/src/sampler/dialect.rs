@@ -63,6 +63,10 @@ pub(super) trait Dialect: Sync {
     fn responses(&self, answer: Value) -> serde_json::Result<Vec<Response>>;
     /// Whether responses that are under way can go on by a new model.
     fn goes_on(&self) -> bool;
+    /// Groups of projections whose adapters it only takes together.
+    fn fused(&self) -> &'static [&'static [&'static str]] {
+        &[]
+    }
     /// Has it take a version, and forget what it has cached of the one before.
     fn load<'a>(&self, http: &'a Http, version: &'a Version) -> BoxFuture<'a, Result<(), Wrong>>;
 }

@@ -3,6 +3,8 @@
 mod authors;
 mod copies;
 mod dialect;
+mod files;
+mod frozen;
 mod http;
 mod program;
 mod served;
@@ -14,6 +16,7 @@ mod vllm;
 
 pub use copies::Copies;
 pub use dialect::ServerKind;
+pub(crate) use frozen::FrozenFiles;
 pub use program::{Needs, Program};
 pub(crate) use served::Wanted;
 pub use served::{Served, Way};

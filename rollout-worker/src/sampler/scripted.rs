@@ -39,7 +39,7 @@ async fn load(server: &Server, adapters: bool) -> Result<(), Wrong> {
     let place = tempfile::tempdir().unwrap();
     let copy = Copies::new(place.path()).of("v7", |_| Ok(())).unwrap();
     let source = if adapters { Source::Adapters(copy) } else { Source::Model(copy) };
-    server.load(&Version { label: "v7".into(), before: None, fresh: true, midway: false, source }).await
+    server.load(&[Version { label: "v7".into(), before: None, fresh: true, midway: false, source }]).await
 }
 
 fn asked(prompt: &EncodedPrompt, max_new_tokens: u32) -> Asked<'_> {

@@ -5,17 +5,15 @@ use super::copies::{Copies, Copy};
 use super::dialect::{Source, Version, Wrong};
 use super::program::Program;
 use super::server::Server;
-use super::{Answer, Asked, SampleError};
+use super::{Answer, Asked, FrozenFiles, SampleError, files};
 use anyhow::Context;
 use futures::StreamExt;
 use futures::future::Either;
 use futures::stream::FuturesUnordered;
 use quorum_cluster::weights::PolicyVersion;
-use quorum_core::config::Precision;
 use quorum_engine::EngineError;
-use quorum_model::{Checkpoint, EncodedPrompt, Partition, SaveDtype, save_adapter, save_safetensors};
+use quorum_model::{Checkpoint, EncodedPrompt, Partition};
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -39,9 +37,11 @@ pub struct Served {
     program: Option<Arc<Program>>,
     checkpoint: Arc<Checkpoint>,
     parts: Partition,
-    way: Way,
+    frozen: Option<FrozenFiles>,
     /// The version that was handed over last.
     copy: Mutex<Option<Arc<Copy>>>,
+    /// Dropped after the copies, whose parent directory it owns.
+    way: Way,
     /// The version that the server has, as far as we know. Whoever needs this very one reads, whoever changes it writes.
     held: Arc<RwLock<Held>>,
     /// Read instead by those whose responses may go on by newer weights; whoever brings older ones waits for them.
@@ -102,8 +102,28 @@ impl Served {
         parts: Partition,
     ) -> Self {
         let (runtime, server, program) = (Handle::current(), Arc::new(server), program.map(Arc::new));
-        let (copy, held, partial, stranded, handed, doubted, turn) = Default::default();
-        Self { runtime, server, program, checkpoint, parts, way, copy, held, partial, stranded, handed, doubted, turn }
+        let (frozen, copy, held, partial, stranded, handed, doubted, turn) = Default::default();
+        Self {
+            runtime,
+            server,
+            program,
+            checkpoint,
+            parts,
+            frozen,
+            copy,
+            way,
+            held,
+            partial,
+            stranded,
+            handed,
+            doubted,
+            turn,
+        }
+    }
+
+    /// Also loads the run's frozen weights into the server, at first and whenever it may have been restarted.
+    pub(crate) fn with_frozen(self, frozen: Option<FrozenFiles>) -> Self {
+        Self { frozen, ..self }
     }
 
     /// Whether responses that are under way can go on by new weights.
@@ -261,10 +281,19 @@ impl Served {
             self.handed.add(version, &label);
             policy = Arc::downgrade(weights);
         }
-        let source = self.source(weights).map_err(|e| Wrong::Server(format!("cannot hand weights over: {e:#}")))?;
+        let unable = |e| Wrong::Server(format!("cannot hand weights over: {e:#}"));
+        let mut versions = Vec::new();
+        if let Some(frozen) = self.frozen.as_ref().filter(|_| fresh) {
+            let source = self.frozen_source(frozen).map_err(unable)?;
+            versions.push(Version { label: frozen.digest.clone(), before: None, fresh, midway, source });
+        }
+        if self.parts.trainable.total() > 0 {
+            let source = self.source(weights).map_err(unable)?;
+            versions.push(Version { label: label.clone(), before, fresh, midway, source });
+        }
         let (server, program) = (self.server.clone(), self.program.clone());
         let load = async move {
-            server.load(&Version { label: label.clone(), before, fresh, midway, source }).await?;
+            server.load(&versions).await?;
             program.iter().for_each(|program| program.answered());
             *held = Some(Known { version, digest: label, policy });
             Ok(held)
@@ -274,6 +303,19 @@ impl Served {
         let seconds = began.elapsed().as_secs_f64();
         tracing::info!(engine = self.server.url(), version, midway, seconds, "weights handed over");
         Ok(held)
+    }
+
+    fn frozen_source(&self, frozen: &FrozenFiles) -> anyhow::Result<Source> {
+        match self.way {
+            Way::Files(_) => Ok(Source::Model(frozen.copy.clone())),
+            #[cfg(feature = "nccl")]
+            Way::Nccl(device) => {
+                let (layout, precision) = (self.parts.frozen.clone(), self.parts.precision);
+                let slab = quorum_model::StoredWeights::open(frozen.copy.dir(), &layout, false)?.load(&layout)?;
+                let weights = Arc::new(PolicyVersion { version: 0, slab, digest: frozen.digest.clone() });
+                Ok(Source::Nccl(super::transfer::Transfer { device, weights, layout, precision }))
+            }
+        }
     }
 
     fn source(&self, weights: &Arc<PolicyVersion>) -> anyhow::Result<Source> {
@@ -294,28 +336,10 @@ impl Served {
         let mut copy = self.copy.lock().unwrap_or_else(PoisonError::into_inner);
         copy.take_if(|copy| !copy.dir().ends_with(&weights.digest));
         if copy.is_none() {
-            *copy = Some(copies.of(&weights.digest, |dir| self.write(dir, &weights.slab))?);
+            let (model, parts, fused) = (&self.checkpoint, &self.parts, self.server.fused());
+            *copy = Some(copies.of(&weights.digest, |dir| files::write(dir, model, parts, &weights.slab, fused))?);
         }
         copy.clone().context("it is gone")
-    }
-
-    /// Writes what learns, in the form in which the server reads it.
-    fn write(&self, dir: &Path, slab: &[f32]) -> anyhow::Result<()> {
-        if let Some(lora) = &self.parts.lora {
-            save_adapter(dir, &self.checkpoint, &self.parts, slab, "", &[])?;
-            // PEFT needs a pattern to spare the vision tower; SGLang takes names only.
-            let file = dir.join("adapter_config.json");
-            let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(&file)?)?;
-            config["target_modules"] = lora.targets.clone().into();
-            return std::fs::write(&file, config.to_string()).with_context(|| file.display().to_string());
-        }
-        if self.parts.frozen.total() == 0 {
-            let dtype = if self.parts.precision == Precision::Bf16 { SaveDtype::Bf16 } else { SaveDtype::F32 };
-            return Ok(self.checkpoint.save(dir, slab, dtype)?);
-        }
-        // The server keeps what is not named.
-        std::fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
-        Ok(save_safetensors(&dir.join("model.safetensors"), &self.parts.trainable, slab)?)
     }
 
     /// The prompt's ids with one mark an image, as the server wants them.

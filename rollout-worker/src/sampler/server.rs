@@ -37,9 +37,22 @@ impl Server {
         self.dialect.goes_on() && !self.adapters
     }
 
-    /// Has it take a version. It must go on to its end whatever becomes of the caller: a server that is left paused answers nobody.
-    pub(super) async fn load(&self, version: &Version) -> Result<(), Wrong> {
+    /// As [`Dialect::fused`].
+    pub(super) fn fused(&self) -> &'static [&'static [&'static str]] {
+        self.dialect.fused()
+    }
+
+    /// Loads weights, each on top of those before. It must go on to its end whatever becomes of the caller: a server that is left paused answers nobody.
+    pub(super) async fn load(&self, versions: &[Version]) -> Result<(), Wrong> {
+        let Some(last) = versions.last() else { return Ok(()) };
         self.identify().await?;
+        for version in versions {
+            self.load_one(version).await?;
+        }
+        self.check_log_probs(&last.label).await
+    }
+
+    async fn load_one(&self, version: &Version) -> Result<(), Wrong> {
         let told = |reason: String| match &version.source {
             Source::Model(copy) | Source::Adapters(copy) => {
                 format!(
@@ -56,8 +69,7 @@ impl Server {
             Wrong::Spoilt(reason) => Wrong::Spoilt(told(reason)),
             Wrong::Passing(reason) if reason.contains("status 5") => Wrong::Passing(told(reason)),
             other => other,
-        })?;
-        self.check_log_probs(&version.label).await
+        })
     }
 
     /// Learns how long a prompt may be there, and whether it is of the kind that we take it for.

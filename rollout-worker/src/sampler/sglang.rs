@@ -107,6 +107,10 @@ impl Dialect for Sglang {
         false
     }
 
+    fn fused(&self) -> &'static [&'static [&'static str]] {
+        &[&["q_proj", "k_proj", "v_proj"], &["gate_proj", "up_proj"]]
+    }
+
     fn load<'a>(&self, http: &'a Http, version: &'a Version) -> BoxFuture<'a, Result<(), Wrong>> {
         Box::pin(load(http, version))
     }

@@ -117,11 +117,15 @@ impl Dialect for Vllm {
     }
 }
 
-async fn load(http: &Http, Version { label, before, midway, source, .. }: &Version) -> Result<(), Wrong> {
+async fn load(http: &Http, Version { label, before, fresh, midway, source }: &Version) -> Result<(), Wrong> {
     // Responses that are under way rest, or come to their end first.
     post(http, if *midway { "/pause?mode=keep" } else { "/pause?mode=wait" }, json!({}), LONG, DEV).await?;
     match source {
         Source::Adapters(copy) => {
+            if *fresh {
+                // An earlier run may have left this name behind, and vLLM would read it again from files that are gone.
+                let _ = post(http, "/v1/unload_lora_adapter", json!({"lora_name": label}), SHORT, LORA).await;
+            }
             let body = json!({"lora_name": label, "lora_path": copy.dir().to_string_lossy()});
             let loaded = post(http, "/v1/load_lora_adapter", body, LONG, LORA).await;
             if let Err(wrong) = or_loaded(loaded, &["already been loaded"]) {

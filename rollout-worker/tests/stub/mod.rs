@@ -68,6 +68,8 @@ pub struct Inside {
     pub longest: usize,
     /// Labels of all weights that were read.
     pub loaded: Vec<String>,
+    /// The adapter file that it loaded last. It is not applied.
+    pub adapter: Vec<u8>,
     pub slow: bool,
     /// The bearer token that it asks for.
     pub key: Option<String>,
@@ -97,6 +99,7 @@ impl Stub {
             raw: false,
             longest: 4096,
             loaded: Vec::new(),
+            adapter: Vec::new(),
             slow: true,
             key: None,
             group: Value::Null,
@@ -129,6 +132,11 @@ impl Stub {
     fn read(&self, dir: &Value) {
         assert!(self.inside().paused, "weights change while it is paused");
         self.inside().weights = Checkpoint::open(Path::new(dir.as_str().unwrap())).unwrap().load_weights().unwrap();
+    }
+
+    fn read_adapter(&self, dir: &Value) {
+        self.inside().adapter =
+            std::fs::read(Path::new(dir.as_str().unwrap()).join("adapter_model.safetensors")).unwrap();
     }
 
     fn label(&self, label: &Value) {
@@ -258,7 +266,8 @@ async fn answer(State(stub): State<Stub>, uri: Uri, headers: HeaderMap, body: St
             inside.pauses.extend(uri.query().map(str::to_owned));
         }
         "/resume" => stub.inside().paused = false,
-        "/reset_prefix_cache" => {}
+        "/reset_prefix_cache" | "/v1/unload_lora_adapter" => {}
+        "/v1/load_lora_adapter" => stub.read_adapter(&body["lora_path"]),
         "/update_weight_version" if stub.meets(Fault::Unnamed) => {
             stub.inside().faults.clear();
             return StatusCode::INTERNAL_SERVER_ERROR.into_response();

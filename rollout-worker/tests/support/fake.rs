@@ -52,6 +52,7 @@ pub struct Inside {
     /// Bytes of the frozen weights.
     pub frozen: Vec<u8>,
     pub frozen_bf16: bool,
+    pub sample_only: bool,
     /// Published by the learner, by version.
     pub teachers: BTreeMap<u64, Vec<f32>>,
     pub located: Vec<v1::LocateWeightsRequest>,
@@ -208,6 +209,7 @@ impl Cluster for Fake {
             max_message_bytes: inside.config.cluster.max_message_bytes as u64,
             frozen_digest: sha256_hex(&inside.frozen),
             frozen_bf16: inside.frozen_bf16,
+            sample_only: inside.sample_only,
             learner: Some(inside.learner.clone()),
         }))
     }

@@ -1,24 +1,26 @@
-//! `coordinator eval`: how well a model, or a checkpoint of a run, answers labelled questions. A run without steps does it, with workers and all, in a
+//! `coordinator eval`: how well a model, or a checkpoint of a run, answers labelled questions. A sample-only run does it, in a
 //! directory that is removed afterwards.
 
 pub(super) mod figures;
 mod judge;
 mod text;
 
-use super::cli::{Dtype, ExportOptions};
 use super::options::RunOptions;
-use super::scratch::{Scratch, checked, run_until, unless_stopped, without_learning};
+use super::scratch::{Scratch, without_steps};
+use super::subject::Subject;
+use super::subrun::{Subruns, run_forwarding_signals};
 use crate::hub::{self, Part};
 use crate::ledger::{Ledger, recover};
-use crate::prepare::{RunRequest, configuration, placed, test_data};
-use crate::rundir::{CONFIG, LEDGER, RunDir};
+use crate::prepare::test_data;
+use crate::questions::sample_only::SampleOnly;
+use crate::rundir::LEDGER;
 use crate::show::columns;
 use anyhow::{Context, ensure};
 use clap::Args;
 use figures::{Answered, Seen};
 use judge::{Judge, JudgeOptions};
 use quorum_core::RunConfig;
-use quorum_core::config::{DataSection, Precision, load_resolved, preset};
+use quorum_core::config::DataSection;
 use quorum_data::Record;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -50,17 +52,10 @@ pub struct EvalOptions {
     judge: JudgeOptions,
 }
 
-pub(super) fn eval(run: RunOptions, options: &EvalOptions) -> anyhow::Result<()> {
-    ensure!(
-        options.run_dir.is_none() || (run.model.is_none() && run.config.is_none()),
-        "RUN_DIR brings its model and settings: leave --model and --config out, or leave RUN_DIR out"
-    );
-    let request = RunRequest { resume: None, ..run.request() };
-    let place = Scratch::new("eval");
-    let asked = match &options.run_dir {
-        Some(run_dir) => of_run(run_dir, &request)?,
-        None => configuration(&request)?,
-    };
+pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()> {
+    let subject = Subject::new(run, options.run_dir.as_deref(), options.step)?;
+    let (place, mut asked) = (Scratch::new("eval"), subject.configuration(&[])?);
+    asked.data.train.clear();
     ensure!(
         !asked.model.path.is_empty(),
         "give a model: coordinator eval --model DIR --test PATH, or coordinator eval RUN_DIR"
@@ -75,16 +70,10 @@ pub(super) fn eval(run: RunOptions, options: &EvalOptions) -> anyhow::Result<()>
         figures::writable(path)?;
     }
     let judge = Judge::tried(&options.judge)?;
-    let chosen = request.set.iter().any(|set| set.starts_with("train.precision="));
-    let (name, asked) = match &options.run_dir {
-        Some(run_dir) => exported(run_dir, options.step, (asked, !chosen), &place.0)?,
-        None => (asked.model.path.clone(), asked),
-    };
-    let workers = options.workers.unwrap_or(run.workers).max(1);
-    let run = RunOptions { workers, exec_on_step: None, trace: false, ..run };
+    let (name, asked) = subject.with_weights(asked, &place.0)?;
     let dir = place.0.join("run");
-    // What is unusual about training is not said: nothing is trained.
-    run_until(&run, &request, without_steps(&asked, &dir)?, false, |_| false)?;
+    let subruns = Subruns::new(run, options.workers);
+    run_forwarding_signals(&mut subruns.sample(&without_steps(&asked, &dir), SampleOnly::Evaluation)?)?;
 
     let mut answers = answers(&dir, &rows, categories.as_ref())?;
     drop(place);
@@ -151,81 +140,6 @@ fn against(
     Ok(other)
 }
 
-/// The run's configuration, with what is said of test data and evaluation.
-fn of_run(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunConfig> {
-    RunDir::check(run_dir)?;
-    let set: Vec<String> = request.set.iter().flat_map(|set| laid_out(set)).collect();
-    let config = placed(load_resolved(&run_dir.join(CONFIG), &set)?, request);
-    let describes = config.rollout.reward.rule().between_views;
-    ensure!(
-        !describes,
-        "this run asked for descriptions, not for answers: `coordinator export {} --to DIR`, then `coordinator --model DIR eval`",
-        quorum_core::shell::path(run_dir)
-    );
-    Ok(config)
-}
-
-/// The same with a checkpoint of the run as its model, written into `scratch`; and its name. Adapters are merged: bf16 would round away what they learned, so it is
-/// not taken unless somebody chose it.
-fn exported(
-    run_dir: &Path,
-    step: Option<u64>,
-    (mut config, precise): (RunConfig, bool),
-    scratch: &Path,
-) -> anyhow::Result<(String, RunConfig)> {
-    let (history, _) = super::at_rest::opened(run_dir)?;
-    let (row, _) = super::export::choose(run_dir, &history.checkpoints(), step)?;
-    let to = scratch.join("model");
-    std::fs::create_dir_all(scratch)
-        .with_context(|| format!("cannot make {}; TMPDIR names another place", scratch.display()))?;
-    let export = ExportOptions {
-        run_dir: run_dir.to_owned(),
-        to: to.clone(),
-        dtype: Dtype::F32,
-        step: Some(row.steps),
-        adapter: false,
-        max_shard_size: 5_000_000_000,
-    };
-    unless_stopped(move || super::export::write(&export))?;
-    if config.train.lora.rank > 0 && precise {
-        config.train.precision = Precision::F32;
-    }
-    config.model.path = to.display().to_string();
-    Ok((format!("{}, step {}", run_dir.display(), row.steps), config))
-}
-
-/// A setting; a layout of data as the keys that it stands for, because a run has them all already.
-fn laid_out(set: &str) -> Vec<String> {
-    let layout = set.strip_prefix("data.preset=").map(|name| preset(name.trim()));
-    let Some(layout) = layout.filter(|keys| !keys.is_empty()) else { return vec![set.to_owned()] };
-    // What the new layout does not name is not that of the run's data, either.
-    let usual = DataSection::default();
-    let before = [
-        ("question_column", usual.question_column),
-        ("image_column", usual.image_column),
-        ("answer_column", usual.answer_column),
-        ("response_column", usual.response_column),
-        ("id_column", usual.id_column),
-        ("template", usual.template),
-    ];
-    let before = before.map(|(key, value)| (key.to_owned(), toml::Value::from(value)));
-    let form = [("answer_form", "as_written"), ("image_placement", "first_if_none")];
-    let form = form.map(|(key, value)| (key.to_owned(), toml::Value::from(value)));
-    let keys = before.into_iter().chain(form).chain(layout);
-    keys.map(|(key, value)| format!("data.{key}={value}")).collect()
-}
-
-/// A run that evaluates the model and ends.
-fn without_steps(asked: &RunConfig, dir: &Path) -> anyhow::Result<RunConfig> {
-    let mut c = without_learning(asked, dir, 0);
-    // Nothing is asked of it; a run has training data.
-    c.data = DataSection { train: asked.data.test.clone(), train_labels: String::new(), ..asked.data.clone() };
-    c.rollout.prompts_per_step = 1;
-    (c.eval.enabled, c.eval.every) = (true, 0);
-    checked(&c)?;
-    Ok(c)
-}
-
 /// What a column of the test data says of each row.
 fn categories(config: &RunConfig, column: &str) -> anyhow::Result<HashMap<u64, String>> {
     let data = DataSection { id_column: column.to_owned(), ..config.data.clone() };
@@ -238,24 +152,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_takes_another_layout_for_its_test_data() {
-        let keys = laid_out("data.preset=mathvista");
-        assert!(
-            keys.contains(&r#"data.answer_form="letter""#.to_owned())
-                && keys.len() > 8
-                && keys.iter().any(|k| k.starts_with("data.image_placement=")),
-            "{keys:?}"
-        );
-        assert_eq!(laid_out("data.preset=none such"), ["data.preset=none such"], "the mistake is told by its name");
-        assert_eq!(laid_out("eval.samples=4"), ["eval.samples=4"]);
-    }
-
-    #[test]
     fn a_run_without_steps_asks_what_the_run_would() {
         let set =
             ["preset=digits-grpo", "eval.samples=3", "data.suffix=Why?", "rollout.group_size=64", "vote.min_votes=16"];
         let asked = quorum_core::config::load(None, &set.map(str::to_owned)).unwrap();
-        let c = without_steps(&asked, Path::new("d")).unwrap();
+        let c = without_steps(&asked, Path::new("d"));
+        super::super::scratch::checked(&c).unwrap();
         assert_eq!((c.run.steps, c.eval.samples, c.data.suffix.as_str()), (0, 3, "Why?"));
         assert_eq!((&c.vote.extract, c.eval_tokens()), (&asked.vote.extract, asked.eval_tokens()));
     }

@@ -1,20 +1,22 @@
-//! `coordinator probe`: what label-free training will do to a data set, from one look at what the model answers. The look is a run of its own in a directory
-//! that is removed afterwards: one step on some questions, learned with a rate of 0 to see how long it takes, then the same questions without their images.
+//! `coordinator probe`: what label-free training will do to a data set, from one look at what the model answers. The look is a sample-only run in a directory
+//! that is removed afterwards: the groups of some questions, then the same questions without their images.
 
 mod rehearsal;
 mod seen;
 mod text;
 
 use super::options::RunOptions;
-use super::scratch::{Scratch, run_until};
+use super::scratch::Scratch;
+use super::subrun::{Subruns, run_forwarding_signals};
 use crate::hub::{self, Part};
 use crate::prepare::{RunRequest, configuration, fit::lacking};
+use crate::questions::sample_only::SampleOnly;
 use crate::show::columns;
 use anyhow::{bail, ensure};
 use clap::Args;
+use quorum_cluster::logging;
 use quorum_core::probe::Outlook;
 use rehearsal::Rehearsal;
-use serde_json::Value;
 use std::process::ExitCode;
 
 /// Exit status where training is hopeless; 1 is an error, 2 a wrong command line.
@@ -33,7 +35,7 @@ pub struct ProbeOptions {
     pub json: bool,
 }
 
-pub(super) fn probe(run: RunOptions, options: &ProbeOptions) -> anyhow::Result<ExitCode> {
+pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<ExitCode> {
     // Of a run that is there nothing but its directory would be taken.
     let request = RunRequest { resume: None, ..run.request() };
     let config = configuration(&request)?;
@@ -51,22 +53,19 @@ pub(super) fn probe(run: RunOptions, options: &ProbeOptions) -> anyhow::Result<E
         reward.name
     );
     let config = hub::fetched(config, Part::Whole)?;
-    let workers = options.workers.unwrap_or(run.workers).max(1);
-    let run = RunOptions { workers, exec_on_step: None, trace: false, ..run };
     let place = Scratch::new("probe");
     let rehearsal = Rehearsal::of(&config, options.prompts, &place.0)?;
-    let steps = rehearsal.steps();
-    // The groups of all steps are there, and the first is learned.
-    let enough = move |status: &Value| {
-        let committed = status["committed"].as_u64().unwrap_or(0);
-        committed >= 1 && committed + u64::from(status["doing"]["phase"] == "train") >= steps
-    };
-    run_until(&run, &request, rehearsal.config.clone(), true, enough)?;
+    run_forwarding_signals(&mut Subruns::new(run, options.workers).sample(&rehearsal.config, SampleOnly::Probe)?)?;
     let seen = seen::read(&place.0.join(rehearsal::RUN), &rehearsal)?;
     super::print::show(&if options.json {
         serde_json::to_string_pretty(&seen)? + "\n"
     } else {
         text::text(&seen, columns(&console::Term::stdout()))
     })?;
+    // The verdict may blame the length limit alone.
+    let named = seen.forecast.reasons.iter().any(|reason| reason.text.contains("--short-answers"));
+    if seen.forecast.missing > 0.5 && !named && !config.vote.extract.whole && !config.vote.by_program() {
+        logging::tell("most responses have no boxed answer; if the model answers in a few words, pass --short-answers");
+    }
     Ok(if seen.forecast.verdict == Outlook::Hopeless { ExitCode::from(HOPELESS) } else { ExitCode::SUCCESS })
 }

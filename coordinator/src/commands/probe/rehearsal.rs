@@ -58,11 +58,6 @@ impl Rehearsal {
         let config = rehearsed(config, &data, &dir.join(RUN), n, images);
         Ok(Self { config, real, asked, wordless, questions: train.len() as u64 })
     }
-
-    /// Steps whose groups are looked at: the second is that of the blind questions.
-    pub fn steps(&self) -> u64 {
-        if self.asked.iter().any(|a| a.blind) { 2 } else { 1 }
-    }
 }
 
 /// The questions, then those without images, each in the row from which its place in the run's order is filled.
@@ -89,10 +84,10 @@ fn arranged(records: &[&Record], config: &RunConfig) -> anyhow::Result<(Vec<Aske
 /// The configuration of the rehearsal: all that decides what is sampled is the run's.
 fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images: bool) -> RunConfig {
     let mut c = config.clone();
-    // Longer than it lasts, so that no step is the last, which would write a checkpoint.
-    let steps = 4;
-    c.run = section(config, dir, steps);
-    c.checkpoint = CheckpointSection { every: steps, ..CheckpointSection::default() };
+    // The second step is that of the blind questions.
+    c.run = section(config, dir, 1 + u64::from(images));
+    c.checkpoint = CheckpointSection::default();
+    (c.rollout.max_lag, c.rollout.partial) = (0, false);
     c.data = written(&config.data, data, images);
     c.rollout.prompts_per_step = u32::try_from(prompts).unwrap_or(u32::MAX);
     c.rollout.repeats = false;
@@ -110,7 +105,6 @@ fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images
     c.teacher = TeacherSection::default();
     // Whoever learns from the votes: here groups vote on themselves.
     c.objective.kind = ObjectiveKind::Grpo;
-    c.optim.learning_rate = 0.0;
     c.eval.enabled = false;
     c.cluster = cluster(&config.cluster);
     c
@@ -178,7 +172,7 @@ mod tests {
         let c = rehearsed(&own, Path::new("/t/q.parquet"), Path::new("/t/run"), 3, true);
         assert_eq!((c.vote.clone(), c.view.clone(), c.template.clone()), (own.vote, own.view, own.template));
         assert_eq!((c.rollout.group_size, c.rollout.prompts_per_step, c.data.suffix.as_str()), (6, 3, "ask"));
-        assert_eq!((c.run.dir.as_str(), c.run.mirror.as_str(), c.optim.learning_rate), ("/t/run", "", 0.0));
+        assert_eq!((c.run.dir.as_str(), c.run.mirror.as_str(), c.run.steps), ("/t/run", "", 2));
         assert!(!c.teacher.votes() && !c.eval.enabled && c.cluster.listen.ends_with(":0"));
         // Where a teacher alone answers, it is asked as the teacher is.
         let own = config(&["preset=digits"]);

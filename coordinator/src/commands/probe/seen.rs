@@ -1,22 +1,24 @@
 //! What the rehearsal's ledger says, judged.
 
 use super::rehearsal::Rehearsal;
-use crate::ledger::Browser;
+use crate::ledger::{Browser, Ledger, SAMPLING_SECONDS};
 use crate::questions::pay::{Use, use_of};
 use crate::record::step_metrics::{self, Responses};
 use crate::rundir::LEDGER;
 use anyhow::{Context, anyhow, ensure};
 use prost::Message;
 use quorum_core::anchor::Anchors;
-use quorum_core::answer::canonical_in;
+use quorum_core::answer::Label;
 use quorum_core::group::Group;
 use quorum_core::probe::{Forecast, Sampled, forecast};
 use quorum_core::verdict::Point;
 use quorum_proto::v1;
 use serde::Serialize;
-use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
+
+/// Assumed time to train on a group, as a multiple of the time to sample it. Nothing is trained here, so it cannot be measured.
+const TRAINING_COST: f64 = 2.0;
 
 /// The result, as it is printed.
 #[derive(Debug, Serialize)]
@@ -29,15 +31,18 @@ pub(super) struct Seen {
     /// Of a run on all of the data.
     pub steps: u64,
     pub prompts_per_step: u32,
-    /// What it would take here, without evaluation.
+    /// What it would take here, without evaluation: a rough estimate.
     pub seconds: f64,
+    /// The part of it that is sampling, extrapolated from the measured rate.
+    pub sampling_seconds: f64,
 }
 
 pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<Seen> {
     let browser = Browser::new(&run_dir.join(LEDGER));
-    let (mut seen, mut blind) = (BTreeMap::new(), BTreeMap::new());
-    for step in 0..rehearsal.steps() {
+    let (mut seen, mut blind, mut groups) = (BTreeMap::new(), BTreeMap::new(), 0u32);
+    for step in 0..rehearsal.config.run.steps {
         for row in browser.whole_groups(step)? {
+            groups += 1;
             let body = row.body.context("the rehearsal's ledger lacks its responses")?;
             let group = Group::try_from(v1::GroupMsg::decode(&*body)?).map_err(|e| anyhow!("{e}"))?;
             let asked = usize::try_from(row.prompt).ok().and_then(|row| rehearsal.asked.get(row));
@@ -47,30 +52,40 @@ pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<Seen
             of.entry(asked.question).or_insert((group, asked.label.as_deref()));
         }
     }
-    let timings = browser.steps(0, 1)?.pop().context("the rehearsal has learned no step")?.timings;
-    let timings: Value = serde_json::from_str(&timings)?;
-    let part = |key: &str| timings.get(key).and_then(Value::as_f64).unwrap_or(0.0);
-    let real = &rehearsal.real;
-    let part_of = |key: &str| part(key) / f64::from(rehearsal.config.rollout.prompts_per_step);
-    let (steps, prompts_per_step) = (real.run.steps, real.rollout.prompts_per_step);
-    let trained = f64::from(prompts_per_step) * steps as f64;
-    let (sampling, training) = (part_of("sample_seconds"), part_of("train_seconds"));
-    let seconds = match real.imitates() {
-        // Each generation answers what is trained until the next; of a group one response is learned.
-        true => {
-            let asked: u64 = real.lessons().into_iter().map(|s| (s.end - s.start) * u64::from(prompts_per_step)).sum();
-            let asked = asked.min(real.lessons().len() as u64 * rehearsal.questions);
-            sampling * asked as f64 + training / f64::from(real.teacher.samples.max(1)) * trained
-        }
-        false => (sampling + training) * trained,
-    };
-    let anchors = Anchors::of(real, rehearsal.questions as usize).of_run(steps);
-    let asks_blind = real.objective.kind.samples() && !blind.is_empty();
-    let blinded = if asks_blind { steps * u64::from(real.prompts_of_share(real.rollout.blind_share)) } else { 0 };
-    let seconds = seconds + sampling * (anchors + blinded) as f64;
+    let meta = Ledger::inspect(&run_dir.join(LEDGER))?.meta;
+    let measured: f64 = meta.get(SAMPLING_SECONDS).context("the probe's sampling time was not recorded")?.parse()?;
+    let per_group = measured / f64::from(groups.max(1));
+    let (sampled, trained) = workload(rehearsal, !blind.is_empty());
+    let (sampling_seconds, seconds) = (per_group * sampled, per_group * (sampled + TRAINING_COST * trained));
+    let (steps, prompts_per_step) = (rehearsal.real.run.steps, rehearsal.real.rollout.prompts_per_step);
     let blind = blind.into_iter().map(|(question, (group, _))| (question, group)).collect();
     let (forecast, right) = judged(&seen, &blind, rehearsal)?;
-    Ok(Seen { forecast, group_size: rehearsal.config.rollout.group_size, right, steps, prompts_per_step, seconds })
+    Ok(Seen {
+        forecast,
+        group_size: rehearsal.config.rollout.group_size,
+        right,
+        steps,
+        prompts_per_step,
+        seconds,
+        sampling_seconds,
+    })
+}
+
+/// Groups that the real run samples, and groups that it trains on.
+fn workload(rehearsal: &Rehearsal, images: bool) -> (f64, f64) {
+    let real = &rehearsal.real;
+    let (steps, per_step) = (real.run.steps, u64::from(real.rollout.prompts_per_step));
+    let anchors = Anchors::of(real, rehearsal.questions as usize).of_run(steps);
+    let asks_blind = real.objective.kind.samples() && images;
+    let blinded = if asks_blind { steps * u64::from(real.prompts_of_share(real.rollout.blind_share)) } else { 0 };
+    let (trained, beside) = (steps as f64 * per_step as f64, (anchors + blinded) as f64);
+    if !real.imitates() {
+        return (trained + beside, trained);
+    }
+    // Each generation answers what is trained until the next; of a group one response is learned.
+    let asked: u64 = real.lessons().into_iter().map(|s| (s.end - s.start) * per_step).sum();
+    let asked = asked.min(real.lessons().len() as u64 * rehearsal.questions);
+    (asked as f64 + beside, trained / f64::from(real.teacher.samples.max(1)))
 }
 
 /// The forecast, and how often the majorities that teach are right.
@@ -85,8 +100,8 @@ fn judged(
         let used = use_of(config, &group.vote, &group.rewards);
         dropped += f64::from(u8::from(used == Use::Dropped));
         let teaches = used == Use::Teaches || (used == Use::Flat && rehearsal.real.imitates());
-        let truth = label.and_then(|label| canonical_in(label, config.vote.notation));
-        let right = truth.zip(group.vote.winner()).filter(|_| teaches).map(|(t, winner)| t.as_str() == winner.key);
+        let truth = label.and_then(|label| Label::parse(label, config.vote.notation));
+        let right = truth.zip(group.vote.winner()).filter(|_| teaches).map(|(t, winner)| t.accepts(&winner.key));
         sampled.push(Sampled { vote: &group.vote, teaches, blind: blind.get(question).map(|g| &g.vote), right });
     }
     ensure!(!sampled.is_empty(), "no question could be answered");

@@ -38,7 +38,12 @@ pub(super) fn text(seen: &Seen, width: usize) -> String {
         row("right majorities of those that would teach", percent(right));
     }
     let steps = format!("{} of {}", count(seen.steps, "step"), count(seen.prompts_per_step.into(), "prompt"));
-    let _ = writeln!(out, "\n{steps} would take about {} here, without evaluation", duration(seen.seconds));
+    let _ = writeln!(out, "\n{steps} would take about {} here, without evaluation:", duration(seen.seconds));
+    let _ = writeln!(
+        out,
+        "{} to sample at the measured rate, the rest a rough guess for training",
+        duration(seen.sampling_seconds)
+    );
     let verdict = match f.verdict {
         Outlook::Good => "good: nothing speaks against training on this data",
         Outlook::Doubtful => "doubtful",

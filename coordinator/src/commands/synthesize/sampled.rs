@@ -1,11 +1,13 @@
-//! What the model says to prompts, sampled in runs of their own that learn nothing, and read from their ledgers.
+//! What the model says to prompts, in sample-only runs, read from their ledgers.
 
 use super::Summary;
 use crate::commands::options::RunOptions;
-use crate::commands::scratch::{Again, checked, read_json, without_learning, written};
-use crate::ledger::Browser;
-use crate::rundir::{LEDGER, REPORT};
-use anyhow::{Context, ensure};
+use crate::commands::scratch::{without_learning, written};
+use crate::commands::subrun::{Subruns, run_visibly};
+use crate::ledger::{Browser, Ledger};
+use crate::questions::sample_only::SampleOnly;
+use crate::rundir::LEDGER;
+use anyhow::Context;
 use prost::Message;
 use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, Thinking};
@@ -17,7 +19,7 @@ use quorum_proto::v1;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
-/// Prompts of a step: what is sampled before anything is written down for good.
+/// Most prompts of a step. The step is part of the random key of a sample.
 const PROMPTS: usize = 64;
 
 /// The responses to one prompt.
@@ -77,42 +79,17 @@ impl Asker<'_> {
     /// What the model says to each prompt, in the run `name`, which goes on where it was.
     pub fn ask(&self, name: &str, prompts: &[Record], asking: &Asking<'_>) -> anyhow::Result<Vec<Sampled>> {
         let dir = &self.work.join(name);
-        let (data, file) = (dir.with_extension("parquet"), dir.with_extension("toml"));
-        let images = prompts.iter().any(|r| !r.images.is_empty());
-        let text = checked(&sampling(self.config, (&data, images), dir, prompts.len(), asking))?;
-        // What was sampled belongs to these very prompts.
-        let text = format!("# prompts {}\n{text}", digest(prompts));
-        if dir.join(LEDGER).exists() || dir.join(REPORT).exists() {
-            let before = std::fs::read_to_string(&file).unwrap_or_default();
-            ensure!(
-                before == text,
-                "{} was begun with other settings or data: remove it to begin again",
-                dir.display()
-            );
-        } else {
-            write_parquet(&data, prompts)?;
-            std::fs::write(&file, &text).with_context(|| format!("cannot write {}", file.display()))?;
-        }
-        let again = Again::of(self.options, self.options.workers.max(1));
-        again.run(dir, &[format!("--config={}", file.display())])?;
-        let report: serde_json::Value = read_json(&dir.join(REPORT))?;
-        self.seconds.update(|before| before + report["seconds"].as_f64().unwrap_or(0.0));
+        let (data, images) = (dir.with_extension("parquet"), prompts.iter().any(|r| !r.images.is_empty()));
+        // Also when it resumes: the run then checks that these are the prompts that it began with.
+        write_parquet(&data, prompts)?;
+        let config = sampling(self.config, (&data, images), dir, prompts.len(), asking);
+        run_visibly(&mut Subruns::new(self.options, None).sample(&config, SampleOnly::Rollouts)?)?;
+        let seconds = Ledger::inspect(&dir.join(LEDGER))?.seconds;
+        self.seconds.update(|before| before + seconds);
         let mut all = read(dir, &Checkpoint::open(Path::new(&self.config.model.path))?.processor)?;
         all.iter_mut().for_each(|sampled| sampled.said.truncate(asking.samples as usize));
         Ok(all)
     }
-}
-
-/// BLAKE3 of questions and images.
-fn digest(prompts: &[Record]) -> String {
-    let mut hash = blake3::Hasher::new();
-    for record in prompts {
-        hash.update(&(record.question.len() as u64).to_le_bytes()).update(record.question.as_bytes());
-        for image in &record.images {
-            hash.update(image.hash().as_bytes());
-        }
-    }
-    hash.finalize().to_hex().to_string()
 }
 
 /// A run that samples: its vote pays nobody, and nothing is learned.
@@ -141,8 +118,6 @@ fn sampling(
         c.vote.extract_command.clear();
     }
     c.eval.enabled = false;
-    // Every text is needed until the end.
-    (c.checkpoint.every, c.checkpoint.texts_mb) = (steps as u64, 1 << 20);
     c
 }
 
@@ -182,6 +157,7 @@ fn opening(response: &v1::CompletionMsg, spelt: impl Fn(u32) -> String) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::scratch::checked;
     use quorum_core::vote::vote;
 
     #[test]

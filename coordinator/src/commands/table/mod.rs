@@ -11,7 +11,7 @@ mod tuning;
 mod wanted;
 
 use super::options::RunOptions;
-use super::scratch::Again;
+use super::subrun::Subruns;
 use crate::show::say;
 use anyhow::{Context, anyhow, bail, ensure};
 use cells::{Columns, Finished, Row};
@@ -39,14 +39,15 @@ pub(super) fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<
     let file = options.file.as_ref().xor(run.config.as_ref()).context("name one file: coordinator table TABLE.toml")?;
     let paths = [&run.model, &run.data, &run.test];
     let said = run.preset.is_some() || run.recipe.is_some() || !run.set.is_empty() || paths.iter().any(|p| p.is_some());
+    let said = said || run.short_answers || run.question.is_some();
     ensure!(!said, "settings of a table stand in {}: model, config, set", file.display());
     let wanted = Wanted::read(file)?;
-    let again = Again::of(run, if run.workers > 0 { run.workers } else { wanted.workers });
+    let subruns = Subruns::new(run, (run.workers == 0).then_some(wanted.workers));
     let trials = tuning::trials(&wanted);
     let wrong = |cell: &Cell<'_>| Some(format!("{}: {:#}", cell.name(), cell.check(&wanted).err()?));
     let wrong: Vec<String> = cells(&wanted, 1, |_| Some(0)).iter().chain(&trials).filter_map(wrong).collect();
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
-    let program = Program { wanted: &wanted, inputs: Inputs::of(&wanted)?, again, only_read: options.only_read };
+    let program = Program { wanted: &wanted, inputs: Inputs::of(&wanted)?, subruns, only_read: options.only_read };
     std::fs::create_dir_all(&wanted.out).with_context(|| format!("cannot make {}", wanted.out.display()))?;
 
     let sets: Vec<&Data> = wanted.evaluated().collect();

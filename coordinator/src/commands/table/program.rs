@@ -6,7 +6,8 @@ use super::inputs::Inputs;
 use super::plan::{Cell, Part, evaluation, model_of, set, settings, suffixed};
 use super::wanted::{Data, Wanted};
 use crate::commands::eval::figures::{self, Answered};
-use crate::commands::scratch::{Again, finish, read_json};
+use crate::commands::scratch::read_json;
+use crate::commands::subrun::{Subruns, run_quietly};
 use crate::commands::synthesize::summary::Summary;
 use crate::rundir::REPORT;
 use anyhow::{Context, ensure};
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 pub(super) struct Program<'a> {
     pub wanted: &'a Wanted,
     pub inputs: Inputs,
-    pub again: Again,
+    pub subruns: Subruns,
     /// Nothing is run.
     pub only_read: bool,
 }
@@ -66,15 +67,15 @@ impl Program<'_> {
 
     fn make(&self, part: &Part) -> anyhow::Result<()> {
         match part.synthesize.is_empty() {
-            true => self.again.run(&part.result, &part.arguments),
-            false => finish(self.again.command()?.args(&part.arguments).args(&part.synthesize)),
+            true => run_quietly(&mut self.subruns.train(&settings(self.wanted, &part.arguments)?)?),
+            false => run_quietly(self.subruns.command()?.args(&part.arguments).args(&part.synthesize)),
         }
     }
 
     /// The model of a finished run.
     fn exported(&self, run: &Path) -> anyhow::Result<PathBuf> {
         let model = model_of(run);
-        self.again.export(run, &model).map(|()| model)
+        self.subruns.export(run, &model).map(|()| model)
     }
 
     /// Answers of the model of `run`, or of the start model, which are in `to` once they are complete.
@@ -83,7 +84,7 @@ impl Program<'_> {
         self.same(to, &[self.inputs.test(test), self.resolved(&arguments)?].concat())?;
         if !to.exists() && !self.only_read {
             let trained = run.map(|run| self.exported(run)).transpose()?.map(|model| set("model.path", &model));
-            finish(self.again.command()?.args(&arguments).args(trained).arg("eval").arg("--to").arg(to))?;
+            run_quietly(self.subruns.command()?.args(&arguments).args(trained).arg("eval").arg("--to").arg(to))?;
         }
         if to.exists() { figures::read(to).map(Some) } else { Ok(None) }
     }

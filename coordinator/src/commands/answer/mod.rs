@@ -1,0 +1,121 @@
+//! `coordinator answer`: a model's response to every row of a data set. The sample-only run stays beside the output until that is complete, so the
+//! same command resumes.
+
+mod output;
+pub(super) mod rows;
+
+use super::options::RunOptions;
+use super::scratch::without_steps;
+use super::subject::Subject;
+use super::subrun::{Subruns, run_forwarding_signals};
+use crate::hub::{self, Part};
+use crate::questions::sample_only::SampleOnly;
+use crate::rundir::LEDGER;
+use crate::show::say;
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use output::Output;
+use quorum_cluster::logging;
+use quorum_core::RunConfig;
+use quorum_core::words::count;
+use rows::Row;
+use std::fs::{self, File, TryLockError};
+use std::path::{Path, PathBuf};
+
+/// In the work directory: the run, and the file that marks the directory as ours.
+const RUN: &str = "run";
+const LOCK: &str = "answer.lock";
+
+#[derive(Debug, Clone, Args)]
+pub struct AnswerOptions {
+    /// Answer with a checkpoint of the run in this directory, with the run's settings, in place of `--model`.
+    #[arg(value_name = "RUN_DIR")]
+    pub run_dir: Option<PathBuf>,
+    /// Step of the run's checkpoint; the newest by default.
+    #[arg(long, value_name = "N")]
+    pub step: Option<u64>,
+    /// New file to write: .jsonl, .csv or .parquet. Unfinished work is kept in FILE.work.
+    #[arg(long, value_name = "FILE")]
+    pub to: PathBuf,
+    /// Also sample N responses to each question at eval.temperature, and write their majority vote and agreement.
+    #[arg(long, default_value_t = 0, value_name = "N")]
+    pub samples: u32,
+    /// Rollout workers on this machine; by default those of `--workers` before `answer`, or 1.
+    #[arg(long, value_name = "N")]
+    pub workers: Option<u32>,
+}
+
+pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<()> {
+    ensure!(run.test.is_none(), "answer reads --data; to measure accuracy on --test, use `coordinator eval`");
+    let subject = Subject::new(run, options.run_dir.as_deref(), options.step)?;
+    // No bundled model and data by default.
+    let mut config = subject.configuration(&["data.train="])?;
+    ensure!(!config.model.path.is_empty(), "give a model: --model MODEL, or coordinator answer RUN_DIR");
+    ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
+    config.data.test.clear();
+    let output = Output::new(&options.to, &config.data.train)?;
+    let config = hub::fetched(config, Part::Whole)?;
+    let work = options.to.with_added_extension("work");
+    let lock = claim(&work)?;
+    let rows = subject
+        .with_weights(config, &work)
+        .and_then(|(_, config)| rows_of(&Subruns::new(run, options.workers), &config, options.samples, &work))
+        .and_then(|rows| output.write(&rows, options.samples > 0, &work).map(|()| rows));
+    drop(lock);
+    if rows.is_err() && work.join(RUN).join(LEDGER).exists() {
+        logging::tell(&format!(
+            "the answers so far are kept in {}; the command that started them resumes",
+            work.display()
+        ));
+    } else if let Err(error) = fs::remove_dir_all(&work) {
+        tracing::warn!("cannot remove {}: {error}", work.display());
+    }
+    summarize(&rows?, &options.to, run.short_answers)
+}
+
+/// Answers the questions of `data.train` in a run below `work`, with a vote of `samples` responses unless that is 0.
+pub(super) fn rows_of(subruns: &Subruns, given: &RunConfig, samples: u32, work: &Path) -> anyhow::Result<Vec<Row>> {
+    let dir = work.join(RUN);
+    let mut config = without_steps(given, &dir);
+    (config.eval.questions, config.eval.samples) = (0, samples.max(1));
+    let kind = if samples == 0 { SampleOnly::Greedy } else { SampleOnly::Vote };
+    run_forwarding_signals(&mut subruns.sample(&config, kind)?)?;
+    rows::load(&dir)
+}
+
+/// Makes and locks the work directory. It is removed in the end, so it must not hold anything of the user's.
+fn claim(work: &Path) -> anyhow::Result<File> {
+    let foreign = !work.join(LOCK).exists() && fs::read_dir(work).is_ok_and(|mut entries| entries.next().is_some());
+    ensure!(!foreign, "{} is needed for unfinished work but holds other files; choose another --to", work.display());
+    let lock = fs::create_dir_all(work).and_then(|()| File::create(work.join(LOCK)));
+    let lock = lock.with_context(|| format!("cannot write to {}", work.display()))?;
+    if let Err(TryLockError::WouldBlock) = lock.try_lock() {
+        bail!("another `coordinator answer` is using {}; wait for it, or choose another --to", work.display());
+    }
+    Ok(lock)
+}
+
+fn summarize(rows: &[Row], to: &Path, short_answers: bool) -> anyhow::Result<()> {
+    let number = |is: fn(&Row) -> bool| rows.iter().filter(|row| is(row)).count() as u64;
+    say(&format!("wrote {} to {}", count(rows.len() as u64, "row"), to.display()));
+    if let Some((row, error)) = rows.iter().find_map(|row| Some((row.row, row.error.as_ref()?))) {
+        let failed = count(number(|row| row.error.is_some()), "row");
+        logging::tell(&format!("{failed} could not be answered (see the column `error`); row {row}: {error}"));
+    }
+    let (responses, answers) = (number(|row| row.response.is_some()), number(|row| row.answer.is_some()));
+    ensure!(responses > 0, "no row could be answered");
+    let cut_off = number(|row| row.finish_reason.as_deref() == Some("length"));
+    if cut_off > 0 {
+        logging::tell(&format!(
+            "{} reached the token limit; --set eval.max_new_tokens=N raises it",
+            count(cut_off, "response")
+        ));
+    }
+    if 2 * answers < responses && !short_answers {
+        let missing = responses - answers;
+        logging::tell(&format!(
+            "{missing} of {responses} responses have no boxed answer; if the model answers in a few words, pass --short-answers"
+        ));
+    }
+    Ok(())
+}

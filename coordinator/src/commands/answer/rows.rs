@@ -1,0 +1,87 @@
+//! One result for each input row. The run that holds the data joins it with the ledger, and leaves the rows in its directory for the command.
+
+use crate::commands::scratch::read_json;
+use crate::ledger::History;
+use crate::questions::evaluate::Graded;
+use crate::questions::material::Material;
+use crate::record::aside;
+use crate::rundir::RunDir;
+use anyhow::Context;
+use quorum_core::Purpose;
+use quorum_core::vote::vote;
+use quorum_data::{Dataset, IMAGE_PLACEHOLDER};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+const FILE: &str = "answers.json";
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Row {
+    /// In the input, counted from 0.
+    pub row: u64,
+    pub id: Option<String>,
+    /// Names of the images, separated by `; `.
+    pub image: Option<String>,
+    pub question: Option<String>,
+    /// The greedy response, the answer extracted from it, and `stop` or `length`.
+    pub response: Option<String>,
+    pub answer: Option<String>,
+    pub finish_reason: Option<String>,
+    /// The most frequent sampled answer, unless there is a tie, and its share of all samples.
+    pub vote: Option<String>,
+    pub agreement: Option<f64>,
+    /// Why the response or the vote is missing.
+    pub error: Option<String>,
+}
+
+/// Writes the rows of a complete run.
+pub(crate) fn save(material: &Material, history: &History, dir: &RunDir) -> anyhow::Result<()> {
+    let mut rows = material.test().map(inputs).unwrap_or_default();
+    for failed in &history.quarantine {
+        rows.entry(failed.row).and_modify(|row| row.error = Some(aside::quarantined(material, failed).reason));
+    }
+    for answered in &history.evals {
+        let row = rows.get_mut(&answered.row).with_context(|| format!("the data has no row {}", answered.row))?;
+        let graded: Graded = serde_json::from_str(&answered.outcome)?;
+        if graded.tokens == 0 {
+            // The stand-in for a prompt that failed.
+            continue;
+        }
+        if answered.purpose == Purpose::EvalGreedy.name() {
+            row.finish_reason = Some(if graded.truncated > 0 { "length" } else { "stop" }.into());
+            row.response = graded.tail.map(|text| text.trim().to_owned());
+            row.answer = graded.answers.into_iter().next().flatten();
+        } else {
+            let most = vote(&graded.answers, &material.config.vote).votes(0);
+            (row.vote, row.agreement) = (graded.vote, Some(f64::from(most) / graded.answers.len() as f64));
+        }
+    }
+    Ok(dir.write(FILE, &serde_json::to_string(&Vec::from_iter(rows.into_values()))?)?)
+}
+
+/// What [`save`] wrote, in input order.
+pub(super) fn load(run_dir: &Path) -> anyhow::Result<Vec<Row>> {
+    read_json(&run_dir.join(FILE))
+}
+
+/// All rows of the data, usable or not.
+fn inputs(data: &Dataset) -> BTreeMap<u64, Row> {
+    let input = |row: u64, id: &Option<String>, images: &[String], question: Option<&str>| {
+        // The images of a folder have absolute paths.
+        let name =
+            |name: &String| Path::new(name).strip_prefix(data.path()).unwrap_or(name.as_ref()).display().to_string();
+        let image = images.iter().map(name).reduce(|all, name| all + "; " + &name);
+        let question = question.map(|text| text.trim_start_matches(IMAGE_PLACEHOLDER).trim().to_owned());
+        Row { row, id: id.clone(), image, question, ..Row::default() }
+    };
+    let usable = data.records().iter().map(|record| {
+        let images: Vec<String> = record.images.iter().filter_map(|image| image.path.clone()).collect();
+        input(record.row, &record.id, &images, Some(&record.question))
+    });
+    let skipped = data.skipped().iter().map(|skipped| Row {
+        error: Some(skipped.reason.clone()),
+        ..input(skipped.row, &skipped.id, &skipped.images, skipped.question.as_deref())
+    });
+    usable.chain(skipped).map(|row| (row.row, row)).collect()
+}

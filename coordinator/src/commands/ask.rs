@@ -1,0 +1,95 @@
+//! `coordinator ask`: one question, answered as a data set of one row.
+
+use super::answer::rows_of;
+use super::options::RunOptions;
+use super::scratch::{Scratch, written};
+use super::subject::Subject;
+use super::subrun::Subruns;
+use crate::hub::{self, Part};
+use crate::rundir::LEDGER;
+use anyhow::{Context, anyhow, bail, ensure};
+use clap::Args;
+use quorum_cluster::logging;
+use quorum_core::config::DataSection;
+use quorum_data::Limits;
+use quorum_data::prompt::place_images;
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Clone, Args)]
+pub struct AskOptions {
+    /// The question, in quotes. A run directory before it takes the place of --model, and brings the run's prompt settings.
+    #[arg(value_name = "QUESTION")]
+    pub words: Vec<String>,
+    /// An image that the question is about; may be repeated. Images come before the question, or where it says <image>.
+    #[arg(long, value_name = "FILE")]
+    pub image: Vec<PathBuf>,
+    /// Step of the run's checkpoint; the newest by default.
+    #[arg(long, value_name = "N")]
+    pub step: Option<u64>,
+    /// Accepted as for `eval`; one question keeps only one worker busy.
+    #[arg(long, value_name = "N", hide = true)]
+    pub workers: Option<u32>,
+}
+
+pub(super) fn ask(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> {
+    ensure!(run.data.is_none(), "ask takes one question; for --data use `coordinator answer`");
+    let (run_dir, question) = run_and_question(&options.words, run.question.as_deref())?;
+    let subject = Subject::new(run, run_dir, options.step)?;
+    // No bundled model by default, and the question as it was typed.
+    let mut config = subject.configuration(&["data.train=", "data.suffix="])?;
+    ensure!(
+        !config.model.path.is_empty(),
+        "give a model: coordinator ask --model MODEL QUESTION, or coordinator ask RUN_DIR QUESTION"
+    );
+    let place = Scratch::new("ask");
+    config.data = one_row(&config.data, question, &options.image, &place.0)?;
+    let (_, config) = subject.with_weights(hub::fetched(config, Part::Whole)?, &place.0)?;
+    let row = rows_of(&Subruns::new(run, options.workers), &config, 0, &place.0)?.pop().unwrap_or_default();
+    let response = row.response.with_context(|| format!("no answer: {}", row.error.unwrap_or_default()))?;
+    if row.finish_reason.as_deref() == Some("length") {
+        logging::tell("the response was cut off at the token limit; --set eval.max_new_tokens=N raises it");
+    }
+    super::print::show(&format!("{response}\n"))
+}
+
+/// Tells the run directory from the question, which may also come from `--question`.
+fn run_and_question<'a>(words: &'a [String], flag: Option<&'a str>) -> anyhow::Result<(Option<&'a Path>, &'a str)> {
+    let run_dir = words.first().map(Path::new).filter(|dir| dir.join(LEDGER).is_file());
+    let rest: Vec<&str> = words.iter().skip(usize::from(run_dir.is_some())).map(String::as_str).chain(flag).collect();
+    match rest[..] {
+        [question] if !question.trim().is_empty() => Ok((run_dir, question)),
+        [] | [_] => bail!("give a question: coordinator ask --model MODEL --image FILE \"What is this?\""),
+        [first, _] if run_dir.is_none() => {
+            bail!(
+                "`{first}` is not a run directory; give one question, in quotes, a model with --model and each image with --image"
+            )
+        }
+        _ => bail!("give one question, in quotes, and each image with its own --image"),
+    }
+}
+
+/// Writes the question and its images into `dir`, and returns the settings that read them.
+fn one_row(given: &DataSection, question: &str, images: &[PathBuf], dir: &Path) -> anyhow::Result<DataSection> {
+    let question =
+        place_images(question, images.len(), given.image_placement).map_err(|fault| anyhow!(fault.reason))?;
+    let unwritable = || format!("cannot write to {}; TMPDIR names another place", dir.display());
+    fs::create_dir_all(dir).with_context(unwritable)?;
+    let names: Vec<String> = (1..=images.len()).map(|n| format!("image-{n}")).collect();
+    for (path, name) in images.iter().zip(&names) {
+        let bytes = read_image(path, &Limits::from(given)).with_context(|| format!("--image {}", path.display()))?;
+        fs::write(dir.join(name), bytes).with_context(unwritable)?;
+    }
+    let (file, row) = (dir.join("question.jsonl"), serde_json::json!({"problem": question, "images": names}));
+    fs::write(&file, format!("{row}\n")).with_context(unwritable)?;
+    Ok(written(given, &file, !images.is_empty()))
+}
+
+/// The bytes of an image that can be decoded.
+fn read_image(path: &Path, limits: &Limits) -> anyhow::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(limits.max_bytes.saturating_add(1)).read_to_end(&mut bytes)?;
+    quorum_data::decode(&bytes, limits)?;
+    Ok(bytes)
+}

@@ -1,0 +1,83 @@
+//! A sample-only run from start to end: the coordinator and rollout workers, without a learner. Other commands start it through `subrun`.
+
+use super::options::RunOptions;
+use super::run::{begun, block_on, complete, watch_over};
+use super::running::begin;
+use crate::ledger::Ledger;
+use crate::prepare::{Prepared, configuration, prepare_as};
+use crate::questions::program::last_line;
+use crate::questions::sample_only::SampleOnly;
+use crate::run::RunEnd;
+use crate::rundir::ENDPOINTS;
+use crate::service::bind;
+use crate::show::{Progress, Style};
+use crate::{launcher, trace};
+use anyhow::bail;
+use quorum_cluster::foreign;
+use quorum_cluster::member::StopSignals;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Least default deadline of a lease. The usual one counts generated tokens, but the time of a short answer goes into its images.
+const LEASE_SECONDS: f64 = 3600.0;
+
+pub(super) fn sample(options: &RunOptions, kind: SampleOnly) -> anyhow::Result<()> {
+    let mut request = options.request();
+    request.resume = begun(&request)?;
+    let mut config = configuration(&request)?;
+    if config.cluster.lease_seconds <= 0.0 {
+        config.cluster.lease_seconds = config.lease_seconds().max(LEASE_SECONDS);
+    }
+    options.check_engines(&config)?;
+    launcher::check_workers(options.workers, &options.devices())?;
+    block_on(async {
+        let mut prepared = prepare_as(Some(kind), &request, config).await?;
+        let (material, dir) = (prepared.material.clone(), prepared.dir.clone());
+        let done = prepared.recovery.recovered.done.len() / kind.purposes().len().max(1);
+        prepared.notes.extend((done > 0).then(|| format!("resuming: {done} already answered")));
+        if !complete(&prepared) {
+            drive(options, prepared).await?;
+        }
+        if kind.keeps_responses() {
+            super::answer::rows::save(&material, &Ledger::inspect(&dir.ledger())?, &dir)?;
+        }
+        Ok(())
+    })
+}
+
+async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
+    let (material, dir) = (prepared.material.clone(), prepared.dir.clone());
+    let mut stop = StopSignals::watch()?;
+    // JSON progress would go to stdout, which is for the command's result.
+    let progress = Arc::new(Progress::new(match options.progress.resolved() {
+        Style::Json => Style::Plain,
+        style => style,
+    }));
+    let sockets = bind(&material.config.cluster)?;
+    let (_ledger, running) = begin(options, &trace::Wanted::default(), prepared, sockets, progress.clone(), None)?;
+    let _watchdog = watch_over(&running.handle, &material.config, "the same command")?;
+    tokio::select! {
+        _ = running.handle.ended() => {}
+        _ = stop.next() => running.handle.stop(RunEnd::Stopped).await,
+    }
+    let end = running.handle.ended().await;
+    running.end(&end).await;
+    dir.remove(ENDPOINTS);
+    progress.close();
+    match end {
+        RunEnd::Complete => Ok(()),
+        RunEnd::Failed(reason) | RunEnd::Halted(reason) => bail!("{reason}{}", last_words(&dir.logs())),
+        RunEnd::Stopped | RunEnd::Preempted => bail!("stopped before all questions were answered"),
+    }
+}
+
+/// The last line of each log, because the logs go with their directory.
+fn last_words(logs: &Path) -> String {
+    let mut files: Vec<PathBuf> = std::fs::read_dir(logs).into_iter().flatten().flatten().map(|e| e.path()).collect();
+    files.sort();
+    let last = |path: &PathBuf| {
+        let line = Some(last_line(path)).filter(|line| !line.is_empty())?;
+        Some(format!("; {}: {}", path.file_name()?.to_string_lossy(), foreign::printable(&line, 300)))
+    };
+    files.iter().filter_map(last).collect()
+}

@@ -1,0 +1,129 @@
+//! The model that `eval`, `ask` and `answer` query: that of `--model`, or a checkpoint of a run with the run's settings.
+
+use super::cli::{Dtype, ExportOptions};
+use super::options::RunOptions;
+use super::scratch::unless_stopped;
+use crate::prepare::{RunRequest, configuration, placed};
+use crate::rundir::{CONFIG, LEDGER, RunDir};
+use anyhow::{Context, ensure};
+use quorum_core::RunConfig;
+use quorum_core::config::{DataSection, Precision, load_resolved, preset};
+use std::path::{Path, PathBuf};
+
+pub(super) struct Subject {
+    request: RunRequest,
+    run_dir: Option<PathBuf>,
+    /// Of the run's checkpoint; the newest by default.
+    step: Option<u64>,
+}
+
+impl Subject {
+    /// `--model` may name a run directory, too.
+    pub fn new(options: &RunOptions, run_dir: Option<&Path>, step: Option<u64>) -> anyhow::Result<Self> {
+        let mut options = RunOptions { resume: None, ..options.clone() };
+        let run_dir = run_dir.map(Path::to_owned).or_else(|| options.model.take_if(|dir| dir.join(LEDGER).is_file()));
+        ensure!(
+            run_dir.is_none() || (options.model.is_none() && options.config.is_none()),
+            "RUN_DIR brings its model and settings: leave --model and --config out, or leave RUN_DIR out"
+        );
+        ensure!(step.is_none() || run_dir.is_some(), "--step chooses a checkpoint of a run: give its RUN_DIR");
+        Ok(Self { request: options.request(), run_dir, step })
+    }
+
+    /// The settings. The command's own `defaults` (`key=value`) apply unless a run, a file or a preset is named.
+    pub fn configuration(&self, defaults: &[&str]) -> anyhow::Result<RunConfig> {
+        if let Some(run_dir) = &self.run_dir {
+            return of_run(run_dir, &self.request);
+        }
+        let mut request = self.request.clone();
+        if request.config.is_none() && !self.sets("preset=") {
+            request.set.splice(..0, defaults.iter().map(|&set| set.to_owned()));
+        }
+        Ok(configuration(&request)?)
+    }
+
+    fn sets(&self, prefix: &str) -> bool {
+        self.request.set.iter().any(|set| set.starts_with(prefix))
+    }
+
+    /// The model's name, and `config` with its weights as `model.path`. A checkpoint is exported into `scratch` for that.
+    pub fn with_weights(&self, mut config: RunConfig, scratch: &Path) -> anyhow::Result<(String, RunConfig)> {
+        let Some(run_dir) = &self.run_dir else { return Ok((config.model.path.clone(), config)) };
+        let (history, _) = super::at_rest::opened(run_dir)?;
+        let (row, _) = super::export::choose(run_dir, &history.checkpoints(), self.step)?;
+        let place = scratch.join("export");
+        // An interrupted command may have left another checkpoint, or half of one.
+        let cleared = if place.exists() { std::fs::remove_dir_all(&place) } else { Ok(()) };
+        cleared
+            .and_then(|()| std::fs::create_dir_all(&place))
+            .with_context(|| format!("cannot make {}", place.display()))?;
+        let export = ExportOptions {
+            run_dir: run_dir.clone(),
+            to: place.join("model"),
+            dtype: Dtype::F32,
+            step: Some(row.steps),
+            adapter: false,
+            max_shard_size: 5_000_000_000,
+        };
+        config.model.path = std::path::absolute(&export.to)?.display().to_string();
+        unless_stopped(move || super::export::write(&export))?;
+        // Adapters are merged, and bf16 would round away what they learned.
+        if config.train.lora.rank > 0 && !self.sets("train.precision=") {
+            config.train.precision = Precision::F32;
+        }
+        Ok((format!("{}, step {}", run_dir.display(), row.steps), config))
+    }
+}
+
+/// The run's configuration, with what is said of test data and evaluation.
+fn of_run(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunConfig> {
+    RunDir::check(run_dir)?;
+    let set: Vec<String> = request.set.iter().flat_map(|set| laid_out(set)).collect();
+    let config = placed(load_resolved(&run_dir.join(CONFIG), &set)?, request);
+    let describes = config.rollout.reward.rule().between_views;
+    ensure!(
+        !describes,
+        "this run asked for descriptions, not for answers: `coordinator export {} --to DIR`, then give --model DIR",
+        quorum_core::shell::path(run_dir)
+    );
+    Ok(config)
+}
+
+/// A setting; a layout of data as the keys that it stands for, because a run has them all already.
+fn laid_out(set: &str) -> Vec<String> {
+    let layout = set.strip_prefix("data.preset=").map(|name| preset(name.trim()));
+    let Some(layout) = layout.filter(|keys| !keys.is_empty()) else { return vec![set.to_owned()] };
+    // What the new layout does not name is not that of the run's data, either.
+    let usual = DataSection::default();
+    let before = [
+        ("question_column", usual.question_column),
+        ("image_column", usual.image_column),
+        ("answer_column", usual.answer_column),
+        ("response_column", usual.response_column),
+        ("id_column", usual.id_column),
+        ("template", usual.template),
+    ];
+    let before = before.map(|(key, value)| (key.to_owned(), toml::Value::from(value)));
+    let form = [("answer_form", "as_written"), ("image_placement", "first_if_none")];
+    let form = form.map(|(key, value)| (key.to_owned(), toml::Value::from(value)));
+    let keys = before.into_iter().chain(form).chain(layout);
+    keys.map(|(key, value)| format!("data.{key}={value}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_takes_another_layout_for_its_test_data() {
+        let keys = laid_out("data.preset=mathvista");
+        assert!(
+            keys.contains(&r#"data.answer_form="letter""#.to_owned())
+                && keys.len() > 8
+                && keys.iter().any(|k| k.starts_with("data.image_placement=")),
+            "{keys:?}"
+        );
+        assert_eq!(laid_out("data.preset=none such"), ["data.preset=none such"], "the mistake is told by its name");
+        assert_eq!(laid_out("eval.samples=4"), ["eval.samples=4"]);
+    }
+}

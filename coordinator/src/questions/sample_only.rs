@@ -1,0 +1,35 @@
+//! The kinds of runs that sample from a fixed model, without a learner.
+
+use quorum_core::Purpose;
+
+/// What a sample-only run asks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum SampleOnly {
+    /// One evaluation on `data.test`.
+    Evaluation,
+    /// The groups of all steps, on `data.train`.
+    Rollouts,
+    /// The same, with the warnings that a training run would print.
+    Probe,
+    /// The greedy response to each question of `data.train`.
+    Greedy,
+    /// The same, and `eval.samples` sampled responses.
+    Vote,
+}
+
+impl SampleOnly {
+    /// How each question is asked outside of steps.
+    pub fn purposes(self) -> &'static [Purpose] {
+        match self {
+            Self::Evaluation => &Purpose::EVALUATION,
+            Self::Rollouts | Self::Probe => &[],
+            Self::Greedy => &[Purpose::EvalGreedy],
+            Self::Vote => &[Purpose::EvalGreedy, Purpose::EvalSampled],
+        }
+    }
+
+    /// Whether the result is a table of responses, which needs no labels.
+    pub fn keeps_responses(self) -> bool {
+        matches!(self, Self::Greedy | Self::Vote)
+    }
+}

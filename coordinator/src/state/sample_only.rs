@@ -1,0 +1,58 @@
+//! A run without a learner. The weights never change, so no task waits for another and all of them form one phase.
+
+use super::lease::Task;
+use super::phase::{Phase, Recovered, Terms};
+use super::run::RunState;
+use quorum_core::Purpose;
+
+impl RunState {
+    /// The state at the start of a sample-only run, which asks each question for all `purposes` and samples the groups of all steps.
+    pub fn sample_only(terms: Terms, recovered: Recovered, purposes: &[Purpose]) -> Self {
+        // The tasks of a question are adjacent, so that they reach one engine together and can share its prompt.
+        let of_question = |slot| purposes.iter().map(move |&purpose| Task { purpose, step: 0, slot });
+        // A run that was started with a learner may have committed steps.
+        let groups = (recovered.committed..terms.steps).flat_map(|step| terms.tasks(Phase::Sample { step }));
+        let tasks: Vec<_> = (0..terms.questions).flat_map(of_question).chain(groups).map(|task| (task, 0)).collect();
+        // With no step to train and version 0 at hand, no learner is waited for.
+        let mut state = Self::new(Terms { steps: 0, ..terms }, Recovered { committed: 0, ..recovered });
+        (state.phase, state.served, state.stored) = (Phase::Answer, Some(0), [0].into());
+        let count = tasks.len();
+        state.board.load(tasks, count, &state.done);
+        if state.board.open() == 0 {
+            state.close();
+        }
+        state
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Member;
+    use super::super::fixtures::terms;
+    use super::*;
+    use Purpose::{EvalGreedy, EvalSampled, Train};
+    use quorum_proto::v1::Role;
+
+    #[test]
+    fn one_worker_completes_what_is_left_without_a_learner() {
+        let done = [Task { purpose: Train, step: 1, slot: 0 }].into();
+        let recovered = Recovered { epoch: 2, committed: 1, done, ..Recovered::default() };
+        let terms = Terms { questions: 2, steps: 3, leased_slots: 1, ..terms() };
+        let mut state = RunState::sample_only(terms, recovered, &[EvalGreedy, EvalSampled]);
+        assert_eq!(state.waiting(0.0, &[]).unwrap().whom, "rollout workers");
+        assert!(state.late(1e9, &[]).unwrap().starts_with("no rollout worker has joined"));
+        state.join(0.0, "w", Member::new(Role::RolloutWorker, 0.0)).unwrap();
+        let grants = state.grant(0.0, "w", 99).unwrap();
+        let asked: Vec<_> = grants.iter().map(|g| (g.task.purpose, g.task.step, g.task.slot)).collect();
+        assert_eq!(
+            asked,
+            [(EvalGreedy, 0, 0), (EvalSampled, 0, 0), (EvalGreedy, 0, 1), (EvalSampled, 0, 1), (Train, 2, 0)]
+        );
+        for grant in grants {
+            assert_eq!((state.phase(), grant.version), (Phase::Answer, 0));
+            state.submit(0.0, "w", grant.lease, grant.fence, 0).unwrap();
+            state.recorded(0.0, grant.task);
+        }
+        assert_eq!(state.phase(), Phase::Complete);
+    }
+}

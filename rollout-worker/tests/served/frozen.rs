@@ -1,0 +1,57 @@
+//! Sample-only and adapter runs on a server that holds other weights than the run's model.
+
+use super::*;
+use quorum_core::digest::f32_to_le;
+use quorum_model::Partition;
+
+/// Answers one lease of a run whose frozen weights are `weights(0)`. Without adapter `targets` the run is sample-only.
+async fn answer(stub: &Stub, targets: &[&str]) -> Result<v1::GroupMsg, WorkerError> {
+    let (fake, running) = coordinator(1, [0]).await;
+    {
+        let (model, mut inside) = (checkpoint(), fake.inside());
+        (inside.frozen, inside.sample_only, inside.complete) = (f32_to_le(&weights(0)), targets.is_empty(), true);
+        inside.weights.clear();
+        if !targets.is_empty() {
+            inside.config.train.lora.rank = 2;
+            inside.config.train.lora.targets = targets.iter().map(|&name| name.into()).collect();
+            let parts = Partition::of(&model.config, &model.layout, &inside.config.train).unwrap();
+            inside.weights.insert(0, vec![0.5; parts.trainable.total()]);
+        }
+    }
+    run(options(&running, &["--engine", stub.kind.name(), "--engine-url", &stub.serve().await]), Stop::default())
+        .await?;
+    Ok(fake.inside().submissions.remove(0).group.unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn the_runs_model_answers_also_after_a_restart_of_the_server() {
+    for (kind, targets) in [(Vllm, &[][..]), (Sglang, &[]), (Vllm, &["q_proj"]), (Sglang, &["q_proj"])] {
+        let stub = Stub::new(kind, checkpoint());
+        is_of_the_policy(&answer(&stub, targets).await.unwrap());
+        assert_eq!(stub.inside().adapter.is_empty(), targets.is_empty());
+        stub.inside().faults.push_back(Fault::Restarted);
+        is_of_the_policy(&answer(&stub, targets).await.unwrap());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_server_that_cannot_load_the_model_is_refused() {
+    let stub = Stub::new(Vllm, checkpoint());
+    stub.inside().faults.push_back(Fault::OtherShape);
+    let error = answer(&stub, &[]).await.unwrap_err().to_string();
+    assert!(error.contains("size mismatch"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn sglang_gets_zero_adapters_for_the_rest_of_a_fused_projection() {
+    let stub = Stub::new(Sglang, checkpoint());
+    answer(&stub, &["q_proj"]).await.unwrap();
+    let file = stub.inside().adapter.clone();
+    let (header, data) = file[8..].split_at(u64::from_le_bytes(file[..8].try_into().unwrap()) as usize);
+    let header: serde_json::Map<_, _> = serde_json::from_slice(header).unwrap();
+    let first_value = |module: &str| {
+        let (_, tensor) = header.iter().find(|(name, _)| name.contains(module))?;
+        Some(f32::from_le_bytes(*data[tensor["data_offsets"][0].as_u64()? as usize..].first_chunk()?))
+    };
+    assert_eq!(["q_proj", "k_proj", "v_proj", "up_proj"].map(first_value), [Some(0.5), Some(0.0), Some(0.0), None]);
+}
