@@ -62,6 +62,15 @@ fn a_run_is_asked_what_it_paid_and_would_have_paid() {
     let truth = said(&ledger(&dir, &[&["rescore", "--reward", "ground_truth"], &labels[..]].concat()));
     assert!(truth.contains("would be paid otherwise (rollout.reward = \"ground_truth\")"), "{truth}");
 
+    // Only the comparison as text matches these labels to the model's numbers.
+    let accepted: Vec<String> = (-9..100).map(|n| format!("The {n}!?")).collect();
+    let lines = (0..8000).map(|row| format!("{{\"row\": {row}, \"answer\": {accepted:?}}}"));
+    let lists = scratch.path().join("lists.jsonl");
+    std::fs::write(&lists, lines.collect::<Vec<_>>().join("\n")).unwrap();
+    let short = said(&ledger(&dir, &["rescore", "--short-answers", "--labels", lists.to_str().unwrap()]));
+    let right = short.lines().find(|line| line.contains("is right: all")).unwrap();
+    assert!(right.contains(" 0.0 %") && right.ends_with(" %") && !right.ends_with(" 0.0 %"), "{short}");
+
     let shown = said(&ledger(&dir, &["show", "1", "0"]));
     assert!(shown.starts_with("step 1, slot 0: row ") && shown.contains("\nresponse 0: "), "{shown}");
     let row = shown.split("row ").nth(1).unwrap().split(' ').next().unwrap();

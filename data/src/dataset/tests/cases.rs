@@ -268,7 +268,7 @@ fn images_without_questions_are_no_data_set() {
     assert_eq!(first(&Dataset::open(dir.path(), &fixed).unwrap()), ("<image>How many are there?", 1, None));
     fs::write(dir.path().join("list.csv"), "image\na.png\n").unwrap();
     let message = open(dir.path()).unwrap_err().to_string();
-    assert!(message.contains("for the question") && message.contains("data.template to fixed words"), "{message}");
+    assert!(message.contains("for the question") && message.contains("--question"), "{message}");
     assert_eq!(Dataset::open(dir.path(), &fixed).unwrap().len(), 1);
 }
 
