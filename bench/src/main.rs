@@ -18,12 +18,13 @@ mod rewards;
 mod scale;
 mod speed;
 mod swarm;
+mod tower;
 mod word_problems;
 
 use clap::{Parser, Subcommand};
 
 #[derive(Parser)]
-#[command(name = "quorum-bench", about = "Benchmarks of Quorum; every figure of bench/REPORT.md comes from here")]
+#[command(name = "quorum-bench", about = "Benchmarks of Quorum; every figure of docs/results.md comes from here")]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -55,6 +56,8 @@ enum Command {
     Threads(peers::ThreadsArgs),
     /// Images a second from JPEG to patches, one thread.
     Images(images::Args),
+    /// CPU time of a frozen vision tower on one image: computed, and read from the cache.
+    Tower(tower::Args),
     /// Peak memory of a training step at the shapes of Qwen2.5-0.5B: full training, bf16 weights, LoRA; and their ratio.
     Memory(memory::Args),
     /// Time to load a model directory, beside the time of reading its files.
@@ -93,6 +96,7 @@ fn main() -> anyhow::Result<()> {
         Command::Peers(args) => peers::run(&args),
         Command::Threads(args) => peers::threads(&args),
         Command::Images(args) => images::run(&args),
+        Command::Tower(args) => tower::run(&args),
         Command::Memory(args) => memory::run(&args),
         Command::Load(args) => memory::load(&args),
         Command::Decode(args) => speed::decode(&args),
