@@ -64,7 +64,7 @@ pub struct RunOptions {
     /// that small model alone. Weaker than file and settings.
     #[arg(long, value_name = "NAME", global = true)]
     pub preset: Option<String>,
-    /// Method by name, for any model and data: mm_upt, grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer or distillation; docs/recipes.md says what each does.
+    /// Method by name, for any model and data: mm_upt, mm_upt_lora, grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer or distillation; docs/recipes.md says what each does.
     /// Stronger than the file, weaker than settings.
     #[arg(long, value_name = "NAME", global = true)]
     pub recipe: Option<String>,

@@ -13,8 +13,9 @@ macro_rules! methods {
     };
 }
 
-const METHODS: [Method; 13] = methods![
+const METHODS: [Method; 14] = methods![
     "mm_upt" on "digits-grpo",
+    "mm_upt_lora" on "digits-grpo",
     "grpo" on "digits-grpo",
     "sft" on "digits",
     "lmsi" on "digits",
