@@ -30,7 +30,7 @@ pub(crate) fn no_directory(path: &Path) -> String {
     }
     match hub_name(path) {
         Some(name) => format!(
-            "it does not exist; {whole} (names of the Hugging Face hub are not looked up: `hf download {name} --local-dir DIR` first, then give DIR; a build with the feature hub takes hf://{name})"
+            "it does not exist; {whole} (for the model of that name on the Hugging Face hub, give hf://{name}, or DIR after `hf download {name} --local-dir DIR`)"
         ),
         None => format!("it does not exist; {whole}"),
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::{Both, ContentError, Sink, Stream, fetch_blob, fetch_frozen, report_frozen};
 use quorum_engine::{Devices, Engine, EngineError, Loader};
-use quorum_model::{Checkpoint, FrozenSink, Layout, Partition};
+use quorum_model::{Checkpoint, FeatureCache, FrozenSink, Layout, Partition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -77,6 +77,7 @@ impl Model {
         let needs = Needs {
             lora_rank: adapters.then_some(session.config.train.lora.rank),
             pixels: [data.min_pixels, data.max_pixels],
+            untiled: self.checkpoint.processor.image_processor().and_then(|images| images.splits()) == Some(false),
             nccl: options.engine_nccl.is_some(),
         };
         let unable = |source| WorkerError::Start { what: "the engine's server", source };
@@ -108,7 +109,10 @@ impl Model {
     ) -> Result<Vec<Engine>, WorkerError> {
         let (model, bf16) = (&self.checkpoint, session.reply.frozen_bf16);
         let parts = &self.partition(session)?;
-        let on = |devices: &Devices| Engine::loader_on(devices.clone(), &model.config, parts.clone(), bf16, threads);
+        let on = |devices: &Devices| {
+            let loader = Engine::loader_on(devices.clone(), &model.config, parts.clone(), bf16, threads);
+            loader.map(|loader| loader.with_cache(FeatureCache::configured(&session.config.cache)))
+        };
         let new = || devices.iter().map(on).collect::<Result<Vec<_>, _>>();
         let finish = |loaders: Vec<Loader>| loaders.into_iter().map(Loader::finish).collect::<Result<Vec<_>, _>>();
         if parts.frozen.total() == 0 {

@@ -16,12 +16,12 @@ use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions};
 use std::path::{Path, PathBuf};
 
 pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
-    say(&write(options)?);
+    say(&write(options, true)?);
     Ok(())
 }
 
-/// Writes the model directory; what was done, in one line.
-pub(super) fn write(options: &ExportOptions) -> anyhow::Result<String> {
+/// Writes the model directory; what was done, in one line. With `as_trained` its processor has the run's `data.tiles`; otherwise that stays a setting.
+pub(super) fn write(options: &ExportOptions, as_trained: bool) -> anyhow::Result<String> {
     let run = &options.run_dir;
     let (history, config) = super::at_rest::opened(run)?;
     let (row, dir) = choose(run, &history.checkpoints(), options.step)?;
@@ -51,6 +51,7 @@ pub(super) fn write(options: &ExportOptions) -> anyhow::Result<String> {
     } else {
         let whole = quorum_model::merged(&checkpoint, &parts, &weights)?;
         let save = SaveOptions { dtype, shard_bytes: options.max_shard_size, extra: vec![("README.md", readme)] };
+        let checkpoint = if as_trained { checkpoint.configured(&config)? } else { checkpoint };
         checkpoint.save_with(&options.to, &whole, &save)?;
     }
     Ok(format!(

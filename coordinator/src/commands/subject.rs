@@ -66,7 +66,7 @@ impl Subject {
             max_shard_size: 5_000_000_000,
         };
         config.model.path = std::path::absolute(&export.to)?.display().to_string();
-        unless_stopped(move || super::export::write(&export))?;
+        unless_stopped(move || super::export::write(&export, false))?;
         // Adapters are merged, and bf16 would round away what they learned.
         if config.train.lora.rank > 0 && !self.sets("train.precision=") {
             config.train.precision = Precision::F32;

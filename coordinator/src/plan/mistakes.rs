@@ -23,7 +23,7 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> F
     plan.notes.extend(recipe.map(config::said_of));
     let config = prepare::placed(config, request);
     let absent = lacking(&config);
-    let of_hub = hub::is_name(&config.model.path);
+    let of_hub = hub::is_model_name(&config.model.path);
     let (config, reached) = match hub::fetched(config.clone(), Part::Shapes) {
         Ok(config) => (config, true),
         Err(e) => {

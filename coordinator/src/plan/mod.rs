@@ -27,6 +27,7 @@ pub use text::{in_short, text};
 use crate::launcher::{Devices, LaunchError};
 use crate::prepare::RunRequest;
 use crate::prepare::fit::fit;
+use crate::prepare::tiles::fit_tiles;
 use crate::prepare::unusual::{Known, unusual};
 use quorum_cluster::disk::free;
 use quorum_core::config::{ObjectiveKind, OnTrip, RunConfig, TrainSection};
@@ -153,8 +154,11 @@ pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
     let usable = train.as_ref().map_or(0, |t| t.len() as u64);
     // Of those that a sample passed over it is not known whether they are too long.
     let too_long = plan.prompts.as_ref().map_or(0, |p| p.too_long);
-    let (config, fitted) = fit(config.clone(), usable.saturating_sub(too_long));
+    let (mut config, fitted) = fit(config.clone(), usable.saturating_sub(too_long));
     plan.notes.extend(fitted);
+    if let (Some(processor), Some(train)) = (processor, train) {
+        plan.notes.extend(fit_tiles(&mut config, processor, train));
+    }
     found.config = config;
     let Found { config, model, test, processor, train, bundled } = &found;
     if let (false, Some(model), Some(processor), Some(train)) = (bundled, model, processor, train) {

@@ -7,6 +7,7 @@ pub mod lengths;
 mod model;
 pub mod resume;
 mod taught;
+pub(crate) mod tiles;
 pub mod unusual;
 
 pub(crate) use data::{test_data, training_data, usable_training_data};
@@ -219,8 +220,10 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
     let (train, test) = usable_datasets(&config, &Ruler::new(&config, &checkpoint.processor), sample_only)?;
     hashes.push(("data_train", train.digest()));
     hashes.push(("data_test", test.as_ref().map(Dataset::digest).unwrap_or_default()));
-    let (config, by_data) = if begun { (config, Vec::new()) } else { fit(config, train.len() as u64) };
+    let (mut config, by_data) = if begun { (config, Vec::new()) } else { fit(config, train.len() as u64) };
     fitted.extend(by_data);
+    let asked = test.as_ref().filter(|_| train.is_empty()).unwrap_or(&train);
+    fitted.extend(tiles::fit_tiles(&mut config, &checkpoint.processor, asked));
     let about_training = matches!(sample_only, None | Some(SampleOnly::Probe));
     match about_training {
         true => fitted.extend(of_data(Some(&train), test.as_ref())),

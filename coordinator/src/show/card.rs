@@ -79,6 +79,9 @@ fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
             "Put these adapters on the base model they were trained with:\n\n```python\nfrom peft import PeftModel\nfrom transformers import {class}\n\n\
              model = {class}.from_pretrained(\"BASE_MODEL\", dtype=\"auto\", device_map=\"auto\")\nmodel = PeftModel.from_pretrained(model, \"THIS_DIRECTORY\")\n```\n"
         );
+        if !config.data.tiles {
+            let _ = writeln!(out, "They were trained without tiles: give the processor `do_image_splitting=False`.\n");
+        }
         return;
     }
     let _ = writeln!(

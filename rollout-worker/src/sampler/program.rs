@@ -52,13 +52,18 @@ pub struct Needs {
     pub lora_rank: Option<u32>,
     /// `data.min_pixels` and `data.max_pixels`, 0 = as the model says.
     pub pixels: [u64; 2],
+    /// The model could split images into tiles, and must not.
+    pub untiled: bool,
     /// Whole models come by NCCL.
     pub nccl: bool,
 }
 
 impl Needs {
-    /// Those of `pixels` that are set, as image processors take them.
+    /// `untiled`, or those of `pixels` that are set, as image processors take them.
     pub(super) fn image_sizes(&self) -> Option<Value> {
+        if self.untiled {
+            return Some(serde_json::json!({"do_image_splitting": false}));
+        }
         let set = ["min_pixels", "max_pixels"].into_iter().zip(self.pixels).filter(|(_, pixels)| *pixels > 0);
         (self.pixels != [0; 2]).then(|| set.collect())
     }
@@ -221,7 +226,7 @@ mod tests {
 
     #[test]
     fn what_vllm_needs_is_added_unless_it_is_said() {
-        let needs = Needs { lora_rank: Some(12), pixels: [0, 50176], nccl: true };
+        let needs = Needs { lora_rank: Some(12), pixels: [0, 50176], untiled: false, nccl: true };
         let full = completed(
             ServerKind::Vllm,
             "CUDA_VISIBLE_DEVICES={n} vllm serve dir --port=9",
@@ -248,6 +253,9 @@ mod tests {
         let whole =
             completed(ServerKind::Vllm, "vllm serve d", 0, "http://a:1", &Needs { nccl: true, ..Needs::default() });
         assert!(whole.ends_with(r#"--weight-transfer-config '{"backend":"nccl"}'"#), "{whole}");
+        let untiled =
+            completed(ServerKind::Vllm, "vllm serve d", 0, "http://a:1", &Needs { untiled: true, ..Needs::default() });
+        assert!(untiled.ends_with(r#"--mm-processor-kwargs '{"do_image_splitting":false}'"#), "{untiled}");
         let own = completed(ServerKind::Vllm, "./mine.sh {port}", 0, "http://[::1]:8001", &Needs::default());
         assert_eq!(own, "./mine.sh 8001");
         assert!(

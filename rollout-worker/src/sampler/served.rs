@@ -12,7 +12,7 @@ use futures::future::Either;
 use futures::stream::FuturesUnordered;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_engine::EngineError;
-use quorum_model::{Checkpoint, EncodedPrompt, Partition};
+use quorum_model::{Checkpoint, Partition};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -239,7 +239,7 @@ impl Served {
     }
 
     async fn ask(&self, asked: &Asked<'_>, authors: Authors<'_>) -> Result<Answer, Wrong> {
-        match self.server.sample(asked, self.marked(asked.request.prompt), authors).await {
+        match self.server.sample(asked, self.checkpoint.processor.unexpanded_ids(asked.request.prompt), authors).await {
             Err(Wrong::Prompt(reason)) => Ok(Err(EngineError::Request(reason).into())),
             other => other.map(Ok),
         }
@@ -340,23 +340,5 @@ impl Served {
             *copy = Some(copies.of(&weights.digest, |dir| files::write(dir, model, parts, &weights.slab, fused))?);
         }
         copy.clone().context("it is gone")
-    }
-
-    /// The prompt's ids with one mark an image, as the server wants them.
-    fn marked(&self, prompt: &EncodedPrompt) -> Vec<u32> {
-        let Some(processor) = self.checkpoint.processor.image_processor() else { return prompt.ids.clone() };
-        let mut marks = prompt.images.iter().map(|image| processor.tokens(image.grid));
-        let (mut ids, mut rest) = (Vec::with_capacity(prompt.ids.len()), 0);
-        for &id in &prompt.ids {
-            if Some(id) != self.checkpoint.config.image_token_id {
-                ids.push(id);
-            } else if rest == 0 {
-                ids.push(id);
-                rest = marks.next().unwrap_or(1) - 1;
-            } else {
-                rest -= 1;
-            }
-        }
-        ids
     }
 }

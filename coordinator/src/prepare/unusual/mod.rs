@@ -213,7 +213,7 @@ fn seen_clearly(c: &RunConfig, known: &Known<'_>) -> Option<String> {
 }
 
 /// At most `n` records, evenly spaced.
-fn some(data: &Dataset, n: usize) -> impl Iterator<Item = &Record> {
+pub(super) fn some(data: &Dataset, n: usize) -> impl Iterator<Item = &Record> {
     let (all, take) = (data.len(), n.min(data.len()));
     (0..take).filter_map(move |i| data.get(i * all / take))
 }
