@@ -57,7 +57,7 @@ pub struct VoteRule {
     /// try each on your own answers.
     pub notation: Notation,
     /// A program of yours that takes the answers out of responses, a shell command. The coordinator starts it and writes one JSON line a group to its input;
-    /// it answers each with a line `{"answers": [...]}`, a text or null for each response, in `rollout.reward_seconds` (docs/label-free.md). Empty = Quorum
+    /// it answers each with a line `{"answers": [...]}`, a text or null for each response, in `rollout.reward_seconds` (docs/custom-rewards.md). Empty = Quorum
     /// reads them itself, as `vote.extract` says.
     pub extract_command: String,
     /// Where an answer may stand if there is no `\boxed{…}`.

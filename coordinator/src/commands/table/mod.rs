@@ -27,7 +27,7 @@ use wanted::{Data, Wanted};
 
 #[derive(Debug, Clone, Args)]
 pub struct TableOptions {
-    /// What to compare (or name it by --config): docs/recipes.md has an example.
+    /// What to compare (or name it by --config): docs/choosing.md has an example.
     #[arg(value_name = "TABLE.toml")]
     pub file: Option<PathBuf>,
     /// Write the table of what is finished, and run nothing.

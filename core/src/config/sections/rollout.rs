@@ -38,7 +38,7 @@ pub struct RolloutSection {
     /// Where rewards come from.
     pub reward: crate::reward::RewardSource,
     /// With `rollout.reward = "command"`: the program that pays, a shell command. The coordinator starts it and writes one JSON line a group to its input;
-    /// it answers each with a line `{"rewards": [...]}`, one number a response (docs/label-free.md). Empty = none.
+    /// it answers each with a line `{"rewards": [...]}`, one number a response (docs/custom-rewards.md). Empty = none.
     pub reward_command: String,
     /// Seconds that the program has for one answer; after twice as many the run ends, to be resumed. A group keeps its lease meanwhile.
     pub reward_seconds: f64,
