@@ -21,5 +21,7 @@ pub fn free(path: &Path) -> Option<u64> {
         }
         stat.assume_init()
     };
-    Some(stat.f_bavail.saturating_mul(stat.f_frsize))
+    #[allow(clippy::useless_conversion, reason = "32 bits on macOS")]
+    let blocks = u64::from(stat.f_bavail);
+    Some(blocks.saturating_mul(stat.f_frsize))
 }

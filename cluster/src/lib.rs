@@ -12,6 +12,7 @@ pub mod listen;
 pub mod logging;
 pub mod member;
 pub mod network;
+pub mod os;
 pub mod outlet;
 pub mod process;
 pub mod tls;

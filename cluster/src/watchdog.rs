@@ -1,6 +1,6 @@
 //! Ends a process whose owner task stands still, and says where each thread stood: no deadline passes while the one who looks at them hangs.
 
-use crate::logging;
+use crate::{logging, os};
 use std::backtrace::Backtrace;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ const ANSWER: Duration = Duration::from_secs(1);
 const LAST_WORDS: u32 = 30;
 
 /// Stacks by thread id.
-static STACKS: Mutex<BTreeMap<i32, Backtrace>> = Mutex::new(BTreeMap::new());
+static STACKS: Mutex<BTreeMap<u32, Backtrace>> = Mutex::new(BTreeMap::new());
 
 /// Watches until it is dropped.
 pub struct Watchdog {
@@ -57,32 +57,23 @@ fn end(error: &str) -> ! {
 
 /// Stacks as text, each with the names of the threads that have it.
 fn stacks() -> BTreeMap<String, Vec<String>> {
-    let tasks = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
-    let threads: Vec<i32> = tasks.filter_map(|task| task.file_name().to_str()?.parse().ok()).collect();
-    // SAFETY: signals to threads of this process. The handler allocates, and so may deadlock a thread that was allocating; the alarm ends the process then.
-    unsafe {
-        libc::signal(libc::SIGRTMIN(), tell_stack as *const () as libc::sighandler_t);
-        for thread in &threads {
-            libc::syscall(libc::SYS_tgkill, libc::getpid(), *thread, libc::SIGRTMIN());
-        }
-    }
+    // SAFETY: the handler allocates, and so may deadlock a thread that was allocating; the alarm ends the process then.
+    let threads = unsafe { os::interrupt_threads(tell_stack) };
     std::thread::sleep(ANSWER);
     let told = STACKS.lock().map(|mut stacks| std::mem::take(&mut *stacks)).unwrap_or_default();
     let mut stacks: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for thread in threads {
-        let of = |file: &str| std::fs::read_to_string(format!("/proc/self/task/{thread}/{file}")).unwrap_or_default();
-        let silent = || format!("   takes no signal; the kernel holds it in {}", of("wchan"));
-        let stack = told.get(&thread).map_or_else(silent, Backtrace::to_string);
-        stacks.entry(stack).or_default().push(format!("{} ({thread})", of("comm").trim()));
+    for os::Thread { id, name, waits_in } in threads {
+        let silent =
+            || format!("   takes no signal; the kernel holds it in {}", waits_in.as_deref().unwrap_or("a system call"));
+        let stack = told.get(&id).map_or_else(silent, Backtrace::to_string);
+        stacks.entry(stack).or_default().push(format!("{name} ({id})"));
     }
     stacks
 }
 
 extern "C" fn tell_stack(_: libc::c_int) {
     let stack = Backtrace::force_capture();
-    // SAFETY: takes no pointers.
-    let thread = unsafe { libc::gettid() };
     if let Ok(mut stacks) = STACKS.lock() {
-        stacks.insert(thread, stack);
+        stacks.insert(os::thread_id(), stack);
     }
 }

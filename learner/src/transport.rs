@@ -131,9 +131,8 @@ fn forming(source: crate::collective::CollectiveError) -> LearnerError {
 pub fn die_with_mpirun() {
     #[cfg(feature = "mpi")]
     if std::env::var_os("OMPI_COMM_WORLD_RANK").is_some() {
-        // SAFETY: plain system calls without memory.
-        let orphan = unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) == 0 && libc::getppid() == 1 };
-        if orphan {
+        let tied = quorum_cluster::os::die_with_parent(libc::SIGKILL).is_ok();
+        if tied && std::os::unix::process::parent_id() == 1 {
             quorum_cluster::logging::fail("the mpirun of this rank is gone");
             std::process::exit(1);
         }

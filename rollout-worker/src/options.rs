@@ -64,7 +64,7 @@ pub struct Options {
 
 /// This machine's name, as identifiers hold it.
 pub(crate) fn host() -> String {
-    to_id(&std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default())
+    to_id(&quorum_cluster::os::hostname())
 }
 
 fn engine_url(text: &str) -> Result<String, String> {

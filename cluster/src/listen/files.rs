@@ -4,6 +4,8 @@ use super::Purpose;
 
 /// More are never used, and some programs that a process starts close every number up to the limit.
 const ENOUGH: libc::rlim_t = 65_536;
+/// Some versions of macOS refuse more than this, even though the hard limit is higher.
+const OPEN_MAX: libc::rlim_t = 10_240;
 /// Descriptors that are shared out among connections, at most: a silent one costs memory, too.
 const SHARED: usize = 16_384;
 /// Kept for files, the ledger, children and connections to others: a quarter, at most this many.
@@ -18,12 +20,12 @@ fn limit() -> Option<libc::rlimit> {
 
 /// Raises the limit of open files as far as the system allows; 1,024 is the usual default, and a connection is a descriptor.
 pub fn raise_file_limit() {
-    let Some(mut limit) = limit() else { return };
-    let most = limit.rlim_max.min(ENOUGH);
-    if limit.rlim_cur < most {
-        limit.rlim_cur = most;
-        // SAFETY: the pointer is valid for the call. If it fails, the old limit holds.
-        unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &limit) };
+    let Some(limit) = limit() else { return };
+    for rlim_cur in [OPEN_MAX, ENOUGH].map(|wanted| wanted.min(limit.rlim_max)) {
+        if limit.rlim_cur < rlim_cur {
+            // SAFETY: the pointer is valid for the call. If it fails, the old limit holds.
+            unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur, ..limit }) };
+        }
     }
 }
 

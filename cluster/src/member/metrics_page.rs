@@ -114,10 +114,7 @@ fn announced(bound: SocketAddr, coordinator: &str) -> String {
     };
     match towards() {
         Ok(ip) => SocketAddr::new(ip, bound.port()).to_string(),
-        Err(_) => {
-            let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-            format!("{}:{}", name.trim(), bound.port())
-        }
+        Err(_) => format!("{}:{}", crate::os::hostname(), bound.port()),
     }
 }
 

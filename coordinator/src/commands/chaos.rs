@@ -4,14 +4,13 @@ use super::options::RunOptions;
 use super::scratch::{Scratch, cluster, unless_stopped};
 use super::subrun::{Subruns, run_quietly};
 use crate::hub::{self, Part};
-use crate::launcher::members;
 use crate::prepare::{RunRequest, configuration, fit::lacking};
 use crate::questions::program::last_line;
 use crate::rundir::{CONFIG, REPORT};
 use crate::show::say;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use quorum_cluster::process::dies_with_us;
+use quorum_cluster::os::{self, dies_with_us};
 use quorum_core::RunConfig;
 use quorum_core::seed::Stream;
 use quorum_core::shell;
@@ -215,6 +214,14 @@ fn slow(pid: u32, time: Duration) {
         stop(pid, 19 * slice);
         std::thread::sleep(slice);
     }
+}
+
+/// Id and name of the learners and workers that a coordinator has started. Its other children are short-lived helpers.
+fn members(coordinator: u32) -> Vec<(u32, String)> {
+    let dials = |child: &os::Process| os::arguments(child.pid).iter().any(|word| word == "--coordinator");
+    let mut found: Vec<_> = os::children(coordinator).into_iter().filter(dials).map(|p| (p.pid, p.name)).collect();
+    found.sort_unstable();
+    found
 }
 
 /// To a child of the run; one that has ended meanwhile is no matter.

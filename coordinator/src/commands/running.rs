@@ -121,7 +121,7 @@ fn announce(dir: &RunDir, cluster: &ClusterSection, grpc: SocketAddr, http: Sock
     let endpoints = serde_json::json!({
         "grpc": grpc.to_string(),
         "http": http.to_string(),
-        "url": url(cluster, grpc, &hostname()),
+        "url": url(cluster, grpc, &quorum_cluster::os::hostname()),
         "pid": std::process::id(),
     });
     // Of a run that goes on although its sentinel had ended it.
@@ -214,10 +214,6 @@ fn url(cluster: &ClusterSection, grpc: SocketAddr, any: &str) -> String {
         ip => ip.to_string(),
     };
     format!("{scheme}://{host}:{}", grpc.port())
-}
-
-fn hostname() -> String {
-    std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned()
 }
 
 /// Shows events, and has children killed that are not heard of any more.

@@ -1,10 +1,9 @@
 //! One child process: started, watched, its stderr kept, started again with backoff.
 
-use super::killed::Kills;
 use super::launch::Launch;
-use super::{ChildEvent, Roster, proc};
+use super::{ChildEvent, Roster, killed};
 use quorum_cluster::member::RUN_FAILED;
-use quorum_cluster::process::dies_with_us;
+use quorum_cluster::os::{self, OomKills, dies_with_us};
 use std::collections::VecDeque;
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
@@ -57,14 +56,14 @@ pub(super) struct Child {
     /// It was killed because it did not answer.
     hung: bool,
     /// Counted when it was started.
-    kills: Kills,
+    kills: OomKills,
 }
 
 impl Child {
     pub(super) fn new(launch: Launch, logs: &Path, roster: Roster) -> Self {
         let log = logs.join(format!("{}.log", launch.name));
         let (state, deaths, tail) = (State::Due(Instant::now()), VecDeque::new(), Tail::default());
-        let (started, kills) = (Instant::now(), Kills::default());
+        let (started, kills) = (Instant::now(), OomKills::default());
         Self { launch, log, state, deaths, started, tail, roster, suspect: None, hung: false, kills }
     }
 
@@ -72,8 +71,8 @@ impl Child {
     /// computes: then it was only starved, and comes back.
     pub(super) fn suspect(&mut self, pid: u32) {
         let State::Running(process, _) = &self.state else { return };
-        let own = |life: &proc::Life| process.id() == pid || (self.launch.group && life.parent == process.id());
-        match proc::life(pid).filter(own) {
+        let own = |life: &os::Process| process.id() == pid || (self.launch.group && life.parent == process.id());
+        match os::process(pid).filter(own) {
             Some(life) if life.stopped => self.end_hung(),
             Some(life) => self.suspect = Some((pid, Instant::now(), life.ticks)),
             None => {}
@@ -82,7 +81,7 @@ impl Child {
 
     fn watch_suspect(&mut self) {
         let Some((pid, since, ticks)) = self.suspect.filter(|_| self.running()) else { return };
-        let Some(life) = proc::life(pid) else { return self.suspect = None };
+        let Some(life) = os::process(pid) else { return self.suspect = None };
         if life.ticks > ticks {
             self.suspect = None;
         } else if life.stopped || since.elapsed() > WATCHED {
@@ -147,7 +146,7 @@ impl Child {
         // Ctrl-C reaches the coordinator alone, which then stops its children in order.
         command.process_group(0);
         dies_with_us(&mut command, libc::SIGKILL);
-        self.kills = Kills::so_far();
+        self.kills = os::oom_kills();
         let mut process = command.spawn()?;
         self.tail.lock().unwrap_or_else(PoisonError::into_inner).clear();
         let reader = process.stderr.take().and_then(|pipe| {
@@ -173,7 +172,7 @@ impl Child {
         let why = match hung {
             true => format!("{} (process {pid} did not answer any more and was killed)", describe(status)),
             false if was_killed(status) => {
-                format!("{} ({})", describe(status), self.kills.explain(Kills::so_far(), &self.launch.name))
+                format!("{} ({})", describe(status), killed::explain(self.kills, os::oom_kills(), &self.launch.name))
             }
             false => format!("{}{}", describe(status), self.last_words(status)),
         };

@@ -7,14 +7,12 @@ mod killed;
 mod launch;
 mod plan;
 mod probe;
-mod proc;
 #[cfg(test)]
 mod tests;
 
 pub use launch::{Launch, LaunchError};
 pub use plan::{Devices, Wanted, check, plan};
 pub(crate) use plan::{check_workers, plan_workers};
-pub(crate) use proc::members;
 
 use child::Child;
 use std::collections::BTreeMap;

@@ -3,8 +3,10 @@
 //! a while, and an owner that finds another name in the file stops.
 
 use super::files::{OWNER, Presence};
+use quorum_cluster::os;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, OpenOptions};
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -39,10 +41,12 @@ pub(crate) struct Owner {
 impl Owner {
     /// This process.
     pub(crate) fn own() -> Self {
-        let read = |path: &str| fs::read_to_string(path).unwrap_or_default().trim().to_owned();
-        let host = std::env::var("SLURMD_NODENAME").unwrap_or_else(|_| read("/proc/sys/kernel/hostname"));
-        let (pid, boot) = (std::process::id(), read("/proc/sys/kernel/random/boot_id"));
-        Self { host, pid, boot, nonce: read("/proc/sys/kernel/random/uuid"), beat: 0 }
+        let host = std::env::var("SLURMD_NODENAME").unwrap_or_else(|_| os::hostname());
+        let pid = std::process::id();
+        let nonce = format!("{:016x}", RandomState::new().hash_one(pid));
+        // Without a boot id, every other owner counts as being on another machine.
+        let boot = os::boot_id().unwrap_or_else(|| nonce.clone());
+        Self { host, pid, boot, nonce, beat: 0 }
     }
 
     #[cfg(test)]

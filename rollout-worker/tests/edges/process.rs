@@ -77,7 +77,7 @@ fn flags_say_what_samples_and_where() {
     served.engine_launch = vec!["sglang serve model".into()];
     assert_eq!((served.describe_devices(), served.engine_nccl), ("sglang, sglang".into(), Some(2)));
     assert_eq!((served.engine_dir(), options("a:1", "--device cpu,cuda:3").first_device()), ("d".into(), 3));
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
+    let host = quorum_cluster::os::hostname();
     let start: String = host.chars().take_while(char::is_ascii_alphanumeric).take(8).collect();
     assert!(served.caller_id().starts_with(&format!("worker-{start}")));
 }

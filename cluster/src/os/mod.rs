@@ -1,0 +1,75 @@
+//! Everything that Linux and macOS do differently: the process table, threads, memory, and ending with the parent process.
+
+#[cfg(target_os = "linux")]
+mod linux;
+#[cfg(target_os = "macos")]
+mod macos;
+#[cfg(any(target_os = "macos", test))]
+mod portable;
+#[cfg(test)]
+mod tests;
+
+#[cfg(target_os = "linux")]
+pub use linux::*;
+#[cfg(target_os = "macos")]
+pub use {macos::*, portable::*};
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+compile_error!("Quorum supports Linux and macOS; on Windows, use WSL");
+
+use sysinfo::{CpuRefreshKind, RefreshKind, System};
+
+/// An entry of the process table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Process {
+    pub pid: u32,
+    pub parent: u32,
+    pub name: String,
+    /// By a signal or a debugger.
+    pub stopped: bool,
+    /// CPU time of all its threads. The unit depends on the system, so only compare it.
+    pub ticks: u64,
+}
+
+/// Bytes of RAM, within the container's limit if there is one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Memory {
+    pub total: u64,
+    /// What can be allocated now without swapping.
+    pub available: u64,
+}
+
+/// How many processes the kernel has killed for lack of memory; `None` where it does not say.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct OomKills {
+    /// In this control group, because its limit was reached.
+    pub group: Option<u64>,
+    /// On the whole machine.
+    pub machine: Option<u64>,
+}
+
+/// A thread of this process.
+pub(crate) struct Thread {
+    pub id: u32,
+    pub name: String,
+    /// The kernel function in which it waits, if known.
+    pub waits_in: Option<String>,
+}
+
+/// This machine's name; empty if it has none.
+pub fn hostname() -> String {
+    System::host_name().unwrap_or_default()
+}
+
+/// The CPU's model name.
+pub fn cpu_model() -> Option<String> {
+    let system = System::new_with_specifics(RefreshKind::nothing().with_cpu(CpuRefreshKind::nothing()));
+    Some(system.cpus().first()?.brand().to_owned()).filter(|name| !name.is_empty())
+}
+
+/// The RAM that this process may use.
+pub fn memory() -> Memory {
+    let mut system = System::new();
+    system.refresh_memory();
+    let limit = memory_limit().unwrap_or(u64::MAX);
+    Memory { total: system.total_memory().min(limit), available: system.available_memory().min(limit) }
+}

@@ -1,0 +1,94 @@
+//! Processes without /proc and `prctl`. macOS uses this; the tests also run it on Linux.
+
+use super::Process;
+use std::ffi::CStr;
+use std::io::{self, Write};
+use std::os::unix::process::{CommandExt, parent_id};
+use std::process::Command;
+use sysinfo::{Pid, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
+
+/// Sends signal `$3` to process `$1` once its parent is no longer `$2`, and ends with it. A separate process works where a thread would
+/// not: for a program that is not ours, and for one that is stopped.
+const WATCHER: &CStr = cr#"exec </dev/null >/dev/null 2>&1
+trap '' HUP INT TERM
+PATH=/bin:/usr/bin:$PATH
+while kill -0 "$1"; do
+    if parent=$(ps -o ppid= -p "$1") && [ $parent -ne "$2" ]; then kill "-$3" "$1"; exit; fi
+    sleep 1
+done"#;
+
+/// The process with this id, if there is one.
+pub fn process(pid: u32) -> Option<Process> {
+    inspect(pid, ProcessRefreshKind::nothing().with_cpu(), entry)
+}
+
+/// The children of a process, in no particular order.
+pub fn children(parent: u32) -> Vec<Process> {
+    let table = table(ProcessesToUpdate::All, ProcessRefreshKind::nothing().with_cpu());
+    table.processes().values().map(entry).filter(|p| p.parent == parent).collect()
+}
+
+/// The command line of a process; empty if it is gone.
+pub fn arguments(pid: u32) -> Vec<String> {
+    let words = |p: &sysinfo::Process| p.cmd().iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    inspect(pid, ProcessRefreshKind::nothing().with_cmd(UpdateKind::Always), words).unwrap_or_default()
+}
+
+/// Has the process of `command` get `signal` about a second after this process ends, however that happens.
+pub fn dies_with_us(command: &mut Command, signal: libc::c_int) {
+    let parent = std::process::id();
+    // SAFETY: `watch` allocates nothing and calls only getpid, fork, execv and _exit.
+    unsafe { command.pre_exec(move || watch(parent, signal)) };
+}
+
+/// Has this process get `signal` about a second after its parent ends.
+///
+/// # Errors
+/// The watching process cannot be started.
+pub fn die_with_parent(signal: libc::c_int) -> io::Result<()> {
+    watch(parent_id(), signal)
+}
+
+/// Starts a [`WATCHER`] of the calling process.
+fn watch(parent: u32, signal: libc::c_int) -> io::Result<()> {
+    // Ten digits at most, so each ends in a NUL.
+    let mut numbers = [[0u8; 11]; 3];
+    for (text, number) in numbers.iter_mut().zip([std::process::id(), parent, signal.unsigned_abs()]) {
+        write!(&mut text[..], "{number}")?;
+    }
+    let [own, parent, signal] = numbers.each_ref().map(|text| text.as_ptr().cast());
+    let [shell, flag, script, name] = [c"/bin/sh", c"-c", WATCHER, c"quorum-watcher"].map(CStr::as_ptr);
+    let words = [shell, flag, script, name, own, parent, signal, std::ptr::null()];
+    // SAFETY: `words` is a null-terminated list of C strings, and the new process does nothing but exec or exit.
+    unsafe {
+        match libc::fork() {
+            -1 => Err(io::Error::last_os_error()),
+            0 => {
+                libc::execv(shell, words.as_ptr());
+                libc::_exit(127)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn table(which: ProcessesToUpdate, details: ProcessRefreshKind) -> System {
+    let mut system = System::new();
+    system.refresh_processes_specifics(which, true, details.without_tasks());
+    system
+}
+
+fn inspect<T>(pid: u32, details: ProcessRefreshKind, read: impl FnOnce(&sysinfo::Process) -> T) -> Option<T> {
+    let pid = Pid::from_u32(pid);
+    table(ProcessesToUpdate::Some(&[pid]), details).process(pid).map(read)
+}
+
+fn entry(process: &sysinfo::Process) -> Process {
+    Process {
+        pid: process.pid().as_u32(),
+        parent: process.parent().map_or(0, Pid::as_u32),
+        name: process.name().to_string_lossy().into_owned(),
+        stopped: matches!(process.status(), ProcessStatus::Stop | ProcessStatus::Tracing),
+        ticks: process.accumulated_cpu_time(),
+    }
+}

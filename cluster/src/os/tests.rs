@@ -1,0 +1,99 @@
+//! This system's implementation and the portable one pass the same tests.
+
+use super::*;
+use std::io::{BufRead, BufReader, Read};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// Makes this executable the parent in `a_child_ends_with_its_killed_parent`; the value says how it ties its child to itself.
+const TIE: &str = "QUORUM_TEST_TIE";
+
+fn wait_until(what: &str, done: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !done() {
+        assert!(began.elapsed() < Duration::from_secs(60), "gave up waiting until {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
+fn the_machine_is_described() {
+    let uname = Command::new("uname").arg("-n").output().unwrap();
+    assert_eq!(hostname(), String::from_utf8_lossy(&uname.stdout).trim());
+    assert_eq!(boot_id().unwrap().len(), 36);
+    let Memory { total, available } = memory();
+    assert!(total > 1 << 28 && (1..=total).contains(&available), "{available} of {total} bytes");
+}
+
+#[test]
+fn a_child_is_seen_running_stopped_and_gone() {
+    let mut command = Command::new("sleep");
+    dies_with_us(command.arg("600"), libc::SIGKILL);
+    let mut child = command.spawn().unwrap();
+    let (own, pid) = (std::process::id(), child.id());
+    let both = |pid| [process(pid), portable::process(pid)].map(Option::unwrap);
+    wait_until("it has started", || arguments(pid) == ["sleep", "600"]);
+    assert_eq!(portable::arguments(pid), ["sleep", "600"]);
+    for found in [children(own), portable::children(own)] {
+        assert!(found.iter().any(|p| p.pid == pid && p.name == "sleep" && !p.stopped), "{found:?}");
+        assert!(found.iter().all(|p| p.parent == own), "{found:?}");
+    }
+    // SAFETY: a signal to a child that is not reaped yet.
+    unsafe { libc::kill(pid.cast_signed(), libc::SIGSTOP) };
+    wait_until("it is stopped", || both(pid).iter().all(|p| p.stopped));
+    child.kill().and_then(|()| child.wait()).unwrap();
+    assert_eq!([process(pid), portable::process(pid)], [None, None]);
+
+    let before = both(own);
+    wait_until("CPU time has risen", || both(own).iter().zip(&before).all(|(now, before)| now.ticks > before.ticks));
+}
+
+/// Starts a child that shares our stderr, prints its id there, and waits for it.
+fn be_the_parent(tie: &str) {
+    let mut command = Command::new("sleep");
+    command.arg("120");
+    match tie {
+        "native" => dies_with_us(&mut command, libc::SIGKILL),
+        "portable" => portable::dies_with_us(&mut command, libc::SIGKILL),
+        // SAFETY: as in `portable::dies_with_us`.
+        _ => _ = unsafe { command.pre_exec(|| portable::die_with_parent(libc::SIGKILL)) },
+    }
+    let mut child = command.spawn().unwrap();
+    eprintln!("{}", child.id());
+    child.wait().unwrap();
+}
+
+#[test]
+fn a_child_ends_with_its_killed_parent() {
+    if let Ok(tie) = std::env::var(TIE) {
+        return be_the_parent(&tie);
+    }
+    for tie in ["native", "portable", "portable, by the child"] {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.args(["a_child_ends_with_its_killed_parent", "--nocapture"]).env(TIE, tie);
+        let mut parent = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        let (mut pipe, mut line) = (BufReader::new(parent.stderr.take().unwrap()), String::new());
+        pipe.read_line(&mut line).unwrap();
+        let child: u32 = line.trim().parse().unwrap();
+        if tie != "native" {
+            let sleeps = |watcher: &Process| children(watcher.pid).iter().any(|p| p.name == "sleep");
+            wait_until("the watcher has looked and spared the child", || children(child).iter().any(sleeps));
+        }
+        parent.kill().and_then(|()| parent.wait()).unwrap();
+        let reader = std::thread::spawn(move || pipe.read_to_string(&mut line));
+        wait_until(&format!("the child has ended ({tie})"), || reader.is_finished());
+    }
+}
+
+#[test]
+fn the_watcher_ends_with_the_child() {
+    let mut command = Command::new("sleep");
+    portable::dies_with_us(command.arg("600"), libc::SIGKILL);
+    let mut child = command.spawn().unwrap();
+    let watcher = children(child.id())[0].pid;
+    let watches = || arguments(watcher).iter().any(|word| word == "quorum-watcher");
+    wait_until("the watcher has started", watches);
+    child.kill().and_then(|()| child.wait()).unwrap();
+    wait_until("the watcher has ended", || !watches());
+}
