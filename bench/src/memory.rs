@@ -255,7 +255,7 @@ fn median(n: usize, mut f: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result
 }
 
 fn peak_rss_mb() -> anyhow::Result<f64> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
+    let status = std::fs::read_to_string("/proc/self/status").context("this benchmark needs Linux: it reads /proc")?;
     let line = status.lines().find_map(|l| l.strip_prefix("VmHWM:")).context("VmHWM in /proc/self/status")?;
     let kb: f64 = line.trim().trim_end_matches("kB").trim().parse()?;
     Ok(kb / 1024.0)

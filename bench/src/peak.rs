@@ -4,12 +4,15 @@
 use crate::speed::cpu_seconds;
 use quorum_engine::instruction_set;
 use serde::Serialize;
+#[cfg(target_arch = "aarch64")]
+use std::arch::aarch64::*;
+#[cfg(target_arch = "x86_64")]
 use std::arch::x86_64::*;
 use std::hint::black_box;
 use std::time::Instant;
 
 /// Sums that run side by side, so that none waits for itself; each multiply-add is of one register.
-const CHAINS: usize = 12;
+const CHAINS: usize = if cfg!(target_arch = "aarch64") { 24 } else { 12 };
 
 /// One JSON line.
 #[derive(Serialize)]
@@ -44,9 +47,7 @@ pub fn run() -> anyhow::Result<()> {
 
 /// The processor's name.
 pub fn cpu_model() -> String {
-    let info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let name = info.lines().find_map(|l| l.strip_prefix("model name")?.split_once(": "));
-    name.map_or("unknown", |(_, name)| name).to_owned()
+    quorum_cluster::os::cpu_model().unwrap_or_else(|| "unknown".into())
 }
 
 /// The best of a few short runs on one core, 10⁹ operations a second of processor time.
@@ -76,10 +77,15 @@ fn together(threads: usize, work: impl Fn(usize) -> f64 + Sync) -> f64 {
 /// Does `turns` × [`CHAINS`] multiply-adds of whole registers; returns the operations.
 fn flops(turns: usize) -> f64 {
     let lanes = match instruction_set() {
+        #[cfg(target_arch = "x86_64")]
         // SAFETY: the engine found this instruction set.
         "avx512" => unsafe { chains_512(turns) },
+        #[cfg(target_arch = "x86_64")]
         // SAFETY: as above.
         "avx2" => unsafe { chains_256(turns) },
+        #[cfg(target_arch = "aarch64")]
+        // SAFETY: as above.
+        "neon" => unsafe { chains_128(turns) },
         _ => return f64::NAN,
     };
     2.0 * (turns * CHAINS * lanes) as f64
@@ -90,7 +96,7 @@ macro_rules! chains {
         #[target_feature(enable = $features)]
         fn $name(turns: usize) -> usize {
             let (x, y) = ($set(black_box(0.5)), $set(black_box(1.0)));
-            let mut sums = [$set(black_box(2.0)); CHAINS];
+            let mut sums = [(); CHAINS].map(|()| $set(black_box(2.0)));
             for _ in 0..turns {
                 for sum in &mut sums {
                     *sum = $fma(*sum, x, y);
@@ -102,8 +108,12 @@ macro_rules! chains {
     };
 }
 
+#[cfg(target_arch = "x86_64")]
 chains!(chains_512, "avx512f", 16, _mm512_set1_ps, _mm512_fmadd_ps);
+#[cfg(target_arch = "x86_64")]
 chains!(chains_256, "avx2,fma", 8, _mm256_set1_ps, _mm256_fmadd_ps);
+#[cfg(target_arch = "aarch64")]
+chains!(chains_128, "neon", 4, vdupq_n_f32, vfmaq_f32);
 
 /// Reads share `i` of `threads` of `data`, four times; returns the bytes.
 fn read(data: &[u64], i: usize, threads: usize) -> f64 {

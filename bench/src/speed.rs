@@ -271,7 +271,8 @@ fn peak_rss_mb() -> f64 {
         libc::getrusage(libc::RUSAGE_SELF, &mut usage);
         usage
     };
-    usage.ru_maxrss as f64 / 1024.0
+    // macOS counts bytes, Linux KiB.
+    usage.ru_maxrss as f64 / if cfg!(target_os = "macos") { 1024.0 * 1024.0 } else { 1024.0 }
 }
 
 fn print(

@@ -10,7 +10,7 @@ use crate::cpu::store::Filler;
 use crate::cpu::store::Frozen;
 use crate::device::{Device, Devices};
 use crate::error::EngineError;
-use crate::kernels::isa::{Isa, isa};
+use crate::kernels::isa::{Isa, available};
 use crate::kernels::threads::with_threads;
 use crate::plan::Plan;
 use crate::plan::batch::{Sharing, TokenBatch, check_prompt};
@@ -48,7 +48,7 @@ impl Engine {
     /// An engine for full training: every tensor of `layout` learns.
     ///
     /// # Errors
-    /// Names the tensor or shape that does not fit; also on a processor without AVX2.
+    /// Names the tensor or shape that does not fit; also on an x86-64 CPU without AVX2.
     pub fn new(config: &ModelConfig, layout: Arc<Layout>, threads: usize) -> Result<Self, EngineError> {
         Self::loader(config, Partition::full(layout), false, threads)?.finish()
     }
@@ -264,7 +264,7 @@ impl Loader {
             Device::CandleCpu | Device::Cuda(_) => {
                 Holder::Candle(Box::new(crate::candle::BackendFiller::new(&devices, &plan, &parts, bf16)?))
             }
-            _ if isa() == Isa::Baseline => return Err(EngineError::Processor),
+            _ if available() == [Isa::Baseline] => return Err(EngineError::Processor),
             _ => Holder::Panels(Box::new(Filler::new(&plan, &parts, bf16, threads))),
         };
         let tower = TowerLoader::new(config, &parts, bf16, &devices);

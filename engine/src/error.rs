@@ -28,7 +28,7 @@ pub enum EngineError {
     #[error("cancelled by the caller")]
     Cancelled,
     /// A processor without the needed instructions.
-    #[error("this processor has no AVX2 and FMA instructions, which the cpu backend needs; run on x86-64-v3 or newer")]
+    #[error("this CPU lacks AVX2 or FMA, which the cpu backend needs; use x86-64-v3 or newer, or 64-bit ARM")]
     Processor,
     /// A backend that this executable or this machine does not have.
     #[error("device {device} cannot be used: {reason}")]

@@ -22,6 +22,7 @@ impl Coordinator {
 
     /// The same with more arguments.
     pub fn with(program: Option<&Path>, dir: &Path, args: &[&str], sets: &[String]) -> anyhow::Result<Self> {
+        ensure!(cfg!(target_os = "linux"), "this benchmark needs Linux: it reads /proc");
         let own = std::env::current_exe()?.with_file_name("coordinator");
         let program = program.unwrap_or(&own);
         ensure!(!dir.exists(), "{} exists; remove it, or give another --dir", dir.display());

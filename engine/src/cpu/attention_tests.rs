@@ -1,7 +1,7 @@
 //! Attention against its definition, decoding against the packed forward, gradients against differences.
 
 use crate::kernels::attention::*;
-use crate::kernels::isa::{Isa, choose, isa};
+use crate::kernels::isa::{available, choose};
 use crate::kernels::packs::{AttentionScratch, Geometry, PackRows, Run, attend_packs, attend_packs_backward};
 
 const HEADS: Heads = Heads { heads: 4, kv_heads: 2, hd: 12 };
@@ -75,11 +75,11 @@ fn packs_agree_with_the_definition() {
 
 #[test]
 fn instruction_sets_agree_bit_for_bit() {
-    let best = isa();
+    let best = available()[0];
     let (p, rows) = pack(37, &[50, 9]);
     let qkv = numbers(rows * GEO.ld(), 1);
     let first = forward(&p, rows, &qkv);
-    for set in [Isa::Avx2, Isa::Baseline] {
+    for &set in available() {
         choose(set);
         let other = forward(&p, rows, &qkv);
         choose(best);

@@ -1,7 +1,7 @@
 //! The matrix product against its documented arithmetic and against the gemm crate.
 
 use super::*;
-use crate::kernels::isa::{Isa, choose, isa};
+use crate::kernels::isa::{available, choose};
 use crate::kernels::numbers::Element;
 use crate::kernels::panels::{pack_transposed, turn_panel};
 use crate::kernels::threads::with_threads;
@@ -48,10 +48,8 @@ const SHAPES: [(usize, usize, usize); 21] = [
 
 #[test]
 fn every_element_is_the_documented_chain_on_every_instruction_set() {
-    let best = isa();
-    let sets: &[Isa] =
-        if best == Isa::Avx512 { &[Isa::Avx512, Isa::Avx2, Isa::Baseline] } else { &[Isa::Avx2, Isa::Baseline] };
-    for &set in sets {
+    let best = available()[0];
+    for &set in available() {
         choose(set);
         for (m, n, k) in SHAPES {
             let (a, b, old, bias) = (numbers(m * k, 1), numbers(k * n, 2), numbers(m * n, 3), numbers(n, 4));
@@ -162,11 +160,9 @@ fn threads_and_bf16_change_no_bit() {
     let mut panels = vec![0.0; padded(n) * k];
     pack_rows(k, n, &b, n, &mut panels);
     let narrow: Vec<u16> = panels.iter().map(|&x| u16::round(x)).collect();
-    let best = isa();
-    let sets: &[Isa] =
-        if best == Isa::Avx512 { &[Isa::Avx512, Isa::Avx2, Isa::Baseline] } else { &[Isa::Avx2, Isa::Baseline] };
+    let best = available()[0];
     let mut want: Option<(Vec<f32>, Vec<f32>)> = None;
-    for &set in sets {
+    for &set in available() {
         choose(set);
         for (threads, values) in
             [1, 2, 5].into_iter().flat_map(|t| [(t, Values::F32(&panels)), (t, Values::Bf16(&narrow))])
@@ -200,8 +196,8 @@ fn turned_panels_are_the_packed_rows() {
 
 #[test]
 fn a_product_with_turned_panels_is_the_same_chain() {
-    let best = isa();
-    for set in [best, Isa::Avx2, Isa::Baseline] {
+    let best = available()[0];
+    for &set in available() {
         choose(set);
         for (m, n, k) in SHAPES {
             let (a, old) = (numbers(m * k, 1), numbers(m * n, 3));

@@ -2,12 +2,8 @@
 
 use super::gemm::{NR, padded};
 use super::isa::{Isa, isa, simd};
-use super::micro::{Load, prefetch};
+use super::micro::{Load, Square, prefetch, transpose};
 use super::numbers::Element;
-use std::arch::x86_64::*;
-
-/// A square of a panel.
-type Square = [[f32; NR]; NR];
 
 simd! {
     /// Packs row-major rows \[k, n\] (`ld` apart) into panels; `out` holds `padded(n) * k`.
@@ -82,34 +78,8 @@ fn turn_square<T: Load>(src: &[T], ld: usize, out: &mut Square) {
     if isa() == Isa::Baseline {
         *out = std::array::from_fn(|i| std::array::from_fn(|j| src[j * ld + i].widen()));
     } else {
-        // SAFETY: the other instruction sets include AVX2, and `src` holds the square.
-        unsafe { turn_square_avx2(src.as_ptr(), ld, out) }
-    }
-}
-
-#[target_feature(enable = "avx2")]
-unsafe fn turn_square_avx2<T: Load>(src: *const T, ld: usize, out: &mut Square) {
-    for (i, j) in [(0, 0), (8, 0), (0, 8), (8, 8)] {
-        // SAFETY: an eighth by an eighth of the square, on both sides.
-        unsafe {
-            let four = |r: usize| {
-                let row = |x: usize| T::eight(src.add((i + r + x) * ld + j));
-                let (a, b, c, d) = (row(0), row(1), row(2), row(3));
-                let low = (_mm256_unpacklo_ps(a, b), _mm256_unpacklo_ps(c, d));
-                let high = (_mm256_unpackhi_ps(a, b), _mm256_unpackhi_ps(c, d));
-                [
-                    _mm256_shuffle_ps::<0x44>(low.0, low.1),
-                    _mm256_shuffle_ps::<0xee>(low.0, low.1),
-                    _mm256_shuffle_ps::<0x44>(high.0, high.1),
-                    _mm256_shuffle_ps::<0xee>(high.0, high.1),
-                ]
-            };
-            let (upper, lower) = (four(0), four(4));
-            for x in 0..4 {
-                _mm256_storeu_ps(out[j + x][i..].as_mut_ptr(), _mm256_permute2f128_ps::<0x20>(upper[x], lower[x]));
-                _mm256_storeu_ps(out[j + x + 4][i..].as_mut_ptr(), _mm256_permute2f128_ps::<0x31>(upper[x], lower[x]));
-            }
-        }
+        // SAFETY: the other instruction sets include AVX2 or NEON, and `src` holds the square.
+        unsafe { transpose(src.as_ptr(), ld, out) }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Bicubic and Lanczos resize with antialiasing, bit for bit as Pillow does it for 8-bit images: one pass, rounding to u8, the other pass.
 
+#[cfg_attr(not(target_arch = "x86_64"), path = "resize/no_wide.rs")]
 mod wide;
 
 use image::RgbImage;

@@ -1,10 +1,18 @@
-//! The register tiles of the matrix product, one per instruction set. Unsafe and unchecked: `gemm.rs` checks the bounds, `strip.rs` walks them.
+//! The register tiles of the matrix product: one loop, which `x86.rs` and `neon.rs` instantiate with their vectors.
+//! Unsafe and unchecked: `gemm.rs` checks the bounds, `strip.rs` walks them.
+
+#[cfg(target_arch = "aarch64")]
+mod neon;
+#[cfg(target_arch = "x86_64")]
+mod x86;
 
 use super::buffer::LINE;
-use super::isa::Isa;
-use super::numbers::Element;
 use quorum_core::footprint::PANEL;
-use std::arch::x86_64::*;
+
+#[cfg(target_arch = "aarch64")]
+pub use neon::{Load, prefetch, shape, tiles, transpose};
+#[cfg(target_arch = "x86_64")]
+pub use x86::{Load, prefetch, shape, tiles, transpose};
 
 /// Columns of a panel.
 pub const NR: usize = PANEL;
@@ -13,16 +21,8 @@ pub const MR: usize = 12;
 /// Multiply-adds of an element in one turn of the loop.
 const UNROLL: usize = 4;
 
-/// Rows and panels of the tiles of a product of `m` rows. They fill the registers; few rows take more panels, as their sums would wait for
-/// themselves.
-pub const fn shape(isa: Isa, m: usize) -> (usize, usize) {
-    match (isa, m) {
-        (Isa::Avx512, 1..=3) | (Isa::Avx2, 1) => (m, 4),
-        (Isa::Avx2, 2 | 3) => (m, 2),
-        (Isa::Avx512 | Isa::Baseline, _) => (12, 2),
-        (Isa::Avx2, _) => (6, 1),
-    }
-}
+/// A square of a panel.
+pub type Square = [[f32; NR]; NR];
 
 /// Tiles below one another: C\[rows, columns\] = start + A · B, where start is C (`keep`), a bias (not null) or zero. The product is summed
 /// from zero and the start added once: a large start would round every step of the sum at its own magnitude.
@@ -69,59 +69,10 @@ pub struct Fetch<T> {
     pub tile: usize,
 }
 
-/// Asks for the cache line of an element; it need not exist.
-#[inline(always)]
-pub fn prefetch<T>(at: *const T) {
-    // SAFETY: a hint reads nothing, and every x86-64 has the instruction.
-    unsafe { _mm_prefetch::<_MM_HINT_T0>(at.cast()) }
-}
-
 /// Asks for the cache lines of `n` elements.
 #[inline(always)]
 pub fn prefetch_all<T>(at: *const T, n: usize) {
     (0..n).step_by(LINE / size_of::<T>()).for_each(|i| prefetch(at.wrapping_add(i)));
-}
-
-/// Loads of consecutive elements of B, widened to f32.
-pub trait Load: Element {
-    /// # Safety
-    /// 16 elements are readable and the processor has AVX-512F.
-    unsafe fn sixteen(at: *const Self) -> __m512;
-    /// # Safety
-    /// 8 elements are readable and the processor has AVX2.
-    unsafe fn eight(at: *const Self) -> __m256;
-}
-
-impl Load for f32 {
-    #[inline(always)]
-    unsafe fn sixteen(at: *const Self) -> __m512 {
-        // SAFETY: by contract.
-        unsafe { _mm512_loadu_ps(at) }
-    }
-    #[inline(always)]
-    unsafe fn eight(at: *const Self) -> __m256 {
-        // SAFETY: by contract.
-        unsafe { _mm256_loadu_ps(at) }
-    }
-}
-
-impl Load for u16 {
-    #[inline(always)]
-    unsafe fn sixteen(at: *const Self) -> __m512 {
-        // SAFETY: by contract.
-        unsafe {
-            let wide = _mm512_cvtepu16_epi32(_mm256_loadu_si256(at.cast()));
-            _mm512_castsi512_ps(_mm512_slli_epi32::<16>(wide))
-        }
-    }
-    #[inline(always)]
-    unsafe fn eight(at: *const Self) -> __m256 {
-        // SAFETY: by contract.
-        unsafe {
-            let wide = _mm256_cvtepu16_epi32(_mm_loadu_si128(at.cast()));
-            _mm256_castsi256_ps(_mm256_slli_epi32::<16>(wide))
-        }
-    }
 }
 
 /// A register of f32. Every method needs the instruction set of its type.
@@ -137,125 +88,22 @@ trait Vector: Copy {
     unsafe fn settled(self) -> Self;
 }
 
-macro_rules! vector {
-    ($type:ty, $feature:literal, $class:ident, $load:ident, $zero:ident, $splat:ident, $fma:ident, $add:ident, $store:ident) => {
-        impl Vector for $type {
-            #[inline(always)]
-            unsafe fn zero() -> Self {
-                // SAFETY: the caller's processor has the instruction set; so below.
-                unsafe { $zero() }
-            }
-            #[inline(always)]
-            unsafe fn load<T: Load>(at: *const T) -> Self {
-                // SAFETY: as above, and the elements are readable.
-                unsafe { T::$load(at) }
-            }
-            #[inline(always)]
-            unsafe fn splat(x: f32) -> Self {
-                // SAFETY: as above.
-                unsafe { $splat(x) }
-            }
-            #[inline(always)]
-            unsafe fn fma(x: Self, y: Self, z: Self) -> Self {
-                // SAFETY: as above.
-                unsafe { $fma(x, y, z) }
-            }
-            #[inline(always)]
-            unsafe fn add(x: Self, y: Self) -> Self {
-                // SAFETY: as above.
-                unsafe { $add(x, y) }
-            }
-            #[inline(always)]
-            unsafe fn store(self, to: *mut f32) {
-                // SAFETY: as above, and the elements are writable.
-                unsafe { $store(to, self) }
-            }
-            #[inline]
-            #[target_feature(enable = $feature)]
-            unsafe fn settled(mut self) -> Self {
-                // SAFETY: no instruction.
-                unsafe { std::arch::asm!("/* {} */", inout($class) self, options(nostack, preserves_flags)) };
-                self
-            }
-        }
-    };
-}
-
-vector!(
-    __m512,
-    "avx512f",
-    zmm_reg,
-    sixteen,
-    _mm512_setzero_ps,
-    _mm512_set1_ps,
-    _mm512_fmadd_ps,
-    _mm512_add_ps,
-    _mm512_storeu_ps
-);
-vector!(
-    __m256,
-    "avx",
-    ymm_reg,
-    eight,
-    _mm256_setzero_ps,
-    _mm256_set1_ps,
-    _mm256_fmadd_ps,
-    _mm256_add_ps,
-    _mm256_storeu_ps
-);
-
 /// How tiles read A: by rows, by rows that they copy meanwhile, by columns, or side by side.
 const BY_ROWS: u8 = 0;
 const COPYING: u8 = 1;
 const BY_COLUMNS: u8 = 2;
 const SIDE_BY_SIDE: u8 = 3;
 
-/// Computes tiles of `rows` rows and `panels` panels.
-///
-/// # Safety
-/// `rows` and `panels` are those of `shape(isa)` or fewer, but at least 1; A, B and C are valid at their strides; the processor has `isa`.
-#[inline]
-pub unsafe fn tiles<T: Load>(isa: Isa, rows: usize, panels: usize, t: &Tiles<T>) {
-    macro_rules! by_rows {
-        ($f:ident, $w:literal, $($m:literal)*) => {
-            match (rows, t.a.cs == 1) {
-                $(($m, true) => $f::<$m, $w, BY_ROWS, T>(t), ($m, false) => $f::<$m, $w, BY_COLUMNS, T>(t),)*
-                _ => std::hint::unreachable_unchecked(),
-            }
-        };
-    }
-    let side_by_side = (t.a.rs, t.a.cs) == (1, rows);
-    // SAFETY: handed on from the caller.
-    unsafe {
-        match (isa, panels) {
-            (Isa::Avx512, _) if !t.copy.is_null() => wide::<12, 2, COPYING, T>(t),
-            (Isa::Avx512, 2) if side_by_side && rows == 12 => wide::<12, 2, SIDE_BY_SIDE, T>(t),
-            (Isa::Avx512, 1) => by_rows!(wide, 1, 1 2 3 4 5 6 7 8 9 10 11 12),
-            (Isa::Avx512, 2) => by_rows!(wide, 2, 1 2 3 4 5 6 7 8 9 10 11 12),
-            (Isa::Avx512, 3) => by_rows!(wide, 3, 1 2 3),
-            (Isa::Avx512, _) => by_rows!(wide, 4, 1 2 3),
-            (Isa::Avx2, _) if !t.copy.is_null() => narrow::<6, 2, COPYING, T>(t),
-            (Isa::Avx2, 1) if side_by_side && rows == 6 => narrow::<6, 2, SIDE_BY_SIDE, T>(t),
-            (Isa::Avx2, 1) => by_rows!(narrow, 2, 1 2 3 4 5 6),
-            (Isa::Avx2, 2) => by_rows!(narrow, 4, 1 2 3),
-            (Isa::Avx2, 3) => by_rows!(narrow, 6, 1),
-            (Isa::Avx2, _) => by_rows!(narrow, 8, 1),
-            (Isa::Baseline, _) => portable(rows, panels, t),
+/// Calls the instance of kernel `$f` for `$rows` rows, which is one of `$m`, and `$w` vectors a row.
+macro_rules! by_rows {
+    ($f:ident($rows:ident, $t:ident), $w:literal, $($m:literal)*) => {
+        match ($rows, $t.a.cs == 1) {
+            $(($m, true) => $f::<$m, $w, BY_ROWS, _>($t), ($m, false) => $f::<$m, $w, BY_COLUMNS, _>($t),)*
+            _ => std::hint::unreachable_unchecked(),
         }
-    }
+    };
 }
-
-#[target_feature(enable = "avx512f")]
-unsafe fn wide<const M: usize, const W: usize, const A: u8, T: Load>(t: &Tiles<T>) {
-    // SAFETY: see `tiles`.
-    unsafe { all::<__m512, M, W, NR, A, T>(t) }
-}
-
-#[target_feature(enable = "avx2,fma")]
-unsafe fn narrow<const M: usize, const W: usize, const A: u8, T: Load>(t: &Tiles<T>) {
-    // SAFETY: see `tiles`.
-    unsafe { all::<__m256, M, W, { NR / 2 }, A, T>(t) }
-}
+use by_rows;
 
 /// Tiles of M rows of W vectors of L elements each.
 #[inline(always)]
@@ -367,7 +215,3 @@ unsafe fn portable<T: Load>(rows: usize, panels: usize, t: &Tiles<T>) {
         }
     }
 }
-
-#[cfg(test)]
-#[path = "micro_tests.rs"]
-mod tests;

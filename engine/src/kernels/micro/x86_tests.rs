@@ -1,6 +1,7 @@
 //! The tiles of AVX-512 against the portable ones, on any processor with AVX2.
 
 use super::*;
+use crate::kernels::micro::{Fetch, Rows};
 
 /// Two registers of AVX2 in place of one of AVX-512, so that its tiles are tested where the processor has none.
 #[derive(Clone, Copy)]

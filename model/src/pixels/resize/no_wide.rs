@@ -1,0 +1,30 @@
+//! Takes the place of `wide.rs` on ARM. Its types have no values, so every resize takes the plain loops.
+
+use super::Taps;
+
+pub const COLUMNS: usize = 1;
+
+#[derive(Clone, Copy)]
+pub enum Wide {}
+
+pub enum Narrower {}
+
+impl Wide {
+    pub fn of_this_processor() -> Option<Self> {
+        None
+    }
+
+    pub fn narrower(self, _: &[Taps], _: usize) -> Narrower {
+        match self {}
+    }
+
+    pub fn vertical(self, _: &[u8], _: usize, _: &[i32], _: &mut Vec<u8>) {
+        match self {}
+    }
+}
+
+impl Narrower {
+    pub fn append(&mut self, _: &[u8], _: &mut Vec<u8>) {
+        match *self {}
+    }
+}
