@@ -59,7 +59,7 @@ fn json_logs_make_every_line_json() {
     let log = json_lines(&stderr);
     let last = log.last().unwrap();
     assert_eq!((&last["level"], &last["process"]), (&"ERROR".into(), &"coordinator".into()));
-    assert!(last["message"].as_str().unwrap().contains("--resume"), "{last}");
+    assert!(last["message"].as_str().unwrap().contains("coordinator resume"), "{last}");
     assert!(last["run"].is_string() && last["step"].is_u64() && last["timestamp"].is_string(), "{last}");
 }
 

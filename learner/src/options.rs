@@ -12,38 +12,38 @@ use std::time::Duration;
 /// Trains the policy of a Quorum run.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "learner", version = transport::version())]
+#[command(max_term_width = 110, after_help = "Example:\n  learner --coordinator http://127.0.0.1:7070")]
 pub struct Options {
     #[command(flatten)]
     pub member: MemberFlags,
-    /// Number of this rank. Default: what mpirun or srun says, else 0.
-    #[arg(long)]
+    /// Rank of this process. Default: from mpirun or srun, otherwise 0.
+    #[arg(long, help_heading = "Distributed training")]
     pub rank: Option<u32>,
-    /// Number of ranks. Default: what mpirun or srun says, else 1.
-    #[arg(long)]
+    /// Number of ranks. Default: from mpirun or srun, otherwise 1.
+    #[arg(long, help_heading = "Distributed training")]
     pub world: Option<u32>,
-    /// How ranks reach each other.
-    #[arg(long, value_enum, default_value_t = Wanted::Auto)]
+    /// Communication between ranks.
+    #[arg(long, value_enum, default_value_t = Wanted::Auto, help_heading = "Distributed training")]
     pub transport: Wanted,
-    /// Seconds that one call between ranks may wait for the others.
-    #[arg(long, value_name = "SECONDS", default_value_t = 300.0)]
+    /// Timeout for a collective operation.
+    #[arg(long, value_name = "SECONDS", default_value_t = 300.0, help_heading = "Distributed training")]
     pub group_seconds: f64,
-    /// Where to compute: cpu, candle-cpu, cuda:N, or cuda: the GPU whose number this rank has on its machine. Several joined with + (cuda:0+cuda:1)
-    /// hold a part of the model each.
+    /// Device: cpu, candle-cpu, cuda:N, or cuda for the local rank's GPU. With cuda:0+cuda:1, the model is split across both.
     #[arg(long, value_name = "DEVICE", default_value = "cpu")]
     pub device: Devices,
     /// Only say whether this executable can compute on --device here: asked by the coordinator before a run begins.
     #[arg(long, hide = true)]
     pub check_device: bool,
-    /// Threads; 0 = learner.threads of the run, else one a core. Never changes a result.
+    /// Threads; 0 = the run's learner.threads, or one per core. Never affects results.
     #[arg(long, default_value_t = 0)]
     pub threads: usize,
     /// Name of this learner, stable over reconnects.
     #[arg(long, value_name = "NAME", env = "QUORUM_ID")]
     pub id: Option<String>,
-    /// After the end of the run wait for SIGTERM instead of exiting: for supervisors that start again whatever ends.
+    /// Wait for SIGTERM after the run ends, for supervisors that restart exited processes.
     #[arg(long)]
     pub stay: bool,
-    /// What is logged to stderr, e.g. info or quorum_learner=debug; with json in front (json,info) or alone as JSON lines.
+    /// Log filter for stderr, e.g. info, quorum_learner=debug or json,info.
     #[arg(long, value_name = "[json,]FILTER", default_value = "info")]
     pub log: LogSpec,
 }

@@ -9,55 +9,56 @@ use quorum_cluster::member::{MemberFlags, cores};
 use quorum_engine::{Device, Devices, EngineError};
 use std::path::PathBuf;
 
-/// Generates and votes for a Quorum run; joins and leaves at any time.
+/// Samples responses and votes for a Quorum run. Workers can join and leave at any time.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "rollout-worker", version)]
+#[command(max_term_width = 110, after_help = "Example:\n  rollout-worker --coordinator http://127.0.0.1:7070")]
 pub struct Options {
     #[command(flatten)]
     pub member: MemberFlags,
-    /// Where to compute: cpu, candle-cpu or cuda:N; several are separated by commas and get an engine each;
-    /// several joined with + (cuda:0+cuda:1) are one engine and hold a part of the model each.
+    /// Comma-separated devices, with one engine each: cpu, candle-cpu or cuda:N. With cuda:0+cuda:1, one model is split across
+    /// both.
     #[arg(long, value_name = "DEVICE", value_delimiter = ',', default_value = "cpu")]
     pub device: Vec<Devices>,
-    /// vLLM or SGLang servers that sample in place of our own engine, http://HOST:PORT; several are separated by commas. docs/engines.md says how to
-    /// start them.
+    /// Comma-separated vLLM or SGLang servers to sample from, as http://HOST:PORT. Put their API key in QUORUM_ENGINE_KEY.
     #[arg(long, value_name = "URL", value_delimiter = ',', env = "QUORUM_ENGINE_URL", value_parser = engine_url)]
+    #[arg(help_heading = "Inference servers")]
     pub engine_url: Vec<String>,
-    /// What these servers are; without it sglang if --engine-launch runs that, else vllm. A key that they ask for goes into QUORUM_ENGINE_KEY.
-    #[arg(long, value_name = "KIND", requires = "engine_url")]
+    /// Kind of server. Default: sglang if --engine-launch starts it, otherwise vllm.
+    #[arg(long, value_name = "KIND", requires = "engine_url", help_heading = "Inference servers")]
     pub engine: Option<ServerKind>,
-    /// Send weights to vLLM by NCCL in place of files, from this GPU, which none of the servers may use. Needs --features nccl.
+    /// Send weights to vLLM over NCCL from this GPU, which no server may use. Needs the nccl feature.
     #[arg(long, value_name = "cuda:N", requires = "engine_url", value_parser = cuda_device)]
+    #[arg(help_heading = "Inference servers")]
     pub engine_nccl: Option<usize>,
-    /// Directory in which these servers find each version of the weights, which they must see under the same name; without it, that for temporary files.
-    #[arg(long, value_name = "DIR", requires = "engine_url")]
+    /// Directory for passing weights to the servers, which must see it at the same path. Default: the temporary directory.
+    #[arg(long, value_name = "DIR", requires = "engine_url", help_heading = "Inference servers")]
     pub engine_dir: Option<PathBuf>,
-    /// Command that starts the server at --engine-url, e.g. 'vllm serve MODEL_DIR'; it ends with the worker, and is started again if it ends before.
-    /// In it {port} is the server's port, and n in such braces its number from 0 on. One for all servers, or one for each.
-    #[arg(long, value_name = "COMMAND", requires = "engine_url")]
+    /// Command that starts and restarts a server, e.g. 'vllm serve MODEL_DIR'; give it once, or once per server. {port} is
+    /// replaced by its port, and n in braces by its index.
+    #[arg(long, value_name = "COMMAND", requires = "engine_url", help_heading = "Inference servers")]
     pub engine_launch: Vec<String>,
     /// Only say whether this executable can compute on --device here: asked by the coordinator before a run begins.
     #[arg(long, hide = true)]
     pub check_device: bool,
-    /// Threads of the engines together; 0 = one a core. Never changes a result.
+    /// Total threads of all engines; 0 = one per core. Never affects results.
     #[arg(long, default_value_t = 0)]
     pub threads: usize,
     /// Name of this worker, stable over reconnects.
     #[arg(long, value_name = "NAME", env = "QUORUM_ID")]
     pub id: Option<String>,
-    /// Address on which weights are handed on to other workers, or "off". Without it: a free port if the coordinator is on this machine, else off.
-    /// Beyond this machine it needs --tls-cert, --tls-key and --token-file, or --insecure.
-    #[arg(long, value_name = "HOST:PORT", env = "QUORUM_RELAY")]
+    /// Address for relaying weights to other workers, or "off". Default: a free port if the coordinator is local, otherwise off.
+    /// A non-loopback address needs --tls-cert, --tls-key and --token-file, or --insecure.
+    #[arg(long, value_name = "HOST:PORT", env = "QUORUM_RELAY", help_heading = "Connection")]
     pub relay: Option<String>,
-    /// Directory for weights beyond 64 MB that are handed on while they arrive; without it, versions are handed on once they are complete, and frozen
-    /// weights that large are not.
-    #[arg(long, value_name = "DIR")]
+    /// Directory for relaying weights over 64 MB while they download. Without it, updates are relayed only once complete, and
+    /// frozen weights of that size not at all.
+    #[arg(long, value_name = "DIR", help_heading = "Connection")]
     pub relay_dir: Option<PathBuf>,
-    /// After the end of a run look for the next one of the same coordinator every 30 s instead of exiting: for supervisors that start again
-    /// whatever ends.
+    /// After the run ends, check for the coordinator's next run every 30 s instead of exiting.
     #[arg(long)]
     pub stay: bool,
-    /// What is logged to stderr, e.g. info or quorum_rollout_worker=debug; with json in front (json,info) or alone as JSON lines.
+    /// Log filter for stderr, e.g. info, quorum_rollout_worker=debug or json,info.
     #[arg(long, value_name = "[json,]FILTER", default_value = "info")]
     pub log: LogSpec,
 }

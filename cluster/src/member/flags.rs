@@ -9,16 +9,18 @@ use std::time::Duration;
 #[derive(Debug, Clone, Args)]
 pub struct Credentials {
     /// File with the run's shared token.
-    #[arg(long, value_name = "FILE", env = "QUORUM_TOKEN_FILE")]
+    #[arg(long, value_name = "FILE", env = "QUORUM_TOKEN_FILE", help_heading = "Security")]
     pub token_file: Option<PathBuf>,
-    /// PEM of the authority that signed the coordinator's certificate (with https).
-    #[arg(long, value_name = "FILE", env = "QUORUM_TLS_CA")]
+    /// CA certificate (PEM) that signed the coordinator's certificate.
+    #[arg(long, value_name = "FILE", env = "QUORUM_TLS_CA", help_heading = "Security")]
     pub tls_ca: Option<PathBuf>,
-    /// PEM of the certificate to show a coordinator that asks for one; also that of the page of --metrics.
+    /// Client certificate (PEM), for mutual TLS.
     #[arg(long, value_name = "FILE", requires = "tls_key", env = "QUORUM_TLS_CERT")]
+    #[arg(help_heading = "Security")]
     pub tls_cert: Option<PathBuf>,
-    /// PEM of its key.
+    /// Private key (PEM) of --tls-cert.
     #[arg(long, value_name = "FILE", requires = "tls_cert", env = "QUORUM_TLS_KEY")]
+    #[arg(help_heading = "Security")]
     pub tls_key: Option<PathBuf>,
 }
 
@@ -40,30 +42,34 @@ impl Credentials {
 pub struct MemberFlags {
     /// gRPC address of the coordinator, e.g. http://127.0.0.1:7070.
     #[arg(long, value_name = "URL", env = "QUORUM_COORDINATOR", required_unless_present = "coordinator_file")]
+    #[arg(help_heading = "Connection")]
     pub coordinator: Option<String>,
-    /// File in which the coordinator says where it is, RUN_DIR/endpoints.json on a shared file system; waited for, and read again at reconnects.
+    /// Read the address from RUN_DIR/endpoints.json on a shared file system. Waits for the file, and rereads it to reconnect.
     #[arg(long, value_name = "PATH", env = "QUORUM_COORDINATOR_FILE", conflicts_with = "coordinator")]
+    #[arg(help_heading = "Connection")]
     pub coordinator_file: Option<PathBuf>,
     /// Join this run only.
-    #[arg(long, value_name = "RUN_ID", default_value = "")]
+    #[arg(long, value_name = "RUN_ID", default_value = "", help_heading = "Connection")]
     pub run: String,
     #[command(flatten)]
     pub credentials: Credentials,
-    /// Address of the page for Prometheus and probes. Beyond this machine it needs --tls-cert, --tls-key and --token-file, or --insecure.
+    /// Address for Prometheus metrics and health probes. A non-loopback address needs --tls-cert, --tls-key and --token-file, or
+    /// --insecure.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:0")]
     pub metrics: String,
-    /// Allow addresses beyond this machine without TLS and token.
-    #[arg(long)]
+    /// Allow non-loopback addresses without TLS and a token.
+    #[arg(long, help_heading = "Security")]
     pub insecure: bool,
-    /// What this process's GPU reaches the learner's by: workers that give the same name as the learner take new weights from it by NCCL broadcast
-    /// (with several devices: on the first). Needs an executable with NCCL.
+    /// Name of the GPU interconnect. Workers that give the learner's name receive weights by NCCL broadcast, on their first
+    /// device. Needs the nccl feature.
     #[arg(long, value_name = "NAME", env = "QUORUM_FABRIC", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(help_heading = "Connection")]
     pub fabric: Option<String>,
-    /// Seconds to wait for a coordinator at the start.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60.0)]
+    /// Timeout for the first connection to the coordinator.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60.0, help_heading = "Connection")]
     pub join_seconds: f64,
-    /// Seconds to wait for a coordinator that went away.
-    #[arg(long, value_name = "SECONDS", default_value_t = 600.0)]
+    /// Timeout for reconnecting.
+    #[arg(long, value_name = "SECONDS", default_value_t = 600.0, help_heading = "Connection")]
     pub reconnect_seconds: f64,
 }
 

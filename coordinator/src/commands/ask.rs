@@ -25,7 +25,7 @@ pub struct AskOptions {
     /// An image that the question is about; may be repeated. Images come before the question, or where it says <image>.
     #[arg(long, value_name = "FILE")]
     pub image: Vec<PathBuf>,
-    /// Step of the run's checkpoint; the newest by default.
+    /// Step of the checkpoint. Default: the newest.
     #[arg(long, value_name = "N")]
     pub step: Option<u64>,
     /// Accepted as for `eval`; one question keeps only one worker busy.

@@ -5,7 +5,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use quorum_cluster::member::{Credentials, Link};
 use quorum_proto::v1::StatusRequest;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
@@ -21,24 +21,24 @@ const USUAL: &str = "127.0.0.1:7071";
 /// Whom to ask. Without any of them 127.0.0.1:7071.
 #[derive(Debug, Clone, Args)]
 pub struct StatusOptions {
-    /// Its run directory, which names its addresses: the gRPC one is asked if that is https and --tls-ca is given, else its page.
+    /// Run directory. Without it or an address, 127.0.0.1:7071 is queried.
     #[arg(value_name = "RUN_DIR", conflicts_with = "http")]
     pub run_dir: Option<PathBuf>,
-    /// Its HTTP address.
+    /// HTTP address of the coordinator.
     #[arg(long, value_name = "ADDR")]
     pub http: Option<String>,
-    /// Its gRPC address, with the same flags as a worker's; from anywhere, and also where its page is HTTPS. Stronger than RUN_DIR.
+    /// gRPC address of the coordinator, for remote or TLS clusters. Overrides RUN_DIR.
     #[arg(long, value_name = "URL", env = "QUORUM_COORDINATOR")]
     pub coordinator: Option<String>,
     #[command(flatten)]
     pub credentials: Credentials,
-    /// Fail unless the worker or learner of this name is a member; prints it alone.
+    /// Show only this worker or learner, and fail if it is not connected.
     #[arg(long, value_name = "ID", env = "QUORUM_ID")]
     pub member: Option<String>,
-    /// Show it every second until the run ends: a screen on a terminal, in a pipe a line for each change. Status 0 if the run completes.
+    /// Refresh every second until the run ends. Exits with 0 if it completes.
     #[arg(long, conflicts_with = "json")]
     pub watch: bool,
-    /// JSON on a terminal too.
+    /// Print JSON, as in a pipe. For a finished run, prints its report and exits with 1.
     #[arg(long)]
     pub json: bool,
 }
@@ -107,19 +107,29 @@ fn parsed(body: &str, http: &str) -> anyhow::Result<Value> {
     serde_json::from_str(body).with_context(|| format!("{http} is no coordinator's HTTP page"))
 }
 
-/// What is said of a run that is over, and what may be done with it.
-fn finished(dir: &Path) -> String {
+/// No coordinator answers because the run is over.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(super) struct Finished {
+    message: String,
+    /// For `--json`: the report, and those fields of a live status that still apply.
+    pub status: Value,
+}
+
+fn finished(dir: &Path) -> Finished {
     let report = std::fs::read_to_string(dir.join(REPORT)).unwrap_or_default();
     let report: Value = serde_json::from_str(&report).unwrap_or_default();
-    if let Some(why) = report.get("halted").and_then(Value::as_str) {
-        return why.to_owned();
+    let halted = report.get("halted").and_then(Value::as_str);
+    let (word, dir) = (quorum_core::shell::path(dir), dir.display().to_string());
+    let complete = format!(
+        "the run in {dir} is finished: open it with `coordinator view {word}`, export its model with `coordinator export {word} --to DIR`, or add \
+         steps with `coordinator extend {word} --steps N`"
+    );
+    let state = if halted.is_some() { "halted" } else { "complete" };
+    Finished {
+        message: halted.map_or(complete, str::to_owned),
+        status: json!({"state": state, "reason": halted, "run_dir": dir, "committed": report.get("steps"), "report": report}),
     }
-    let word = quorum_core::shell::path(dir);
-    format!(
-        "the run in {} is finished: look at it with `coordinator view {word}`, write its model with `coordinator export {word} --to DIR`, or give it \
-         more steps with `coordinator extend {word} --steps N`",
-        dir.display()
-    )
 }
 
 /// The addresses that the coordinator of a run directory wrote down.

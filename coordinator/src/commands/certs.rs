@@ -31,22 +31,22 @@ const REVOKED: &str = "revoked.pem";
 
 #[derive(Debug, Clone, Args)]
 pub struct CertsOptions {
-    /// New directory; `coordinator/` is for the coordinator's machine, `worker/`, `learner/` and `viewer/` for one role each, `member/` for all roles.
+    /// New directory, with a folder for each role and `member/` for all client roles.
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
-    /// Name or address by which workers and learner reach the coordinator; may be repeated. localhost is always among them.
+    /// Name or address of the coordinator, besides localhost. Repeatable.
     #[arg(long = "host", value_name = "NAME")]
     pub hosts: Vec<String>,
-    /// Also make `worker-NAME/`, a worker's certificate that can be revoked without the others; may be repeated, or separated by commas.
-    #[arg(long = "worker", value_name = "NAME", value_delimiter = ',')]
+    /// Also create `worker-NAME/`, which can be revoked separately. Repeatable.
+    #[arg(long = "worker", id = "worker", value_name = "NAME", value_delimiter = ',')]
     pub workers: Vec<String>,
-    /// Make only `coordinator/` and `member/`.
-    #[arg(long, conflicts_with = "workers")]
+    /// Create only `coordinator/` and `member/`.
+    #[arg(long, conflicts_with = "worker")]
     pub no_roles: bool,
     /// Days until the certificates expire.
     #[arg(long, default_value_t = 365, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=3650))]
     pub days: u64,
-    /// Succeed and change nothing if the directory holds all files already.
+    /// Do nothing if all the files already exist.
     #[arg(long)]
     pub keep: bool,
 }

@@ -44,14 +44,13 @@ const BLOWS: [Blow; 6] = [Blow::Killed, Blow::Killed, Blow::Killed, Blow::Killed
 
 #[derive(Debug, Clone, Args)]
 pub struct ChaosOptions {
-    /// How often one of the run's processes is killed, stopped or slowed; fewer, if the run is over before.
+    /// Maximum number of times a process is killed, paused or slowed.
     #[arg(long, default_value_t = 20, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub kills: u32,
-    /// Picks whom it hits, and after how long.
+    /// Seed for the choice and timing of faults.
     #[arg(long, default_value_t = 1, value_name = "S")]
     pub seed: u64,
-    /// Directory for both runs, to keep them, or to go on with a test that was cut off; without it they lie in that for temporary files, and are removed if they end
-    /// alike.
+    /// Keep the clean and the disturbed run here, or resume them. Default: a temporary directory, removed on success.
     #[arg(long, value_name = "DIR")]
     pub to: Option<PathBuf>,
 }

@@ -7,6 +7,7 @@ use super::certs::CertsOptions;
 use super::chaos::ChaosOptions;
 use super::eval::EvalOptions;
 use super::extend::ExtendOptions;
+use super::help::{self, Ignored};
 use super::ledger::LedgerOptions;
 use super::options::RunOptions;
 use super::peers::PeersOptions;
@@ -18,12 +19,14 @@ use crate::questions::sample_only::SampleOnly;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
-/// Improves a vision-language model on unlabelled images: it learns from the majority of its own answers.
-///
-/// Without a sub-command it runs: fixes prompts, leases them to rollout workers, feeds the learner, evaluates, reports.
+/// Improves a vision-language model on unlabelled images by training it on the majority of its own answers.
 #[derive(Debug, Parser)]
-#[command(name = "coordinator", version, args_conflicts_with_subcommands = false)]
+#[command(name = "coordinator", version, max_term_width = 110, after_help = help::OVERVIEW)]
+#[command(mut_args(help::shared), mut_subcommands(|command| help::organize("", command)))]
 pub struct Cli {
+    // First, because reading the other fields consumes the matches.
+    #[command(flatten)]
+    pub ignored: Ignored,
     #[command(flatten)]
     pub run: RunOptions,
     #[command(subcommand)]
@@ -33,10 +36,10 @@ pub struct Cli {
 /// Number format of written weights.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Dtype {
-    /// Half the size; what most of the Python ecosystem expects.
+    /// Half the size of f32.
     #[default]
     Bf16,
-    /// Bit for bit the weights held or read.
+    /// Exact.
     F32,
 }
 
@@ -67,85 +70,90 @@ fn size(text: &str) -> Result<usize, String> {
 
 #[derive(Debug, Clone, Args)]
 pub struct ExportOptions {
-    /// Directory of the run.
+    /// Run directory.
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: PathBuf,
     /// New directory for the model.
     #[arg(long, value_name = "DIR")]
     pub to: PathBuf,
+    /// Number format of the weights.
     #[arg(long, value_enum, default_value_t)]
     pub dtype: Dtype,
-    /// Steps of the checkpoint; without it the newest.
+    /// Step of the checkpoint. Default: the newest.
     #[arg(long, value_name = "N")]
     pub step: Option<u64>,
-    /// Write the adapters alone, in the format of the PEFT package, instead of the whole model with the adapters merged into it.
+    /// Write only the LoRA adapters, in PEFT format, instead of the merged model.
     #[arg(long)]
     pub adapter: bool,
-    /// Largest weights file: bytes, or with KB, MB, GB. A larger model is split and gets an index.
+    /// Maximum size of a weights file, in bytes, KB, MB or GB.
     #[arg(long, default_value = "5GB", value_parser = size, value_name = "SIZE")]
     pub max_shard_size: usize,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Show what a run would need (memory, tokens, batches, disk) and everything that is wrong with it; starts nothing.
+    /// Train a model. Without --model, --data or --config, runs the bundled example.
+    Train,
+    /// Resume an interrupted run.
+    Resume {
+        /// Run directory, or s3://BUCKET/PREFIX together with --run-dir.
+        #[arg(value_name = "RUN")]
+        run: PathBuf,
+    },
+    /// Check a run's settings and estimate its memory and disk use.
     Plan(PlanOptions),
-    /// Sample the model on some training questions and say what label-free training will do to them, before anything is trained. Status 3 if it is
-    /// hopeless.
+    /// Check whether a model's votes give a training signal (exit status 3 if not).
     Probe(ProbeOptions),
-    /// Ask a model, or a checkpoint of a run, one question and print its answer.
+    /// Ask a model one question.
     #[command(
         override_usage = "coordinator ask --model MODEL [--image FILE]... QUESTION\n       coordinator ask RUN_DIR [--image FILE]... QUESTION"
     )]
     Ask(AskOptions),
-    /// Write a model's answer to every row of --data as JSONL, CSV or Parquet; the same command resumes.
+    /// Write a model's answer to every row of a data set.
     Answer(AnswerOptions),
     /// The child process of commands that sample without training.
     #[command(hide = true)]
     SampleOnly { kind: SampleOnly },
-    /// Say how well a model, or a checkpoint of a run, answers labelled questions: greedy, sampled, by vote, with intervals.
+    /// Measure a model's accuracy on labelled data.
     Eval(EvalOptions),
-    /// Have the model write questions about data it has, and keep those on whose answer it agrees with itself: a new data set for --data.
+    /// Have a model write new training questions.
     Synthesize(SynthesizeOptions),
-    /// Have two models teach each other: in each generation (teacher.every) both answer, and each learns from the other's votes; goes on where it stopped.
+    /// Train two models on each other's pseudo-labels.
     Peers(PeersOptions),
-    /// Compare methods over training data, seeds and test sets in one table; goes on where it stopped.
+    /// Compare methods across data sets and seeds.
     Table(TableOptions),
-    /// Say what a run paid for which answers, and why, while it runs or afterwards.
+    /// Inspect a run's responses, votes and rewards.
     Ledger(LedgerOptions),
-    /// Decide which answers are the same, as votes and evaluation do: prints each JSON line with the verdict added. Read as by --set
-    /// vote.notation=wide|common, vote.extract.phrase=true, vote.extract.last_number=true.
+    /// Check answers for equivalence, using the vote.* settings.
     #[command(group(clap::ArgGroup::new("lines").required(true).args(["pairs", "responses"])))]
     Grade {
-        /// JSON lines with answers `a` and `b`, to which "equivalent" is added; `-` = standard input.
+        /// JSON lines with answers `a` and `b`, or `-` for stdin. Adds "equivalent" to each.
         #[arg(long, value_name = "FILE.jsonl")]
         pairs: Option<PathBuf>,
-        /// JSON lines with a model's whole response `text` and the right `answer`, to which "extracted" and "equivalent" are added; `-` = standard
-        /// input.
+        /// JSON lines with a response `text` and the correct `answer`, or `-` for stdin. Adds "extracted" and "equivalent".
         #[arg(long, value_name = "FILE.jsonl")]
         responses: Option<PathBuf>,
     },
-    /// Vote over groups of responses, as a run does with what was sampled for a prompt: prints each JSON line with "extracted" (the answers) and
-    /// "vote" (clusters, majority, outcome) added. Votes as by --set vote.notation, vote.extract.*, vote.min_votes, vote.tie, vote.band_low, vote.band_high.
+    /// Take the majority vote of groups of responses, using the vote.* settings.
     Vote {
-        /// JSON lines with `responses`, a list of a model's whole responses to one prompt; `-` = standard input.
+        /// JSON lines with a list of `responses` to one prompt, or `-` for stdin. Adds "extracted" and "vote".
         #[arg(long, value_name = "FILE.jsonl")]
         groups: PathBuf,
     },
-    /// Write a checkpoint of a run as a Hugging Face model directory.
+    /// Export a run's checkpoint as a Hugging Face model.
     Export(ExportOptions),
-    /// Give a run more steps: it goes on in its own directory, and says from now on that it was extended.
+    /// Add steps to a run.
     Extend(ExtendOptions),
-    /// Take back the steps behind a run's newest checkpoint, where replaying them gives other bits, as it may on a GPU: they are done anew when it goes on.
+    /// Discard the steps after a run's newest checkpoint.
     Rewind {
-        /// Directory of the run; it must be at rest.
+        /// Directory of a stopped run whose steps cannot be replayed exactly, as can happen on a GPU.
         #[arg(value_name = "RUN_DIR")]
         run_dir: PathBuf,
-        /// Go back to the checkpoint before the newest, which is damaged or gone.
+        /// Use the previous checkpoint, because the newest is damaged or missing.
         #[arg(long)]
         older: bool,
     },
-    /// Turn a GGUF file of a text model into a Hugging Face model directory.
+    /// Convert a GGUF text model to a Hugging Face model.
     Import {
         /// The .gguf file.
         #[arg(value_name = "FILE.gguf")]
@@ -153,42 +161,53 @@ pub enum Command {
         /// New directory for the model.
         #[arg(long, value_name = "DIR")]
         to: PathBuf,
+        /// Number format of the weights.
         #[arg(long, value_enum, default_value_t)]
         dtype: Dtype,
     },
-    /// Show how a running coordinator's run goes: a screen of text on a terminal, JSON in a pipe; --watch keeps showing it.
+    /// Show a run's progress.
     Status(StatusOptions),
-    /// Do a run twice, the second time with its processes killed and stopped at random, and compare: both must end with the same bits. Status 4 if they do not.
+    /// Check that killing processes leaves the weights identical (exit status 4 if not).
     Chaos(ChaosOptions),
-    /// Make an authority, certificates and a token for a cluster of more than one machine, and print the flags that use them.
+    /// Create TLS certificates and a token for a cluster.
     Certs(CertsOptions),
-    /// Serve the page of a run that is over or at rest, from its run directory; of several, their curves are drawn over each other.
+    /// Serve the dashboard of one or more stopped or finished runs.
     View {
+        /// Run directories. The curves of several runs are overlaid.
         #[arg(value_name = "RUN_DIR", required = true)]
         run_dirs: Vec<PathBuf>,
-        /// Loopback address of the page.
+        /// Loopback address of the dashboard.
         #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:7071")]
         http: String,
-        /// Where the training data is now, if it was moved since the run.
+        /// Path of the training data, if it has moved.
         #[arg(long, value_name = "PATH")]
         data: Option<PathBuf>,
     },
-    /// Write one HTML file that holds a run: verdict, curves, accuracy, sample groups with images, configuration, digests.
+    /// Write a run's report as one HTML file.
     Report {
+        /// Run directory.
         #[arg(value_name = "RUN_DIR")]
         run_dir: PathBuf,
-        /// File to write; without it RUN_DIR/report.html.
+        /// File to write. Default: RUN_DIR/report.html.
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
-        /// Where the training data is now, if it was moved since the run.
+        /// Path of the training data, if it has moved.
         #[arg(long, value_name = "PATH")]
         data: Option<PathBuf>,
     },
-    /// Print the configuration as a run would use it, every key with its meaning.
+    /// Print the resolved configuration, or explain a key.
     Config {
-        /// Explain one key or section instead: meaning, default, allowed values, names elsewhere. Names of other systems are understood, too.
+        /// Explain one key or section. Names from verl, TRL and others work too.
         #[arg(long, value_name = "KEY")]
         explain: Option<String>,
+        /// Print JSON.
+        #[arg(long, conflicts_with = "explain")]
+        json: bool,
+    },
+    /// Print a shell completion script.
+    Completions {
+        /// Shell to complete in.
+        shell: clap_complete::Shell,
     },
 }
 
@@ -209,7 +228,7 @@ mod tests {
         let cli = Cli::parse_from(["coordinator", "--device", "cuda:1,cuda:2", "--learner-device", "cuda:0"]);
         assert_eq!((cli.run.devices().workers.len(), &*cli.run.devices().learner), (2, &["cuda:0".to_owned()][..]));
         let cli = Cli::parse_from(["coordinator", "config", "--set", "run.steps=3"]);
-        assert!(matches!(cli.command, Some(Command::Config { explain: None })));
+        assert!(matches!(cli.command, Some(Command::Config { explain: None, json: false })));
         assert_eq!(cli.run.set, ["run.steps=3"]);
         assert_eq!(["5GB", "12 kb", "7"].map(|s| size(s).unwrap()), [5_000_000_000, 12_000, 7]);
         assert!(["", "GB", "0", "1.5GB", "3TB"].iter().all(|s| size(s).is_err()));

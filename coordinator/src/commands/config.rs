@@ -4,12 +4,18 @@ use super::options::RunOptions;
 use crate::prepare::configuration;
 use crate::show::columns;
 
-pub(super) fn config(options: &RunOptions, explained: Option<&str>) -> anyhow::Result<()> {
+pub(super) fn config(options: &RunOptions, explained: Option<&str>, json: bool) -> anyhow::Result<()> {
     let width = columns(&console::Term::stdout());
     if let Some(name) = explained {
         return super::print::show(&quorum_core::config::explain(name, width)?);
     }
     let config = configuration(&options.request())?;
     let digest = quorum_core::config::digest(&config);
+    if json {
+        // Through TOML, so that an f32 is printed as it was written.
+        let mut table: toml::Table = quorum_core::config::to_toml(&config)?.parse()?;
+        table.insert("digest".to_owned(), digest.into());
+        return super::print::show(&(serde_json::to_string_pretty(&table)? + "\n"));
+    }
     super::print::show(&format!("# digest {digest}\n{}", quorum_core::config::annotated(&config, width)?))
 }

@@ -15,14 +15,13 @@ use std::process::ExitCode;
 
 #[derive(Debug, Clone, Args)]
 pub struct ExtendOptions {
-    /// Directory of the run; it must be at rest.
+    /// Directory of a stopped or finished run.
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: PathBuf,
-    /// Steps that it is to have in all.
+    /// New total number of steps.
     #[arg(long, value_name = "N")]
     pub steps: u64,
-    /// Rollout workers to start on this machine, with a learner, to go on at once; without it those of `--workers` before `extend`, or none: then the
-    /// run is only made longer, and the command that goes on is printed.
+    /// Resume at once with this many local workers. By default, the command to resume is only printed.
     #[arg(long, value_name = "N")]
     pub workers: Option<u32>,
 }
@@ -36,7 +35,7 @@ pub(super) fn extend(run: RunOptions, options: &ExtendOptions) -> anyhow::Result
     logging::tell(&said(dir, &longer));
     match options.workers.unwrap_or(run.workers) {
         0 => {
-            logging::tell(&format!("go on with: coordinator --resume {} --workers 2", shell::path(dir)));
+            logging::tell(&format!("go on with: coordinator resume {}", shell::path(dir)));
             Ok(ExitCode::SUCCESS)
         }
         workers => super::run::run(RunOptions { resume: Some(dir.clone()), workers, ..run }),

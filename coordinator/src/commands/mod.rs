@@ -12,6 +12,7 @@ mod eval;
 mod export;
 mod extend;
 mod grade;
+mod help;
 mod import;
 mod ledger;
 mod lines;
@@ -38,6 +39,8 @@ mod watch;
 pub use cli::{Cli, Command};
 pub use options::settings;
 
+use clap::CommandFactory;
+
 /// `[vote]` as a run with these options would have it on data of one's own: the bundled recipe must be asked for.
 fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote::VoteRule> {
     let mut request = options.request();
@@ -55,13 +58,26 @@ fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote:
 /// # Errors
 /// One line for the user.
 pub fn dispatch(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
+    cli.ignored.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     execute(cli).or_else(|error| error.downcast().map(|subrun::Reported(status)| status.into()))
 }
 
 fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
     let done = |()| std::process::ExitCode::SUCCESS;
     match cli.command {
-        None => run::run(cli.run),
+        None | Some(Command::Train) => run::run(cli.run),
+        Some(Command::Resume { run }) => {
+            anyhow::ensure!(
+                cli.run.resume.is_none(),
+                "`coordinator resume RUN` already names the run: remove --resume"
+            );
+            run::run(options::RunOptions { resume: Some(run), go_on: false, ..cli.run })
+        }
+        Some(Command::Completions { shell }) => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "coordinator", &mut script);
+            print::show(&String::from_utf8(script)?).map(done)
+        }
         Some(Command::Grade { pairs, responses }) => {
             let rule = vote_rule(&cli.run)?;
             match (pairs, responses) {
@@ -93,6 +109,6 @@ fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Peers(options)) => peers::peers(&cli.run, &options).map(done),
         Some(Command::Table(options)) => table::table(&cli.run, &options).map(done),
         Some(Command::Probe(options)) => probe::probe(&cli.run, &options),
-        Some(Command::Config { explain }) => config::config(&cli.run, explain.as_deref()).map(done),
+        Some(Command::Config { explain, json }) => config::config(&cli.run, explain.as_deref(), json).map(done),
     }
 }

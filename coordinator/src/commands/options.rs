@@ -14,100 +14,97 @@ use std::path::PathBuf;
 /// What a run takes.
 #[derive(Debug, Clone, Args)]
 pub struct RunOptions {
-    /// Rollout workers to start on this machine, with a learner; 0 = wait for processes that dial in.
+    /// Rollout workers to start on this machine. With 0, training waits for a learner and workers that you start yourself.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub workers: u32,
-    /// Processes that the learner consists of; short for `--set learner.ranks=R`. More than one needs a learner built with feature mpi or nccl.
-    #[arg(long, value_name = "R", global = true)]
+    /// Learner processes (learner.ranks). More than one needs a build with the mpi or nccl feature.
+    #[arg(long, value_name = "R")]
     pub ranks: Option<u32>,
-    /// Devices for the processes started here, e.g. cuda:0,cuda:1 (or cuda:0+cuda:1,cuda:2+cuda:3: each joined pair holds one model); dealt out to
-    /// workers and learner ranks in turn. Without it the processor.
-    #[arg(long, value_name = "LIST", value_delimiter = ',', global = true)]
+    /// Devices for local processes, assigned in turn, e.g. cuda:0,cuda:1. With cuda:0+cuda:1, one model is split across both.
+    /// Default: the CPU.
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub device: Vec<String>,
-    /// Devices of the learner's ranks, where it is not to share those of the workers, e.g. cuda:0 beside --device cuda:1,cuda:2.
-    #[arg(long, value_name = "LIST", value_delimiter = ',', global = true)]
+    /// Separate devices for the learner. Default: those of --device.
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub learner_device: Vec<String>,
-    /// vLLM or SGLang servers that sample for the workers started here, http://HOST:PORT, one or more for each; docs/engines.md says how to start them.
-    #[arg(long, value_name = "LIST", value_delimiter = ',', global = true)]
+    /// vLLM or SGLang servers to sample from, as http://HOST:PORT, at least one per worker. Put their API key in
+    /// QUORUM_ENGINE_KEY.
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub engine_url: Vec<String>,
-    /// What these servers are; without it sglang if --engine-launch runs that, else vllm. A key that they ask for goes into QUORUM_ENGINE_KEY.
-    #[arg(long, value_name = "KIND", value_parser = ["vllm", "sglang"], global = true)]
+    /// Kind of server. Default: sglang if --engine-launch starts it, otherwise vllm.
+    #[arg(long, value_name = "KIND", value_parser = ["vllm", "sglang"])]
     pub engine: Option<String>,
-    /// Send weights to vLLM by NCCL in place of files, from this GPU, which none of the servers may use. Workers need --features nccl.
-    #[arg(long, value_name = "cuda:N", global = true)]
+    /// Send weights to vLLM over NCCL from this GPU, which no server may use. Needs the nccl feature.
+    #[arg(long, value_name = "cuda:N")]
     pub engine_nccl: Option<String>,
-    /// Command that starts each of these servers, e.g. 'vllm serve MODEL_DIR'. In it {port} is the server's port, and n in such braces its number from 0 on, as for CUDA_VISIBLE_DEVICES.
-    /// What the server needs besides is added.
-    #[arg(long, value_name = "COMMAND", global = true)]
+    /// Command that starts each server, e.g. 'vllm serve MODEL_DIR'. {port} is replaced by its port, and n in braces by its
+    /// index. Required flags are added.
+    #[arg(long, value_name = "COMMAND")]
     pub engine_launch: Option<String>,
-    /// Directory in which these servers find each version of the weights, which are as large as the model; without it, that for temporary files.
-    #[arg(long, value_name = "DIR", global = true)]
+    /// Directory for passing weights to the servers. Default: the temporary directory.
+    #[arg(long, value_name = "DIR")]
     pub engine_dir: Option<PathBuf>,
-    /// The model that learns, a Hugging Face checkpoint directory, or [hf://]ORGANISATION/NAME[@REVISION] on the hub; short for `--set model.path=DIR`.
-    #[arg(long, value_name = "DIR", global = true)]
+    /// Hugging Face checkpoint directory, or hub name [hf://]ORGANISATION/NAME[@REVISION] (model.path).
+    #[arg(long, value_name = "MODEL")]
     pub model: Option<PathBuf>,
-    /// Unlabelled training questions, a file, a directory or DIR#SPLIT, or hf://ORGANISATION/NAME#SPLIT on the hub; short for `--set data.train=PATH`.
-    #[arg(long, value_name = "PATH", global = true)]
+    /// Unlabelled data: a file, a directory, DIR#SPLIT or hf://ORGANISATION/NAME#SPLIT (data.train).
+    #[arg(long, value_name = "PATH")]
     pub data: Option<PathBuf>,
-    /// Labelled questions to measure held-out accuracy on; short for `--set data.test=PATH`. Without them there is no evaluation.
-    #[arg(long, value_name = "PATH", global = true)]
+    /// Labelled data for measuring held-out accuracy (data.test).
+    #[arg(long, value_name = "PATH")]
     pub test: Option<PathBuf>,
-    /// One question for every image, e.g. of a folder given as --data. It also replaces the questions in data files, those of --test included. Short for
-    /// `--set data.template=TEXT`, with braces taken literally.
-    #[arg(long, value_name = "TEXT", global = true, value_parser = question)]
+    /// Ask this question about every image. Replaces any questions in --data and --test (data.template).
+    #[arg(long, value_name = "TEXT", value_parser = question)]
     pub question: Option<String>,
-    /// For models that answer in a few words and box nothing: no reasoning suffix, at most 16 new tokens, and the whole response is the answer, compared
-    /// as text (case, punctuation, articles and English plurals do not count). Stronger than file and recipe, weaker than settings.
-    #[arg(long, global = true)]
+    /// For models that answer in a few words: no reasoning suffix, at most 16 new tokens, and whole responses are compared as
+    /// text.
+    #[arg(long)]
     pub short_answers: bool,
-    /// Bundled run by name: digits = the bundled model and data with their settings, which is also what runs when nothing is said of model, data or file. It is for
-    /// that small model alone. Weaker than file and settings.
-    #[arg(long, value_name = "NAME", global = true)]
+    /// Bundled model, data and settings, e.g. digits, the default when no model, data or file is given. Not tuned for other
+    /// models.
+    #[arg(long, value_name = "NAME")]
     pub preset: Option<String>,
-    /// Method by name, for any model and data: mm_upt, mm_upt_lora, grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer or distillation; docs/recipes.md says what each does.
-    /// Stronger than the file, weaker than settings.
-    #[arg(long, value_name = "NAME", global = true)]
+    /// Training method: mm_upt, mm_upt_lora, grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer or
+    /// distillation. Overrides --config.
+    #[arg(long, value_name = "NAME")]
     pub recipe: Option<String>,
-    /// TOML file with settings.
-    #[arg(long, value_name = "FILE", global = true)]
+    /// TOML configuration file.
+    #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// One setting, e.g. run.steps=3; may be repeated; stronger than the file.
-    #[arg(long, value_name = "KEY=VALUE", global = true)]
+    /// Set a configuration key, e.g. run.steps=3. Repeatable; overrides --config, --recipe and --short-answers.
+    #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Go on with the run in this directory, or with its copy in s3://BUCKET/PREFIX (then also --run-dir).
+    /// Resume the run in this directory or at s3://BUCKET/PREFIX.
     #[arg(long, value_name = "RUN_DIR")]
     pub resume: Option<PathBuf>,
-    /// Empty directory for a run that is resumed from S3.
-    #[arg(long, value_name = "DIR", requires = "resume")]
+    /// Empty directory to restore a run from S3 into.
+    #[arg(long = "run-dir", id = "restore_dir", value_name = "DIR")]
     pub run_dir: Option<PathBuf>,
-    /// Go on with the run in run.dir if there is one, else start it: for supervisors that start the same command again.
+    /// Resume the run in run.dir if there is one, otherwise start it.
     #[arg(long = "continue", conflicts_with = "resume")]
     pub go_on: bool,
-    /// After the end of the run keep serving the page until SIGTERM: for supervisors that start again whatever ends.
+    /// Keep serving the dashboard after the run ends, until SIGTERM.
     #[arg(long)]
     pub stay: bool,
-    /// End once the start model has answered all questions of the run as its teacher, for another run to learn from (teacher.run).
+    /// Only generate the initial model's pseudo-labels, for another run to train on (teacher.run).
     #[arg(long, conflicts_with = "stay")]
     pub answers_only: bool,
-    /// Allow addresses beyond this machine without TLS and token.
+    /// Allow non-loopback addresses without TLS and a token.
     #[arg(long)]
     pub insecure: bool,
-    /// How progress is shown. Auto: a bar on a terminal, lines in a pipe, JSON lines with --log json.
+    /// Progress format. With auto: a bar on a terminal, lines in a pipe, JSON with --log json.
     #[arg(long, value_enum, default_value_t, value_name = "STYLE")]
     pub progress: Style,
-    /// What is logged to stderr, e.g. info or quorum_coordinator=debug; with json in front (json,info) or alone as JSON lines. Children log to
-    /// RUN_DIR/logs at `info` or this.
+    /// Log filter for stderr, e.g. info, quorum_coordinator=debug or json,info.
     #[arg(long, default_value = "warn", value_name = "[json,]FILTER")]
     pub log: LogSpec,
-    /// Write what every step waited for to RUN_DIR/trace.json, for ui.perfetto.dev or chrome://tracing.
+    /// Write a timeline of every step to RUN_DIR/trace.json, for Perfetto.
     #[arg(long)]
     pub trace: bool,
-    /// Send the same to an OpenTelemetry collector (gRPC, http://HOST:4317); without it to OTEL_EXPORTER_OTLP_ENDPOINT, if that is set. Needs a build
-    /// with feature otel.
+    /// Send traces to an OpenTelemetry collector (gRPC). Default: OTEL_EXPORTER_OTLP_ENDPOINT. Needs the otel feature.
     #[arg(long, value_name = "URL")]
     pub otlp: Option<String>,
-    /// Shell command that is run after every step, with the step's figures as JSON lines on its standard input; see docs/terminal.md. It is given 30 s, and
-    /// never holds the run up.
+    /// Shell command to run in the background after each step, for up to 30 s, with the metrics as JSON lines on stdin.
     #[arg(long, value_name = "CMD")]
     pub exec_on_step: Option<String>,
 }

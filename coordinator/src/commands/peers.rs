@@ -17,10 +17,10 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone, Args)]
 pub struct PeersOptions {
-    /// The second model, of another seed, size or family than --model: a checkpoint directory, or hf://ORGANISATION/NAME.
+    /// The second model: a checkpoint directory or hub name.
     #[arg(long, value_name = "DIR")]
     pub with: String,
-    /// Directory for the runs and models of all generations.
+    /// Directory for all generations (one per teacher.every steps). The same command resumes.
     #[arg(long, value_name = "DIR")]
     pub to: PathBuf,
 }

@@ -9,10 +9,10 @@ use std::process::ExitCode;
 
 #[derive(Debug, Clone, Args)]
 pub struct PlanOptions {
-    /// Rollout workers on this machine; without it those of `--workers` before `plan`, or 1.
+    /// Rollout workers to plan for. Default: 1.
     #[arg(long, value_name = "N")]
     pub workers: Option<u32>,
-    /// Training records whose prompts are measured, evenly spaced; 0 = all.
+    /// Measure only N evenly spaced prompts; 0 = all.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub sample: usize,
     /// Print JSON.

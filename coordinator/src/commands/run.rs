@@ -57,6 +57,9 @@ pub(super) fn block_on<T>(run: impl Future<Output = anyhow::Result<T>>) -> anyho
 }
 
 async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
+    // The parser misses conflicts between options on different sides of a sub-command.
+    ensure!(!options.go_on || options.resume.is_none(), "--continue cannot be used with --resume");
+    ensure!(!options.stay || !options.answers_only, "--stay cannot be used with --answers-only");
     let mut request = options.request();
     if options.go_on {
         request.resume = begun(&request)?;
@@ -171,11 +174,10 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
 
 /// The command that goes on with the run, with processes of its own if it had them.
 fn resuming(dir: &RunDir, options: &RunOptions) -> String {
-    let children = if options.workers > 0 { format!(" --workers {}", options.workers) } else { String::new() };
     let only = if options.answers_only { " --answers-only" } else { "" };
     let word = |word: &String| if word.starts_with("--") { word.clone() } else { shell::word(word).into_owned() };
     let places: String = options.places().iter().map(|w| format!(" {}", word(w))).collect();
-    format!("coordinator --resume {}{children}{places}{only}", shell::path(dir.path()))
+    format!("coordinator resume {} --workers {}{places}{only}", shell::path(dir.path()), options.workers)
 }
 
 /// The directory of the run that `--continue` goes on with; none if it must be started.
@@ -193,14 +195,14 @@ pub(super) fn begun(request: &RunRequest) -> anyhow::Result<Option<PathBuf>> {
 async fn from_mirror(options: &RunOptions, request: &mut RunRequest) -> anyhow::Result<()> {
     let Some(text) = request.resume.as_ref().and_then(|r| r.to_str()).filter(|r| Bucket::looks_like(r)) else {
         return match &options.run_dir {
-            Some(_) => {
-                Err(anyhow!("--run-dir belongs to --resume s3://BUCKET/PREFIX; a directory is resumed in its place"))
-            }
+            Some(_) => Err(anyhow!(
+                "--run-dir is only for resuming from s3://BUCKET/PREFIX; to name the directory of a new run, use --set run.dir=DIR"
+            )),
             None => Ok(()),
         };
     };
     let dir =
-        options.run_dir.clone().ok_or_else(|| anyhow!("--resume {text} needs --run-dir DIR, an empty directory"))?;
+        options.run_dir.clone().ok_or_else(|| anyhow!("resuming {text} needs --run-dir DIR, an empty directory"))?;
     let steps = mirror::restore(&Bucket::parse(text)?, &dir).await?;
     logging::tell(&format!("restored {text} with {} into {}", words::count(steps, "step"), dir.display()));
     request.resume = Some(dir);

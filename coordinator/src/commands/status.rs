@@ -1,6 +1,6 @@
 //! `coordinator status`: text for people on a terminal, JSON for programs.
 
-use super::asking::{Asking, StatusOptions};
+use super::asking::{Asking, Finished, StatusOptions};
 use super::watch;
 use anyhow::{anyhow, bail};
 use serde_json::Value;
@@ -14,7 +14,13 @@ pub(super) fn status(options: &StatusOptions) -> anyhow::Result<ExitCode> {
         }
         return watch::watch(&asking);
     }
-    let status = asking.ask()?;
+    let status = asking.ask();
+    if options.json
+        && let Some(Finished { status, .. }) = status.as_ref().err().and_then(|e| e.downcast_ref::<Finished>())
+    {
+        super::print::show(&format!("{status:#}\n"))?;
+    }
+    let status = status?;
     match &options.member {
         Some(id) => member(&status, id)?,
         None if options.json || !watch::on_terminal() => super::print::show(&format!("{status:#}\n"))?,

@@ -45,7 +45,7 @@ impl Subruns {
     /// This program, which ends with its parent. `QUORUM_SET` is left out: the configuration has it already.
     pub fn command(&self) -> anyhow::Result<Command> {
         let mut command = Command::new(std::env::current_exe().context("cannot find this program")?);
-        command.args(&self.flags).env_remove("QUORUM_SET").stdin(Stdio::null());
+        command.arg("--inherited").args(&self.flags).env_remove("QUORUM_SET").stdin(Stdio::null());
         dies_with_us(&mut command, libc::SIGTERM);
         Ok(command)
     }

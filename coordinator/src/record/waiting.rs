@@ -20,6 +20,6 @@ impl Waiting {
         let wanted = [("learner", "learner"), ("workers", "rollout-worker")];
         let named = wanted.iter().filter(|(word, _)| self.whom.contains(word));
         let all: Vec<String> = named.map(|(_, program)| format!("{program} --coordinator {url}")).collect();
-        format!("start {}", all.join(" and "))
+        format!("start {}, or rerun with --workers 1", all.join(" and "))
     }
 }

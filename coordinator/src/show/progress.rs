@@ -16,7 +16,6 @@ use std::time::{Duration, Instant};
 /// How progress is shown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Style {
-    /// A bar on a terminal, plain lines otherwise.
     #[default]
     Auto,
     Bar,
@@ -212,7 +211,8 @@ impl Progress {
     /// Who is waited for now; in lines when it lasts, and again from time to time.
     fn waiting(&self, shown: &mut Shown, waiting: Option<&Waiting>) {
         let same = waiting.map(|w| &w.whom) == shown.waiting.as_ref().map(|w| &w.whom);
-        if let (Style::Plain, Some(now)) = (self.style, waiting) {
+        // A bar seldom has room for what the user must do.
+        if let Some(now) = waiting.filter(|now| self.style == Style::Plain || (self.style == Style::Bar && !now.own)) {
             let said = shown.waiting.as_ref().is_some_and(|w| same && w.seconds >= PATIENT);
             if now.seconds >= PATIENT && (!said || shown.last_line.elapsed() > QUIET) {
                 shown.last_line = Instant::now();

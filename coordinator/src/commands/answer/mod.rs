@@ -28,19 +28,19 @@ const LOCK: &str = "answer.lock";
 
 #[derive(Debug, Clone, Args)]
 pub struct AnswerOptions {
-    /// Answer with a checkpoint of the run in this directory, with the run's settings, in place of `--model`.
+    /// Use this run's checkpoint and settings instead of --model.
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: Option<PathBuf>,
-    /// Step of the run's checkpoint; the newest by default.
+    /// Step of the checkpoint. Default: the newest.
     #[arg(long, value_name = "N")]
     pub step: Option<u64>,
-    /// New file to write: .jsonl, .csv or .parquet. Unfinished work is kept in FILE.work.
+    /// New .jsonl, .csv or .parquet file. If interrupted, the same command resumes from FILE.work.
     #[arg(long, value_name = "FILE")]
     pub to: PathBuf,
     /// Also sample N responses to each question at eval.temperature, and write their majority vote and agreement.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub samples: u32,
-    /// Rollout workers on this machine; by default those of `--workers` before `answer`, or 1.
+    /// Rollout workers to start on this machine. Default: 1.
     #[arg(long, value_name = "N")]
     pub workers: Option<u32>,
 }

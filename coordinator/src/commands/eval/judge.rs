@@ -23,14 +23,14 @@ const UNDECIDED: usize = 10;
 
 #[derive(Debug, Clone, Args)]
 pub struct JudgeOptions {
-    /// Also have the greedy responses graded by a model behind this OpenAI-compatible address, e.g. `http://127.0.0.1:8000/v1`. It is sent questions,
-    /// labels and the ends of responses, with the key in QUORUM_JUDGE_KEY if that is set.
+    /// Also grade greedy responses with a model at this OpenAI-compatible URL. It receives questions, labels and the ends of
+    /// responses. API key: QUORUM_JUDGE_KEY.
     #[arg(long, value_name = "URL", requires = "judge_model")]
     judge_url: Option<String>,
-    /// Name of that model there.
+    /// Name of the judge model.
     #[arg(long, value_name = "NAME", requires = "judge_url")]
     judge_model: Option<String>,
-    /// Calls that the judge has at a time.
+    /// Concurrent requests to the judge.
     #[arg(long, value_name = "N", default_value_t = 8, requires = "judge_url", value_parser = clap::value_parser!(u8).range(1..))]
     judge_calls: u8,
 }

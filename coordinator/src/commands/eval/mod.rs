@@ -27,22 +27,22 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone, Args)]
 pub struct EvalOptions {
-    /// Evaluate a checkpoint of the run in this directory, with the run's settings, in place of `--model`.
+    /// Use this run's checkpoint and settings instead of --model.
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: Option<PathBuf>,
-    /// Steps of the run's checkpoint; without it the newest.
+    /// Step of the checkpoint. Default: the newest.
     #[arg(long, value_name = "N", requires = "run_dir")]
     pub step: Option<u64>,
-    /// Rollout workers on this machine; without it those of `--workers` before `eval`, or 1.
+    /// Rollout workers to start on this machine. Default: 1.
     #[arg(long, value_name = "N")]
     pub workers: Option<u32>,
-    /// Column of the test data by whose values the questions are told apart, besides all together.
+    /// Also report accuracy for each value of this column.
     #[arg(long, value_name = "COLUMN")]
     pub by: Option<String>,
-    /// Write what was answered to each question as a JSON line, for `--against` and for programs.
+    /// Write the result for each question as JSON lines.
     #[arg(long, value_name = "FILE.jsonl")]
     pub to: Option<PathBuf>,
-    /// Compare with another evaluation of the same questions, question by question: a file of `--to`.
+    /// Make a paired comparison with the --to file of another evaluation.
     #[arg(long, value_name = "FILE.jsonl")]
     pub against: Option<PathBuf>,
     /// Print JSON.

@@ -6,22 +6,62 @@ use anyhow::ensure;
 use quorum_cluster::foreign::printable;
 use quorum_core::vote::VoteRecord;
 use quorum_core::words::count;
+use serde::Serialize;
 use std::fmt::Write;
 
 /// Characters of a question in a line.
 const EXCERPT: usize = 80;
+const MORE: &str = "there are more: raise --limit, or choose a step with --step";
+
+#[derive(Serialize)]
+struct Found<'a> {
+    /// Counted from 1.
+    step: u64,
+    slot: u32,
+    row: u64,
+    outcome: &'static str,
+    agreement: f32,
+    /// The most frequent one.
+    answer: Option<String>,
+    /// None if the training data is unavailable.
+    question: Option<&'a str>,
+}
 
 pub(super) fn list(books: &Books, wanted: &FindOptions) -> anyhow::Result<String> {
-    ensure!(wanted.step != Some(0), "--step 0: steps are counted from 1");
-    let needle = wanted.question.as_deref().map(Needle::new);
-    let steps = match wanted.step {
-        Some(step) => step - 1..step,
-        None => books.steps.clone(),
-    };
+    let (found, more) = search(books, wanted)?;
+    if wanted.json {
+        if more {
+            quorum_cluster::logging::tell(MORE);
+        }
+        return Ok(serde_json::to_string_pretty(&found)? + "\n");
+    }
+    if found.is_empty() && !more {
+        return Ok(format!("no such group in {}\n", count(books.steps.end, "step")));
+    }
     let mut out =
         format!("{:>6} {:>5} {:>7}  {:<15} {:>9}  answer, question\n", "step", "slot", "row", "outcome", "agreement");
-    let mut found = 0;
-    'steps: for step in steps.rev() {
+    for Found { step, slot, row, outcome, agreement, answer, question } in found {
+        let answer = excerpt(answer.as_deref().unwrap_or("(none)"));
+        let question = excerpt(question.unwrap_or("(question unavailable)"));
+        writeln!(
+            out,
+            "{step:>6} {slot:>5} {row:>7}  {outcome:<15} {:>7.0} %  {answer}  {question}",
+            100.0 * agreement
+        )?;
+    }
+    if more {
+        writeln!(out, "{MORE}")?;
+    }
+    Ok(out)
+}
+
+/// The matching groups up to the limit, and whether there are more.
+fn search<'a>(books: &'a Books, wanted: &FindOptions) -> anyhow::Result<(Vec<Found<'a>>, bool)> {
+    ensure!(wanted.step != Some(0), "--step 0: steps are counted from 1");
+    let needle = wanted.question.as_deref().map(Needle::new);
+    let steps = wanted.step.map_or(books.steps.clone(), |step| step - 1..step);
+    let mut found = Vec::new();
+    for step in steps.rev() {
         for row in books.browser.groups(step, step + 1)? {
             let vote: VoteRecord = serde_json::from_str(&row.vote)?;
             let record = books.material.training_record(row.prompt);
@@ -29,31 +69,21 @@ pub(super) fn list(books: &Books, wanted: &FindOptions) -> anyhow::Result<String
             if !meant || wanted.outcome.is_some_and(|outcome| outcome != vote.outcome) {
                 continue;
             }
-            if found == wanted.limit {
-                let _ = writeln!(out, "there are more: --limit N lists them, --step N those of one step");
-                break 'steps;
+            if found.len() == wanted.limit {
+                return Ok((found, true));
             }
-            found += 1;
-            let answer = vote.clusters.first().map_or("(none)", |c| c.example.as_str());
-            let question = record.map_or_else(|| "(question not there)".to_owned(), |r| excerpt(&r.question));
-            // Writing to a String cannot fail.
-            let _ = writeln!(
-                out,
-                "{:>6} {:>5} {:>7}  {:<15} {:>7.0} %  {}  {question}",
-                step + 1,
-                row.slot,
-                row.prompt,
-                vote.outcome.label(),
-                100.0 * vote.agreement,
-                excerpt(answer),
-            );
+            found.push(Found {
+                step: step + 1,
+                slot: row.slot,
+                row: row.prompt,
+                outcome: vote.outcome.label(),
+                agreement: vote.agreement,
+                answer: vote.clusters.first().map(|cluster| cluster.example.clone()),
+                question: record.map(|record| record.question.as_str()),
+            });
         }
     }
-    if found == 0 {
-        let steps = count(books.steps.end, "step");
-        return Ok(format!("no such group among those of {steps}\n"));
-    }
-    Ok(out)
+    Ok((found, false))
 }
 
 /// A text in one line, cut where it is long.

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 #[derive(Debug, Clone, Args)]
 pub struct LedgerOptions {
-    /// Directory of the run; --data PATH says where its training data is now, if it was moved.
+    /// Run directory. If its training data has moved, give the new path with --data.
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: PathBuf,
     #[command(subcommand)]
@@ -31,21 +31,20 @@ pub struct LedgerOptions {
 
 #[derive(Debug, Clone, Subcommand)]
 pub enum Ask {
-    /// Show one group: question, votes, which answer paid, and each response with what it was paid.
+    /// Show one group's question, vote, responses and rewards.
     Show {
-        /// Counted from 1, as everywhere.
+        /// Step, counted from 1.
         #[arg(value_name = "STEP")]
         step: u64,
-        /// Place in the step, counted from 0.
+        /// Position in the step, counted from 0.
         #[arg(value_name = "SLOT")]
         slot: u32,
     },
-    /// List groups, one a line, the newest first.
+    /// List groups, newest first.
     Find(FindOptions),
-    /// Say what the recorded groups would have been paid under another reward or other settings of [vote] (--set vote.band_low=0.6), without training.
-    /// Without any, every reward is computed again and must be what was paid.
+    /// Recompute rewards under another reward or other vote.* settings. With neither, verify the recorded rewards.
     Rescore(RescoreOptions),
-    /// Write one row a response.
+    /// Export all responses, one per row.
     Export {
         /// New Parquet file.
         #[arg(long, value_name = "FILE")]
@@ -55,32 +54,35 @@ pub enum Ask {
 
 #[derive(Debug, Clone, Args)]
 pub struct FindOptions {
-    /// Only groups whose question or answers hold this text, or of the record with this id, or of `row N`.
+    /// Filter by text in the question or answers, by record id, or by `row N`.
     #[arg(long, value_name = "TEXT")]
     pub question: Option<String>,
-    /// Only groups whose vote ended so: used, zero_variance, no_majority, below_threshold, above_band or tie.
+    /// Filter by outcome: used, zero_variance, no_majority, below_threshold, above_band or tie.
     #[arg(long, value_name = "OUTCOME", value_parser = outcome)]
     pub outcome: Option<Outcome>,
-    /// Only groups of this step.
+    /// Filter by step.
     #[arg(long, value_name = "N")]
     pub step: Option<u64>,
-    /// Most groups that are listed.
+    /// Maximum number of groups.
     #[arg(long, value_name = "N", default_value_t = 20)]
     pub limit: usize,
+    /// Print a JSON array.
+    #[arg(long)]
+    pub json: bool,
 }
 
 #[derive(Debug, Clone, Args)]
 pub struct RescoreOptions {
-    /// Another reward; short for --set rollout.reward=NAME.
+    /// Reward to use (rollout.reward).
     #[arg(long, value_name = "NAME")]
     pub reward: Option<String>,
-    /// Answers of the training questions, as for data.train_labels: JSON lines with `row` or `id`, and `answer`. They judge what was paid.
+    /// Measure pseudo-label accuracy against these JSON lines, each with `row` or `id`, and `answer`.
     #[arg(long, value_name = "FILE")]
     pub labels: Option<PathBuf>,
-    /// Only these steps, e.g. 10..20, both included.
+    /// Inclusive range of steps, e.g. 10..20.
     #[arg(long, value_name = "A..B", value_parser = steps)]
     pub steps: Option<Range<u64>>,
-    /// Print JSON: shares of groups, and how often the answer that pays is right.
+    /// Print JSON.
     #[arg(long)]
     pub json: bool,
 }

@@ -24,10 +24,10 @@ const HOPELESS: u8 = 3;
 
 #[derive(Debug, Clone, Args)]
 pub struct ProbeOptions {
-    /// Training questions that are asked: the first that a run would ask.
+    /// Number of training questions to sample.
     #[arg(long, default_value_t = 64, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub prompts: u32,
-    /// Rollout workers on this machine; without it those of `--workers` before `probe`, or 1.
+    /// Rollout workers to start on this machine. Default: 1.
     #[arg(long, value_name = "N")]
     pub workers: Option<u32>,
     /// Print JSON.

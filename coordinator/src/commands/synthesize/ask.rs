@@ -9,15 +9,15 @@ use std::collections::{HashMap, HashSet};
 /// What is made, and from what.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Mode {
-    /// A new question, asked in sight of image, question and, where there is one, answer.
+    /// New questions, from an image with its question and any answer.
     #[default]
     #[value(alias = "in_context")]
     InContext,
-    /// A question about the image alone.
+    /// New questions, from the image only.
     Direct,
-    /// Questions with their answers about the image alone, of which the model is sure: for `--recipe genixer`.
+    /// Question-answer pairs that the model is confident of, for `--recipe genixer`.
     Pairs,
-    /// The questions as they are, behind the model's description of their images: for the second stage of `--recipe stic`.
+    /// The original questions, preceded by image descriptions, for the second stage of `--recipe stic`.
     Describe,
 }
 

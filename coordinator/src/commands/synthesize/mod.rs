@@ -26,34 +26,34 @@ use summary::Summary;
 
 #[derive(Debug, Clone, Args)]
 pub struct SynthesizeOptions {
-    /// The data set to write, which `--data` takes as it is. What stands beside it says where each question is from.
+    /// New data set, usable as --data. Each question's source is written next to it.
     #[arg(long, value_name = "FILE.parquet")]
     pub to: PathBuf,
-    /// What is made.
+    /// What to generate.
     #[arg(long, value_enum, default_value_t)]
     pub mode: Mode,
-    /// Questions of the data that are started from, evenly spaced; without it all.
+    /// Use only N evenly spaced source records.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub limit: Option<u32>,
-    /// Questions that the model writes from each; without it 4, of pairs 16.
+    /// Questions per source record. Default: 4, or 16 for pairs.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub each: Option<u32>,
-    /// Answers to each new question, or words on each pair, by which it is judged; 0 keeps every question.
+    /// Samples used to filter each question or pair; 0 keeps all.
     #[arg(long, default_value_t = 8, value_name = "N")]
     pub votes: u32,
-    /// Share of the answers that must agree, at least and at most: below, the question is unclear; above, it teaches nothing.
+    /// Keep questions whose agreement is in this range.
     #[arg(long, default_value = "0.5,0.95", value_name = "LOW,HIGH", value_parser = band)]
     pub band: Band,
-    /// Probability above which the model must call the answer of a pair right.
+    /// Keep pairs that the model calls correct with more than this probability.
     #[arg(long, default_value_t = 0.7, value_name = "P")]
     pub sure: f32,
-    /// What the model is asked in place of our own words; for new questions, {question} and {answer} are filled in.
+    /// Custom generation prompt; {question} and {answer} are filled in for new questions.
     #[arg(long, value_name = "TEXT")]
     pub ask: Option<String>,
-    /// What it is asked of each pair in place of our own words, to be answered by yes or no; {question} and {answer} are filled in.
+    /// Custom yes/no prompt for checking pairs, with {question} and {answer}.
     #[arg(long, value_name = "TEXT")]
     pub check: Option<String>,
-    /// Temperature at which it writes; without it 1, for descriptions 0.2.
+    /// Generation temperature. Default: 1, or 0.2 for descriptions.
     #[arg(long, value_name = "T")]
     pub temperature: Option<f32>,
 }

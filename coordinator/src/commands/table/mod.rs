@@ -27,10 +27,10 @@ use wanted::{Data, Wanted};
 
 #[derive(Debug, Clone, Args)]
 pub struct TableOptions {
-    /// What to compare (or name it by --config): docs/choosing.md has an example.
+    /// What to compare; see docs/choosing.md. The same command resumes.
     #[arg(value_name = "TABLE.toml")]
     pub file: Option<PathBuf>,
-    /// Write the table of what is finished, and run nothing.
+    /// Write the table from finished runs without starting any.
     #[arg(long)]
     pub only_read: bool,
 }

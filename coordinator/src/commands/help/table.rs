@@ -1,0 +1,136 @@
+//! Which shared options each sub-command uses, and its example. Lists are long option names separated by spaces.
+
+const INPUTS: &str = "model data test question short-answers";
+const SETTINGS: &str = "recipe preset config set";
+const SAMPLING: &str = "workers device";
+const LEARNER: &str = "learner-device ranks";
+const SERVERS: &str = "engine-url engine engine-launch engine-dir engine-nccl";
+const LIFETIME: &str = "stay answers-only insecure";
+const MONITORING: &str = "progress trace otlp exec-on-step";
+/// Used by every sub-command.
+const ALWAYS: &str = "log";
+
+/// The headings of the help, in order, with their options.
+pub const GROUPS: [(&str, &[&str]); 6] = [
+    ("Model and data", &[INPUTS]),
+    ("Configuration", &[SETTINGS]),
+    ("Hardware", &[SAMPLING, LEARNER]),
+    ("Inference servers", &[SERVERS]),
+    ("Run control", &["resume run-dir continue", LIFETIME]),
+    ("Logging", &[MONITORING, ALWAYS]),
+];
+
+pub struct Usage {
+    shown: &'static [&'static str],
+    /// Neither shown nor warned about: they rarely matter, or the command refuses them with an error of its own.
+    unlisted: &'static [&'static str],
+    /// What follows `coordinator`.
+    pub example: &'static str,
+}
+
+impl Usage {
+    /// Of a sub-command such as `eval` or `ledger find`.
+    pub fn of(path: &str) -> Option<Self> {
+        let &(_, shown, unlisted, example) = COMMANDS.iter().find(|row| row.0 == path)?;
+        Some(Self { shown, unlisted, example })
+    }
+
+    pub fn shows(&self, option: &str) -> bool {
+        option == ALWAYS || names(self.shown).any(|name| name == option)
+    }
+
+    pub fn ignores(&self, option: &str) -> bool {
+        !self.shows(option) && names(self.unlisted).all(|name| name != option)
+    }
+}
+
+pub fn names(lists: &'static [&'static str]) -> impl Iterator<Item = &'static str> {
+    lists.iter().flat_map(|list| list.split(' '))
+}
+
+/// Sub-command, then the fields of [`Usage`].
+const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
+    (
+        "train",
+        &[INPUTS, SETTINGS, SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING, "continue"],
+        &["resume run-dir"],
+        "train --model my-model --data questions.jsonl --set run.dir=runs/mine",
+    ),
+    (
+        "resume",
+        &["set run-dir", SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING],
+        &[INPUTS, SETTINGS, "resume"],
+        "resume runs/mine",
+    ),
+    (
+        "plan",
+        &[INPUTS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
+        &["resume answers-only insecure"],
+        "plan --model my-model --data questions.jsonl --device 8xH100-80GB",
+    ),
+    (
+        "probe",
+        &["model data question short-answers progress", SETTINGS, SAMPLING, SERVERS],
+        &[],
+        "probe --model my-model --data questions.jsonl",
+    ),
+    (
+        "ask",
+        &["model short-answers config set device", SERVERS],
+        &[SETTINGS, "data question workers progress"],
+        "ask --model my-model --image photo.jpg 'Which fruit is this?'",
+    ),
+    (
+        "answer",
+        &["model data question short-answers progress", SETTINGS, SAMPLING, SERVERS],
+        &["test"],
+        "answer runs/mine --data questions.jsonl --to answers.csv",
+    ),
+    (
+        "eval",
+        &["model test question short-answers progress", SETTINGS, SAMPLING, SERVERS],
+        &[],
+        "eval runs/mine --test test.jsonl",
+    ),
+    (
+        "synthesize",
+        &["model data question short-answers progress", SETTINGS, SAMPLING, SERVERS],
+        &[],
+        "synthesize --model my-model --data questions.jsonl --to new.parquet",
+    ),
+    (
+        "peers",
+        &[INPUTS, SETTINGS, SAMPLING, LEARNER],
+        &["resume answers-only engine-url insecure"],
+        "peers --config self-training.toml --model first --with second --to runs/peers",
+    ),
+    ("table", &[SAMPLING, "learner-device", SERVERS], &[INPUTS, SETTINGS], "table table.toml"),
+    ("ledger", &["data"], &[], "ledger runs/mine find"),
+    ("ledger show", &["data"], &[], "ledger runs/mine show 3 0"),
+    ("ledger find", &["data question"], &[], "ledger runs/mine find --outcome tie --limit 5"),
+    ("ledger rescore", &["data short-answers set"], &[], "ledger runs/mine rescore --set vote.band_low=0.6"),
+    ("ledger export", &["data"], &[], "ledger runs/mine export --parquet responses.parquet"),
+    ("grade", &["short-answers", SETTINGS], &["resume"], "grade --pairs pairs.jsonl --set vote.notation=common"),
+    ("vote", &["short-answers", SETTINGS], &["resume"], "vote --groups groups.jsonl"),
+    ("export", &[], &[], "export runs/mine --to trained --dtype f32"),
+    (
+        "extend",
+        &["set", SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING],
+        &[INPUTS, SETTINGS, "run-dir continue"],
+        "extend runs/mine --steps 400 --workers 1",
+    ),
+    ("rewind", &[], &[], "rewind runs/mine"),
+    ("import", &[], &[], "import model.gguf --to my-model"),
+    ("status", &[], &[], "status runs/mine --watch"),
+    (
+        "chaos",
+        &[INPUTS, SETTINGS, SAMPLING, LEARNER],
+        &["resume answers-only engine-url"],
+        "chaos --workers 2 --set run.steps=20 --kills 10",
+    ),
+    ("certs", &[], &[], "certs certs --host coordinator.example"),
+    ("view", &["data"], &[], "view runs/mine runs/other"),
+    ("report", &["data"], &[], "report runs/mine --to report.html"),
+    ("config", &[INPUTS, SETTINGS], &["ranks resume answers-only insecure"], "config --explain rollout.group_size"),
+    ("completions", &[], &[], "completions bash > coordinator.bash"),
+];
