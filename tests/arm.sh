@@ -74,7 +74,7 @@ cross() {
 
 # Trains in run directory $1 with the coordinator command that follows, and prints the digest of the weights.
 train() {
-    local sets=("run.dir=$1" run.steps=2 eval.enabled=false cluster.{listen,http}=127.0.0.1:0)
+    local sets=("run.dir=$1" run.steps=2 eval.enabled=false cluster.{listen,http}"=127.0.0.1:0")
     timeout 1800 "${@:2}" --config tests/configs/small.toml --workers 1 --progress plain "${sets[@]/#/--set=}" >&2 || return
     jq -er .weights_sha256 "$1/report.json"
 }
