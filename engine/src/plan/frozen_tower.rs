@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Stands for the kernels in every key: the digest of the fixtures' outputs, which a test keeps current. Entries of a release that rounds differently
 /// are thus never read.
-const ARITHMETIC: &str = "";
+const ARITHMETIC: &str = "8c23a3fc064d46b4";
 /// Elements of a tensor hashed at once.
 const PIECE: usize = 1 << 14;
 
