@@ -36,7 +36,10 @@ fn more_steps_end_where_a_run_with_them_from_the_start_does() {
     assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("2 steps already"));
     let done = extend(&grown, "4");
     let said = String::from_utf8_lossy(&done.stderr).into_owned();
-    assert!(done.status.success() && said.contains("from step 2 to step 4") && said.contains("coordinator resume"), "{said}");
+    assert!(
+        done.status.success() && said.contains("from step 2 to step 4") && said.contains("coordinator resume"),
+        "{said}"
+    );
     assert!(!grown.join("report.json").exists() && grown.join("eval-2.jsonl").is_file());
     // Cut off between ledger and file, the same command finishes its work.
     let file = grown.join("config.resolved.toml");

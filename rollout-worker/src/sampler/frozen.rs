@@ -2,12 +2,14 @@
 //! earlier run, and cannot tell us which weights it holds.
 
 use super::copies::{Copies, Copy};
+use super::dialect::Wrong;
+use super::server::Server;
 use crate::error::WorkerError;
 use crate::model::PATIENCE;
 use bytes::Bytes;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::{ContentError, Sink, Stream, fetch_frozen};
-use quorum_model::{Checkpoint, Layout, Partition};
+use quorum_model::{Checkpoint, Layout, Partition, StoredWeights};
 use serde_json::json;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -45,6 +47,22 @@ impl FrozenFiles {
         let written = session.retry("FetchFrozen", PATIENCE, fetch).await?;
         written.map_err(|e| WorkerError::EngineDir(format!("{}: {e}", path.display())))?;
         Ok(Self { digest, copy, _copies: copies.clone() })
+    }
+
+    /// Refuses a server that would answer with another model's output head. Without a learner, no mismatch of log-probs would show it.
+    pub(super) async fn check_head(&self, server: &Server, model: &Checkpoint) -> Result<(), Wrong> {
+        let tied = model.layout.get(&model.config.head_name()).filter(|_| model.config.tie_word_embeddings);
+        let Some(head) = tied else { return Ok(()) };
+        let Some(root) = server.keeps_head_of().await? else { return Ok(()) };
+        let open = |dir: &Path| StoredWeights::open(dir, &model.layout, true).ok();
+        let both = open(self.copy.dir()).zip(open(Path::new(&root)));
+        if both.is_some_and(|(ours, its)| ours.raw(head).zip(its.raw(head)).is_some_and(|(a, b)| a.same_values(&b))) {
+            return Ok(());
+        }
+        Err(Wrong::Server(format!(
+            "on a CPU it keeps the tied output head of {root}, which is not this model's or cannot be read here; start it with the \
+             absolute path of this model (for a run, of `coordinator export --dtype f32`), or leave out --engine-url"
+        )))
     }
 }
 

@@ -284,6 +284,9 @@ impl Served {
         let unable = |e| Wrong::Server(format!("cannot hand weights over: {e:#}"));
         let mut versions = Vec::new();
         if let Some(frozen) = self.frozen.as_ref().filter(|_| fresh) {
+            if self.parts.trainable.total() == 0 {
+                frozen.check_head(&self.server, &self.checkpoint).await?;
+            }
             let source = self.frozen_source(frozen).map_err(unable)?;
             versions.push(Version { label: frozen.digest.clone(), before: None, fresh, midway, source });
         }

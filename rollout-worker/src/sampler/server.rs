@@ -74,16 +74,33 @@ impl Server {
 
     /// Learns how long a prompt may be there, and whether it is of the kind that we take it for.
     async fn identify(&self) -> Result<(), Wrong> {
-        let models = match self.http.get("/v1/models", SHORT).await {
-            Err(CallError::Failed(reason)) => return Err(Wrong::Passing(reason)),
-            answer => answer.unwrap_or_default(),
-        };
+        let models = self.about("/v1/models").await?;
         let model = &models["data"][0];
         self.longest.store(model["max_model_len"].as_u64().unwrap_or(0) as usize, Ordering::Relaxed);
         let mut kinds = ServerKind::value_variants().iter().map(|kind| kind.name());
         match kinds.find(|name| model["owned_by"] == *name && *name != self.dialect.words().name) {
             Some(name) => Err(Wrong::Server(format!("it says that it is {name}: give --engine {name}"))),
             None => Ok(()),
+        }
+    }
+
+    /// The model whose tied output head it keeps whatever is loaded later, as vLLM does on CPUs.
+    pub(super) async fn keeps_head_of(&self) -> Result<Option<String>, Wrong> {
+        if self.dialect.words().name != ServerKind::Vllm.name() {
+            return Ok(None);
+        }
+        let Some(root) = self.about("/v1/models").await?["data"][0]["root"].as_str().map(str::to_owned) else {
+            return Ok(None);
+        };
+        let info = self.about("/server_info").await?;
+        Ok(info["vllm_config"].as_str().is_some_and(|config| config.contains("device_config=cpu")).then_some(root))
+    }
+
+    /// What it tells of itself at `path`; null if it has no such route.
+    async fn about(&self, path: &str) -> Result<serde_json::Value, Wrong> {
+        match self.http.get(path, SHORT).await {
+            Err(CallError::Failed(reason)) => Err(Wrong::Passing(reason)),
+            answer => Ok(answer.unwrap_or_default()),
         }
     }
 

@@ -55,3 +55,17 @@ async fn sglang_gets_zero_adapters_for_the_rest_of_a_fused_projection() {
     };
     assert_eq!(["q_proj", "k_proj", "v_proj", "up_proj"].map(first_value), [Some(0.5), Some(0.0), Some(0.0), None]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn vllm_on_a_cpu_must_have_started_with_the_same_tied_head() {
+    let (stub, model, scratch) = (Stub::new(Vllm, checkpoint()), checkpoint(), tempfile::tempdir().unwrap());
+    let start_with = |name: &str, weights: &[f32]| {
+        model.save(&scratch.path().join(name), weights, quorum_model::SaveDtype::F32).unwrap();
+        stub.inside().root = Some(scratch.path().join(name).display().to_string());
+    };
+    start_with("same", &weights(0));
+    is_of_the_policy(&answer(&stub, &[]).await.unwrap());
+    start_with("other", &vec![0.5; model.layout.total()]);
+    let error = answer(&stub, &[]).await.unwrap_err().to_string();
+    assert!(error.contains("tied output head"), "{error}");
+}

@@ -70,6 +70,8 @@ pub struct Inside {
     pub loaded: Vec<String>,
     /// The adapter file that it loaded last. It is not applied.
     pub adapter: Vec<u8>,
+    /// The directory that it says it was started with, on a CPU.
+    pub root: Option<String>,
     pub slow: bool,
     /// The bearer token that it asks for.
     pub key: Option<String>,
@@ -100,6 +102,7 @@ impl Stub {
             longest: 4096,
             loaded: Vec::new(),
             adapter: Vec::new(),
+            root: None,
             slow: true,
             key: None,
             group: Value::Null,
@@ -256,9 +259,11 @@ async fn answer(State(stub): State<Stub>, uri: Uri, headers: HeaderMap, body: St
     match uri.path() {
         "/health" => {}
         "/v1/models" => {
-            let longest = stub.inside().longest;
-            return Json(json!({"data": [{"owned_by": stub.kind.name(), "max_model_len": longest}]})).into_response();
+            let inside = stub.inside();
+            let model = json!({"owned_by": stub.kind.name(), "max_model_len": inside.longest, "root": inside.root});
+            return Json(json!({"data": [model]})).into_response();
         }
+        "/server_info" => return Json(json!({"vllm_config": "device_config=cpu, seed=0"})).into_response(),
         path if stub.kind == ServerKind::Sglang => return sglang::answer(stub, path, body).await,
         "/pause" => {
             let mut inside = stub.inside();
