@@ -1,5 +1,6 @@
 //! Held-out accuracy: grading one question, and the figures over all of them with their intervals. Pure.
 
+use super::aliases::with_aliases;
 use quorum_core::answer::{Label, Notation, canonical_in};
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
@@ -108,16 +109,15 @@ pub struct Evaluation {
 
 /// The figures of one version; all are ratios in 0..=1, the intervals are 95 % bootstrap intervals over questions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Figures {
     pub greedy: f64,
     pub mean: f64,
-    #[serde(alias = "mean_t03")]
     pub mean_cool: f64,
     pub vote: f64,
     pub n: u64,
     pub greedy_interval: [f64; 2],
     pub mean_interval: [f64; 2],
-    #[serde(alias = "mean_t03_interval")]
     pub mean_cool_interval: [f64; 2],
     pub vote_interval: [f64; 2],
     /// Share of sampled responses cut off by the length limit.
@@ -140,10 +140,10 @@ pub struct Gain {
 
 /// What changed between two versions.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Gains {
     pub greedy: Gain,
     pub mean: Gain,
-    #[serde(alias = "mean_t03")]
     pub mean_cool: Gain,
     pub vote: Gain,
 }
@@ -230,7 +230,7 @@ impl Evaluation {
                 "vote": q.of(Purpose::EvalSampled).is_some_and(|o| o.vote_correct),
                 "vote_answer": q.of(Purpose::EvalSampled).and_then(|o| o.vote.clone()),
             });
-            out.push_str(&line.to_string());
+            out.push_str(&with_aliases(line).to_string());
             out.push('\n');
             out
         })

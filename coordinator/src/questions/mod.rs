@@ -1,5 +1,6 @@
 //! The questions of a run: what they are asked with, checks of the groups that come back, grades of held-out answers.
 
+mod aliases;
 pub mod check;
 pub mod evaluate;
 pub(crate) mod inquiry;

@@ -201,6 +201,7 @@ impl Observed {
             ("greedy", figures.greedy),
             ("mean", figures.mean),
             ("mean_cool", figures.mean_cool),
+            ("mean_t03", figures.mean_cool),
             ("vote", figures.vote),
         ] {
             metric::EVAL_ACCURACY_RATIO.with(["test", mode]).set(value);
