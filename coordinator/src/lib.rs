@@ -3,6 +3,7 @@
 // They panic where nothing can be written; a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod bundled;
 pub mod commands;
 pub mod hub;
 pub mod launcher;

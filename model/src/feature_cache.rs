@@ -35,12 +35,7 @@ impl FeatureCache {
 
     /// As configured; `None` if it is off, or if no directory is named and the user has no home.
     pub fn configured(section: &CacheSection) -> Option<Self> {
-        let shared = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
-        let root = match (section.dir.as_str(), section.dir.strip_prefix("~/")) {
-            ("", _) => shared.or_else(|| Some(std::env::home_dir()?.join(".cache")))?.join("quorum"),
-            (_, Some(inside)) => std::env::home_dir()?.join(inside),
-            (dir, None) => dir.into(),
-        };
+        let root = section.root()?;
         (section.max_mb > 0).then(|| Self::new(root.join("vision"), section.max_mb.saturating_mul(1_000_000)))
     }
 

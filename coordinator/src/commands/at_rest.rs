@@ -12,5 +12,5 @@ pub(super) fn opened(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
     let ledger = run_dir.join(LEDGER);
     ensure!(ledger.is_file(), "run directory {} holds no run ({LEDGER} is missing)", run_dir.display());
     let history = Ledger::inspect(&ledger)?;
-    Ok((history, quorum_core::config::load_resolved(&run_dir.join(CONFIG), &[])?))
+    Ok((history, crate::bundled::located(quorum_core::config::load_resolved(&run_dir.join(CONFIG), &[])?)))
 }

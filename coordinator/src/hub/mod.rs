@@ -72,11 +72,12 @@ pub(crate) fn is_asked(config: &mut RunConfig) -> bool {
     places(config).iter().any(|(key, place)| is_remote(key, place))
 }
 
-/// The configuration with directories where it names repositories of the hub; what is not there yet is fetched.
+/// The configuration with directories where it names repositories of the hub or bundled assets; what is not there yet is fetched.
 ///
 /// # Errors
 /// By key: a name that is none, a repository that is not there or not for everybody, a hub that is not reached or falls silent.
-pub fn fetched(mut config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
+pub fn fetched(config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
+    let mut config = crate::bundled::located(config);
     for (key, place) in places(&mut config).into_iter().filter(|(key, place)| is_remote(key, place)) {
         let found = parse(place, key != "model.path").and_then(|(name, split)| {
             let directory = directory(&name, part)?;

@@ -15,7 +15,7 @@ pub struct Launch {
 /// Why nothing is started.
 #[derive(Debug, thiserror::Error)]
 pub enum LaunchError {
-    #[error("{program} is not beside {own}; build all three executables with `cargo build --release`", program = .program, own = .own.display())]
+    #[error("{program} is not beside {own}; keep all three executables in one folder, as `cargo build --release` and installing the package `quorum` do", program = .program, own = .own.display())]
     NoSibling { program: &'static str, own: PathBuf },
     #[error("cannot find this executable's own path: {0}")]
     OwnPath(std::io::Error),

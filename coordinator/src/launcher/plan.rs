@@ -150,7 +150,8 @@ fn share(cores: usize, n: usize, i: usize) -> usize {
 }
 
 fn sibling(own: &Path, program: &'static str) -> Result<PathBuf, LaunchError> {
-    let path = own.with_file_name(program);
+    // On macOS `own` may be the symbolic link that the program was started by.
+    let path = own.canonicalize().as_deref().unwrap_or(own).with_file_name(program);
     if path.is_file() { Ok(path) } else { Err(LaunchError::NoSibling { program, own: own.to_path_buf() }) }
 }
 

@@ -15,7 +15,6 @@ pub use error::PrepareError;
 pub use model::Hashes;
 pub(crate) use model::hash_model;
 
-use crate::hub;
 use crate::ledger::{History, Ledger, Recovery, SAMPLE_ONLY, Write, mended, recover, supervised_per_step};
 use crate::prepare::data::usable_datasets;
 use crate::prepare::fit::{fit, fit_positions, unevaluated};
@@ -28,6 +27,7 @@ use crate::questions::sample_only::SampleOnly;
 use crate::questions::vocabulary::Vocabulary;
 use crate::record::aside;
 use crate::rundir::{CONFIG, RunDir};
+use crate::{bundled, hub};
 use quorum_core::config::{self, DataSection, RunConfig};
 use quorum_data::{Dataset, ImageCheck, OpenOptions};
 use quorum_model::Checkpoint;
@@ -92,7 +92,10 @@ pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
 }
 
 /// The configuration with its places filled in: the run directory, and absolute paths. Names of the hub stay.
-pub(crate) fn placed(mut config: RunConfig, request: &RunRequest) -> RunConfig {
+pub(crate) fn placed(config: RunConfig, request: &RunRequest) -> RunConfig {
+    let is_given = |path: &str| request.config.is_some() || request.set.iter().any(|set| set.contains(path));
+    bundled::warn_of_substitutes(&config, is_given);
+    let mut config = bundled::located(config);
     if let Some(dir) = &request.resume {
         config.run.dir = dir.display().to_string();
     }
@@ -253,6 +256,7 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
 /// The questions of a run that is only looked at, and why there are none where the data is gone or is not what `seen`, the run's digest of it, says.
 /// Neither the model nor the test data is opened.
 pub(crate) fn looked_at(config: RunConfig, seen: Option<&str>) -> Result<(Material, Option<String>), PrepareError> {
+    let config = bundled::located(config);
     let toml = config::to_toml(&config)?;
     // Responses are not shown.
     let questions = DataSection { response_column: "none".to_owned(), ..config.data.clone() };

@@ -1,6 +1,7 @@
 //! `[cache]`: the disk cache of a frozen vision tower's outputs.
 
 use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
 
 /// `[cache]`: the disk cache of a frozen vision tower's outputs, shared by all processes and commands on a machine. It never affects results, so it is
 /// not part of the digest and may be changed on resume.
@@ -11,6 +12,22 @@ pub struct CacheSection {
     pub dir: String,
     /// Size limit of the cache in megabytes; 0 turns it off.
     pub max_mb: u64,
+}
+
+impl CacheSection {
+    /// The directory on this machine: `dir`, `$QUORUM_CACHE_DIR`, or the user's cache. `None` if that takes a home and the user has none.
+    pub fn root(&self) -> Option<PathBuf> {
+        let variable = |name| std::env::var_os(name).filter(|dir| !dir.is_empty()).map(PathBuf::from);
+        let of_user = || {
+            let shared = variable("XDG_CACHE_HOME").filter(|dir| dir.is_absolute());
+            Some(shared.or_else(|| Some(std::env::home_dir()?.join(".cache")))?.join("quorum"))
+        };
+        match (self.dir.as_str(), self.dir.strip_prefix("~/")) {
+            ("", _) => variable("QUORUM_CACHE_DIR").or_else(of_user),
+            (_, Some(inside)) => Some(std::env::home_dir()?.join(inside)),
+            (dir, None) => Some(dir.into()),
+        }
+    }
 }
 
 impl Default for CacheSection {
