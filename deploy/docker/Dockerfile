@@ -26,7 +26,7 @@ RUN groupadd --gid 10001 quorum \
  && install -d -o 10001 -g 10001 -m 0755 /etc/quorum/scrape
 COPY assets /opt/quorum/assets
 COPY configs /opt/quorum/configs
-COPY LICENSE /opt/quorum/LICENSE
+COPY LICENSE NOTICE /opt/quorum/
 WORKDIR /opt/quorum
 # Nothing but the run directory is ever written: start with --read-only and a volume here.
 VOLUME /var/lib/quorum

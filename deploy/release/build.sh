@@ -21,7 +21,7 @@ for program in coordinator learner rollout-worker; do
     install -m 755 "$from/$program" "$stage/$name/bin/"
     strip --strip-unneeded "$stage/$name/bin/$program" 2>/dev/null || true
 done
-git archive HEAD README.md LICENSE CHANGELOG.md docs configs assets deploy | tar -x -C "$stage/$name"
+git archive HEAD README.md ARCHITECTURE.md CONTRIBUTING.md LICENSE NOTICE CHANGELOG.md docs configs assets deploy | tar -x -C "$stage/$name"
 # The same commit gives the same archive.
 tar --sort=name --mtime="@$(git log -1 --format=%ct)" --owner=0 --group=0 --numeric-owner -C "$stage" -c "$name" | gzip -n9 > "target/dist/$name.tar.gz"
 if [ -n "${BASE:-}" ]; then
@@ -34,6 +34,6 @@ fi
 
 mkdir "$stage/elsewhere"
 tar -xzf "target/dist/$name.tar.gz" -C "$stage/elsewhere"
-(cd "$stage/elsewhere/$name" && bin/coordinator --preset digits-grpo --workers 1 --progress plain --set run.steps=1 --set rollout.prompts_per_step=4 --set eval.enabled=false \
+(cd "$stage/elsewhere" && QUORUM_CACHE_DIR="$stage/cache" "$name/bin/coordinator" --preset digits-grpo --workers 1 --progress plain --set run.steps=1 --set rollout.prompts_per_step=4 --set eval.enabled=false \
     --set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0 --set run.dir=run > "$stage/log" 2>&1) || { cat "$stage/log" >&2; exit 1; }
 du -h "target/dist/$name"*

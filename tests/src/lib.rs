@@ -16,11 +16,26 @@ pub fn repository() -> PathBuf {
 
 /// A copy of the bundled model, which the caller may break.
 pub fn copy_model(to: &Path) {
+    copy_dir(&repository().join("assets/model"), to);
+}
+
+/// Copies a folder with all that is in it.
+pub fn copy_dir(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("scratch is writable");
-    for file in std::fs::read_dir(repository().join("assets/model")).expect("the bundled model can be listed") {
-        let file = file.expect("the bundled model can be listed");
-        std::fs::copy(file.path(), to.join(file.file_name())).expect("scratch is writable");
+    for entry in std::fs::read_dir(from).expect("the fixture can be listed").flatten() {
+        let to = to.join(entry.file_name());
+        match entry.path().is_dir() {
+            true => copy_dir(&entry.path(), &to),
+            false => drop(std::fs::copy(entry.path(), to).expect("scratch is writable")),
+        }
     }
+}
+
+/// The standard output of a command that must succeed.
+pub fn stdout(command: &mut Command) -> String {
+    let out = command.output().expect("the command starts");
+    assert!(out.status.success(), "{command:?}: {}", String::from_utf8_lossy(&out.stderr));
+    String::from_utf8_lossy(&out.stdout).into_owned()
 }
 
 /// Directory of the three executables, built once a test process (a no-op when they are fresh).

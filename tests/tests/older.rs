@@ -1,7 +1,6 @@
 //! Runs that older versions began go on.
 
-use quorum_tests::{Cluster, coordinator, repository};
-use std::path::Path;
+use quorum_tests::{Cluster, coordinator, copy_dir, repository};
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(120);
@@ -14,22 +13,11 @@ const SETTINGS: [&str; 5] = [
     "run.steps=12",
 ];
 
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).expect("scratch is writable");
-    for entry in std::fs::read_dir(from).expect("the fixture can be listed").flatten() {
-        let to = to.join(entry.file_name());
-        match entry.path().is_dir() {
-            true => copy(&entry.path(), &to),
-            false => drop(std::fs::copy(entry.path(), to).expect("scratch is writable")),
-        }
-    }
-}
-
 #[test]
 fn a_run_of_version_0_1_0_ends_as_one_of_today() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let (old, new) = (scratch.path().join("old"), scratch.path().join("new"));
-    copy(&repository().join("tests/fixtures/run-0.1.0"), &old);
+    copy_dir(&repository().join("tests/fixtures/run-0.1.0"), &old);
     let digest = |report: serde_json::Value| report["weights_sha256"].as_str().map(str::to_owned);
     let data = "assets/data/validation.parquet";
     let places = ["model.path=assets/model".to_owned(), format!("data.train={data}"), format!("data.test={data}")];

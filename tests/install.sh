@@ -1,0 +1,49 @@
+#!/usr/bin/env bash
+# Installed executables train, evaluate and export the bundled job in an empty folder, and reach the same weights as in the checkout.
+# Usage: tests/install.sh executables [DIRECTORY]   copies of those in target/release
+#        tests/install.sh archive FILE              from deploy/release/build.sh
+#        tests/install.sh git [CARGO_OPTION...]     `cargo install` of HEAD, from a clone that is then removed
+set -euo pipefail
+cd "$(dirname "$0")/.."
+checkout=$PWD
+scratch=$(mktemp -d)
+clean_up() {
+    [ ! -d "$checkout/assets.hidden" ] || mv -T "$checkout/assets.hidden" "$checkout/assets"
+    rm -rf "$scratch"
+}
+trap clean_up EXIT
+mkdir "$scratch/bin" "$scratch/empty"
+
+case "${1:-}" in
+    executables) cp "${2:-target/release}"/{coordinator,learner,rollout-worker} "$scratch/bin" ;;
+    archive) tar -xzf "$2" -C "$scratch" --strip-components=1 --wildcards '*/bin/*' ;;
+    git)
+        name=quorum-install-$$
+        git init -q "$scratch/$name"
+        # A commit of its own, because cargo cannot fetch from a shallow clone.
+        git archive HEAD | tar -x -C "$scratch/$name"
+        git -C "$scratch/$name" add --force .
+        git -C "$scratch/$name" -c user.name=test -c user.email=test@example.com commit -qm test
+        cargo install --locked --git "file://$scratch/$name" quorum --features cpu --root "$scratch" "${@:2}"
+        rm -rf "${scratch:?}/$name" "${CARGO_HOME:-$HOME/.cargo}"/git/{checkouts,db}/"$name"-*
+        ;;
+    *) echo "usage: $0 executables [DIRECTORY] | archive FILE | git [CARGO_OPTION...]" >&2; exit 2 ;;
+esac
+
+export PATH="$scratch/bin:$PATH" QUORUM_CACHE_DIR="$scratch/cache"
+train() {
+    timeout 600 coordinator --workers 1 --progress plain --set run.dir="$1" --set run.steps=2 --set rollout.prompts_per_step=8 \
+        --set teacher.every=1 --set eval.questions=8 --set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0 >&2 &&
+        grep '"weights_sha256"' "$1/report.json"
+}
+expected=$(train "$scratch/reference")
+
+# The executables may know where they were compiled.
+mv -T assets assets.hidden
+cd "$scratch/empty"
+found=$(train run)
+[ "$found" = "$expected" ] || { echo "$0: installed: $found in the checkout: $expected" >&2; exit 1; }
+rm -r "$QUORUM_CACHE_DIR"
+timeout 600 coordinator export run --to model
+timeout 600 coordinator eval --model model --preset digits --workers 1 --set eval.questions=8
+echo "install ($1): ok"

@@ -1,0 +1,32 @@
+//! What release 8061c0e offered and stored keeps working. Its snapshots are in `tests/fixtures/8061c0e`.
+
+mod interfaces;
+mod stored_run;
+
+use std::path::PathBuf;
+
+fn released() -> PathBuf {
+    quorum_tests::repository().join("tests/fixtures/8061c0e")
+}
+
+fn snapshot(name: &str) -> String {
+    std::fs::read_to_string(released().join(name)).expect("the snapshot is there")
+}
+
+/// Fails with every released fact that no longer holds. New facts are fine.
+#[track_caller]
+fn assert_kept(released: impl IntoIterator<Item = impl Into<String>>, now: &[String]) {
+    let mut lost: Vec<String> = released.into_iter().map(Into::into).collect();
+    assert!(!lost.is_empty(), "the snapshot is empty");
+    lost.retain(|fact| !now.contains(fact));
+    assert!(lost.is_empty(), "removed or changed since the release:\n{}", lost.join("\n"));
+}
+
+/// The values in nested objects, by their dotted paths.
+fn leaves(value: &serde_json::Value) -> std::collections::BTreeMap<String, String> {
+    let Some(object) = value.as_object() else { return [(String::new(), value.to_string())].into() };
+    object
+        .iter()
+        .flat_map(|(key, v)| leaves(v).into_iter().map(move |(path, v)| (format!(".{key}{path}"), v)))
+        .collect()
+}
