@@ -12,17 +12,17 @@ catalogue! {
     gauge BUILD_INFO: "quorum_build_info" ["version", "revision", "features"] "1" "Build information (value is always 1).";
     gauge COORDINATOR_EPOCH: "quorum_coordinator_epoch" [] "1" "Fencing epoch of the running coordinator; rises by one at each start.";
     gauge COORDINATOR_PROMPTS: "quorum_coordinator_prompts" ["state"] "1" "Prompts of the current phase by state (ready = waiting for a worker, leased, graded); of the whole run: trained, quarantined.";
-    gauge COORDINATOR_STEPS_REMAINING: "quorum_coordinator_steps_remaining" [] "1" "Steps of the run that are not committed yet; 0 from the last one on.";
-    counter COORDINATOR_LEASES_GRANTED: "quorum_coordinator_leases_granted_total" [] "1" "Leases handed out.";
-    counter COORDINATOR_LEASES_EXPIRED: "quorum_coordinator_leases_expired_total" ["reason"] "1" "Leases taken back (deadline, worker_lost, drain, overtaken = another worker answered the prompt first).";
+    gauge COORDINATOR_STEPS_REMAINING: "quorum_coordinator_steps_remaining" [] "1" "Training steps not yet committed.";
+    counter COORDINATOR_LEASES_GRANTED: "quorum_coordinator_leases_granted_total" [] "1" "Leases granted.";
+    counter COORDINATOR_LEASES_EXPIRED: "quorum_coordinator_leases_expired_total" ["reason"] "1" "Leases revoked (deadline, worker_lost, drain, overtaken = another worker answered the prompt first).";
     counter COORDINATOR_SUBMISSIONS: "quorum_coordinator_submissions_total" ["outcome"] "1" "Rollout submissions by outcome (accepted, duplicate, stale_fence, stale_version, invalid).";
-    counter COORDINATOR_SENTINEL_TRIPS: "quorum_coordinator_sentinel_trips_total" ["rule"] "1" "Times the run was collapsing or failing for sentinel.patience steps, by the rule of the verdict that says so.";
-    gauge COORDINATOR_WORKERS: "quorum_coordinator_workers" ["role", "state"] "1" "Known processes by role and state (ready, suspect = a heartbeat is overdue, lost = gone silent and not back).";
-    histogram COORDINATOR_RPC_DURATION_SECONDS: "quorum_coordinator_rpc_duration_seconds" ["method", "code"] "s" "Server-side gRPC latency until the answer begins; Lease, NextBatch and FormGroup wait for work in it.";
+    counter COORDINATOR_SENTINEL_TRIPS: "quorum_coordinator_sentinel_trips_total" ["rule"] "1" "Times the run was collapsing or failing for sentinel.patience steps, by the rule that tripped.";
+    gauge COORDINATOR_WORKERS: "quorum_coordinator_workers" ["role", "state"] "1" "Known processes by role and state (ready, suspect = a heartbeat is overdue, lost = stopped responding).";
+    histogram COORDINATOR_RPC_DURATION_SECONDS: "quorum_coordinator_rpc_duration_seconds" ["method", "code"] "s" "Server-side gRPC latency to the start of the response, including the long polls of Lease, NextBatch and FormGroup.";
     counter COORDINATOR_RPC_REJECTED: "quorum_coordinator_rpc_rejected_total" ["reason"] "1" "Requests refused before a handler ran (unauthenticated, revoked, forbidden, rate, too_large, malformed).";
     histogram COORDINATOR_LEDGER_FSYNC_DURATION_SECONDS: "quorum_coordinator_ledger_fsync_duration_seconds" [] "s" "Time to make a state change durable.";
-    gauge COORDINATOR_LEDGER_BYTES: "quorum_coordinator_ledger_bytes" [] "B" "Size of the journal on disk.";
-    counter DATA_RECORDS_REJECTED: "quorum_data_records_rejected_total" ["source", "reason"] "1" "Input records set aside before the start (bad_json, bad_value, missing_field, image_count, image_path, image_too_large, image_decode, too_long, unfit).";
+    gauge COORDINATOR_LEDGER_BYTES: "quorum_coordinator_ledger_bytes" [] "B" "Size of the ledger on disk.";
+    counter DATA_RECORDS_REJECTED: "quorum_data_records_rejected_total" ["source", "reason"] "1" "Input records skipped before the start (bad_json, bad_value, missing_field, image_count, image_path, image_too_large, image_decode, too_long, unfit).";
     counter ROLLOUT_GENERATED_TOKENS: "quorum_rollout_generated_tokens_total" ["worker"] "tok" "Completion tokens generated.";
     counter ROLLOUT_PROMPT_TOKENS: "quorum_rollout_prompt_tokens_total" ["worker"] "tok" "Prompt tokens prefilled, image tokens included.";
     counter ROLLOUT_COMPLETIONS: "quorum_rollout_completions_total" ["finish_reason"] "1" "Completions by finish reason (stop, length, error, cancelled).";
@@ -42,8 +42,8 @@ catalogue! {
     histogram REWARD_VALUE: "quorum_reward_value" ["source"] "1" "Reward per completion by reward source.";
     histogram REWARD_GROUP_STD: "quorum_reward_group_std" [] "1" "Standard deviation of rewards in a group.";
     gauge REWARD_ZERO_VARIANCE_GROUPS_RATIO: "quorum_reward_zero_variance_groups_ratio" [] "ratio" "Share of groups in the step with no reward spread.";
-    gauge LEARNER_STEP: "quorum_learner_step" [] "1" "Optimizer steps done.";
-    gauge LEARNER_LAST_STEP_TIMESTAMP_SECONDS: "quorum_learner_last_step_timestamp_seconds" [] "s" "Unix time of the last optimizer step.";
+    gauge LEARNER_STEP: "quorum_learner_step" [] "1" "Training steps completed; each consists of optim.gradient_batches optimizer steps.";
+    gauge LEARNER_LAST_STEP_TIMESTAMP_SECONDS: "quorum_learner_last_step_timestamp_seconds" [] "s" "Unix time of the last training step.";
     histogram LEARNER_STEP_DURATION_SECONDS: "quorum_learner_step_duration_seconds" ["phase"] "s" "Step time by phase (wait_batch, encode, logprob, forward_backward, all_reduce, optimizer, checkpoint, publish).";
     counter LEARNER_TOKENS: "quorum_learner_tokens_total" ["rank"] "tok" "Tokens trained on.";
     gauge LEARNER_LOSS: "quorum_learner_loss" ["term"] "1" "Loss by term (policy, kl, total).";
@@ -61,7 +61,7 @@ catalogue! {
     histogram WEIGHT_SYNC_DURATION_SECONDS: "quorum_weight_sync_duration_seconds" ["transport"] "s" "Time from publish until the last worker holds the version.";
     counter WEIGHT_SYNC_BYTES: "quorum_weight_sync_bytes_total" ["transport"] "B" "Bytes of weights moved.";
     counter WEIGHT_SYNC_FAILURES: "quorum_weight_sync_failures_total" ["reason"] "1" "Weight updates that failed (checksum, timeout, disconnected).";
-    histogram CHECKPOINT_DURATION_SECONDS: "quorum_checkpoint_duration_seconds" ["phase"] "s" "Checkpoint time by phase (write = files written, made durable and digested).";
+    histogram CHECKPOINT_DURATION_SECONDS: "quorum_checkpoint_duration_seconds" ["phase"] "s" "Checkpoint time by phase (write = files written, synced and hashed).";
     gauge CHECKPOINT_LAST_SUCCESS_TIMESTAMP_SECONDS: "quorum_checkpoint_last_success_timestamp_seconds" [] "s" "Unix time of the last committed checkpoint.";
     gauge CHECKPOINT_SIZE_BYTES: "quorum_checkpoint_size_bytes" [] "B" "Size of the last committed checkpoint.";
     counter CHECKPOINT_FAILURES: "quorum_checkpoint_failures_total" ["reason"] "1" "Checkpoints that could not be written (enospc, io) or read again (verify).";
@@ -69,7 +69,7 @@ catalogue! {
     gauge LEARNER_ROLLOUT_KL_NATS: "quorum_learner_rollout_kl_nats" [] "nat" "KL divergence of the sampler from the learner's policy, mean over the tokens of the step (k3).";
     gauge LEARNER_ROLLOUT_MISMATCH_BOUND_NATS: "quorum_learner_rollout_mismatch_bound_nats" [] "nat" "learner.max_mismatch_nats: a larger difference is reported.";
     gauge VOTE_BLIND_AGREEMENT_RATIO: "quorum_vote_blind_agreement_ratio" ["dataset"] "ratio" "Share of sampled prompts whose majority is the same without the image.";
-    gauge VOTE_ANCHOR_KEPT_RATIO: "quorum_vote_anchor_kept_ratio" ["dataset"] "ratio" "Share of the start model's clear majorities that the policy still votes for.";
+    gauge VOTE_ANCHOR_KEPT_RATIO: "quorum_vote_anchor_kept_ratio" ["dataset"] "ratio" "Share of the initial model's clear majorities that the policy still votes for.";
     gauge EVAL_ACCURACY_RATIO: "quorum_eval_accuracy_ratio" ["dataset", "mode"] "ratio" "Held-out accuracy by mode (greedy, mean, vote).";
 }
 

@@ -12,9 +12,9 @@ pub enum Truncated {
     /// Like any other response.
     #[default]
     AsVoted,
-    /// As one without an answer.
+    /// As having no answer.
     Punish,
-    /// It votes and is paid, but nothing is learned from its tokens.
+    /// It votes and is rewarded, but its tokens are masked from the loss.
     Mask,
 }
 
@@ -22,10 +22,10 @@ pub enum Truncated {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TiePolicy {
-    /// Nobody is paid and the group is dropped.
+    /// Drop the group.
     #[default]
     Drop,
-    /// The cluster first in canonical order (by key) wins, whatever the order of the samples.
+    /// The first answer in canonical order wins.
     First,
 }
 
@@ -33,32 +33,29 @@ pub enum TiePolicy {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct VoteRule {
-    /// Fewest answered samples a vote needs.
+    /// Minimum number of responses with an answer.
     pub min_votes: u32,
-    /// Smallest share of the group's samples, those without an answer included, that must have one; with fewer nobody is paid. 0.5 = half of them.
+    /// Drop groups in which a smaller share of the responses has an answer.
     pub min_answered: f32,
     /// What happens when two answers lead with the same count.
     pub tie: TiePolicy,
-    /// Groups with agreement (share of the pool) below this are dropped.
+    /// Drop groups whose agreement (the majority's share) is below this.
     pub band_low: f32,
-    /// Groups with agreement above this are dropped; 1 = none.
+    /// Drop groups whose agreement is above this.
     pub band_high: f32,
-    /// Drop groups by all of the above also where the reward does not pay by the vote: "expected", "entropy", "self_certainty", "judge", "command", and
-    /// the comparisons.
+    /// Also apply these filters to rewards that do not use the vote: "expected", "entropy", "self_certainty", "judge", "command"
+    /// and the baselines.
     pub gate_all: bool,
-    /// For `rollout.reward = "soft"`: γ of the share p^γ that an answer is paid, above 0; EvoLMM has 0.7.
+    /// Exponent of the "soft" reward, above 0. EvoLMM uses 0.7.
     pub soft_power: f32,
-    /// For `rollout.reward = "margin"`: τ, the smallest share of the pool that a majority needs to be paid.
+    /// For the "margin" reward: τ, the minimum share of a rewarded majority.
     pub margin_share: f32,
-    /// For `rollout.reward = "margin"`: δ, the share of the pool by more than which it must lead.
+    /// For the "margin" reward: δ, the share that its lead must exceed.
     pub margin_lead: f32,
-    /// Which ways of writing an answer are read: "wide" as a careful reader would (60° is 60, "B. 12" is B, x > 3 is (3, ∞)), "common" LaTeX and
-    /// plain ASCII mathematics alone, as public graders do, "text" as words (`--short-answers` sets it). `coordinator grade` and `coordinator vote`
-    /// try each on your own answers.
+    /// How answers are compared. Try it with `coordinator grade`.
     pub notation: Notation,
-    /// A program of yours that takes the answers out of responses, a shell command. The coordinator starts it and writes one JSON line a group to its input;
-    /// it answers each with a line `{"answers": [...]}`, a text or null for each response, in `rollout.reward_seconds` (docs/custom-rewards.md). Empty = Quorum
-    /// reads them itself, as `vote.extract` says.
+    /// Shell command that extracts answers instead of `vote.extract`. It reads one JSON line per group and replies `{"answers":
+    /// [...]}` within `rollout.reward_seconds` (docs/custom-rewards.md).
     pub extract_command: String,
     /// Where an answer may stand if there is no `\boxed{…}`.
     pub extract: ExtractRule,

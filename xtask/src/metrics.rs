@@ -194,9 +194,10 @@ fn copies(root: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
 fn table(used: &BTreeMap<String, BTreeSet<String>>) -> String {
     let mut text = String::from(
         "# Metrics\n\n\
-         Every process has a page for Prometheus: the coordinator at `http://127.0.0.1:7071/metrics`, workers and learner at addresses of their own (`--metrics`),\n\
-         which the coordinator lists for Prometheus' HTTP service discovery at `/sd`. Names, labels and meanings are declared once, in `core/src/metric.rs`; this file is made from it by\n\
-         `cargo run --release -p xtask -- check-metrics --write`. Dashboards: `deploy/grafana`; alerts: `deploy/prometheus`, with [what to do](runbook.md).\n\n\
+         <!-- Generated from core/src/metric.rs by `cargo run --release -p xtask -- check-metrics --write`. -->\n\n\
+         Every process serves Prometheus metrics: the coordinator at `http://127.0.0.1:7071/metrics`, and workers and the learner at their `--metrics` \
+         address. The coordinator lists them for HTTP service discovery at `/sd`. Dashboards are in `deploy/grafana`, and alerts in \
+         `deploy/prometheus`, with a [runbook](runbook.md).\n\n\
          | name | type | labels | unit | meaning | dashboards |\n|---|---|---|---|---|---|\n",
     );
     for m in ALL {
@@ -217,7 +218,7 @@ fn table(used: &BTreeMap<String, BTreeSet<String>>) -> String {
             if titles.is_empty() { "–".to_owned() } else { titles.join(", ") }
         );
     }
-    text.push_str("\nNo panel shows:\n");
+    text.push_str("\nNot on any dashboard:\n");
     for (name, why) in ON_NO_DASHBOARD {
         let _ = writeln!(text, "- `{name}`: {why}.");
     }

@@ -29,8 +29,7 @@ use work::Budget;
 pub enum Notation {
     /// LaTeX and plain ASCII mathematics, as the public graders read it.
     Common,
-    /// Also Unicode signs (`60°`, `√2`, `x²`), number words, options with their content (`B. 12`), "the answer is", "5 dollars", "2 million",
-    /// Markdown, and CJK punctuation and units: what a careful reader would take for the same.
+    /// Also Unicode (`60°`, `√2`), number words, options with their content (`B. 12`), units, Markdown and CJK punctuation.
     #[default]
     Wide,
     /// Words: case, punctuation, articles and English plurals do not count ("The apples." is "apple"), and nothing is computed (1/2 is not 0.5).

@@ -14,26 +14,26 @@ const MAX_RANK: u32 = 4096;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Precision {
-    /// Four bytes a weight.
+    /// Full precision.
     #[default]
     F32,
-    /// Weights rounded to bf16 (nearest even) in workers and learner alike; the learner keeps the f32 masters.
+    /// Rounded to bf16; the learner keeps f32 master weights.
     Bf16,
 }
 
-/// `[train]`: which parameters learn, and in which precision the policy computes.
+/// `[train]`: trainable parameters, precision and memory.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TrainSection {
-    /// Parts that do not learn: "vision" (the tower with its merger), "embeddings" (embed_tokens and lm_head), "language" (the rest of the decoder).
-    /// They cost neither gradient nor optimiser memory.
+    /// Parts to freeze: "vision" (tower and merger), "embeddings" (embed_tokens and lm_head), "language" (the rest of the
+    /// decoder). They need no gradient or optimiser memory.
     pub freeze: Vec<String>,
-    /// Precision of the weights the policy computes with, in workers and learner alike.
+    /// Precision of the policy's weights, in both workers and learner.
     pub precision: Precision,
-    /// Keep only each block's input for the backward pass and compute the rest again: less memory, about a third more time, same bits.
+    /// Gradient checkpointing: less memory, about a third more time, bitwise identical results.
     pub checkpointing: bool,
-    /// Response tokens of a prompt that go through forward and backward at once (the prompt's come on top); 0 = all. A group with more is split between
-    /// its responses into passes that each see the prompt: less memory, more time, and the same gradient up to rounding. A longer response goes alone.
+    /// Maximum response tokens per forward and backward pass; 0 = a whole group. Lower values trade time for memory and change
+    /// only rounding. A single response is never split.
     pub micro_batch_tokens: u32,
     pub lora: LoraSection,
 }
@@ -42,7 +42,7 @@ pub struct TrainSection {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LoraSection {
-    /// Rank; 0 = no adapters.
+    /// LoRA rank, at most 4096; 0 = no adapters.
     pub rank: u32,
     /// The update is scaled by alpha / rank.
     pub alpha: f32,
@@ -68,7 +68,7 @@ pub(super) fn mistakes(t: &TrainSection) -> Vec<String> {
                 .push("train.freeze must be empty with train.lora.rank > 0: adapters freeze every other weight".into());
         }
         if t.lora.rank > MAX_RANK {
-            wrong.push(format!("train.lora.rank is {}; it must be at most {MAX_RANK}", t.lora.rank));
+            wrong.push(format!("train.lora.rank must be at most {MAX_RANK}"));
         }
         if !(t.lora.alpha > 0.0 && t.lora.alpha.is_finite()) {
             wrong.push("train.lora.alpha must be above 0".into());

@@ -32,34 +32,33 @@ pub enum RewardSource {
     /// 1 for the majority answer, 0 otherwise.
     #[default]
     Majority: majority,
-    /// The share of the pool that gave the same answer, to the power of `vote.soft_power`.
+    /// The share of the group with the same answer, to the power of `vote.soft_power`.
     Soft: soft,
-    /// 1 for the answer with the largest sum of certainty, the geometric mean probability of a response's tokens, instead of the most votes.
+    /// 1 for the answer with the highest total confidence (geometric mean token probability).
     ConfidenceWeighted: confidence_weighted,
-    /// SCRL's: the majority is paid only where it is clear (`vote.margin_share`, `vote.margin_lead`); elsewhere answers that hardly any
-    /// response gave (below 12.5 %), and that were given with doubt, are punished.
+    /// SCRL: rewards only a clear majority (`vote.margin_share`, `vote.margin_lead`); otherwise penalises rare (below 12.5 %),
+    /// low-confidence answers.
     Margin: margin,
-    /// GMAE's: what a response's advantage is on average when other halves of the group vote with it.
+    /// GMAE: a response's mean advantage over votes with different halves of the group.
     Expected: expected,
     /// 1 for the majority answer of the other half of the views, 0 otherwise.
     CrossView: cross_view,
-    /// EVOL-RL's: the majority is paid from 0.5 to 1, others are punished from -0.5 to -1; inside each, responses that are worded unlike the others get more.
+    /// EVOL-RL: 0.5 to 1 for the majority and -1 to -0.5 for the rest, higher for unusual wording.
     Novelty: novelty,
-    /// SRLM's: the points that the policy gives each of its own responses, as `[judge]` says.
+    /// SRLM: the policy scores its own responses (`[judge]`).
     Judge: judge,
-    /// STIC's: 1 for what was said to the images as they are, 0 for what was said to their changed views. With `objective.kind = "dpo"` responses to different
-    /// views are compared, as if all had been given to the prompt as it is.
+    /// STIC: 1 for responses to the original images, 0 for responses to augmented ones. DPO compares them as if all had the
+    /// original prompt.
     ClearView: clear_view,
-    /// Intuitor's: how far the policy was from choosing each token at random, in nats, whatever the answer. It needs no answers that can be compared, but it teaches
-    /// to be sure, not to be right.
+    /// Intuitor: divergence of the token distributions from uniform, in nats. Rewards confidence, not correctness.
     SelfCertainty: self_certainty,
-    /// Certainty alone, whatever the answer: the geometric mean probability of the response's tokens. A comparison; it teaches to be sure, not to be right.
+    /// Geometric mean token probability, whatever the answer (baseline).
     Entropy: entropy,
-    /// 1 for the label's answer (comparison only: needs labels). The vote plays no part.
+    /// 1 for matching the label (supervised baseline).
     GroundTruth: ground_truth,
-    /// A fair coin for every answered sample (control). The vote plays no part.
+    /// A coin flip for each response with an answer (control).
     Random: random,
-    /// Whatever the program in `rollout.reward_command` answers.
+    /// The output of `rollout.reward_command`.
     Command: command,
 }
 }

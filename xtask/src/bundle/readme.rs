@@ -15,7 +15,7 @@ sum, difference, product, the larger, the smaller, or the two-digit number they 
 
 | file | labels | for |
 |---|---|---|
-| `warmup.parquet` | sloppy: see below | the seed model's supervised warm-up, and nothing else |
+| `warmup.parquet` | with synthetic noise: see below | the seed model's supervised warm-up, and nothing else |
 | `unlabelled.parquet` | none (no answer column) | training by majority vote |
 | `unlabelled.labels.jsonl` | the answers of the above | the ground-truth comparison of the benchmark, and nothing else |
 | `digits.json` | the two digits of every image | `xtask miniature`, which asks other questions about them |
@@ -48,7 +48,7 @@ fn render(dir: &Path, params: &Params, warmup: &[Item]) -> Result<String> {
     writeln!(out, "\n```json\n{}\n```", serde_json::to_string_pretty(params)?)?;
     writeln!(
         out,
-        "\nSloppy labels: a warm-up annotation is wrong with probability {}, and then in this way: {}. By chance some of these still end in the right result; {wrong} of {} answers ({:.1} %) are wrong.",
+        "\nSynthetic label noise: the generator corrupts a warm-up label with probability {}, as follows: {}. By chance some of these still end in the right result; {wrong} of {} answers ({:.1} %) are wrong.",
         params.wrong_rate,
         params.wrong_kind.describe(),
         warmup.len(),

@@ -6,8 +6,7 @@ mod phrase;
 
 use serde::{Deserialize, Serialize};
 
-/// `[vote.extract]`: where an answer may stand. Only the last balanced box, or what is between `<answer>` tags, counts unless a fallback is
-/// switched on.
+/// Where to look for the answer. By default, only the last balanced box or `<answer>` tag counts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ExtractRule {

@@ -59,7 +59,7 @@ fn choices_are_read_and_places_are_not_digested() {
 #[test]
 fn keys_sections_and_names_elsewhere_are_explained() {
     let one = explain("rollout.group_size", 80).unwrap();
-    for word in ["default 10", "Responses a prompt", "at least 2", "part of the digest", "num_generations (TRL)"] {
+    for word in ["default 10", "Responses per prompt", "at least 2", "part of the digest", "num_generations (TRL)"] {
         assert!(one.contains(word), "{word}: {one}");
     }
     assert!(explain("vote", 80).unwrap().contains("vote.extract.last_number"));
@@ -89,7 +89,7 @@ fn an_annotated_configuration_reads_back() {
     assert_eq!(from_toml(&text, "annotated").unwrap(), config);
     let lines: Vec<&str> = text.lines().collect();
     let at = lines.iter().position(|l| *l == "group_size = 9").unwrap();
-    assert!(lines[at - 1].starts_with("# Responses a prompt"), "{}", lines[at - 1]);
+    assert!(lines[at - 1].starts_with("# Responses per prompt"), "{}", lines[at - 1]);
     assert!(lines.iter().all(|l| !l.starts_with("# ") || l.chars().count() <= 100));
 }
 

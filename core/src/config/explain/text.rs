@@ -121,14 +121,14 @@ pub fn annotated(config: &RunConfig, width: usize) -> Result<String, ConfigError
 /// docs/configuration.md.
 pub fn reference() -> String {
     let mut out = String::from(
-        "# Configuration: every key\n\n\
-         <!-- Made from the comments of the sections by `cargo run --release -p xtask -- config-docs`; a test compares it. -->\n\n\
-         Settings come from, each stronger than the one before: the method's defaults, a preset (`--preset digits`: bundled model, data and settings), a file \
-         (`--config FILE.toml`), the environment's `QUORUM_SET` (`key=value;key=value`), a recipe (`--recipe ttrl`: a method for any model), the flags `--model`, \
-         `--data`, `--test`, and `--set KEY=VALUE`. `coordinator config` prints all \
-         keys as they would be used, `coordinator config --explain KEY` what one means. Defaults are those of the MM-UPT paper; where it names no value, \
-         those of its code; the nucleus is off, images are as large as the model takes them, and evaluations answer as briefly as rollouts \
-         (`configs/qwen2.5-vl-*.toml` have the paper's values of `data.min_pixels`, `data.max_pixels` and `eval.max_new_tokens`). *Digest: yes* means that the key is part of what a run is: a resumed run may not change it.\n",
+        "# Configuration keys\n\n\
+         <!-- Generated from doc comments by `cargo run --release -p xtask -- config-docs`. -->\n\n\
+         Later sources override earlier ones: the defaults, `--preset`, `--config FILE.toml`, `--recipe`, `--short-answers`, the environment variable \
+         `QUORUM_SET` (`key=value;key=value`), flags such as `--model`, and `--set KEY=VALUE`. `coordinator config` prints the result, and \
+         `coordinator config --explain KEY` describes one key with its allowed values.\n\n\
+         Defaults follow the MM-UPT paper, or its code where the paper is silent. The exceptions are nucleus sampling, which is off, and \
+         `data.min_pixels`, `data.max_pixels` and `eval.max_new_tokens`, whose published values are in `configs/qwen2.5-vl-*.toml`.\n\n\
+         Keys that are part of the run's *digest* cannot change on resume.\n",
     );
     for section in sections() {
         let _ = writeln!(
@@ -139,14 +139,13 @@ pub fn reference() -> String {
         for key in &section.keys {
             let leaf = key.name.rsplit('.').next().unwrap_or_default();
             let choices: Vec<String> = key.choices.iter().map(|(name, what)| format!("`\"{name}\"`: {what}")).collect();
-            let limits: Vec<String> = key.limits.iter().map(|l| format!("*{l}.*")).collect();
-            let parts = [key.meaning.clone(), choices.join(" "), limits.join(" ")];
+            let parts = [key.meaning.clone(), choices.join("<br>")];
             let text: Vec<&str> = parts.iter().filter(|p| !p.is_empty()).map(String::as_str).collect();
             let digest = if key.digested { "yes" } else { "no" };
-            let _ = writeln!(out, "| `{leaf}` | `{}` | {digest} | {} |", cell(&shown(key)), cell(&text.join(" ")));
+            let _ = writeln!(out, "| `{leaf}` | `{}` | {digest} | {} |", cell(&shown(key)), cell(&text.join("<br>")));
         }
     }
-    out.push_str("\n## If you know it as\n| name | in | here | note |\n|---|---|---|---|\n");
+    out.push_str("\n## Names in other frameworks\n| name | framework | Quorum key | note |\n|---|---|---|---|\n");
     for a in ALIASES {
         let _ = writeln!(out, "| `{}` | {} | `{}` | {} |", a.name, a.system, a.key, cell(a.remark));
     }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CacheSection {
-    /// Directory of the cache. Empty = `$XDG_CACHE_HOME/quorum`, or else `~/.cache/quorum`, on each machine.
+    /// Cache directory on each machine. Empty = `$QUORUM_CACHE_DIR`, `$XDG_CACHE_HOME/quorum` or `~/.cache/quorum`.
     pub dir: String,
     /// Size limit of the cache in megabytes; 0 turns it off.
     pub max_mb: u64,

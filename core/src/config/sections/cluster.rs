@@ -2,31 +2,32 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `[cluster]`: addresses, deadlines, safety. Not part of the digest.
+/// `[cluster]`: addresses, timeouts and security.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterSection {
-    /// gRPC address, where workers and learner dial in. Beyond loopback it needs TLS and a token (`coordinator certs` makes them), or `cluster.insecure`.
+    /// gRPC address that workers and the learner connect to. A non-loopback address needs TLS and a token (`coordinator certs`),
+    /// or `cluster.insecure`.
     pub listen: String,
-    /// HTTP address of the page, its API, `/metrics` and `/healthz`.
+    /// HTTP address of the dashboard, its API, `/metrics` and `/healthz`.
     pub http: String,
-    /// Seconds until an unanswered lease is given to another worker; 0 = as long as its responses take at 100 tokens a second, 120 at least.
+    /// Timeout before a lease is reassigned; 0 = its responses at 100 tokens per second, at least 120.
     pub lease_seconds: f64,
-    /// Seconds between heartbeats of a worker; after 5 missed ones it is lost.
+    /// Heartbeat interval. A worker that misses 5 is considered lost.
     pub heartbeat_seconds: f64,
-    /// Seconds to wait for a worker or the learner to join before the run fails and names who is missing.
+    /// Timeout for a worker or the learner to join.
     pub join_seconds: f64,
-    /// Seconds the learner may take for one step before the run fails and names it; 0 = as long as the step takes at 250 tokens a second, 1800 at least.
+    /// Timeout for one learner step; 0 = the step at 250 tokens per second, at least 1800.
     pub step_seconds: f64,
-    /// Seconds the coordinator itself may stand still, as on a file system that hangs, before it logs the stacks of its threads and ends.
+    /// How long the coordinator may hang before it logs its stack traces and exits.
     pub stall_seconds: f64,
-    /// Seconds that a checkpoint is waited for after SIGUSR1; then the run ends without one. Keep it below the notice that the batch system gives.
+    /// Time to wait for a checkpoint after SIGUSR1. Keep it below the scheduler's notice period.
     pub preempt_seconds: f64,
-    /// Most prompts that a worker is given at once, for each of its engines. It gets fewer where it would hold up the others, by the time that its answers took. Responses that end make room for further prompts, within the memory of this many.
+    /// Maximum prompts per engine that a worker gets at once, which bounds its memory. Slow workers get fewer.
     pub prompts_per_lease: u32,
     /// Largest gRPC message, bytes.
     pub max_message_bytes: usize,
-    /// Certificate of the coordinator, PEM file; set with `cluster.tls_key` = TLS.
+    /// The coordinator's certificate (PEM). With `cluster.tls_key`, it enables TLS.
     pub tls_cert: String,
     /// Its private key, PEM file.
     pub tls_key: String,
@@ -34,27 +35,25 @@ pub struct ClusterSection {
     pub tls_ca: String,
     /// CA that must have signed the certificate of every caller, PEM; empty = callers need no certificate.
     pub tls_client_ca: String,
-    /// Certificate, PEM, that processes started by `--workers` show; needed with `cluster.tls_client_ca`.
+    /// Client certificate (PEM) of local processes; needed with `cluster.tls_client_ca`.
     pub tls_member_cert: String,
     /// Its private key, PEM.
     pub tls_member_key: String,
-    /// File of certificates, PEM, whose keys are refused; needs `cluster.tls_client_ca`. What is added to it counts within a second. Empty = none.
+    /// File of revoked certificates (PEM), reloaded every second. Needs `cluster.tls_client_ca`.
     pub tls_revoked: String,
-    /// Calls a second that one caller (an address with its certificate) may make; beyond them it is told to try again. Without a token, callers on
-    /// loopback have no limit. 0 = nobody has.
+    /// Rate limit per address and certificate; 0 = off. Without a token, loopback is exempt.
     pub calls_per_second: u32,
-    /// File with the shared token; empty = none. It is read again while the run goes on, and may hold further lines with tokens that are accepted, too.
+    /// File with the shared token, reloaded during the run. Tokens on further lines are accepted too.
     pub token_file: String,
-    /// Allows addresses beyond loopback without TLS and token.
+    /// Allow non-loopback addresses without TLS and a token.
     pub insecure: bool,
-    /// Workers that one worker, or the coordinator, hands new weights on to at a time; 0 = all get them from the coordinator.
+    /// Workers that each process relays new weights to at a time; 0 = all download from the coordinator.
     pub relay_fanout: u32,
-    /// Seconds without a sign of life from a relay until its next source is asked.
+    /// Timeout before a silent relay is replaced by the next source.
     pub relay_seconds: f64,
-    /// Send followers what changed since the version before, where that is less.
+    /// Send only the changes from the previous weights, when that is smaller.
     pub weight_delta: bool,
-    /// Seconds that the learner and the workers of one fabric may take to form a group for new weights; the bytes have their time beside it. A round
-    /// that takes longer is given up for the stream of chunks.
+    /// Timeout for forming a weight broadcast group, excluding the transfer. After it, weights are streamed instead.
     pub broadcast_seconds: f64,
 }
 
@@ -93,10 +92,10 @@ impl Default for ClusterSection {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reduction {
-    /// Each rank folds its own lanes, then the library's reduce-scatter: least traffic; the bits depend on the number of ranks.
+    /// Reduce-scatter: least traffic, but rounding depends on the number of ranks.
     #[default]
     Fast,
-    /// All lanes travel and are added in lane order: the bits of one rank, whatever the number of ranks.
+    /// In lane order: bitwise identical for any number of ranks.
     Fixed,
 }
 
@@ -104,20 +103,19 @@ pub enum Reduction {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LearnerSection {
-    /// Gradient slabs summed in fixed order. More use more threads and 4 bytes a trained parameter each; part of what determines the bits.
+    /// Gradient buffers, summed in a fixed order. More lanes use more threads, cost 4 bytes per trained parameter each, and
+    /// change rounding.
     pub lanes: u32,
-    /// Threads of one rank; 0 = one a core. Not part of the digest: it never changes a bit.
+    /// Threads per rank; 0 = one per core. Never affects results.
     pub threads: u32,
-    /// Learner processes that share a step, at most one a lane. Part of the digest only with `reduction = "fast"` and more than one.
+    /// Learner processes, at most one per lane. May change on resume only with `reduction = "fixed"`.
     pub ranks: u32,
-    /// How ranks add their gradients.
+    /// How ranks sum gradients. With several ranks, it cannot change on resume.
     pub reduction: Reduction,
-    /// Largest difference between a worker's and the learner's log-prob of one token, nats, beyond which a group is reported: its worker in the
-    /// learner's log, the number in metrics.jsonl, by the verdict and an alert. It holds where rounding may differ (GPUs, other devices or instruction
-    /// sets); between processes on `cpu` with one instruction set the difference is 0, and anything above ends the run.
+    /// Report groups in which worker and learner differ by more than this on a token's log-prob. Between `cpu` processes with the
+    /// same instruction set, any difference stops the run.
     pub max_mismatch_nats: f32,
-    /// Whether tokens that responses to one prompt begin with alike are trained on once, with the sum of their weights: the same gradient for less work,
-    /// with other last bits. On `cpu` alone.
+    /// Compute the shared prefixes of a group's responses once, on `cpu` only. Faster, and changes only rounding.
     pub share_prefixes: bool,
 }
 

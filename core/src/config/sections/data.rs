@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ImagePlacement {
-    /// As the text has them, one `<image>` an image; a text without any gets all images before it.
+    /// At the `<image>` markers, or before the text if it has none.
     #[default]
     FirstIfNone,
-    /// The text must hold one `<image>` an image.
+    /// The text must have one `<image>` per image.
     AsWritten,
-    /// All images go before the text, wherever it has them.
+    /// Always before the text.
     First,
 }
 
@@ -22,13 +22,13 @@ pub enum AnswerForm {
     /// The whole cell.
     #[default]
     AsWritten,
-    /// What stands in the last `<answer>…</answer>`.
+    /// The last `<answer>…</answer>`.
     Tagged,
-    /// What stands in the last `\boxed{…}`.
+    /// The last `\boxed{…}`.
     Boxed,
-    /// What follows the last `####`.
+    /// The text after the last `####`.
     AfterHashes,
-    /// The letter of the choice (of those the template shows) that equals the cell.
+    /// The letter of the displayed choice that equals the cell.
     Letter,
 }
 
@@ -36,47 +36,46 @@ pub enum AnswerForm {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DataSection {
-    /// Training questions: a file (.parquet, .jsonl, .csv), a directory, or `DIR#SPLIT`; `coordinator --data PATH` sets it. Needs no answers. Not part
-    /// of the digest: the content hash is recorded instead.
+    /// Training questions (`--data`): a .parquet, .jsonl or .csv file, a directory, or `DIR#SPLIT`. No labels are needed. On
+    /// resume the path may change, but not the content.
     pub train: String,
-    /// Answers of the training questions, read only with `rollout.reward = "ground_truth"`. Empty = none.
+    /// Labels of the training questions, used only with `rollout.reward = "ground_truth"`.
     pub train_labels: String,
-    /// Labelled questions for the evaluation before and after training; `coordinator --test PATH` sets it. Empty = no evaluation.
+    /// Labelled questions for evaluation (`--test`). Empty = no evaluation.
     pub test: String,
-    /// Layout of a published data set, which sets the keys below that are not set explicitly. Empty = none.
+    /// Layout of a published data set, which supplies defaults for the keys below.
     pub preset: String,
-    /// Column with the question: text, or a conversation whose first user turn it is. In every column key `a|b` is the first of these that the file has,
-    /// "none" is no column, and `a.b` or `a[0].b` leads inside.
+    /// Column with the question, or with a conversation whose first user turn is the question. In all column keys, `a|b` means
+    /// the first that exists, "none" means no column, and `a.b` or `a[0].b` selects a nested value.
     pub question_column: String,
-    /// Column with the image or list of images; with none the data is text. `image_*` is image_1, image_2, … as far as a row fills them, `a+b` both columns.
+    /// Column with an image or a list of images. `image_*` means image_1, image_2, …, and `a+b` means both columns.
     pub image_column: String,
-    /// Column with the answer, where there is one.
+    /// Column with the label, if any.
     pub answer_column: String,
     /// Column with a worked response, for `objective.kind = "sft"`.
     pub response_column: String,
     /// Column with a name for each record.
     pub id_column: String,
-    /// Where the images stand in the prompt.
+    /// Where images go in the prompt.
     pub image_placement: ImagePlacement,
-    /// Question as shown: `{question}` and `{COLUMN}` (or `{a|b|none}`) are filled in; a list becomes lines `(A) …`; a line of empty columns alone is left out.
-    /// `coordinator --question TEXT` sets it to one question for all records.
+    /// Prompt template (`--question`). `{question}`, `{COLUMN}` and `{a|b|none}` are filled in, a list becomes lines `(A) …`, and
+    /// lines with only empty columns are omitted.
     pub template: String,
-    /// Appended to every question. "method" = the method's, which asks for reasoning and an answer in `\boxed{}`: a new line, then "Please reason step
-    /// by step, and put your final answer within \boxed{}." Empty = nothing. Whatever it asks for must be what `vote.extract` reads.
+    /// Text appended to every question. "method" = MM-UPT's: a new line, then "Please reason step by step, and put your final
+    /// answer within \boxed{}." The format it asks for must match `vote.extract`.
     pub suffix: String,
-    /// Other ways to put a question, each with `{question}` in it, which stands for question and suffix, e.g. ["Look closely. {question}"]. View i of a prompt
-    /// (`view.count`, `teacher.views`) reads it in the words of number i, in turn; view 0 and evaluations as it is. So text has views, too. Empty = all read the same.
+    /// Text augmentations, e.g. ["Look closely. {question}"], where `{question}` includes the suffix. Augmented views
+    /// (`view.count`, `teacher.views`) cycle through them; view 0 and evaluation use the original.
     pub paraphrases: Vec<String>,
-    /// What is taken out of the answer column.
+    /// Which part of the answer column is the label.
     pub answer_form: AnswerForm,
-    /// A list in the answer column holds accepted answers, any of which is correct. false = records with a list of several are set aside, for data whose
-    /// lists are the parts of one answer. Not part of the digest: the content hash is recorded instead.
+    /// Treat a list in the answer column as accepted answers, any of which is correct. false = skip records that list several.
     pub answer_lists: bool,
-    /// Directory that image paths are relative to and may not leave. Empty = that of the data. Not part of the digest.
+    /// Directory that image paths are relative to and must stay inside. Empty = the data's directory.
     pub image_root: String,
-    /// Smaller images are enlarged to so many pixels (width × height) for the model, whatever its processor says; 0 = the processor's own bound. The method: 262144.
+    /// Enlarge smaller images to this many pixels; 0 = the image processor's limit. MM-UPT uses 262144.
     pub min_pixels: u64,
-    /// Larger images are shrunk to so many pixels for the model, whatever its processor says; 0 = the processor's own bound. The method: 1204224.
+    /// Shrink larger images to this many pixels; 0 = the image processor's limit. MM-UPT uses 1204224.
     pub max_pixels: u64,
     /// Split images into tiles where the checkpoint's processor does (SmolVLM). false = one view of the whole image, which is much faster and shows less detail.
     pub tiles: bool,

@@ -2,21 +2,20 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `[judge]`: for `rollout.reward = "judge"`. The policy reads each of its responses again, beside question and images, and gives it points. No labels, and no
-/// answers that must be comparable.
+/// `[judge]`: for `rollout.reward = "judge"`. The policy scores each of its own responses, given the question and images.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct JudgeSection {
-    /// What it is asked; {question} and {response} are filled in, and the question brings its images along. It must ask for "Score: " and a number at the end, or for a
-    /// number in `\boxed{}`. Empty = our words for the five points of self-rewarding language models (2401.10020).
+    /// Judge prompt, with {question} (including its images) and {response}. It must ask for a final "Score: N" or a number in
+    /// `\boxed{}`. Empty = a five-point rubric after arXiv 2401.10020.
     pub prompt: String,
-    /// Judgements of a response; their mean pays. Each is a response to a prompt of its own, so this is most of what a step samples.
+    /// Judgements per response; the reward is their mean. They dominate a step's sampling cost.
     pub samples: u32,
-    /// Points for a perfect response, which are a reward of 1.
+    /// Maximum score, which maps to a reward of 1.
     pub points: u32,
     /// Sampling temperature of judgements. Above 0.
     pub temperature: f32,
-    /// Longest judgement, tokens. One that is cut off before it names a score does not count.
+    /// Maximum length of a judgement. One that is truncated before its score is ignored.
     pub max_new_tokens: u32,
 }
 

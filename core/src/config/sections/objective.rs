@@ -14,13 +14,12 @@ pub enum ObjectiveKind {
     Grpo,
     /// Supervised fine-tuning on `data.response_column`; needs no rollout worker.
     Sft,
-    /// Self-training: the policy learns to give the response that stands for the majority of `[teacher]`, from its own views of the images. No labels, and
-    /// workers answer for the teacher alone.
+    /// Self-training on the majority responses of `[teacher]`, from augmented images.
     Imitation,
-    /// On-policy distillation, token by token: the policy answers from views of the images, and a teacher that sees them as they are says how likely it finds
-    /// each token. No labels, no votes, no answers to compare: responses may be free text.
+    /// On-policy distillation: the policy responds to augmented images, and a teacher that sees the originals scores each token.
+    /// Works with free text.
     Distillation,
-    /// Direct preference optimisation: of each group the best and the worst paid response of one view are a pair, and the policy learns to favour the better one.
+    /// Direct preference optimisation on each group's best and worst response to one view.
     Dpo,
 }
 
@@ -54,12 +53,12 @@ impl ObjectiveKind {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LossMean {
-    /// Over all tokens of the gradient batch.
+    /// Over all tokens of the gradient batch (MM-UPT's code, DAPO).
     Token,
-    /// 1/|o_i| inside each sequence, then over sequences (the paper).
+    /// Within each response, then over responses (the MM-UPT paper).
     #[default]
     Sequence,
-    /// The sum over tokens by the number of sequences times `rollout.max_new_tokens` (Dr. GRPO).
+    /// The token sum divided by responses × `rollout.max_new_tokens` (Dr. GRPO).
     Constant,
 }
 
@@ -67,47 +66,44 @@ pub enum LossMean {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ObjectiveSection {
-    /// What the learner maximises.
+    /// Training objective.
     pub kind: ObjectiveKind,
     /// Lower clip of the ratio: 1 − ε_low. In [0, 1).
     pub epsilon_low: f32,
-    /// Upper clip of the ratio: 1 + ε_high. The paper has one ε for both and no number for it; 0.2 and 0.3 are those of its code.
+    /// Upper clip of the ratio: 1 + ε_high.
     pub epsilon_high: f32,
     /// Bound c on the loss of negative advantages, above 1; 0 = off.
     pub dual_clip: f32,
-    /// Weight β of KL(π‖π_ref), which holds the policy to the start model; 0 = no reference model is kept (4 bytes a parameter less). With "dpo" the β of its loss,
-    /// usually 0.1.
+    /// Weight β of the KL penalty against the initial model; 0 = no reference model, which saves 4 bytes per parameter. With
+    /// "dpo", the β of its loss, usually 0.1.
     pub beta: f32,
-    /// For `objective.kind = "distillation"`: how fast the teacher follows the policy. After each step its weights are teacher + rate × (policy − teacher): 0 = it
-    /// stays the start model; 1 = it is the policy itself, as it is at the step; between them a moving average, which costs 4 bytes a parameter, also in checkpoints.
+    /// For "distillation": how far the teacher moves towards the policy after each step. 0 = the initial model; 1 = the current
+    /// policy; in between, a moving average that costs 4 bytes per parameter, in checkpoints too.
     pub teacher_rate: f32,
-    /// Weight of the policy's entropy, in nats, which is maximised besides, so that it does not settle on one way to answer; 0 = none. Usual are 0.001 to 0.01.
+    /// Weight of the entropy bonus, typically 0.001 to 0.01; 0 = off.
     pub entropy_bonus: f32,
-    /// For `objective.kind = "dpo"`: share of the pairs that are taken to be the wrong way round (cDPO); 0 to 0.5.
+    /// For "dpo": assumed share of mislabelled pairs (cDPO), 0 to 0.5.
     pub label_smoothing: f32,
-    /// For `objective.kind = "dpo"`: weight of the better response's mean log-loss, which keeps it likely; 0 = none.
+    /// For "dpo": weight of an SFT loss on the chosen response.
     pub sft_weight: f32,
-    /// Estimator of that KL, with d = logπ_ref − logπ of a token: "k3" = exp(d) − d − 1, whose gradient has no bound (5·10⁸ at d = 20);
-    /// "k3_clamped" = the same with d in [−20, 20] and the value at most 10, and no gradient beyond (d above about 2.6), as the method's code does;
-    /// "k3_corrected" = k3 times the importance ratio: unbiased where a step has several gradient batches.
+    /// KL estimator, with d = logπ_ref − logπ. "k3" = exp(d) − d − 1, with an unbounded gradient; "k3_clamped" clamps d to [−20,
+    /// 20] and the value to 10, as MM-UPT's code does; "k3_corrected" = k3 times the importance ratio, unbiased over several
+    /// gradient batches.
     pub kl_estimator: crate::objective::KlEstimator,
-    /// What the loss is averaged over: "sequence" = 1/|o_i| inside each response, then over responses (the paper); "token" = over all tokens of the
-    /// gradient batch (the method's code, DAPO); "constant" = the sum over tokens by responses × `rollout.max_new_tokens` (Dr. GRPO).
+    /// How the loss is averaged.
     pub loss_mean: LossMean,
-    /// Level of the importance ratio: "token" (GRPO), or "sequence" = the geometric mean over a response's tokens, one for all of them (GSPO).
+    /// Level of the importance ratio: "token" (GRPO) or "sequence", the geometric mean over a response (GSPO).
     pub ratio: crate::objective::RatioLevel,
-    /// What the upper bound cuts: "ratio" = the loss of a token whose ratio has left the bounds, which then teaches nothing (PPO, GRPO); "weight" = the ratio
-    /// alone, as a constant weight of the token's log-prob, so that every token teaches (CISPO); the lower bound and the dual clip have no part in it.
+    /// "ratio" = tokens outside the clip range get no gradient (PPO, GRPO); "weight" = the capped ratio weights each token's
+    /// log-prob, without a lower or dual clip (CISPO).
     pub clip: crate::objective::Clipping,
-    /// What a reward is compared with: "mean" = the mean of its group; "leave_one_out" = the mean of the others of its group (RLOO), which makes every
-    /// advantage n/(n − 1) times as large. RLOO does not scale, so it needs `objective.scale_advantages` = false.
+    /// Advantage baseline: "mean" of the group, or "leave_one_out" (RLOO), which needs `objective.scale_advantages` = false.
     pub baseline: Baseline,
     /// Added to the standard deviation of the group's rewards.
     pub advantage_epsilon: f32,
-    /// What becomes of a token that the learner finds more or less likely than the worker that sampled it did: where both compute on `cpu` there is none. "truncated" =
-    /// its loss is multiplied by the ratio of both probabilities, at most `objective.correction_cap` (truncated importance sampling); "masked" = the same, but beyond
-    /// cap or floor it teaches nothing (masked importance sampling; IcePop with cap 5 and floor 0.5); "none" = they count as alike. With `objective.ratio` =
-    /// "sequence" one ratio holds for the whole response.
+    /// Importance sampling correction between sampler and learner. "truncated" = weight the loss by their probability ratio, up
+    /// to `objective.correction_cap`; "masked" = also mask tokens outside the cap and floor (IcePop uses 5 and 0.5); "none" =
+    /// off. Its level follows `objective.ratio`.
     pub correction: crate::objective::Correction,
     /// Largest ratio of that correction.
     pub correction_cap: f32,
@@ -115,14 +111,13 @@ pub struct ObjectiveSection {
     pub correction_floor: f32,
     /// Divide advantages by the group's standard deviation.
     pub scale_advantages: bool,
-    /// Leave groups whose samples are all paid alike out of the batch: they have no advantage, and without this flag
-    /// they still count in the loss mean and, with β > 0, in the KL term.
+    /// Remove groups with zero advantage from the batch. Otherwise they still count in the loss mean and the KL term.
     pub skip_flat_groups: bool,
-    /// In groups whose agreement is below this (the teacher's, if one votes), only responses that are paid less than the others are learned from: a doubtful majority is not reinforced
-    /// (negative sample reinforcement); 0 = in none. Groups below `vote.band_low` are dropped as ever.
+    /// Negative sample reinforcement: in groups with lower agreement (the teacher's, if there is one), train only on negative
+    /// advantages; 0 = off. `vote.band_low` still applies.
     pub negative_below: f32,
-    /// Factor on the advantages of a group whose majority is the same without its images, 0 to 1; 1 = it counts like any other. Only the prompts of
-    /// `rollout.blind_share` are asked so, and none of `rollout.refill`.
+    /// Factor (0 to 1) on the advantages of groups whose majority is the same without images. Only the prompts of
+    /// `rollout.blind_share` are tested, and no refills.
     pub blind_weight: f32,
 }
 
@@ -218,7 +213,7 @@ impl From<&ObjectiveSection> for AdvantageRule {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Schedule {
-    /// Not at all.
+    /// No decay.
     #[default]
     Constant,
     /// Linearly to 0 at `run.steps`.
@@ -231,9 +226,9 @@ pub enum Schedule {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct OptimSection {
-    /// Step size. 1e-6 is the method's for billions of parameters; small models (below about 100 M) and adapters take 1e-5 to 1e-4.
+    /// MM-UPT uses 1e-6 for billions of parameters. Adapters and models below about 100 M need 1e-5 to 1e-4.
     pub learning_rate: f32,
-    /// How the rate falls over the run.
+    /// Learning-rate decay.
     pub schedule: Schedule,
     /// Steps over which the rate rises linearly from 0; 0 = none.
     pub warmup_steps: u64,
@@ -247,7 +242,7 @@ pub struct OptimSection {
     pub weight_decay: f32,
     /// Largest global gradient norm; 0 = no clipping.
     pub grad_clip: f32,
-    /// Optimiser steps a training step; the prompts of the step are split into this many gradient batches, of one prompt at least.
+    /// Optimiser steps per training step. The step's prompts are split between them.
     pub gradient_batches: u32,
 }
 

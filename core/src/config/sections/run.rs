@@ -2,23 +2,23 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `[run]`: seed, length and place of the run.
+/// `[run]`: seed, length and directory of the run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RunSection {
-    /// Seed of data order, samples, views and random rewards. Same seed, settings, model and data: same bits.
+    /// Seed for data order, sampling, augmentation and random rewards.
     pub seed: u64,
-    /// Training steps (policy versions). 0 with `run.epochs` above 0: as many as the epochs take; 0 with no epochs: evaluation only.
+    /// Training steps (policy versions). 0 = derive them from `run.epochs`; if both are 0, only evaluate.
     pub steps: u64,
-    /// Times the training data are gone through, if `run.steps` is not set; a run's resolved configuration holds the steps that follow, and 0 here.
-    /// Of the two keys the stronger source counts: a command line's `run.steps` beats a file's `run.epochs`.
+    /// Passes over the training data, if `run.steps` is not set. Of the two keys, the one from the higher-priority source wins. A
+    /// run's resolved configuration has the resulting steps, and 0 here.
     pub epochs: f64,
-    /// Numbers of steps that the run was of before `coordinator extend` gave it more, rising; written by it, not by hand. The learning-rate schedule of
-    /// a step is that of the run it was trained in.
+    /// Earlier lengths of the run, written by `coordinator extend`. Each step keeps the learning-rate schedule it was trained
+    /// with.
     pub extended_from: Vec<u64>,
-    /// Directory of the run, which must not hold another one; empty = `runs/<time>-<seed>`. Not part of the digest.
+    /// Run directory, which must not contain another run. Empty = `runs/<time>-<seed>`.
     pub dir: String,
-    /// `s3://BUCKET/PREFIX`: every checkpoint is copied there, with ledger and evaluations; empty = nowhere. Not part of the digest.
+    /// Copy every checkpoint, with the ledger and evaluations, to this `s3://BUCKET/PREFIX`.
     pub mirror: String,
 }
 
@@ -28,12 +28,11 @@ impl Default for RunSection {
     }
 }
 
-/// `[model]`: the model that learns.
+/// `[model]`: the model to train.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ModelSection {
-    /// Hugging Face checkpoint directory (`config.json`, tokenizer, `*.safetensors`); `coordinator --model DIR` sets it. Not part of the digest: the
-    /// content hash of its files is recorded with the run instead.
+    /// Hugging Face checkpoint directory or hub name (`--model`). On resume the path may change, but not the content.
     pub path: String,
 }
 
@@ -41,7 +40,7 @@ pub struct ModelSection {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Thinking {
-    /// As the template has it.
+    /// The template's default.
     #[default]
     Template,
     /// Always.
@@ -50,31 +49,31 @@ pub enum Thinking {
     Off,
 }
 
-/// `[template]`: choices of the run in the checkpoint's chat template.
+/// `[template]`: options of the checkpoint's chat template.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TemplateSection {
-    /// System turn before every prompt; empty = as the template has it (Qwen's have "You are a helpful assistant.").
+    /// System prompt. Empty = the template's default.
     pub system: String,
     /// `enable_thinking` of Qwen3's templates: whether the model reasons inside `<think>` before it answers.
     pub thinking: Thinking,
 }
 
-/// `[checkpoint]`: what a run keeps of its weights and responses. Not part of the digest.
+/// `[checkpoint]`: which weights and responses a run keeps.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CheckpointSection {
-    /// Steps between checkpoints; the last step always makes one.
+    /// Steps between checkpoints. The last step always writes one.
     pub every: u64,
-    /// Newest checkpoints kept; at least 2, so that one valid checkpoint is left if the newest is damaged.
+    /// Number of recent checkpoints to keep; at least 2, in case the newest is damaged.
     pub keep: u32,
-    /// Beside the newest ones, the checkpoint of every N-th step stays for ever; 0 = none. A multiple of `checkpoint.every`.
+    /// Also keep the checkpoint of every N-th step, a multiple of `checkpoint.every`; 0 = off.
     pub keep_every: u64,
-    /// Beside the newest ones, the checkpoint with the best held-out accuracy so far stays: the largest share of right greedy answers, of equals the
-    /// newest. Only checkpoints of steps that were evaluated count (`eval.every`), so it needs `data.test`.
+    /// Also keep the checkpoint with the best held-out greedy accuracy (the newest on a tie). Only evaluated steps count
+    /// (`eval.every`), so it needs `data.test`.
     pub keep_best: bool,
-    /// Megabytes of responses (texts, tokens, log-probs) of learned steps that stay in the ledger to be looked at; older ones are dropped first.
-    /// Votes and rewards always stay, and so does what a restart would need.
+    /// Megabytes of responses to keep in the ledger for inspection; the oldest are dropped first. Votes, rewards and anything
+    /// needed to resume are always kept.
     pub texts_mb: u64,
 }
 

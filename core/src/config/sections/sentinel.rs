@@ -6,23 +6,23 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnTrip {
-    /// One line says so, and the run goes on.
+    /// Log it and continue.
     #[default]
     Note,
-    /// The run ends, names the last good checkpoint and says how to begin again from it.
+    /// Stop the run and name the last good checkpoint.
     Stop,
-    /// The run goes on from the last good checkpoint, with half the learning rate and a stricter gate. After three times it stops.
+    /// Continue from the last good checkpoint with half the learning rate and a stricter agreement filter, at most three times.
     Rollback,
 }
 
-/// `[sentinel]`: what becomes of a run whose figures say that it collapses, or that it cannot learn. It needs no label and is never a reward: it follows the
-/// verdict, in which held-out accuracy counts where `eval.every` measures it. Not part of the digest.
+/// `[sentinel]`: what to do when a run's metrics show that it is collapsing or cannot learn. It needs no labels, but uses
+/// held-out accuracy if `eval.every` is set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SentinelSection {
-    /// What is done when it trips.
+    /// Action when the sentinel trips.
     pub on_trip: OnTrip,
-    /// Steps, one after the other, for which the verdict must be *collapsing* or *failing* before it trips. Those of the starting phase do not count.
+    /// Consecutive steps with the verdict *collapsing* or *failing* before it trips, not counting the starting phase.
     pub patience: u32,
 }
 

@@ -2,30 +2,27 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `[teacher]`: a vote that does not follow the policy. Before training the model answers every question that the run will ask, and the majority of those
-/// answers pays the policy from then on, in place of each group's own. With `objective.kind = "imitation"` nobody else answers: the response that stands for that
-/// majority is what the policy learns to give. Not part of the method, whose groups vote on themselves.
+/// `[teacher]`: pseudo-labels from a fixed or slowly changing model, whose majority replaces each group's own vote. With
+/// `objective.kind = "imitation"`, the policy is fine-tuned on a teacher response that gives the majority answer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TeacherSection {
-    /// Answers of the teacher to a question: the votes; 0 = no teacher, as in the method. More are surer. `[vote]` says which votes count: with
-    /// `vote.band_low` = 0.6 nobody is paid for questions on which the teacher agrees with itself less.
+    /// Teacher responses per question; 0 = no teacher, as in MM-UPT. The filters of `[vote]` apply to its votes.
     pub samples: u32,
-    /// Directory of another run: what its teacher answered is taken over at the start, so that a model of another seed, size or family teaches. Both need the
-    /// same training data. `teacher.every` and questions that it did not answer are the policy's own business. Empty = none.
+    /// Start from the pseudo-labels of this other run, which must have the same training data. The policy labels any missing
+    /// questions, and takes over after `teacher.every` steps.
     pub run: String,
-    /// Steps after which the questions to come are answered anew, by the policy as it is then, or its average (`teacher.rate`); 0 = never: the start model is the teacher of the whole run.
+    /// Steps between relabelling by the current policy or its moving average; 0 = the initial model labels everything.
     pub every: u64,
-    /// Share of the way that the teacher moves towards the policy after each step. Below 1 it is a moving average, which follows the policy's errors more
-    /// slowly; 1 = it is the policy. It answers every `teacher.every` steps.
+    /// How far the teacher moves towards the policy after each step. Below 1, it is an exponential moving average.
     pub rate: f32,
-    /// What `teacher.rate` falls to, along half a cosine over the run; 0 = it stays as it is.
+    /// Final value of a cosine decay of `teacher.rate`; 0 = no decay.
     pub final_rate: f32,
-    /// Sampling temperature of its answers. Above 0.
+    /// The teacher's sampling temperature, above 0.
     pub temperature: f32,
-    /// Views of the images that it answers from: answer i sees view i modulo this; 1 = the images as they are.
+    /// Views that the teacher's responses cycle through; 1 = no augmentation.
     pub views: u32,
-    /// How strong its views are, as a multiple of `[view]`; 0 to 1 lets it see more clearly than the policy that learns from it.
+    /// Strength of the teacher's augmentation relative to `[view]`, 0 to 1.
     pub view_strength: f32,
 }
 
