@@ -1,0 +1,74 @@
+//! Help, warnings, and the position of shared options.
+
+use super::{Cli, commands, example, parse};
+use clap::CommandFactory;
+
+#[test]
+fn every_help_wraps_and_ends_with_an_example_that_parses() {
+    for (name, command) in commands() {
+        let example = example(&command);
+        assert!(example.contains(&format!(" {command} ")), "{name}: {example}");
+        assert!(parse(&example).unwrap().ignored.warnings().is_empty(), "{example}");
+        let help = command.term_width(80).render_long_help().to_string();
+        assert!(help.lines().all(|line| line.chars().count() <= 80), "{help}");
+        assert!(help.split_whitespace().collect::<Vec<_>>().join(" ").ends_with(&example), "{help}");
+    }
+}
+
+#[test]
+fn help_shows_only_the_options_of_its_command() {
+    for (command, shown, hidden) in [
+        ("train", "Model and data:", "--resume"),
+        ("export", "--dtype", "--recipe"),
+        ("eval", "--test", "--learner-device"),
+        ("ledger RUN find", "--json", "--set"),
+        ("ledger RUN rescore", "--set", "--model"),
+    ] {
+        let help = parse(&format!("coordinator {command} --help")).unwrap_err().to_string();
+        assert!(help.contains(shown) && !help.contains(hidden), "{help}");
+    }
+}
+
+#[test]
+fn every_shared_option_means_the_same_before_and_after_every_command() {
+    let examples: Vec<String> = commands().iter().map(|(_, command)| example(command)).collect();
+    for arg in Cli::command().get_arguments().filter(|arg| !arg.is_hide_set()) {
+        let flag = format!("--{}", arg.get_long().unwrap());
+        assert!(arg.get_help_heading().is_some(), "{flag} is in no group");
+        let value = arg.get_possible_values().last().map_or("3".to_owned(), |value| value.get_name().to_owned());
+        let option = if arg.get_action().takes_values() { format!("{flag} {value}") } else { flag.clone() };
+        for example in examples.iter().filter(|example| !example.contains(&flag)) {
+            let rest = example.trim_start_matches("coordinator ").split(" > ").next().unwrap();
+            let read = |line: String| format!("{:?}", parse(&line).unwrap_or_else(|e| panic!("{line}: {e}")));
+            assert_eq!(read(format!("coordinator {option} {rest}")), read(format!("coordinator {rest} {option}")));
+        }
+    }
+}
+
+#[test]
+fn only_train_and_resume_start_a_worker_by_default() {
+    for (line, workers) in [
+        ("", 0),
+        ("--resume RUN", 0),
+        ("extend RUN --steps 9", 0),
+        ("certs DIR --worker a,b", 0),
+        ("train", 1),
+        ("resume RUN", 1),
+        ("train --workers 0", 0),
+        ("--workers 0 resume RUN", 0),
+        ("--workers 3 train", 3),
+    ] {
+        let run = parse(&format!("coordinator {line}")).unwrap().run;
+        assert_eq!((run.workers, run.run_dir), (workers, None), "{line}");
+    }
+}
+
+#[test]
+fn an_option_without_effect_gets_a_warning() {
+    let warnings = |line: &str| parse(&format!("coordinator {line}")).unwrap().ignored.warnings().to_vec();
+    assert_eq!(warnings("export RUN --to DIR --recipe ttrl"), ["--recipe has no effect on `coordinator export`"]);
+    assert_eq!(warnings("ledger RUN --set a=1 find"), ["--set has no effect on `coordinator ledger find`"]);
+    for line in ["--trace", "view RUN --data D", "ledger RUN find --question Q", "--inherited --workers 2 rewind RUN"] {
+        assert!(warnings(line).is_empty(), "{line}");
+    }
+}
