@@ -66,7 +66,7 @@ say "signal before the time limit: checkpoint, requeue"
 await 10 "slurmctld" is "$job" RUNNING
 scancel --signal=USR1 --batch "$job"
 await 60 "the requeue" is "$job" PENDING
-grep -q "gave the machine back" "$scratch/quorum-$job.log" || failed "the coordinator did not say that it gave the machine back"
+grep -q "preempted; resume with" "$scratch/quorum-$job.log" || failed "the coordinator did not say that it gave the machine back"
 [ ! -e "$run/owner.json" ] || failed "the run directory still has an owner"
 await 60 "the job to start again" is "$job" RUNNING
 await 60 "the second start" at_least epoch 2

@@ -154,7 +154,7 @@ fn json(level: &str, message: &str) -> String {
 }
 
 fn missed(lines: u64) -> String {
-    let text = format!("{} left out here: nobody was reading", quorum_core::words::count(lines, "line"));
+    let text = format!("{} dropped here: the output was not being read", quorum_core::words::count(lines, "line"));
     if is_json() { json("WARN", &text) } else { text }
 }
 

@@ -29,7 +29,7 @@ fn bad_input_gets_one_line() {
         (&["--set", "run.steps=many"], &["run.steps"]),
         (&["--preset", "digits", "--set", "model.path=/nonexistent/model"], &["model.path", "/nonexistent/model"]),
         (&["--model", "some/model"], &["data.train is not set", "some/model --data PATH"]),
-        (&["--data", "a b.jsonl"], &["model.path is not set", "--model DIR --data '", "a b.jsonl' --workers 2"]),
+        (&["--data", "a b.jsonl"], &["model.path is not set", "--model DIR --data '", "a b.jsonl' ("]),
         (&["--config", "/nonexistent/run.toml"], &["/nonexistent/run.toml"]),
         (&["--set", &in_use], &[taken.as_str(), "cluster.listen"]),
         (&["--set", "cluster.listen=0.0.0.0:0"], &["cluster.listen", "--insecure"]),
@@ -103,7 +103,7 @@ fn the_resolved_configuration_is_printed() {
     let out = coordinator(&["config", "--set", "run.steps=3"]);
     let text = String::from_utf8(out.stdout).unwrap();
     assert!(out.status.success() && text.contains("steps = 3") && text.starts_with("# digest "), "{text}");
-    assert!(text.contains("\n# Seed of data order"), "every key has its meaning: {text}");
+    assert!(text.contains("\n# Seed for data order"), "every key has its meaning: {text}");
     assert!(text.lines().filter(|l| l.starts_with("# ")).all(|l| l.chars().count() <= 80), "{text}");
     let out = coordinator(&["config", "--explain", "num_generations"]);
     let text = String::from_utf8(out.stdout).unwrap();

@@ -144,7 +144,7 @@ async fn a_run_with_nobody_else_ends_with_who_sends_false_groups() {
     let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
     assert!(learner.publish().await.unwrap().accepted);
     let worker = tokio::spawn(spoil(Worker::join(&c.url, "bad").await.unwrap()));
-    let RunEnd::Failed(reason) = c.ended().await else { panic!("the run goes on") };
+    let RunEnd::Failed(reason) = c.ended().await else { panic!("the run continues") };
     for part in ["slot 0 of step 1", "worker `bad`", "token 256", "no other rollout worker has joined for 3 s"] {
         assert!(reason.contains(part), "{part}: {reason}");
     }
@@ -205,7 +205,7 @@ async fn a_group_that_the_learner_sends_back_is_sampled_again_in_the_same_run() 
         learner.work(Some(0)).await.unwrap();
         learner.send_back(&[2], "its\nimage is upside down").await.unwrap();
     }
-    let RunEnd::Failed(reason) = c.ended().await else { panic!("the run goes on") };
+    let RunEnd::Failed(reason) = c.ended().await else { panic!("the run continues") };
     assert!(reason.contains("3 groups for slot 2 of step 1") && reason.contains("its\\nimage"), "{reason}");
     let _ = worker.await;
 }

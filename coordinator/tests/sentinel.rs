@@ -73,7 +73,7 @@ async fn a_run_that_collapses_ends_with_its_last_good_checkpoint_and_can_go_on_r
     let (committed, good) = left(path);
     assert!((SOUND + 2..SOUND + 6).contains(&committed), "it ended after step {committed}");
     assert!((1..=SOUND).contains(&good) && path.join(format!("run/checkpoints/step-{good:06}")).is_dir(), "{good}");
-    for part in ["collapsing for 2 steps", "one same answer", &format!("--step {good} "), "sentinel.on_trip=note"] {
+    for part in ["collapsing for 2 steps", "the same answer", &format!("--step {good} "), "sentinel.on_trip=note"] {
         assert!(reason.contains(part), "{part}: {reason}");
     }
     let status = c.handle.status().await.unwrap();

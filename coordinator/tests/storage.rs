@@ -63,8 +63,11 @@ async fn a_damaged_group_of_a_committed_step_is_sampled_again_and_what_followed_
             damage();
             let mut learner = Learner::join(&c.url, "learner", path).await.unwrap();
             assert!(learner.work(None).await.is_err());
-            let RunEnd::Failed(reason) = c.ended().await else { panic!("the run goes on") };
-            assert!(reason.contains("step 1: the group for slot 2") && reason.contains("--resume"), "{reason}");
+            let RunEnd::Failed(reason) = c.ended().await else { panic!("the run continues") };
+            assert!(
+                reason.contains("step 1: the group for slot 2") && reason.contains("coordinator resume"),
+                "{reason}"
+            );
         }
         c.crash(path).await;
         let _ = worker.await;
@@ -103,7 +106,7 @@ async fn a_run_directory_that_is_removed_ends_the_run_by_name() {
     let c = Coordinator::start(dir.path(), &[]);
     let run = dir.path().join("run");
     std::fs::remove_dir_all(&run).unwrap();
-    let RunEnd::Failed(reason) = c.ended().await else { panic!("the run goes on") };
+    let RunEnd::Failed(reason) = c.ended().await else { panic!("the run continues") };
     assert!(reason.contains(run.to_str().unwrap()) && reason.contains("was removed or moved"), "{reason}");
     assert!(!run.exists(), "nothing is written there any more");
 }

@@ -109,6 +109,6 @@ fn a_watch_tells_each_change_and_how_the_run_failed() {
     assert_eq!(out.status.code(), Some(1), "{stdout}{stderr}");
     assert!(stdout.lines().next().unwrap().starts_with("step 0/"), "{stdout}");
     assert!(!stdout.contains('\x1b') && stdout.lines().last().unwrap().contains("Failed"), "{stdout}");
-    assert!(stderr.starts_with("error: the run failed: ") && stderr.contains("--resume"), "{stderr}");
+    assert!(stderr.starts_with("error: the run failed: ") && stderr.contains("coordinator resume"), "{stderr}");
     assert!(!run.wait_with_output().unwrap().status.success());
 }

@@ -131,7 +131,7 @@ fn a_teacher_is_asked_as_configured_and_pays() {
         Checked::Train(group) => group.rewards,
         other => panic!("{other:?}"),
     };
-    assert!(pay().is_empty(), "nobody is paid where the teacher said nothing");
+    assert!(pay().is_empty(), "no response is rewarded where the teacher said nothing");
     let said = |answers: &[&str]| {
         Lesson::of(vote::vote(&answers.iter().map(|a| Some((*a).to_owned())).collect::<Vec<_>>(), &m.config.vote))
     };

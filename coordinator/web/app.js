@@ -40,13 +40,13 @@
     if (last('reward_mean') !== null) list.push(tile(Q.number(last('reward_mean')), 'reward'));
     if (last('agreement_mean') !== null) list.push(tile(Q.percent(last('agreement_mean')), 'vote agreement'));
     else if (last('loss') !== null) list.push(tile(Q.number(last('loss')), 'loss'));
-    if (newest) list.push(tile(Q.percent(newest.greedy), versions.length > 1 ? 'held-out greedy, began at ' + Q.percent(first.greedy) : 'held-out greedy at version ' + versions[0]));
-    if (last('tokens_per_second') !== null) list.push(tile(Q.number(last('tokens_per_second')), 'tokens a second'));
+    if (newest) list.push(tile(Q.percent(newest.greedy), versions.length > 1 ? 'held-out greedy, started at ' + Q.percent(first.greedy) : 'held-out greedy at version ' + versions[0]));
+    if (last('tokens_per_second') !== null) list.push(tile(Q.number(last('tokens_per_second')), 'tokens per second'));
     const parts = [['sampling', 'sample'], ['waiting', 'wait'], ['training', 'train']].map(([name, key]) => [name, last(key + '_seconds')]);
-    if (step !== null && parts.every(([, v]) => v !== null)) list.push(tile(Q.number(step) + ' s', 'a step = ' + parts.map(([name, v]) => name + ' ' + Q.number(v)).join(' + ')));
+    if (step !== null && parts.every(([, v]) => v !== null)) list.push(tile(Q.number(step) + ' s', 'per step = ' + parts.map(([name, v]) => name + ' ' + Q.number(v)).join(' + ')));
     if (run.live) {
       list.push(tile(String(workers), workers === 1 ? 'rollout worker' : 'rollout workers'));
-      list.push(tile(left > 0 && step !== null ? time(left * step) : time(s.seconds), left > 0 && step !== null ? 'left for the steps' : 'so far'));
+      list.push(tile(left > 0 && step !== null ? time(left * step) : time(s.seconds), left > 0 && step !== null ? 'training time left' : 'so far'));
     }
     $('tiles').replaceChildren(...list);
   }
@@ -139,7 +139,7 @@
     if (names.length < 2) return;
     Q.runs[0].name = name(names[0], 0);
     $('runs').hidden = $('pick').hidden = false;
-    $('runs').replaceChildren(...Q.runs.map((r, i) => h('i', { style: { '--k': 'var(--c' + (i + 1) + ')' } }, r.name)), 'The first figure of each chart is compared; verdict and figures above are of ' + Q.runs[0].name + '.');
+    $('runs').replaceChildren(...Q.runs.map((r, i) => h('i', { style: { '--k': 'var(--c' + (i + 1) + ')' } }, r.name)), 'Each chart compares its first metric. The verdict and summary above are for ' + Q.runs[0].name + '.');
     $('filters').elements.run.replaceChildren(...Q.runs.map((r, i) => h('option', { value: i }, r.name)));
   }
 

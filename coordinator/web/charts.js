@@ -34,22 +34,22 @@ Q.time = (s) => {
 const ratio = { range: (_, lo, hi) => [Math.max(0, Math.floor((lo - 0.02) * 20) / 20), Math.min(1, Math.ceil((hi + 0.02) * 20) / 20)] };
 // [title, [[column, label]…], what it shows and what is good, scale, hint shown when there is nothing]
 const CHARTS = [
-  ['Reward', [['reward_mean', 'mean']], 'Mean reward of all responses of a step. It rises because the model agrees more with itself: that is not accuracy. Near 1 with few different answers, little is left to learn. Where a teacher\u2019s responses are learned: the share of questions that have one.', ratio],
-  ['Vote agreement', [['agreement_mean', 'agreement'], ['answered_ratio', 'answered']], 'Share of a group in its largest answer, and share of responses from which an answer was read. A slow rise is sharpening; a sudden one towards 1 is collapse. A teacher\u2019s agreement jumps when it answers anew. If few are answered, look at the format the model is asked for and at its length limit.', ratio],
-  ['Held-out accuracy', 'evaluations', 'Share of right answers on the test questions, whose labels no training step sees. This is the figure to believe: greedy = the best single answer, vote = the majority of several samples.', ratio, 'no evaluation yet'],
-  ['Loss', [['loss', 'all'], ['policy_loss', 'policy'], ['kl_loss', 'KL part']], 'What the optimiser descends. In policy optimisation it hovers around 0 and says little about progress; jumps and a steady drift are worth a look.'],
-  ['KL to the start', [['kl', 'nats a token']], 'How far the policy went from the model it began as. It grows slowly; a steep rise means that the model leaves what it knew: lower the learning rate or raise objective.beta. With distillation, how far it is from its teacher, who sees the images better: it should fall.'],
-  ['Entropy', [['vote_entropy_mean', 'of votes, nats'], ['entropy_sampled', 'of tokens, nats']], 'How undecided the groups are (votes) and how spread out the next token is. Both fall while the model sharpens; at 0 there is nothing more to learn from.'],
-  ['Different answers', [['distinct_answers_mean', 'a group']], 'Different answers in a group of samples. At 1 every group is unanimous: where groups vote on themselves, nothing is left to learn.'],
-  ['Most frequent answer', [['common_answer_ratio', 'share of groups that vote for it']], 'Share of the groups of a step that vote for the one most common answer. Near 1, all questions are answered alike: the model has collapsed to a constant.', ratio],
+  ['Reward', [['reward_mean', 'mean']], 'Mean reward in a step. It measures how much the model agrees with itself, not accuracy. Near 1 with few distinct answers, little is left to learn. In self-training, it is the share of questions with a pseudo-label.', ratio],
+  ['Vote agreement', [['agreement_mean', 'agreement'], ['answered_ratio', 'answered']], 'Share of a group that gives the majority answer, and share of responses with an extractable answer. A slow rise is sharpening; a sudden rise towards 1 is collapse. Agreement also jumps when a teacher relabels. If few responses have an answer, check the requested format and the length limit.', ratio],
+  ['Held-out accuracy', 'evaluations', 'Accuracy on the test questions, whose labels training never sees. This is the metric to trust. Greedy is the single best answer; vote is the majority of several samples.', ratio, 'no evaluation yet'],
+  ['Loss', [['loss', 'total'], ['policy_loss', 'policy'], ['kl_loss', 'KL part']], 'The training loss. In policy optimisation it hovers around 0 and says little about progress, but jumps and steady drift are worth a look.'],
+  ['KL to the initial model', [['kl', 'nats per token']], 'KL divergence from the initial model. It should grow slowly; if it rises steeply, lower the learning rate or raise objective.beta. With distillation, it is the divergence from the teacher and should fall.'],
+  ['Entropy', [['vote_entropy_mean', 'of votes, nats'], ['entropy_sampled', 'of tokens, nats']], 'Entropy of the votes and of the next token. Both fall as the model sharpens; at 0 no training signal is left.'],
+  ['Distinct answers', [['distinct_answers_mean', 'per group']], 'Distinct answers per group. At 1 every group is unanimous, and without a teacher all advantages are zero.'],
+  ['Most frequent answer', [['common_answer_ratio', 'share of groups that vote for it']], 'Share of groups that vote for the most common answer. Near 1, the model has collapsed to the same answer for every question.', ratio],
   ['Response length', [['response_length_mean', 'mean, tokens']], 'Mean length of the responses. A steady fall can be a shortcut (answers without reasoning), a rise to the limit rambling.'],
-  ['Truncated', [['truncated_ratio', 'share cut off']], 'Share of the responses that reached rollout.max_new_tokens and were cut off. Their answers are mostly missing: more than a few per cent means that the limit is too low.', ratio],
-  ['Share of groups', [['share_used', 'teach'], ['share_zero_variance', 'unanimous'], ['share_dropped', 'dropped']], 'Groups whose rewards differ teach; unanimous ones have nothing to teach, unless a teacher\u2019s responses are learned; dropped ones had a tie, too few answers, or an agreement outside the band.', ratio],
-  ['Learning rate', [['learning_rate', 'rate']], 'The optimiser\u2019s rate by its schedule: warm-up, then constant or falling.'],
-  ['Gradient norm', [['grad_norm', 'before clipping']], 'Length of the gradient. Spikes are clipped to optim.grad_clip; a level that grows and grows is a sign of instability.'],
+  ['Truncated', [['truncated_ratio', 'share truncated']], 'Share of responses truncated at rollout.max_new_tokens. Most have no answer, so more than a few per cent means that the limit is too low.', ratio],
+  ['Share of groups', [['share_used', 'used'], ['share_zero_variance', 'unanimous'], ['share_dropped', 'dropped']], 'Used groups have non-zero advantage. Unanimous groups give no signal, except in self-training. Dropped groups had a tie, too few answers, or agreement outside the band.', ratio],
+  ['Learning rate', [['learning_rate', 'rate']], 'The scheduled learning rate: warm-up, then constant or decaying.'],
+  ['Gradient norm', [['grad_norm', 'before clipping']], 'Gradient norm before clipping to optim.grad_clip. Steady growth is a sign of instability.'],
   ['Clip fraction', [['clip_high', 'above'], ['clip_low', 'below']], 'Share of tokens whose probability moved beyond the clip range within the step, so that they give no more gradient. Usually below a few per cent; 0 where a step makes one update.'],
-  ['Speed', [['tokens_per_second', 'tok/s of the step'], ['learner_tokens_per_second', 'trained tok/s']], 'Tokens of the step\u2019s responses (sampled, or a teacher\u2019s) by its whole time, and tokens trained a second of the learner\u2019s own work.'],
-  ['Time of a step', [['step_seconds', 'all, s'], ['sample_seconds', 'sampling'], ['wait_seconds', 'waiting'], ['train_seconds', 'training']], 'Sampling + waiting + training = all. Waiting lasts until a worker begins: weights are on their way, or nobody is there. More workers shorten sampling alone.'],
+  ['Speed', [['tokens_per_second', 'tok/s of the step'], ['learner_tokens_per_second', 'trained tok/s']], 'Response tokens divided by the whole step time, and trained tokens per second of learner time.'],
+  ['Step time', [['step_seconds', 'total, s'], ['sample_seconds', 'sampling'], ['wait_seconds', 'waiting'], ['train_seconds', 'training']], 'Sampling + waiting + training = total. Waiting is the time before a worker starts, while weights are transferred or no worker is connected. More workers shorten only sampling.'],
 ];
 Q.keys = ['reward_mean', 'distinct_answers_mean', 'agreement_mean', 'answered_ratio', 'kl', 'vote_entropy_mean', 'entropy_sampled', 'response_length_mean', 'votes_used',
   'votes_zero_variance', 'votes_no_majority', 'votes_below_threshold', 'votes_above_band', 'votes_tie', 'grad_norm', 'tokens_per_second',
@@ -221,7 +221,7 @@ Q.looking = (form) => {
     const old = view.time;
     view.smooth = Number(form.elements.smooth.value);
     view.time = form.elements.axis.value === 'time';
-    form.elements.smooth.title = view.smooth ? 'weights fall by ' + view.smooth + ' a step' : 'off';
+    form.elements.smooth.title = view.smooth ? 'decay of ' + view.smooth + ' per step' : 'off';
     if (old !== view.time) Q.zoom(null);
     Q.curves(true);
   });

@@ -3,8 +3,8 @@
 {
   const h = Q.h, $ = (id) => document.getElementById(id);
   const OUTCOMES = {
-    used: ['teaches', 'rewards differ: the majority is paid'], zero_variance: ['unanimous', 'all samples agree: in a group that votes on itself there is nothing to learn'],
-    tie: ['tie', 'two answers lead together: nobody is paid'], no_majority: ['no majority', 'too few answers'],
+    used: ['used', 'rewards differ, so advantages are non-zero'], zero_variance: ['unanimous', 'all samples agree: without a teacher, advantages are zero'],
+    tie: ['tie', 'two answers are tied: no reward'], no_majority: ['no majority', 'too few answers'],
     below_threshold: ['low agreement', 'agreement below vote.band_low: dropped'], above_band: ['high agreement', 'agreement above vote.band_high: dropped'],
   };
   const colour = (i) => 'var(--c' + ((i % 6) + 1) + ')';
@@ -48,7 +48,7 @@
       const answer = await Q.api(path() + 'groups' + (query.size ? '?' + query : ''));
       const range = answer.from >= answer.to ? 'step ' + answer.to : 'steps ' + answer.from + '–' + answer.to;
       found.textContent = answer.matching + ' of ' + answer.searched + ' groups in ' + range + (answer.groups.length < answer.matching ? ', the first ' + answer.groups.length + ' shown' : '')
-        + (query.has('text') && !answer.whole ? '; older steps were not looked through: give a step to see them' : '');
+        + (query.has('text') && !answer.whole ? '; older steps were not searched: enter a step to see them' : '');
       $('list').replaceChildren(...answer.groups.map(item));
       mark();
     } catch (error) { found.textContent = String(error.message || error); }
@@ -65,13 +65,13 @@
   };
 
   const taught = (t) => h('p', null, 'Teacher: ' + (t.answer === null ? 'no answer' : t.answer) + ', ' + Math.round(100 * t.agreement) + ' % of its answers; '
-    + (!t.pays ? 'too few to pay by, so the group is dropped ' : t.imitated ? 'one response that gives it is learned ' : 'responses that agree with it are paid '), t.right === null ? null : judged(t.right));
+    + (!t.pays ? 'too few for a pseudo-label, so the group is dropped ' : t.imitated ? 'the model is trained on one response that gives it ' : 'responses that agree with it are rewarded '), t.right === null ? null : judged(t.right));
 
   const response = (r) => h('tr', null,
     h('td', { class: 'n' }, String(r.sample + 1)), h('td', null, r.answer === null ? '–' : r.answer),
     h('td', { class: r.reward > 0 ? 'n paid' : 'n' }, Q.number(r.reward)), h('td', { class: 'n' }, r.tokens === null ? '–' : String(r.tokens)),
     h('td', { class: 'n', title: 'sum over the response, nats' }, r.logprob === null ? '–' : r.logprob.toFixed(2)),
-    h('td', { class: 'text' }, r.text === null ? '' : r.text, r.finish === 'length' ? h('span', { class: 'chip', title: 'stopped at rollout.max_new_tokens' }, 'cut off') : null));
+    h('td', { class: 'text' }, r.text === null ? '' : r.text, r.finish === 'length' ? h('span', { class: 'chip', title: 'stopped at rollout.max_new_tokens' }, 'truncated') : null));
 
   const visit = (v) => h('button', { type: 'button', 'aria-current': v.step + '/' + v.slot === open, title: OUTCOMES[v.outcome] ? OUTCOMES[v.outcome][0] : v.outcome, onclick: () => Q.open(v.step, v.slot) },
     'version ' + v.version, bar(v), h('span', { class: 'quiet' }, (v.majority === null ? '–' : v.majority) + ' '), v.majority === null ? null : judged(v.right));

@@ -142,7 +142,7 @@ fn wrong(groups: &[Sampled<'_>], config: &RunConfig) -> Option<Reason> {
         rule: "wrong",
         level: Level::Watch,
         text: format!(
-            "{wrong} of {labelled} majorities that would teach are wrong by the labels: a run would learn these errors, and look healthy; take easier questions or a stronger model, or watch it with eval.every"
+            "{wrong} of {labelled} pseudo-labels with non-zero advantage are wrong: a run would learn these errors, and look healthy; use easier questions or a stronger model, or watch it with eval.every"
         ),
         keys: &["data.train", "model.path", "eval.every"],
     })
@@ -153,7 +153,7 @@ fn few_teach(teach: f64, reasons: &[Reason]) -> Option<Reason> {
         rule: "few_teach",
         level: Level::Watch,
         text: format!(
-            "only {} of the groups have different rewards: nearly all sampling is for nothing; raise rollout.temperature, or ask harder questions",
+            "only {} of the groups have different rewards: nearly all sampling is wasted; raise rollout.temperature, or ask harder questions",
             percent(teach)
         ),
         keys: &["rollout.temperature", "data.train"],
@@ -167,7 +167,7 @@ fn unsure(groups: &[Sampled<'_>]) -> Option<Reason> {
         rule: "unsure",
         level: Level::Watch,
         text: format!(
-            "{} of the majorities that would teach lead by less than chance: another group would vote otherwise; raise rollout.group_size, or vote.band_low so that only clear ones are paid",
+            "{} of the majorities with non-zero advantage are within sampling noise; raise rollout.group_size, or vote.band_low so that only clear ones are rewarded",
             percent(unsure)
         ),
         keys: &["rollout.group_size", "vote.band_low"],
@@ -179,7 +179,7 @@ fn unseen(blind: f64) -> Option<Reason> {
         rule: "blind",
         level: Level::Watch,
         text: format!(
-            "{} of the questions get the same majority when their images are blanked: what is paid is what the model expects, not what it sees; do the images arrive (data.image_column), and do the questions need them (data.train)?",
+            "{} of the questions get the same majority when their images are blanked: the reward follows what the model expects, not what it sees; do the images arrive (data.image_column), and do the questions need them (data.train)?",
             percent(blind)
         ),
         keys: &["data.image_column", "data.train"],
@@ -286,7 +286,7 @@ mod tests {
             };
             let groups: Vec<_> = votes.iter().enumerate().map(group).collect();
             let f = forecast(&Point { truncated: Some(truncated), ..point(&votes) }, &groups, &config(&[]));
-            (f.verdict, f.reasons.first().and_then(|r| r.text.split(" majorities").next().map(str::to_owned)))
+            (f.verdict, f.reasons.first().and_then(|r| r.text.split(" pseudo-labels").next().map(str::to_owned)))
         };
         assert_eq!(told(0.0, 3, 5), (Outlook::Doubtful, Some("5 of 8".into())));
         assert_eq!(told(1.0, 3, 5).0, Outlook::Hopeless);

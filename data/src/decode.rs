@@ -152,7 +152,7 @@ fn jpeg_scans(bytes: &[u8]) -> Result<u64, DecodeError> {
         let Some(length) = bytes.get(at..at + 2) else { break };
         at += usize::from(length[0]) << 8 | usize::from(length[1]);
     }
-    Err(DecodeError::Unreadable("the JPEG file is cut off: it has no end marker".to_string()))
+    Err(DecodeError::Unreadable("the JPEG file is truncated: it has no end marker".to_string()))
 }
 
 /// Not a byte of image data, padding or a restart.

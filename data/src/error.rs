@@ -25,10 +25,10 @@ pub enum DataError {
     #[error("data set {path}: is UTF-16 text; save it as UTF-8 (iconv -f utf-16 -t utf-8 OLD > NEW)")]
     Encoding { path: PathBuf },
     #[error(
-        "data set {path}: is one JSON object, but a list of objects or one object a line is needed; jq -c '{filter}' OLD.json > NEW.jsonl makes lines of it"
+        "data set {path}: is one JSON object, but a list of objects or one object per line is needed; jq -c '{filter}' OLD.json > NEW.jsonl makes lines of it"
     )]
     OneObject { path: PathBuf, filter: String },
-    #[error("data set {path}: column `{column}` stands twice in the first row; rename one")]
+    #[error("data set {path}: column `{column}` appears twice in the first row; rename one")]
     TwoColumns { path: PathBuf, column: String },
     #[error(
         "data set {path}: files of different columns: {first}; {second}; name one, as in {path}#{example}, or give each a directory of its own"
@@ -47,7 +47,7 @@ pub enum DataError {
     NoQuestions { path: PathBuf, images: usize },
     #[error("data set {path}: there is no split `{split}`; there are: {available}")]
     NoSplit { path: PathBuf, split: String, available: String },
-    #[error("data set {path}: holds several splits ({available}); name one behind a `#`, as in {path}#{example}{rest}")]
+    #[error("data set {path}: holds several splits ({available}); name one after a `#`, as in {path}#{example}{rest}")]
     SeveralSplits { path: PathBuf, available: String, example: String, rest: &'static str },
     #[error(
         "data set {path}: files {missing} of {total} of `{name}` are missing; download the data set again, or name the files one by one"

@@ -51,7 +51,7 @@ groups:
           severity: warning
         annotations:
           summary: "1 % of the trained samples are {{ $value | humanize }} or more steps old"
-          description: "Samples are as old as rollout.max_lag says. What so old a policy would have answered teaches little: 1 or 2 is enough to keep everybody busy."
+          description: "Samples are as old as rollout.max_lag says. They are too far off-policy: 1 or 2 is enough to keep all processes busy."
           runbook: docs/runbook.md#stalenessatlimit
       - alert: MajorityCollapse
         expr: >-
@@ -71,7 +71,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the groups teach nothing"
-          description: "All samples of a group are paid alike, so its advantages are 0."
+          description: "All samples of a group have the same reward, so its advantages are 0."
           runbook: docs/runbook.md#rewardzerovariancehigh
       - alert: KLTooHigh
         expr: >-
@@ -80,7 +80,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The policy is {{ $value | printf `%.2f` }} nats a token away from the reference"
+          summary: "The policy is {{ $value | printf `%.2f` }} nats per token away from the reference"
           description: "The policy drifts far from where it began."
           runbook: docs/runbook.md#kltoohigh
       - alert: NonFinite
@@ -111,7 +111,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the completions have no answer that can be read"
-          description: "Missing answers never vote and are never paid, so most of the sampling is wasted."
+          description: "Missing answers never vote and are never rewarded, so most of the sampling is wasted."
           runbook: docs/runbook.md#unparsedanswershigh
       - alert: ResponsesCutOff
         expr: >-
@@ -120,7 +120,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the completions are cut off"
+          summary: "{{ $value | humanizePercentage }} of the completions are truncated"
           description: "They reach rollout.max_new_tokens before their end; most have no answer then."
           runbook: docs/runbook.md#responsescutoff
       - alert: GroupsDropped
@@ -130,8 +130,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the groups pay nobody"
-          description: "Too few answers, a tie, or less agreement than vote.band_low: the group is sampled and teaches nothing."
+          summary: "{{ $value | humanizePercentage }} of the groups are dropped"
+          description: "Too few answers, a tie, or less agreement than vote.band_low: the group is sampled but gives no training signal."
           runbook: docs/runbook.md#groupsdropped
       - alert: RolloutMismatch
         expr: >-
@@ -150,8 +150,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The sampler is {{ $value | printf `%.3f` }} nats a token from the learner's policy"
-          description: "Above 0.015 nats a token, importance weights are no small correction any more."
+          summary: "The sampler is {{ $value | printf `%.3f` }} nats per token from the learner's policy"
+          description: "Above 0.015 nats per token, importance weights are no longer a small correction."
           runbook: docs/runbook.md#rolloutoffpolicy
       - alert: WorkerFlapping
         expr: >-

@@ -172,7 +172,7 @@ tests:
               job: quorum
             exp_annotations:
               summary: "1 % of the trained samples are 7.9 or more steps old"
-              description: "Samples are as old as rollout.max_lag says. What so old a policy would have answered teaches little: 1 or 2 is enough to keep everybody busy."
+              description: "Samples are as old as rollout.max_lag says. They are too far off-policy: 1 or 2 is enough to keep all processes busy."
               runbook: docs/runbook.md#stalenessatlimit
   - name: StalenessAtLimit is silent
     interval: 1m
@@ -246,7 +246,7 @@ tests:
               job: quorum
             exp_annotations:
               summary: "95% of the groups teach nothing"
-              description: "All samples of a group are paid alike, so its advantages are 0."
+              description: "All samples of a group have the same reward, so its advantages are 0."
               runbook: docs/runbook.md#rewardzerovariancehigh
   - name: RewardZeroVarianceHigh is silent
     interval: 1m
@@ -270,7 +270,7 @@ tests:
               severity: warning
               job: quorum
             exp_annotations:
-              summary: "The policy is 0.80 nats a token away from the reference"
+              summary: "The policy is 0.80 nats per token away from the reference"
               description: "The policy drifts far from where it began."
               runbook: docs/runbook.md#kltoohigh
   - name: KLTooHigh is silent
@@ -348,7 +348,7 @@ tests:
               job: quorum
             exp_annotations:
               summary: "80% of the completions have no answer that can be read"
-              description: "Missing answers never vote and are never paid, so most of the sampling is wasted."
+              description: "Missing answers never vote and are never rewarded, so most of the sampling is wasted."
               runbook: docs/runbook.md#unparsedanswershigh
   - name: UnparsedAnswersHigh is silent
     interval: 1m
@@ -376,7 +376,7 @@ tests:
               severity: warning
               job: quorum
             exp_annotations:
-              summary: "75% of the completions are cut off"
+              summary: "75% of the completions are truncated"
               description: "They reach rollout.max_new_tokens before their end; most have no answer then."
               runbook: docs/runbook.md#responsescutoff
   - name: ResponsesCutOff is silent
@@ -407,8 +407,8 @@ tests:
               severity: warning
               job: quorum
             exp_annotations:
-              summary: "75% of the groups pay nobody"
-              description: "Too few answers, a tie, or less agreement than vote.band_low: the group is sampled and teaches nothing."
+              summary: "75% of the groups are dropped"
+              description: "Too few answers, a tie, or less agreement than vote.band_low: the group is sampled but gives no training signal."
               runbook: docs/runbook.md#groupsdropped
   - name: GroupsDropped is silent
     interval: 1m
@@ -467,8 +467,8 @@ tests:
               severity: warning
               job: quorum
             exp_annotations:
-              summary: "The sampler is 0.016 nats a token from the learner's policy"
-              description: "Above 0.015 nats a token, importance weights are no small correction any more."
+              summary: "The sampler is 0.016 nats per token from the learner's policy"
+              description: "Above 0.015 nats per token, importance weights are no longer a small correction."
               runbook: docs/runbook.md#rolloutoffpolicy
   - name: RolloutOffPolicy is silent
     interval: 1m

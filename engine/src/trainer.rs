@@ -211,7 +211,7 @@ impl Trainer {
     ) -> Result<StepStats, EngineError> {
         let whole = self.engine.layout().total();
         for (what, found, expected) in
-            [("the weights slab", weights.len(), whole), ("the gradient", gradient.len(), self.owned.len())]
+            [("the parameter buffer", weights.len(), whole), ("the gradient", gradient.len(), self.owned.len())]
         {
             if found != expected {
                 return Err(EngineError::SlabLength { what, found, expected });
@@ -249,7 +249,7 @@ impl Trainer {
     /// Slabs of another length; nothing is changed then.
     pub fn restore(&mut self, m: Vec<f32>, v: Vec<f32>, t: u64) -> Result<(), EngineError> {
         let expected = self.owned.len();
-        for (what, found) in [("the first-moment slab", m.len()), ("the second-moment slab", v.len())] {
+        for (what, found) in [("the first-moment buffer", m.len()), ("the second-moment buffer", v.len())] {
             if found != expected {
                 return Err(EngineError::SlabLength { what, found, expected });
             }

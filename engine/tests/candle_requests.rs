@@ -82,7 +82,7 @@ fn a_slab_or_layout_of_another_model_is_refused() {
     let error = |layout: Arc<Layout>, slab: &[f32]| {
         CandleModel::new(&config, layout, slab, &device()).err().unwrap().to_string()
     };
-    assert!(error(layout, &slab[1..]).contains("weights slab"));
+    assert!(error(layout, &slab[1..]).contains("parameter buffer"));
     let other = Arc::new(Layout::of(&small_vl(true)));
     assert!(error(other.clone(), &vec![0.0; other.total()]).contains("lm_head.weight"));
 }

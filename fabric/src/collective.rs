@@ -61,11 +61,11 @@ impl std::fmt::Display for Late {
 /// Why a call of the group failed. The group is of no use afterwards.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum CollectiveError {
-    #[error("{operation}: waited {seconds:.1} s, {late}; the group must form anew")]
+    #[error("{operation}: waited {seconds:.1} s, {late}; the group must be rebuilt")]
     Late { operation: String, seconds: f64, late: Late },
     #[error("{operation}: given up, {reason}")]
     Interrupted { operation: String, reason: String },
-    #[error("{operation}: {reason} (after {seconds:.1} s); the group must form anew")]
+    #[error("{operation}: {reason} (after {seconds:.1} s); the group must be rebuilt")]
     Failed { operation: String, seconds: f64, reason: String },
     #[error("{operation}: {reason}; please report this")]
     Arguments { operation: &'static str, reason: String },

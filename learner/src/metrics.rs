@@ -203,7 +203,8 @@ pub fn durations(timer: &Timer) {
 /// # Errors
 /// The address of --metrics cannot be used.
 pub async fn start(page: &PageOptions) -> Result<String, LearnerError> {
-    let page = start_metrics(page).await.map_err(|source| LearnerError::Start { what: "the metrics page", source })?;
+    let page =
+        start_metrics(page).await.map_err(|source| LearnerError::Start { what: "the metrics endpoint", source })?;
     show_zeros();
     Ok(page)
 }

@@ -279,7 +279,7 @@ fn numbers_that_are_not_finite_skip_their_gradient_batch_and_are_counted() {
             "{parts} gradient batches"
         );
         assert_eq!(outcome.digest(1), outcome.digest(0), "the broken step changes nothing");
-        assert_eq!(outcome.commits[1].version, 2, "and the run goes on");
+        assert_eq!(outcome.commits[1].version, 2, "and the run continues");
         assert!(outcome.metric(0, "grad_norm") > 0.0, "the batch that was learned has its figures");
     }
 }

@@ -18,7 +18,7 @@ static NAME: OnceLock<String> = OnceLock::new();
 /// # Errors
 /// The address of --metrics cannot be used.
 pub async fn start(page: &PageOptions) -> Result<String, WorkerError> {
-    start_metrics(page).await.map_err(|source| WorkerError::Start { what: "the metrics page", source })
+    start_metrics(page).await.map_err(|source| WorkerError::Start { what: "the metrics endpoint", source })
 }
 
 /// Names the worker in its series, shows what its engines do, and every count from zero: a counter that appears with its first event hides that event from rates.

@@ -93,7 +93,7 @@ fn punished_responses_have_no_vote() {
         config.vote.extract.last_number = true;
         config.rollout.truncated = truncated;
         let group = answers(config, &work).remove(0);
-        assert!(group.completions.iter().all(|c| c.finish == i32::from(v1::Finish::Length)), "all are cut off");
+        assert!(group.completions.iter().all(|c| c.finish == i32::from(v1::Finish::Length)), "all are truncated");
         let vote: Value = serde_json::from_str(&group.vote_json).unwrap();
         vote["missing"].as_u64().unwrap()
     };

@@ -184,7 +184,11 @@ fn whoever_disturbs_his_own_run_is_told_that_it_ends_the_same() {
     let test = |more: &[&str]| coordinator(&[&line, more].concat()).output().expect("coordinator starts");
     let out = test(&[]);
     let said = String::from_utf8_lossy(&out.stdout).into_owned();
-    assert!(out.status.success() && said.contains("the same bits"), "{said}{}", String::from_utf8_lossy(&out.stderr));
+    assert!(
+        out.status.success() && said.contains("bitwise identical"),
+        "{said}{}",
+        String::from_utf8_lossy(&out.stderr)
+    );
     assert!(!said.contains("it was over before"), "{said}");
     let other = test(&["--set", "run.seed=8"]);
     assert!(!other.status.success() && String::from_utf8_lossy(&other.stderr).contains("other settings"));

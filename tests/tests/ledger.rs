@@ -43,7 +43,7 @@ fn every_reward_of_a_run_is_paid_again_by_its_own_rule() {
         let dir = scratch.path().join(i.to_string());
         Cluster::fresh(&dir, 1, &[&["eval.enabled=false", "run.steps=2"], rule].concat()).finish(LIMIT);
         let text = said(&ledger(&dir, &["rescore"]));
-        assert!(text.contains("every reward, computed again, is what the ledger has"), "{rule:?}: {text}");
+        assert!(text.contains("every reward matches the ledger"), "{rule:?}: {text}");
     }
 }
 
@@ -54,13 +54,13 @@ fn a_run_is_asked_what_it_paid_and_would_have_paid() {
     Cluster::fresh(&dir, 1, &["eval.enabled=false", "run.steps=2", "vote.band_low=0"]).finish(LIMIT);
     let labels = ["--labels", "assets/data/unlabelled.labels.jsonl"];
     let judged = said(&ledger(&dir, &[&["rescore"], &labels[..]].concat()));
-    assert!(judged.contains("the answer that pays is right: all"), "{judged}");
+    assert!(judged.contains("pseudo-label accuracy: all"), "{judged}");
     let other = said(&ledger(&dir, &["rescore", "--set", "vote.band_low=1", "--steps", "2"]));
     assert!(other.contains("steps 2 to 2") && other.contains("would be"), "{other}");
-    let teach = other.lines().find(|line| line.starts_with("groups that teach")).unwrap();
+    let teach = other.lines().find(|line| line.starts_with("groups with non-zero advantage")).unwrap();
     assert!(teach.ends_with(" 0.0 %"), "whole agreement teaches nothing: {other}");
     let truth = said(&ledger(&dir, &[&["rescore", "--reward", "ground_truth"], &labels[..]].concat()));
-    assert!(truth.contains("would be paid otherwise (rollout.reward = \"ground_truth\")"), "{truth}");
+    assert!(truth.contains("would get a different reward (rollout.reward = \"ground_truth\")"), "{truth}");
 
     // Only the comparison as text matches these labels to the model's numbers.
     let accepted: Vec<String> = (-9..100).map(|n| format!("The {n}!?")).collect();
@@ -68,7 +68,7 @@ fn a_run_is_asked_what_it_paid_and_would_have_paid() {
     let lists = scratch.path().join("lists.jsonl");
     std::fs::write(&lists, lines.collect::<Vec<_>>().join("\n")).unwrap();
     let short = said(&ledger(&dir, &["rescore", "--short-answers", "--labels", lists.to_str().unwrap()]));
-    let right = short.lines().find(|line| line.contains("is right: all")).unwrap();
+    let right = short.lines().find(|line| line.contains("pseudo-label accuracy: all")).unwrap();
     assert!(right.contains(" 0.0 %") && right.ends_with(" %") && !right.ends_with(" 0.0 %"), "{short}");
 
     let shown = said(&ledger(&dir, &["show", "1", "0"]));

@@ -79,7 +79,7 @@ async fn serve_metrics(
     let identity = link.tls_cert.as_deref().zip(link.tls_key.as_deref());
     if !may_listen(address, identity.is_some(), link.token_file.is_some(), options.insecure) {
         let fix = "give --tls-cert, --tls-key and --token-file, or allow it with --insecure";
-        return Err(wrong(format!("it reaches beyond this machine: {fix}")));
+        return Err(wrong(format!("it is not a loopback address: {fix}")));
     }
     let beyond = !address.ip().is_loopback();
     let token = link.token_file.as_deref().filter(|_| beyond);

@@ -68,9 +68,9 @@ pub fn decode(
     let Some(mut rest) = delta.strip_prefix(&MAGIC) else { return bad("it has another layout") };
     for from in (0..total).step_by(BLOCK * size) {
         let len = (BLOCK * size).min(total - from);
-        let Some((head, tail)) = rest.split_first_chunk::<4>() else { return bad("it is cut off") };
+        let Some((head, tail)) = rest.split_first_chunk::<4>() else { return bad("it is truncated") };
         let packed_len = u32::from_le_bytes(*head) as usize;
-        let Some((packed, after)) = tail.split_at_checked(packed_len) else { return bad("it is cut off") };
+        let Some((packed, after)) = tail.split_at_checked(packed_len) else { return bad("it is truncated") };
         rest = after;
         let planes = zstd::bulk::decompress(packed, len).map_err(|e| DeltaError(e.to_string()))?;
         let base = old(from, len);

@@ -86,10 +86,10 @@ fn found(dir: &Path, options: &StatusOptions) -> anyhow::Result<Value> {
     let (dir, word) = (dir.display(), quorum_core::shell::path(dir));
     let body = answer.with_context(|| match url {
         Some(url) => format!(
-            "the page of the run in {dir} does not answer at {http}; beyond its machine ask {url}: give --tls-ca and, as its workers have them, --token-file, --tls-cert and --tls-key"
+            "the dashboard of the run in {dir} does not answer at {http}; from another machine, query {url}: give --tls-ca and, as its workers have them, --token-file, --tls-cert and --tls-key"
         ),
         None => format!(
-            "the coordinator of {dir} does not answer at {http}; if it was killed, go on with `coordinator --resume {word}`"
+            "the coordinator of {dir} does not answer at {http}; if it was killed, resume with `coordinator resume {word}`"
         ),
     })?;
     parsed(&body, http)
@@ -104,7 +104,7 @@ fn page(http: &str) -> anyhow::Result<Value> {
 }
 
 fn parsed(body: &str, http: &str) -> anyhow::Result<Value> {
-    serde_json::from_str(body).with_context(|| format!("{http} is no coordinator's HTTP page"))
+    serde_json::from_str(body).with_context(|| format!("{http} is not a coordinator's HTTP address"))
 }
 
 /// No coordinator answers because the run is over.
@@ -139,7 +139,7 @@ fn announced(dir: &Path) -> anyhow::Result<Value> {
     let text = std::fs::read_to_string(&path).map_err(|e| match e.kind() {
         std::io::ErrorKind::NotFound if dir.join(REPORT).is_file() => anyhow!(finished(dir)),
         std::io::ErrorKind::NotFound if dir.join(LEDGER).is_file() => anyhow!(
-            "no coordinator runs in {dir}, and the run is not finished; go on with `coordinator --resume {word}`",
+            "no coordinator runs in {dir}, and the run is not finished; resume with `coordinator resume {word}`",
             dir = dir.display(),
             word = quorum_core::shell::path(dir)
         ),
@@ -158,7 +158,7 @@ fn get(address: &str, path: &str) -> anyhow::Result<String> {
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nAccept: application/json\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.take(LARGEST).read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(|| anyhow!("the answer is no HTTP; where the page is HTTPS, ask with --coordinator https://HOST:PORT and the flags of a worker"))?;
+    let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(|| anyhow!("the reply is not HTTP; if the coordinator uses HTTPS, pass --coordinator https://HOST:PORT and the flags of a worker"))?;
     let line = head.lines().next().unwrap_or_default();
     ensure!(line.split(' ').nth(1) == Some("200"), "it says: {line}");
     Ok(body.to_owned())

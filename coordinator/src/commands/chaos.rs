@@ -59,11 +59,11 @@ pub(super) fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<
     let served = !run.engine_url.is_empty() || std::env::var_os("QUORUM_ENGINE_URL").is_some();
     ensure!(
         !served && run.device.iter().chain(&run.learner_device).all(|device| !device.contains("cuda")),
-        "runs on GPUs, or with servers as engines, do not end with the same bits, killed or not: try it on the processor, with a small model"
+        "runs on GPUs, or with inference servers, are not bitwise reproducible even without faults: use the CPU, with a small model"
     );
     ensure!(
         run.resume.is_none(),
-        "chaos begins runs of its own: --config RUN_DIR/{CONFIG} gives them the settings of a run that is there"
+        "chaos starts its own runs: --config RUN_DIR/{CONFIG} gives them the settings of an existing run"
     );
     let mut config = configuration(&RunRequest { resume: None, ..run.request() })?;
     if let Some(line) = lacking(&config) {
@@ -109,7 +109,7 @@ impl Test {
     /// Whether both end alike; says how they ended.
     fn run(mut self) -> anyhow::Result<bool> {
         let (alone, hit) = (self.dir.join("undisturbed"), self.dir.join("disturbed"));
-        say(&format!("the run, left alone; to watch it: coordinator status {} --watch", shell::path(&alone)));
+        say(&format!("the undisturbed run; to watch it: coordinator status {} --watch", shell::path(&alone)));
         let began = Instant::now();
         run_quietly(&mut self.command(&alone)?).context("undisturbed")?;
         let seconds = began.elapsed().as_secs_f64();
@@ -120,7 +120,7 @@ impl Test {
         let end = End::of(&hit)?;
         say(&format!("{end}, {:.0} s, after {}", began.elapsed().as_secs_f64(), told(&done)));
         say(match end == reference {
-            true => "the same bits: weights and every figure of every step",
+            true => "bitwise identical: the weights and the metrics of every step",
             false => "NOT THE SAME",
         });
         Ok(end == reference)

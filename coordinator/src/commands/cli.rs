@@ -128,16 +128,16 @@ pub enum Command {
     #[command(group(clap::ArgGroup::new("lines").required(true).args(["pairs", "responses"])))]
     Grade {
         /// JSON lines with answers `a` and `b`, or `-` for stdin. Adds "equivalent" to each.
-        #[arg(long, value_name = "FILE.jsonl")]
+        #[arg(long, value_name = "FILE")]
         pairs: Option<PathBuf>,
         /// JSON lines with a response `text` and the correct `answer`, or `-` for stdin. Adds "extracted" and "equivalent".
-        #[arg(long, value_name = "FILE.jsonl")]
+        #[arg(long, value_name = "FILE")]
         responses: Option<PathBuf>,
     },
     /// Take the majority vote of groups of responses, using the vote.* settings.
     Vote {
         /// JSON lines with a list of `responses` to one prompt, or `-` for stdin. Adds "extracted" and "vote".
-        #[arg(long, value_name = "FILE.jsonl")]
+        #[arg(long, value_name = "FILE")]
         groups: PathBuf,
     },
     /// Export a run's checkpoint as a Hugging Face model.

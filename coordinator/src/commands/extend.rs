@@ -35,7 +35,7 @@ pub(super) fn extend(run: RunOptions, options: &ExtendOptions) -> anyhow::Result
     logging::tell(&said(dir, &longer));
     match options.workers.unwrap_or(run.workers) {
         0 => {
-            logging::tell(&format!("go on with: coordinator resume {}", shell::path(dir)));
+            logging::tell(&format!("resume with: coordinator resume {}", shell::path(dir)));
             Ok(ExitCode::SUCCESS)
         }
         workers => super::run::run(RunOptions { resume: Some(dir.clone()), workers, ..run }),
@@ -49,7 +49,7 @@ async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     let meta = Ledger::inspect(&place.ledger())?.meta;
     let stored = meta
         .get("config")
-        .ok_or_else(|| anyhow!("run directory {} was cut off before its run began", dir.display()))?;
+        .ok_or_else(|| anyhow!("run directory {} was interrupted before its run began", dir.display()))?;
     let (counts, file) = (config::from_toml(stored, "the ledger")?, dir.join("config.resolved.toml"));
     let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
     // Places and addresses may have changed since.
@@ -80,7 +80,7 @@ fn checked(config: &RunConfig, steps: u64, dir: &Path) -> anyhow::Result<RunConf
     let now = config.run.steps;
     ensure!(
         steps > now,
-        "run {} is of {} already; give more with --steps N, N > {now}",
+        "run {} already has {}; give more with --steps N, N > {now}",
         dir.display(),
         count(now, "step")
     );
@@ -95,7 +95,8 @@ fn said(dir: &Path, longer: &RunConfig) -> String {
             format!("the learning rate is constant, but teacher.rate rises to that of a run of {steps} steps")
         }
         Schedule::Constant => {
-            "the learning rate is constant: it ends as a run of so many steps from the start would".to_owned()
+            "the learning rate is constant: the result is the same as if the run had started with this length"
+                .to_owned()
         }
         schedule => format!(
             "with optim.schedule = \"{}\" the learning rate of step {} is that of a run of {steps} steps: it rises there, and the end is not that of a run \
@@ -104,7 +105,7 @@ fn said(dir: &Path, longer: &RunConfig) -> String {
             last + 1
         ),
     };
-    format!("run {} goes on from step {last} to step {steps}; {rate}", dir.display())
+    format!("run {} extended from step {last} to step {steps}; {rate}", dir.display())
 }
 
 #[cfg(test)]
@@ -125,6 +126,6 @@ mod tests {
         );
         let config = config::load(None, &["run.steps=4".into()]).unwrap();
         let e = checked(&config, 4, Path::new("runs/x")).unwrap_err().to_string();
-        assert!(e.contains("4 steps already") && e.contains("--steps"), "{e}");
+        assert!(e.contains("already has 4 steps") && e.contains("--steps"), "{e}");
     }
 }

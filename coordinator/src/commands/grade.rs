@@ -48,7 +48,7 @@ mod tests {
             error("{\"a\":1,\"b\":1}\n\n{\"a\":\"5\"}")
                 .contains("pairs.jsonl, line 3: key \"b\" is missing; write null")
         );
-        assert!(error("nonsense").contains("line 1: the line is not JSON; write one object a line"));
+        assert!(error("nonsense").contains("line 1: the line is not JSON; write one object per line"));
         let error = |text: &str| format!("{:#}", responses(text, &ExtractRule::default()).unwrap_err());
         assert!(
             error(r#"{"text":5,"answer":"5"}"#)

@@ -35,8 +35,9 @@ pub(super) fn judged(
         if line.trim().is_empty() {
             continue;
         }
-        let object: Value =
-            serde_json::from_str(&line).context("the line is not JSON; write one object a line").with_context(place)?;
+        let object: Value = serde_json::from_str(&line)
+            .context("the line is not JSON; write one object per line")
+            .with_context(place)?;
         writeln!(output, "{}", judge(&object).with_context(place)?)?;
     }
     output.flush()?;

@@ -48,7 +48,7 @@ fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote:
     let rule = crate::prepare::configuration(&request)?.vote;
     anyhow::ensure!(
         !rule.by_program(),
-        "vote.extract_command reads answers during a run alone: give your program the responses yourself, and its answers to `coordinator grade --pairs`"
+        "vote.extract_command is only used during a run: give your program the responses yourself, and its answers to `coordinator grade --pairs`"
     );
     Ok(rule)
 }
@@ -58,7 +58,7 @@ fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote:
 /// # Errors
 /// One line for the user.
 pub fn dispatch(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
-    cli.ignored.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    cli.ignored.warnings().iter().for_each(|warning| quorum_cluster::logging::tell(&format!("warning: {warning}")));
     execute(cli).or_else(|error| error.downcast().map(|subrun::Reported(status)| status.into()))
 }
 

@@ -14,36 +14,6 @@ use std::path::PathBuf;
 /// What a run takes.
 #[derive(Debug, Clone, Args)]
 pub struct RunOptions {
-    /// Rollout workers to start on this machine. With 0, training waits for a learner and workers that you start yourself.
-    #[arg(long, default_value_t = 0, value_name = "N")]
-    pub workers: u32,
-    /// Learner processes (learner.ranks). More than one needs a build with the mpi or nccl feature.
-    #[arg(long, value_name = "R")]
-    pub ranks: Option<u32>,
-    /// Devices for local processes, assigned in turn, e.g. cuda:0,cuda:1. With cuda:0+cuda:1, one model is split across both.
-    /// Default: the CPU.
-    #[arg(long, value_name = "LIST", value_delimiter = ',')]
-    pub device: Vec<String>,
-    /// Separate devices for the learner. Default: those of --device.
-    #[arg(long, value_name = "LIST", value_delimiter = ',')]
-    pub learner_device: Vec<String>,
-    /// vLLM or SGLang servers to sample from, as http://HOST:PORT, at least one per worker. Put their API key in
-    /// QUORUM_ENGINE_KEY.
-    #[arg(long, value_name = "LIST", value_delimiter = ',')]
-    pub engine_url: Vec<String>,
-    /// Kind of server. Default: sglang if --engine-launch starts it, otherwise vllm.
-    #[arg(long, value_name = "KIND", value_parser = ["vllm", "sglang"])]
-    pub engine: Option<String>,
-    /// Send weights to vLLM over NCCL from this GPU, which no server may use. Needs the nccl feature.
-    #[arg(long, value_name = "cuda:N")]
-    pub engine_nccl: Option<String>,
-    /// Command that starts each server, e.g. 'vllm serve MODEL_DIR'. {port} is replaced by its port, and n in braces by its
-    /// index. Required flags are added.
-    #[arg(long, value_name = "COMMAND")]
-    pub engine_launch: Option<String>,
-    /// Directory for passing weights to the servers. Default: the temporary directory.
-    #[arg(long, value_name = "DIR")]
-    pub engine_dir: Option<PathBuf>,
     /// Hugging Face checkpoint directory, or hub name [hf://]ORGANISATION/NAME[@REVISION] (model.path).
     #[arg(long, value_name = "MODEL")]
     pub model: Option<PathBuf>,
@@ -74,6 +44,36 @@ pub struct RunOptions {
     /// Set a configuration key, e.g. run.steps=3. Repeatable; overrides --config, --recipe and --short-answers.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    /// Rollout workers to start on this machine. With 0, training waits for a learner and workers that you start yourself.
+    #[arg(long, default_value_t = 0, value_name = "N")]
+    pub workers: u32,
+    /// Learner processes (learner.ranks). More than one needs a build with the mpi or nccl feature.
+    #[arg(long, value_name = "R")]
+    pub ranks: Option<u32>,
+    /// Devices for local processes, assigned in turn, e.g. cuda:0,cuda:1. With cuda:0+cuda:1, one model is split across both.
+    /// Default: the CPU.
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    pub device: Vec<String>,
+    /// Separate devices for the learner. Default: those of --device.
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    pub learner_device: Vec<String>,
+    /// vLLM or SGLang servers to sample from, as http://HOST:PORT, at least one per worker. Put their API key in
+    /// QUORUM_ENGINE_KEY.
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    pub engine_url: Vec<String>,
+    /// Kind of server. Default: sglang if --engine-launch starts it, otherwise vllm.
+    #[arg(long, value_name = "KIND", value_parser = ["vllm", "sglang"])]
+    pub engine: Option<String>,
+    /// Send weights to vLLM over NCCL from this GPU, which no server may use. Needs the nccl feature.
+    #[arg(long, value_name = "cuda:N")]
+    pub engine_nccl: Option<String>,
+    /// Command that starts each server, e.g. 'vllm serve MODEL_DIR'. {port} is replaced by its port, and n in braces by its
+    /// index. Required flags are added.
+    #[arg(long, value_name = "COMMAND")]
+    pub engine_launch: Option<String>,
+    /// Directory for passing weights to the servers. Default: the temporary directory.
+    #[arg(long, value_name = "DIR")]
+    pub engine_dir: Option<PathBuf>,
     /// Resume the run in this directory or at s3://BUCKET/PREFIX.
     #[arg(long, value_name = "RUN_DIR")]
     pub resume: Option<PathBuf>,
@@ -145,7 +145,7 @@ impl RunOptions {
         );
         if let Some(flag) = self.engine_flags().first().filter(|_| engines == 0) {
             bail!(
-                "{flag} is about the servers of --engine-url, which is missing, e.g. --engine-url http://127.0.0.1:8000"
+                "{flag} applies to the servers of --engine-url, which is missing, e.g. --engine-url http://127.0.0.1:8000"
             );
         }
         if let Some(reason) = config.unserved().filter(|_| engines > 0) {

@@ -31,12 +31,9 @@ const NAMES: [&str; 2] = ["first", "second"];
 pub(super) fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
     ensure!(
         run.resume.is_none() && !run.answers_only,
-        "--resume and --answers-only are for a single run; peers go on by the same command"
+        "--resume and --answers-only are for a single run; to resume peers, repeat the command"
     );
-    ensure!(
-        run.engine_url.is_empty(),
-        "a server holds one model, and peers are two that change: leave --engine-url out"
-    );
+    ensure!(run.engine_url.is_empty(), "a server holds one model, but peers trains two: remove --engine-url");
     let config = configuration(&run.request())?;
     check(&config)?;
     let mut second = config.clone();
@@ -72,9 +69,9 @@ fn check(config: &RunConfig) -> anyhow::Result<()> {
         teacher.votes(),
         "peers are each other's teachers: set teacher.samples, e.g. to 16, and teacher.every for generations"
     );
-    ensure!(teacher.run.is_empty(), "each peer is taught by the other: leave teacher.run out");
-    ensure!(!teacher.averages(), "peers answer as they are: leave teacher.rate at 1");
-    ensure!(config.run.mirror.is_empty(), "run.mirror holds one run, and peers are several: leave it out");
+    ensure!(teacher.run.is_empty(), "each peer is taught by the other: remove teacher.run");
+    ensure!(!teacher.averages(), "peers use no moving average: leave teacher.rate at 1");
+    ensure!(config.run.mirror.is_empty(), "run.mirror holds one run, but peers makes several: remove it");
     Ok(())
 }
 
@@ -83,8 +80,8 @@ fn common_questions(first: &RunConfig, second: &RunConfig) -> anyhow::Result<u64
     let (first, second) = (usable_training_data(first)?, usable_training_data(second).context("the model of --with")?);
     ensure!(
         first.shown_digest() == second.shown_digest(),
-        "the two models do not take the same questions ({} and {}), as their tokens or positions differ: raise rollout.max_prompt_tokens, or take the \
-         records out that `coordinator plan` sets aside for either",
+        "the two models do not take the same questions ({} and {}), as their tokens or positions differ: raise \
+         rollout.max_prompt_tokens, or remove the records that `coordinator plan` skips for either",
         first.len(),
         second.len()
     );

@@ -13,10 +13,13 @@ pub(super) fn rewind(dir: &Path, older: bool) -> anyhow::Result<()> {
     let (kept, gone) =
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(take_back(dir, older))?;
     let done = match gone {
-        0 => format!("run {} has no step behind its checkpoint of step {kept}: nothing changed", dir.display()),
-        _ => format!("run {} is at step {kept} again; {} will be done anew", dir.display(), count(gone, "step")),
+        0 => format!("run {} has no step after its checkpoint of step {kept}: nothing changed", dir.display()),
+        _ => format!("run {} is at step {kept} again; {} will be redone", dir.display(), count(gone, "step")),
     };
-    logging::tell(&format!("{done}\ngo on with: coordinator --resume {}, and the flags that it had", shell::path(dir)));
+    logging::tell(&format!(
+        "{done}\nresume with: coordinator resume {}, and the same device flags as before",
+        shell::path(dir)
+    ));
     Ok(())
 }
 

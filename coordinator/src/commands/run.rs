@@ -36,7 +36,8 @@ const AGAIN: u8 = 75;
 pub(super) const HALTED: u8 = 3;
 /// In place of the number of a signal: `--answers-only` has stopped the run.
 const ANSWERED: u8 = u8::MAX;
-const PARTIAL: &str = "rollout.partial: responses go on by whichever weights have come, so the same run twice ends alike, not with the same bits";
+const PARTIAL: &str =
+    "rollout.partial: responses continue with the newest weights available, so the run is not bitwise reproducible";
 /// Between two looks at how far the run is.
 const GLANCE: Duration = Duration::from_millis(200);
 /// Time for the last copy to run.mirror after a run that is over.
@@ -127,8 +128,8 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
 pub(super) fn watch_over(run: &Handle, config: &RunConfig, again: &str) -> anyhow::Result<Watchdog> {
     let seconds = config.cluster.stall_seconds;
     let error = format!(
-        "the coordinator has stood still for {seconds} s (cluster.stall_seconds), its threads as shown above; does the file system of the run directory \
-         answer? Go on with: {again}"
+        "the coordinator has been stalled for {seconds} s (cluster.stall_seconds); see the stack traces above. Is the run directory's \
+         file system responding? Resume with: {again}"
     );
     Watchdog::start(run.ticks(), seconds, error).context("cannot start the watchdog")
 }
@@ -156,17 +157,20 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
         RunEnd::Complete => Ok(ExitCode::SUCCESS),
         RunEnd::Halted(_) => Ok(ExitCode::from(HALTED)),
         RunEnd::Failed(reason) if !dir.ledger().exists() => Err(anyhow!("{reason}")),
-        RunEnd::Failed(reason) => Err(anyhow!("{reason}; go on with: {again}")),
+        RunEnd::Failed(reason) => Err(anyhow!("{reason}; resume with: {again}")),
         RunEnd::Preempted => {
-            logging::tell(&format!("gave the machine back; go on with: {again}"));
+            logging::tell(&format!("preempted; resume with: {again}"));
             Ok(ExitCode::from(AGAIN))
         }
         RunEnd::Stopped if signal == ANSWERED => {
-            say(&format!("the teacher has answered; learn from it with --set teacher.run={}", shell::path(dir.path())));
+            say(&format!(
+                "the pseudo-labels are ready; train on them with --set teacher.run={}",
+                shell::path(dir.path())
+            ));
             Ok(ExitCode::SUCCESS)
         }
         RunEnd::Stopped => {
-            logging::tell(&format!("stopped; go on with: {again}"));
+            logging::tell(&format!("stopped; resume with: {again}"));
             Ok(ExitCode::from(128u8.saturating_add(signal)))
         }
     }

@@ -37,7 +37,7 @@ fn member(status: &Value, id: &str) -> anyhow::Result<()> {
     let member = members.iter().find(|m| m.get("id").and_then(Value::as_str) == Some(id));
     let member = member.ok_or_else(|| {
         let ids: Vec<_> = members.iter().filter_map(|m| m.get("id")?.as_str()).collect();
-        anyhow!("{id} is no member of the run; members are: {}", ids.join(", "))
+        anyhow!("{id} is not a member of the run; members are: {}", ids.join(", "))
     })?;
     super::print::show(&format!("{member:#}\n"))
 }

@@ -24,7 +24,7 @@ impl Subject {
         let run_dir = run_dir.map(Path::to_owned).or_else(|| options.model.take_if(|dir| dir.join(LEDGER).is_file()));
         ensure!(
             run_dir.is_none() || (options.model.is_none() && options.config.is_none()),
-            "RUN_DIR brings its model and settings: leave --model and --config out, or leave RUN_DIR out"
+            "RUN_DIR supplies the model and settings: remove --model and --config, or RUN_DIR"
         );
         ensure!(step.is_none() || run_dir.is_some(), "--step chooses a checkpoint of a run: give its RUN_DIR");
         Ok(Self { request: options.request(), run_dir, step })

@@ -110,7 +110,7 @@ pub(super) fn run_quietly(command: &mut Command) -> anyhow::Result<()> {
     let last = lines.get(lines.len().saturating_sub(3)..).unwrap_or_default().join("\n");
     ensure!(
         out.status.success(),
-        "a part of it ended with {}; the same command goes on after it. It said, after {}:\n{last}",
+        "a subprocess ended with {}; repeat the command to resume. Its output, with {} omitted:\n{last}",
         out.status,
         count(lines.len().saturating_sub(3) as u64, "line")
     );

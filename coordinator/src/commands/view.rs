@@ -42,7 +42,7 @@ pub(super) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -
     let (material, gone) = looked_at(config, seen.map(String::as_str))?;
     material.teacher.remember(std::mem::take(&mut recovery.taught));
     let note = gone.map(|e| {
-        format!("questions and images are not shown, because the data of the run is not there ({e}); say where it is now with --data PATH")
+        format!("questions and images are not shown, because the run's data was not found ({e}); give its new path with --data PATH")
     });
     if let Some(note) = &note {
         quorum_cluster::logging::tell(&format!("note: {note}"));
@@ -70,7 +70,7 @@ pub(super) fn view(run_dirs: &[PathBuf], http: &str, data: Option<&Path>) -> any
     let address = address.ok_or_else(|| anyhow!("--http {http} is no address; give HOST:PORT, e.g. 127.0.0.1:7071"))?;
     ensure!(
         address.ip().is_loopback(),
-        "--http {http} reaches beyond this machine, and this page asks for no token: use a loopback address, and an SSH tunnel from elsewhere"
+        "--http {http} is not a loopback address, and the dashboard has no token: use a loopback address, and an SSH tunnel from elsewhere"
     );
     ensure!(run_dirs.len() <= MOST, "{} runs are too many to compare; give at most {MOST}", run_dirs.len());
     let mut sources = run_dirs.iter().map(|dir| source(dir, data)).collect::<anyhow::Result<Vec<_>>>()?.into_iter();

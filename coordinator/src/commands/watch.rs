@@ -123,8 +123,8 @@ impl View {
         match self.text("reason") {
             // It says itself how to go on.
             reason if state == "halted" => reason.to_owned(),
-            "" => format!("the run was {state}; go on with: coordinator --resume {dir}"),
-            reason => format!("the run {state}: {reason}; go on with: coordinator --resume {dir}"),
+            "" => format!("the run was {state}; resume with: coordinator resume {dir}"),
+            reason => format!("the run {state}: {reason}; resume with: coordinator resume {dir}"),
         }
     }
 }

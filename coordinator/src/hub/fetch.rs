@@ -154,7 +154,7 @@ impl Hub {
                 format!("HF_HUB_OFFLINE is set, and the cache does not hold this {kind}: fetch it once without")
             }
             HFError::RepoNotFound { .. } | HFError::AuthRequired { .. } => format!(
-                "the hub has no such {kind}, or not for everybody: check the name, or set HF_TOKEN (`hf auth login` does as well)"
+                "the hub has no such {kind}, or it is private: check the name, or set HF_TOKEN (`hf auth login` also works)"
             ),
             HFError::RevisionNotFound { .. } => {
                 format!(
@@ -163,10 +163,10 @@ impl Hub {
                 )
             }
             _ if refused(error) => format!(
-                "the hub refuses it: accept the terms on the {kind}'s page, and set HF_TOKEN; behind a proxy ask who keeps it ({error})"
+                "the hub refuses it: accept the terms on the {kind}'s page, and set HF_TOKEN; behind a proxy, ask its administrator ({error})"
             ),
             HFError::Request { .. } => format!(
-                "the hub is not reached: {}; HF_ENDPOINT names another one, and with HF_HUB_OFFLINE=1 what was fetched before is taken",
+                "the hub is unreachable: {}; HF_ENDPOINT names another one, and with HF_HUB_OFFLINE=1 the cached copy is used",
                 one_line(error)
             ),
             _ => one_line(error),

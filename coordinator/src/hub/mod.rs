@@ -119,7 +119,7 @@ fn parse(path: &str, data: bool) -> Result<(Name, &str), String> {
     let sound = plain(name) && (plain(owner) || !id.contains('/')) && revision.as_deref() != Some("");
     if !sound {
         let form = if data { "hf://ORGANISATION/NAME[@REVISION][#SPLIT]" } else { "hf://ORGANISATION/NAME[@REVISION]" };
-        return Err(format!("this is no name of the hub; give {form}"));
+        return Err(format!("this is not a hub name; give {form}"));
     }
     Ok((Name { data, owner: owner.to_owned(), name: name.to_owned(), revision }, split))
 }

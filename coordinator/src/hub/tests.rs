@@ -152,7 +152,7 @@ fn what_the_hub_does_not_give_is_said_with_the_way_out() {
     let error = at(&endpoint, tmp.path()).snapshot(&name("hf://a/private", false), Part::Whole).unwrap_err();
     assert!(error.contains("HF_TOKEN"), "{error}");
     let error = at("http://127.0.0.1:9", tmp.path()).snapshot(&name("hf://a/model", false), Part::Whole).unwrap_err();
-    assert!(error.contains("not reached") && error.contains("HF_ENDPOINT"), "{error}");
+    assert!(error.contains("unreachable") && error.contains("HF_ENDPOINT"), "{error}");
     let (endpoint, _) = hub(true);
     let silent = Hub { silence: Duration::from_millis(400), ..at(&endpoint, tmp.path()) };
     let error = silent.snapshot(&name("hf://a/model", false), Part::Whole).unwrap_err();

@@ -170,7 +170,7 @@ impl Child {
         }
         let now = Instant::now();
         let why = match hung {
-            true => format!("{} (process {pid} did not answer any more and was killed)", describe(status)),
+            true => format!("{} (process {pid} stopped responding and was killed)", describe(status)),
             false if was_killed(status) => {
                 format!("{} ({})", describe(status), killed::explain(self.kills, os::oom_kills(), &self.launch.name))
             }

@@ -9,7 +9,7 @@ pub(super) fn explain(before: OomKills, now: OomKills, name: &str) -> String {
         (Some(true), _) => "out of memory: the limit of this container or job was reached",
         (_, Some(true)) => "out of memory: this machine has no more",
         (None, None) => "most likely out of memory",
-        _ => return "killed from outside, not by the kernel for want of memory".into(),
+        _ => return "killed from outside, not by the kernel for lack of memory".into(),
     };
     let less = match name.starts_with("learner") {
         true => "learner.lanes=1 or train.checkpointing=true",

@@ -30,7 +30,7 @@ pub enum LaunchError {
     )]
     NoMpirun,
     #[error(
-        "learner.ranks = {ranks} on GPUs needs one device a rank, and --learner-device, or else --device, names {devices}"
+        "learner.ranks = {ranks} on GPUs needs one device per rank, and --learner-device, or else --device, names {devices}"
     )]
     Devices { ranks: u32, devices: String },
     #[error("--device {devices} is not for this {program}: {reason}")]

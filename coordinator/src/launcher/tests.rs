@@ -119,7 +119,7 @@ fn a_stopped_child_is_killed_and_started_again() {
     tell.process(pid);
     assert_eq!(events.recv_timeout(WAIT).unwrap(), ChildEvent::Gone { pid });
     let ChildEvent::Restart { why, .. } = events.recv_timeout(WAIT).unwrap() else { panic!("no restart") };
-    assert!(why.contains("did not answer") && why.contains(&pid.to_string()), "{why}");
+    assert!(why.contains("stopped responding") && why.contains(&pid.to_string()), "{why}");
     assert_ne!(running(pid), pid);
 }
 

@@ -54,7 +54,7 @@ pub(crate) fn mended(history: &History) -> Vec<String> {
         )
     });
     let past = (history.damaged_groups > 0).then(|| {
-        format!("damaged in the ledger, but learned from long ago: {} groups; the run goes on", history.damaged_groups)
+        format!("damaged in the ledger, but already trained on: {} groups; the run continues", history.damaged_groups)
     });
     again.into_iter().chain(past).collect()
 }

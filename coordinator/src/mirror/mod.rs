@@ -29,7 +29,7 @@ pub use place::Bucket;
 /// Why the mirror cannot be used.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum MirrorError {
-    #[error("`{0}` is no place for a mirror; give s3://BUCKET/PREFIX")]
+    #[error("`{0}` is not a valid mirror location; give s3://BUCKET/PREFIX")]
     Address(String),
     #[error(
         "this coordinator was built without S3: build it with `cargo build --release --features quorum-coordinator/s3`"
@@ -40,7 +40,7 @@ pub enum MirrorError {
     )]
     Store { place: Bucket, action: String, reason: String },
     #[error(
-        "{place}: another coordinator writes there under epoch {theirs}, this one has epoch {own}: stop one of them; go on with --resume {place} --run-dir DIR"
+        "{place}: another coordinator writes there under epoch {theirs}, this one has epoch {own}: stop one of them; then run coordinator resume {place} --run-dir DIR"
     )]
     Fenced { place: Bucket, own: u64, theirs: u64 },
     #[error("{place} holds run {theirs}, this is run {own}: choose another run.mirror, or remove what is there")]

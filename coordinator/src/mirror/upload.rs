@@ -108,7 +108,7 @@ impl Uploader {
                         Err(error) => {
                             metric::CHECKPOINT_FAILURES.with(["mirror"]).increment(1);
                             tracing::warn!(
-                                "run.mirror: {} was not copied: {error}; the run goes on, the next checkpoint tries again",
+                                "run.mirror: {} was not copied: {error}; the run continues, the next checkpoint tries again",
                                 newest.name
                             );
                         }

@@ -14,12 +14,12 @@ type OfGpu = (&'static str, fn(&OnGpu) -> u64);
 
 const PURPOSES: [Purpose; 11] = [
     ("weights", |f| f.weights),
-    ("weights as panels", |f| f.panels),
+    ("packed weights", |f| f.panels),
     ("frozen weights", |f| f.frozen),
     ("gradients", |f| f.gradients),
     ("optimiser", |f| f.optimizer),
     ("reference model", |f| f.reference),
-    ("keys and values", |f| f.kv),
+    ("KV cache", |f| f.kv),
     ("activations", |f| f.activations),
     ("data and images", |f| f.data),
     ("process", |f| f.base),
@@ -29,7 +29,7 @@ const PURPOSES: [Purpose; 11] = [
 const ON_GPU: [OfGpu; 6] = [
     ("weights", |f| f.weights),
     ("gradients", |f| f.gradients),
-    ("keys and values", |f| f.kv),
+    ("KV cache", |f| f.kv),
     ("activations", |f| f.activations),
     ("driver and libraries", |f| f.driver),
     ("total", OnGpu::total),
@@ -79,8 +79,7 @@ pub fn text(plan: &Plan, width: usize) -> String {
         list(&mut out, "  - ", &plan.notes);
     }
     if !plan.mistakes.is_empty() {
-        let _ =
-            writeln!(out, "\n{} to put right before a run can start:", count(plan.mistakes.len() as u64, "mistake"));
+        let _ = writeln!(out, "\n{} to fix before a run can start:", count(plan.mistakes.len() as u64, "mistake"));
         list(&mut out, "  error: ", &plan.mistakes);
     }
     out.text
@@ -141,7 +140,7 @@ fn prompts_text(out: &mut Sheet, p: &Prompts) {
     row("image patches", &p.patches);
     line(out, "model's positions", grouped(p.positions));
     if p.set_aside > 0 {
-        line(out, "will be set aside", count(p.set_aside, "record"));
+        line(out, "will be skipped", count(p.set_aside, "record"));
         list(out, "    ", &p.first);
     }
     let _ = writeln!(out);
@@ -165,7 +164,7 @@ fn batch_text(out: &mut Sheet, b: &Amounts, questions: u64) {
     let prompts = plural(b.gradient_batches.iter().copied().max().unwrap_or(0), "prompt");
     line(
         out,
-        "gradient batches a step",
+        "gradient batches per step",
         format!("{} of {}{more} {prompts}", b.gradient_batches.len(), sizes.join(", ")),
     );
     line(out, "steps", format!("{} = {}", grouped(b.steps), count(b.optimizer_steps, "optimiser step")));
@@ -206,7 +205,7 @@ fn memory_text(out: &mut Sheet, m: &MemoryPlan) {
     line(out, "all together", total);
     let verdict = match (m.fits, m.total <= m.machine.ram) {
         (true, _) => "fits",
-        (false, true) => "does not fit beside what runs on this machine now",
+        (false, true) => "does not fit in the memory that is currently free",
         (false, false) => "does not fit",
     };
     line(out, "verdict", verdict);

@@ -15,8 +15,8 @@ pub fn lacking(c: &RunConfig) -> Option<String> {
     };
     let or = |path: &str, none: &str| if path.is_empty() { none.to_owned() } else { word(path).into_owned() };
     Some(format!(
-        "{missing}{given}; type: coordinator --model {} --data {} --workers 2  (a Hugging Face checkpoint directory, and a file or directory of \
-         questions; the bundled model and data are --preset digits)",
+        "{missing}{given}; run: coordinator train --model {} --data {} (a Hugging Face checkpoint directory, and a file or directory \
+         of questions; the bundled model and data are --preset digits)",
         or(model, "DIR"),
         or(data, "PATH")
     ))
@@ -39,7 +39,7 @@ pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
     if u64::from(asked) > questions {
         c.rollout.prompts_per_step = u32::try_from(questions).unwrap_or(asked);
         said.push(format!(
-            "{} a step instead of {asked}: the data has {} (rollout.prompts_per_step)",
+            "{} per step instead of {asked}: the data has {} (rollout.prompts_per_step)",
             count(questions, "prompt"),
             count(questions, "usable question")
         ));
@@ -48,7 +48,7 @@ pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
     if c.optim.gradient_batches > prompts {
         let batches = std::mem::replace(&mut c.optim.gradient_batches, prompts);
         said.push(format!(
-            "{} a step instead of {batches}: one prompt each (optim.gradient_batches)",
+            "{} per step instead of {batches}: one prompt each (optim.gradient_batches)",
             count(prompts.into(), "gradient batch")
         ));
     }
@@ -119,8 +119,8 @@ mod tests {
     fn one_is_no_plural() {
         let (_, said) = fit(config(512, 4, 0, 1.0), 1);
         let begins = [
-            "1 prompt a step instead of 512: the data has 1 usable question ",
-            "1 gradient batch a",
+            "1 prompt per step instead of 512: the data has 1 usable question ",
+            "1 gradient batch per step",
             "1 step: 1 epoch of 1 question ",
         ];
         assert!(said.len() == 3 && said.iter().zip(begins).all(|(line, start)| line.starts_with(start)), "{said:?}");

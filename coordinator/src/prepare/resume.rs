@@ -57,7 +57,7 @@ pub(crate) fn stored(dir: &Path) -> Result<Stored, PrepareError> {
     let cut_off = || {
         let told = quorum_core::shell::path(dir);
         PrepareError::Unfit(format!(
-            "run directory {told} was cut off before its run began; start it with `--set run.dir={told}`"
+            "run directory {told} was interrupted before its run began; start it with `--set run.dir={told}`"
         ))
     };
     let History { meta, steps, .. } = match Ledger::inspect(&path) {
@@ -122,7 +122,7 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
         return Err(stored.of_other(&format!("other settings: {}", keys.join(", "))));
     }
     let ranks = keys.iter().any(|key| key.starts_with("learner.ranks"));
-    let why = if ranks { "; with learner.reduction = \"fast\" the bits depend on the number of ranks" } else { "" };
+    let why = if ranks { "; with learner.reduction = \"fast\" rounding depends on the number of ranks" } else { "" };
     let (had, asked) = (then.run.steps, now.run.steps);
     let way = match keys.iter().any(|key| key.starts_with("run.steps ")) {
         true if asked > had => {
@@ -135,7 +135,7 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
         false => String::new(),
     };
     Err(PrepareError::Unfit(format!(
-        "run {} was begun with another configuration; different: {}{why}{way}. Resume it without these settings, or start a new run",
+        "run {} was started with another configuration; different: {}{why}{way}. Resume it without these settings, or start a new run",
         stored.path.display(),
         keys.join(", ")
     )))
@@ -247,7 +247,7 @@ mod tests {
             same_configuration(&stored, now).map_err(|e| e.to_string())
         };
         let e = check(&of(2, Reduction::Fast), of(4, Reduction::Fast)).unwrap_err();
-        assert!(e.contains("learner.ranks (was 2, is 4)") && e.contains("depend on the number of ranks"), "{e}");
+        assert!(e.contains("learner.ranks (was 2, is 4)") && e.contains("depends on the number of ranks"), "{e}");
         check(&of(2, Reduction::Fixed), of(4, Reduction::Fixed)).unwrap();
         check(&of(1, Reduction::Fast), of(4, Reduction::Fixed)).unwrap();
     }

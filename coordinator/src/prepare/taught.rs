@@ -30,7 +30,7 @@ pub(super) fn taken_over(material: &Material) -> Result<(Vec<Write>, Option<Stri
     let history = Ledger::inspect(&path.join(LEDGER))?;
     if history.meta.get("data_shown") != Some(&material.shown_digest()) {
         return Err(unfit(
-            "its questions are not those of this run; both need the same data.train, with the same records set aside"
+            "its questions are not those of this run; both need the same data.train, with the same records skipped"
                 .into(),
         ));
     }
@@ -53,7 +53,7 @@ pub(super) fn taken_over(material: &Material) -> Result<(Vec<Write>, Option<Stri
         return Err(unfit("its teacher has answered none of the questions of this run (teacher.samples)".into()));
     }
     let told = format!(
-        "the teacher of {} answered {} of {questions} questions; its majority pays on {paying} of them",
+        "the teacher of {} answered {} of {questions} questions; {paying} of them have a pseudo-label",
         path.display(),
         writes.len()
     );

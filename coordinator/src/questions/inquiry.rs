@@ -111,7 +111,7 @@ impl Inner {
     fn complaint(&self, about: About, why: &str) -> String {
         let (key, command) = (self.key, printable(&self.command, SHOWN));
         format!(
-            "{key} `{command}` {why} ({about}): put it right, or name another with --set {key}=…; groups that were recorded are kept"
+            "{key} `{command}` {why} ({about}): fix it, or name another with --set {key}=…; groups that were recorded are kept"
         )
     }
 }

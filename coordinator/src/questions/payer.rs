@@ -77,7 +77,7 @@ fn read(answer: &str, responses: usize) -> Result<Vec<f32>, String> {
     }
     let rewards: Vec<f32> = rewards.into_iter().map(|reward| reward as f32).collect();
     match rewards.iter().position(|reward| !reward.is_finite()) {
-        Some(i) => Err(format!("answered a reward for response {i} that is beyond all bounds")),
+        Some(i) => Err(format!("answered a reward for response {i} that is out of range")),
         None => Ok(rewards),
     }
 }

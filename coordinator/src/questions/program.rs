@@ -30,7 +30,7 @@ pub(super) enum Silent {
     Ended(io::Error),
     #[error("gave no answer within {0} s (rollout.reward_seconds; its start counts), twice")]
     Late(f64),
-    #[error("wrote more than one line for a question; whatever is no answer belongs on its standard error")]
+    #[error("wrote more than one line for a question; other output belongs on standard error")]
     Unasked,
 }
 

@@ -51,7 +51,7 @@ fn phase_line(phase: Phase) -> Value {
 
 pub(crate) fn lost(id: &str, pid: u32, seconds: f64) -> String {
     let process = if pid == 0 { String::new() } else { format!(" (process {pid})") };
-    format!("{id}{process} was lost: nothing was heard of it for {seconds:.0} s")
+    format!("{id}{process} was lost: no heartbeat for {seconds:.0} s")
 }
 
 pub(crate) fn thousands(rate: f64) -> String {

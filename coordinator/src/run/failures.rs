@@ -100,7 +100,7 @@ impl Actor {
             }
         };
         let aside = aside::of_row(&self.material, task.purpose, task.step, row, reasons);
-        self.observed.note(format!("set aside: {aside}"));
+        self.observed.note(format!("skipped: {aside}"));
         // Made anew at every start: one that lacks a line on a full disk is no reason to end.
         let listed = self.dir.append(aside::FILE, aside::lines(&[aside]).trim_end());
         listed.or_else(|e| if e.is_full() { Ok(()) } else { Err(e) })?;

@@ -44,7 +44,7 @@ impl Actor {
         let Some((questions, paying, agreement)) = self.material.teacher.summary(version) else { return };
         self.observed.tally.pace.taught(self.epoch.now(), questions);
         self.observed.note(format!(
-            "teacher (version {version}): {questions} questions answered, mean agreement {:.1} %; its majority pays on {paying} of them",
+            "teacher (version {version}): {questions} questions answered, mean agreement {:.1} %; {paying} of them have a pseudo-label",
             100.0 * agreement
         ));
     }

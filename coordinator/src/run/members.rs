@@ -9,8 +9,8 @@ use quorum_proto::v1::{self, Role};
 const LEFT: &str = "left";
 
 /// What is said of a run whose workers drive vLLM or SGLang.
-pub(crate) const SERVED: &str = "a server samples: its log-probs are the learner's up to rounding, which objective.correction weighs out, and the same run twice ends alike, not with the \
-                      same bits";
+pub(crate) const SERVED: &str = "sampling on a server: objective.correction compensates for rounding differences in its log-probs, and the run is not bitwise \
+                      reproducible";
 
 impl Actor {
     pub(super) fn join(&mut self, id: &str, member: Member) -> Result<Joined, Refusal> {
@@ -40,7 +40,7 @@ impl Actor {
         let beat = self.state.heartbeat(now, id, r.version, r.tokens_per_second, r.generated_tokens_total)?;
         self.pause.hear(id, r.disk_full);
         if r.idle && self.state.holds_nothing(now, id) {
-            tracing::info!(id, "leases that their worker knows nothing of are given anew");
+            tracing::info!(id, "reassigning leases that their worker does not know about");
             self.wake();
         }
         Ok(beat)

@@ -47,12 +47,12 @@ impl Pause {
             (None, None) => Room::Enough,
             (None, Some(_)) => {
                 self.since = None;
-                Room::Short(Some("there is room on the disk again: the run goes on".into()))
+                Room::Short(Some("there is room on the disk again: the run continues".into()))
             }
             (Some(what), None) => {
                 self.since = Some(now);
                 Room::Short(Some(format!(
-                    "disk full: {what} cannot be written; free some space, the run goes on by itself"
+                    "disk full: {what} cannot be written; free some space, and the run will continue automatically"
                 )))
             }
             (Some(what), Some(since)) if now - since > PATIENCE => {
@@ -86,7 +86,7 @@ mod tests {
         assert!(matches!(pause.look(1.0, full()), Room::Short(Some(told)) if told.contains("ledger.db")));
         assert_eq!((pause.look(2.0, full()), pause.waiting(3.0).map(|w| w.seconds)), (Room::Short(None), Some(2.0)));
         assert!(matches!(pause.look(3602.0, full()), Room::GivenUp(why) if why.contains("60 minutes")));
-        assert!(matches!(pause.look(3603.0, None), Room::Short(Some(told)) if told.contains("goes on")));
+        assert!(matches!(pause.look(3603.0, None), Room::Short(Some(told)) if told.contains("continue")));
         assert_eq!((pause.look(3604.0, None), pause.waiting(3604.0).is_none()), (Room::Enough, true));
     }
 

@@ -14,7 +14,7 @@ impl Preempt {
     /// The machine must be given back.
     pub(super) fn ask(&mut self, now: Seconds) {
         if self.since.is_none() {
-            tracing::info!("giving the machine back after the next checkpoint");
+            tracing::info!("preemption requested: stopping after the next checkpoint");
             self.since = Some(now);
         }
     }

@@ -60,7 +60,7 @@ fn sentence(step: u64, refused: &[v1::RefusedGroup], stored: &[v1::GroupMsg], di
     let set = of(slot).map_or("", |g| g.instruction_set.as_str());
     let groups = quorum_core::words::count(refused.len() as u64, "group");
     format!(
-        "step {} was not trained: worker {} sent log-probs that differ from the learner's by up to {nats:.3e} nats (slot {slot}; {groups}), but both compute with Quorum's own kernels on {set}, where the difference is 0. One of the machines or builds is wrong: run one build everywhere, check the model files and memory of that worker and of the learner, then go on with coordinator --resume {dir} (the groups were dropped and are sampled again)",
+        "step {} was not trained: worker {} sent log-probs that differ from the learner's by up to {nats:.3e} nats (slot {slot}; {groups}), but both compute with Quorum's own kernels on {set}, where the difference is 0. One of the machines or builds is wrong: run one build everywhere, check the model files and memory of that worker and of the learner, then run coordinator resume {dir} (the groups were dropped and are sampled again)",
         step + 1,
         named.join(", ")
     )
@@ -83,7 +83,7 @@ mod tests {
             slots.iter().map(|&(slot, nats)| v1::RefusedGroup { slot, nats, reason: String::new() }).collect::<Vec<_>>()
         };
         let one = sentence(4, &refused(&[(1, 184.0)]), &stored, "runs/x");
-        for part in ["step 5", "worker `b` sent", "1.840e2 nats (slot 1; 1 group)", "avx2", "--resume runs/x"] {
+        for part in ["step 5", "worker `b` sent", "1.840e2 nats (slot 1; 1 group)", "avx2", "resume runs/x"] {
             assert!(one.contains(part), "{part}: {one}");
         }
         let many = sentence(0, &refused(&[(0, 1e-7), (1, 2.0), (2, f64::INFINITY), (4, 0.5), (5, 0.1)]), &stored, "r");

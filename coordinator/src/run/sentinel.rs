@@ -133,7 +133,9 @@ fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String 
         false => String::new(),
     };
     let (most, rate) = (rollback::MOST, rollback::rate_factor(n));
-    format!("sentinel: rolled back to {to} ({n} of at most {most}); learning goes on at {rate} times the rate{gate}")
+    format!(
+        "sentinel: rolled back to {to} ({n} of at most {most}); training continues at {rate} times the learning rate{gate}"
+    )
 }
 
 /// Why the run ends, and how to go on. `at`: steps committed, for how many of them it has been so, and rollbacks.
@@ -160,16 +162,16 @@ fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32, u32), reason: &Reason
             };
             let mirror = if config.run.mirror.is_empty() { "" } else { " --set run.mirror=" };
             format!(
-                "the last good checkpoint is that of step {steps}; begin a new run from it with: coordinator export {run} --step {steps} --to {to} && \
-                 coordinator --workers 2 --config {run}/config.resolved.toml --model {to} --set run.dir={mirror}{slower}"
+                "the last good checkpoint is that of step {steps}; start a new run from it with: coordinator export {run} --step {steps} --to \
+                 {to} && coordinator train --config {run}/config.resolved.toml --model {to} --set run.dir={mirror}{slower}"
             )
         }
         None => format!(
-            "no checkpoint is from before that; begin a new run with other settings ({})",
+            "no checkpoint is from before that; start a new run with other settings ({})",
             reason.keys.join(", ")
         ),
     };
-    format!("{why}; {way}; or go on regardless with: coordinator --resume {run} --set sentinel.on_trip=note")
+    format!("{why}; {way}; or resume anyway with: coordinator resume {run} --set sentinel.on_trip=note")
 }
 
 #[cfg(test)]
@@ -187,7 +189,7 @@ mod tests {
             "after step 70: collapsing for 5 steps: it is lost;",
             "coordinator export 'runs/x y' --step 50 --to 'runs/x y-step-50' && ",
             "--model 'runs/x y-step-50' --set run.dir= --set optim.learning_rate=5e-7;",
-            "coordinator --resume 'runs/x y' --set sentinel.on_trip=note",
+            "coordinator resume 'runs/x y' --set sentinel.on_trip=note",
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }

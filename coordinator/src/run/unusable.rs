@@ -99,7 +99,7 @@ impl Actor {
         self.sound = None;
         let Some(spoilt) = self.state.reopen(self.epoch.now(), step, &groups) else {
             let dir = quorum_core::shell::path(self.dir.path());
-            self.fail(format!("{said}; it is sampled again with coordinator --resume {dir}")).await;
+            self.fail(format!("{said}; it is sampled again with coordinator resume {dir}")).await;
             return Ok(());
         };
         let samples = Purpose::Train.samples(&self.material.config).len() * groups.len();
@@ -119,7 +119,7 @@ impl Actor {
             Spoilt::Barred(said) => self.observed.note(said),
             Spoilt::Hopeless(reason) => {
                 let dir = quorum_core::shell::path(self.dir.path());
-                self.fail(format!("{reason}. {ONE_BUILD}, then go on with coordinator --resume {dir}")).await;
+                self.fail(format!("{reason}. {ONE_BUILD}, then run coordinator resume {dir}")).await;
             }
         }
     }

@@ -239,7 +239,7 @@ mod tests {
         Ledger::create(&dir.ledger(), &[Write::Meta { key: "run_id", value: "r".into() }]).unwrap();
         drop(dir);
         let e = RunDir::create(&path).unwrap_err().to_string();
-        assert!(e.contains("--resume"), "{e}");
+        assert!(e.contains("coordinator resume"), "{e}");
         fs::write(path.join(CONFIG), b"").unwrap();
         RunDir::open(&path).unwrap();
     }

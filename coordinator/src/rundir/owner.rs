@@ -142,7 +142,7 @@ fn renew(dir: &Path, mut own: Owner, pace: Pace, stopped: &mpsc::Receiver<()>, l
         if let Some(name) = presence.missing(dir) {
             let dir = dir.display();
             return lose(format!(
-                "run directory {dir} was removed or moved while the run went on ({name} is missing); put it back, or start a new run"
+                "run directory {dir} was removed or moved during the run ({name} is missing); put it back, or start a new run"
             ));
         }
         match read(path) {

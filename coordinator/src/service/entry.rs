@@ -86,10 +86,10 @@ pub(super) fn commit(request: v1::CommitRequest) -> Result<v1::CommitRequest, St
     let figures = request.metrics.keys().chain(request.timings.keys());
     let odd = |key: &&String| key.len() > LONGEST_ID || !key.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
     if let Some(key) = figures.clone().find(odd) {
-        return wrong(format!("has a figure named `{}`; names are letters, digits and _", name(key)));
+        return wrong(format!("has a metric named `{}`; names are letters, digits and _", name(key)));
     }
     match figures.count() {
-        n if n > FIGURES => wrong(format!("has {n} figures; at most {FIGURES} are kept")),
+        n if n > FIGURES => wrong(format!("has {n} metrics; at most {FIGURES} are kept")),
         _ => Ok(v1::CommitRequest { caller: Some(caller(request.caller.clone())), ..request }),
     }
 }

@@ -94,7 +94,7 @@ fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
     if !config.data.suffix.is_empty() {
         let _ = writeln!(
             out,
-            "`suffix` was added to every question in training and evaluation; without it the figures below do not hold.\n"
+            "`suffix` was added to every question in training and evaluation; without it the results below do not hold.\n"
         );
     }
 }
@@ -162,8 +162,8 @@ fn method(config: &RunConfig) -> String {
     }
     if config.objective.distils() {
         return format!(
-            "On-policy self-distillation: the model gave {} responses to each question from changed views of the images, and learned to find each token as likely \
-             as {} does that sees the images as they are.",
+            "On-policy self-distillation: the model gave {} responses to each question from augmented images, and was trained to match the \
+             token probabilities of {} on the original images.",
             config.rollout.group_size,
             match config.objective.teacher_rate {
                 0.0 => "the start model",
@@ -174,13 +174,13 @@ fn method(config: &RunConfig) -> String {
     }
     if config.objective.kind == ObjectiveKind::Dpo {
         return format!(
-            "Direct preference optimisation (DPO): of {} sampled responses to each question the best and the worst paid were compared, paid {}.",
+            "Direct preference optimisation (DPO): of {} sampled responses to each question the best and the worst were compared, rewarded {}.",
             config.rollout.group_size,
             config.rollout.reward.rule().paid
         );
     }
     format!(
-        "Group-relative policy optimisation (GRPO) after MM-UPT (arXiv 2505.22453): {} sampled responses to each question, paid {}.",
+        "Group-relative policy optimisation (GRPO) after MM-UPT (arXiv 2505.22453): {} sampled responses to each question, rewarded {}.",
         config.rollout.group_size,
         config.rollout.reward.rule().paid
     )
@@ -195,7 +195,7 @@ fn data(out: &mut String, config: &RunConfig, facts: &Facts) {
         let _ = writeln!(out, "| held out | {test} | {} | `{}` |", known(&facts.test_rows), known(&facts.data_test));
     }
     if facts.set_aside > 0 {
-        let _ = writeln!(out, "\nSet aside as unreadable or too long: {}.", count(facts.set_aside, "further record"));
+        let _ = writeln!(out, "\nSkipped as unreadable or too long: {}.", count(facts.set_aside, "further record"));
     }
     let _ = writeln!(out);
 }
@@ -239,22 +239,22 @@ pub fn sharpening(gains: &Gains) -> String {
     let significant = gains.greedy.interval[0] > 0.0;
     if gains.mean.interval[0] <= 0.0 {
         return format!(
-            "**Which part is which.** The mean of samples changed by {mean:+.1} points, which chance explains as well: there is no gain to explain."
+            "**Source of the gain.** The mean of samples changed by {mean:+.1} points, which is within noise: there is no gain to explain."
         );
     }
     let part = (mean - greedy.max(0.0)).max(0.0);
     let learned = match (significant, greedy > 0.0) {
         (true, _) => format!(
-            "Greedy decoding, the model's single best answer, gained {greedy:.1} points, more than chance explains: that part was learned."
+            "Greedy decoding, the model's single best answer, gained {greedy:.1} points, which is statistically significant: that part was learned."
         ),
         (false, true) => format!(
-            "Greedy decoding, the model's single best answer, changed by {greedy:+.1} points, which chance explains as well."
+            "Greedy decoding, the model's single best answer, changed by {greedy:+.1} points, which is within noise."
         ),
         (false, false) => format!("Greedy decoding, the model's single best answer, changed by {greedy:+.1} points."),
     };
     format!(
-        "**Which part is which.** Of the {mean:.1} points that the mean of samples gained, {part:.1} are *sharpening*: the model samples less often what it did not \
-         believe in. {learned}"
+        "**Source of the gain.** Of the {mean:.1} points that the mean of samples gained, {part:.1} are *sharpening*: the model \
+         samples its less likely answers less often. {learned}"
     )
 }
 
@@ -317,8 +317,8 @@ fn limits(out: &mut String, config: &RunConfig) {
     if config.objective.kind.is_paid() && config.rollout.reward.rule().by_vote {
         let _ = writeln!(
             out,
-            "What was learned from is agreement, not correctness: where the base model's majority is wrong, training makes it wrong more firmly, and long training can \
-             end in one constant answer. Check it on questions of your own before use."
+            "The training signal was agreement, not correctness: where the base model's majority is wrong, training reinforces the error, \
+             and long training can end in one constant answer. Check it on questions of your own before use."
         );
     }
     let _ = writeln!(
@@ -357,7 +357,7 @@ mod tests {
             "{text}"
         );
         let text = sharpening(&gains([0.005, -0.01, 0.02], 0.1));
-        assert!(text.contains("chance explains as well"), "{text}");
+        assert!(text.contains("within noise"), "{text}");
         for mean in [-0.1, 0.005] {
             assert!(sharpening(&gains([0.0, 0.0, 0.0], mean)).contains("no gain to explain"));
         }
@@ -388,7 +388,7 @@ mod tests {
             "| training | train.parquet | unknown |",
             "AutoModelForImageTextToText.from_pretrained(path",
             "vllm serve THIS_DIRECTORY --limit-mm",
-            "the figures below do not hold",
+            "the results below do not hold",
             "7 steps, 0 sampled responses",
         ] {
             assert!(text.contains(word), "{word}:\n{text}");

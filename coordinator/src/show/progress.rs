@@ -132,7 +132,7 @@ impl Progress {
         }
         let scheme = if *tls { "https" } else { "http" };
         self.say(&format!("run directory {run_dir} · gRPC {grpc} · {scheme}://{http}/"));
-        let aside = |n: u64| if n == 0 { String::new() } else { format!(" ({n} set aside)") };
+        let aside = |n: u64| if n == 0 { String::new() } else { format!(" ({n} skipped)") };
         let held_out = match questions {
             0 => "no held-out questions".to_owned(),
             n => format!("{}{}", count(*n, "held-out question"), aside(*questions_aside)),
@@ -355,7 +355,7 @@ mod tests {
         shown.url = "http://127.0.0.1:7070".into();
         shown.waiting =
             Some(Waiting { whom: "a learner and rollout workers".into(), seconds: 12.4, limit: 600.0, own: false });
-        let text = drawn(&shown, 200);
+        let text = drawn(&shown, 240);
         assert!(text.starts_with("waiting for a learner and rollout workers: 12 s of at most 10 min 0 s"), "{text}");
         assert!(text.contains("learner --coordinator http://127.0.0.1:7070") && !text.contains('━'), "{text}");
         assert!(measure(&drawn(&shown, 79)) <= 79);

@@ -19,6 +19,6 @@ pub fn flush() {
 }
 
 fn missed(lines: u64) -> String {
-    let note = Event::Note(format!("{} left out here: nobody was reading", words::count(lines, "line")));
+    let note = Event::Note(format!("{} dropped here: the output was not being read", words::count(lines, "line")));
     json_line(&note).unwrap_or_default().to_string()
 }

@@ -67,13 +67,13 @@ pub fn table(report: &Report) -> String {
     if report.groups_used == Some(0.0) {
         let _ = writeln!(
             out,
-            "nothing was learned: no group of any step had a majority to pay;\nmetrics.jsonl counts why (votes_…)"
+            "nothing was learned: no group in any step had a majority to reward;\nmetrics.jsonl counts why (votes_…)"
         );
     }
     aside(&mut out, report);
     let _ = writeln!(out, "run directory  {}", report.run_dir);
     let word = quorum_core::shell::word(&report.run_dir);
-    let _ = writeln!(out, "look at it     coordinator view {word}");
+    let _ = writeln!(out, "view           coordinator view {word}");
     let _ = writeln!(out, "report         {}/report.json", report.run_dir);
     let _ = writeln!(out, "metrics        {}/metrics.jsonl", report.run_dir);
     if !report.checkpoint.is_empty() {
@@ -91,7 +91,7 @@ fn aside(out: &mut String, report: &Report) {
     }
     let _ = writeln!(
         out,
-        "{} set aside ({} of the training data, {} of the test data, {} while running):",
+        "{} skipped ({} of the training data, {} of the test data, {} while running):",
         count(a.count(), "record"),
         a.train,
         a.test,
@@ -161,7 +161,7 @@ mod tests {
             text.contains("runs/x/checkpoints/step-000003") && text.contains("\nwatch: responses shrank\n"),
             "{text}"
         );
-        assert!(text.contains("8 records set aside") && text.contains("a.parquet, row 3: no image"), "{text}");
+        assert!(text.contains("8 records skipped") && text.contains("a.parquet, row 3: no image"), "{text}");
         assert!(text.contains("more in runs/x/set-aside.jsonl") && text.contains("nothing was learned"), "{text}");
         assert!(text.contains("extended after step 2") && text.contains("\n1 step, 24 responses, 12 s\n"), "{text}");
         let accuracy = text.lines().take_while(|l| !l.is_empty());

@@ -34,7 +34,7 @@ pub enum ApiError {
     NotFound(String),
     #[error("{0}")]
     Bad(String),
-    #[error("the page is busy: {READERS} reads of the ledger are under way; ask again")]
+    #[error("the dashboard is busy: {READERS} reads of the ledger are under way; ask again")]
     Busy,
     #[error(
         "{LISTENERS} listeners are connected, and no more are served: close pages that are open elsewhere, or ask for /api/v1/run from time to time instead"

@@ -210,7 +210,8 @@ impl Upload {
             let version = first.version;
             return Err(format!("version {version} was announced with a digest that is no SHA-256 in hex").into());
         }
-        let total = usize::try_from(expected).map_err(|_| "the slab does not fit this machine's memory".to_owned())?;
+        let total = usize::try_from(expected)
+            .map_err(|_| "the parameter buffer does not fit this machine's memory".to_owned())?;
         Ok(Self {
             version: first.version,
             digest: first.weights_digest.clone(),

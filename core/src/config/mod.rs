@@ -97,7 +97,7 @@ impl RunConfig {
     /// Why no server may sample for this run in our engine's place, if so.
     pub fn unserved(&self) -> Option<&'static str> {
         (self.rollout.reward == RewardSource::SelfCertainty).then_some(
-            "rollout.reward = \"self_certainty\" needs the probabilities of all tokens, which no server gives: leave --engine-url out, or choose another reward",
+            "rollout.reward = \"self_certainty\" needs the probabilities of all tokens, which no server gives: remove --engine-url, or choose another reward",
         )
     }
 

@@ -67,7 +67,7 @@ fn rollout_and_vote(c: &RunConfig, need: &mut Need) {
     need(c.rollout.max_new_tokens > 0, "rollout.max_new_tokens must be at least 1");
     need(
         c.rollout.reward != RewardSource::Command || !c.rollout.reward_command.trim().is_empty(),
-        "rollout.reward = \"command\" needs rollout.reward_command, the program that pays",
+        "rollout.reward = \"command\" needs rollout.reward_command, the program that computes rewards",
     );
     need(
         c.rollout.overlong_buffer <= c.rollout.max_new_tokens,
@@ -81,7 +81,7 @@ fn rollout_and_vote(c: &RunConfig, need: &mut Need) {
     );
     need(
         c.vote.min_votes <= c.rollout.group_size || !c.objective.kind.samples(),
-        "vote.min_votes must not exceed rollout.group_size: no group could ever be paid",
+        "vote.min_votes must not exceed rollout.group_size: no group could ever be rewarded",
     );
     need(
         (0.0..=1.0).contains(&c.vote.min_answered),
@@ -98,11 +98,11 @@ fn rollout_and_vote(c: &RunConfig, need: &mut Need) {
 /// What sampling ahead of training does not go with.
 fn lag(c: &RunConfig, need: &mut Need) {
     let lag = c.rollout.max_lag;
-    need(lag <= MOST_LAG, &format!("rollout.max_lag must be at most {MOST_LAG}: older samples teach little"));
-    need(lag > 0 || !c.rollout.partial, "rollout.partial needs sampling ahead of training: set rollout.max_lag to 1");
+    need(lag <= MOST_LAG, &format!("rollout.max_lag must be at most {MOST_LAG}: older samples are too far off-policy"));
+    need(lag > 0 || !c.rollout.partial, "rollout.partial needs asynchronous rollouts: set rollout.max_lag to 1");
     let without = |ok: bool, other: &str| {
         (lag > 0 && !ok)
-            .then(|| format!("rollout.max_lag is {lag}, which does not go with {other}: set one of them to 0"))
+            .then(|| format!("rollout.max_lag is {lag}, which conflicts with {other}: set one of them to 0"))
     };
     let mistakes = [
         without(c.rollout.refill == 0, "rollout.refill"),
@@ -111,7 +111,7 @@ fn lag(c: &RunConfig, need: &mut Need) {
     mistakes.iter().flatten().for_each(|mistake| need(false, mistake));
     need(
         lag == 0 || c.run.mirror.is_empty(),
-        "rollout.max_lag needs two checkpoints to go on from, and run.mirror copies one: set rollout.max_lag to 0 or run.mirror to \"\"",
+        "rollout.max_lag needs two checkpoints to resume from, and run.mirror copies one: set rollout.max_lag to 0 or run.mirror to \"\"",
     );
 }
 
@@ -148,11 +148,11 @@ fn teacher(c: &RunConfig, need: &mut Need) {
     let t = &c.teacher;
     need(
         !t.votes() || !c.objective.distils(),
-        "teacher.samples has no use with objective.kind = \"distillation\", whose teacher does not vote: set it to 0; objective.teacher_rate says who it is",
+        "teacher.samples has no effect with objective.kind = \"distillation\", whose teacher does not vote: set it to 0; objective.teacher_rate says who it is",
     );
     need(
         !c.imitates() || c.rollout.reward != RewardSource::Command,
-        "rollout.reward = \"command\" pays rollouts; with objective.kind = \"imitation\" there are none, so choose another reward or objective",
+        "rollout.reward = \"command\" scores rollouts; with objective.kind = \"imitation\" there are none, so choose another reward or objective",
     );
     need(
         t.votes() || !c.imitates(),
@@ -160,7 +160,7 @@ fn teacher(c: &RunConfig, need: &mut Need) {
     );
     need(
         t.rate > 0.0 && t.rate <= 1.0,
-        "teacher.rate must be above 0 and at most 1; with teacher.every = 0 the start model teaches",
+        "teacher.rate must be above 0 and at most 1; with teacher.every = 0 the initial model is the teacher",
     );
     need(
         t.final_rate == 0.0 || (t.rate < 1.0 && (0.0..=t.rate).contains(&t.final_rate)),
@@ -168,7 +168,7 @@ fn teacher(c: &RunConfig, need: &mut Need) {
     );
     need(
         t.rate >= 1.0 || (t.votes() && t.every > 0),
-        "teacher.rate below 1 needs a teacher that answers anew: set teacher.samples and teacher.every, e.g. to 8 and 1",
+        "teacher.rate below 1 needs a teacher that relabels: set teacher.samples and teacher.every, e.g. to 8 and 1",
     );
     need(t.votes() || t.run.is_empty(), "teacher.run needs a teacher: set teacher.samples, e.g. to 16");
     if !t.votes() {
@@ -184,7 +184,7 @@ fn teacher(c: &RunConfig, need: &mut Need) {
     let reward = c.rollout.reward.rule();
     need(
         !c.objective.kind.needs_responses(),
-        "teacher.samples has no use with objective.kind = \"sft\", which learns from the data's responses; \"imitation\" learns from the teacher's",
+        "teacher.samples has no effect with objective.kind = \"sft\", which learns from the data's responses; \"imitation\" learns from the teacher's",
     );
     need(
         reward.by_vote && !reward.own_votes || !c.objective.kind.samples(),
@@ -202,7 +202,7 @@ fn judge(c: &RunConfig, need: &mut Need) {
             || j.prompt.contains("{response}")
                 && j.prompt.matches("{question}").count() == 1
                 && !j.prompt.contains("<image>"),
-        "judge.prompt must hold {question} once, which brings its images along, and {response}; empty = our own words",
+        "judge.prompt must hold {question} once, which brings its images along, and {response}; empty = the built-in prompt",
     );
     let rule = c.rollout.reward.rule();
     need(
@@ -219,14 +219,17 @@ fn judge(c: &RunConfig, need: &mut Need) {
 fn doubt(c: &RunConfig, need: &mut Need) {
     need(
         c.vote.soft_power > 0.0 && c.vote.soft_power.is_finite(),
-        "vote.soft_power must be above 0; 1 pays the share itself",
+        "vote.soft_power must be above 0; with 1 the reward is the share itself",
     );
     need(
         (0.0..=1.0).contains(&c.vote.margin_share) && (0.0..1.0).contains(&c.vote.margin_lead),
         "vote.margin_share must be in [0, 1] and vote.margin_lead in [0, 1): they are shares of a group",
     );
     let o = &c.objective;
-    need((0.0..=1.0).contains(&o.negative_below), "objective.negative_below must be between 0 and 1; 0 = in no group");
+    need(
+        (0.0..=1.0).contains(&o.negative_below),
+        "objective.negative_below must be between 0 and 1; 0 switches it off",
+    );
     need((0.0..=1.0).contains(&o.blind_weight), "objective.blind_weight must be between 0 and 1; 1 changes nothing");
     need(
         o.blind_weight == 1.0 || c.rollout.blind_share > 0.0,
@@ -248,11 +251,11 @@ fn objective_and_optimiser(c: &RunConfig, need: &mut Need) {
     need(c.objective.beta >= 0.0 && c.objective.beta.is_finite(), "objective.beta must be a number of at least 0");
     need(
         (0.0..=1.0).contains(&c.objective.teacher_rate),
-        "objective.teacher_rate must be between 0 (the start model) and 1 (the policy itself)",
+        "objective.teacher_rate must be between 0 (the initial model) and 1 (the policy itself)",
     );
     need(
         (0.0..=1.0).contains(&c.objective.entropy_bonus),
-        "objective.entropy_bonus must be between 0 and 1; 0 = none, usual are 0.001 to 0.01",
+        "objective.entropy_bonus must be between 0 and 1; 0 = none, typical values are 0.001 to 0.01",
     );
     let (cap, floor) = (c.objective.correction_cap, c.objective.correction_floor);
     need(
@@ -279,11 +282,11 @@ fn objective_and_optimiser(c: &RunConfig, need: &mut Need) {
     );
     need(
         !c.objective.distils() || c.view.count > 1,
-        "objective.kind = \"distillation\" learns from views, which its teacher sees as they are: set view.count, e.g. to 4, or data.paraphrases with it for text",
+        "objective.kind = \"distillation\" needs augmented inputs for the student: set view.count, e.g. to 4, or data.paraphrases with it for text",
     );
     need(
         !c.objective.distils() || c.rollout.reward != RewardSource::Command,
-        "rollout.reward = \"command\" pays, and objective.kind = \"distillation\" learns from no rewards: choose another of the two",
+        "rollout.reward = \"command\" conflicts with objective.kind = \"distillation\", which uses no rewards: change one of them",
     );
     need(
         c.objective.advantage_epsilon > 0.0 && c.objective.advantage_epsilon.is_finite(),
@@ -362,10 +365,7 @@ fn cluster(c: &RunConfig, need: &mut Need) {
         need(v > 0.0 && v.is_finite(), &format!("cluster.{key} must be above 0: every wait has a deadline"));
     }
     for (key, v) in [("lease_seconds", c.cluster.lease_seconds), ("step_seconds", c.cluster.step_seconds)] {
-        need(
-            v >= 0.0 && v.is_finite(),
-            &format!("cluster.{key} must not be negative; 0 leaves it to the size of the work"),
-        );
+        need(v >= 0.0 && v.is_finite(), &format!("cluster.{key} must not be negative; 0 derives it from the workload"));
     }
     need(c.cluster.prompts_per_lease > 0, "cluster.prompts_per_lease must be at least 1");
     need(
@@ -406,13 +406,11 @@ fn data(c: &RunConfig, need: &mut Need) {
     let (low, high) = (c.data.min_pixels, c.data.max_pixels);
     need(
         low == 0 || high == 0 || low <= high,
-        &format!("data.min_pixels is {low}, above data.max_pixels {high}; 0 = the processor's own bound"),
+        &format!("data.min_pixels is {low}, above data.max_pixels {high}; 0 = the image processor's limit"),
     );
     need(
         low <= 1 << 24,
-        &format!(
-            "data.min_pixels is {low}: images would be enlarged to more than any model takes; the method has 262144"
-        ),
+        &format!("data.min_pixels is {low}: images would be enlarged to more than any model takes; MM-UPT uses 262144"),
     );
     need(
         c.data.answer_form != AnswerForm::Letter || c.data.template.replace("{question}", "").contains('{'),

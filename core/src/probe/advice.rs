@@ -12,7 +12,7 @@ pub(super) fn advice(step: &Point, groups: &[Sampled<'_>], c: &RunConfig) -> Vec
     let longer = step.truncated.filter(|cut| *cut > 0.05).map(|cut| Advice {
         key: "rollout.max_new_tokens",
         value: c.rollout.max_new_tokens.saturating_mul(2).to_string(),
-        why: format!("{} of the responses are cut off", percent(cut)),
+        why: format!("{} of the responses are truncated", percent(cut)),
     });
     longer.into_iter().chain(band_low(&teaching, c)).chain(band_high(&teaching, c)).collect()
 }
@@ -31,7 +31,7 @@ fn band_low(teaching: &[&VoteRecord], c: &RunConfig) -> Option<Advice> {
         key: "vote.band_low",
         value: band.to_string(),
         why: format!(
-            "{} of the majorities that teach are clear now, {} of those in this band",
+            "{} of the majorities with non-zero advantage are clear now, {} of those in this band",
             percent(now),
             percent(sure(tenths).unwrap_or(0.0))
         ),
@@ -49,7 +49,7 @@ fn band_high(teaching: &[&VoteRecord], c: &RunConfig) -> Option<Advice> {
         key: "vote.band_high",
         value: "0.8".to_owned(),
         why: format!(
-            "{most} of {} groups that agree nearly whole do so on one same answer, which would be learned for all questions",
+            "{most} of {} nearly unanimous groups vote for the same answer, which would be learned for all questions",
             high.len()
         ),
     })

@@ -12,7 +12,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: false,
     judged: None,
     between_views: false,
-    paid: "by agreement with the majority of what other views of the same image were answered: **no label of the training data was used**",
+    paid: "by agreement with the majority answer to other augmentations of the same image: **no label of the training data was used**",
     pay,
 };
 

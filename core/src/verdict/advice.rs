@@ -26,22 +26,22 @@ pub(super) fn unanswered(c: &RunConfig) -> Advice {
         (false, false) => (
             &["data.suffix", "vote.extract"],
             format!(
-                "they end without a \\boxed{{…}}, which nothing here asks for: set data.suffix = \"method\", or let answers be found without one by {found}"
+                "they end without a \\boxed{{…}}, which nothing here asks for: set data.suffix = \"method\", or extract unboxed answers with {found}"
             ),
         ),
         (false, true) => (
             &["data.suffix"],
-            "they end without anything that is read as one: ask for it with data.suffix = \"method\"".to_owned(),
+            "they end without an extractable answer: ask for it with data.suffix = \"method\"".to_owned(),
         ),
         (true, false) => (
             &["vote.extract", "model.path"],
             format!(
-                "they end without the \\boxed{{…}} that the prompts ask for: let answers be found without one by {found}, or begin with a model that follows instructions"
+                "they end without the \\boxed{{…}} that the prompts ask for: extract unboxed answers with {found}, or use a model that follows instructions"
             ),
         ),
         (true, true) => (
             &["model.path", "data.suffix"],
-            "they end without anything that is read as one, though the prompts ask for it: begin with a model that follows instructions".to_owned(),
+            "they end without an extractable answer, though the prompts ask for it: use a model that follows instructions".to_owned(),
         ),
     };
     (keys, if extract.whole { text } else { text + "; if the model answers in a few words, pass --short-answers" })
@@ -66,7 +66,7 @@ pub(super) fn scattered(c: &RunConfig) -> Advice {
         ),
         (true, true) => (
             &["vote.extract", "rollout.temperature", "data.train"],
-            "vote.extract.last_number may take numbers that are no answers; else lower rollout.temperature, or ask easier questions"
+            "vote.extract.last_number may take numbers that are not answers; otherwise lower rollout.temperature, or ask easier questions"
                 .to_owned(),
         ),
         (true, false) => (
@@ -81,11 +81,11 @@ pub(super) fn unpaid(c: &RunConfig) -> Advice {
     match c.rollout.reward {
         RewardSource::GroundTruth => (
             &["data.train_labels", "rollout.reward"],
-            "see whether the labels of data.train_labels are answers as the responses give them".to_owned(),
+            "check that the labels of data.train_labels have the same format as the model's answers".to_owned(),
         ),
         RewardSource::Judge => (
             &["judge.prompt", "judge.max_new_tokens"],
-            "a judgement that names no score pays nothing: see whether the model keeps to judge.prompt, and has enough tokens".to_owned(),
+            "a judgement without a score gives no reward: check that the model follows judge.prompt, and has enough tokens".to_owned(),
         ),
         _ => (&["rollout.reward", "vote.extract"], "see the votes_… of metrics.jsonl".to_owned()),
     }

@@ -227,7 +227,7 @@ fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict
     let (level, line) = match reasons.first() {
         Some(first) => (first.level, first.text.clone()),
         None if is_early(points, head, tail) => (Level::Starting, early(points, good)),
-        None => (Level::Healthy, good.unwrap_or_else(|| "all figures are in their usual range".into())),
+        None => (Level::Healthy, good.unwrap_or_else(|| "all metrics are in their usual range".into())),
     };
     Verdict { level, line, reasons }
 }

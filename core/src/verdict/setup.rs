@@ -43,7 +43,7 @@ fn most(recent: &[Point], share: f64) -> Option<Level> {
 fn no_question(recent: &[Point], found: &mut Reasons) {
     let Some(blank) = mean(recent, |p| p.blank) else { return };
     let text = format!(
-        "{} of the prompts hold no question, so there is nothing to agree on; name the column with data.question_column, or ask in data.template",
+        "{} of the prompts contain no question, so there is nothing to agree on; name the column with data.question_column, or ask in data.template",
         percent(blank)
     );
     let keys = &["data.question_column", "data.template"];
@@ -54,7 +54,7 @@ fn set_aside(recent: &[Point], found: &mut Reasons) {
     let Some(aside) = sum(recent, |p| p.quarantined) else { return };
     let of = aside / (aside + groups(recent)).max(1.0);
     let text = format!(
-        "{} of the prompts could not be answered and were set aside; set-aside.jsonl says why, one line each",
+        "{} of the prompts could not be answered and were skipped; set-aside.jsonl says why, one line each",
         percent(of)
     );
     found.add("set_aside", level(Level::Failing, aside > 0.0 && of >= MOST, false), &["data.train"], text);
@@ -72,7 +72,7 @@ fn missing(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     let (keys, text): Advice = match length {
         _ if cut >= missing / 2.0 => (
             &["rollout.max_new_tokens"],
-            format!("{seen}: {} are cut off before one; raise rollout.max_new_tokens", percent(cut)),
+            format!("{seen}: {} are truncated first; raise rollout.max_new_tokens", percent(cut)),
         ),
         Some(length) if length <= NOTHING_SAID => (
             &["model.path", "template.system", "data.suffix"],
@@ -95,7 +95,7 @@ fn cut_off(recent: &[Point], found: &mut Reasons) {
         return;
     }
     let text = format!(
-        "{} of the responses are cut off: they are judged by what they had said until then; raise rollout.max_new_tokens",
+        "{} of the responses are truncated: they are graded on incomplete text; raise rollout.max_new_tokens",
         percent(cut)
     );
     found.add("cut_off", most(recent, cut), &["rollout.max_new_tokens"], text);
@@ -108,16 +108,14 @@ fn dropped(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reason
     if found.has("missing") && few >= dropped / 2.0 {
         return;
     }
-    let seen = format!("{} of the groups pay nobody and teach nothing", percent(dropped));
+    let seen = format!("{} of the groups are dropped without a reward", percent(dropped));
     let mut level = most(recent, dropped);
     let (keys, text): Advice = if few >= tie.max(below) {
         told(&seen, advice::too_few(c))
     } else if tie > below {
         (
             &["rollout.group_size", "vote.tie"],
-            format!(
-                "{seen}: their largest clusters are equal; raise rollout.group_size, ask easier questions, or set vote.tie"
-            ),
+            format!("{seen}: their votes are tied; raise rollout.group_size, ask easier questions, or set vote.tie"),
         )
     } else {
         if level == Some(Level::Failing) && leaves_enough(points, recent, dropped) {
@@ -165,7 +163,7 @@ fn scattered(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
         found.0.retain(|r| r.rule != "dropped");
     }
     let seen = format!(
-        "nearly every response of a group has another answer (agreement {}, 1 of {size:.0} is {}), so no majority means anything",
+        "nearly every response in a group has a different answer (agreement {}, 1 of {size:.0} is {}), so no majority means anything",
         percent(agreement),
         percent(1.0 / size)
     );
@@ -181,7 +179,7 @@ fn same_answers(points: &[Point], recent: &[Point], found: &mut Reasons) {
     if let Some((then, now)) = mean(start, |p| p.common_answer).zip(mean(recent, |p| p.common_answer)) {
         let always = then >= 0.8 && now >= NEARLY_ALL;
         let text = format!(
-            "{} of the groups vote for one same answer{}: it is paid whatever is asked; are images and questions those you meant (data.question_column, data.image_column)?",
+            "{} of the groups vote for the same answer{}: it is rewarded whatever the question; are images and questions those you meant (data.question_column, data.image_column)?",
             percent(now),
             if then >= 0.8 { " since the start" } else { "" }
         );
@@ -194,10 +192,10 @@ fn same_answers(points: &[Point], recent: &[Point], found: &mut Reasons) {
         let always = then >= NEARLY_ALL && enough;
         let text = match always {
             true => format!(
-                "{} of the groups have agreed whole since the start: there is nothing to learn; raise rollout.temperature, or ask harder questions",
+                "{} of the groups have been unanimous since the start: there is nothing to learn; raise rollout.temperature, or ask harder questions",
                 percent(now)
             ),
-            false => format!("{} of the groups agree whole: there is little left to learn from", percent(now)),
+            false => format!("{} of the groups are unanimous: there is little left to learn from", percent(now)),
         };
         let level = level(Level::Failing, now >= NEARLY_ALL && always, now >= NEARLY_ALL);
         found.add("unanimous", level, &["rollout.temperature", "data.train"], text);
@@ -224,7 +222,7 @@ fn nothing_learned(points: &[Point], recent: &[Point], c: &RunConfig, found: &mu
 fn noise(recent: &[Point], found: &mut Reasons) {
     let Some(entropy) = mean(recent, |p| p.entropy) else { return };
     let text = format!(
-        "the policy's tokens have {entropy:.1} nats of entropy, as random text has: are the weights at model.path whole, and rollout.temperature right?"
+        "the policy's tokens have {entropy:.1} nats of entropy, as random text has: are the weights at model.path intact, and rollout.temperature right?"
     );
     let level = level(Level::Failing, entropy > 5.0, entropy > 3.0);
     found.add("noise", level, &["model.path", "rollout.temperature"], text);

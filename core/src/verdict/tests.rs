@@ -152,7 +152,13 @@ fn what_cannot_learn_is_a_failure_from_the_first_step_on() {
     let silent = json!({"response_length_mean": 1.0});
     let cases = [
         always("no answer at all", with(nothing_answered()), Failing, "missing", "vote.extract"),
-        always("cut off", with(merged(nothing_answered(), cut.clone())), Failing, "missing", "rollout.max_new_tokens"),
+        always(
+            "truncated",
+            with(merged(nothing_answered(), cut.clone())),
+            Failing,
+            "missing",
+            "rollout.max_new_tokens",
+        ),
         always("says nothing", with(merged(nothing_answered(), silent)), Failing, "missing", "model.path"),
         always(
             "60 % missing, none cut",

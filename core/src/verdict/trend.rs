@@ -55,7 +55,7 @@ fn chance(head: &[Point], tail: &[Point]) -> f64 {
 fn votes(head: &[Point], tail: &[Point], found: &mut Reasons) {
     let chance = chance(head, tail);
     if let Some((a, b)) = pair(head, tail, |p| p.common_answer) {
-        let mut text = format!("{} of the groups vote for one same answer ({} at the start)", percent(b), percent(a));
+        let mut text = format!("{} of the groups vote for the same answer ({} at the start)", percent(b), percent(a));
         // Whole agreement that came with a common answer is agreement on what to say, whatever is asked.
         let closed = pair(head, tail, |p| p.agreement)
             .filter(|(then, now)| *now >= 0.9 && now - then >= 0.2f64.max(chance) && b - a >= 0.1f64.max(chance));
@@ -90,7 +90,7 @@ pub(super) fn blind(head: &[Point], tail: &[Point], asked: f64, found: &mut Reas
     let Some((a, b)) = pair(head, tail, |p| p.blind) else { return };
     let chance = chance(head, tail) / asked.sqrt();
     let text = format!(
-        "{} of the majorities are the same without the images ({} at the start): the policy stops looking",
+        "{} of the majorities are the same without the images ({} at the start): the policy is starting to ignore them",
         percent(b),
         percent(a)
     );
@@ -114,7 +114,7 @@ pub(super) fn drift(head: &[Point], tail: &[Point], config: &RunConfig, found: &
     let both = (a + b) / 2.0;
     let error = (both * (1.0 - both) * (first.map_or(0.0, |_| inverse(head)) + inverse(tail))).sqrt();
     let text = format!(
-        "the policy stands by {} of the start model's clear majorities ({} {}): it drifts from what it knew",
+        "the policy keeps {} of the initial model's clear majorities ({} {}): it is drifting",
         percent(b),
         percent(a),
         if first.is_some() { "at the start" } else { "or more would without training" }
@@ -140,7 +140,7 @@ fn lengths(head: &[Point], tail: &[Point], found: &mut Reasons) {
     if let Some((a, b)) = pair(head, tail, |p| p.truncated) {
         let chance = chance(head, tail);
         let text = format!(
-            "{} of the responses are cut off ({} at the start): raise rollout.max_new_tokens, or learn more slowly",
+            "{} of the responses are truncated ({} at the start): raise rollout.max_new_tokens, or lower the learning rate",
             percent(b),
             percent(a)
         );
@@ -156,10 +156,10 @@ fn policy(head: &[Point], tail: &[Point], found: &mut Reasons) {
         found.add("entropy", level(Level::Watch, a > CERTAIN && b < a / 10.0, false), SLOWER, text);
     }
     if let Some(b) = mean(tail, |p| p.kl) {
-        let text = format!("the policy is {b:.1} nats a token away from its start");
+        let text = format!("the policy is {b:.1} nats per token away from the initial model");
         found.add("kl", level(Level::Collapsing, b > FAR, b > 1.0), SLOWER, text);
     }
     let broken = sum(tail, |p| p.nonfinite).unwrap_or(0.0);
-    let text = format!("numbers that are not finite in {} of the last steps", count(broken as u64, "gradient batch"));
+    let text = format!("non-finite values in {} of the last steps", count(broken as u64, "gradient batch"));
     found.add("finite", level(Level::Collapsing, broken > 0.0, false), &["optim.learning_rate", "model.path"], text);
 }

@@ -83,7 +83,7 @@ fn accuracy_must_fall_by_more_than_its_bound() {
         let probes: Vec<_> = accuracies.iter().map(|&greedy| Probe { version: 0, n, greedy, mean: 0.5 }).collect();
         verdict(&[point(""); 10], &probes, &config(""))
     };
-    assert_eq!(told(1e6, &[0.0]).line, "all figures are in their usual range");
+    assert_eq!(told(1e6, &[0.0]).line, "all metrics are in their usual range");
     // By one and two points, by one and two standard errors.
     let falls = [(1e6, 0.01), (1e6, 0.02), (1.0, 0.5), (4.0, 0.5)].map(|(n, from)| told(n, &[from, 0.0]).level);
     assert_eq!(falls, [Level::Healthy, Level::Watch, Level::Healthy, Level::Watch]);

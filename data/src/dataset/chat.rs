@@ -79,7 +79,7 @@ impl Conversation {
             said.push(role);
         }
         if !said.contains(&Role::User) {
-            return Err(wrong(column, "has no turn of the user"));
+            return Err(wrong(column, "has no user turn"));
         }
         if this.more > 0 && said.last() == Some(&Role::User) {
             let reason = "ends with a question that follows an answer; a prompt of several turns is not read";
@@ -160,7 +160,7 @@ mod tests {
     fn what_cannot_be_shown_is_named() {
         let cases = [
             (json!([{"role": "tool", "content": "x"}]), "a turn of `tool`"),
-            (json!([{"role": "assistant", "content": "x"}]), "no turn of the user"),
+            (json!([{"role": "assistant", "content": "x"}]), "no user turn"),
             (json!([{"role": "user", "content": [{"type": "video", "video": "a.mp4"}]}]), "a part of type `video`"),
             (
                 json!([{"role": "user", "content": "1"}, {"role": "assistant", "content": "2"}, {"role": "user", "content": "3"}]),

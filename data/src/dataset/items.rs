@@ -113,7 +113,7 @@ mod tests {
         assert!(found[0].1.as_ref().unwrap().ends_with("\"],\\\"}\"}"));
         assert_eq!(items("[]", 9), []);
         assert_eq!(items("[1,,2]", 9)[1], (1, Some(String::new())));
-        assert_eq!(items("[{\"a\": 1}, {\"a", 100)[1], (1, Some("{\"a".into())), "cut off");
+        assert_eq!(items("[{\"a\": 1}, {\"a", 100)[1], (1, Some("{\"a".into())), "truncated");
         let long = format!("[{}, 2]", "1".repeat(100_000));
         assert_eq!(items(&long, 10), [(1, None), (1, Some("2".into()))]);
     }

@@ -100,7 +100,7 @@ pub(super) fn nothing_in(dir: &Path, others: &[PathBuf]) -> DataError {
 fn to_parquet(dir: &Path, of_splits: bool) -> String {
     let split = if of_splits { "['train']" } else { "" };
     format!(
-        "`datasets` saved it to disk as arrow files; python -c \"from datasets import load_from_disk; load_from_disk('{}'){split}.to_parquet('train.parquet')\" makes parquet of it",
+        "`datasets` saved it to disk as arrow files; python -c \"from datasets import load_from_disk; load_from_disk('{}'){split}.to_parquet('train.parquet')\" converts it to parquet",
         dir.display()
     )
 }
@@ -109,7 +109,7 @@ fn advice(path: &Path) -> Option<String> {
     let ending = ending(path)?;
     if ending == "arrow" {
         return Some(format!(
-            "python -c \"from datasets import Dataset; Dataset.from_file('{}').to_parquet('train.parquet')\" makes parquet of it",
+            "python -c \"from datasets import Dataset; Dataset.from_file('{}').to_parquet('train.parquet')\" converts it to parquet",
             path.display()
         ));
     }

@@ -117,7 +117,7 @@ impl Dataset {
     fn say(&self, cut: u64, clipped: u64) {
         let data = self.path.display();
         if let Some(first) = self.set_aside.first() {
-            tracing::warn!(count = self.set_aside_count(), first = %first, "records set aside");
+            tracing::warn!(count = self.set_aside_count(), first = %first, "records skipped");
         }
         if cut > 0 {
             tracing::warn!(%data, count = cut, "conversations with several questions: the first of each is read");

@@ -67,7 +67,7 @@ impl<'de> Visitor<'de> for Wanted<'_> {
             }
             let value = access.next_value::<Value>()?;
             if map.contains_key(&key) {
-                return Err(A::Error::custom(format!("key `{}` stands twice", name::quoted(&key))));
+                return Err(A::Error::custom(format!("key `{}` appears twice", name::quoted(&key))));
             }
             map.insert(key, value);
         }

@@ -46,7 +46,7 @@ pub(super) fn of_text(column: &str, text: &str) -> Result<ImageCell, Fault> {
     }
     if text.len() > LONGEST_PATH {
         let cause = if decoded(text).is_some() {
-            "base64 of something that is no image we read"
+            "base64 of something that is not a supported image"
         } else {
             "too long for a path"
         };
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn what_is_neither_is_one_short_line() {
         let cases = [
-            ("x".repeat(400_000), "no image we read"),
+            ("x".repeat(400_000), "not a supported image"),
             ("%".repeat(400_000), "too long for a path"),
             (format!("data:image/png;base64,{}", "%".repeat(400_000)), "broken base64"),
             (format!("data:image/png,{}", "%".repeat(400_000)), "not in base64"),

@@ -90,7 +90,7 @@ impl Backend {
     fn slab<'a>(&self, engine: &Engine, weights: &'a [f32]) -> Result<Slab<'a>> {
         let expected = engine.plan.sizes.trainable;
         if weights.len() != expected {
-            return Err(EngineError::SlabLength { what: "the weights slab", found: weights.len(), expected });
+            return Err(EngineError::SlabLength { what: "the parameter buffer", found: weights.len(), expected });
         }
         Ok(Slab { weights, print: fingerprint(weights), bf16: self.bf16 })
     }

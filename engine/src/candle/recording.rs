@@ -62,7 +62,9 @@ impl<R> Recording<R> {
                 *self = Self::Ready(recorded);
                 return agreed;
             }
-            Err(error) => tracing::warn!(%error, "decoding goes on without recorded steps: slower, not different"),
+            Err(error) => {
+                tracing::warn!(%error, "decoding continues without CUDA graphs: slower, with the same results")
+            }
         }
         device.enabled().store(false, Ordering::Relaxed);
         work()

@@ -29,7 +29,7 @@ impl<'a> Weights<'a> {
         let table = if p.part == Part::Frozen { self.frozen } else { self.trainable };
         table
             .get(&p.range.start)
-            .ok_or_else(|| EngineError::Device(format!("no tensor at {} of the slab", p.range.start)))
+            .ok_or_else(|| EngineError::Device(format!("no tensor at {} of the parameter buffer", p.range.start)))
     }
 
     /// The same weights, of which every shard has the whole.

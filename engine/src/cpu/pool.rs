@@ -95,7 +95,7 @@ impl Pool {
     pub fn panels(&self, plan: &Plan, slab: &[f32], threads: usize) -> Result<Arc<Panels>, EngineError> {
         let expected = plan.sizes.trainable;
         if slab.len() != expected {
-            return Err(EngineError::SlabLength { what: "the weights slab", found: slab.len(), expected });
+            return Err(EngineError::SlabLength { what: "the parameter buffer", found: slab.len(), expected });
         }
         let print = fingerprint(slab);
         let mut kept = lock(&self.panels);

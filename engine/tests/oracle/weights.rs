@@ -23,7 +23,7 @@ impl Weights {
         dtype: DType,
     ) -> Result<Self, CandleError> {
         check(config, &layout)?;
-        check_length("the weights slab", slab.len(), layout.total())?;
+        check_length("the parameter buffer", slab.len(), layout.total())?;
         let vars = layout.entries().iter().map(|entry| {
             let values = Tensor::from_slice(&slab[entry.range.clone()], entry.shape.as_slice(), device)?;
             Var::from_tensor(&values.to_dtype(dtype)?)

@@ -187,7 +187,7 @@ fn check_length(path: &Path, layout: &Layout, slab: &[f32]) -> Result<(), ModelE
     Err(ModelError::weights(
         path,
         format!(
-            "the slab has {} values but the layout has {}; it belongs to another model",
+            "the parameter buffer has {} values but the layout has {}; it belongs to another model",
             slab.len(),
             layout.total()
         ),

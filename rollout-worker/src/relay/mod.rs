@@ -85,7 +85,7 @@ impl Relay {
         let address = address(listen, &wrong)?;
         let tls = options.link.tls_cert.is_some() && !address.ip().is_loopback();
         if !may_listen(address, tls, options.link.token_file.is_some(), options.insecure) {
-            let what = "it reaches beyond this machine: give --tls-cert, --tls-key and --token-file, or --insecure";
+            let what = "it is not a loopback address: give --tls-cert, --tls-key and --token-file, or --insecure";
             return Err(wrong(what.into()));
         }
         if address.ip().is_unspecified() {

@@ -28,7 +28,7 @@ use quorum_engine::{Engine, EngineError, GenRequest, Pack, PolicyDist, Sample};
 use std::sync::Arc;
 
 /// Why `--engine-nccl` does not go with SGLang.
-pub const FILES_ONLY: &str = "SGLang takes weights as files only: leave --engine-nccl out";
+pub const FILES_ONLY: &str = "SGLang takes weights as files only: remove --engine-nccl";
 
 /// One of the two.
 pub enum Sampler {

@@ -132,7 +132,7 @@ fn against(
     if let Some(before) = other.iter().flatten().next() {
         ensure!(
             before.samples == asked.eval.samples,
-            "--against has {} responses a question, and this evaluation would have {}: votes would differ by that alone; --set eval.samples={0}",
+            "--against has {} responses per question, and this evaluation would have {}: the votes would not be comparable; --set eval.samples={0}",
             before.samples,
             asked.eval.samples
         );

@@ -45,7 +45,7 @@ pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
     let mut said = format!("{}: {}\n", to.display(), count(responses, "response"));
     if pruned > 0 {
         let why = match books.material.config.imitates() {
-            true => "of a teacher's responses the run keeps one a question",
+            true => "the run keeps only one teacher response per question",
             false => "the run dropped them (checkpoint.texts_mb keeps more)",
         };
         said += &format!("tokens, logprob, finish and text of {pruned} of them are null: {why}\n");

@@ -118,7 +118,7 @@ impl Books {
         let Looked { history, material, .. } = look(run_dir, data, labels)?;
         ensure!(
             !material.config.objective.kind.needs_responses(),
-            "run {} learned from worked responses (objective.kind = \"sft\"): nothing was voted on or paid",
+            "run {} learned from worked responses (objective.kind = \"sft\"): it has no votes or rewards",
             run_dir.display()
         );
         let steps = 0..history.committed() + u64::from(!history.open_groups.is_empty());

@@ -25,7 +25,7 @@ pub(super) fn rule(run_dir: &Path, set: &[String], asked: &RescoreOptions) -> an
         let pays = key.starts_with("vote.") || ["rollout.reward", "rollout.truncated"].contains(&key);
         ensure!(
             pays,
-            "--set {item}: only vote.…, rollout.reward and rollout.truncated say what recorded groups are paid"
+            "--set {item}: only vote.…, rollout.reward and rollout.truncated affect the rewards of recorded groups"
         );
     }
     let text = |key: &str, value: &str| format!("{key}={}", toml::Value::from(value));
@@ -35,8 +35,8 @@ pub(super) fn rule(run_dir: &Path, set: &[String], asked: &RescoreOptions) -> an
     let rule = quorum_core::config::load_resolved(&run_dir.join(CONFIG), &set)?;
     ensure!(
         rule.rollout.reward != RewardSource::Command,
-        "what the program in rollout.reward_command would pay is not asked again: `show` and `export` tell what it paid, and \
-         `rescore --reward NAME` what another reward would have"
+        "rollout.reward_command is not run again: `show` and `export` give its recorded rewards, and `rescore --reward NAME` tries \
+         another reward"
     );
     Ok(rule)
 }
@@ -67,18 +67,17 @@ fn answerable(own: &RunConfig, asked: &RunConfig) -> anyhow::Result<bool> {
     );
     ensure!(
         !reads_anew || !(own.vote.by_program() || asked.vote.by_program()),
-        "answers that the program in vote.extract_command read, or would read, are not read anew: vote.extract…, vote.notation and rollout.truncated \
-         cannot be changed"
+        "rescore does not run vote.extract_command: vote.extract…, vote.notation and rollout.truncated cannot be changed"
     );
     let reward = asked.rollout.reward.rule();
     ensure!(
         !(asked.imitates() && reward.reads_responses),
-        "rollout.reward = \"{}\" reads all responses, and of a teacher's the run keeps one a question: `show` and `export` tell what was paid",
+        "rollout.reward = \"{}\" needs all responses, but the run keeps only one teacher response per question: `show` and `export` give the recorded rewards",
         reward.name
     );
     ensure!(
         reward.judged.is_none() || own.rollout.reward == asked.rollout.reward && !reads_anew,
-        "what the policy thinks of these responses was not asked, or not of all that would count now: rollout.reward = \"{}\" cannot say what it would have paid",
+        "the policy did not score all of these responses: rollout.reward = \"{}\" cannot be computed",
         reward.name
     );
     Ok(reads_anew)
@@ -143,7 +142,7 @@ fn told(tally: &Tally) -> Value {
 fn paid(books: &Books, rule: &RunConfig, entry: &Entry) -> anyhow::Result<(VoteRecord, Vec<f32>)> {
     let label = books.label(entry.row);
     if rule.rollout.reward.rule().needs_labels && label.is_none() {
-        bail!("row {} has no label, and this reward pays by labels; name the file with --labels FILE", entry.row);
+        bail!("row {} has no label, and this reward needs labels; name the file with --labels FILE", entry.row);
     }
     let taught = books.material.teacher.of(entry.step, entry.row);
     if rule.imitates() {
@@ -196,10 +195,10 @@ fn verify(entry: &Entry, rewards: &[f32]) -> anyhow::Result<()> {
     match rewards.iter().zip(&entry.rewards).position(|(a, b)| a != b) {
         Some(i) => {
             let (now, then) = (rewards.get(i).copied().unwrap_or(0.0), entry.reward(i));
-            bail!("{place}: response {i} was paid {then}, and the run's own rule pays {now}: {why}")
+            bail!("{place}: response {i} has reward {then}, and the run's own rule gives {now}: {why}")
         }
         None => bail!(
-            "{place}: {} rewards were paid, and the run's own rule pays {}: {why}",
+            "{place}: {} rewards were recorded, and the run's own rule gives {}: {why}",
             entry.rewards.len(),
             rewards.len()
         ),
@@ -225,19 +224,19 @@ fn text(sums: &Sums, steps: &Range<u64>, same: bool, asked: &RunConfig) -> Strin
     );
     // Writing to a String cannot fail.
     if !same {
-        let _ = writeln!(out, "{:<42}{:>12}{:>12}", "", "was paid", "would be");
+        let _ = writeln!(out, "{:<42}{:>12}{:>12}", "", "recorded", "would be");
     }
     let mut row = |name: &str, of: &dyn Fn(&Tally) -> String| {
         let last = if same { String::new() } else { format!("{:>12}", of(would)) };
         let _ = writeln!(out, "{name:<42}{:>12}{last}", of(was));
     };
-    row("groups that teach (rewards differ)", &|t| percent(t.share(t.teaching)));
-    row("groups dropped (nobody is paid)", &|t| percent(t.share(t.dropped)));
+    row("groups with non-zero advantage", &|t| percent(t.share(t.teaching)));
+    row("groups dropped (no reward)", &|t| percent(t.share(t.dropped)));
     row("mean reward", &|t| format!("{:.4}", t.mean_reward()));
     if was.paying_right.of + would.paying_right.of > 0 {
         let share = |right: Right| right.share().map_or("-".to_owned(), percent);
-        row("the answer that pays is right: all", &|t| share(t.paying_right));
-        row("  in groups that teach", &|t| share(t.teaching_right));
+        row("pseudo-label accuracy: all", &|t| share(t.paying_right));
+        row("  with non-zero advantage", &|t| share(t.teaching_right));
         for (i, name) in ["first", "second", "last"].into_iter().enumerate() {
             row(&format!("    {name} third of the steps"), &|t| t.thirds.get(i).map_or(String::new(), |r| share(*r)));
         }
@@ -249,10 +248,10 @@ fn text(sums: &Sums, steps: &Range<u64>, same: bool, asked: &RunConfig) -> Strin
 /// What stands below the table.
 fn remarks(out: &mut String, sums: &Sums, same: bool, asked: &RunConfig) {
     let _ = match same {
-        true => writeln!(out, "paid by the run's own rule: every reward, computed again, is what the ledger has"),
+        true => writeln!(out, "rescored by the run's own rule: every reward matches the ledger"),
         false => writeln!(
             out,
-            "{:.1} % of the responses would be paid otherwise (rollout.reward = \"{}\")",
+            "{:.1} % of the responses would get a different reward (rollout.reward = \"{}\")",
             100.0 * sums.changed as f64 / sums.was.responses.max(1) as f64,
             asked.rollout.reward.rule().name
         ),

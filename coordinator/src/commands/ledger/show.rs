@@ -36,7 +36,7 @@ pub(super) fn group(books: &Books, step: u64, slot: u32) -> anyhow::Result<Strin
         None => line!(out, "(the question is not there)"),
     }
     if entry.vote.pool() == 0 {
-        line!(out, "\nthe prompt was given up: nobody answered it, and nothing was learned from it");
+        line!(out, "\nthe prompt was skipped: it has no responses and was not trained on");
         return Ok(out);
     }
     votes(&mut out, books, &entry);
@@ -68,7 +68,7 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
     for cluster in &vote.clusters {
         let paid = answer == Some(cluster.key.as_str());
         let right = truth.as_ref().is_some_and(|t| t.accepts(&cluster.key));
-        let marks = [(paid, "  <- paid"), (right, "  (the label's)")].map(|(on, mark)| if on { mark } else { "" });
+        let marks = [(paid, "  <- rewarded"), (right, "  (the label's)")].map(|(on, mark)| if on { mark } else { "" });
         line!(out, "{:>5}  {}{}", cluster.samples.len(), excerpt(&cluster.example), marks.concat());
     }
     if vote.missing > 0 {
@@ -79,16 +79,17 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
             line!(out, "no reward decides what is learned with this objective.kind");
         }
         (_, None) if !config.teacher.votes() => {
-            line!(out, "paid by rollout.reward = \"{}\", whatever the majority", config.rollout.reward.rule().name);
+            line!(out, "rewarded by rollout.reward = \"{}\", whatever the majority", config.rollout.reward.rule().name);
         }
         (Some(teacher), _) => {
-            let said =
-                teacher.winner().map_or("nobody is paid".to_owned(), |c| format!("{} is paid", excerpt(&c.example)));
+            let said = teacher
+                .winner()
+                .map_or("no response is rewarded".to_owned(), |c| format!("{} is rewarded", excerpt(&c.example)));
             let (outcome, agreement) = (teacher.outcome.label(), 100.0 * teacher.agreement);
             line!(out, "the teacher's vote: {outcome}, agreement {agreement:.0} % of {}: {said}", teacher.pool());
         }
-        (None, None) => line!(out, "the teacher has no vote on this question: nobody is paid"),
-        (None, Some(own)) if own.majority.is_none() => line!(out, "nobody is paid by this vote"),
+        (None, None) => line!(out, "the teacher has no vote on this question: no response is rewarded"),
+        (None, Some(own)) if own.majority.is_none() => line!(out, "no response is rewarded by this vote"),
         _ => {}
     }
 }
@@ -101,12 +102,12 @@ fn response(
     logprob: Option<f64>,
 ) {
     let answer = answer.map_or("no answer".to_owned(), |answer| format!("answer {}", excerpt(answer)));
-    let _ = write!(out, "\nresponse {i}: {answer}, paid {reward}");
+    let _ = write!(out, "\nresponse {i}: {answer}, reward {reward}");
     let Some(said) = said else {
         out.push('\n');
         return;
     };
-    let end = if said.finish == Finish::Length { "cut off" } else { "ended" };
+    let end = if said.finish == Finish::Length { "truncated" } else { "ended" };
     let logprob = logprob.map_or_else(String::new, |nats| format!(", log-prob {nats:.2}"));
     let tokens = count(said.tokens.len() as u64, "token");
     let spans = said.spans.iter().map(|span| format!(", version {} from token {}", span.version, span.start + 1));

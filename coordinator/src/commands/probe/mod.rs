@@ -44,12 +44,12 @@ pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<
     }
     ensure!(
         config.objective.kind.is_paid(),
-        "no vote decides anything with this objective.kind: \"sft\" learns from worked responses, \"distillation\" from a teacher's word on each token"
+        "this objective.kind uses no votes: \"sft\" learns from worked responses, \"distillation\" from a teacher's token probabilities"
     );
     let reward = config.rollout.reward.rule();
     ensure!(
         reward.judged.is_none() && !reward.between_views,
-        "rollout.reward = \"{}\" pays by no vote, and votes are what is looked at here: --set rollout.reward=majority asks what they would teach",
+        "rollout.reward = \"{}\" uses no vote, and probe only examines votes: try --set rollout.reward=majority",
         reward.name
     );
     let config = hub::fetched(config, Part::Whole)?;

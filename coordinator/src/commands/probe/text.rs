@@ -26,16 +26,16 @@ pub(super) fn text(seen: &Seen, width: usize) -> String {
     let mut row = |name: &str, value: String| {
         let _ = writeln!(out, "{name:<44}{value:>9}");
     };
-    row("groups that would teach", percent(f.teach));
+    row("groups with non-zero advantage", percent(f.teach));
     row("responses without an answer", percent(f.missing));
-    row("responses cut off at rollout.max_new_tokens", percent(f.truncated));
+    row("truncated at rollout.max_new_tokens", percent(f.truncated));
     row("groups that vote for the most common answer", percent(f.common_answer));
-    row("different answers in a group", format!("{:.1}", f.distinct));
+    row("distinct answers per group", format!("{:.1}", f.distinct));
     if let Some(blind) = f.blind {
         row("same majority with the images blanked", percent(blind));
     }
     if let Some(right) = seen.right {
-        row("right majorities of those that would teach", percent(right));
+        row("pseudo-label accuracy (non-zero advantage)", percent(right));
     }
     let steps = format!("{} of {}", count(seen.steps, "step"), count(seen.prompts_per_step.into(), "prompt"));
     let _ = writeln!(out, "\n{steps} would take about {} here, without evaluation:", duration(seen.seconds));
@@ -45,16 +45,16 @@ pub(super) fn text(seen: &Seen, width: usize) -> String {
         duration(seen.sampling_seconds)
     );
     let verdict = match f.verdict {
-        Outlook::Good => "good: nothing speaks against training on this data",
+        Outlook::Good => "good: no problems found with this data",
         Outlook::Doubtful => "doubtful",
-        Outlook::Hopeless => "hopeless: as it is set up, training cannot learn from this data",
+        Outlook::Hopeless => "hopeless: with these settings, training cannot learn from this data",
     };
     let _ = writeln!(out, "\nverdict: {verdict}");
     for reason in &f.reasons {
         out += &hanging("- ", &format!("{} ({})", reason.text, reason.keys.join(", ")), 2, width);
     }
     if !f.advice.is_empty() {
-        let _ = writeln!(out, "\nsettings that fit better:");
+        let _ = writeln!(out, "\nsuggested settings:");
     }
     for advice in &f.advice {
         out += &hanging("", &format!("--set {}={}  {}", advice.key, advice.value, advice.why), 2, width);

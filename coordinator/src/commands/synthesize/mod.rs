@@ -119,7 +119,7 @@ pub(super) fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyho
     publish(options, made, &summary)?;
     // What was sampled is no longer needed.
     std::fs::remove_dir_all(&work).with_context(|| work.display().to_string())?;
-    say(&format!("{kept} in {to}; learn from them with --data {to}{}", options.mode.learned()));
+    say(&format!("{kept} in {to}; train on them with --data {to}{}", options.mode.learned()));
     Ok(())
 }
 

@@ -63,7 +63,7 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summar
     let kept: Vec<Made> = pairs.into_iter().zip(0..).filter_map(keep).collect();
     ensure!(
         !kept.is_empty(),
-        "the model is sure of none of its answers: look at {}/check (coordinator view), or lower --sure",
+        "the model is confident of none of its answers: look at {}/check (coordinator view), or lower --sure",
         asker.work.display()
     );
     let answerable = kept.len();

@@ -5,7 +5,8 @@ use crate::commands::eval::figures::{FIGURES, Mean};
 use crate::commands::synthesize::summary::Summary;
 use std::fmt::Write as _;
 
-const COST: &str = "Responses are those of the training steps, tokens those that were learned from. What teachers, judges and synthesis sample is in the seconds alone.";
+const COST: &str =
+    "Responses and tokens count training steps only. Seconds also include sampling by teachers, judges and synthesis.";
 
 fn points(mean: &Mean) -> String {
     format!("{:.1}", 100.0 * mean.mean)

@@ -101,7 +101,7 @@ impl Method {
         let recipe = stages.last().and_then(|stage| stage.recipe.as_deref());
         ensure!(
             recipe.is_some() || !(self.set.is_empty() || known.contains(&&*name.to_lowercase())),
-            "[[method]] {name} is no recipe: call it as one, or give it recipe = \"…\"; there are {}",
+            "[[method]] {name} is not a recipe: name it after one, or give it recipe = \"…\"; there are {}",
             known.join(", ")
         );
         ensure!(
@@ -144,7 +144,7 @@ impl Wanted {
             let plain =
                 |name: &String| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.".contains(c));
             if let Some(odd) = names.iter().find(|name| !plain(name)) {
-                anyhow::bail!("[[{of}]] name {odd:?}: files are called by it; use letters, digits, `_` and `.`");
+                anyhow::bail!("[[{of}]] name {odd:?}: it is used in file names; use letters, digits, `_` and `.`");
             }
             let different: BTreeSet<&String> = names.iter().copied().collect();
             ensure!(different.len() == names.len(), "two [[{of}]] have the same name");
@@ -163,7 +163,7 @@ impl Wanted {
             ensure!(wanted.train.iter().any(|t| t.name == *train), "tuning.train: no [[train]] is called {train:?}");
             ensure!(
                 wanted.test.iter().all(|test| test.data != validation.data),
-                "tuning.validation is a [[test]], too: what chooses settings cannot report on them; give it other questions"
+                "tuning.validation is a [[test]], too: data used for tuning cannot be used for reporting; give it other questions"
             );
         }
         Ok(wanted)
@@ -203,13 +203,13 @@ mod tests {
     #[test]
     fn mistakes_are_named() {
         for (from, to, words) in [
-            ("name = \"geo\"", "name = \"a/b\"", "files are called by it"),
+            ("name = \"geo\"", "name = \"a/b\"", "it is used in file names"),
             ("name = \"wide\"", "name = \"lmsi\"", "the same name"),
-            ("name = \"lmsi\"", "name = \"LMSI\"", "LMSI is no recipe"),
+            ("name = \"lmsi\"", "name = \"LMSI\"", "LMSI is not a recipe"),
             ("name = \"lmsi\"", "name = \"genixer\"", "--mode=pairs"),
             ("[[\"a=1\"]]", "[]", "candidates is empty"),
             ("train = \"geo\"", "train = \"x\"", "no [[train]] is called"),
-            ("held", "vista", "cannot report"),
+            ("held", "vista", "cannot be used for reporting"),
             ("recipe = ", "receipt = ", "receipt"),
             ("model = \"DIR\"", "seeds = 0", "at least 1"),
         ] {

@@ -61,8 +61,8 @@ pub fn misplaced(preset: &str, c: &RunConfig) -> Option<String> {
     let foreign = if model { (!data).then_some(&c.data.train) } else { Some(&c.model.path) };
     foreign.map(|now| {
         format!(
-            "preset {preset} is for its own small model and data, and its learning rate ({:e}), its limit of {} tokens and the rest now apply to {now}: leave --preset \
-             out, and take --recipe for a method",
+            "preset {preset} is for its own small model and data, and its learning rate ({:e}), its limit of {} tokens and the rest now \
+             apply to {now}: remove --preset, and use --recipe to choose a method",
             c.optim.learning_rate, c.rollout.max_new_tokens
         )
     })
@@ -119,7 +119,7 @@ fn uncorrected(c: &RunConfig) -> Option<String> {
     let weighs = c.objective.correction != Correction::None && kind != ObjectiveKind::Dpo;
     (lag > 0 && kind.samples() && !weighs).then(|| {
         format!(
-            "rollout.max_lag = {lag}: responses come from older weights, and nothing weighs the difference (objective.correction \"truncated\" does, with other objectives than \"dpo\")"
+            "rollout.max_lag = {lag}: responses come from older weights, and nothing corrects for that (objective.correction \"truncated\" does, with other objectives than \"dpo\")"
         )
     })
 }
@@ -137,7 +137,7 @@ fn unpaid_program(c: &RunConfig) -> Option<String> {
     let (reward, command) = (c.rollout.reward, &c.rollout.reward_command);
     (reward != RewardSource::Command && !command.trim().is_empty()).then(|| {
         format!(
-            "rollout.reward_command is not asked: rollout.reward is \"{}\"; set it to \"command\"",
+            "rollout.reward_command has no effect: rollout.reward is \"{}\"; set it to \"command\"",
             reward.rule().name
         )
     })
@@ -160,7 +160,7 @@ fn idle(c: &RunConfig) -> Option<String> {
     let idle: Vec<&str> =
         idle.iter().filter(|(_, set)| *set && !c.objective.kind.samples()).map(|(key, _)| *key).collect();
     (!idle.is_empty()).then(|| {
-        let instead = if c.imitates() { "nobody but the teacher answers ([teacher])" } else { "nothing is sampled" };
+        let instead = if c.imitates() { "only the teacher samples ([teacher])" } else { "nothing is sampled" };
         format!("without effect: {}; with this objective.kind {instead}", idle.join(", "))
     })
 }
@@ -178,7 +178,7 @@ fn undistilled(c: &RunConfig) -> Option<String> {
     let (o, usual) = (&c.objective, RunConfig::default().objective);
     if o.distils() {
         return (o.beta != usual.beta && o.beta > 0.0).then(|| {
-            "objective.beta has no effect with objective.kind = \"distillation\": the teacher holds the policy already".into()
+            "objective.beta has no effect with objective.kind = \"distillation\": the teacher already regularises the policy".into()
         });
     }
     let prefers = o.kind == ObjectiveKind::Dpo;
@@ -206,8 +206,8 @@ fn blind_teacher(c: &RunConfig, known: &Known<'_>) -> Option<String> {
 fn seen_clearly(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     let images = some(known.train, SAMPLE).any(|r| !r.images.is_empty());
     (c.imitates() && images && c.view.count == 1 && c.teacher.views > 1).then(|| {
-        "the teacher answers from views of the images, but its responses are learned from the images as they are: set view.count, e.g. to 8, to learn from \
-         views that are harder to read"
+        "the teacher sees augmented images, but training uses the originals: set view.count, e.g. to 8, to train on augmented images \
+         too"
             .into()
     })
 }
@@ -233,7 +233,7 @@ fn answer_form(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     }
     if asks(&suffix) && 2 * by_themselves > all {
         return Some(
-            "the questions say already where the answer goes, and data.suffix says it again: set data.suffix = \"\""
+            "the questions already say where the answer goes, and data.suffix says it again: set data.suffix = \"\""
                 .into(),
         );
     }
@@ -254,14 +254,14 @@ fn response_limit(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     let usual = lengths.get(lengths.len() * 19 / 20).copied().unwrap_or(0);
     if usual > limit as usize {
         return Some(format!(
-            "rollout.max_new_tokens = {limit} is less than the worked responses of the data have ({usual} tokens): what is cut off has no answer; \
-             raise it"
+            "rollout.max_new_tokens = {limit} is less than the worked responses of the data have ({usual} tokens): truncated responses \
+             have no answer; raise it"
         ));
     }
     if limit < REASONING && reasons {
         return Some(format!(
-            "data.suffix asks for reasoning step by step, for which rollout.max_new_tokens = {limit} leaves little room: what is cut off has no \
-             answer; raise it, or set a data.suffix that asks for the answer alone"
+            "data.suffix asks for reasoning step by step, for which rollout.max_new_tokens = {limit} leaves little room: truncated \
+             responses have no answer; raise it, or set a data.suffix that asks for the answer alone"
         ));
     }
     (!reasons && usual > 0 && limit >= 4 * REASONING && limit as usize > GENEROUS * usual).then(|| {
@@ -303,5 +303,5 @@ fn learning_rate(c: &RunConfig, parameters: u64) -> Option<String> {
         r if r > high => "high",
         _ => return None,
     };
-    Some(format!("optim.learning_rate = {rate:e} is {wrong} for {what}; usual are {usual}"))
+    Some(format!("optim.learning_rate = {rate:e} is {wrong} for {what}; typical values are {usual}"))
 }

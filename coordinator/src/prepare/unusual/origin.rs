@@ -17,7 +17,7 @@ pub(super) fn differs(train: &Dataset, test: &Dataset) -> Option<String> {
     let known = seen_before(train, test);
     if known > 0 {
         return Some(format!(
-            "{known} of {} questions of data.test stand in data.train, too: accuracy on them is not that of held-out questions",
+            "{known} of {} questions of data.test are also in data.train, so they are not held out",
             test.len()
         ));
     }
@@ -36,9 +36,7 @@ pub(super) fn differs(train: &Dataset, test: &Dataset) -> Option<String> {
 }
 
 fn other(how: &str) -> String {
-    format!(
-        "data.test {how}: its accuracy is that of another kind of question; --test PATH names data of the same kind"
-    )
+    format!("data.test {how}: it measures another kind of question; give matching data with --test PATH")
 }
 
 /// Questions of `test` that `train` has with the same images.

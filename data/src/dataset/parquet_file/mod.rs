@@ -36,7 +36,7 @@ const BATCH: usize = 64;
 enum RowsError {
     #[error(transparent)]
     Parquet(#[from] ParquetError),
-    #[error("the schema of a row group is another")]
+    #[error("a row group has a different schema")]
     Schema,
     #[error("its columns have different lengths")]
     Lengths,

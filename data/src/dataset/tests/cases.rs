@@ -213,7 +213,7 @@ fn tables_of_spreadsheets() {
     assert_eq!(file("x.tsv", "question\timage\na, b, c\ta.png\n").unwrap().len(), 1);
     assert_eq!(file("x.csv", "sep=;\nquestion;image\nq;a.png\n").unwrap().len(), 1);
     let twice = file("x.csv", "question,image,question\nq,a.png,r\n").unwrap_err();
-    assert!(twice.contains("column `question` stands twice"), "{twice}");
+    assert!(twice.contains("column `question` appears twice"), "{twice}");
     assert_eq!(file("x.csv", "question,image,note,note\nq,a.png,r,s\n").unwrap().len(), 1, "nobody reads it");
     let wide: Vec<u8> = "question,image\nq,a.png\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert!(file("x.csv", [b"\xff\xfe".to_vec(), wide].concat()).unwrap_err().contains("UTF-16"));
