@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 /// Each uses only those before it.
-const FOLDERS: [&str; 17] = [
+const FOLDERS: [&str; 18] = [
     "state",
     "questions",
     "weights",
@@ -15,6 +15,7 @@ const FOLDERS: [&str; 17] = [
     "web",
     "service",
     "trace",
+    "bundled",
     "hub",
     "show",
     "mirror",

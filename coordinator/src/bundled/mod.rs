@@ -9,7 +9,7 @@ use std::{fs, io};
 const MODEL: &str = "assets/model";
 
 macro_rules! embedded {
-    ($($path:literal,)*) => { &[$(($path, include_bytes!(concat!("../../", $path)))),*] };
+    ($($path:literal,)*) => { &[$(($path, include_bytes!(concat!("../../../", $path)))),*] };
 }
 
 /// Paths in the repository, and contents.
