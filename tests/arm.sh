@@ -12,7 +12,7 @@ native=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 work=$native/arm
 linux=aarch64-unknown-linux-gnu
 qemu="qemu-aarch64 -cpu neoverse-n1 -L /usr/aarch64-linux-gnu"
-settings=()
+settings=("CARGO_TARGET_DIR=$work")
 
 script() {
     { echo '#!/bin/sh'; cat; } > "$1"
@@ -43,16 +43,18 @@ END
 }
 
 # A type check needs no object code, so build scripts get a C compiler and an archiver that write empty files.
+# Those go into a directory of their own, where no real build finds them.
 without_c() {
     script "$work/no-cc" <<'END'
 for word; do
     case $word in
-        -E) exec echo '"clang" "gcc"' ;;
+        -E) exec cc "$@" ;;
+        -*) ;;
         *.o | *.a) touch "$word" ;;
     esac
 done
 END
-    settings+=("TARGET_CC=$work/no-cc" "TARGET_AR=$work/no-cc" "SDKROOT=$work")
+    settings+=("TARGET_CC=$work/no-cc" "TARGET_AR=$work/no-cc" "SDKROOT=$work" "CARGO_TARGET_DIR=$work/check")
 }
 
 with_qemu() {
@@ -68,8 +70,7 @@ with_qemu() {
 # Only the engine is optimised, and gemm-f16, whose inline assembly does not build otherwise.
 cross() {
     local profile=(debug=false debug-assertions=false package.{quorum-engine,gemm-f16}.opt-level=3)
-    env "${settings[@]}" CARGO_TARGET_DIR="$work" \
-        cargo "$1" --locked --ignore-rust-version "${profile[@]/#/--config=profile.dev.}" "${@:2}"
+    env "${settings[@]}" cargo "$1" --locked --ignore-rust-version "${profile[@]/#/--config=profile.dev.}" "${@:2}"
 }
 
 # Trains in run directory $1 with the coordinator command that follows, and prints the digest of the weights.
