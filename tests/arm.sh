@@ -48,7 +48,7 @@ without_c() {
     script "$work/no-cc" <<'END'
 for word; do
     case $word in
-        -E) exec cc "$@" ;;
+        -E | '-?') exec cc "$@" ;;
         -*) ;;
         *.o | *.a) touch "$word" ;;
     esac
@@ -76,6 +76,7 @@ cross() {
 # Trains in run directory $1 with the coordinator command that follows, and prints the digest of the weights.
 train() {
     local sets=("run.dir=$1" run.steps=2 eval.enabled=false cluster.{listen,http}"=127.0.0.1:0")
+    sets+=(rollout.prompts_per_step=2 view.count=1 cluster.heartbeat_seconds=10)
     timeout 1800 "${@:2}" --config tests/configs/small.toml --workers 1 --progress plain "${sets[@]/#/--set=}" >&2 || return
     jq -er .weights_sha256 "$1/report.json"
 }
@@ -91,6 +92,7 @@ job() {
     done
     cargo build --release --locked
     x86=$(train "$dir/x86" "$native/release/coordinator")
+    jq -es 'any(.grad_norm > 0)' "$dir/x86/metrics.jsonl" >/dev/null || { echo "the job has no gradient, so it compares nothing" >&2; exit 1; }
     # shellcheck disable=SC2086 # a command with its options
     arm=$(train "$dir/arm" $qemu "$dir/coordinator")
     echo "weights on x86-64:  $x86"
