@@ -33,7 +33,7 @@ fn more_steps_end_where_a_run_with_them_from_the_start_does() {
     assert_ne!(first["weights_sha256"], reference["weights_sha256"]);
 
     let refused = extend(&grown, "2");
-    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("2 steps already"));
+    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("already has 2 steps"));
     let done = extend(&grown, "4");
     let said = String::from_utf8_lossy(&done.stderr).into_owned();
     assert!(
