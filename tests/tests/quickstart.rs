@@ -1,4 +1,5 @@
 //! Runs the commands of docs/quickstart.md, shortened, and reads their results as a script would.
+#![allow(clippy::unwrap_used)]
 
 use quorum_tests::{Cluster, coordinator, report, repository};
 use serde_json::Value;

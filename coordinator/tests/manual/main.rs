@@ -1,4 +1,5 @@
 //! The command line's help and the Markdown pages, checked against the real parser.
+#![allow(clippy::unwrap_used)]
 
 mod help;
 mod pages;
