@@ -15,7 +15,7 @@ impl Waiting {
             return "free some space".into();
         }
         if self.own {
-            return "it is on its way".into();
+            return "it is starting or loading the model".into();
         }
         let wanted = [("learner", "learner"), ("workers", "rollout-worker")];
         let named = wanted.iter().filter(|(word, _)| self.whom.contains(word));

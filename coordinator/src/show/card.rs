@@ -5,6 +5,7 @@ use crate::show::{MEASURES, cell, change};
 use quorum_core::config::{ObjectiveKind, RunConfig};
 use quorum_core::verdict::rollback::Rollback;
 use quorum_core::words::count;
+use quorum_data::template::Template;
 use std::fmt::Write;
 use std::path::Path;
 
@@ -84,10 +85,15 @@ fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
         }
         return;
     }
+    let template = Template::parse(&config.data.template, |_| false);
+    let question = if template.is_fixed() { template.render(|_| None) } else { "QUESTION".to_owned() };
     let _ = writeln!(
         out,
         "```python\n{}```\n",
-        if facts.images { IMAGES } else { TEXT }.replace("SUFFIX", &suffix).replace("TOKENS", &tokens.to_string())
+        if facts.images { IMAGES } else { TEXT }
+            .replace("SUFFIX", &suffix)
+            .replace("TOKENS", &tokens.to_string())
+            .replacen("\"QUESTION\"", &serde_json::Value::from(question).to_string(), 1)
     );
     let media = if facts.images { " --limit-mm-per-prompt '{\"image\": 4}'" } else { "" };
     let _ = writeln!(out, "Served with an OpenAI-compatible API:\n\n```sh\nvllm serve THIS_DIRECTORY{media}\n```\n");
@@ -393,6 +399,9 @@ mod tests {
         ] {
             assert!(text.contains(word), "{word}:\n{text}");
         }
+        let mut asked = config.clone();
+        asked.data.template = "Which {{fruit}}?".into();
+        assert!(text.contains(r#""QUESTION""#) && card(&asked, &facts).contains(r#""IMAGE.png", "Which {fruit}?""#));
         let adapter = card(&config, &Facts { adapter: true, ..facts.clone() });
         assert!(adapter.contains("PeftModel.from_pretrained") && !adapter.contains("vllm"), "{adapter}");
         let plain = card(&config, &Facts { images: false, ..facts.clone() });

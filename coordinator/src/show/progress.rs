@@ -74,6 +74,8 @@ struct Shown {
     /// Tasks that were done before the phase's clock started, and tasks that count as one in what is shown.
     done_before: Option<usize>,
     unit: usize,
+    /// Seconds that a task of this phase has taken on average.
+    each: Option<f64>,
     /// Steps: committed, all; and the figures of the newest.
     steps: (u64, u64),
     figures: Vec<String>,
@@ -101,6 +103,7 @@ impl Progress {
             tasks: (0, 0),
             done_before: None,
             unit: 1,
+            each: None,
             steps: (0, 0),
             figures: Vec::new(),
             waiting: None,
@@ -173,7 +176,7 @@ impl Progress {
         shown.phase = Some(phase);
         shown.phase_began = Instant::now();
         shown.tokens = 0;
-        (shown.tasks, shown.done_before) = ((0, 0), None);
+        (shown.tasks, shown.done_before, shown.each) = ((0, 0), None, None);
         if self.style == Style::Plain && phase.asks() {
             line(&format!("{} …", phase.describe()));
         }
@@ -186,7 +189,7 @@ impl Progress {
     fn progress(&self, shown: &mut Shown, done: usize, all: usize, tokens: u64) {
         shown.tokens += tokens;
         shown.tasks = (done, all);
-        shown.done_before.get_or_insert(done.saturating_sub(1));
+        let before = *shown.done_before.get_or_insert(done.saturating_sub(1));
         let last = done == all && shown.phase == Some(Phase::Answer);
         if self.style == Style::Plain && (last || shown.last_line.elapsed() > QUIET) {
             shown.last_line = Instant::now();
@@ -196,6 +199,8 @@ impl Progress {
         if done == all || shown.drawn.is_none_or(|at| at.elapsed() > FRAME) {
             self.draw(shown);
         }
+        // After they are shown: answers come in batches, and the first of a batch would be charged the time of all.
+        shown.each = Some(shown.phase_began.elapsed().as_secs_f64() / done.saturating_sub(before).max(1) as f64);
     }
 
     fn step(&self, shown: &mut Shown, step: u64, steps: u64, figures: Vec<String>) {
@@ -257,11 +262,11 @@ fn drawn(shown: &Shown, width: usize) -> String {
 }
 
 /// How far the phase is, the time left and the token rate.
-fn pace(shown: &Shown) -> [String; 3] {
+fn pace(shown: &Shown) -> Vec<String> {
     let (done, all) = shown.tasks;
-    let timed = done.saturating_sub(shown.done_before.unwrap_or(0)).max(1);
-    let left = shown.phase_began.elapsed().as_secs_f64() / timed as f64 * all.saturating_sub(done) as f64;
-    [format!("{} of {}", done / shown.unit, all / shown.unit), format!("{} left", duration(left)), tok(rate(shown))]
+    let left = shown.each.map(|each| format!("{} left", duration(each * all.saturating_sub(done) as f64)));
+    let estimates = left.into_iter().flat_map(|left| [left, tok(rate(shown))]);
+    std::iter::once(format!("{} of {}", done / shown.unit, all / shown.unit)).chain(estimates).collect()
 }
 
 fn rate(shown: &Shown) -> f64 {

@@ -15,7 +15,7 @@ pub(super) fn text(seen: &Seen, columns: usize) -> String {
         ("mean", format!("mean of {n}, temperature {}", seen.temperature)),
         ("mean_cool", format!("mean of {n}, temperature {}", seen.cool_temperature)),
         ("vote", format!("vote of {n}")),
-        ("pass", format!("one of {n} is right")),
+        ("pass", format!("any of {n} is right")),
     ];
     let mut out = String::new();
     // Writing to a String cannot fail.
