@@ -191,7 +191,7 @@ fn whoever_disturbs_his_own_run_is_told_that_it_ends_the_same() {
     );
     assert!(!said.contains("it was over before"), "{said}");
     let other = test(&["--set", "run.seed=8"]);
-    assert!(!other.status.success() && String::from_utf8_lossy(&other.stderr).contains("other settings"));
+    assert!(!other.status.success() && String::from_utf8_lossy(&other.stderr).contains("run.seed (was 7, is 8)"));
 }
 
 #[test]
