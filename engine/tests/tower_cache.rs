@@ -96,3 +96,20 @@ fn a_tower_that_is_trained_is_not_cached() {
     step(&m, &engine(&m, Device::Cpu, &train, roomy(dir.path())));
     assert!(entries(dir.path()).is_empty());
 }
+
+#[test]
+fn a_model_that_is_frozen_as_a_whole_samples_on_both_backends() {
+    let m = model_of("smolvlm");
+    let Checkpoint { config, layout, .. } = &m.checkpoint;
+    let parts = Partition { frozen: layout.clone(), ..Partition::full(quorum_model::Layout::new([]).into()) };
+    let (source, request) =
+        (quorum_model::FrozenSource::new(m.checkpoint.stored().unwrap(), &parts), [m.request(3, 1, 6)]);
+    for on in [Device::Cpu, Device::CandleCpu] {
+        let mut loader = Engine::loader_on(on, config, parts.clone(), source.bf16(), 1).unwrap();
+        source
+            .visit(|entry, tensor| loader.put(&entry.name, &tensor).map_err(Box::<dyn std::error::Error>::from))
+            .unwrap();
+        let samples = loader.finish().unwrap().generate(&[], &request, &|| false).unwrap();
+        assert_eq!(samples[0][0].tokens, m.generate(1, &request)[0][0].tokens, "{on}");
+    }
+}
