@@ -25,7 +25,7 @@ impl ImageBytes {
 }
 
 /// One prompt of a data set.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Record {
     /// Row in the data set as read, counted from 0 over all its files; rows that were set aside keep their number.
     pub row: u64,
@@ -38,6 +38,10 @@ pub struct Record {
     pub answer: Option<String>,
     /// Worked solution to imitate (SFT).
     pub response: Option<String>,
+    /// The row's own system message.
+    pub system: Option<String>,
+    /// The texts of a multiple-choice row's options, in the order of their letters.
+    pub choices: Vec<String>,
 }
 
 impl Record {

@@ -134,7 +134,7 @@ fn records(pictures: &[&Picture]) -> Vec<Record> {
                 question: format!("<image>{}", entry.question),
                 images: vec![picture.image.clone()],
                 answer: Some(entry.answer.clone()),
-                response: None,
+                ..Record::default()
             });
         }
     }

@@ -45,8 +45,7 @@ mod tests {
             id: Some("Q-7".into()),
             question: "<image>Which Angle is it?".into(),
             images: Vec::new(),
-            answer: None,
-            response: None,
+            ..Record::default()
         };
         let found = |text: &str| Needle::new(text).is_in(40, &vote, Some(&record));
         assert!(["angle", " ANGLE ", "q-7", "row 40", "row40", "12"].iter().all(|t| found(t)));

@@ -35,11 +35,11 @@ fn records(n: usize, labelled: bool) -> Vec<Record> {
     (0..n)
         .map(|i| Record {
             row: i as u64,
-            id: None,
             question: format!("<image>What is {i}?"),
             images: vec![ImageBytes::new(image.clone(), None)],
             answer: labelled.then(|| (i % 3).to_string()),
             response: Some(format!("It is \\boxed{{{i}}}")),
+            ..Record::default()
         })
         .collect()
 }

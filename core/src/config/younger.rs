@@ -78,6 +78,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("sentinel.on_trip", "'note'"), ("sentinel.patience", "5")],
     &[("data.answer_lists", "false")],
     &[("data.tiles", "true")],
+    &[("data.rules", "1")],
     &[("cache.dir", "''"), ("cache.max_mb", "4096")],
 ];
 

@@ -116,7 +116,7 @@ fn record(cells: &impl Cells, chosen: &Chosen, place: &ImageRoots, options: &Ope
         return Err(Fault::too_long(options.max_record_bytes));
     }
     let images = images.into_iter().map(|cell| load(cell, place, options)).collect::<Result<Vec<_>, _>>()?;
-    Ok(Record { row: 0, id, question, images, answer, response })
+    Ok(Record { row: 0, id, question, images, answer, response, ..Record::default() })
 }
 
 /// The question of a cell: its text, or the user's turn of its conversation.
@@ -192,7 +192,7 @@ fn lone_image(path: &Path, name: String, place: &ImageRoots, options: &OpenOptio
     let mut image = load(ImageCell::Path(absolute.display().to_string()), place, options)?;
     image.path = Some(name.clone());
     let question = place_images(&Template::fixed_words(&options.template), 1, ImagePlacement::FirstIfNone)?;
-    Ok(Record { row: 0, id: Some(name), question, images: vec![image], answer: None, response: None })
+    Ok(Record { row: 0, id: Some(name), question, images: vec![image], ..Record::default() })
 }
 
 /// The answer in a cell; the cell itself if it has none of that form.

@@ -26,11 +26,9 @@ mod tests {
     fn the_same_question_about_another_image_is_no_repeat() {
         let record = |question: &str, image: &[u8]| Record {
             row: 0,
-            id: None,
             question: question.into(),
             images: vec![ImageBytes::new(image, None)],
-            answer: None,
-            response: None,
+            ..Record::default()
         };
         let records = [record("a", b"1"), record("a", b"2"), record("b", b"1"), record("a", b"1"), record("a", b"1")];
         assert_eq!(count(&records), 2);

@@ -30,8 +30,7 @@ fn record(row: u64, question: &str, images: &[Vec<u8>]) -> Record {
             .enumerate()
             .map(|(i, b)| ImageBytes::new(b.clone(), (i == 0).then(|| format!("{i}.png"))))
             .collect(),
-        answer: None,
-        response: None,
+        ..Record::default()
     }
 }
 

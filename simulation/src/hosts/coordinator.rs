@@ -34,11 +34,10 @@ pub fn write_data(scenario: &Scenario, dir: &Path) -> anyhow::Result<()> {
     for (name, rows, labelled) in [("train.parquet", 4 * scenario.prompts, false), ("test.parquet", 2, true)] {
         let record = |row| Record {
             row,
-            id: None,
             question: format!("<image>What is {row} of {name}?"),
             images: vec![ImageBytes::new([IMAGE, &[(row % IMAGES) as u8]].concat(), None)],
             answer: labelled.then(|| "1".into()),
-            response: None,
+            ..Record::default()
         };
         quorum_data::writer::write_parquet(&dir.join(name), &(0..rows.into()).map(record).collect::<Vec<_>>())?;
     }

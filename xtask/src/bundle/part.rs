@@ -48,6 +48,7 @@ pub fn make(params: &Params, name: &str, pairs: &[[Scan; 2]], labels: Labels) ->
                 images: vec![image.clone()],
                 answer,
                 response,
+                ..Record::default()
             };
             items.push(Item { record, truth, digits: [pair[0].digit, pair[1].digit] });
         }

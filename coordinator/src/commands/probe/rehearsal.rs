@@ -127,7 +127,15 @@ mod tests {
 
     fn record(question: &str, images: Vec<ImageBytes>) -> Record {
         let text = |t: &str| Some(t.to_owned());
-        Record { row: 9, id: text("q"), question: question.into(), images, answer: text("5"), response: text("r") }
+        Record {
+            row: 9,
+            id: text("q"),
+            question: question.into(),
+            images,
+            answer: text("5"),
+            response: text("r"),
+            ..Record::default()
+        }
     }
 
     fn config(set: &[&str]) -> RunConfig {

@@ -105,8 +105,7 @@ impl Written {
             id: Some(self.id()),
             question: IMAGE_PLACEHOLDER.repeat(self.images.len()) + &self.question,
             images: self.images.clone(),
-            answer: None,
-            response: None,
+            ..Record::default()
         }
     }
 }
@@ -175,7 +174,7 @@ mod tests {
 
     fn record(row: u64, question: &str, image: Option<u8>) -> Record {
         let images = image.map(|byte| ImageBytes::new(vec![byte], None)).into_iter().collect();
-        Record { row, id: None, question: question.into(), images, answer: Some("7".into()), response: None }
+        Record { row, question: question.into(), images, answer: Some("7".into()), ..Record::default() }
     }
 
     #[test]

@@ -156,11 +156,9 @@ mod tests {
         let texts = [("How many cats?\nAnswer: 3", 1.0), ("how many cats ?\nAnswer: 4", 1.0), ("", 1.0)];
         let record = |byte| Record {
             row: 0,
-            id: None,
             question: String::new(),
             images: vec![ImageBytes::new(vec![byte], None)],
-            answer: None,
-            response: None,
+            ..Record::default()
         };
         let records = [record(7), record(8), record(8)];
         let records: Vec<&Record> = records.iter().collect();

@@ -85,6 +85,8 @@ pub struct DataSection {
     pub max_image_bytes: u64,
     /// Records with more bytes of text are refused.
     pub max_record_bytes: u64,
+    /// Version of the rules by which files are read, 1 or 2. A run keeps the version that it began with.
+    pub rules: u32,
 }
 
 impl Default for DataSection {
@@ -113,6 +115,7 @@ impl Default for DataSection {
             max_image_pixels: 64 << 20,
             max_image_bytes: 32 << 20,
             max_record_bytes: 4 << 20,
+            rules: 2,
         }
     }
 }

@@ -93,7 +93,7 @@ pub fn run(args: &Args) -> Result<()> {
 
 fn record(row: u64, text: &str, image: ImageBytes) -> Record {
     let question = format!("{IMAGE_PLACEHOLDER}{text}");
-    Record { row, id: None, question, images: vec![image], answer: None, response: None }
+    Record { row, question, images: vec![image], ..Record::default() }
 }
 
 fn pictures(dir: &Path, part: &str) -> Result<Vec<Picture>> {
