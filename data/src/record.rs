@@ -18,6 +18,21 @@ impl ImageBytes {
         Self { bytes: bytes.into(), path }
     }
 
+    /// The encoded bytes.
+    pub fn load(&self) -> Result<Arc<[u8]>, crate::DataError> {
+        Ok(self.bytes.clone())
+    }
+
+    /// Number of encoded bytes.
+    pub fn size(&self) -> u64 {
+        self.bytes.len() as u64
+    }
+
+    /// Width and height in pixels.
+    pub fn dimensions(&self, limits: &crate::Limits) -> Result<(u32, u32), crate::DecodeError> {
+        crate::decode::dimensions(&self.bytes, limits)
+    }
+
     /// BLAKE3 of the encoded bytes, 64 hex digits: the image's name on the wire and in caches.
     pub fn hash(&self) -> String {
         blake3::hash(&self.bytes).to_hex().to_string()
@@ -49,6 +64,14 @@ impl Record {
     pub fn asks_nothing(&self) -> bool {
         self.question.replace(IMAGE_PLACEHOLDER, "").trim().is_empty()
     }
+}
+
+/// A column of a data set and what it is read as.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ColumnUse {
+    pub name: String,
+    /// `None` if the column is ignored.
+    pub role: Option<&'static str>,
 }
 
 /// Column names: `a|b` is the first of these that the file has, `none` is no column.

@@ -32,7 +32,7 @@ pub use skipped::Skipped;
 
 use crate::error::DataError;
 use crate::fault::{Fault, SET_ASIDE_KEPT, SetAside};
-use crate::record::Record;
+use crate::record::{ColumnUse, Record};
 use crate::template::Template;
 use quorum_core::words::count;
 use std::collections::BTreeMap;
@@ -48,6 +48,7 @@ pub struct Dataset {
     skipped: Vec<Skipped>,
     by_kind: BTreeMap<&'static str, u64>,
     notes: Vec<String>,
+    columns: Vec<ColumnUse>,
 }
 
 /// A file that was read.
@@ -137,6 +138,7 @@ impl Dataset {
             skipped: Vec::new(),
             by_kind: BTreeMap::new(),
             notes: Vec::new(),
+            columns: Vec::new(),
         }
     }
 
@@ -203,6 +205,11 @@ impl Dataset {
     /// What a user should know of it before a run, beside what is logged.
     pub fn notes(&self) -> &[String] {
         &self.notes
+    }
+
+    /// The columns of its files, used or ignored.
+    pub fn columns(&self) -> &[ColumnUse] {
+        &self.columns
     }
 
     /// Where it was read from.

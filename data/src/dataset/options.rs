@@ -33,6 +33,18 @@ pub struct OpenOptions {
     /// Named in messages about columns.
     pub preset: String,
     pub check: ImageCheck,
+    /// As `data.rules`.
+    pub rules: u32,
+    /// Leave images on disk until [`crate::ImageBytes::load`] asks for them.
+    pub lazy: bool,
+}
+
+impl OpenOptions {
+    /// The same options with images left on disk.
+    #[must_use]
+    pub fn lazy(self) -> Self {
+        Self { lazy: true, ..self }
+    }
 }
 
 impl Default for OpenOptions {
@@ -66,6 +78,8 @@ impl From<&DataSection> for OpenOptions {
             max_record_bytes: section.max_record_bytes,
             preset: section.preset.clone(),
             check: ImageCheck::Full,
+            rules: section.rules,
+            lazy: false,
         }
     }
 }
