@@ -16,6 +16,12 @@ impl Label {
         (!accepted.is_empty()).then(|| accepted.join(OR))
     }
 
+    /// The accepted answers in a label's text, in order and each once.
+    pub fn answers(label: &str) -> Vec<String> {
+        let mut seen = std::collections::HashSet::new();
+        label.split(OR).filter(|answer| seen.insert(*answer)).map(str::to_owned).collect()
+    }
+
     /// Reads a label's text; `None` if it accepts nothing.
     ///
     /// [`Notation::Text`] also reads a list that was written out as text, as in a CSV cell. In mathematics such a list is one answer.
