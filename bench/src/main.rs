@@ -4,6 +4,7 @@ mod answers;
 mod asynchronous;
 mod bootstrap;
 mod collapse;
+mod data_memory;
 mod delta;
 mod easy_vqa;
 mod fanout;
@@ -60,6 +61,8 @@ enum Command {
     Tower(tower::Args),
     /// Peak memory of a training step at the shapes of Qwen2.5-0.5B: full training, bf16 weights, LoRA; and their ratio.
     Memory(memory::Args),
+    /// The coordinator's peak memory with many large images, as files and as Parquet, beside plan's estimate.
+    DataMemory(data_memory::Args),
     /// Time to load a model directory, beside the time of reading its files.
     Load(memory::LoadArgs),
     /// CPU time of batched decoding (prefill included) on one thread, and its share of the peak.
@@ -98,6 +101,7 @@ fn main() -> anyhow::Result<()> {
         Command::Images(args) => images::run(&args),
         Command::Tower(args) => tower::run(&args),
         Command::Memory(args) => memory::run(&args),
+        Command::DataMemory(args) => data_memory::run(&args),
         Command::Load(args) => memory::load(&args),
         Command::Decode(args) => speed::decode(&args),
         Command::History(args) => page::history::run(&args),

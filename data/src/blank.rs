@@ -1,6 +1,6 @@
 //! An image with nothing on it, to ask a question without what it is about.
 
-use crate::decode::{DecodeError, Limits, dimensions};
+use crate::decode::{DecodeError, Limits};
 use crate::record::ImageBytes;
 use image::{ImageFormat, Rgb, RgbImage};
 use std::io::Cursor;
@@ -13,7 +13,7 @@ const GREY: Rgb<u8> = Rgb([127; 3]);
 /// # Errors
 /// The size cannot be read, or is beyond the limits.
 pub fn blank(image: &ImageBytes, limits: &Limits) -> Result<ImageBytes, DecodeError> {
-    let (width, height) = dimensions(&image.bytes, limits)?;
+    let (width, height) = image.dimensions(limits)?;
     let mut bytes = Cursor::new(Vec::new());
     let written = RgbImage::from_pixel(width, height, GREY).write_to(&mut bytes, ImageFormat::Png);
     written.map_err(|e| DecodeError::Unreadable(e.to_string()))?;

@@ -53,7 +53,7 @@ pub enum DataError {
         "data set {path}: files {missing} of {total} of `{name}` are missing; download the data set again, or name the files one by one"
     )]
     MissingFiles { path: PathBuf, name: String, missing: String, total: usize },
-    #[error("data set {path}: holds several subsets ({available}); give the directory of one")]
+    #[error("data set {path}: holds several subsets ({available}); give the directory of one, as in {path}/SUBSET")]
     SeveralSubsets { path: PathBuf, available: String },
     #[error("data set {path}: {missing}; the file has: {available}; {hint}")]
     MissingColumn {
@@ -73,6 +73,16 @@ pub enum DataError {
     Label { path: PathBuf, line: usize, reason: String },
     #[error("writing {path}: {reason}")]
     Write { path: PathBuf, reason: String },
+    #[error("data set {path}: cannot be read as {format}: {reason}")]
+    Format { path: PathBuf, format: &'static str, reason: String },
+    #[error("{path} has changed or vanished since the data set was opened ({reason}); restore it and resume")]
+    Changed { path: PathBuf, reason: String },
+    #[error("data set {path}: there is no subset `{subset}`; there are: {available}")]
+    NoSubset { path: PathBuf, subset: String, available: String },
+    #[error(
+        "data set {path}: several columns hold images; set data.image_column to one of them, to \"{columns}\" for all, or to \"none\" for text only"
+    )]
+    SeveralImageColumns { path: PathBuf, columns: String },
 }
 
 /// The candidate with the smallest edit distance to `wanted`, if it is near enough to be a likely misspelling.

@@ -9,6 +9,7 @@ pub mod decode;
 pub mod error;
 pub mod fault;
 pub mod order;
+pub mod progress;
 pub mod prompt;
 pub mod record;
 pub mod scene;

@@ -1,41 +1,52 @@
 //! One question with its images, and the names of the columns it is read from.
 
+use crate::dataset::StoredImage;
+use crate::decode::{DecodeError, Limits, dimensions};
+use crate::error::DataError;
 use crate::prompt::IMAGE_PLACEHOLDER;
 use quorum_core::config::DataSection;
 use std::sync::Arc;
 
-/// Encoded bytes of one image, shared without copying.
+/// One encoded image, shared without copying.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageBytes {
-    /// The file as it is, not decoded.
+    /// The file as it is, not decoded. Empty if [`crate::OpenOptions::lazy()`] left it on disk; [`ImageBytes::load`] works in both cases.
     pub bytes: Arc<[u8]>,
     /// Name in its data set, for messages and for the HF `path` column.
     pub path: Option<String>,
+    /// Where it is, if it was left on disk.
+    pub stored: Option<Arc<StoredImage>>,
 }
 
 impl ImageBytes {
     pub fn new(bytes: impl Into<Arc<[u8]>>, path: Option<String>) -> Self {
-        Self { bytes: bytes.into(), path }
+        Self { bytes: bytes.into(), path, stored: None }
     }
 
-    /// The encoded bytes.
-    pub fn load(&self) -> Result<Arc<[u8]>, crate::DataError> {
-        Ok(self.bytes.clone())
+    /// The encoded bytes. No other method reads the disk.
+    ///
+    /// # Errors
+    /// The image was left on disk and is not there any more as it was.
+    pub fn load(&self) -> Result<Arc<[u8]>, DataError> {
+        self.stored.as_ref().map_or_else(|| Ok(self.bytes.clone()), |stored| stored.load())
     }
 
     /// Number of encoded bytes.
     pub fn size(&self) -> u64 {
-        self.bytes.len() as u64
+        self.stored.as_ref().map_or(self.bytes.len() as u64, |stored| stored.size)
     }
 
     /// Width and height in pixels.
-    pub fn dimensions(&self, limits: &crate::Limits) -> Result<(u32, u32), crate::DecodeError> {
-        crate::decode::dimensions(&self.bytes, limits)
+    ///
+    /// # Errors
+    /// As [`dimensions`].
+    pub fn dimensions(&self, limits: &Limits) -> Result<(u32, u32), DecodeError> {
+        self.stored.as_ref().map_or_else(|| dimensions(&self.bytes, limits), |stored| Ok(stored.dimensions))
     }
 
     /// BLAKE3 of the encoded bytes, 64 hex digits: the image's name on the wire and in caches.
     pub fn hash(&self) -> String {
-        blake3::hash(&self.bytes).to_hex().to_string()
+        self.stored.as_ref().map_or_else(|| blake3::hash(&self.bytes), |stored| stored.hash).to_hex().to_string()
     }
 }
 

@@ -120,7 +120,7 @@ impl Template {
 }
 
 impl Shown {
-    fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         match self {
             Self::Text(text) => text.clone(),
             Self::List(items) if lettered(items) => items.join("\n"),
@@ -153,7 +153,7 @@ impl Shown {
 }
 
 /// A … Z, then 27, 28, …
-fn letter(i: usize) -> String {
+pub(crate) fn letter(i: usize) -> String {
     u8::try_from(i).ok().filter(|i| *i < 26).map_or_else(|| (i + 1).to_string(), |i| char::from(b'A' + i).to_string())
 }
 

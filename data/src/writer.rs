@@ -1,5 +1,6 @@
 //! Writes records as parquet in the Hugging Face layout (`images: list<struct<bytes, path>>`, …), readable by `datasets` and pyarrow. Byte-deterministic.
 
+use crate::dataset::SHOWN_CHOICES;
 use crate::error::DataError;
 use crate::record::Record;
 use parquet::basic::{Compression, ZstdLevel};
@@ -15,18 +16,22 @@ use std::sync::Arc;
 
 /// Rows of one row group: about what a reader holds at once.
 const ROW_GROUP: usize = 4096;
+/// A row group also ends once its images have so many bytes.
+const GROUP_BYTES: u64 = 16 << 20;
 
-/// Text columns in file order, with the value of each in a record. `id`, `answer` and `response` exist only if some record has one.
-type TextColumn = (&'static str, fn(&Record) -> Option<&str>);
+/// Text columns in file order, with the value of each in a record. All but `problem` exist only if some record has one.
+type TextColumn = (&'static str, fn(&Record) -> Option<String>);
 
-const TEXT_COLUMNS: [TextColumn; 4] = [
-    ("id", |r| r.id.as_deref()),
-    ("problem", |r| Some(r.question.as_str())),
-    ("answer", |r| r.answer.as_deref()),
-    ("response", |r| r.response.as_deref()),
+const TEXT_COLUMNS: [TextColumn; 6] = [
+    ("id", |r| r.id.clone()),
+    ("problem", |r| Some(r.question.clone())),
+    ("answer", |r| r.answer.clone()),
+    ("response", |r| r.response.clone()),
+    ("system", |r| r.system.clone()),
+    (SHOWN_CHOICES, |r| (!r.choices.is_empty()).then(|| serde_json::json!(r.choices).to_string())),
 ];
 
-/// Writes `records` to `path` (columns id, problem, answer, response as far as present, and images).
+/// Writes `records` to `path` (columns id, problem, answer, response, system and shown_choices as far as present, and images).
 ///
 /// # Errors
 /// `DataError::Write` names the file and the reason.
@@ -43,16 +48,27 @@ fn write(file: File, records: &[Record]) -> parquet::errors::Result<()> {
         .collect();
     let schema = Arc::new(parse_message_type(&schema_text(&texts))?);
     let mut writer = SerializedFileWriter::new(file, schema, Arc::new(properties(&texts)?))?;
-    for rows in records.chunks(ROW_GROUP) {
+    let mut rest = records;
+    while let Some(rows) = rest.split_off(..group_length(rest)).filter(|rows| !rows.is_empty()) {
         let mut group = writer.next_row_group()?;
         for (_, get) in &texts {
             write_text(&mut group, rows, *get)?;
         }
-        write_images(&mut group, rows, |image| Some(image.bytes.to_vec()))?;
-        write_images(&mut group, rows, |image| image.path.as_ref().map(|p| p.clone().into_bytes()))?;
+        write_images(&mut group, rows, |image| Ok(Some(image.load()?.to_vec())))?;
+        write_images(&mut group, rows, |image| Ok(image.path.clone().map(String::into_bytes)))?;
         group.close()?;
     }
     writer.close().map(|_| ())
+}
+
+fn group_length(records: &[Record]) -> usize {
+    let mut bytes = 0;
+    let has_room = |record: &&Record| {
+        let before = bytes;
+        bytes += record.images.iter().map(crate::ImageBytes::size).sum::<u64>();
+        before < GROUP_BYTES
+    };
+    records.iter().take(ROW_GROUP).take_while(has_room).count()
 }
 
 fn schema_text(texts: &[TextColumn]) -> String {
@@ -88,8 +104,12 @@ fn features(texts: &[TextColumn]) -> String {
 
 pub(crate) type Group<'a> = SerializedRowGroupWriter<'a, File>;
 
-fn write_text(group: &mut Group<'_>, rows: &[Record], get: fn(&Record) -> Option<&str>) -> parquet::errors::Result<()> {
-    let values: Vec<ByteArray> = rows.iter().filter_map(get).map(ByteArray::from).collect();
+fn write_text(
+    group: &mut Group<'_>,
+    rows: &[Record],
+    get: fn(&Record) -> Option<String>,
+) -> parquet::errors::Result<()> {
+    let values: Vec<ByteArray> = rows.iter().filter_map(get).map(|text| text.into_bytes().into()).collect();
     let levels: Vec<i16> = rows.iter().map(|r| i16::from(get(r).is_some())).collect();
     write_column::<ByteArrayType>(group, &values, &levels, None)
 }
@@ -98,7 +118,7 @@ fn write_text(group: &mut Group<'_>, rows: &[Record], get: fn(&Record) -> Option
 fn write_images(
     group: &mut Group<'_>,
     rows: &[Record],
-    get: impl Fn(&crate::record::ImageBytes) -> Option<Vec<u8>>,
+    get: impl Fn(&crate::record::ImageBytes) -> Result<Option<Vec<u8>>, DataError>,
 ) -> parquet::errors::Result<()> {
     let (mut values, mut definition, mut repetition) = (Vec::new(), Vec::new(), Vec::new());
     for row in rows {
@@ -108,7 +128,7 @@ fn write_images(
         }
         for (i, image) in row.images.iter().enumerate() {
             repetition.push(i16::from(i > 0));
-            let value = get(image);
+            let value = get(image).map_err(|e| parquet::errors::ParquetError::External(e.into()))?;
             definition.push(3 + i16::from(value.is_some()));
             values.extend(value.map(ByteArray::from));
         }

@@ -290,7 +290,8 @@ fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
     // Of two generations the responses are needed at once.
     let lessons = plan.batch.as_ref().filter(|_| c.imitates()).map_or(0, |b| b.teacher_leases.min(2 * b.most_taught));
     let assumed = PromptSize { longest_tokens: ASSUMED_TOKENS, usual_tokens: ASSUMED_TOKENS, ..PromptSize::default() };
-    let images: u64 = [&found.train, &found.test].into_iter().flatten().map(data_bytes).sum();
+    let sets = || [&found.train, &found.test].into_iter().flatten();
+    let images = sets().map(data_bytes).sum::<u64>() + sets().map(Dataset::buffer_bytes).max().unwrap_or(0);
     Demand {
         reference: c.objective.keeps_reference(),
         average: c.teacher.averages(),
@@ -326,14 +327,18 @@ fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
     }
 }
 
-/// Bytes of a data set in memory: encoded images, texts.
+/// Bytes for an image that is left on disk: measured.
+const INDEX_ENTRY: u64 = 800;
+
+/// Bytes of a data set in memory: texts, the index of its images, and the images that are too small to leave on disk.
 fn data_bytes(data: &Dataset) -> u64 {
     let text = |t: &Option<String>| t.as_ref().map_or(0, String::len);
     data.records()
         .iter()
         .map(|r| {
-            let images: usize = r.images.iter().map(|i| i.bytes.len() + 64).sum();
-            (images + r.question.len() + text(&r.answer) + text(&r.response) + 160) as u64
+            let images: u64 =
+                r.images.iter().map(|i| if i.stored.is_some() { INDEX_ENTRY } else { i.size() + 64 }).sum();
+            images + (r.question.len() + text(&r.answer) + text(&r.response) + text(&r.system) + size_of_val(r)) as u64
         })
         .sum()
 }

@@ -5,9 +5,15 @@ use super::fit::fit_positions;
 use super::lengths::{Followed, Ruler};
 use crate::questions::sample_only::SampleOnly;
 use quorum_core::config::{DataSection, RunConfig};
-use quorum_data::{Dataset, OpenOptions};
+use quorum_data::{DataError, Dataset, OpenOptions};
 use quorum_model::Checkpoint;
 use std::path::Path;
+
+/// Opens a data set and leaves its images on disk.
+fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
+    quorum_data::progress::report_to(quorum_cluster::logging::tell);
+    Dataset::open(Path::new(path), &OpenOptions::from(section).lazy())
+}
 
 /// Sets aside what the model cannot take; something must be left.
 pub(super) fn usable(key: &str, ruler: &Ruler<'_>, data: &mut Dataset, followed: Followed) -> Result<(), PrepareError> {
@@ -54,8 +60,7 @@ const QUESTIONS: &str = "input";
 
 fn unlabelled_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     let questions = DataSection { answer_column: "none".into(), response_column: "none".into(), ..config.data.clone() };
-    Dataset::open(Path::new(&config.data.train), &OpenOptions::from(&questions))
-        .map_err(|e| PrepareError::data(QUESTIONS, e))
+    open(&config.data.train, &questions).map_err(|e| PrepareError::data(QUESTIONS, e))
 }
 
 /// Training data, and test data if it is evaluated on. What is wrong with either is told at once.
@@ -77,8 +82,7 @@ pub(crate) fn training_data(config: &RunConfig) -> Result<Dataset, PrepareError>
     if !config.objective.kind.needs_responses() {
         questions.response_column = "none".to_owned();
     }
-    let mut train = Dataset::open(Path::new(&config.data.train), &OpenOptions::from(&questions))
-        .map_err(|e| PrepareError::data(key, e))?;
+    let mut train = open(&config.data.train, &questions).map_err(|e| PrepareError::data(key, e))?;
     if config.rollout.reward.rule().needs_labels {
         let labels = Path::new(&config.data.train_labels);
         let n = train.attach_labels(labels).map_err(|e| PrepareError::data("data.train_labels", e))?;
@@ -106,8 +110,7 @@ pub(crate) fn test_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     let key = "data.test";
     // Held-out questions are answered, not imitated.
     let questions = DataSection { response_column: "none".to_owned(), ..config.data.clone() };
-    let test = Dataset::open(Path::new(&config.data.test), &OpenOptions::from(&questions))
-        .map_err(|e| PrepareError::data(key, e))?;
+    let test = open(&config.data.test, &questions).map_err(|e| PrepareError::data(key, e))?;
     match test.records().iter().find(|r| r.answer.is_none()) {
         Some(r) => Err(PrepareError::Unfit(format!(
             "data.test {}; name the column that has them with data.answer_column, or set eval.enabled=false",

@@ -62,7 +62,7 @@ impl<'a> Ruler<'a> {
     /// # Errors
     /// Why the record cannot be encoded.
     pub fn length(&self, record: &Record, followed: Followed) -> Result<Length, Unmeasured> {
-        let size = |image: &quorum_data::ImageBytes| quorum_data::decode::dimensions(&image.bytes, &self.limits);
+        let size = |image: &quorum_data::ImageBytes| image.dimensions(&self.limits);
         let sizes = record.images.iter().map(size).collect::<Result<Vec<_>, _>>()?;
         let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
         let mut prompt = self.processor.prompt_length(&text, &sizes)?;

@@ -2,7 +2,7 @@
 
 use super::unusual::some;
 use quorum_core::config::RunConfig;
-use quorum_data::{Dataset, Limits, Record, decode};
+use quorum_data::{Dataset, Limits, Record};
 use quorum_model::Processor;
 
 /// Records looked at, evenly spaced over the data.
@@ -16,7 +16,7 @@ const LEARNER_PASSES: f64 = 5.0;
 pub(crate) fn fit_tiles(c: &mut RunConfig, processor: &Processor, data: &Dataset) -> Option<String> {
     let (images, limits) = (processor.image_processor().filter(|p| p.splits().is_some())?, Limits::from(&c.data));
     let passes = |record: &Record| {
-        let sizes = record.images.iter().filter_map(|image| decode::dimensions(&image.bytes, &limits).ok());
+        let sizes = record.images.iter().filter_map(|image| image.dimensions(&limits).ok());
         Vec::from_iter(sizes.filter_map(|(w, h)| images.crops(h as usize, w as usize).ok()).map(|crops| crops.count()))
     };
     let records: Vec<Vec<usize>> = some(data, SAMPLE).map(passes).collect();

@@ -11,7 +11,7 @@ use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
 use quorum_core::types::{Completion, Finish};
 use quorum_core::{answer, vote};
-use quorum_data::{Dataset, ImageBytes, Limits, Record, SetAside};
+use quorum_data::{DataError, Dataset, ImageBytes, Limits, Record, SetAside};
 use quorum_model::{FrozenSource, ModelError, Processor};
 use quorum_proto::v1;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -57,7 +57,7 @@ pub struct Material {
     model: Model,
     model_files: Vec<v1::SideFile>,
     /// Images and side files by BLAKE3.
-    blobs: HashMap<String, Arc<[u8]>>,
+    blobs: HashMap<String, ImageBytes>,
     orders: Mutex<Vec<(u64, Arc<[usize]>)>>,
     /// Indices into the training data of the questions of each lesson, by the version that is the teacher.
     lessons: BTreeMap<u64, Vec<usize>>,
@@ -67,7 +67,7 @@ pub struct Material {
     /// Their indices into the training data.
     anchor_indices: Vec<usize>,
     /// Grey images that were given out, by BLAKE3: one a size.
-    greys: Mutex<HashMap<String, Arc<[u8]>>>,
+    greys: Mutex<HashMap<String, ImageBytes>>,
 }
 
 /// The further prompts of a step are found in so many steps after it: they are a step of prompts at most, and as many can be passed over because they are the
@@ -124,13 +124,13 @@ impl Material {
         let mut blobs = HashMap::new();
         for data in std::iter::once(&train).chain(&test) {
             for image in data.records().iter().flat_map(|r| &r.images) {
-                blobs.insert(image.hash(), image.bytes.clone());
+                blobs.insert(image.hash(), image.clone());
             }
         }
         let mut model_files = Vec::new();
         for (name, bytes) in &model.side_files {
             let hash = blake3::hash(bytes).to_hex().to_string();
-            blobs.insert(hash.clone(), Arc::from(bytes.as_slice()));
+            blobs.insert(hash.clone(), ImageBytes::new(bytes.as_slice(), None));
             model_files.push(v1::SideFile { name: name.clone(), hash, bytes: bytes.len() as u64 });
         }
         let config_digest = quorum_core::config::digest(&config);
@@ -161,17 +161,30 @@ impl Material {
         }
     }
 
-    /// An image or side file by content hash.
+    /// Whether reading this blob needs the disk.
+    pub(crate) fn is_on_disk(&self, hash: &str) -> bool {
+        self.blobs.get(hash).is_some_and(|blob| blob.stored.is_some())
+    }
+
+    /// As [`Material::read_blob`], for what can do without the image: an error is logged.
     pub fn blob(&self, hash: &str) -> Option<Arc<[u8]>> {
+        self.read_blob(hash).inspect_err(|error| tracing::warn!("{error}")).ok()?
+    }
+
+    /// An image or side file by content hash. Blocks while an image is read from disk.
+    ///
+    /// # Errors
+    /// The image's file has changed or vanished.
+    pub fn read_blob(&self, hash: &str) -> Result<Option<Arc<[u8]>>, DataError> {
         let greys = || self.greys.lock().unwrap_or_else(PoisonError::into_inner).get(hash).cloned();
-        self.blobs.get(hash).cloned().or_else(greys)
+        self.blobs.get(hash).cloned().or_else(greys).map(|blob| blob.load()).transpose()
     }
 
     /// The hash of a grey image of the same size, to be fetched as any other. One that cannot be read stands for itself: its worker says so.
     fn grey(&self, image: &ImageBytes) -> String {
         let Ok(grey) = quorum_data::blank(image, &Limits::from(&self.config.data)) else { return image.hash() };
         let hash = grey.hash();
-        self.greys.lock().unwrap_or_else(PoisonError::into_inner).insert(hash.clone(), grey.bytes);
+        self.greys.lock().unwrap_or_else(PoisonError::into_inner).insert(hash.clone(), grey);
         hash
     }
 

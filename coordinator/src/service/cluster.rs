@@ -4,17 +4,22 @@ use super::auth::not_its_role;
 use super::look::Look;
 use super::names::Names;
 use super::{Parts, Shared, entry};
-use crate::state::Member;
+use crate::run::{RunEnd, status_of};
+use crate::state::{Member, Refusal};
 use bytes::Bytes;
 use quorum_cluster::certificate::Holder;
 use quorum_core::metric;
 use quorum_proto::PROTOCOL_VERSION;
 use quorum_proto::v1::cluster_server::Cluster;
 use quorum_proto::v1::{self, Role};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 /// Bytes of a part of a blob.
 const BLOB_PART: usize = 256 << 10;
+/// Images that are read from disk at once.
+static READS: Semaphore = Semaphore::const_new(8);
 
 #[derive(Clone)]
 pub(super) struct ClusterService {
@@ -24,6 +29,25 @@ pub(super) struct ClusterService {
 }
 
 impl ClusterService {
+    /// An image that has changed ends the run, which can be resumed: skipping its prompt would change what is learned.
+    async fn blob(&self, hash: &str) -> Result<Arc<[u8]>, Status> {
+        let (material, wanted) = (self.shared.material.clone(), hash.to_owned());
+        let read = if material.is_on_disk(hash) {
+            let permit = READS.acquire().await;
+            let task = tokio::task::spawn_blocking(move || (material.read_blob(&wanted), permit).0);
+            task.await.map_err(|e| Status::unavailable(e.to_string()))?
+        } else {
+            material.read_blob(hash)
+        };
+        match read {
+            Ok(blob) => blob.ok_or_else(|| Status::not_found(format!("there is no blob {}", entry::name(hash)))),
+            Err(error) => {
+                self.shared.run.stop(RunEnd::Failed(error.to_string())).await;
+                Err(status_of(Refusal::Failed(error.to_string())))
+            }
+        }
+    }
+
     fn admit(&self, request: v1::JoinRequest) -> Result<(Role, v1::JoinRequest), Status> {
         let refuse = |reason: String| {
             metric::COORDINATOR_RPC_REJECTED.with(["forbidden"]).increment(1);
@@ -126,11 +150,7 @@ impl Cluster for ClusterService {
         request: Request<v1::FetchBlobRequest>,
     ) -> Result<Response<Self::FetchBlobStream>, Status> {
         let hash = request.into_inner().hash;
-        let blob = self
-            .shared
-            .material
-            .blob(&hash)
-            .ok_or_else(|| Status::not_found(format!("there is no blob {}", entry::name(&hash))))?;
+        let blob = self.blob(&hash).await?;
         let total = blob.len();
         // An empty blob is one empty part.
         let offsets = (0..total.max(1)).step_by(BLOB_PART);

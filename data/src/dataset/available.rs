@@ -1,10 +1,12 @@
 //! The columns that a file has, with the fields inside them.
 
+use super::cells::Cell;
 use super::name::{head, is_inner, quoted};
-use serde_json::Value;
 
 /// Columns that an error lists, and fields of one that are known.
 pub(super) const LISTED: usize = 40;
+/// Keys of a file that are known as columns.
+const MOST: usize = 10_000;
 /// Fields of a column that an error lists.
 const FIELDS: usize = 4;
 /// Levels of fields below a column that are known by name.
@@ -31,25 +33,29 @@ impl Available {
     }
 
     /// Takes in a key of an object, with the fields of its value.
-    pub fn add(all: &mut Vec<Self>, key: &str, value: &Value) {
-        let at = all.iter().position(|a| a.name == key).unwrap_or_else(|| {
+    pub fn add(all: &mut Vec<Self>, key: &str, value: &Cell) {
+        let at = all.iter().position(|a| a.name == key).unwrap_or(all.len());
+        if at == all.len() && at < MOST {
             all.push(Self::named(key));
-            all.len() - 1
-        });
+        }
         if let Some(column) = all.get_mut(at) {
-            column.has_lists |= value.is_array() || value.as_str().is_some_and(|t| t.starts_with("[{"));
-            column.add_fields(key, value, LEVELS);
+            column.learn(value);
         }
     }
 
-    fn add_fields(&mut self, prefix: &str, value: &Value, levels: usize) {
-        let Some(map) = value.as_object().filter(|_| levels > 0) else { return };
-        for (key, value) in map {
+    /// Takes in the fields of one of its values.
+    pub fn learn(&mut self, value: &Cell) {
+        self.has_lists |= matches!(value, Cell::List(_)) || value.as_str().is_some_and(|t| t.starts_with("[{"));
+        self.add_fields(&self.name.clone(), value, LEVELS);
+    }
+
+    fn add_fields(&mut self, prefix: &str, value: &Cell, levels: usize) {
+        for (key, value) in value.fields().iter().filter(|_| levels > 0) {
             let name = format!("{prefix}.{key}");
             if !self.fields.contains(&name) && self.fields.len() < LISTED {
                 self.fields.push(name.clone());
             }
-            self.has_lists |= value.is_array();
+            self.has_lists |= matches!(value, Cell::List(_));
             self.add_fields(&name, value, levels - 1);
         }
     }

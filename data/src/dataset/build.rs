@@ -1,234 +1,269 @@
-//! From one row's cells to a record, or the reason against it. The same for every kind of file.
+//! From one row's cells to a record, or the reason against it. The same for every file format.
 
-use super::cells::{Cells, ImageCell};
-use super::chat::{Conversation, is_conversation};
+use super::answers::{self, Labels};
+use super::cells::{Cell, wrong};
+use super::chat::{Conversation, answered};
 use super::columns::Chosen;
-use super::images::{ImageRoots, load};
-use super::object;
-use super::{OpenOptions, Skipped};
+use super::formats::Reread;
+use super::images::Loader;
+use super::kinds::is_video;
+use super::name::{folded, quoted};
+use super::notes::Note;
+use super::picture::{self, ImageCell};
+use super::rules::Rules;
+use super::{Skipped, choices, markup};
 use crate::fault::Fault;
-use crate::prompt::{number_images, place_images};
-use crate::record::Record;
-use crate::template::{QUESTION, Shown, Template};
-use quorum_core::answer::{ExtractRule, Label, extract};
-use quorum_core::config::{AnswerForm, ImagePlacement};
-use quorum_core::parallel::each;
-use serde_json::Value;
+use crate::prompt::{IMAGE_PLACEHOLDER, number_images, place_images};
+use crate::record::{ImageBytes, Record};
+use crate::template::{QUESTION, Shown};
+use quorum_core::answer::Label;
 use std::path::Path;
 
-/// Every row of a file: its number, and its record or the reason against it.
-pub(super) type Outcomes = Vec<(u64, Result<Record, Fault>)>;
+/// A `solution` of more words is a worked solution and not a label.
+const LABEL_WORDS: usize = 4;
 
-/// What was read from one file.
-#[derive(Debug, Default)]
-pub(super) struct Reading {
-    pub outcomes: Outcomes,
-    /// Lines, counted from 1, on which the rows stand; none of a file without lines.
-    pub lines: Vec<(u64, u64)>,
-    /// The columns, if any were chosen.
-    pub columns: Option<String>,
-    /// Records of which only the first of several questions was read.
-    pub cut: u64,
-    /// What is worth knowing of the columns.
-    pub note: Option<String>,
-    /// Whether the file has an image column.
-    pub has_images: bool,
-    /// As [`Chosen::replaced`].
-    pub replaced: Option<String>,
+#[derive(Default)]
+pub(super) struct Built {
+    /// Its row number and its answer are filled in later.
+    pub record: Record,
+    pub labels: Labels,
+    pub notes: Vec<Note>,
+    /// Its images in the order of the cell.
+    pub images: Vec<ImageBytes>,
 }
 
-impl Reading {
-    pub fn of(chosen: Option<&Chosen>) -> Self {
-        let note = chosen.and_then(|c| c.unshown.clone());
-        let has_images = chosen.is_some_and(|c| !c.images.is_empty());
-        let replaced = chosen.and_then(|c| c.replaced.clone());
-        Self { columns: chosen.map(Chosen::summary), note, has_images, replaced, ..Self::default() }
-    }
-
-    pub fn push(&mut self, row: u64, line: Option<u64>, outcome: Result<Record, Fault>) {
-        // Only rows that are set aside are looked up by line, and those found unfit later.
-        self.lines.extend(line.map(|line| (row, line)));
-        self.outcomes.push((row, outcome));
-    }
-
-    pub fn counting(self, chosen: Option<&Chosen>) -> Self {
-        Self { cut: chosen.map_or(0, |c| c.cut.get()), ..self }
-    }
+pub(super) struct Builder<'a> {
+    pub row: &'a Cell,
+    pub reread: Option<&'a Reread>,
+    /// The images of the row that its image cell refers to.
+    pub borrowed: Option<&'a Vec<ImageBytes>>,
+    pub chosen: &'a Chosen,
+    pub loader: &'a Loader<'a>,
+    pub rules: Rules,
+    pub decimal_comma: bool,
 }
 
-/// The record of a row (its number is filled in later).
-pub(super) fn build(
-    cells: &impl Cells,
-    chosen: &Chosen,
-    place: &ImageRoots,
-    options: &OpenOptions,
-) -> Result<Record, Fault> {
-    record(cells, chosen, place, options).map_err(|fault| fault.about(identify(cells, chosen, options)))
-}
+impl Builder<'_> {
+    pub fn build(&self) -> Result<Built, Fault> {
+        self.record().map_err(|fault| fault.about(self.identify()))
+    }
 
-/// What can be read of a row that makes no record.
-fn identify(cells: &impl Cells, chosen: &Chosen, options: &OpenOptions) -> Skipped {
-    let fits = |text: &String| text.len() as u64 <= options.max_record_bytes;
-    let name = |cell| match cell {
-        ImageCell::Bytes(_, name) => name,
-        ImageCell::Path(name) => Some(name),
-    };
-    let question = match &chosen.question {
-        Some(column) => question(cells, column).ok().map(|told| told.question),
-        None => Some(chosen.template.render(|_| None)),
-    };
-    Skipped {
-        id: chosen.id.as_ref().and_then(|column| cells.text(column).ok()?).filter(fits),
-        images: images(cells, chosen, Vec::new()).into_iter().flatten().filter_map(name).filter(fits).collect(),
-        question: question.filter(fits),
-        ..Skipped::default()
-    }
-}
-
-fn record(cells: &impl Cells, chosen: &Chosen, place: &ImageRoots, options: &OpenOptions) -> Result<Record, Fault> {
-    let mut shown: Vec<(&str, Option<Shown>)> = Vec::new();
-    let mut told = Conversation::default();
-    if let Some(column) = &chosen.question {
-        told = question(cells, column)?;
-        chosen.cut.set(chosen.cut.get() + u64::from(told.more > 0));
-        shown.push((QUESTION, Some(Shown::Text(std::mem::take(&mut told.question)))));
-    }
-    for (spec, column) in &chosen.shown {
-        let cell = column.as_ref().map_or(Ok(None), |c| cells.shown(c))?;
-        shown.push((spec, cell.filter(|s| !s.is_bare_letters())));
-    }
-    let question = chosen.template.render(|name| shown.iter().find(|(n, _)| *n == name).and_then(|(_, s)| s.clone()));
-    let images = images(cells, chosen, std::mem::take(&mut told.images))?;
-    if question.trim().is_empty() && images.is_empty() {
-        return Err(Fault::new(Fault::MISSING_FIELD, "neither question nor image"));
-    }
-    let (question, images) = number_images(&question, images);
-    let question = place_images(&question, images.len(), options.placement)?;
-    let text = |column: &Option<String>| column.as_ref().map_or(Ok(None), |c| answered(cells, c));
-    let answers = chosen.answer.as_ref().map_or(Ok(Vec::new()), |c| accepted(cells, c, options.answer_lists))?;
-    let form = |a: &String| formed(a, options.answer_form, shown.iter().filter_map(|(_, s)| s.as_ref()));
-    let answer = Label::join(&answers.iter().filter(|a| !a.trim().is_empty()).map(form).collect::<Vec<_>>());
-    let response = text(&chosen.response)?.or(told.response).filter(|r| !r.trim().is_empty());
-    let id = text(&chosen.id)?;
-    let length: usize =
-        [Some(&question), id.as_ref(), answer.as_ref(), response.as_ref()].iter().flatten().map(|t| t.len()).sum();
-    if length as u64 > options.max_record_bytes {
-        return Err(Fault::too_long(options.max_record_bytes));
-    }
-    let images = images.into_iter().map(|cell| load(cell, place, options)).collect::<Result<Vec<_>, _>>()?;
-    Ok(Record { row: 0, id, question, images, answer, response, ..Record::default() })
-}
-
-/// The question of a cell: its text, or the user's turn of its conversation.
-fn question(cells: &impl Cells, column: &str) -> Result<Conversation, Fault> {
-    let told = match cells.list(column).filter(|list| is_conversation(list)) {
-        Some(turns) => Conversation::read(column, &turns)?,
-        None => Conversation { question: cells.text(column)?.unwrap_or_default(), ..Conversation::default() },
-    };
-    if told.question.trim().is_empty() {
-        return Err(Fault::new(Fault::MISSING_FIELD, format!("no question in column `{column}`")));
-    }
-    Ok(told)
-}
-
-/// The text of a cell, or the assistant's turn of its conversation.
-fn answered(cells: &impl Cells, column: &str) -> Result<Option<String>, Fault> {
-    match cells.list(column).filter(|list| is_conversation(list)) {
-        Some(turns) => Conversation::read(column, &turns).map(|c| c.response),
-        None => cells.text(column),
-    }
-}
-
-/// The accepted answers in a cell: the items of its list, or else its one answer.
-pub(super) fn accepted(cells: &impl Cells, column: &str, lists: bool) -> Result<Vec<String>, Fault> {
-    let is_scalar = |item: &Value| !item.is_array() && !item.is_object();
-    match cells.list(column).filter(|list| list.len() > 1 && list.iter().all(is_scalar)) {
-        Some(list) if lists => list.iter().filter_map(|item| object::text(column, item).transpose()).collect(),
-        Some(_) => {
-            let reason =
-                format!("column `{column}` holds a list; set data.answer_lists = true to accept any of its items");
-            Err(Fault::new(Fault::BAD_VALUE, reason))
-        }
-        None => Ok(answered(cells, column)?.into_iter().collect()),
-    }
-}
-
-/// Images of the chosen columns, else those of the conversation.
-fn images(cells: &impl Cells, chosen: &Chosen, told: Vec<Value>) -> Result<Vec<ImageCell>, Fault> {
-    let mut found = None;
-    for column in &chosen.images {
-        if let Some(cells) = cells.images(column)? {
-            found.get_or_insert_with(Vec::new).extend(cells);
+    /// What can be read of a row that makes no record.
+    fn identify(&self) -> Skipped {
+        let fits = |text: &String| text.len() as u64 <= self.loader.options.max_record_bytes;
+        let question = match &self.chosen.question {
+            Some(_) => self.conversation().ok().map(|told| told.question),
+            None => Some(self.chosen.template.render(|_| None)),
+        };
+        let images = self.images_in(&self.chosen.images).ok().flatten().unwrap_or_default();
+        Skipped {
+            id: self.text(self.chosen.id.as_ref()).ok().flatten().filter(fits),
+            images: images.into_iter().filter_map(ImageCell::name).filter(fits).collect(),
+            question: question.filter(fits),
+            ..Skipped::default()
         }
     }
-    if found.as_ref().is_none_or(Vec::is_empty) && !told.is_empty() {
-        let column = chosen.question.as_deref().unwrap_or_default();
-        return Ok(object::images(column, &Value::Array(told))?.unwrap_or_default());
-    }
-    match (found, chosen.images.as_slice()) {
-        (Some(found), _) => Ok(found),
-        (None, []) => Ok(Vec::new()),
-        (None, [column, ..]) => Err(Fault::new(Fault::MISSING_FIELD, format!("no image in column `{column}`"))),
-    }
-}
 
-/// The images of a directory below `root`, a row each, read by all cores.
-pub(super) fn lone_images(paths: &[&Path], root: &Path, options: &OpenOptions) -> Outcomes {
-    let one = |path: &&Path| {
-        let place = ImageRoots { base: path.parent().unwrap_or(Path::new("")), root };
-        let name = path.strip_prefix(root).unwrap_or(path).display().to_string();
-        lone_image(path, name.clone(), &place, options).map_err(|fault| {
-            let question = Some(Template::fixed_words(&options.template));
-            fault.about(Skipped { id: Some(name.clone()), images: vec![name], question, ..Skipped::default() })
-        })
-    };
-    let failed = || Err(Fault::new(Fault::IMAGE_PATH, "reading it ended abnormally"));
-    (0..).zip(each(paths, one, failed)).collect()
-}
-
-/// A directory's image, as a question in the words of the template.
-fn lone_image(path: &Path, name: String, place: &ImageRoots, options: &OpenOptions) -> Result<Record, Fault> {
-    let absolute = std::path::absolute(path).map_err(|e| Fault::new(Fault::IMAGE_PATH, e.to_string()))?;
-    let mut image = load(ImageCell::Path(absolute.display().to_string()), place, options)?;
-    image.path = Some(name.clone());
-    let question = place_images(&Template::fixed_words(&options.template), 1, ImagePlacement::FirstIfNone)?;
-    Ok(Record { row: 0, id: Some(name), question, images: vec![image], ..Record::default() })
-}
-
-/// The answer in a cell; the cell itself if it has none of that form.
-fn formed<'a>(cell: &str, form: AnswerForm, mut shown: impl Iterator<Item = &'a Shown>) -> String {
-    let tagged = || {
-        let (_, from) = cell.rsplit_once("<answer>")?;
-        Some(from.split("</answer>").next().unwrap_or(from).to_string())
-    };
-    let found = match form {
-        AnswerForm::AsWritten => None,
-        AnswerForm::Tagged => tagged(),
-        AnswerForm::Boxed => extract(cell, &ExtractRule::default()),
-        AnswerForm::AfterHashes => cell.rsplit_once("####").map(|(_, after)| after.to_string()),
-        AnswerForm::Letter => shown.find_map(|s| s.letter_of(cell)),
-    };
-    found.map_or_else(|| cell.to_string(), |f| f.trim().to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn answers_are_taken_out_of_their_cells() {
-        let choices = Shown::List(vec!["5°".into(), "7°".into()]);
-        let cases = [
-            (AnswerForm::AsWritten, " 7 ", " 7 "),
-            (AnswerForm::Tagged, "<think>5</think><answer> 145° </answer>", "145°"),
-            (AnswerForm::Tagged, "145°", "145°"),
-            (AnswerForm::Boxed, "so \\boxed{\\frac{1}{2}}.", "\\frac{1}{2}"),
-            (AnswerForm::AfterHashes, "3 + 4\n#### 7", "7"),
-            (AnswerForm::Letter, "7°", "B"),
-            (AnswerForm::Letter, "9", "9"),
-        ];
-        for (form, cell, expected) in cases {
-            assert_eq!(formed(cell, form, std::iter::once(&choices)), expected, "{form:?} {cell}");
+    fn record(&self) -> Result<Built, Fault> {
+        let (chosen, options, mut notes) = (self.chosen, self.loader.options, Vec::new());
+        let mut told = self.conversation()?;
+        notes.extend(
+            (told.more > 0).then_some(Note::LaterQuestions).into_iter().chain(told.rendered.then_some(Note::Rendered)),
+        );
+        let cells = self.images(&mut told, &mut notes)?;
+        let shown = self.shown(told.question)?;
+        let mut question =
+            chosen.template.render(|name| shown.iter().find(|(n, _)| *n == name).map(|(_, s)| s.clone()));
+        let choices = if self.rules.prompts { self.complete(&mut question, &mut notes) } else { Vec::new() };
+        if question.trim().is_empty() && cells.is_empty() {
+            return Err(Fault::new(Fault::MISSING_FIELD, "neither question nor image"));
         }
+        let (question, order) = number_images(&question, (0..cells.len()).collect());
+        let question = place_images(&question, order.len(), options.placement)?;
+        let labels = self.labels(&shown, !choices.is_empty(), &mut notes)?;
+        let response = self.text(chosen.response.as_ref());
+        // A `solution` that is the label need not be text.
+        let response =
+            if self.rules.labels && chosen.response == chosen.answer { response.ok().flatten() } else { response? };
+        let response = response.or(told.response).filter(|r| !r.trim().is_empty());
+        let system =
+            Some(told.system).filter(|s| !s.trim().is_empty()).or_else(|| self.prose(chosen.implied.system.as_ref()?));
+        let id = self.text(chosen.id.as_ref())?;
+        let length: usize =
+            [&id, &Label::join(&labels.texts), &response, &system].into_iter().flatten().map(String::len).sum();
+        if (question.len() + length) as u64 > options.max_record_bytes {
+            return Err(Fault::too_long(options.max_record_bytes));
+        }
+        let mut loaded = Vec::new();
+        for (index, cell) in cells.into_iter().enumerate() {
+            let (image, clipped) = self.loader.load(cell, index, self.reread)?;
+            notes.extend(clipped.then_some(Note::ClippedGrey));
+            loaded.push(image);
+        }
+        let images = order.into_iter().map(|i: usize| loaded[i].clone()).collect();
+        let record = Record { row: 0, id, question, images, answer: None, response, system, choices };
+        Ok(Built { record, labels, notes, images: loaded })
+    }
+
+    fn conversation(&self) -> Result<Conversation, Fault> {
+        let read = |column: &String| Conversation::of(column, self.row.column(column), self.rules);
+        self.chosen.question.as_ref().map_or_else(|| Ok(Conversation::default()), read)
+    }
+
+    fn text(&self, column: Option<&String>) -> Result<Option<String>, Fault> {
+        column.map_or(Ok(None), |column| answered(column, self.row.column(column), self.rules))
+    }
+
+    /// The text or paragraphs of an optional column.
+    fn prose(&self, column: &str) -> Option<String> {
+        let cell = Some(self.row.column(column)).filter(|cell| !cell.is_missing())?;
+        let paragraphs = Vec::from_iter(cell.items().iter().chain([cell]).filter_map(Cell::as_str));
+        (!paragraphs.is_empty()).then(|| paragraphs.join("\n"))
+    }
+
+    /// The values of the names in the template.
+    fn shown(&self, question: String) -> Result<Vec<(&str, Shown)>, Fault> {
+        let mut shown = vec![(QUESTION, Shown::Text(question))];
+        for (spec, column) in &self.chosen.shown {
+            let Some(column) = column else { continue };
+            let cell = self.row.column(column);
+            let value = match self.chosen.implied.choices == [column.as_str()] {
+                true => {
+                    let parsed = cell.parsed();
+                    parsed.shown(column).unwrap_or_else(|_| Some(Shown::List(choices::of_cell(&parsed))))
+                }
+                false if self.rules.prompts && *cell == Cell::NaN => None,
+                false => cell.shown(column)?,
+            };
+            shown.extend(value.filter(|value| !value.is_bare_letters()).map(|value| (spec.as_str(), value)));
+        }
+        Ok(shown)
+    }
+
+    /// Adds the context and options that the question lacks. Returns the options.
+    fn complete(&self, question: &mut String, notes: &mut Vec<Note>) -> Vec<String> {
+        let implied = &self.chosen.implied;
+        if let Some(column) = &self.chosen.replaced {
+            let words = |text: &str| text.replace(IMAGE_PLACEHOLDER, "").trim().to_owned();
+            let own = Conversation::of(column, self.row.column(column), self.rules);
+            notes.extend(
+                own.is_ok_and(|own| words(&own.question) != words(question)).then(|| Note::Replaced(quoted(column))),
+            );
+        }
+        for column in implied.context.iter().rev().chain(&implied.input).filter(|c| !self.row.column(c).is_missing()) {
+            match self.prose(column) {
+                Some(text) if question.contains(text.trim()) => {}
+                Some(text) if implied.extend_prompt => {
+                    let follows = implied.input.as_ref() == Some(column);
+                    *question = if follows { format!("{question}\n{text}") } else { format!("{text}\n{question}") };
+                    notes.push(Note::Added(format!("column `{column}`")));
+                }
+                _ => notes.push(Note::HiddenContext(column.clone())),
+            }
+        }
+        choices::of_row(self.row, implied, question, notes)
+    }
+
+    fn labels(&self, shown: &[(&str, Shown)], has_options: bool, notes: &mut Vec<Note>) -> Result<Labels, Fault> {
+        let Some(column) = &self.chosen.answer else { return Ok(Labels::default()) };
+        let (cell, options, implied) = (self.row.column(column), self.loader.options, &self.chosen.implied);
+        let accepted = answers::accepted(column, cell, options);
+        let mut texts = if implied.label { accepted.unwrap_or_default() } else { accepted? };
+        texts.retain(|text| !text.trim().is_empty());
+        for text in &mut texts {
+            *text = match self.rules.labels {
+                true => answers::unwrapped(text, options.answer_form, notes),
+                false => answers::formed(text, options.answer_form, shown.iter().map(|(_, value)| value)),
+            };
+            if self.rules.labels
+                && !has_options
+                && let Some(number) = answers::with_decimal_point(text, self.decimal_comma, notes)
+            {
+                *text = number;
+            }
+        }
+        if implied.label {
+            let words = |text: &str| text.split_whitespace().filter(|word| word.contains(char::is_alphabetic)).count();
+            let is_marked = notes.iter().any(|note| matches!(note, Note::Unwrapped(_)));
+            texts.retain(|text| folded(column) != "solution" || is_marked || words(text) <= LABEL_WORDS);
+            notes.extend((!texts.is_empty()).then(|| Note::GuessedLabel(column.clone())));
+        }
+        let lists_texts = |column: &String| matches!(self.row.column(column).items(), [Cell::Text(_), ..]);
+        Ok(Labels { texts, typed: matches!(cell, Cell::Number(_)) && implied.choices.iter().any(lists_texts) })
+    }
+
+    /// `None` if all of these cells are empty.
+    fn images_in(&self, columns: &[String]) -> Result<Option<Vec<ImageCell>>, Fault> {
+        let mut found = None;
+        for column in columns {
+            if let Some(cells) = picture::images(column, self.row.column(column), self.rules)? {
+                found.get_or_insert_with(Vec::new).extend(cells);
+            }
+        }
+        Ok(found)
+    }
+
+    /// The question's images: those of its tags, else of the image columns, else of its turns.
+    fn images(&self, told: &mut Conversation, notes: &mut Vec<Note>) -> Result<Vec<ImageCell>, Fault> {
+        let chosen = self.chosen;
+        let inline =
+            |cells| picture::images(chosen.question.as_deref().unwrap_or_default(), &Cell::List(cells), self.rules);
+        let mut found = match self.borrowed {
+            Some(images) => Some(images.iter().cloned().map(ImageCell::Loaded).collect()),
+            None => self.images_in(&chosen.images)?,
+        };
+        if found.as_ref().is_none_or(Vec::is_empty) {
+            found = match told.images.is_empty() {
+                true => chosen.implied.spare_images.chunks(1).find_map(|spare| self.images_in(spare).ok()?).or(found),
+                false => inline(std::mem::take(&mut told.images))?,
+            };
+        }
+        if self.rules.prompts {
+            if found.is_some() {
+                told.question = markup::image_tokens(&told.question);
+            }
+            let is_image = |name: &str| name.starts_with("data:image") || self.loader.locate(name).is_some();
+            let (text, tagged) = markup::image_tags(&told.question, is_image);
+            if !tagged.is_empty() && self.loader.options.columns.image != "none" {
+                told.question = text;
+                found = found
+                    .filter(|cells| cells.len() == tagged.len())
+                    .map_or_else(|| inline(tagged), |cells| Ok(Some(cells)))?;
+            }
+            self.check_media(&told.question, found.as_deref().unwrap_or_default())?;
+            if let Some(cells) = found.as_mut().filter(|_| told.later_images > 0) {
+                let own = told.question.matches(IMAGE_PLACEHOLDER).count();
+                cells.truncate(own.max(cells.len().saturating_sub(told.later_images)));
+            }
+        }
+        if let (None, Some(column)) = (&found, chosen.images.first()) {
+            if !self.rules.prompts || chosen.template.is_fixed() || told.question.contains("<image") {
+                return Err(Fault::new(Fault::MISSING_FIELD, format!("no image in column `{column}`")));
+            }
+            notes.push(Note::TextOnly);
+        }
+        Ok(found.unwrap_or_default())
+    }
+
+    /// Refuses a row that the model would have to answer without a part of it.
+    fn check_media(&self, question: &str, images: &[ImageCell]) -> Result<(), Fault> {
+        let (medium, only) = (markup::medium(question), "only text and images are read");
+        for column in self.chosen.implied.unsupported.iter().filter(|c| !self.row.column(c).is_missing()) {
+            let (kind, name) = (folded(column), quoted(&self.prose(column).unwrap_or_else(|| "embedded".into())));
+            if kind == "history" {
+                if !self.row.column(column).parsed().is_scalar() {
+                    return Err(wrong(column, "holds earlier turns; a prompt of several turns is not read"));
+                }
+            // Beside an image, one name may only tell which video the frame is from.
+            } else if images.is_empty() || medium.is_some() || kind.ends_with('s') {
+                return Err(wrong(column, &format!("holds {} ({name}); {only}", kind.get(..5).unwrap_or_default())));
+            }
+        }
+        let video = images.iter().find_map(|cell| match cell {
+            ImageCell::Path(name) if is_video(Path::new(name)) => Some(format!("{} is a video", quoted(name))),
+            _ => None,
+        });
+        let reason = video.or(medium.map(|medium| format!("the question refers to {medium}")));
+        reason.map_or(Ok(()), |reason| Err(Fault::new(Fault::BAD_VALUE, format!("{reason}; {only}"))))
     }
 }

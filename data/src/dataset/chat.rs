@@ -1,21 +1,31 @@
 //! Conversations as cells: `messages` (role, content), `conversations` (from, value), and content in parts. From them come one question, its images and its worked response.
 
+use super::cells::{Cell, wrong};
+use super::markup;
 use super::name::quoted;
+use super::rules::Rules;
 use crate::fault::Fault;
 use crate::prompt::IMAGE_PLACEHOLDER;
-use serde_json::{Map, Value};
+
+const ROLE: [&str; 2] = ["role", "from"];
+const CONTENT: [&str; 3] = ["content", "value", "text"];
 
 /// What a conversation says of one record.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Conversation {
-    /// The system turn, if any, and the first turn of the user.
+    pub system: String,
+    /// The first turn of the user.
     pub question: String,
-    /// Images that stand in the parts themselves, in order.
-    pub images: Vec<Value>,
+    /// Images that stand in the turns themselves, in order.
+    pub images: Vec<Cell>,
     /// What the assistant says to it.
     pub response: Option<String>,
     /// Questions after the first, which are not read.
     pub more: usize,
+    /// Image placeholders in the turns after the question.
+    pub later_images: usize,
+    /// It was text that a chat template had rendered.
+    pub rendered: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,56 +35,101 @@ enum Role {
     Assistant,
 }
 
-/// Whether a list is one of turns.
-pub(super) fn is_conversation(list: &[Value]) -> bool {
-    let turn = |v: &Value| v.as_object().is_some_and(|o| role_of(o).is_some() && content_of(o).is_some());
-    !list.is_empty() && list.iter().all(turn)
+pub(super) fn is_turn(cell: &Cell) -> bool {
+    matches!(cell.any(&ROLE), Some(Cell::Text(_))) && CONTENT.iter().any(|key| cell.get(key).is_some())
 }
 
-fn first<'a>(turn: &'a Map<String, Value>, keys: &[&str]) -> Option<&'a Value> {
-    keys.iter().find_map(|key| turn.get(*key))
+pub(super) fn turn(role: &str, content: Cell) -> Cell {
+    Cell::Map(vec![("role".into(), Cell::Text(role.into())), ("content".into(), content)])
 }
 
-fn role_of(turn: &Map<String, Value>) -> Option<&str> {
-    first(turn, &["role", "from"]).and_then(Value::as_str)
+/// The turns of a cell that is a conversation.
+fn turns(cell: &Cell, rules: Rules) -> Option<Vec<Cell>> {
+    let items = cell.items();
+    let all = |is: fn(&Cell) -> bool| !items.is_empty() && items.iter().all(is);
+    if all(is_turn) {
+        return Some(items.to_vec());
+    }
+    if !rules.prompts {
+        return None;
+    }
+    // `datasets` stores a Sequence of structs as a struct of lists.
+    if let (Some(Cell::List(roles)), Some(Cell::List(contents))) = (cell.any(&ROLE), cell.any(&CONTENT)) {
+        return roles.iter().zip(contents).map(|(role, content)| Some(turn(role.as_str()?, content.clone()))).collect();
+    }
+    let pair = |item: &Cell| ["user", "human", "assistant"].map(|role| Some(turn(role, item.any(&[role])?.clone())));
+    let is_part = |item: &Cell| {
+        item.any(&["text", "image", "image_url"]).is_some() || item.get("type").and_then(Cell::as_str) == Some("image")
+    };
+    match items {
+        _ if is_turn(cell) => Some(vec![cell.clone()]),
+        _ if all(|item| item.any(&["user", "human"]).is_some()) => {
+            Some(items.iter().flat_map(pair).flatten().collect())
+        }
+        _ if all(is_part) => Some(vec![turn("user", cell.clone())]),
+        [only] => turns(only, rules),
+        _ => turns(cell.any(&["messages", "conversations"])?, rules),
+    }
 }
 
-fn content_of(turn: &Map<String, Value>) -> Option<&Value> {
-    first(turn, &["content", "value"])
+/// Whether text begins as a list of turns does.
+fn resembles_turns(text: &str) -> bool {
+    let key = text.trim_start().strip_prefix('[').and_then(|rest| rest.trim_start().strip_prefix('{'));
+    key.and_then(|key| key.split(['\'', '"']).nth(1)).is_some_and(|key| ROLE.contains(&key) || key == "content")
+}
+
+/// The text of a cell, or the assistant's turn if it is a conversation.
+pub(super) fn answered(column: &str, cell: &Cell, rules: Rules) -> Result<Option<String>, Fault> {
+    let Some(mut turns) = turns(&cell.parsed_by(rules, "[{"), rules) else { return cell.text(column) };
+    if rules.prompts {
+        // A completion may consist of the assistant's turn alone.
+        turns.insert(0, turn("user", Cell::Null));
+    }
+    Conversation::read(column, &turns, rules).map(|conversation| conversation.response)
 }
 
 impl Conversation {
-    /// Reads the turns of column `column`.
-    ///
-    /// # Errors
-    /// A role or part that we cannot show, no turn of the user, or a question that follows an answer.
-    pub fn read(column: &str, list: &[Value]) -> Result<Self, Fault> {
+    /// The conversation in a question's cell. Plain text is one turn of the user.
+    pub fn of(column: &str, cell: &Cell, rules: Rules) -> Result<Self, Fault> {
+        let mut this = match turns(&cell.parsed_by(rules, "[{"), rules) {
+            Some(turns) => Self::read(column, &turns, rules)?,
+            // As a question it would show the assistant's answer to the model.
+            None if rules.prompts && cell.as_str().is_some_and(resembles_turns) => {
+                return Err(wrong(column, "holds a conversation that cannot be parsed; is it cut off?"));
+            }
+            None => Self { question: cell.text(column)?.unwrap_or_default(), ..Self::default() },
+        };
+        if let Some(turns) = markup::rendered(&this.question).filter(|_| rules.prompts) {
+            let inner = Self::read(column, &turns, rules)?;
+            append(&mut this.system, &inner.system);
+            let response = this.response.or(inner.response);
+            this = Self { system: this.system, images: this.images, response, rendered: true, ..inner };
+        }
+        if this.question.trim().is_empty() {
+            return Err(Fault::new(Fault::MISSING_FIELD, format!("no question in column `{column}`")));
+        }
+        Ok(this)
+    }
+
+    /// Fails on a role or part that we cannot show, no turn of the user, or a question that follows an answer.
+    fn read(column: &str, list: &[Cell], rules: Rules) -> Result<Self, Fault> {
         let mut this = Self::default();
         let mut said: Vec<Role> = Vec::new();
-        for turn in list.iter().filter_map(Value::as_object) {
-            let name = role_of(turn).unwrap_or_default();
-            let role = match name.to_ascii_lowercase().as_str() {
-                "system" | "developer" => Role::System,
-                "user" | "human" => Role::User,
-                "assistant" | "gpt" | "model" | "chatgpt" | "bot" => Role::Assistant,
-                _ => {
-                    let reason = format!("has a turn of `{}`; system, user and assistant are read", quoted(name));
-                    return Err(wrong(column, &reason));
+        for turn in list {
+            let role = role(column, turn)?;
+            let content = turn.any(&CONTENT).unwrap_or(&Cell::Null);
+            if role != Role::Assistant && this.response.is_none() {
+                let text = flat(column, content, &mut this.images, rules)?;
+                let is_system = role == Role::System && rules.prompts && !text.contains(IMAGE_PLACEHOLDER);
+                append(if is_system { &mut this.system } else { &mut this.question }, &text);
+                this.images.extend(turn.any(&["images", "image"]).filter(|_| rules.prompts).cloned());
+            } else {
+                let text = flat(column, content, &mut Vec::new(), rules);
+                this.later_images += text.as_ref().map_or(0, |text| text.matches(IMAGE_PLACEHOLDER).count());
+                this.more += usize::from(role == Role::User);
+                if this.response.is_none() {
+                    this.response = Some(text?);
                 }
-            };
-            let content = content_of(turn).unwrap_or(&Value::Null);
-            let answered = said.contains(&Role::Assistant);
-            match role {
-                Role::System | Role::User if !answered => {
-                    let text = flat(column, content, &mut this.images)?;
-                    let gap = if this.question.is_empty() || text.is_empty() { "" } else { "\n\n" };
-                    this.question += &format!("{gap}{text}");
-                }
-                Role::User => this.more += 1,
-                Role::Assistant if this.response.is_none() => {
-                    this.response = Some(flat(column, content, &mut Vec::new())?);
-                }
-                Role::System | Role::Assistant => {}
             }
             said.push(role);
         }
@@ -89,35 +144,44 @@ impl Conversation {
     }
 }
 
-fn wrong(column: &str, reason: &str) -> Fault {
-    Fault::new(Fault::BAD_VALUE, format!("column `{column}` {reason}"))
+fn role(column: &str, turn: &Cell) -> Result<Role, Fault> {
+    let name = turn.any(&ROLE).and_then(Cell::as_str).unwrap_or_default();
+    match name.to_ascii_lowercase().as_str() {
+        "system" | "developer" => Ok(Role::System),
+        "user" | "human" => Ok(Role::User),
+        "assistant" | "gpt" | "model" | "chatgpt" | "bot" => Ok(Role::Assistant),
+        _ => Err(wrong(column, &format!("has a turn of `{}`; system, user and assistant are read", quoted(name)))),
+    }
+}
+
+fn append(to: &mut String, paragraph: &str) {
+    to.extend([if to.is_empty() || paragraph.is_empty() { "" } else { "\n\n" }, paragraph]);
 }
 
 /// The text of a turn's content, `<image>` where a part is one.
-fn flat(column: &str, content: &Value, images: &mut Vec<Value>) -> Result<String, Fault> {
+fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>, rules: Rules) -> Result<String, Fault> {
     let parts = match content {
-        Value::Null => return Ok(String::new()),
-        Value::String(text) => return Ok(text.clone()),
-        Value::Array(parts) => parts.as_slice(),
+        Cell::Null => &[],
+        Cell::List(parts) => parts.as_slice(),
         one => std::slice::from_ref(one),
     };
-    let mut text = String::new();
-    for part in parts {
-        match part {
-            Value::String(words) => text += words,
-            Value::Object(part) => text += &of_part(column, part, images)?,
-            _ => return Err(wrong(column, "has a turn whose content is neither text nor a list of parts")),
-        }
-    }
-    Ok(text)
+    let text = |part: &Cell| match part {
+        Cell::Text(words) => Ok(words.clone()),
+        Cell::Number(number) if rules.prompts => Ok(number.clone()),
+        Cell::Map(_) => of_part(column, part, images, rules),
+        _ => Err(wrong(column, "has a turn whose content is neither text nor a list of parts")),
+    };
+    parts.iter().map(text).collect()
 }
 
-fn of_part(column: &str, part: &Map<String, Value>, images: &mut Vec<Value>) -> Result<String, Fault> {
-    let some = |keys: &[&str]| keys.iter().filter_map(|k| part.get(*k)).find(|v| !v.is_null());
-    let words = || some(&["text", "content", "value"]).and_then(Value::as_str).map(str::to_string);
-    match part.get("type").and_then(Value::as_str) {
+fn of_part(column: &str, part: &Cell, images: &mut Vec<Cell>, rules: Rules) -> Result<String, Fault> {
+    let words = || part.any(&["text", "content", "value"]).and_then(Cell::as_str).map(str::to_string);
+    let implied =
+        || ["image", "image_url", "video", "audio"].into_iter().find(|key| rules.prompts && part.any(&[key]).is_some());
+    match part.get("type").and_then(Cell::as_str).or_else(implied) {
         Some("image" | "image_url" | "input_image") => {
-            let cell = some(&["image", "image_url", "url", "path", "bytes", "base64", "data"]);
+            let cell = part.any(&["image", "image_url", "url", "path", "bytes", "base64", "data"]);
+            let cell = cell.or_else(|| part.any(&["source", "value"]).filter(|_| rules.prompts));
             images.extend(cell.map(|cell| cell.get("url").unwrap_or(cell).clone()));
             Ok(IMAGE_PLACEHOLDER.to_string())
         }
@@ -129,12 +193,10 @@ fn of_part(column: &str, part: &Map<String, Value>, images: &mut Vec<Value>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     fn read(value: Value) -> Result<Conversation, Fault> {
-        let Value::Array(list) = value else { panic!("a list") };
-        assert!(is_conversation(&list));
-        Conversation::read("messages", &list)
+        Conversation::of("messages", &value.into(), Rules::of(2))
     }
 
     #[test]
@@ -152,8 +214,8 @@ mod tests {
             {"role": "user", "content": [{"type": "image", "text": null}, {"type": "text", "text": "Why "}, {"type": "image_url", "image_url": {"url": "a.png"}}, "now?"]},
         ]);
         let read_parts = read(parts).unwrap();
-        assert_eq!(read_parts.question, "Be brief.\n\n<image>Why <image>now?");
-        assert_eq!((read_parts.images, read_parts.response), (vec![json!("a.png")], None));
+        assert_eq!((&*read_parts.system, &*read_parts.question), ("Be brief.", "<image>Why <image>now?"));
+        assert_eq!((read_parts.images, read_parts.response), (vec![Cell::Text("a.png".into())], None));
     }
 
     #[test]
@@ -172,7 +234,7 @@ mod tests {
             assert!(reason.contains(part) && reason.contains("`messages`"), "{reason}");
         }
         for other in [json!([]), json!(["a"]), json!([{"path": "a.png"}]), json!([{"role": "user"}])] {
-            assert!(!is_conversation(other.as_array().unwrap()), "{other}");
+            assert!(turns(&other.clone().into(), Rules::of(2)).is_none(), "{other}");
         }
     }
 }

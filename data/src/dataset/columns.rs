@@ -1,11 +1,13 @@
 //! Which columns of a file are read: the configured names matched against those it has.
 
+use super::OpenOptions;
 use super::available::{Available, LISTED};
-use super::name::{head, quoted};
-use super::{OpenOptions, choices};
+use super::formats::IMPLIED;
+use super::implied::{self, Implied};
+use super::name::{folded, head, quoted};
 use crate::error::{DataError, nearest};
+use crate::record::{ColumnUse, Columns};
 use crate::template::{QUESTION, Template};
-use std::cell::Cell;
 use std::path::Path;
 
 /// Column names of one file; `None` = not read.
@@ -20,10 +22,7 @@ pub(super) struct Chosen {
     /// Names in the template beside the question, each with its column.
     pub shown: Vec<(String, Option<String>)>,
     pub template: Template,
-    /// Records of which only the first of several questions was read.
-    pub cut: Cell<u64>,
-    /// Choices that the template does not show.
-    pub unshown: Option<String>,
+    pub implied: Implied,
     /// The question column of a labelled file, if one fixed question replaces it.
     pub replaced: Option<String>,
 }
@@ -40,34 +39,31 @@ struct Missing {
 impl Chosen {
     pub fn of_file(path: &Path, options: &OpenOptions, available: &[Available]) -> Result<Self, DataError> {
         let mut missing: Vec<Missing> = Vec::new();
+        let loose = options.rules().columns;
         let mut all = |role, spec: &str| {
-            choose(role, spec, available).unwrap_or_else(|one| {
+            choose(role, spec, available, loose).unwrap_or_else(|one| {
                 missing.push(one);
                 None
             })
         };
         let columns = &options.columns;
+        let question = implied::question_spec(&columns.question, available);
         let template = Template::parse(&options.template, |name| available.iter().any(|a| a.has(name)));
         let images = all("image", &columns.image).unwrap_or_default();
         let mut find = |role, spec: &str| all(role, spec).and_then(|names| names.into_iter().next());
         let mut chosen = Self {
             images,
-            question: if template.shows(QUESTION) { find("question", &columns.question) } else { None },
+            question: if template.shows(QUESTION) { find("question", &question) } else { None },
             answer: find("answer", &columns.answer),
             response: find("response", &columns.response),
             id: find("id", &columns.id),
             shown: template.columns().into_iter().map(|spec| (spec.clone(), find("template", &spec))).collect(),
             template,
-            cut: Cell::new(0),
-            unshown: None,
+            implied: Implied::default(),
             replaced: None,
         };
-        if chosen.images.is_empty() && !columns.image.trim().eq("none") && !missing.iter().any(|m| m.role == "image") {
-            let meant = |name: &String| missing.iter().any(|m| m.near.as_ref() == Some(name));
-            let likely = available.iter().find(|a| a.looks_like_images && !chosen.reads(&a.name) && !meant(&a.name));
-            missing.extend(likely.map(|a| Missing::of("image", &columns.image, Some(a.name.clone()))));
-        }
         if !missing.is_empty() {
+            missing.extend(chosen.likely_images(options, available, &missing));
             return Err(refusal(path, options, &missing, available));
         }
         for column in chosen.shown.iter().filter_map(|(_, column)| column.as_ref()) {
@@ -77,11 +73,62 @@ impl Chosen {
                 }
             }
         }
-        chosen.unshown = choices::unshown(available, &chosen.template, |name| chosen.reads(name), options);
+        chosen.implied = Implied::of(&chosen, options, available);
+        if loose && chosen.answer.is_none() && columns.answer == Columns::default().answer {
+            chosen.answer = implied::label_column(&chosen, available);
+            chosen.implied.label = chosen.answer.is_some();
+        }
         if chosen.template.is_fixed() && chosen.answer.is_some() {
-            chosen.replaced = choose("question", &columns.question, available).ok().flatten().and_then(|mut c| c.pop());
+            chosen.replaced = choose("question", &question, available, loose).ok().flatten().and_then(|mut c| c.pop());
         }
         Ok(chosen)
+    }
+
+    /// An unread column whose name or type says that it holds images, if none is chosen.
+    fn likely_images(&self, options: &OpenOptions, available: &[Available], missing: &[Missing]) -> Option<Missing> {
+        let spec = &options.columns.image;
+        let wanted = self.images.is_empty() && spec.trim() != "none" && !missing.iter().any(|m| m.role == "image");
+        let meant = |name: &String| missing.iter().any(|m| m.near.as_ref() == Some(name));
+        let likely =
+            available.iter().find(|a| wanted && a.looks_like_images && !self.reads(&a.name) && !meant(&a.name));
+        likely.map(|a| Missing::of("image", spec, Some(a.name.clone())))
+    }
+
+    /// Refuses to read a file as text while such a column lies unused.
+    pub fn check_text_only(
+        &self,
+        path: &Path,
+        options: &OpenOptions,
+        available: &[Available],
+    ) -> Result<(), DataError> {
+        self.likely_images(options, available, &[]).map_or(Ok(()), |one| Err(refusal(path, options, &[one], available)))
+    }
+
+    /// The columns to read: those of [`Chosen::names`], and those that are only looked at.
+    pub fn projection(&self) -> Vec<(&str, &'static str)> {
+        let mut names = self.names();
+        // A guessed column may have any type.
+        names
+            .iter_mut()
+            .filter(|(_, role)| self.implied.label && *role == "answer")
+            .for_each(|(_, role)| *role = IMPLIED);
+        for name in self.implied.names().map(|(name, _)| name).chain(self.replaced.as_deref()) {
+            if !names.iter().any(|(n, _)| *n == name) {
+                names.push((name, IMPLIED));
+            }
+        }
+        names
+    }
+
+    pub fn uses(&self, available: &[Available]) -> Vec<ColumnUse> {
+        let mut roles = self.names();
+        roles.extend(self.implied.names().filter_map(|(name, role)| Some((name, role?))));
+        let role = |name: &str| roles.iter().find(|(n, _)| *n == name || head(n) == name).map(|(_, role)| *role);
+        available
+            .iter()
+            .filter(|a| !a.name.is_empty())
+            .map(|a| ColumnUse { name: a.name.clone(), role: role(&a.name) })
+            .collect()
     }
 
     /// All columns that are read, each with what it is for.
@@ -107,26 +154,39 @@ impl Chosen {
 
     /// What is read, for comparing files.
     pub fn summary(&self) -> String {
-        let names = self.names().into_iter().map(|(name, role)| format!("{role} `{}`", quoted(name)));
+        let names = self.names().into_iter().map(|(name, role)| format!("{role} `{}`", quoted(&name.to_lowercase())));
         names.collect::<Vec<_>>().join(", ")
     }
 }
 
+/// The file's spelling of a column. `loose`: in any case, and with any separators.
+pub(super) fn spelled(name: &str, available: &[Available], loose: bool) -> Option<String> {
+    if available.iter().any(|a| a.has(name)) {
+        return Some(name.to_owned());
+    }
+    let name = folded(name);
+    available.iter().find(|a| loose && folded(&a.name) == name).map(|a| a.name.clone())
+}
+
 /// The columns of the first alternative of `spec` that is there.
-fn choose(role: &'static str, spec: &str, available: &[Available]) -> Result<Option<Vec<String>>, Missing> {
-    let there = |name: &str| available.iter().any(|a| a.has(name));
+fn choose(
+    role: &'static str,
+    spec: &str,
+    available: &[Available],
+    loose: bool,
+) -> Result<Option<Vec<String>>, Missing> {
     // The whole may be the name of one column.
-    if there(spec) {
-        return Ok(Some(vec![spec.to_string()]));
+    if let Some(name) = spelled(spec, available, false) {
+        return Ok(Some(vec![name]));
     }
     for name in spec.split('|').map(str::trim) {
         if name == "none" {
             return Ok(None);
         }
-        if there(name) {
-            return Ok(Some(vec![name.to_string()]));
+        if let Some(name) = spelled(name, available, loose) {
+            return Ok(Some(vec![name]));
         }
-        let several = if role == "image" { several(name, available) } else { Vec::new() };
+        let several = if role == "image" { several(name, available, loose) } else { Vec::new() };
         if !several.is_empty() {
             return Ok(Some(several));
         }
@@ -138,10 +198,12 @@ fn choose(role: &'static str, spec: &str, available: &[Available]) -> Result<Opt
 }
 
 /// Columns `image_1`, `image_2`, … of the pattern `image_*`, by their numbers; or those of `left+right`, if all are there.
-fn several(pattern: &str, available: &[Available]) -> Vec<String> {
-    if let Some((before, after)) = pattern.split_once('*') {
+fn several(pattern: &str, available: &[Available], loose: bool) -> Vec<String> {
+    let fold = |name: &str| if loose { folded(name) } else { name.to_owned() };
+    if let Some((before, after)) = fold(pattern).split_once('*') {
         let number = |a: &Available| {
-            let digits = a.name.strip_prefix(before)?.strip_suffix(after)?;
+            let name = fold(&a.name);
+            let digits = name.strip_prefix(before)?.strip_suffix(after)?;
             digits.bytes().all(|b| b.is_ascii_digit()).then(|| digits.parse::<u32>().ok())?.map(|n| (n, a.name.clone()))
         };
         let mut found: Vec<(u32, String)> = available.iter().filter_map(number).collect();
@@ -197,7 +259,7 @@ mod tests {
 
     fn chosen(columns: &[&str], spec: &str) -> Option<Vec<String>> {
         let available: Vec<Available> = columns.iter().map(|c| Available::named(c)).collect();
-        choose("image", spec, &available).ok().flatten()
+        choose("image", spec, &available, true).ok().flatten()
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::OpenOptions;
 use super::kinds::{Kind, is_unsupported_image};
+use super::reading::FileReader;
 use super::source::Input;
 use crate::template::Template;
 use quorum_core::words::count;
@@ -12,8 +13,12 @@ pub(super) fn is_stray(file: &Input, root: &Path, options: &OpenOptions) -> bool
     if matches!(file.kind, Kind::Image | Kind::Parquet) || !Template::parse(&options.template, |_| false).is_fixed() {
         return false;
     }
-    // A table that cannot be read is reported. JSON of another shape is some program's sidecar file.
-    file.read(root, options).map_or(file.kind == Kind::Json, |reading| !reading.has_images)
+    // A table that cannot be read is reported. JSON of another shape is some program's sidecar file, even if it names an image.
+    let is_table = matches!(file.kind, Kind::Csv | Kind::Jsonl);
+    let has_images =
+        |mut reader: FileReader| Ok(reader.has_image_column() || file.kind != Kind::Json && reader.find_images()?);
+    // An archive beside images is a copy of them.
+    file.kind == Kind::Tar || FileReader::open(file, root, options).and_then(has_images).map_or(!is_table, |has| !has)
 }
 
 /// One note for each kind of thing that is skipped although the user may expect it to be read.
@@ -28,12 +33,4 @@ pub(super) fn skipped(stray: &[Input], others: &[PathBuf], too_deep: &[PathBuf])
         note(too_deep.iter().collect(), "folder", "nested too deeply"),
     ];
     notes.into_iter().flatten().collect()
-}
-
-/// The note for a labelled file whose own questions are not asked.
-pub(super) fn replaced(column: &str) -> String {
-    format!(
-        "--question (data.template) replaces the questions in column `{column}`, so the labels must answer it; to evaluate a run on the file's own \
-         questions: coordinator eval RUN_DIR --set 'data.template={{question}}'"
-    )
 }

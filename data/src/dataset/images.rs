@@ -1,37 +1,104 @@
-//! Images of records: loading those that are files without leaving the data directory, and looking at all of them on opening.
+//! Images of records: loading and checking each once, without leaving the data directory.
 
-use super::cells::ImageCell;
+use super::formats::Reread;
 use super::name::quoted;
+use super::picture::ImageCell;
+use super::stored::{KEPT_IN_MEMORY, StoredImage, read_file};
 use super::{ImageCheck, OpenOptions};
-use crate::decode::{DecodeError, Limits, check_header, decode_noting};
+use crate::decode::{DecodeError, decode_noting, dimensions};
 use crate::fault::Fault;
-use crate::record::{ImageBytes, Record};
-use std::fs::{self, File};
-use std::io::Read;
+use crate::record::ImageBytes;
+use std::collections::HashMap;
+use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
-/// Where a file's image paths may lead.
-pub(super) struct ImageRoots<'a> {
-    /// Directory of the file that names them.
-    pub base: &'a Path,
+/// An image, and whether it lost grey levels.
+type Checked = (ImageBytes, bool);
+
+/// Loads the images that one file names or holds.
+pub(super) struct Loader<'a> {
+    file: Arc<Path>,
+    /// Directory of that file.
+    base: &'a Path,
     /// Directory of the data set: paths are tried from here next, and may not leave it.
-    pub root: &'a Path,
+    root: &'a Path,
+    pub options: &'a OpenOptions,
+    /// Many rows may name one image.
+    known: Mutex<HashMap<String, Checked>>,
 }
 
-/// The encoded image of a cell.
-pub(super) fn load(cell: ImageCell, place: &ImageRoots, options: &OpenOptions) -> Result<ImageBytes, Fault> {
-    let name = match cell {
-        ImageCell::Bytes(bytes, path) => return Ok(ImageBytes::new(bytes, path)),
-        ImageCell::Path(name) => name,
-    };
-    let path = resolve(&name, place, options)?;
-    let bytes = read(&path, &options.limits)
-        .map_err(|f| Fault::new(f.kind, format!("image {}: {}", quoted(&name), f.reason)))?;
-    Ok(ImageBytes::new(bytes, Some(name)))
+impl<'a> Loader<'a> {
+    pub fn new(file: &'a Path, root: &'a Path, options: &'a OpenOptions) -> Self {
+        Self { file: file.into(), base: file.parent().unwrap_or(Path::new("")), root, options, known: Mutex::default() }
+    }
+
+    /// The file of this name, if it exists and may be read.
+    pub fn locate(&self, name: &str) -> Option<PathBuf> {
+        resolve(name, self).ok().filter(|path| path.is_file())
+    }
+
+    /// Loads image number `index` of a row.
+    pub fn load(&self, cell: ImageCell, index: usize, row: Option<&Reread>) -> Result<Checked, Fault> {
+        match cell {
+            ImageCell::Loaded(image) => Ok((image, false)),
+            ImageCell::Bytes(bytes, name) => {
+                let origin =
+                    row.filter(|_| bytes.len() > KEPT_IN_MEMORY).map(|row| (self.file.clone(), Some(row.clone())));
+                let shown = name.clone().unwrap_or_else(|| format!("image {index}"));
+                self.check(bytes, name, origin).map_err(|error| undecodable(&shown, &error))
+            }
+            ImageCell::Path(name) => {
+                let known = || self.known.lock().unwrap_or_else(PoisonError::into_inner);
+                if let Some(image) = known().get(&name) {
+                    return Ok(image.clone());
+                }
+                self.load_file(&name, &name).inspect(|image| drop(known().insert(name, image.clone())))
+            }
+        }
+    }
+
+    /// Loads the file at `path` as the image `name`.
+    pub fn load_file(&self, path: &str, name: &str) -> Result<Checked, Fault> {
+        let fault = |kind, reason: String| Fault::new(kind, format!("image {}: {reason}", quoted(name)));
+        let (path, max) = (resolve(path, self)?, self.options.limits.max_bytes);
+        let bytes = read_file(&path, max).map_err(|e| fault(Fault::IMAGE_PATH, e.to_string()))?;
+        if bytes.len() as u64 > max {
+            return Err(fault(Fault::IMAGE_TOO_LARGE, format!("more than data.max_image_bytes = {max} bytes")));
+        }
+        self.check(bytes, Some(name.to_owned()), Some((path.into(), None))).map_err(|error| undecodable(name, &error))
+    }
+
+    /// `origin`: the file and the row from which it can be read again.
+    fn check(
+        &self,
+        bytes: Vec<u8>,
+        name: Option<String>,
+        origin: Option<(Arc<Path>, Option<Reread>)>,
+    ) -> Result<Checked, DecodeError> {
+        let limits = &self.options.limits;
+        let (dimensions, clipped) = match self.options.check {
+            ImageCheck::Full => decode_noting(&bytes, limits).map(|(image, clipped)| (image.dimensions(), clipped))?,
+            ImageCheck::Header => (dimensions(&bytes, limits)?, false),
+        };
+        // The header alone may be unreadable where the whole decodes. Such an image has no entry to answer for it.
+        let origin =
+            origin.filter(|_| self.options.lazy && crate::decode::dimensions(&bytes, limits) == Ok(dimensions));
+        let Some((file, row)) = origin else { return Ok((ImageBytes::new(bytes, name), clipped)) };
+        let (hash, size) = (blake3::hash(&bytes), bytes.len() as u64);
+        let stored = StoredImage { hash, size, dimensions, file, row: AssertUnwindSafe(row) };
+        Ok((ImageBytes { bytes: Arc::default(), path: name, stored: Some(Arc::new(stored)) }, clipped))
+    }
+}
+
+fn undecodable(name: &str, error: &DecodeError) -> Fault {
+    let kind = if matches!(error, DecodeError::Unreadable(_)) { Fault::IMAGE_DECODE } else { Fault::IMAGE_TOO_LARGE };
+    Fault::new(kind, format!("{}: {error}", quoted(name)))
 }
 
 /// The file that `name` means: relative to `data.image_root`, else to the file that names it, else to the data set.
-fn resolve(name: &str, place: &ImageRoots, options: &OpenOptions) -> Result<PathBuf, Fault> {
+fn resolve(name: &str, place: &Loader) -> Result<PathBuf, Fault> {
+    let options = place.options;
     let fault = |reason: String| Fault::new(Fault::IMAGE_PATH, format!("image {}: {reason}", quoted(name)));
     let root = options.image_root.as_deref().unwrap_or(place.root);
     let starts = if options.image_root.is_some() { vec![root] } else { vec![place.base, root] };
@@ -47,10 +114,7 @@ fn resolve(name: &str, place: &ImageRoots, options: &OpenOptions) -> Result<Path
     // A data file that was found through a link to a directory has its images there.
     let linked = options.image_root.is_none() && place.base.starts_with(root);
     let base = as_directory(place.base).canonicalize().ok().filter(|_| linked);
-    if real.starts_with(&home)
-        || base.is_some_and(|b| real.starts_with(b))
-        || hub_blobs(&home).is_some_and(|blobs| real.starts_with(blobs))
-    {
+    if real.starts_with(&home) || base.is_some_and(|b| real.starts_with(b)) || is_hub_blob(&real, &home, options) {
         return Ok(real);
     }
     Err(fault(format!("leads out of {}; set data.image_root to a directory that holds all images", home.display())))
@@ -61,65 +125,11 @@ fn as_directory(path: &Path) -> &Path {
     if path.as_os_str().is_empty() { Path::new(".") } else { path }
 }
 
-/// In the hub's cache (`datasets--x/snapshots/<revision>/…`) files are links into `datasets--x/blobs`.
-fn hub_blobs(root: &Path) -> Option<PathBuf> {
-    let snapshots = root.ancestors().find(|a| a.file_name().is_some_and(|n| n == "snapshots"))?;
-    let blobs = snapshots.parent()?.join("blobs");
-    blobs.is_dir().then_some(blobs)
-}
-
-fn read(path: &Path, limits: &Limits) -> Result<Vec<u8>, Fault> {
-    let failed = |e: std::io::Error| Fault::new(Fault::IMAGE_PATH, e.to_string());
-    // A pipe or device would be read for ever.
-    if !fs::metadata(path).map_err(failed)?.is_file() {
-        return Err(Fault::new(Fault::IMAGE_PATH, "is not a file"));
-    }
-    let mut bytes = Vec::new();
-    let file = File::open(path).map_err(failed)?;
-    file.take(limits.max_bytes.saturating_add(1)).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() as u64 > limits.max_bytes {
-        let reason = format!("more than data.max_image_bytes = {} bytes", limits.max_bytes);
-        return Err(Fault::new(Fault::IMAGE_TOO_LARGE, reason));
-    }
-    Ok(bytes)
-}
-
-/// What was found in the images of a record.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Look {
-    pub fault: Option<Fault>,
-    /// Images that lost grey levels.
-    pub clipped: u64,
-}
-
-/// The images of each record, looked at by all cores; the result does not depend on how many.
-pub(super) fn look(outcomes: &[(u64, Result<Record, Fault>)], options: &OpenOptions) -> Vec<Look> {
-    let one = |(_, outcome): &(u64, Result<Record, Fault>)| {
-        outcome.as_ref().map_or_else(|_| Look::default(), |r| of_record(r, options))
-    };
-    let failed = || Look { fault: Some(Fault::new(Fault::IMAGE_DECODE, "the image decoder failed")), clipped: 0 };
-    quorum_core::parallel::each(outcomes, one, failed)
-}
-
-fn of_record(record: &Record, options: &OpenOptions) -> Look {
-    let mut look = Look::default();
-    for (i, image) in record.images.iter().enumerate() {
-        let found = match options.check {
-            ImageCheck::Full => decode_noting(&image.bytes, &options.limits).map(|(_, clipped)| clipped),
-            ImageCheck::Header => check_header(&image.bytes, &options.limits).map(|()| false),
-        };
-        match found {
-            Ok(clipped) => look.clipped += u64::from(clipped),
-            Err(error) => {
-                let kind = match error {
-                    DecodeError::Unreadable(_) => Fault::IMAGE_DECODE,
-                    _ => Fault::IMAGE_TOO_LARGE,
-                };
-                let name = image.path.as_deref().map_or_else(|| format!("image {i}"), quoted);
-                look.fault = Some(Fault::new(kind, format!("{name}: {error}")));
-                return look;
-            }
-        }
-    }
-    look
+/// In the hub's cache, files of `datasets--x/snapshots/<revision>` are links into `datasets--x/blobs`, or into the `blobs` that repositories share.
+fn is_hub_blob(real: &Path, home: &Path, options: &OpenOptions) -> bool {
+    let repository = home.ancestors().find(|a| a.file_name().is_some_and(|n| n == "snapshots")).and_then(Path::parent);
+    let is_cached =
+        |dir: &&Path| dir.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"datasets--"));
+    let cache = repository.filter(is_cached).and_then(Path::parent).filter(|_| options.rules().layouts);
+    repository.into_iter().chain(cache).any(|dir| real.starts_with(dir.join("blobs")))
 }

@@ -13,11 +13,14 @@ pub(super) enum Kind {
     /// The same, or a list of objects; in a directory it may as well describe the others.
     Json,
     Csv,
+    Arrow,
+    /// A WebDataset shard.
+    Tar,
+    Sheet,
     Image,
 }
 
-const READ: &str =
-    "give .parquet, .jsonl, .json, .csv or .tsv, or a directory of them or of images (.png, .jpg, .webp, .gif, .bmp)";
+const READ: &str = "give .parquet, .jsonl, .json, .csv, .tsv, .xlsx, .arrow or .tar, or a directory of them or of images (.png, .jpg, .webp, .gif, .bmp)";
 
 /// Files that describe a data set and hold none of it.
 const DESCRIPTIONS: [&str; 6] =
@@ -25,11 +28,12 @@ const DESCRIPTIONS: [&str; 6] =
 
 const UNSUPPORTED_IMAGES: &[&str] = &["tiff", "tif", "heic", "heif", "avif", "svg", "pdf", "ico", "ppm", "jxl"];
 
+const VIDEOS: &[&str] = &["mp4", "avi", "mov", "mkv", "webm", "m4v", "mpg", "mpeg", "wmv", "flv"];
+
 /// Endings that are not read, with what would work.
-const OTHERS: [(&[&str], &str); 10] = [
+const OTHERS: [(&[&str], &str); 9] = [
     (&["gz", "zst", "bz2", "xz", "lz4", "zip", "7z", "rar", "tgz"], "unpack it first"),
-    (&["tar"], "unpack it, and put a metadata.jsonl beside the images (WebDataset is not read)"),
-    (&["xlsx", "xls", "ods", "numbers"], "save the sheet as CSV (UTF-8)"),
+    (&["xls", "xlsb", "ods", "numbers"], "save the sheet as CSV or .xlsx"),
     (&["txt", "text", "md", "dat"], "write it as CSV with a first row of names, or as JSON lines"),
     (
         &["pkl", "pickle", "pt", "pth", "npy", "npz", "h5", "hdf5"],
@@ -37,7 +41,7 @@ const OTHERS: [(&[&str], &str); 10] = [
     ),
     (&["feather"], "python -c \"import pandas; pandas.read_feather('OLD').to_parquet('NEW.parquet')\""),
     (UNSUPPORTED_IMAGES, "convert the images to PNG or JPEG"),
-    (&["mp4", "avi", "mov", "mkv", "webm"], "videos are not read: take still images out of them"),
+    (VIDEOS, "videos are not read: take still images out of them"),
     (&["tfrecord", "lance", "orc", "avro", "mds"], "write it as parquet"),
     (&["db", "sqlite", "sqlite3", "mdb", "lmdb"], "export the table as CSV or parquet"),
 ];
@@ -49,6 +53,9 @@ pub(super) fn kind_of(path: &Path) -> Option<Kind> {
         "jsonl" | "ndjson" => Some(Kind::Jsonl),
         "json" => Some(Kind::Json),
         "csv" | "tsv" | "tab" => Some(Kind::Csv),
+        "arrow" => Some(Kind::Arrow),
+        "tar" => Some(Kind::Tar),
+        "xlsx" | "xlsm" => Some(Kind::Sheet),
         "png" | "jpg" | "jpeg" | "jpe" | "jfif" | "webp" | "gif" | "bmp" => Some(Kind::Image),
         _ => None,
     }
@@ -62,6 +69,15 @@ pub(super) fn is_description(path: &Path) -> bool {
 /// Whether a file is an image in a format that is not read.
 pub(super) fn is_unsupported_image(path: &Path) -> bool {
     ending(path).is_some_and(|ending| UNSUPPORTED_IMAGES.contains(&ending.as_str()))
+}
+
+/// Whether a file is an image in any format.
+pub(super) fn is_image(path: &Path) -> bool {
+    kind_of(path) == Some(Kind::Image) || is_unsupported_image(path) && ending(path).is_some_and(|e| e != "pdf")
+}
+
+pub(super) fn is_video(path: &Path) -> bool {
+    ending(path).is_some_and(|ending| VIDEOS.contains(&ending.as_str()))
 }
 
 fn ending(path: &Path) -> Option<String> {
@@ -79,8 +95,6 @@ pub(super) fn unknown(path: &Path) -> DataError {
 
 /// The error about a directory in which nothing is read; `others` are files in it.
 pub(super) fn nothing_in(dir: &Path, others: &[PathBuf]) -> DataError {
-    let named = |name: &str| others.iter().any(|f| f.file_name().is_some_and(|n| n == name));
-    let arrow = others.iter().find(|f| ending(f).is_some_and(|e| e == "arrow"));
     let what = match others.first() {
         None => "unknown kind of file or directory: it holds no files".to_string(),
         Some(first) => {
@@ -89,30 +103,12 @@ pub(super) fn nothing_in(dir: &Path, others: &[PathBuf]) -> DataError {
             format!("unknown kind of file: it holds {name}{more}")
         }
     };
-    let hint = match arrow {
-        Some(_) => to_parquet(dir, named("dataset_dict.json")),
-        None => others.iter().find_map(|f| advice(f)).unwrap_or_else(|| READ.to_string()),
-    };
+    let hint = others.iter().find_map(|f| advice(f)).unwrap_or_else(|| READ.to_string());
     DataError::UnknownKind { path: dir.to_path_buf(), what, hint }
-}
-
-/// Arrow files as `datasets` saves them.
-fn to_parquet(dir: &Path, of_splits: bool) -> String {
-    let split = if of_splits { "['train']" } else { "" };
-    format!(
-        "`datasets` saved it to disk as arrow files; python -c \"from datasets import load_from_disk; load_from_disk('{}'){split}.to_parquet('train.parquet')\" converts it to parquet",
-        dir.display()
-    )
 }
 
 fn advice(path: &Path) -> Option<String> {
     let ending = ending(path)?;
-    if ending == "arrow" {
-        return Some(format!(
-            "python -c \"from datasets import Dataset; Dataset.from_file('{}').to_parquet('train.parquet')\" converts it to parquet",
-            path.display()
-        ));
-    }
     OTHERS
         .iter()
         .find(|(endings, _)| endings.contains(&ending.as_str()))
@@ -157,9 +153,9 @@ mod tests {
     fn what_is_not_read_says_what_would_work() {
         let of = |name: &str| unknown(Path::new(name)).to_string();
         for (name, part) in [
-            ("a.xlsx", "save the sheet as CSV"),
+            ("a.xls", "save the sheet as CSV"),
             ("a.jsonl.gz", "unpack"),
-            ("a.arrow", "to_parquet"),
+            ("a.feather", "to_parquet"),
             ("a.TIFF", "PNG or JPEG"),
             ("a.zzz", "give .parquet, .jsonl"),
             ("a", "give .parquet, .jsonl"),
@@ -167,9 +163,6 @@ mod tests {
         ] {
             assert!(of(name).contains(part), "{}", of(name));
         }
-        let saved = ["data-00000-of-00001.arrow", "dataset_info.json", "state.json"].map(PathBuf::from);
-        let message = nothing_in(Path::new("saved"), &saved).to_string();
-        assert!(message.contains("load_from_disk('saved').to_parquet"), "{message}");
         let hub = not_found(Path::new("/nowhere/at/all/hiyouga/geometry3k#train")).to_string();
         assert!(hub.contains("hf download hiyouga/geometry3k --repo-type dataset"), "{hub}");
         let link = not_found(Path::new("/x/https:/a.org/b.parquet")).to_string();

@@ -1,55 +1,68 @@
 //! Answers from a file beside an unlabelled data set, for the ground-truth comparison alone.
 
-use super::Dataset;
-use super::build::accepted;
-use super::cells::Cells;
-use super::lines::Lines;
-use super::nan;
-use super::object::Wanted;
+use super::answers::{Labels, accepted, with_decimal_point};
+use super::cells::Cell;
+use super::columns::spelled;
+use super::kinds::{Kind, kind_of};
+use super::notes::Notes;
+use super::{Dataset, OpenOptions, formats, letters};
 use crate::error::DataError;
-use crate::fault::Fault;
-use quorum_core::answer::Label;
-use serde_json::Value;
 use std::collections::HashMap;
-use std::fs::File;
-use std::io::BufReader;
+use std::ops::ControlFlow;
 use std::path::Path;
 
-/// Longest line, bytes.
-const MAX_LINE: u64 = 1 << 20;
+#[derive(PartialEq, Eq, Hash)]
+enum Key {
+    Row(u64),
+    Id(String),
+}
 
 impl Dataset {
-    /// Fills in answers from JSON lines `{"row": 3, "answer": "12"}` or `{"id": "q-3", "answer": ["12", "twelve"]}`. Labels of records that were set aside are ignored. Returns how many records now have an answer.
+    /// Fills in answers from a table in any format with the columns `answer` and either `row` or `id`, such as the JSON lines `{"row": 3, "answer": "12"}`
+    /// and `{"id": "q-3", "answer": ["12", "twelve"]}`. Labels of records that were set aside are ignored. Returns how many records now have an answer.
     ///
     /// # Errors
-    /// The first line that is no such object; nothing is changed then.
+    /// The first row that lacks these; nothing is changed then.
     pub fn attach_labels(&mut self, path: &Path) -> Result<usize, DataError> {
-        let io = |e| DataError::io(path, e);
-        let mut by_row = HashMap::new();
-        let mut by_id = HashMap::new();
-        let file = BufReader::new(File::open(path).map_err(io)?);
-        for (i, line) in Lines::new(file, MAX_LINE).enumerate() {
-            let fail = |reason: String| DataError::Label { path: path.to_path_buf(), line: i + 1, reason };
-            let line = line.map_err(io)?.ok_or_else(|| fail(format!("longer than {MAX_LINE} bytes")))?;
-            if line.trim_ascii().is_empty() {
-                continue;
-            }
-            let object = nan::read(Wanted::All, &line).map_err(|e| fail(format!("not a JSON object ({e})")))?;
-            let text = |key: &str| object.text(key).map_err(|f: Fault| fail(f.reason));
-            let answers = accepted(&object, "answer", true).map_err(|f| fail(f.reason))?;
-            let answer = Label::join(&answers).ok_or_else(|| fail("no `answer`".to_string()))?;
-            match (object.0.get("row").and_then(Value::as_u64), text("id")?) {
-                (Some(row), _) => drop(by_row.insert(row, answer)),
-                (None, Some(id)) => drop(by_id.insert(id, answer)),
-                (None, None) => return Err(fail("neither `row` nor `id`".to_string())),
-            }
-        }
-        for record in &mut self.records {
-            let by_id = record.id.as_ref().and_then(|id| by_id.get(id));
-            if let Some(answer) = by_row.get(&record.row).or(by_id) {
-                record.answer = Some(answer.clone());
-            }
-        }
+        let found = read(path, &OpenOptions { rules: self.options.rules, ..OpenOptions::default() })?;
+        let labelled = self.records.iter().enumerate().filter_map(|(at, record)| {
+            let labels = found.get(&Key::Row(record.row)).or_else(|| found.get(&Key::Id(record.id.clone()?)))?;
+            Some((at, labels.clone()))
+        });
+        let (labelled, mut notes) = (labelled.collect(), Notes::default());
+        letters::assign(&mut self.records, labelled, self.options.answer_form, &mut notes);
+        self.notes.extend(notes.lines());
+        self.digests.take();
         Ok(self.records.iter().filter(|r| r.answer.is_some()).count())
     }
+}
+
+fn read(path: &Path, options: &OpenOptions) -> Result<HashMap<Key, Labels>, DataError> {
+    let (table, header) = formats::open(path, kind_of(path).unwrap_or(Kind::Jsonl), options)?;
+    let names =
+        ["row", "id", "answer"].map(|name| spelled(name, &header.columns, true).unwrap_or_else(|| name.to_owned()));
+    let [number, id, answer] = &names;
+    let entry = |row: Cell| {
+        let texts = accepted(answer, row.column(answer), options).map_err(|fault| fault.reason)?;
+        let pointed = |text: String| with_decimal_point(&text, header.decimal_comma, &mut Vec::new()).unwrap_or(text);
+        let labels = Labels { texts: texts.into_iter().map(pointed).collect(), typed: false };
+        match (row.column(number).as_str().and_then(|n| n.parse().ok()), row.column(id).as_str()) {
+            _ if labels.texts.is_empty() => Err("no `answer`".to_owned()),
+            (Some(number), _) => Ok((Key::Row(number), labels)),
+            (None, Some(id)) => Ok((Key::Id(id.to_owned()), labels)),
+            (None, None) => Err("neither `row` nor `id`".to_owned()),
+        }
+    };
+    // JSON may have keys that its header lacks.
+    let exists = |name: &&String| kind_of(path) != Some(Kind::Parquet) || header.columns.iter().any(|a| a.has(name));
+    let (mut found, mut error) = (HashMap::new(), None);
+    table.scan(&Vec::from_iter(names.iter().filter(exists).map(|name| (name.as_str(), "answer"))), &mut |row| {
+        let line = row.line.unwrap_or(row.number + 1) as usize;
+        match row.cells.map_err(|fault| fault.reason).and_then(entry) {
+            Ok((key, labels)) => drop(found.insert(key, labels)),
+            Err(reason) => error = Some(DataError::Label { path: path.to_path_buf(), line, reason }),
+        }
+        if error.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    error.map_or(Ok(found), Err)
 }

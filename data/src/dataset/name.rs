@@ -1,7 +1,6 @@
 //! Column names that lead inside: `reward_model.ground_truth`, `prompt[0].content`.
 
 use crate::fault::shortened;
-use serde_json::Value;
 
 /// Characters of a quoted input in a message.
 const QUOTED: usize = 80;
@@ -36,14 +35,9 @@ pub(super) fn is_inner(name: &str) -> bool {
     head(name).len() < name.len()
 }
 
-/// The value at the end of `steps`.
-pub(super) fn inside<'a>(value: &'a Value, steps: &[Step]) -> Option<&'a Value> {
-    steps.iter().try_fold(value, |at, step| match (step, at) {
-        (Step::Key(key), Value::Object(map)) => map.get(*key),
-        (Step::At(i), Value::Array(list)) => list.get(*i),
-        (Step::At(i), Value::Object(map)) => map.get(&i.to_string()),
-        _ => None,
-    })
+/// A name without regard to case and to what separates its words.
+pub(super) fn folded(name: &str) -> String {
+    name.to_lowercase().replace([' ', '-', '_', '\u{a0}'], "")
 }
 
 /// `text` in one short line, however long it is and whatever it holds.
@@ -59,10 +53,10 @@ mod tests {
     #[test]
     fn dotted_names_lead_inside() {
         let value = json!({"a": {"b": [1, {"c": 2}]}, "0": 3});
-        let at = |name: &str| inside(&value, &steps(name)).cloned();
-        assert_eq!(at("a.b[1].c"), Some(json!(2)));
-        assert_eq!(at("a.b.1.c"), Some(json!(2)));
-        assert_eq!(at("0"), Some(json!(3)));
+        let at = |name: &str| super::super::cells::Cell::from(value.clone()).inside(&steps(name)).cloned();
+        assert_eq!(at("a.b[1].c"), Some(json!(2).into()));
+        assert_eq!(at("a.b.1.c"), Some(json!(2).into()));
+        assert_eq!(at("0"), Some(json!(3).into()));
         assert_eq!((at("a.x"), at("a.b[7]"), at("a.b.c")), (None, None, None));
         assert_eq!((head("a.b"), head("a[0].b"), head("a")), ("a", "a", "a"));
         assert!(is_inner("a.b") && is_inner("a[0]") && !is_inner("question number"));

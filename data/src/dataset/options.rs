@@ -1,5 +1,6 @@
 //! How a data set is read: the settings of `[data]` as this crate needs them.
 
+use super::rules::Rules;
 use crate::decode::Limits;
 use crate::record::Columns;
 use quorum_core::config::{AnswerForm, DataSection, ImagePlacement};
@@ -40,6 +41,16 @@ pub struct OpenOptions {
 }
 
 impl OpenOptions {
+    pub(super) fn rules(&self) -> Rules {
+        Rules::of(self.rules)
+    }
+
+    /// Longest row of a text file: its text, and its images in base64.
+    pub(super) fn max_row_bytes(&self) -> u64 {
+        let images = if self.rules().dialects { (self.limits.max_bytes / 3).saturating_mul(4) } else { 0 };
+        self.max_record_bytes.saturating_add(images)
+    }
+
     /// The same options with images left on disk.
     #[must_use]
     pub fn lazy(self) -> Self {

@@ -1,12 +1,14 @@
-//! What an image cell of text holds: a path, or the image itself in base64. Links to the net are refused: nothing is fetched.
+//! What an image cell holds: paths, or the images themselves. Links to the net are refused: nothing is fetched.
 
-use super::cells::ImageCell;
+use super::cells::{Cell, wrong};
+use super::markup;
 use super::name::quoted;
+use super::rules::Rules;
 use crate::fault::Fault;
+use crate::record::ImageBytes;
 use base64::Engine;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use serde_json::Value;
 
 /// Text that is longer and all of base64's letters is no path.
 const LONGEST_PATH: usize = 4096;
@@ -20,9 +22,85 @@ const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_padding_mode(DecodePaddingMode::Indifferent)
     .with_decode_allow_trailing_bits(true);
 
+/// Fields in which an object names or holds its image. Version 1 of the rules knows the first two.
+const FIELDS: [&str; 11] =
+    ["path", "url", "image", "image_url", "image_path", "file_name", "filename", "file", "src", "base64", "data"];
+
+/// One image of a cell.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum ImageCell {
+    /// The encoded bytes, and their name.
+    Bytes(Vec<u8>, Option<String>),
+    Path(String),
+    /// Another row's.
+    Loaded(ImageBytes),
+}
+
+impl ImageCell {
+    pub fn name(self) -> Option<String> {
+        match self {
+            Self::Bytes(_, name) => name,
+            Self::Path(name) => Some(name),
+            Self::Loaded(image) => image.path,
+        }
+    }
+}
+
+/// The images of a cell; `None` if it is empty, which an empty list is not.
+pub(super) fn images(column: &str, cell: &Cell, rules: Rules) -> Result<Option<Vec<ImageCell>>, Fault> {
+    if *cell == Cell::Null || rules.prompts && !matches!(cell, Cell::List(_)) && cell.is_missing() {
+        return Ok(None);
+    }
+    let mut found = Vec::new();
+    collect(column, &cell.parsed_by(rules, "[\""), rules, &mut found).map(|()| Some(found))
+}
+
+fn collect(column: &str, cell: &Cell, rules: Rules, found: &mut Vec<ImageCell>) -> Result<(), Fault> {
+    let other = || wrong(column, "must hold a path, an image in base64, {\"path\": …}, or a list of these");
+    let parsed = rules.prompts.then(|| cell.parsed());
+    match parsed.as_deref().unwrap_or(cell) {
+        // Lists are padded with nulls to one length.
+        Cell::Null if rules.prompts && !found.is_empty() => {}
+        Cell::Null => return Err(wrong(column, "has an image with neither bytes nor path")),
+        Cell::Text(text) if !text.is_empty() => found.push(of_text(column, text)?),
+        cell @ (Cell::Bytes(_) | Cell::List(_)) => match bytes(cell) {
+            Some(bytes) => found.push(ImageCell::Bytes(bytes, None)),
+            None if !rules.prompts && cell.items().iter().any(|c| matches!(c, Cell::List(_)) && bytes(c).is_none()) => {
+                return Err(other());
+            }
+            None => cell.items().iter().try_for_each(|item| collect(column, item, rules, found))?,
+        },
+        cell => match cell.any(&["bytes"]) {
+            Some(encoded) => {
+                let name = cell.get("path").and_then(Cell::as_str).map(str::to_owned);
+                found.push(ImageCell::Bytes(bytes(encoded).ok_or_else(other)?, name));
+            }
+            None => {
+                let inner = cell.any(if rules.prompts { &FIELDS } else { &FIELDS[..2] });
+                collect(column, inner.ok_or_else(other)?, rules, found)?;
+            }
+        },
+    }
+    Ok(())
+}
+
+/// The image that `is_it` accepts, wherever and however a row embeds it.
+pub(super) fn find(cell: &Cell, is_it: &dyn Fn(&[u8]) -> bool) -> Option<Vec<u8>> {
+    let in_text = |text: &str| {
+        let inner = super::literal::parse(text).map_or_else(|| markup::image_tags(text, |_| true).1, |cell| vec![cell]);
+        inner.iter().find_map(|cell| find(cell, is_it))
+    };
+    bytes(cell).filter(|bytes| is_it(bytes)).or_else(|| match cell {
+        Cell::List(items) => items.iter().find_map(|item| find(item, is_it)),
+        Cell::Map(fields) => fields.iter().find_map(|(_, field)| find(field, is_it)),
+        Cell::Bytes(bytes) => find(&Cell::Text(str::from_utf8(bytes).ok()?.to_owned()), is_it),
+        other => in_text(other.as_str()?),
+    })
+}
+
 /// The cell that `text` stands for.
 pub(super) fn of_text(column: &str, text: &str) -> Result<ImageCell, Fault> {
-    let wrong = |reason: String| Fault::new(Fault::BAD_VALUE, format!("column `{column}` {reason}"));
+    let wrong = |reason: String| wrong(column, &reason);
     let text = text.trim();
     if let Some(rest) = text.strip_prefix("data:") {
         let (kind, data) =
@@ -55,16 +133,18 @@ pub(super) fn of_text(column: &str, text: &str) -> Result<ImageCell, Fault> {
     Ok(ImageCell::Path(text.strip_prefix("file://").unwrap_or(text).to_string()))
 }
 
-/// The bytes of an image that a JSON value holds in base64 or as a list of numbers.
-pub(super) fn bytes(value: &Value) -> Option<Vec<u8>> {
-    match value {
-        Value::String(text) => decoded(text.rsplit_once("base64,").map_or(text.as_str(), |(_, data)| data)),
-        Value::Array(list) if list.len() >= 8 => list.iter().map(|v| u8::try_from(v.as_u64()?).ok()).collect(),
+/// The bytes that a cell holds as they are, in base64 or as a list of numbers.
+fn bytes(cell: &Cell) -> Option<Vec<u8>> {
+    match cell {
+        Cell::Bytes(bytes) => Some(bytes.to_vec()),
+        Cell::Text(text) => decoded(text.split_once("base64,").map_or(text.as_str(), |(_, data)| data).trim()),
+        Cell::List(list) if list.len() >= 8 => list.iter().map(|item| item.as_str()?.parse().ok()).collect(),
         _ => None,
     }
 }
 
 /// Bytes as text that [`of_text`] and [`bytes`] read.
+#[cfg(test)]
 pub(super) fn encoded(bytes: &[u8]) -> String {
     format!("data:;base64,{}", GeneralPurpose::new(&alphabet::STANDARD, LENIENT).encode(bytes))
 }
@@ -75,7 +155,7 @@ fn decoded(text: &str) -> Option<Vec<u8>> {
     standard.or_else(|_| GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT).decode(&letters)).ok()
 }
 
-fn is_image(bytes: &[u8]) -> bool {
+pub(super) fn is_image(bytes: &[u8]) -> bool {
     let webp = bytes.starts_with(b"RIFF") && bytes.get(8..12) == Some(b"WEBP");
     webp || [&b"\x89PNG"[..], b"\xff\xd8\xff", b"GIF8", b"BM"].iter().any(|magic| bytes.starts_with(magic))
 }
@@ -97,7 +177,7 @@ mod tests {
             assert_eq!(of_text("image", path), Ok(ImageCell::Path(path.into())));
         }
         assert_eq!(of_text("image", "file:///x/a.png"), Ok(ImageCell::Path("/x/a.png".into())));
-        assert_eq!(bytes(&serde_json::json!([137, 80, 78, 71, 13, 10, 26, 10])).unwrap()[1], b'P');
+        assert_eq!(bytes(&serde_json::json!([137, 80, 78, 71, 13, 10, 26, 10]).into()).unwrap()[1], b'P');
     }
 
     #[test]

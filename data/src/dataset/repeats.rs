@@ -8,9 +8,9 @@ pub(super) fn count(records: &[Record]) -> usize {
     let mut seen = HashSet::with_capacity(records.len());
     let shown = |record: &Record| {
         let mut hasher = blake3::Hasher::new();
-        hasher.update(record.question.as_bytes());
+        hasher.update(record.question.as_bytes()).update(record.system.as_deref().unwrap_or_default().as_bytes());
         for image in &record.images {
-            hasher.update(&(image.bytes.len() as u64).to_le_bytes()).update(&image.bytes);
+            hasher.update(image.hash().as_bytes());
         }
         *hasher.finalize().as_bytes()
     };

@@ -6,6 +6,7 @@ mod layouts;
 mod told;
 
 use super::*;
+use crate::error::DataError;
 use crate::record::{Columns, ImageBytes};
 use crate::writer::write_parquet;
 use quorum_core::config::{AnswerForm, DataSection, ImagePlacement};

@@ -44,6 +44,9 @@ impl Rehearsal {
         if !config.data.train_labels.is_empty() {
             train.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
         }
+        for note in crate::prepare::unusual::of_data(Some(&train), None) {
+            quorum_cluster::logging::tell(&format!("note: {note}"));
+        }
         let n = (prompts as usize).min(train.len());
         let (real, _) = fit(config.clone(), train.len() as u64);
         let first = prompts_of_step(config.run.seed, 0, n, train.len(), false);

@@ -73,6 +73,9 @@ pub(super) fn about(record: &Record, text: &str) -> Record {
         id: None,
         answer: None,
         response: None,
+        // They belong to the question that is replaced.
+        system: None,
+        choices: Vec::new(),
         question: IMAGE_PLACEHOLDER.repeat(record.images.len()) + text,
         ..record.clone()
     }

@@ -126,7 +126,12 @@ fn uncorrected(c: &RunConfig) -> Option<String> {
 
 /// What training and test data say of themselves, each line with its key; what holds for both is said once.
 pub fn of_data(train: Option<&Dataset>, test: Option<&Dataset>) -> Vec<String> {
-    let notes = |data: Option<&Dataset>| data.map(|d| d.notes().to_vec()).unwrap_or_default();
+    let skipped = |data: &Dataset| {
+        let rows = quorum_core::words::count(data.set_aside_count(), "row");
+        Some(format!("{rows} skipped; the first: {}", data.set_aside().first()?))
+    };
+    let notes =
+        |data: Option<&Dataset>| Vec::from_iter(data.iter().flat_map(|d| d.notes().iter().cloned().chain(skipped(d))));
     let (train, test) = (notes(train), notes(test));
     let own = test.iter().filter(|note| !train.contains(note)).map(|note| format!("data.test: {note}"));
     train.iter().map(|note| format!("data.train: {note}")).chain(own).collect()

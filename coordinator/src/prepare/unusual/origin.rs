@@ -1,8 +1,8 @@
 //! Whether the held-out questions are of the kind that is trained on, and held out at all.
 
 use super::some;
-use quorum_data::{Dataset, IMAGE_PLACEHOLDER, Record};
-use std::collections::{HashMap, HashSet};
+use quorum_data::{Dataset, IMAGE_PLACEHOLDER, ImageBytes, Record};
+use std::collections::HashSet;
 
 /// Questions whose words are compared.
 const QUESTIONS: usize = 2000;
@@ -41,14 +41,10 @@ fn other(how: &str) -> String {
 
 /// Questions of `test` that `train` has with the same images.
 fn seen_before(train: &Dataset, test: &Dataset) -> usize {
-    // Sizes first: a data set may ask one question about all its images.
     let text = |r: &Record| r.question.replace(IMAGE_PLACEHOLDER, " ").split_whitespace().collect::<Vec<_>>().join(" ");
-    let key = |r: &Record| (text(r), r.images.iter().map(|i| i.bytes.len()).collect::<Vec<_>>());
-    let mut asked: HashMap<_, Vec<&Record>> = HashMap::new();
-    train.records().iter().for_each(|r| asked.entry(key(r)).or_default().push(r));
-    let same = |a: &Record, b: &Record| a.images.iter().zip(&b.images).all(|(a, b)| a.bytes == b.bytes);
-    let known = |r: &&Record| asked.get(&key(r)).is_some_and(|of| of.iter().any(|other| same(r, other)));
-    test.records().iter().filter(known).count()
+    let key = |r: &Record| (text(r), r.images.iter().map(ImageBytes::hash).collect::<String>());
+    let asked: HashSet<_> = train.records().iter().map(key).collect();
+    test.records().iter().filter(|r| asked.contains(&key(r))).count()
 }
 
 /// Words without case; numbers are none, and characters of scripts without blanks are words of their own.

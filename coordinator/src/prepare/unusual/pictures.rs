@@ -16,7 +16,7 @@ pub(super) fn turned(c: &RunConfig, train: &Dataset) -> Option<String> {
         return None;
     }
     let limits = Limits::from(&c.data);
-    let images = some(train, IMAGES).filter_map(|r| decode::decode(&r.images.first()?.bytes, &limits).ok());
+    let images = some(train, IMAGES).filter_map(|r| decode::decode(&r.images.first()?.load().ok()?, &limits).ok());
     let looks: Vec<bool> = images.map(|image| drawn(image.as_raw())).collect();
     let (n, drawn) = (looks.len(), looks.iter().filter(|d| **d).count());
     (2 * drawn > n).then(|| {

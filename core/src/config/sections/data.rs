@@ -19,7 +19,7 @@ pub enum ImagePlacement {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AnswerForm {
-    /// The whole cell.
+    /// The whole cell, unless markup or options show which answer it means.
     #[default]
     AsWritten,
     /// The last `<answer>…</answer>`.
@@ -30,13 +30,17 @@ pub enum AnswerForm {
     AfterHashes,
     /// The letter of the displayed choice that equals the cell.
     Letter,
+    /// The letter of the choice at this position, counted from 0.
+    Index,
+    /// The same, counted from 1.
+    IndexFromOne,
 }
 
 /// `[data]`: questions, images, answers, and how a question is shown to the model.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DataSection {
-    /// Training questions (`--data`): a .parquet, .jsonl or .csv file, a directory, or `DIR#SPLIT`. No labels are needed. On
+    /// Training questions (`--data`): a .parquet, .jsonl, .csv, .xlsx or .tar file, a directory, or `DIR#SPLIT`. No labels are needed. On
     /// resume the path may change, but not the content.
     pub train: String,
     /// Labels of the training questions, used only with `rollout.reward = "ground_truth"`.

@@ -13,17 +13,21 @@ pub(super) struct Items<R> {
     after_return: bool,
     opened: bool,
     done: bool,
+    offset: u64,
+    /// Offset of the item that was read last.
+    pub start: u64,
 }
 
 impl<R: BufRead> Items<R> {
     pub fn new(reader: R, max: u64) -> Self {
-        Self { reader, max, line: 1, after_return: false, opened: false, done: false }
+        Self { reader, max, line: 1, after_return: false, opened: false, done: false, offset: 0, start: 0 }
     }
 
     /// The next byte. Lines end as in [`super::lines`].
     fn byte(&mut self) -> std::io::Result<Option<u8>> {
         let Some(&byte) = self.reader.fill_buf()?.first() else { return Ok(None) };
         self.reader.consume(1);
+        self.offset += 1;
         if byte == b'\r' || byte == b'\n' && !self.after_return {
             self.line += 1;
         }
@@ -75,7 +79,9 @@ impl<R: BufRead> Items<R> {
             if start.is_none() && byte.is_ascii_whitespace() {
                 continue;
             }
-            start.get_or_insert(self.line);
+            if start.is_none() {
+                (start, self.start) = (Some(self.line), self.offset - 1);
+            }
             length += 1;
             if length <= self.max {
                 item.push(byte);

@@ -2,7 +2,7 @@
 
 use super::object::{Object, Wanted};
 
-/// What stands for [`super::object::NOT_A_NUMBER`] in JSON.
+/// What stands for [`crate::dataset::cells::NOT_A_NUMBER`] in JSON.
 const STAND_IN: &[u8] = b"\"\\u0000NaN\"";
 
 /// Reads one object as Python would.
@@ -45,7 +45,7 @@ mod tests {
     fn words_outside_of_strings_are_replaced() {
         let text = br#"{"a": NaN, "b": [-Infinity, Infinity], "c": "NaN \" NaN", "d": 1}"#;
         let object = read(Wanted::All, text).map_err(|e| e.to_string()).unwrap_or_else(|e| panic!("{e}"));
-        assert_eq!(object.0["a"], super::super::object::NOT_A_NUMBER);
+        assert_eq!(object.0["a"], crate::dataset::cells::NOT_A_NUMBER);
         assert_eq!((object.0["c"].as_str(), object.0["b"].as_array().map(Vec::len)), (Some("NaN \" NaN"), Some(2)));
         assert!(read(Wanted::All, b"{\"a\": nope}").is_err() && replaced(b"{\"a\": \"NaN\"}").is_none());
         let only = ["d".to_string()];

@@ -1,8 +1,9 @@
 //! What a column looks like in the schema, and whether its role can use that. Lists may be written in any of the format's ways: only levels count.
 
-use super::super::name::{Step, head, quoted, steps};
+use crate::dataset::formats::IMPLIED;
+use crate::dataset::name::{head, quoted};
 use crate::error::DataError;
-use parquet::basic::{ConvertedType, Repetition, Type as Physical};
+use parquet::basic::{ConvertedType, LogicalType, Repetition, Type as Physical};
 use parquet::schema::types::{ColumnDescriptor, SchemaDescriptor, Type};
 use std::path::Path;
 
@@ -27,7 +28,6 @@ pub(super) enum Shape {
     Scalar(Leaf),
     List(Leaf),
     Image {
-        list: bool,
         bytes: Option<Leaf>,
         path: Option<Leaf>,
     },
@@ -40,17 +40,10 @@ pub(super) enum Shape {
 pub(super) struct Nested {
     /// Its place among the top-level columns.
     pub field: usize,
-    /// Where in it the value stands.
-    pub steps: Vec<Inner>,
+    /// The name, plain or dotted, of the value that is read.
+    pub name: String,
     /// Places of its primitive columns.
     pub indices: Vec<usize>,
-}
-
-/// As [`Step`], owned.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Inner {
-    Key(String),
-    At(usize),
 }
 
 impl Shape {
@@ -97,19 +90,18 @@ impl Column {
         let columns = within(&prefix);
         let shape = match role {
             "image" => image(schema, &columns, prefix.len()),
-            _ => texts(schema, &columns, prefix.len(), role == "template"),
+            _ => texts(schema, &columns, prefix.len(), role == "template" || role == IMPLIED),
         };
         let top = if whole { name } else { head(name) };
         let nested = || {
             let field = fields.iter().position(|f| f.name() == top)?;
-            let (all, wanted) = (within(&[top]), if whole { Vec::new() } else { steps(name).split_off(1) });
-            let owned = |step: &Step| match step {
-                Step::Key(key) => Inner::Key((*key).to_string()),
-                Step::At(i) => Inner::At(*i),
-            };
-            let steps: Vec<Inner> = wanted.iter().map(owned).collect();
+            let all = within(&[top]);
             let indices = all.iter().map(|(i, _)| *i).collect();
-            may_be_nested(&columns, &all, role).then_some(Shape::Nested(Nested { field, steps, indices }))
+            may_be_nested(&columns, &all, role).then_some(Shape::Nested(Nested {
+                field,
+                name: name.to_owned(),
+                indices,
+            }))
         };
         let shape = shape.or_else(nested);
         let wrong = || DataError::ColumnType {
@@ -131,16 +123,19 @@ impl Column {
 fn may_be_nested(columns: &[(usize, &ColumnDescriptor)], all: &[(usize, &ColumnDescriptor)], role: &str) -> bool {
     let in_list = |(_, c): &(usize, &ColumnDescriptor)| c.max_rep_level() > 0;
     let is_turn = |(_, c): &(usize, &ColumnDescriptor)| {
-        c.path().parts().last().is_some_and(|p| matches!(p.as_str(), "role" | "from" | "content" | "value"))
+        c.path()
+            .parts()
+            .last()
+            .is_some_and(|p| matches!(p.as_str(), "role" | "from" | "content" | "value" | "user" | "human" | "text"))
     };
     match role {
         // The name leads into a list.
         _ if columns.is_empty() => all.iter().any(in_list),
-        "image" => columns.iter().all(in_list) && columns.iter().any(|(_, c)| c.max_rep_level() > 1 || !is_text(c)),
-        "template" => !columns.iter().any(|(_, c)| c.physical_type() == Physical::INT96),
-        // A list of accepted answers.
-        "answer" if matches!(columns, [(_, only)] if only.max_rep_level() == 1) => true,
-        _ => columns.iter().any(|c| in_list(c) && is_turn(c)),
+        "image" => columns.iter().any(|c| in_list(c) || c.1.physical_type() == Physical::BYTE_ARRAY || is_empty(c.1)),
+        // Accepted answers, a date or a decimal.
+        "answer" => columns.iter().any(in_list) || columns.len() == 1,
+        "question" | "response" | "id" => columns.iter().any(|c| in_list(c) && is_turn(c)),
+        _ => true,
     }
 }
 
@@ -161,6 +156,11 @@ fn found(schema: &SchemaDescriptor, columns: &[(usize, &ColumnDescriptor)], name
             None => format!("a struct or list of {} values", columns.len()),
         },
     }
+}
+
+/// Whether it has a type that pyarrow or pandas give to a column without values.
+fn is_empty(column: &ColumnDescriptor) -> bool {
+    column.logical_type_ref() == Some(&LogicalType::Unknown) || column.physical_type() == Physical::DOUBLE
 }
 
 fn is_text(column: &ColumnDescriptor) -> bool {
@@ -195,11 +195,7 @@ fn image(schema: &SchemaDescriptor, columns: &[(usize, &ColumnDescriptor)], dept
     let (bytes, path) = (leaf(bytes), leaf(path));
     let levels: Vec<i16> = [&bytes, &path].into_iter().flatten().map(|l| l.repetition).collect();
     let repetition = *levels.first()?;
-    (repetition <= 1 && levels.iter().all(|l| *l == repetition)).then_some(Shape::Image {
-        list: repetition == 1,
-        bytes,
-        path,
-    })
+    (repetition <= 1 && levels.iter().all(|l| *l == repetition)).then_some(Shape::Image { bytes, path })
 }
 
 fn texts(

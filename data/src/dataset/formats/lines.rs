@@ -9,17 +9,20 @@ pub(super) type Line = Option<Vec<u8>>;
 pub(super) struct Lines<R> {
     reader: R,
     max: u64,
-    first: bool,
+    offset: u64,
+    /// Offset of the line that was read last.
+    pub start: u64,
 }
 
 impl<R: BufRead> Lines<R> {
     /// Lines of at most `max` bytes.
     pub fn new(reader: R, max: u64) -> Self {
-        Self { reader, max, first: true }
+        Self { reader, max, offset: 0, start: 0 }
     }
 
     fn read(&mut self) -> std::io::Result<Option<Line>> {
         let (mut line, mut length) = (Vec::new(), 0u64);
+        self.start = self.offset;
         loop {
             let buffer = self.reader.fill_buf()?;
             if buffer.is_empty() {
@@ -33,8 +36,10 @@ impl<R: BufRead> Lines<R> {
             }
             let (taken, mark) = (piece.len(), end.and_then(|end| buffer.get(end).copied()));
             self.reader.consume(taken + usize::from(mark.is_some()));
+            self.offset += taken as u64 + u64::from(mark.is_some());
             if mark == Some(b'\r') && self.reader.fill_buf()?.first() == Some(&b'\n') {
                 self.reader.consume(1);
+                self.offset += 1;
             }
             if mark.is_some() {
                 return Ok(Some(self.ended(line, length)));
@@ -43,8 +48,9 @@ impl<R: BufRead> Lines<R> {
     }
 
     fn ended(&mut self, mut line: Vec<u8>, length: u64) -> Line {
-        if std::mem::take(&mut self.first) && line.starts_with(b"\xef\xbb\xbf") {
+        if self.start == 0 && line.starts_with(b"\xef\xbb\xbf") {
             line.drain(..3);
+            self.start = 3;
         }
         (length <= self.max).then_some(line)
     }

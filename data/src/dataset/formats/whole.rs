@@ -1,14 +1,13 @@
 //! A JSON file that is one object: no list of records, but often one that holds such a list. If it holds nothing else it is read as that list; else a
 //! message says how to take the list out.
 
-use super::chat::is_conversation;
+use super::encoding::TextFile;
 use super::items::Items;
 use super::nan;
 use super::object::Wanted;
+use crate::dataset::chat::is_turn;
 use crate::error::DataError;
 use serde_json::Value;
-use std::fs::File;
-use std::io::BufReader;
 use std::path::Path;
 
 /// Larger files are not looked into.
@@ -20,11 +19,11 @@ const OF_IMAGES: [&str; 3] = ["bytes", "path", "url"];
 const OF_PARTS: [&str; 5] = ["type", "text", "image", "image_url", "url"];
 
 /// Whether a file that begins with `start` is `{"data": [{…}, …]}`, whatever the key: one object that holds a list of records and nothing else.
-pub(super) fn wraps_a_list(path: &Path, start: &[u8]) -> std::io::Result<bool> {
+pub(super) fn wraps_a_list(text: &TextFile, start: &[u8]) -> std::io::Result<bool> {
     if !begins_as_one(start) {
         return Ok(false);
     }
-    let mut items = Items::new(BufReader::with_capacity(1 << 16, File::open(path)?), FIRST);
+    let mut items = Items::new(text.reader(0)?, FIRST);
     let Some((_, Some(first))) = items.next().transpose()? else { return Ok(false) };
     if !nan::read(Wanted::All, &first).is_ok_and(|object| is_record(&Value::Object(object.0.into_iter().collect()))) {
         return Ok(false);
@@ -56,7 +55,7 @@ fn is_record(value: &Value) -> bool {
     let Some(object) = value.as_object() else { return false };
     let within = |keys: &[&str]| object.keys().all(|key| keys.contains(&key.as_str()));
     let part = object.contains_key("type") && within(&OF_PARTS);
-    !within(&OF_IMAGES) && !part && !is_conversation(std::slice::from_ref(value))
+    !within(&OF_IMAGES) && !part && !is_turn(&value.clone().into())
 }
 
 /// Refuses a file that is one JSON object over several lines; any other is let through.
@@ -82,7 +81,7 @@ pub(super) fn refuse_holder(path: &Path) -> Result<(), DataError> {
 }
 
 fn one_object(path: &Path, filter: &str) -> DataError {
-    DataError::OneObject { path: path.to_path_buf(), filter: super::name::quoted(filter) }
+    DataError::OneObject { path: path.to_path_buf(), filter: crate::dataset::name::quoted(filter) }
 }
 
 /// The object that a small file is.

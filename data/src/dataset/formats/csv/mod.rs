@@ -1,0 +1,121 @@
+//! CSV and TSV, separated by commas, semicolons, tabs or bars. Cells are text; an empty one is absent.
+
+mod records;
+
+use super::encoding::{BOM, TextFile};
+use super::grid::{self, HEADER_ROWS, Names};
+use super::{Header, Opened, Projection, Reread, Row, Sink, Table};
+use crate::dataset::OpenOptions;
+use crate::dataset::cells::Cell;
+use crate::error::DataError;
+use crate::fault::Fault;
+use records::{Dialect, Position, Record, Records};
+use std::cmp::Reverse;
+use std::io::{self, BufRead};
+use std::path::Path;
+use std::sync::Arc;
+
+struct Csv {
+    text: Arc<TextFile>,
+    dialect: Dialect,
+    /// Empty rows and repeated headers are not rows.
+    tidy: bool,
+    /// Where the header begins.
+    start: Position,
+    names: Names,
+}
+
+pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
+    let io = |e| DataError::io(path, e);
+    let (text, tidy) = (TextFile::open(path, options.rules())?, options.rules().dialects);
+    let first = text.reader(0).map_err(io)?.fill_buf().map_err(io)?.to_vec();
+    let unmarked = first.strip_prefix(BOM).unwrap_or(&first);
+    let tabs = path.extension().is_some_and(|e| e.eq_ignore_ascii_case("tsv") || e.eq_ignore_ascii_case("tab"));
+    // The first wins a tie.
+    let (delimiters, offset) = match unmarked {
+        [b's', b'e', b'p', b'=', told, b'\r' | b'\n', ..] => (vec![*told], first.len() - unmarked.len() + 5),
+        _ if tabs && !tidy => (vec![b'\t'], 0),
+        _ if tabs => (b"\t,;|".to_vec(), 0),
+        _ => (b",;\t|".to_vec(), 0),
+    };
+    let mut tried = Vec::new();
+    for delimiter in delimiters {
+        let dialect = Dialect { delimiter, max: options.max_row_bytes(), stray_quotes: tidy };
+        let start = Position { offset: offset as u64, line: 1 };
+        let mut csv = Csv { text: text.clone(), dialect, tidy, start, names: Names::default() };
+        tried.push((csv.find_header(options).map_err(io)?, csv));
+    }
+    tried.sort_by_key(|(known, csv)| Reverse((*known, csv.names.0.len())));
+    let (_, mut csv) = tried.swap_remove(0);
+    let mut below = Vec::new();
+    if tidy {
+        below = csv.records().map_err(io)?.nth(1).and_then(|record| record.ok()?.1.ok()).unwrap_or_default();
+    } else if let Some(name) = csv.names.0.first_mut().filter(|_| first.starts_with(b"\xef\xbb\xbf\"")) {
+        // In version 1 of the rules, quote marks after a byte order mark are text.
+        *name = format!("\"{name}\"");
+    }
+    let notes = Vec::from_iter(text.note.clone());
+    let header = Header { columns: csv.names.columns(&below), notes, decimal_comma: csv.dialect.delimiter == b';' };
+    Ok((Box::new(csv), header))
+}
+
+impl Csv {
+    fn records(&self) -> io::Result<impl Iterator<Item = io::Result<Record>>> {
+        let is_blank = |cells: &[Cell]| match self.tidy {
+            true => grid::filled(cells) == 0 || cells == [Cell::Text("\u{1a}".into())],
+            false => cells == [Cell::Null],
+        };
+        let records = Records::new(&self.text, self.dialect, self.start)?;
+        Ok(records.filter(move |record| !matches!(record, Ok((_, Ok(cells))) if is_blank(cells))))
+    }
+
+    /// Returns how many expected columns the header names.
+    fn find_header(&mut self, options: &OpenOptions) -> io::Result<usize> {
+        let first = self.records()?.take(if self.tidy { HEADER_ROWS } else { 1 }).map_while(Result::ok);
+        let is_small = |cells: &Vec<Cell>| cells.iter().map(Cell::size).sum::<usize>() < 1 << 20;
+        let rows: Vec<_> = first.filter_map(|(at, cells)| Some((at, cells.ok().filter(is_small)?))).collect();
+        let Some((at, known)) = grid::header(rows.iter().map(|(_, cells)| cells), options) else { return Ok(0) };
+        (self.start, self.names) = (rows[at].0, Names::of(&rows[at].1));
+        Ok(known)
+    }
+
+    fn row(&self, cells: Vec<Cell>, wanted: &Projection) -> Result<Cell, Fault> {
+        let (found, named) = (cells.len(), self.names.0.len());
+        let too_few = self.names.0.iter().skip(found).any(|name| !self.tidy || !name.is_empty());
+        if too_few || cells.iter().skip(named).any(|cell| *cell != Cell::Null) {
+            let by = match self.dialect.delimiter {
+                b'\t' => "tabs".to_string(),
+                other => format!("`{}`", char::from(other)),
+            };
+            let reason = format!("the row has {found} cells, the first row names {named} columns (divided by {by})");
+            return Err(Fault::new(Fault::BAD_SYNTAX, reason));
+        }
+        Ok(self.names.row(cells, wanted))
+    }
+
+    fn reread(&self, at: Position) -> Reread {
+        let (text, dialect) = (self.text.clone(), self.dialect);
+        Arc::new(move || {
+            let record = Records::new(&text, dialect, at)?.next().transpose()?;
+            Ok(Cell::List(record.and_then(|(_, cells)| cells.ok()).unwrap_or_default()))
+        })
+    }
+}
+
+impl Table for Csv {
+    fn scan(&self, wanted: &Projection, sink: &mut Sink) -> Result<(), DataError> {
+        let io = |e| DataError::io(&self.text.path, e);
+        self.names.check(&self.text.path, wanted)?;
+        let records = self.records().map_err(io)?.skip(usize::from(!self.names.0.is_empty()));
+        let rows =
+            records.filter(|r| !matches!(r, Ok((_, Ok(cells))) if self.tidy && self.names.is_repeated_by(cells)));
+        for (number, record) in (0..).zip(rows) {
+            let (at, cells) = record.map_err(io)?;
+            let cells = cells.and_then(|cells| self.row(cells, wanted));
+            if sink(Row { number, line: Some(at.line), cells, reread: Some(self.reread(at)) }).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}

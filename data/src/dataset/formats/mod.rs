@@ -1,0 +1,116 @@
+//! File formats. Each yields rows of [`Cell`]s and can read a row again; none interprets them.
+
+mod arrow;
+mod csv;
+mod encoding;
+mod features;
+mod grid;
+mod items;
+mod jsonl;
+mod lines;
+mod nan;
+mod object;
+mod parquet_file;
+mod sheet;
+mod webdataset;
+mod whole;
+
+use super::OpenOptions;
+use super::available::Available;
+use super::cells::Cell;
+use super::kinds::Kind;
+use crate::error::DataError;
+use crate::fault::{Fault, shortened};
+use std::fs::File;
+use std::io;
+use std::ops::{ControlFlow, Range};
+use std::os::unix::fs::FileExt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::Arc;
+
+/// Reads the parts of a row that may hold images from its file again.
+pub(super) type Reread = Arc<dyn Fn() -> io::Result<Cell> + Send + Sync>;
+
+pub(super) struct Row {
+    /// Counted from 0 within the file.
+    pub number: u64,
+    /// Counted from 1, where the format has lines.
+    pub line: Option<u64>,
+    pub cells: Result<Cell, Fault>,
+    /// Without it the row's images stay in memory.
+    pub reread: Option<Reread>,
+}
+
+/// Names of the columns to read, each with its role.
+pub(super) type Projection<'a> = [(&'a str, &'static str)];
+pub(super) type Sink<'a> = dyn FnMut(Row) -> ControlFlow<()> + 'a;
+
+/// The role of a column that is only sampled, and may be left out if it cannot hold images.
+pub(super) const SAMPLED: &str = "sampled";
+
+/// The role of a column that no key names. It may have any type.
+pub(super) const IMPLIED: &str = "implied";
+
+/// An open data file.
+pub(super) trait Table {
+    /// Hands over the rows in order, with at least the wanted columns.
+    fn scan(&self, wanted: &Projection, sink: &mut Sink) -> Result<(), DataError>;
+
+    /// Bytes of the file that scanning it held in memory at once, if that is more than a row.
+    fn buffer_bytes(&self) -> u64 {
+        0
+    }
+
+    /// A better error than that a column is missing, if there is one.
+    fn explain(&self) -> Option<DataError> {
+        None
+    }
+}
+
+/// What opening a file tells about it.
+#[derive(Default)]
+pub(super) struct Header {
+    pub columns: Vec<Available>,
+    pub notes: Vec<String>,
+    /// Separated by semicolons, as spreadsheets do where numbers have decimal commas.
+    pub decimal_comma: bool,
+}
+
+type Opened = Result<(Box<dyn Table>, Header), DataError>;
+
+pub(super) fn open(path: &Path, kind: Kind, options: &OpenOptions) -> Opened {
+    match kind {
+        Kind::Parquet => parquet_file::open(path, options),
+        Kind::Jsonl | Kind::Json => jsonl::open(path, options),
+        Kind::Csv => csv::open(path, options),
+        Kind::Arrow => arrow::open(path),
+        Kind::Tar => webdataset::open(path, options),
+        Kind::Sheet => sheet::open(path, options),
+        Kind::Image => Err(super::kinds::unknown(path)),
+    }
+}
+
+/// Runs a library's reader. They panic on some damaged files, which are bad files like any other.
+fn guarded<T>(
+    path: &Path,
+    format: &'static str,
+    read: impl FnOnce() -> Result<T, Box<dyn std::error::Error>>,
+) -> Result<T, DataError> {
+    let result = catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| Err("it is damaged".into()));
+    result.map_err(|e| DataError::Format { path: path.to_path_buf(), format, reason: shortened(&e.to_string(), 300) })
+}
+
+fn read_range(file: &File, range: &Range<u64>) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; (range.end - range.start) as usize];
+    file.read_exact_at(&mut bytes, range.start).map(|()| bytes)
+}
+
+/// For a format that stores values as they are.
+fn reread_ranges(path: Arc<Path>, ranges: Vec<Range<u64>>) -> Reread {
+    Arc::new(move || {
+        let file = File::open(&path)?;
+        let values = ranges.iter().map(|range| Ok(Cell::Bytes(read_range(&file, range)?.into())));
+        values.collect::<io::Result<_>>().map(Cell::List)
+    })
+}

@@ -1,0 +1,128 @@
+//! Excel workbooks: the first visible sheet that is not empty. Formulas give their stored values, and dates are written as in ISO 8601.
+
+use super::grid::{self, Names};
+use super::{Header, Opened, Projection, Row, Sink, Table, guarded};
+use crate::dataset::OpenOptions;
+use crate::dataset::cells::Cell;
+use crate::dataset::name::quoted;
+use crate::error::DataError;
+use calamine::{DataRef, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx};
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::fs::File;
+use std::io::{self, BufReader, Read};
+use std::path::{Path, PathBuf};
+
+/// Bytes that a workbook may unpack to, and that a sheet's cells may take in memory.
+const MAX_BYTES: u64 = 128 << 20;
+
+/// Rows by their numbers, counted from 0.
+type Rows = BTreeMap<u32, Vec<Cell>>;
+
+struct Sheet {
+    path: PathBuf,
+    names: Names,
+    rows: Vec<(u32, Vec<Cell>)>,
+}
+
+pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
+    let mut notes = Vec::new();
+    let rows = guarded(path, "an Excel workbook", || {
+        check_archive(path, &mut notes)?;
+        first_sheet(path, &mut notes)
+    })?;
+    let above = grid::header(rows.values(), options).map_or(0, |(at, _)| at);
+    let mut rows = rows.into_iter().skip(above);
+    let names = Names::of(&rows.next().unwrap_or_default().1);
+    let rows: Vec<_> = rows.filter(|(_, cells)| !names.is_repeated_by(cells)).collect();
+    let columns = names.columns(rows.first().map_or(&[], |(_, cells)| cells));
+    Ok((Box::new(Sheet { path: path.to_path_buf(), names, rows }), Header { columns, notes, decimal_comma: false }))
+}
+
+impl Table for Sheet {
+    fn scan(&self, wanted: &Projection, sink: &mut Sink) -> Result<(), DataError> {
+        self.names.check(&self.path, wanted)?;
+        let _ = (0..).zip(&self.rows).try_for_each(|(number, (at, cells))| {
+            let cells = Ok(self.names.row(cells.clone(), wanted));
+            sink(Row { number, line: Some(u64::from(*at) + 1), cells, reread: None })
+        });
+        Ok(())
+    }
+}
+
+fn spend(left: &mut u64, bytes: u64) -> Result<(), String> {
+    let too_large = || format!("it unpacks to more than the limit of {} MiB; save the sheet as CSV", MAX_BYTES >> 20);
+    left.checked_sub(bytes).map(|rest| *left = rest).ok_or_else(too_large)
+}
+
+/// Unpacks every part without keeping it, because the sizes that an archive declares may be wrong.
+fn check_archive(path: &Path, notes: &mut Vec<String>) -> Result<(), Box<dyn Error>> {
+    let mut archive = zip::ZipArchive::new(BufReader::new(File::open(path)?))?;
+    let mut left = MAX_BYTES;
+    for index in 0..archive.len() {
+        let part = archive.by_index(index)?;
+        if notes.is_empty() && part.name_raw().starts_with(b"xl/media/") {
+            notes.push("pictures pasted into the workbook are not read; name image files in a column `image`".into());
+        }
+        let bytes = io::copy(&mut part.take(left + 1), &mut io::sink())?;
+        spend(&mut left, bytes)?;
+    }
+    Ok(())
+}
+
+fn first_sheet(path: &Path, notes: &mut Vec<String>) -> Result<Rows, Box<dyn Error>> {
+    let mut book: Xlsx<_> = calamine::open_workbook(path)?;
+    let mut sheets = book.sheets_metadata().to_vec();
+    sheets.retain(|sheet| sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet);
+    let (mut rows, mut left) = (Rows::new(), MAX_BYTES);
+    for sheet in &sheets {
+        let mut cells = book.worksheet_cells_reader(&sheet.name)?;
+        while let Some(found) = cells.next_cell()? {
+            let ((row, column), value) = (found.get_position(), cell(found.get_value()));
+            if value != Cell::Null {
+                let (row, column) = (rows.entry(row).or_default(), column as usize);
+                let more = (column + 1).saturating_sub(row.len());
+                spend(&mut left, (more * size_of::<Cell>() + value.size()) as u64)?;
+                row.resize(row.len() + more, Cell::Null);
+                row[column] = value;
+            }
+        }
+        if !rows.is_empty() {
+            notes.extend((sheets.len() > 1).then(|| format!("only the sheet `{}` is read", quoted(&sheet.name))));
+            break;
+        }
+    }
+    Ok(rows)
+}
+
+fn cell(value: &DataRef) -> Cell {
+    let text = |text: &str| if text.trim().is_empty() { Cell::Null } else { Cell::Text(text.to_owned()) };
+    match value {
+        DataRef::Empty => Cell::Null,
+        DataRef::Error(_) => Cell::NaN,
+        DataRef::Int(n) => Cell::number(n),
+        // Excel shows 15 digits, so that 0.1 + 0.2 is 0.3.
+        DataRef::Float(n) => Cell::number(format!("{n:.14e}").parse().unwrap_or(*n)),
+        DataRef::Bool(b) => Cell::Text(b.to_string()),
+        DataRef::SharedString(s) => text(s),
+        DataRef::String(s) | DataRef::DurationIso(s) => text(s),
+        DataRef::DateTimeIso(s) => text(s.trim_end_matches("T00:00:00")),
+        DataRef::DateTime(when) => Cell::Text(date(when)),
+    }
+}
+
+fn date(when: &ExcelDateTime) -> String {
+    let clock = |seconds: u64| match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
+        (hour, minute, 0) => format!("{hour:02}:{minute:02}"),
+        (hour, minute, second) => format!("{hour:02}:{minute:02}:{second:02}"),
+    };
+    let seconds = (when.as_f64() * 86_400.0).round() as u64;
+    if when.is_duration() || seconds < 86_400 {
+        return clock(seconds);
+    }
+    let (year, month, day, ..) = when.to_ymd_hms_milli();
+    match seconds % 86_400 {
+        0 => format!("{year}-{month:02}-{day:02}"),
+        time => format!("{year}-{month:02}-{day:02} {}", clock(time)),
+    }
+}

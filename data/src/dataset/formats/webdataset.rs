@@ -1,0 +1,155 @@
+//! WebDataset shards: the members of a tar file that share a name up to its first dot are one row. Nothing is unpacked to disk.
+
+use super::object::Wanted;
+use super::{Header, Opened, Projection, Row, Sink, Table, guarded, nan, read_range, reread_ranges};
+use crate::dataset::OpenOptions;
+use crate::dataset::available::Available;
+use crate::dataset::cells::Cell;
+use crate::dataset::kinds::{is_image, is_video};
+use crate::dataset::name::quoted;
+use crate::error::DataError;
+use crate::fault::Fault;
+use std::collections::HashMap;
+use std::error::Error;
+use std::fs::File;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+const MAX_MEMBERS: usize = 1_000_000;
+/// Longest name or extended header, bytes.
+const MAX_HEADER: u64 = 64 << 10;
+/// All members of a row may be as large as so many of the largest image.
+const MAX_IMAGES: u64 = 8;
+
+struct Member {
+    /// The name after the key and its dot.
+    suffix: String,
+    range: Range<u64>,
+}
+
+struct Sample {
+    key: String,
+    members: Vec<Member>,
+}
+
+struct Shard {
+    path: Arc<Path>,
+    file: File,
+    samples: Vec<Sample>,
+    options: OpenOptions,
+}
+
+pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
+    let file = File::open(path).map_err(|e| DataError::io(path, e))?;
+    let samples = guarded(path, "a WebDataset shard", || check(&file).and_then(|()| index(path)))?;
+    let shard = Shard { path: path.into(), file, samples, options: options.clone() };
+    let mut columns = Vec::new();
+    for row in shard.samples.iter().filter_map(|sample| shard.row(sample, false).ok()) {
+        row.fields().iter().for_each(|(name, cell)| Available::add(&mut columns, name, cell));
+    }
+    Ok((Box::new(shard), Header { columns, ..Header::default() }))
+}
+
+/// Checks the raw headers, because the library reads a long name whole whatever its size.
+fn check(file: &File) -> Result<(), Box<dyn Error>> {
+    let (length, mut members) = (file.metadata()?.len(), 0);
+    for entry in tar::Archive::new(file).entries_with_seek()?.raw(true) {
+        let entry = entry?;
+        let is_file = entry.header().entry_type().is_file();
+        members += usize::from(is_file);
+        if entry.raw_file_position().saturating_add(entry.size()) > length {
+            return Err("it ends early; was it downloaded completely?".into());
+        }
+        if members > MAX_MEMBERS || !is_file && entry.size() > MAX_HEADER {
+            return Err(
+                format!("it exceeds the limit of {MAX_MEMBERS} files, or of {MAX_HEADER} bytes a header").into()
+            );
+        }
+    }
+    Ok(())
+}
+
+fn index(path: &Path) -> Result<Vec<Sample>, Box<dyn Error>> {
+    let (mut samples, mut by_key, mut ranges) = (Vec::new(), HashMap::new(), HashMap::new());
+    for entry in tar::Archive::new(File::open(path)?).entries_with_seek()? {
+        let entry = entry?;
+        let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+        let base = name.rsplit('/').next().unwrap_or_default();
+        let Some((_, suffix)) = base.split_once('.').filter(|(stem, _)| !stem.is_empty()) else { continue };
+        if entry.header().entry_type().is_dir() {
+            continue;
+        }
+        // `tar` stores a file that it has met before as a link. Any other link is an empty file.
+        let linked = entry.link_name_bytes().and_then(|to| ranges.get(&*String::from_utf8_lossy(&to)).cloned());
+        let own = if entry.header().entry_type().is_file() { entry.size() } else { 0 };
+        let range = linked.unwrap_or(entry.raw_file_position()..entry.raw_file_position().saturating_add(own));
+        let key = name[..name.len() - suffix.len() - 1].trim_start_matches("./").to_owned();
+        let at = *by_key.entry(key.clone()).or_insert_with(|| {
+            samples.push(Sample { key, members: Vec::new() });
+            samples.len() - 1
+        });
+        samples[at].members.push(Member { suffix: suffix.to_owned(), range: range.clone() });
+        if ranges.insert(name.clone(), range).is_some() {
+            return Err(format!("it holds {} twice; give each sample its own key", quoted(&name)).into());
+        }
+    }
+    Ok(samples)
+}
+
+impl Shard {
+    /// The fields of `KEY.json`, a column `NAME` for `KEY.NAME.txt`, and `txt`, `cls`, `images`, `video` and `id`.
+    fn row(&self, sample: &Sample, with_images: bool) -> Result<Cell, Fault> {
+        let (mut fields, mut images) = (Vec::new(), Vec::new());
+        let (most, mut total) = (self.options.limits.max_bytes, 0u64);
+        for Member { suffix, range } in &sample.members {
+            let (name, size) = (format!("{}.{suffix}", sample.key), range.end - range.start);
+            let fault = |kind, reason: String| Fault::new(kind, format!("{}: {reason}", quoted(&name)));
+            let mut read = |max: u64, key: &str, kind| {
+                total = total.saturating_add(size);
+                if size > max || total / MAX_IMAGES > most {
+                    return Err(fault(kind, format!("more than data.{key} = {max} allows")));
+                }
+                read_range(&self.file, range).map_err(|e| fault(Fault::BAD_SYNTAX, e.to_string()))
+            };
+            let (column, ending) = suffix.rsplit_once('.').unwrap_or((suffix, suffix));
+            if is_image(Path::new(&name)) {
+                let bytes =
+                    if with_images { read(most, "max_image_bytes", Fault::IMAGE_TOO_LARGE)? } else { Vec::new() };
+                let image = vec![("bytes".into(), Cell::Bytes(bytes.into())), ("path".into(), Cell::Text(name))];
+                images.push(((column.len(), column), Cell::Map(image)));
+            } else if is_video(Path::new(&name)) {
+                fields.push(("video".into(), Cell::Text(name)));
+            } else if matches!(ending, "json" | "txt" | "text" | "cls" | "question" | "answer") {
+                let bytes = read(self.options.max_record_bytes, "max_record_bytes", Fault::TOO_LONG)?;
+                let text = str::from_utf8(&bytes).map_err(|e| fault(Fault::BAD_SYNTAX, e.to_string()))?.trim();
+                if ending == "json" && !text.starts_with('[') {
+                    let object = nan::read(Wanted::All, text.as_bytes());
+                    let object = object.map_err(|e| fault(Fault::BAD_SYNTAX, format!("not a JSON object ({e})")))?;
+                    fields.extend(object.0.into_iter().map(|(key, value)| (key, value.into())));
+                } else {
+                    fields.push((column.to_owned(), Cell::Text(text.to_owned())));
+                }
+            }
+        }
+        // Of two fields with one name, the first counts.
+        if !images.is_empty() {
+            images.sort_by_key(|(order, _)| *order);
+            fields.insert(0, ("images".into(), Cell::List(images.into_iter().map(|(_, image)| image).collect())));
+        }
+        fields.push(("id".into(), Cell::Text(sample.key.clone())));
+        Ok(Cell::Map(fields))
+    }
+}
+
+impl Table for Shard {
+    fn scan(&self, _: &Projection, sink: &mut Sink) -> Result<(), DataError> {
+        let most = self.options.limits.max_bytes.max(self.options.max_record_bytes);
+        let _ = (0..).zip(&self.samples).try_for_each(|(number, sample)| {
+            let ranges = sample.members.iter().map(|m| m.range.clone()).filter(|r| r.end - r.start <= most).collect();
+            let reread = Some(reread_ranges(self.path.clone(), ranges));
+            sink(Row { number, line: None, cells: self.row(sample, true), reread })
+        });
+        Ok(())
+    }
+}

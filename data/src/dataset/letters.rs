@@ -1,0 +1,122 @@
+//! Labels of multiple-choice rows as letters. A label may be an option's letter, text or position. Where it could be two of these, the other rows decide.
+
+use super::answers::Labels;
+use super::choices::after_letter;
+use super::notes::{Note, Notes};
+use crate::record::Record;
+use crate::template::letter;
+use quorum_core::answer::Label;
+use quorum_core::config::AnswerForm;
+
+/// The options that a label may mean.
+struct Readings {
+    letter: Option<usize>,
+    text: Option<usize>,
+    /// Counted from 0 or from 1.
+    position: Option<usize>,
+}
+
+fn number(text: &str) -> Option<f64> {
+    text.parse().ok()
+}
+
+impl Readings {
+    fn of(label: &str, options: &[String]) -> Self {
+        let label = label.trim();
+        let plain = |text: &str| text.trim_end_matches('.').to_lowercase();
+        let is_alike =
+            |option: &String| plain(option) == plain(label) || number(option).is_some_and(|n| number(label) == Some(n));
+        let bare = plain(label).replace("option ", "").replace(['(', ')'], "");
+        let is_letter = |(i, option): (usize, &String)| {
+            bare.eq_ignore_ascii_case(&letter(i))
+                || after_letter(label, i).is_some_and(|rest| plain(rest) == plain(option))
+        };
+        let letter = options.iter().enumerate().take(26).position(is_letter);
+        let text = options.iter().position(|option| option == label);
+        Self {
+            letter,
+            text: text.or_else(|| options.iter().position(is_alike).filter(|_| letter.is_none())),
+            position: label.trim_end_matches(".0").parse().ok().filter(|n| *n <= options.len()),
+        }
+    }
+}
+
+/// Labels that have only one reading, and the positions at both ends.
+#[derive(Default)]
+struct Evidence {
+    letters: usize,
+    texts: usize,
+    positions: usize,
+    zeros: usize,
+    past_the_end: usize,
+}
+
+impl Evidence {
+    fn add(&mut self, label: &str, options: &[String]) {
+        let Readings { letter, text, position } = Readings::of(label, options);
+        self.letters += usize::from(letter.is_some() && text.is_none());
+        self.texts += usize::from(text.is_some() && letter.is_none() && position.is_none());
+        self.positions += usize::from(position.is_some() && text.is_none());
+        self.zeros += usize::from(position == Some(0));
+        self.past_the_end += usize::from(position == Some(options.len()));
+    }
+
+    /// The option that a label means. `typed`: it is stored as a number, and the options as text.
+    fn option(
+        &self,
+        label: &str,
+        options: &[String],
+        typed: bool,
+        form: AnswerForm,
+        notes: &mut Vec<Note>,
+    ) -> Option<usize> {
+        let Readings { letter, text, position } = Readings::of(label, options);
+        let told = matches!(form, AnswerForm::Index | AnswerForm::IndexFromOne);
+        let first =
+            usize::from(if told { form == AnswerForm::IndexFromOne } else { self.past_the_end > 0 && self.zeros == 0 });
+        let position = position.and_then(|n| n.checked_sub(first)).filter(|i| *i < options.len());
+        if told {
+            return position.or(letter);
+        }
+        let by_text = form == AnswerForm::Letter;
+        if letter.is_some() {
+            return text.filter(|_| self.texts + usize::from(by_text) > self.letters).or(letter);
+        }
+        let by_type = typed && !by_text && self.texts == 0 && self.past_the_end == 0;
+        let by_position =
+            self.positions > self.texts || by_type || options.iter().all(|option| number(option).is_none());
+        if by_position && position.is_some() {
+            notes.push(Note::Positions(first));
+            return position;
+        }
+        let is_open =
+            !by_text && self.texts <= self.positions && text.is_some() && position.is_some_and(|i| Some(i) != text);
+        notes.extend(is_open.then_some(Note::NumericOptions));
+        text
+    }
+}
+
+/// Sets the answers of records, which are given by their indices.
+pub(super) fn assign(records: &mut [Record], labelled: Vec<(usize, Labels)>, form: AnswerForm, notes: &mut Notes) {
+    let mut evidence = Evidence::default();
+    for (at, labels) in labelled.iter().filter(|(at, _)| !records[*at].choices.is_empty()) {
+        labels.texts.iter().for_each(|label| evidence.add(label, &records[*at].choices));
+    }
+    for (at, Labels { mut texts, typed }) in labelled {
+        let (options, mut noted) = (&records[at].choices, Vec::new());
+        if !options.is_empty() {
+            // Test splits hide their labels so.
+            texts.retain(|label| !matches!(label.trim(), "-1" | "?") || options.contains(label));
+            for label in &mut texts {
+                match evidence.option(label, options, typed, form, &mut noted) {
+                    Some(option) => *label = letter(option),
+                    // Several letters are one answer.
+                    None if label.len() > 1 && label.chars().all(|c| c.is_ascii_uppercase() || ", ".contains(c)) => {}
+                    None => noted.push(Note::NoOption),
+                }
+            }
+        }
+        records[at].answer = Label::join(&texts);
+        notes.add(noted);
+    }
+}

@@ -1,0 +1,76 @@
+//! What the user is told about how rows were read, counted over a data set.
+
+use quorum_core::words::count;
+use std::collections::BTreeMap;
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Note {
+    LaterQuestions,
+    ClippedGrey,
+    TextOnly,
+    Rendered,
+    /// With the column.
+    Replaced(String),
+    /// With the columns.
+    Added(String),
+    /// With the columns, and the lines of a template that shows them.
+    HiddenChoices(String, String),
+    HiddenContext(String),
+    GuessedLabel(String),
+    /// With the value of `data.answer_form`.
+    Unwrapped(&'static str),
+    DecimalComma,
+    UnclearComma,
+    /// With the first position.
+    Positions(usize),
+    NumericOptions,
+    NoOption,
+}
+
+impl Note {
+    fn text(&self) -> String {
+        match self {
+            Self::LaterQuestions => "conversations with several questions: the first of each is read".into(),
+            Self::ClippedGrey => "images of 16-bit grey: levels above 255 become white; convert them to 8 bits".into(),
+            Self::TextOnly => "rows without an image are asked as text questions".into(),
+            Self::Rendered => "prompts hold a chat template already; it is replaced by the model's own".into(),
+            Self::Replaced(column) => format!(
+                "--question (data.template) replaces the questions in column `{column}`, so the labels must answer it; to evaluate a run on the \
+                 file's own questions: coordinator eval RUN_DIR --set 'data.template={{question}}'"
+            ),
+            Self::Added(columns) => format!("the prompt includes {columns}; data.template sets another layout"),
+            Self::HiddenChoices(columns, lines) => {
+                format!("the choices in {columns} are not shown to the model: set data.template = \"{{question}}{lines}\"")
+            }
+            Self::HiddenContext(name) => format!("column `{name}` is not shown to the model: add {{{name}}} to data.template"),
+            Self::GuessedLabel(name) => format!("labels are read from column `{name}`; data.answer_column names another"),
+            Self::Unwrapped(form) => format!("labels are taken out of their markup, as with data.answer_form = \"{form}\""),
+            Self::DecimalComma => "labels such as 12,5 are read as 12.5, because semicolons separate the columns".into(),
+            Self::UnclearComma => "a comma between a label's digits is not read as a decimal comma; if it is one, write a point".into(),
+            Self::Positions(first) => format!(
+                "labels are read as positions of options, counted from {first}; data.answer_form = \"index\", \"index_from_one\" or \"letter\" \
+                 (an option's text) decides it"
+            ),
+            Self::NumericOptions => {
+                "numeric labels are read as the text of an option; if they are positions, set data.answer_form = \"index\"".into()
+            }
+            Self::NoOption => "labels are not one of their row's options; check data.answer_column and data.answer_form".into(),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Notes(BTreeMap<Note, u64>);
+
+impl Notes {
+    /// Counts the notes of one row.
+    pub fn add(&mut self, mut notes: Vec<Note>) {
+        notes.sort();
+        notes.dedup();
+        notes.into_iter().for_each(|note| *self.0.entry(note).or_default() += 1);
+    }
+
+    pub fn lines(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|(note, rows)| format!("{}: {}", count(*rows, "row"), note.text()))
+    }
+}

@@ -1,0 +1,144 @@
+//! Opens a data set: reads its files in order and gathers their records and notes.
+
+use super::answers::Labels;
+use super::build::Built;
+use super::images::Loader;
+use super::kinds::Kind;
+use super::notes::{Note, Notes};
+use super::reading::{FileReader, Outcome, batch_rows, failed};
+use super::source::{self, Input, Source};
+use super::{Dataset, FileRows, OpenOptions, Skipped, choices, letters, repeats, splits};
+use crate::error::DataError;
+use crate::fault::{Fault, SetAside};
+use crate::progress::Progress;
+use crate::prompt::{ImagePlacement, place_images};
+use crate::record::Record;
+use crate::template::Template;
+use quorum_core::parallel::each;
+use quorum_core::words::count;
+use std::path::Path;
+
+/// A data set while it is read.
+struct Gathered {
+    data: Dataset,
+    rows: u64,
+    /// By the index of their record.
+    labels: Vec<(usize, Labels)>,
+    notes: Notes,
+    progress: Progress,
+}
+
+impl Dataset {
+    /// Reads a `.parquet`, `.jsonl`, `.json`, `.csv`, `.tsv`, `.xlsx`, `.arrow` or `.tar` file; a directory of such files (by name; rows count on), else of
+    /// images; or one split of a directory, `DIR#SPLIT`.
+    ///
+    /// # Errors
+    /// A missing or unreadable file, a missing column, a directory of several splits, or not one usable record.
+    pub fn open(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
+        Template::check(&options.template).map_err(|e| DataError::Template { reason: e.to_string() })?;
+        let (progress, source) = (Progress::new("reading", path), source::find(path, options)?);
+        let data = Self { options: Box::new(options.clone()), ..Self::absent(path) };
+        let mut all = Gathered { data, rows: 0, labels: Vec::new(), notes: Notes::default(), progress };
+        match source.files.iter().all(|f| f.kind == Kind::Image) {
+            true => all.read_images(&source, options)?,
+            false => all.read_tables(&source, options)?,
+        }
+        let Gathered { mut data, rows, labels, mut notes, .. } = all;
+        if data.records.is_empty() {
+            let first = data.set_aside.first().map_or_else(|| "it is empty".to_string(), SetAside::to_string);
+            let first = data.notes.iter().fold(first, |text, note| format!("{text}; {note}"));
+            return Err(DataError::NoRecords { path: path.to_path_buf(), rows, first });
+        }
+        letters::assign(&mut data.records, labels, options.answer_form, &mut notes);
+        data.notes.extend(source.notes.into_iter().chain(notes.lines()));
+        let repeats = repeats::count(&data.records);
+        if repeats > 0 {
+            let all = count(data.len() as u64, "question");
+            data.notes.push(format!("repeated questions, each with the images it had before: {repeats} of {all}"));
+        }
+        Ok(data)
+    }
+}
+
+impl Gathered {
+    fn read_tables(&mut self, source: &Source, options: &OpenOptions) -> Result<(), DataError> {
+        let mut first = None;
+        for file in &source.files {
+            let mut reader = FileReader::open(file, &source.root, options)?;
+            let outcomes = reader.read(&self.progress)?;
+            let data = &mut self.data;
+            if let Some(chosen) = &reader.chosen {
+                let (stem, columns) = (splits::stem(file), chosen.summary());
+                let (example, expected) = first.get_or_insert_with(|| (stem.to_owned(), columns.clone()));
+                if *expected != columns {
+                    let (first, second) = (format!("{example} has {expected}"), format!("{stem} has {columns}"));
+                    return Err(DataError::DifferentColumns {
+                        path: data.path.clone(),
+                        first,
+                        second,
+                        example: example.clone(),
+                    });
+                }
+                add_new(&mut data.columns, chosen.uses(&reader.header.columns));
+            }
+            add_new(&mut data.notes, reader.header.notes);
+            data.buffer_bytes = data.buffer_bytes.max(reader.table.buffer_bytes());
+            self.add(file, outcomes);
+        }
+        Ok(())
+    }
+
+    /// Each image is a file of one row, with the words of the template as its question.
+    fn read_images(&mut self, source: &Source, options: &OpenOptions) -> Result<(), DataError> {
+        let question = Template::fixed_words(&options.template);
+        if question.trim().is_empty() {
+            return Err(DataError::NoQuestions { path: self.data.path.clone(), images: source.files.len() });
+        }
+        let one = |file: &Input| {
+            let name = file.path.strip_prefix(&source.root).unwrap_or(&file.path).display().to_string();
+            lone_image(&file.path, &name, &question, &Loader::new(&file.path, &source.root, options)).map_err(|fault| {
+                let (id, question) = (Some(name.clone()), Some(question.clone()));
+                fault.about(Skipped { id, images: vec![name], question, ..Skipped::default() })
+            })
+        };
+        for batch in source.files.chunks(batch_rows()) {
+            for (file, built) in batch.iter().zip(each(batch, one, failed)) {
+                self.progress.tick();
+                self.add(file, vec![Outcome { number: 0, line: None, built }]);
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, file: &Input, outcomes: Vec<Outcome>) {
+        let (first, lines) = (self.rows, outcomes.iter().filter_map(|o| Some((o.number, o.line?))).collect());
+        self.data.files.push(FileRows { first, path: file.path.clone(), lines });
+        self.data.records.reserve(outcomes.len());
+        for Outcome { number, built, .. } in outcomes {
+            let row = first + number;
+            self.rows = row + 1;
+            match built {
+                Ok(Built { record, labels, notes, .. }) => {
+                    self.labels.extend((!labels.texts.is_empty()).then_some((self.data.len(), labels)));
+                    self.data.records.push(Record { row, ..record });
+                    self.notes.add(notes);
+                }
+                Err(fault) => self.data.put_aside(row, fault),
+            }
+        }
+    }
+}
+
+fn add_new<T: PartialEq>(to: &mut Vec<T>, mut items: Vec<T>) {
+    items.retain(|item| !to.contains(item));
+    to.extend(items);
+}
+
+fn lone_image(path: &Path, name: &str, question: &str, loader: &Loader) -> Result<Built, Fault> {
+    let absolute = std::path::absolute(path).map_err(|e| Fault::new(Fault::IMAGE_PATH, e.to_string()))?;
+    let (image, clipped) = loader.load_file(&absolute.display().to_string(), name)?;
+    let choices = if loader.options.rules().prompts { choices::in_text(question) } else { Vec::new() };
+    let question = place_images(question, 1, ImagePlacement::FirstIfNone)?;
+    let record = Record { id: Some(name.to_owned()), question, images: vec![image], choices, ..Record::default() };
+    Ok(Built { record, notes: Vec::from_iter(clipped.then_some(Note::ClippedGrey)), ..Built::default() })
+}

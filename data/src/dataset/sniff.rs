@@ -1,0 +1,77 @@
+//! Finds image columns by their content, whatever they are called.
+
+use super::cells::Cell;
+use super::formats::{SAMPLED, Table};
+use super::images::Loader;
+use super::kinds::{is_image, is_video};
+use super::name::quoted;
+use super::picture::{self, ImageCell};
+use super::stored::read_file;
+use crate::error::DataError;
+use std::ops::ControlFlow;
+use std::path::Path;
+
+/// Values by which a column is judged.
+const SAMPLE: usize = 20;
+
+/// How certainly a value is an image.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Sign {
+    /// A link, a video, or the name of a file that is not there. Its rows are skipped with that reason.
+    Name,
+    File,
+    Embedded,
+}
+
+/// The sign, and what identifies the image.
+fn sign(cell: &Cell, loader: &Loader) -> Option<(Sign, blake3::Hash)> {
+    let name = match picture::images("", cell, loader.options.rules()).map(|images| images?.into_iter().next()) {
+        Ok(Some(ImageCell::Bytes(bytes, _))) => {
+            return picture::is_image(&bytes).then(|| (Sign::Embedded, blake3::hash(&bytes)));
+        }
+        Ok(other) => other?.name()?,
+        Err(_) => {
+            let first = cell.items().first().unwrap_or(cell);
+            first.get("path").unwrap_or(first).as_str()?.split('?').next()?.to_owned()
+        }
+    };
+    match loader.locate(&name).filter(|path| read_file(path, 16).is_ok_and(|start| picture::is_image(&start))) {
+        Some(path) => Some((Sign::File, blake3::hash(path.as_os_str().as_encoded_bytes()))),
+        None => (is_image(Path::new(&name)) || is_video(Path::new(&name))).then(|| (Sign::Name, blake3::hash(b""))),
+    }
+}
+
+/// Those of `candidates` that hold the images: none, one, or a numbered series.
+pub(super) fn image_columns(
+    path: &Path,
+    table: &dyn Table,
+    candidates: &[&str],
+    loader: &Loader,
+) -> Result<Vec<String>, DataError> {
+    let mut samples = Vec::from_iter(candidates.iter().map(|name| (*name, 0, Vec::new())));
+    table.scan(&Vec::from_iter(candidates.iter().map(|name| (*name, SAMPLED))), &mut |row| {
+        let row = row.cells.unwrap_or_default();
+        for (name, seen, signs) in
+            samples.iter_mut().filter(|(name, seen, _)| *seen < SAMPLE && !row.column(name).is_missing())
+        {
+            *seen += 1;
+            signs.extend(sign(row.column(name), loader));
+        }
+        let done = samples.iter().all(|(_, seen, _)| *seen == SAMPLE)
+            || samples.iter().any(|(.., signs)| signs.len() == SAMPLE);
+        if done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    let best = |signs: &[(Sign, blake3::Hash)]| signs.iter().map(|(sign, _)| *sign).max();
+    samples.retain(|(_, seen, signs)| 2 * signs.len() > *seen || best(signs) > Some(Sign::Name));
+    let most = samples.iter().filter_map(|(.., signs)| best(signs)).max();
+    samples.retain(|(.., signs)| best(signs) == most);
+    let series = |name: &str| name.replace(|c: char| c.is_ascii_digit(), "");
+    // Two columns may name the same images.
+    samples.dedup_by(|a, b| a.2 == b.2 && series(a.0) != series(b.0));
+    let mut names = Vec::from_iter(samples.iter().map(|(name, ..)| (*name).to_owned()));
+    if names.iter().any(|name| series(name) != series(&names[0])) {
+        return Err(DataError::SeveralImageColumns { path: path.to_path_buf(), columns: quoted(&names.join("+")) });
+    }
+    names.sort_by_key(|name| (name.len(), name.clone()));
+    Ok(names)
+}

@@ -1,0 +1,67 @@
+//! Images that are left on disk: what is known of each, and reading it again.
+
+use super::formats::Reread;
+use super::picture;
+use crate::error::DataError;
+use std::fs::File;
+use std::io::{self, Read};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::Arc;
+
+/// An image inside a data file stays in memory if it has at most so many bytes: its index entry would be hardly smaller.
+pub(super) const KEPT_IN_MEMORY: usize = 1024;
+
+/// The index entry of an image that is not in memory.
+pub struct StoredImage {
+    pub(crate) hash: blake3::Hash,
+    pub(crate) size: u64,
+    pub(crate) dimensions: (u32, u32),
+    pub(super) file: Arc<Path>,
+    /// Its row, unless the file is the image.
+    pub(super) row: AssertUnwindSafe<Option<Reread>>,
+}
+
+impl StoredImage {
+    pub(crate) fn load(&self) -> Result<Arc<[u8]>, DataError> {
+        let reason = match catch_unwind(|| self.find()) {
+            Ok(Ok(Some(bytes))) => return Ok(bytes.into()),
+            Ok(Err(e)) => e.to_string(),
+            _ => "its content differs".to_owned(),
+        };
+        Err(DataError::Changed { path: self.file.to_path_buf(), reason })
+    }
+
+    fn find(&self) -> io::Result<Option<Vec<u8>>> {
+        let is_it = |bytes: &[u8]| bytes.len() as u64 == self.size && blake3::hash(bytes) == self.hash;
+        match &*self.row {
+            Some(reread) => Ok(picture::find(&reread()?, &is_it)),
+            None => Ok(Some(read_file(&self.file, self.size)?).filter(|bytes| is_it(bytes))),
+        }
+    }
+}
+
+/// A file's content, cut off one byte past `max`.
+pub(super) fn read_file(path: &Path, max: u64) -> io::Result<Vec<u8>> {
+    let metadata = path.metadata()?;
+    // A pipe or device would be read for ever.
+    if !metadata.is_file() {
+        return Err(io::Error::other("is not a file"));
+    }
+    let mut bytes = Vec::with_capacity(metadata.len().min(max) as usize + 1);
+    File::open(path)?.take(max.saturating_add(1)).read_to_end(&mut bytes).map(|_| bytes)
+}
+
+impl PartialEq for StoredImage {
+    fn eq(&self, other: &Self) -> bool {
+        self.hash == other.hash
+    }
+}
+
+impl Eq for StoredImage {}
+
+impl std::fmt::Debug for StoredImage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} in {}", self.hash, self.file.display())
+    }
+}
