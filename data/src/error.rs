@@ -75,7 +75,7 @@ pub enum DataError {
     Write { path: PathBuf, reason: String },
     #[error("data set {path}: cannot be read as {format}: {reason}")]
     Format { path: PathBuf, format: &'static str, reason: String },
-    #[error("{path} has changed or vanished since the data set was opened ({reason}); restore it and resume")]
+    #[error("{path} has changed or vanished since the data set was opened ({reason}); put it back as it was")]
     Changed { path: PathBuf, reason: String },
     #[error("data set {path}: there is no subset `{subset}`; there are: {available}")]
     NoSubset { path: PathBuf, subset: String, available: String },

@@ -21,6 +21,8 @@ const LARGE: u64 = footprint::LARGE_SLAB as u64;
 const PRODUCT: u64 = footprint::BLOCK as u64;
 /// Fewest rows of logits that are held at once: those of the kernel's tile.
 const LEAST_LOGIT_ROWS: u64 = 12;
+/// The coordinator's larger executable, its ledger and its servers: measured.
+const SERVICES: u64 = 20 << 20;
 /// Executable, runtime and thread stacks; and the tokenizer, by entry of the vocabulary: measured.
 const BASE: u64 = 30 << 20;
 const TOKEN: u64 = 480;
@@ -291,7 +293,7 @@ pub fn coordinator(s: &Shapes, d: &Demand) -> Footprint {
     // What does not learn is streamed from the model's files and never held.
     let held = if d.spilled_bytes() > 0 { 0 } else { (VERSIONS + 1) * d.wire_bytes() };
     let data = d.data_bytes + 2 * d.samples() + d.lesson_tokens * LESSON_TOKEN;
-    Footprint { weights: held, data, base: base(s), ..Footprint::default() }
+    Footprint { weights: held, data, base: base(s) + SERVICES, ..Footprint::default() }
 }
 
 /// What is left in main memory of a process that computes on a GPU.

@@ -165,7 +165,11 @@ pub(super) fn spelled(name: &str, available: &[Available], loose: bool) -> Optio
         return Some(name.to_owned());
     }
     let name = folded(name);
-    available.iter().find(|a| loose && folded(&a.name) == name).map(|a| a.name.clone())
+    // `filename` may name any file, unlike an image folder's `file_name`: its content decides.
+    available
+        .iter()
+        .find(|a| loose && folded(&a.name) == name && !a.name.eq_ignore_ascii_case("filename"))
+        .map(|a| a.name.clone())
 }
 
 /// The columns of the first alternative of `spec` that is there.

@@ -1,9 +1,9 @@
 //! What an image cell holds: paths, or the images themselves. Links to the net are refused: nothing is fetched.
 
 use super::cells::{Cell, wrong};
-use super::markup;
 use super::name::quoted;
 use super::rules::Rules;
+use super::{kinds, markup};
 use crate::fault::Fault;
 use crate::record::ImageBytes;
 use base64::Engine;
@@ -62,6 +62,9 @@ fn collect(column: &str, cell: &Cell, rules: Rules, found: &mut Vec<ImageCell>) 
         // Lists are padded with nulls to one length.
         Cell::Null if rules.prompts && !found.is_empty() => {}
         Cell::Null => return Err(wrong(column, "has an image with neither bytes nor path")),
+        Cell::Text(text) if rules.prompts && names(text).all(|name| kinds::is_image(name.as_ref())) => {
+            found.extend(names(text).map(|name| of_text(column, name)).collect::<Result<Vec<_>, _>>()?);
+        }
         Cell::Text(text) if !text.is_empty() => found.push(of_text(column, text)?),
         cell @ (Cell::Bytes(_) | Cell::List(_)) => match bytes(cell) {
             Some(bytes) => found.push(ImageCell::Bytes(bytes, None)),
@@ -82,6 +85,12 @@ fn collect(column: &str, cell: &Cell, rules: Rules, found: &mut Vec<ImageCell>) 
         },
     }
     Ok(())
+}
+
+/// The parts of a cell such as `a.png; b.png`.
+fn names(text: &str) -> impl Iterator<Item = &str> {
+    let may_list = text.len() <= LONGEST_PATH;
+    text.splitn(if may_list { usize::MAX } else { 1 }, [';', ',', '|', '\n']).map(str::trim)
 }
 
 /// The image that `is_it` accepts, wherever and however a row embeds it.

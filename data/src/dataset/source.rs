@@ -40,7 +40,10 @@ pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataErr
     let missing =
         |e: std::io::Error| if e.kind() == ErrorKind::NotFound { not_found(path) } else { DataError::io(&place, e) };
     if !fs::metadata(&place).map_err(missing)?.is_dir() {
-        let kind = kind_of(&place).filter(|k| *k != Kind::Image).ok_or_else(|| unknown(&place))?;
+        // Excel's "Unicode Text" is TSV in UTF-16, named `.txt`.
+        let unicode =
+            || super::stored::read_file(&place, 1).is_ok_and(|start| start == b"\xff\xfe").then_some(Kind::Csv);
+        let kind = kind_of(&place).or_else(unicode).filter(|k| *k != Kind::Image).ok_or_else(|| unknown(&place))?;
         if wanted.is_some() {
             return Err(not_found(path));
         }

@@ -97,9 +97,9 @@ fn a_list_is_data_only_where_there_are_no_tables() {
     assert_eq!(found(&beside, "").unwrap(), ["data/testmini-00000-of-00001-ab.parquet"]);
     assert_eq!(found(&tree(&["train.json", "dataset_info.json"]), "").unwrap(), ["train.json"]);
     let saved = tree(&["data-00000-of-00001.arrow", "dataset_info.json", "state.json"]);
-    assert!(found(&saved, "").unwrap_err().contains("to_parquet"));
+    assert_eq!(found(&saved, "").unwrap(), ["data-00000-of-00001.arrow"]);
     let splits = tree(&["dataset_dict.json", "train/data-00000-of-00001.arrow", "train/state.json"]);
-    assert!(found(&splits, "train").unwrap_err().contains("['train'].to_parquet"));
+    assert_eq!(found(&splits, "train").unwrap(), ["train/data-00000-of-00001.arrow"]);
 }
 
 #[test]

@@ -2,8 +2,10 @@
 
 mod broken;
 mod cases;
+mod containers;
 mod layouts;
 mod told;
+mod tools;
 
 use super::*;
 use crate::error::DataError;

@@ -228,7 +228,8 @@ fn answer_form(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     let train = known.train;
     let asks = |text: &str| text.contains("\\boxed") || text.contains("<answer>");
     let suffix = quorum_data::prompt("", &c.data.suffix);
-    let by_themselves = some(train, SAMPLE).filter(|r| asks(&r.question)).count();
+    let by_themselves =
+        some(train, SAMPLE).filter(|r| asks(&r.question) || r.system.as_deref().is_some_and(asks)).count();
     let all = train.len().min(SAMPLE);
     let read = &c.vote.extract;
     // A system turn, of the user or of the template, may ask for it as well.

@@ -111,7 +111,7 @@ fn a_system_turn_may_ask_for_the_answer_too() {
 
 #[test]
 fn labels_that_no_response_can_equal_are_named() {
-    let worked = line(|c| c.test.iter_mut().for_each(|r| r["answer"] = "3 and 2 make 5.\n#### 5".into()));
+    let worked = line(|c| c.test.iter_mut().for_each(|r| r["answer"] = "3 and 2 make 5. ####5".into()));
     assert!(worked.contains("data.answer_form = \"after_hashes\""), "{worked}");
 }
 

@@ -75,21 +75,16 @@ fn broken_files_are_one_error_that_says_what_and_where() {
             &["column `image` is int64", "{bytes, path}", "data.image_column"],
         ),
         (
-            "name.parquet",
-            layout("image_named_otherwise.parquet"),
-            &["no column `images` or `decoded_image`", "did you mean `scan`?", "question, scan"],
-        ),
-        (
             "no_column.jsonl",
             br#"{"text": "x", "image": "a.png"}"#.to_vec(),
             &["no column `problem` or `question`", "text, image"],
         ),
         (
             "photo.jsonl",
-            br#"{"question": "x", "photo": "a.png"}"#.to_vec(),
+            br#"{"question": "x", "photo": "17"}"#.to_vec(),
             &["no column `images`", "`photo`", "text only"],
         ),
-        ("wide.jsonl", b"\xff\xfe{\x00\"\x00".to_vec(), &["UTF-16", "save it as UTF-8"]),
+        ("cyrillic.csv", b"question\n\xd1\xea\xee\xeb\xfc\xea\xee".to_vec(), &["encoding", "save it as UTF-8"]),
         ("utf8.jsonl", b"\xff\xff{}".to_vec(), &["no usable record", "not a JSON object"]),
         ("lists.jsonl", b"[1]\n[2]\n".to_vec(), &["no usable record among 2 rows", "not a JSON object"]),
         ("long.jsonl", long_lines.into_bytes(), &["no usable record among 2 rows", "data.max_record_bytes = 4194304"]),
@@ -160,11 +155,11 @@ fn broken_records_are_set_aside_with_their_reason() {
         (with_image("text.png"), "not a readable PNG"),
         (with_image("bomb.png"), "more than data.max_image_pixels"),
         (with_image("large.png"), "more than data.max_image_bytes"),
-        (br#"{"question": "Q", "image": ""}"#.to_vec(), "must hold a path"),
+        (br#"{"question": "<image>Q", "image": ""}"#.to_vec(), "no image in column `image`"),
         (br#"{"question": "Q", "image": {"bytes": "aGVsbG8="}}"#.to_vec(), "not a readable PNG"),
         (br#"{"question": "Q", "image": {"bytes": "%"}}"#.to_vec(), "must hold a path"),
         (br#"{"question": "Q", "image": [1, 2]}"#.to_vec(), "must hold a path"),
-        (br#"{"question": "Q", "image": null}"#.to_vec(), "no image in column `image`"),
+        (br#"{"question": "<image>Q", "image": null}"#.to_vec(), "no image in column `image`"),
         (br#"{"question": "<image>Q<image>", "image": "a.png"}"#.to_vec(), "has 2 `<image>` but the record has 1"),
         (br#"{"question": "Q <image>", "image": []}"#.to_vec(), "has 1 `<image>` but the record has 0"),
         (br#"{"question": " \n", "image": "a.png"}"#.to_vec(), "no question in column `question`"),
@@ -189,7 +184,7 @@ fn broken_records_are_set_aside_with_their_reason() {
 #[test]
 fn bytes_that_are_not_utf8_spoil_their_line_alone() {
     let (_dir, path) = jsonl(&[]);
-    let good: &[u8] = br#"{"question": "good", "image": "a.png"}"#;
+    let good = r#"{"question": "5°", "image": "a.png"}"#.as_bytes();
     fs::write(&path, [good, b"{\"question\": \"\xc3\x28\", \"image\": \"a.png\"}", good].join(&b"\n"[..])).unwrap();
     let data = open(&path).unwrap();
     assert_eq!((data.len(), data.set_aside()[0].row), (2, 1));

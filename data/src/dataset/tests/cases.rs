@@ -98,7 +98,7 @@ fn prompts_of_other_trainers() {
     let answered = of_preset("", &case("chats/llava.jsonl"), &["data.answer_column=conversations"]).unwrap();
     assert_eq!(first(&answered).2, Some("a"));
     let parts = open(&case("parts.parquet")).unwrap();
-    assert_eq!((first(&parts).0, parts.records()[0].response.as_deref()), ("Be brief.\n\n<image>Why?", Some("So.")));
+    assert_eq!((first(&parts).0, parts.records()[0].response.as_deref()), ("<image>Why?", Some("So.")));
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn tables_of_spreadsheets() {
     assert!(twice.contains("column `question` appears twice"), "{twice}");
     assert_eq!(file("x.csv", "question,image,note,note\nq,a.png,r,s\n").unwrap().len(), 1, "nobody reads it");
     let wide: Vec<u8> = "question,image\nq,a.png\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    assert!(file("x.csv", [b"\xff\xfe".to_vec(), wide].concat()).unwrap_err().contains("UTF-16"));
+    assert_eq!(first(&file("x.txt", [b"\xff\xfe".to_vec(), wide].concat()).unwrap()), ("<image>q", 1, None));
 }
 
 #[test]

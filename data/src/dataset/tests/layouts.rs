@@ -39,8 +39,9 @@ fn lists_of_images_are_read_however_they_are_written() {
 #[test]
 fn single_images_numbers_and_text_alone_are_read() {
     let data = open(&layout("bytes.parquet")).unwrap();
-    assert_eq!(questions(&data), [("<image>a", 1, Some("7"))]);
-    assert!(data.set_aside()[0].reason.contains("no image in column `image`"), "{:?}", data.set_aside());
+    assert_eq!(questions(&data), [("<image>a", 1, Some("7")), ("b", 0, None)]);
+    assert!(data.notes()[0].contains("asked as text"), "{:?}", data.notes());
+    assert_eq!(questions(&open(&layout("image_named_otherwise.parquet")).unwrap())[0].1, 1);
     assert_eq!(questions(&open(&layout("fixed.parquet")).unwrap()), [("<image>a", 1, Some("true"))]);
     let text = open(&layout("text.parquet")).unwrap();
     assert_eq!(questions(&text), [("What is 2 + 3?", 0, Some("5")), ("And 4 + 4?", 0, Some("8"))]);

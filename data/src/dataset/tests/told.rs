@@ -57,12 +57,12 @@ fn choices_that_the_model_does_not_see_are_told_with_the_key_that_shows_them() {
         of_preset("", &dir.path().join("x.jsonl"), set).unwrap().notes().to_vec()
     };
     let row = r#"{"question": "Which?", "Options": ["5", "7"], "answer": "7"}"#;
-    let told = notes(row, &[]);
+    let told = notes(row, &["data.template=Q: {question}"]);
     assert!(told.len() == 1 && told[0].contains(r#"data.template = "{question}\n{Options}""#), "{told:?}");
-    assert!(told[0].contains("data.answer_form = \"letter\""), "{told:?}");
     assert!(notes(row, &["data.template={question} {Options}"]).is_empty());
     assert!(notes(&row.replace("Which?", "Which? (A) 5 (B) 7"), &[]).is_empty(), "they are in the question");
-    let letters = notes(r#"{"question": "Which?", "A": "5", "B": "7", "answer": "B"}"#, &[]);
+    let letters =
+        notes(r#"{"question": "Which?", "A": "5", "B": "7", "answer": "B"}"#, &["data.template=Q: {question}"]);
     assert!(letters[0].contains(r#""{question}\n(A) {A}\n(B) {B}""#), "{letters:?}");
     let repeated = notes(&format!("{row}\n{row}"), &["data.template={question}{Options}"]);
     assert!(repeated.len() == 1 && repeated[0].ends_with("1 of 2 questions"), "{repeated:?}");
