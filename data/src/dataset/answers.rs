@@ -82,7 +82,7 @@ pub(super) fn unwrapped(label: &str, form: AnswerForm, notes: &mut Vec<Note>) ->
         _ if label.trim_end().lines().last().is_some_and(|line| line.contains("#### ")) => {
             (AnswerForm::AfterHashes, "after_hashes")
         }
-        _ => return label.to_owned(),
+        _ => return label.trim().to_owned(),
     };
     notes.push(Note::Unwrapped(name));
     take(label, found)

@@ -1,4 +1,4 @@
-//! Excel workbooks: the first visible sheet that is not empty. Formulas give their stored values, and dates are written as in ISO 8601.
+//! Excel workbooks: the first visible sheet that has one of the expected columns. Formulas give their stored values, and dates are written as in ISO 8601.
 
 use super::grid::{self, Names};
 use super::{Header, Opened, Projection, Row, Sink, Table, guarded};
@@ -29,7 +29,7 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let mut notes = Vec::new();
     let rows = guarded(path, "an Excel workbook", || {
         check_archive(path, &mut notes)?;
-        first_sheet(path, &mut notes)
+        first_sheet(path, options, &mut notes)
     })?;
     let above = grid::header(rows.values(), options).map_or(0, |(at, _)| at);
     let mut rows = rows.into_iter().skip(above);
@@ -70,13 +70,14 @@ fn check_archive(path: &Path, notes: &mut Vec<String>) -> Result<(), Box<dyn Err
     Ok(())
 }
 
-fn first_sheet(path: &Path, notes: &mut Vec<String>) -> Result<Rows, Box<dyn Error>> {
+/// If no sheet has an expected column, the first that is not empty.
+fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> Result<Rows, Box<dyn Error>> {
     let mut book: Xlsx<_> = calamine::open_workbook(path)?;
     let mut sheets = book.sheets_metadata().to_vec();
     sheets.retain(|sheet| sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet);
-    let (mut rows, mut left) = (Rows::new(), MAX_BYTES);
+    let (mut name, mut best, mut left) = ("", Rows::new(), MAX_BYTES);
     for sheet in &sheets {
-        let mut cells = book.worksheet_cells_reader(&sheet.name)?;
+        let (mut cells, mut rows) = (book.worksheet_cells_reader(&sheet.name)?, Rows::new());
         while let Some(found) = cells.next_cell()? {
             let ((row, column), value) = (found.get_position(), cell(found.get_value()));
             if value != Cell::Null {
@@ -87,12 +88,16 @@ fn first_sheet(path: &Path, notes: &mut Vec<String>) -> Result<Rows, Box<dyn Err
                 row[column] = value;
             }
         }
-        if !rows.is_empty() {
-            notes.extend((sheets.len() > 1).then(|| format!("only the sheet `{}` is read", quoted(&sheet.name))));
+        let has_columns = grid::header(rows.values(), options).is_some_and(|(_, known)| known > 0);
+        if has_columns || best.is_empty() {
+            (name, best) = (&sheet.name, rows);
+        }
+        if has_columns {
             break;
         }
     }
-    Ok(rows)
+    notes.extend((sheets.len() > 1).then(|| format!("only the sheet `{}` is read", quoted(name))));
+    Ok(best)
 }
 
 fn cell(value: &DataRef) -> Cell {

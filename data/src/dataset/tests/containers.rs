@@ -31,7 +31,7 @@ fn spreadsheets_in_every_dialect() {
         plain.into(),
         wide(u16::to_le_bytes),
         wide(u16::to_be_bytes),
-        b"image,question,answer\r\na.png,cm\xb2?,12.5".into(),
+        b"image,question,answer\r\na.png,cm\xb2?, 12.5".into(),
         "Images, May\n;;\nIMAGE;Question;Answer\n;;\na.png;cm²?;12,5\n;;\n".into(),
         "\u{feff}\"image\",\"question\",\"answer\"\n\"a.png\",\"cm²?\",\"12.5\"".into(),
     ];
