@@ -91,7 +91,8 @@ fn encode_item(
     let mut read = |view: u32| match prompts.entry(view) {
         Entry::Occupied(known) => Ok(known.get().clone()),
         Entry::Vacant(new) => {
-            let encoded = processor.encode_prompt(&scene.text(&item.prompt.text, view), &scene.view(view));
+            let (system, text) = (item.prompt.system.as_deref(), scene.text(&item.prompt.text, view));
+            let encoded = processor.encode_prompt_with_system(system, &text, &scene.view(view));
             encoded.map(|prompt| new.insert(Arc::new(prompt)).clone()).map_err(|e| wrong(e.to_string()))
         }
     };

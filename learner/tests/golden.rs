@@ -57,7 +57,7 @@ fn items(golden: &Value, step: u64, supervised: bool, view: u32) -> Vec<v1::Batc
             completions.truncate(1);
             rewards = vec![1.0];
         }
-        let prompt = v1::PromptSpec { row: 40 + slot as u64, text: text.to_owned(), images: Vec::new() };
+        let prompt = v1::PromptSpec { row: 40 + slot as u64, text: text.to_owned(), ..Default::default() };
         let answers: Vec<_> = (0..completions.len()).map(|i| Some(i.to_string())).collect();
         let vote = vote(&answers, &Default::default());
         let group = Group { step, slot: slot as u32, prompt: prompt.row, version: step, completions, vote, rewards };

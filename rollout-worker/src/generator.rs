@@ -228,7 +228,8 @@ impl Generator {
                 continue;
             }
             let mut images = scene.view(spec.view);
-            let prompt = self.checkpoint.processor.encode_prompt(&scene.text(&prompt.text, spec.view), &images)?;
+            let (system, text) = (prompt.system.as_deref(), scene.text(&prompt.text, spec.view));
+            let prompt = self.checkpoint.processor.encode_prompt_with_system(system, &text, &images)?;
             if !self.sampler.reads_images() {
                 images.clear();
             }

@@ -38,7 +38,7 @@ fn work(golden: &Value, lease: &Value, slot: u32) -> LeasedPrompt {
         slot,
         version: step,
         seed: golden["seed"].as_u64().unwrap(),
-        prompt: Some(v1::PromptSpec { row, text: golden["text"].as_str().unwrap().into(), images: Vec::new() }),
+        prompt: Some(v1::PromptSpec { row, text: golden["text"].as_str().unwrap().into(), ..Default::default() }),
         sampling: Some(v1::SamplingSpec {
             temperature: number("temperature"),
             top_p: number("top_p"),

@@ -35,7 +35,7 @@ fn groups(purpose: v1::Purpose, rows: &[usize], set: &[&str]) -> Vec<v1::GroupMs
         let grant = v1::LeaseGrant {
             purpose: purpose.into(),
             seed: 1,
-            prompt: Some(v1::PromptSpec { row: row as u64, text: record.question.clone(), images: Vec::new() }),
+            prompt: Some(v1::PromptSpec { row: row as u64, text: record.question.clone(), ..Default::default() }),
             sampling: Some(v1::SamplingSpec { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens: 3 }),
             samples: (0..SAMPLES).map(|sample| v1::SampleSpec { sample, view: 0 }).collect(),
             ..v1::LeaseGrant::default()

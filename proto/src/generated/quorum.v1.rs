@@ -374,6 +374,9 @@ pub struct PromptSpec {
     /// Content hashes of the encoded images.
     #[prost(string, repeated, tag = "3")]
     pub images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The row's own system message, which takes the place of `template.system`.
+    #[prost(string, optional, tag = "4")]
+    pub system: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SampleSpec {
