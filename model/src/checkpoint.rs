@@ -1,13 +1,14 @@
 //! A model directory in Hugging Face's layout: opened, loaded, saved. The arithmetic is the engine's.
 
+mod settings;
+
 use crate::config::ModelConfig;
 use crate::durable::{write_directory, write_file};
 use crate::error::ModelError;
 use crate::hints;
 use crate::json::{parse_object, to_text};
 use crate::layout::Layout;
-use crate::pixels::{ImageProcessor, SPLITTING};
-use crate::processor::{Processor, TemplateOptions, image_settings};
+use crate::processor::{Processor, TemplateOptions};
 use crate::weights::{SaveDtype, ShardLimit, StoredWeights, write_model};
 use quorum_core::config::RunConfig;
 use serde_json::{Map, Value};
@@ -194,8 +195,8 @@ impl Checkpoint {
         self.stored()?.load(&self.layout)
     }
 
-    /// Writes a model directory that the Python ecosystem loads unchanged: weights under hub names and the side files as they were,
-    /// except that config.json names the saved type, and the image processor has no tiles if the run had none.
+    /// Writes a model directory that the Python ecosystem loads unchanged: weights under hub names, and [`Self::configured_files`]
+    /// with the saved type in config.json.
     /// The directory appears whole or not at all; it must not exist, or be empty.
     ///
     /// # Errors
@@ -211,8 +212,8 @@ impl Checkpoint {
     pub fn save_with(&self, dir: &Path, weights: &[f32], options: &SaveOptions) -> Result<(), ModelError> {
         let dtype = options.dtype;
         write_directory(dir, |temporary| {
-            for (name, bytes) in &self.side_files {
-                let renamed = if name == CONFIG { config_with_dtype(bytes, dtype)? } else { self.without_tiles(name)? };
+            for (name, bytes) in &self.configured_files()? {
+                let renamed = if name == CONFIG { config_with_dtype(bytes, dtype)? } else { None };
                 write_file(&temporary.join(name), |out| Ok(out.write_all(renamed.as_ref().unwrap_or(bytes))?))?;
             }
             for (name, text) in &options.extra {
@@ -220,23 +221,6 @@ impl Checkpoint {
             }
             write_model(temporary, &self.layout, weights, dtype, ShardLimit(options.shard_bytes))
         })
-    }
-
-    /// The side file `name` with tiles turned off, if they are off and it holds the image processor's settings.
-    fn without_tiles(&self, name: &str) -> Result<Option<Vec<u8>>, ModelError> {
-        if self.processor.image_processor().and_then(ImageProcessor::splits) != Some(false) {
-            return Ok(None);
-        }
-        let (file, bytes) = image_settings(&self.side_files)?;
-        if file != name {
-            return Ok(None);
-        }
-        let mut map = parse_object(file, bytes)?;
-        match map.get_mut("image_processor") {
-            Some(Value::Object(nested)) => nested.insert(SPLITTING.to_owned(), false.into()),
-            _ => map.insert(SPLITTING.to_owned(), false.into()),
-        };
-        Ok(Some(to_text(&map).into_bytes()))
     }
 }
 

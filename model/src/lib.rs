@@ -19,6 +19,7 @@ pub mod partition;
 pub mod pixels;
 pub mod positions;
 pub mod processor;
+pub mod rounding;
 pub mod spec;
 pub mod template;
 pub mod tokens;

@@ -112,6 +112,31 @@ impl Processor {
         self.encode_messages(&messages, images)
     }
 
+    /// The text that [`Self::encode_prompt_with_system`] tokenizes, with one image token for each of the `images`.
+    ///
+    /// # Errors
+    /// The number of marks differs from the number of images, or the template refuses the prompt.
+    pub fn render_prompt(&self, system: Option<&str>, text: &str, images: usize) -> Result<String, ModelError> {
+        self.render(&self.conversation(system, text, images)?)
+    }
+
+    /// Jinja statements that make the configured system prompt and thinking mode the defaults of a template that follows them.
+    pub(crate) fn template_defaults(&self) -> String {
+        let system = self.options.system.as_deref().map(|text| {
+            let turn = json!({"role": "system", "content": self.plain(text)});
+            format!("{{% if messages[0]['role'] != 'system' %}}{{% set messages = ([{turn}] + messages | list) | list %}}{{% endif %}}\n")
+        });
+        let thinking = self.options.enable_thinking.map(|on| {
+            format!("{{% if enable_thinking is not defined %}}{{% set enable_thinking = {on} %}}{{% endif %}}\n")
+        });
+        system.into_iter().chain(thinking).collect()
+    }
+
+    /// The content of a message without images.
+    fn plain(&self, text: &str) -> Value {
+        if self.content_as_parts { json!([{"type": "text", "text": text}]) } else { json!(text) }
+    }
+
     /// One user turn, after the system turn if there is one, as templates take it.
     fn conversation(&self, system: Option<&str>, text: &str, images: usize) -> Result<Value, ModelError> {
         let marks = text.matches(IMAGE_MARK).count();
@@ -126,12 +151,11 @@ impl Processor {
         if images > 0 && self.images.is_none() {
             return Err(blind());
         }
-        let plain =
-            |text: &str| if self.content_as_parts { json!([{"type": "text", "text": text}]) } else { json!(text) };
-        let content = if marks == 0 { plain(text) } else { interleave(text) };
+        let content = if marks == 0 { self.plain(text) } else { interleave(text) };
         let mut messages = vec![];
-        messages
-            .extend(system.or(self.options.system.as_deref()).map(|s| json!({"role": "system", "content": plain(s)})));
+        messages.extend(
+            system.or(self.options.system.as_deref()).map(|s| json!({"role": "system", "content": self.plain(s)})),
+        );
         messages.push(json!({"role": "user", "content": content}));
         Ok(Value::from(messages))
     }

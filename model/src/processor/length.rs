@@ -21,7 +21,20 @@ impl Processor {
     /// # Errors
     /// Marks and images differ in number, an image has an impossible shape, or the text does not render as a prompt with these images.
     pub fn prompt_length(&self, text: &str, images: &[(u32, u32)]) -> Result<PromptLength, ModelError> {
-        let messages = self.conversation(None, text, images.len())?;
+        self.prompt_length_with_system(None, text, images)
+    }
+
+    /// The same for [`Processor::encode_prompt_with_system`].
+    ///
+    /// # Errors
+    /// As for [`Self::prompt_length`].
+    pub fn prompt_length_with_system(
+        &self,
+        system: Option<&str>,
+        text: &str,
+        images: &[(u32, u32)],
+    ) -> Result<PromptLength, ModelError> {
+        let messages = self.conversation(system, text, images.len())?;
         let crops = self.crops(images.iter().copied())?;
         let ids = self.expand(&self.conversation_ids(&messages)?, &crops)?;
         let image_tokens = ids.iter().filter(|&&id| Some(id) == self.image_token).count();

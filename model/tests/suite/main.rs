@@ -6,6 +6,7 @@ mod bad_input;
 mod broken;
 mod config;
 mod directories;
+mod exported;
 mod families;
 mod gguf;
 mod images;

@@ -1,0 +1,48 @@
+//! A run's settings in the saved files, and what rounding leaves of an update.
+
+use crate::{FIXTURES, fixture};
+use quorum_core::config::{RunConfig, Thinking};
+use quorum_model::rounding::kept_in_bf16;
+use quorum_model::{Checkpoint, SaveDtype};
+use serde_json::Value;
+
+#[test]
+fn configured_files_prompt_as_the_run_did_in_every_family() {
+    for name in FIXTURES.into_iter().chain(["smolvlm"]) {
+        let mut config = RunConfig::default();
+        let base = Checkpoint::open(&fixture(name)).unwrap();
+        assert_eq!(&base.configured_files().unwrap(), base.side_files());
+        config.template.system = "It's \"\\boxed{}\" %} {{ x }}\n数 😀".into();
+        (config.template.thinking, config.data.tiles) = (Thinking::Off, false);
+        if name != "smolvlm" {
+            (config.data.min_pixels, config.data.max_pixels) = (9000, 12544);
+        }
+        let run = base.configured(&config).unwrap();
+        let saved = Checkpoint::from_files(&run.configured_files().unwrap()).unwrap();
+        assert_eq!(saved.processor.image_processor(), run.processor.image_processor(), "{name}");
+        for system in [None, Some("Other.")] {
+            let prompt = |model: &Checkpoint| model.processor.render_prompt(system, "Why?", 0).unwrap();
+            assert_eq!(prompt(&saved), prompt(&run), "{name}");
+        }
+    }
+}
+
+#[test]
+fn penalties_that_no_run_applies_are_dropped() {
+    let mut files = Checkpoint::open(&fixture("qwen2_5_vl")).unwrap().side_files().clone();
+    files.insert("generation_config.json".into(), br#"{"repetition_penalty": 1.05, "do_sample": true}"#.into());
+    let model = Checkpoint::from_files(&files).unwrap().with_greedy_decoding(9).unwrap();
+    let saved: Value = serde_json::from_slice(&model.side_files()["generation_config.json"]).unwrap();
+    assert!(saved["repetition_penalty"].is_null() && saved["do_sample"] == false && saved["max_new_tokens"] == 9);
+    assert_eq!(crate::ids(&saved["eos_token_id"]), model.processor.stop_tokens());
+}
+
+#[test]
+fn rounding_keeps_only_whole_steps_of_an_update() {
+    let (model, dir) = (Checkpoint::open(&fixture("qwen2_text")).unwrap(), tempfile::tempdir().unwrap());
+    model.save(dir.path(), &vec![1.0; model.layout.total()], SaveDtype::Bf16).unwrap();
+    let base = Checkpoint::open(dir.path()).unwrap();
+    // Above 1, bf16 has steps of 1/128.
+    let kept = |steps: f32| kept_in_bf16(&base, &vec![1.0 + steps / 128.0; base.layout.total()]).unwrap();
+    assert_eq!([0.0, 0.25, 0.75, 1.25, 2.0].map(kept), [1.0, 0.0, 1.0, 0.8, 1.0]);
+}
