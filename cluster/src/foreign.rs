@@ -1,4 +1,4 @@
-//! Text that another process sent, made fit to stand in logs, errors and on terminals.
+//! Text from users, models and other processes, made fit to stand in logs, errors and on terminals.
 
 use std::fmt::Write as _;
 
@@ -19,6 +19,20 @@ pub fn printable(text: &str, most: usize) -> String {
     if rest > 0 {
         // Writing to a String cannot fail.
         let _ = write!(out, "… ({rest} more characters)");
+    }
+    out
+}
+
+/// Whole output, as it goes to stdout or stderr. Unlike [`printable`], which is for one field, it keeps lines, tabs and the joiners that scripts
+/// and emoji need. The escapes are those of JSON, so JSON keeps its value.
+pub fn inert(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.replace("\r\n", "\n").chars() {
+        let reorders = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        match reorders || (c.is_control() && !matches!(c, '\n' | '\t')) {
+            true => _ = write!(out, "\\u{:04x}", u32::from(c)),
+            false => out.push(c),
+        }
     }
     out
 }

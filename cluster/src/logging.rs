@@ -1,5 +1,6 @@
 //! Logs of every process on stderr: text for people, or with `--log json` one JSON object a line, which says of which run, step and worker it speaks.
 
+use crate::foreign::inert;
 use crate::outlet::Outlet;
 use serde_json::{Map, Value};
 use std::fmt::Debug;
@@ -96,9 +97,9 @@ pub fn is_json() -> bool {
     JSON.load(Ordering::Relaxed)
 }
 
-/// A line on stderr as it stands, in one write: lines of several processes do not mix.
+/// A line on stderr, control characters escaped, in one write: lines of several processes do not mix.
 pub fn line(text: &str) {
-    STDERR.line(text);
+    STDERR.line(&inert(text));
 }
 
 /// The line that stays below all others on a terminal; empty = none.
@@ -125,7 +126,7 @@ pub fn fail(error: &str) {
     if is_json() {
         error.lines().for_each(|reason| say("ERROR", reason));
     } else {
-        line(&marked(error, coloured()));
+        STDERR.line(&marked(&inert(error), coloured()));
     }
     flush();
 }

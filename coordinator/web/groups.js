@@ -93,9 +93,10 @@
     try {
       const g = await Q.api(path() + 'groups/' + open);
       const kept = g.responses.some((r) => r.text !== null);
-      const images = g.images.map(picture);
+      const images = g.images.map((hash, i) => h('figure', null, picture(hash), g.image_names[i] ? h('figcaption', { class: 'quiet' }, g.image_names[i]) : null));
       pane.replaceChildren(...[
         h('div', { class: 'top quiet' }, 'step ' + g.step + ' · slot ' + g.slot + ' · row ' + g.row + (g.id ? ' · id ' + g.id : '') + ' · sampled by version ' + g.version + (g.worker ? ' · ' + g.worker : '') + ' ', chip(g.outcome)),
+        g.system ? h('p', { class: 'question quiet' }, 'System: ' + g.system) : null,
         g.note ? notice(g.note) : h('p', { class: 'question' }, plain(g.question)),
         images.length ? h('div', { class: 'images' }, ...images) : null,
         h('h3', null, 'Vote'), votes(g), g.teacher ? taught(g.teacher) : null,

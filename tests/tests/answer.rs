@@ -1,6 +1,9 @@
 //! `ask`, `answer` and the other sample-only commands, run from a directory that has no learner executable.
 #![allow(clippy::unwrap_used)]
 
+#[path = "answer/results.rs"]
+mod results;
+
 use quorum_tests::{Cluster, executable, executables, repository};
 use serde_json::{Value, json};
 use std::fs;

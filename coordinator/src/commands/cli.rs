@@ -5,6 +5,7 @@ use super::ask::AskOptions;
 use super::asking::StatusOptions;
 use super::certs::CertsOptions;
 use super::chaos::ChaosOptions;
+use super::data::DataCommand;
 use super::eval::EvalOptions;
 use super::extend::ExtendOptions;
 use super::help::{self, Ignored};
@@ -100,6 +101,9 @@ pub enum Command {
         #[arg(value_name = "RUN")]
         run: PathBuf,
     },
+    /// Inspect a data set.
+    #[command(subcommand)]
+    Data(DataCommand),
     /// Check a run's settings and estimate its memory and disk use.
     Plan(PlanOptions),
     /// Check whether a model's votes give a training signal (exit status 3 if not).

@@ -6,12 +6,13 @@ use crate::ledger::{recover, supervised_per_step};
 use crate::prepare::hash_model;
 use crate::record::aside::{self, Aside};
 use crate::rundir::checkpoints::{ADAPTER, MODEL};
-use crate::show::card::{Facts, card};
+use crate::show::card::{Facts, card, rounding};
 use crate::show::say;
 use anyhow::{Context, bail, ensure};
 use quorum_core::config::RunConfig;
 use quorum_core::verdict::rollback::Rollbacks;
 use quorum_core::words::count;
+use quorum_model::rounding::kept_in_bf16;
 use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions};
 use std::path::{Path, PathBuf};
 
@@ -20,12 +21,14 @@ pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes the model directory; what was done, in one line. With `as_trained` its processor has the run's `data.tiles`; otherwise that stays a setting.
+/// Writes the model directory; what was done, in one line. With `as_trained` its files have the run's image, prompt and generation
+/// settings; otherwise they are the base model's, so that `--set` can still change those.
 pub(super) fn write(options: &ExportOptions, as_trained: bool) -> anyhow::Result<String> {
     let run = &options.run_dir;
     let (history, config) = super::at_rest::opened(run)?;
     let (row, dir) = choose(run, &history.checkpoints(), options.step)?;
-    let checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;
+    let to = super::output::directory(&options.to).context("--to")?;
+    let mut checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;
     // What was not trained comes from the base: another base would make another model than the one that was evaluated.
     let files = hash_model(Path::new(&config.model.path), &checkpoint, &Default::default())?;
     ensure!(
@@ -36,23 +39,26 @@ pub(super) fn write(options: &ExportOptions, as_trained: bool) -> anyhow::Result
     );
     let parts = Partition::of(&checkpoint.config, &checkpoint.layout, &config.train)?;
     let weights = weights(&history, &row, &dir, &parts)?;
-    let dtype: SaveDtype = options.dtype.into();
-    let facts = Facts { adapter: options.adapter, ..facts(run, &history, &row, &config, &checkpoint, dtype)? };
-    let readme = card(&config, &facts);
+    let dtype: SaveDtype = if options.adapter { SaveDtype::F32 } else { options.dtype.into() };
+    let mut facts = Facts { adapter: options.adapter, ..facts(run, &history, &row, &config, &checkpoint, dtype)? };
+    if as_trained {
+        checkpoint = checkpoint.configured(&config)?.with_greedy_decoding(config.eval_tokens())?;
+    }
     if options.adapter {
-        quorum_model::save_adapter(
-            &options.to,
-            &checkpoint,
-            &parts,
-            &weights,
-            &config.model.path,
-            &[("README.md", readme)],
-        )?;
+        let files = checkpoint.configured_files()?;
+        // With a config.json, the directory would pass for a whole model.
+        let processor = files.iter().filter(|(name, _)| *name != "config.json");
+        let texts = processor.map(|(name, bytes)| (name.as_str(), String::from_utf8_lossy(bytes).into_owned()));
+        let extra: Vec<_> = texts.chain([("README.md", card(&config, &facts))]).collect();
+        quorum_model::save_adapter(&to, &checkpoint, &parts, &weights, &config.model.path, &extra)?;
     } else {
         let whole = quorum_model::merged(&checkpoint, &parts, &weights)?;
-        let save = SaveOptions { dtype, shard_bytes: options.max_shard_size, extra: vec![("README.md", readme)] };
-        let checkpoint = if as_trained { checkpoint.configured(&config)? } else { checkpoint };
-        checkpoint.save_with(&options.to, &whole, &save)?;
+        facts.update_kept = (dtype == SaveDtype::Bf16).then(|| kept_in_bf16(&checkpoint, &whole)).transpose()?;
+        let extra = vec![("README.md", card(&config, &facts))];
+        checkpoint.save_with(&to, &whole, &SaveOptions { dtype, shard_bytes: options.max_shard_size, extra })?;
+    }
+    if let Some(loss) = rounding(&config, &facts) {
+        quorum_cluster::logging::tell(&format!("warning: {loss}"));
     }
     Ok(format!(
         "exported {} from {} to {} (weights_sha256 {}); README.md there is its model card",
@@ -142,6 +148,8 @@ fn facts(
         after: figures(row.steps),
         gain,
         adapter: false,
+        update_kept: None,
+        row_system: meta("row_system"),
         images: checkpoint.config.vision.is_some(),
         dtype: dtype.torch_name().to_owned(),
         quorum_version: match meta("quorum_version") {

@@ -1,6 +1,7 @@
 //! JSON lines in, JSON lines out: what `grade` and `vote` share.
 
 use anyhow::Context;
+use quorum_cluster::foreign::inert;
 use serde_json::Value;
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, ErrorKind, Write};
@@ -38,7 +39,7 @@ pub(super) fn judged(
         let object: Value = serde_json::from_str(&line)
             .context("the line is not JSON; write one object per line")
             .with_context(place)?;
-        writeln!(output, "{}", judge(&object).with_context(place)?)?;
+        writeln!(output, "{}", inert(&judge(&object).with_context(place)?.to_string()))?;
     }
     output.flush()?;
     Ok(())

@@ -8,6 +8,7 @@ mod certs;
 mod chaos;
 mod cli;
 mod config;
+mod data;
 mod eval;
 mod export;
 mod extend;
@@ -17,6 +18,7 @@ mod import;
 mod ledger;
 mod lines;
 mod options;
+mod output;
 mod peers;
 mod plan;
 mod print;
@@ -95,6 +97,7 @@ fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Status(options)) => status::status(&options),
         Some(Command::Chaos(options)) => chaos::chaos(&cli.run, &options),
         Some(Command::Certs(options)) => certs::certs(&options).map(done),
+        Some(Command::Data(command)) => data::data(&cli.run, &command).map(done),
         Some(Command::Plan(options)) => plan::run(&cli.run, &options),
         Some(Command::View { run_dirs, http, data }) => view::view(&run_dirs, &http, data.as_deref()).map(done),
         Some(Command::Report { run_dir, to, data }) => {

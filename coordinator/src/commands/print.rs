@@ -2,8 +2,13 @@
 
 use std::io::Write;
 
-/// Prints text as it is. A reader that has had enough (`| head`) is no error.
+/// Prints text or JSON, with control characters escaped.
 pub(super) fn show(text: &str) -> anyhow::Result<()> {
+    styled(&quorum_cluster::foreign::inert(text))
+}
+
+/// Prints text with colours of our own. A reader that has had enough (`| head`) is no error.
+pub(super) fn styled(text: &str) -> anyhow::Result<()> {
     match std::io::stdout().lock().write_all(text.as_bytes()) {
         Err(e) if e.kind() != std::io::ErrorKind::BrokenPipe => Err(e.into()),
         _ => Ok(()),

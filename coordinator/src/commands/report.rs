@@ -1,21 +1,22 @@
 //! `coordinator report`: the page as one file with its data inside.
 
+use super::output::{Inputs, Output};
 use super::view::source;
+use crate::rundir::RunDir;
 use crate::web::{Source, report_page};
 use anyhow::Context;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(super) fn report(run_dir: &Path, to: Option<&Path>, data: Option<&Path>) -> anyhow::Result<()> {
+    let path: PathBuf = to.map_or_else(|| run_dir.join("report.html"), Path::to_path_buf);
+    RunDir::check(run_dir)?;
+    let inputs = Inputs::default().run(run_dir).data(&data.unwrap_or("".as_ref()).to_string_lossy());
+    let output = Output::new(&path, &inputs).context("the report (--to FILE)")?;
     let source: Arc<Source> = source(run_dir, data)?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     let page = runtime.block_on(report_page(&source))?;
-    let path: PathBuf = to.map_or_else(|| run_dir.join("report.html"), Path::to_path_buf);
-    // Whole or not at all.
-    let half = path.with_extension("html.tmp");
-    std::fs::write(&half, &page)
-        .with_context(|| format!("cannot write {}; give another place with --to FILE", half.display()))?;
-    std::fs::rename(&half, &path).with_context(|| path.display().to_string())?;
-    super::print::show(&format!("{} ({} KB)\n", path.display(), page.len() / 1000))
+    output.write(&page)?;
+    output.announce(&format!("{} ({} KB)", path.display(), page.len() / 1000))
 }

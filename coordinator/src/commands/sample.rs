@@ -77,7 +77,11 @@ fn last_words(logs: &Path) -> String {
     files.sort();
     let last = |path: &PathBuf| {
         let line = Some(last_line(path)).filter(|line| !line.is_empty())?;
-        Some(format!("; {}: {}", path.file_name()?.to_string_lossy(), foreign::printable(&line, 300)))
+        Some(format!(
+            "; {}: {}",
+            path.file_name()?.to_string_lossy(),
+            foreign::printable(line.trim_start_matches("error: "), 300)
+        ))
     };
     files.iter().filter_map(last).collect()
 }

@@ -25,7 +25,7 @@ pub(super) fn status(options: &StatusOptions) -> anyhow::Result<ExitCode> {
         Some(id) => member(&status, id)?,
         None if options.json || !watch::on_terminal() => super::print::show(&format!("{status:#}\n"))?,
         None => {
-            super::print::show(&watch::fitting(&status).iter().map(|line| format!("{line}\n")).collect::<String>())?
+            super::print::styled(&watch::fitting(&status).iter().map(|line| format!("{line}\n")).collect::<String>())?
         }
     }
     Ok(ExitCode::SUCCESS)

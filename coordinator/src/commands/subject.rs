@@ -2,6 +2,7 @@
 
 use super::cli::{Dtype, ExportOptions};
 use super::options::RunOptions;
+use super::output::Inputs;
 use super::scratch::unless_stopped;
 use crate::prepare::{RunRequest, configuration, placed};
 use crate::rundir::{CONFIG, LEDGER, RunDir};
@@ -40,6 +41,11 @@ impl Subject {
             request.set.splice(..0, defaults.iter().map(|&set| set.to_owned()));
         }
         Ok(configuration(&request)?)
+    }
+
+    /// The files that a command with these settings reads.
+    pub fn inputs(&self, config: &RunConfig) -> Inputs {
+        self.run_dir.iter().fold(Inputs::of(config).files(&self.request.config), |inputs, dir| inputs.run(dir))
     }
 
     fn sets(&self, prefix: &str) -> bool {

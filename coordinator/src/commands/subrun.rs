@@ -78,12 +78,7 @@ impl Subruns {
         if model.exists() {
             return Ok(());
         }
-        let draft = model.with_added_extension("part");
-        if draft.exists() {
-            fs::remove_dir_all(&draft).with_context(|| format!("cannot remove {}", draft.display()))?;
-        }
-        run_quietly(self.command()?.arg("export").arg(run).args(["--dtype", "f32", "--to"]).arg(&draft))?;
-        fs::rename(&draft, model).with_context(|| format!("cannot write {}", model.display()))
+        run_quietly(self.command()?.arg("export").arg(run).args(["--dtype", "f32", "--to"]).arg(model))
     }
 }
 
@@ -107,10 +102,12 @@ pub(super) fn run_quietly(command: &mut Command) -> anyhow::Result<()> {
     let out = command.stdout(Stdio::null()).stderr(Stdio::piped()).output().context(CANNOT_START)?;
     let said = String::from_utf8_lossy(&out.stderr);
     let lines: Vec<&str> = said.lines().filter(|line| !line.trim().is_empty()).collect();
-    let last = lines.get(lines.len().saturating_sub(3)..).unwrap_or_default().join("\n");
+    let last = lines.get(lines.len().saturating_sub(3)..).unwrap_or_default().iter();
+    // Indented lines continue an error instead of being marked as further ones.
+    let last: String = last.flat_map(|line| ["\n  ", line.trim_start_matches("error: ")]).collect();
     ensure!(
         out.status.success(),
-        "a subprocess ended with {}; repeat the command to resume. Its output, with {} omitted:\n{last}",
+        "a subprocess ended with {}; repeat the command to resume. Its output, with {} omitted:{last}",
         out.status,
         count(lines.len().saturating_sub(3) as u64, "line")
     );

@@ -246,7 +246,7 @@ fn hopeless(deaths: &VecDeque<Death>, lately: usize) -> Option<String> {
 fn message(line: &str) -> String {
     let parsed: Option<serde_json::Value> = serde_json::from_str(line).ok();
     let message = parsed.as_ref().and_then(|line| line.get("message")?.as_str());
-    message.unwrap_or(line).to_owned()
+    message.unwrap_or(line).trim_start_matches("error: ").to_owned()
 }
 
 fn is_root() -> bool {

@@ -158,7 +158,7 @@ fn what_a_child_leaves_behind_holds_nobody_up() {
     let (launcher, events) = start(vec![shell("w", script)], tmp.path());
     assert!(matches!(events.recv_timeout(WAIT).unwrap(), ChildEvent::Gone { .. }));
     let ChildEvent::Restart { why, .. } = events.recv_timeout(WAIT).unwrap() else { panic!("a restart was due") };
-    assert_eq!(why, "exit status 3: error: no such thing");
+    assert_eq!(why, "exit status 3: no such thing");
     drop(launcher);
 }
 

@@ -134,7 +134,7 @@ pub(crate) async fn prepare_as(
         Some(stored) => (resume::same_configuration(stored, config)?, true),
         None => (config, false),
     };
-    let Opened { material, hashes, fitted, unusual } = material(config, begun, sample_only)?;
+    let Opened { material, hashes, fitted, unusual, row_system } = material(config, begun, sample_only)?;
     let mut notes = match sample_only {
         _ if begun => Vec::new(),
         None | Some(SampleOnly::Probe) => notes(request, &material.config, fitted, unusual),
@@ -156,7 +156,8 @@ pub(crate) async fn prepare_as(
             let id = new_run_id(path);
             let (taught, told) = taught::taken_over(&material)?;
             notes.extend(told);
-            let rows = first_rows(&id, &material, hashes).into_iter().chain(taught);
+            let system = row_system.map(|value| Write::Meta { key: "row_system", value });
+            let rows = first_rows(&id, &material, hashes).into_iter().chain(system).chain(taught);
             Ledger::create(&dir.ledger(), &rows.collect::<Vec<_>>())?;
             id
         }
@@ -212,6 +213,8 @@ struct Opened {
     hashes: Hashes,
     fitted: Vec<String>,
     unusual: Vec<String>,
+    /// The first system message in the data, for the model card.
+    row_system: Option<String>,
 }
 
 /// Opens them. A run that has begun keeps its configuration.
@@ -228,10 +231,13 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
     let asked = test.as_ref().filter(|_| train.is_empty()).unwrap_or(&train);
     fitted.extend(tiles::fit_tiles(&mut config, &checkpoint.processor, asked));
     let about_training = matches!(sample_only, None | Some(SampleOnly::Probe));
-    match about_training {
-        true => fitted.extend(of_data(Some(&train), test.as_ref())),
-        false => fitted.extend(test.iter().flat_map(Dataset::notes).cloned()),
-    }
+    fitted.extend(match sample_only {
+        None | Some(SampleOnly::Evaluation) => of_data(Some(&train), test.as_ref()),
+        Some(SampleOnly::Greedy | SampleOnly::Vote) => of_data(test.as_ref(), None),
+        // These read a file that their command wrote, and it has printed the notes on the user's data.
+        Some(SampleOnly::Probe | SampleOnly::Rollouts) => Vec::new(),
+    });
+    let row_system = test.iter().chain([&train]).flat_map(Dataset::records).find_map(|record| record.system.clone());
     let (parameters, processor) = (checkpoint.layout.total() as u64, &checkpoint.processor);
     let known = Known { parameters, processor, train: &train, test: test.as_ref() };
     let unusual = if begun || !about_training { Vec::new() } else { unusual(&config, &known) };
@@ -250,7 +256,7 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
     let toml = config::to_toml(&config)?;
     let mut material = Material::new(config, toml, train, test, model);
     material.sample_only = sample_only;
-    Ok(Opened { material, hashes, fitted, unusual })
+    Ok(Opened { material, hashes, fitted, unusual, row_system })
 }
 
 /// The questions of a run that is only looked at, and why there are none where the data is gone or is not what `seen`, the run's digest of it, says.

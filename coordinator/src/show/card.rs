@@ -1,13 +1,16 @@
 //! The model card of an exported model: what it is, what it was made from and how, what it reached and how much of that is what.
 
+mod usage;
+
+use super::escape::{fenced, markdown};
 use crate::questions::evaluate::{Figures, Gains};
 use crate::show::{MEASURES, cell, change};
-use quorum_core::config::{ObjectiveKind, RunConfig};
+use quorum_core::config::{ObjectiveKind, Precision, RunConfig};
 use quorum_core::verdict::rollback::Rollback;
 use quorum_core::words::count;
-use quorum_data::template::Template;
 use std::fmt::Write;
 use std::path::Path;
+use usage::usage;
 
 /// What the card tells besides the configuration.
 #[derive(Debug, Clone, Default)]
@@ -39,6 +42,10 @@ pub struct Facts {
     pub adapter: bool,
     /// Element type of the weights beside the card.
     pub dtype: String,
+    /// Share of the update that is left, if the weights were rounded.
+    pub update_kept: Option<f64>,
+    /// The first system message of the data's own, if it has any.
+    pub row_system: String,
     pub quorum_version: String,
 }
 
@@ -47,11 +54,12 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     let mut out = String::new();
     let base = last(&config.model.path);
     front_matter(&mut out, &base, config, facts);
+    let base = markdown(&base);
     let _ = writeln!(out, "# {base}, trained with Quorum\n");
     let _ = writeln!(out, "{}\n", method(config));
     let _ = writeln!(
         out,
-        "**Licence: the same as the base model's.** This is a derivative of `{base}`; its licence and terms of use hold, and those of the data below. \
+        "**Licence: the same as the base model's.** This is a derivative of {base}; its licence and terms of use hold, and those of the data below. \
          No further rights are granted.\n"
     );
     usage(&mut out, config, facts);
@@ -63,75 +71,27 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     out
 }
 
-/// How the directory is used, with the questions asked as training asked them.
-fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
-    let suffix = match config.data.suffix.as_str() {
-        "method" => quorum_data::METHOD_SUFFIX,
-        own => own,
-    };
-    // A JSON string is a Python string.
-    let suffix = serde_json::Value::from(suffix).to_string();
-    let tokens = config.rollout.max_new_tokens;
-    let _ = writeln!(out, "## Use\n");
-    if facts.adapter {
-        let class = if facts.images { "AutoModelForImageTextToText" } else { "AutoModelForCausalLM" };
-        let _ = writeln!(
-            out,
-            "Put these adapters on the base model they were trained with:\n\n```python\nfrom peft import PeftModel\nfrom transformers import {class}\n\n\
-             model = {class}.from_pretrained(\"BASE_MODEL\", dtype=\"auto\", device_map=\"auto\")\nmodel = PeftModel.from_pretrained(model, \"THIS_DIRECTORY\")\n```\n"
-        );
-        if !config.data.tiles {
-            let _ = writeln!(out, "They were trained without tiles: give the processor `do_image_splitting=False`.\n");
+/// What rounding costs and how to avoid it, if that is more than a tenth of the update.
+pub(crate) fn rounding(config: &RunConfig, facts: &Facts) -> Option<String> {
+    let percent = 100.0 * facts.update_kept.filter(|kept| *kept < 0.9)?;
+    let advice = match (config.train.lora.rank, config.train.precision) {
+        (0, Precision::Bf16) => {
+            "as in the run's own evaluations; to keep all of it for further training, export with --dtype f32"
         }
-        return;
-    }
-    let template = Template::parse(&config.data.template, |_| false);
-    let question = if template.is_fixed() { template.render(|_| None) } else { "QUESTION".to_owned() };
-    let _ = writeln!(
-        out,
-        "```python\n{}```\n",
-        if facts.images { IMAGES } else { TEXT }
-            .replace("SUFFIX", &suffix)
-            .replace("TOKENS", &tokens.to_string())
-            .replacen("\"QUESTION\"", &serde_json::Value::from(question).to_string(), 1)
-    );
-    let media = if facts.images { " --limit-mm-per-prompt '{\"image\": 4}'" } else { "" };
-    let _ = writeln!(out, "Served with an OpenAI-compatible API:\n\n```sh\nvllm serve THIS_DIRECTORY{media}\n```\n");
-    if !config.data.suffix.is_empty() {
-        let _ = writeln!(
-            out,
-            "`suffix` was added to every question in training and evaluation; without it the results below do not hold.\n"
-        );
-    }
+        (0, _) => "so this model may score differently than in the run; export with --dtype f32",
+        _ => "so this model may score differently than in the run; export with --dtype f32 or --adapter",
+    };
+    Some(format!("only {percent:.0} % of the update survives rounding to bf16, {advice}"))
 }
-
-const IMAGES: &str = r#"from transformers import AutoModelForImageTextToText, AutoProcessor
-
-path, image, question, suffix = "THIS_DIRECTORY", "IMAGE.png", "QUESTION", SUFFIX
-processor = AutoProcessor.from_pretrained(path)
-model = AutoModelForImageTextToText.from_pretrained(path, dtype="auto", device_map="auto")
-content = [{"type": "image", "path": image}, {"type": "text", "text": question + suffix}]
-inputs = processor.apply_chat_template([{"role": "user", "content": content}], add_generation_prompt=True,
-                                       tokenize=True, return_dict=True, return_tensors="pt").to(model.device)
-out = model.generate(**inputs, max_new_tokens=TOKENS, do_sample=False)
-print(processor.batch_decode(out[:, inputs["input_ids"].shape[1]:], skip_special_tokens=True)[0])
-"#;
-
-const TEXT: &str = r#"from transformers import AutoModelForCausalLM, AutoTokenizer
-
-path, question, suffix = "THIS_DIRECTORY", "QUESTION", SUFFIX
-tokenizer = AutoTokenizer.from_pretrained(path)
-model = AutoModelForCausalLM.from_pretrained(path, dtype="auto", device_map="auto")
-inputs = tokenizer.apply_chat_template([{"role": "user", "content": question + suffix}], add_generation_prompt=True,
-                                       return_dict=True, return_tensors="pt").to(model.device)
-out = model.generate(**inputs, max_new_tokens=TOKENS, do_sample=False)
-print(tokenizer.decode(out[0, inputs["input_ids"].shape[1]:], skip_special_tokens=True))
-"#;
 
 fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts) {
     let task = if facts.images { "image-text-to-text" } else { "text-generation" };
     let library = if facts.adapter { "peft" } else { "transformers" };
-    let _ = writeln!(out, "---\nlibrary_name: {library}\npipeline_tag: {task}\nbase_model: {}", quoted(base));
+    let _ = writeln!(
+        out,
+        "---\nlibrary_name: {library}\npipeline_tag: {task}\nbase_model: {}",
+        quoted(base).replace('<', "\\u003c")
+    );
     let relation = if facts.adapter { "adapter" } else { "finetune" };
     let _ = writeln!(out, "base_model_relation: {relation}\ntags:\n- quorum");
     let (kind, reward) = (config.objective.kind, config.rollout.reward.rule());
@@ -149,9 +109,9 @@ fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts)
     let _ = writeln!(out, "---\n");
 }
 
-/// A YAML string.
+/// A YAML or Python string.
 fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
+    quorum_cluster::foreign::inert(&serde_json::Value::from(text).to_string())
 }
 
 /// What was done, in one paragraph.
@@ -194,10 +154,10 @@ fn method(config: &RunConfig) -> String {
 
 fn data(out: &mut String, config: &RunConfig, facts: &Facts) {
     let _ = writeln!(out, "## Data\n\n| | file | rows used | BLAKE3 of the records |\n|---|---|---|---|");
-    let train = last(&config.data.train);
+    let train = markdown(&last(&config.data.train));
     let _ = writeln!(out, "| training | {train} | {} | `{}` |", known(&facts.train_rows), known(&facts.data_train));
     if !facts.data_test.is_empty() {
-        let test = last(&config.data.test);
+        let test = markdown(&last(&config.data.test));
         let _ = writeln!(out, "| held out | {test} | {} | `{}` |", known(&facts.test_rows), known(&facts.data_test));
     }
     if facts.set_aside > 0 {
@@ -208,6 +168,9 @@ fn data(out: &mut String, config: &RunConfig, facts: &Facts) {
 
 fn results(out: &mut String, config: &RunConfig, facts: &Facts) {
     let _ = writeln!(out, "## Results\n");
+    if let Some(loss) = rounding(config, facts) {
+        let _ = writeln!(out, "**Warning:** {loss}.\n");
+    }
     let (Some(before), Some(after)) = (&facts.before, &facts.after) else {
         let _ = writeln!(out, "No held-out evaluation of these weights was made; nothing is claimed.\n");
         return;
@@ -283,11 +246,11 @@ fn recipe(out: &mut String, config: &RunConfig, facts: &Facts) {
     let text = toml::to_string_pretty(&table).unwrap_or_default();
     let _ = writeln!(
         out,
-        "## Recipe\n\n{}, {}, seed {}. The whole configuration but addresses and deadlines, paths without directories:\n\n```toml\n{}```\n",
+        "## Recipe\n\n{}, {}, seed {}. The whole configuration but addresses and deadlines, paths without directories:\n\n{}",
         count(facts.steps, "step"),
         count(facts.samples, if config.objective.kind.samples() { "sampled response" } else { "learned response" }),
         config.run.seed,
-        text
+        fenced("toml", &text)
     );
 }
 
@@ -367,6 +330,20 @@ mod tests {
         for mean in [-0.1, 0.005] {
             assert!(sharpening(&gains([0.0, 0.0, 0.0], mean)).contains("no gain to explain"));
         }
+    }
+
+    #[test]
+    fn names_and_prompts_are_not_markup() {
+        use pulldown_cmark::{Event, Parser, Tag};
+        let (mut config, odd) = (RunConfig::default(), "a`\n```\n<img src=x> [b](c) TOKENS \x1b");
+        let data = &mut config.data;
+        for text in [&mut config.model.path, &mut data.train, &mut data.suffix, &mut config.template.system] {
+            *text = odd.into();
+        }
+        let text = card(&config, &Facts { row_system: odd.into(), ..Facts::default() });
+        let markup = |event| matches!(event, Event::Html(_) | Event::InlineHtml(_) | Event::Start(Tag::Link { .. }));
+        assert!(!Parser::new(text.split_once("\n---\n").unwrap().1).any(markup), "{text}");
+        assert!(!text.contains('\x1b') && text.contains(&format!("system = {}", quoted(odd))), "{text}");
     }
 
     #[test]

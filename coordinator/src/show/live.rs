@@ -6,6 +6,7 @@ use super::progress::{evaluated, figures, spent};
 use crate::questions::evaluate::Figures;
 use crate::record::words::{duration, thousands};
 use console::{Alignment, measure_text_width, pad_str, truncate_str};
+use quorum_cluster::foreign::inert;
 use quorum_core::words;
 use serde_json::Value;
 
@@ -17,11 +18,11 @@ const NARROW: usize = 6;
 pub(crate) fn screen(status: &Value, width: usize, height: usize) -> Vec<String> {
     let text = |key: &str| status.get(key).and_then(Value::as_str).unwrap_or_default();
     let seconds = status.get("seconds").and_then(Value::as_f64).unwrap_or(0.0);
-    let mut lines = vec![format!("run {} · {} · {}", text("run_id"), text("run_dir"), duration(seconds))];
+    let mut lines = vec![format!("run {} · {} · {}", text("run_id"), inert(text("run_dir")), duration(seconds))];
     lines.extend(wrapped(&judgement(status), width));
     let reasons = status.pointer("/verdict/reasons").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     let more = reasons.iter().skip(1).filter_map(|r| r.get("text")?.as_str());
-    lines.extend(more.flat_map(|text| wrapped(&format!("  {text}"), width)));
+    lines.extend(more.flat_map(|text| wrapped(&format!("  {}", inert(text)), width)));
     lines.push(String::new());
     lines.push(step_bar(status, width));
     lines.extend(waiting(status).iter().flat_map(|text| wrapped(text, width)));
@@ -81,7 +82,7 @@ fn judgement(status: &Value) -> String {
     };
     if !ended.is_empty() {
         let reason = status.get("reason").and_then(Value::as_str).unwrap_or_default();
-        return format!("{}  {reason}", console::style(ended).red().bold());
+        return format!("{}  {}", console::style(ended).red().bold(), inert(reason));
     }
     let text = |key: &str| status.pointer(&format!("/verdict/{key}")).and_then(Value::as_str).unwrap_or_default();
     let word = match text("level") {
@@ -93,7 +94,7 @@ fn judgement(status: &Value) -> String {
         // The ledger was busy.
         _ => return String::new(),
     };
-    format!("{word}  {}", text("line"))
+    format!("{word}  {}", inert(text("line")))
 }
 
 fn count(status: &Value) -> String {

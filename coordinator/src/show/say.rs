@@ -10,7 +10,7 @@ static STDOUT: LazyLock<Outlet> = LazyLock::new(|| Outlet::new(std::io::stdout()
 
 /// A line on stdout.
 pub fn say(text: &str) {
-    STDOUT.line(text);
+    STDOUT.line(&quorum_cluster::foreign::inert(text));
 }
 
 /// Waits for a moment until all lines are written; for the end of the process.

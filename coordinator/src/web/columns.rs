@@ -5,6 +5,7 @@ use crate::record::step_metrics::{METRICS, TIMINGS};
 use quorum_core::verdict::Point;
 use serde_json::{Map, Number, Value};
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::once;
 
 /// One value a step and name; `None` where a step has none.
 #[derive(Debug, Default)]
@@ -86,22 +87,13 @@ impl Columns {
 impl Columns {
     /// Everything as comma-separated values, a step a line; an empty cell where a step has none.
     pub fn csv(&self) -> String {
-        let mut out = String::from("step");
-        // Names are those of metrics: letters, digits, underscores; whatever else an older run has cannot break a line.
-        let clean = |name: &str| name.replace([',', '"', '\n', '\r'], "_");
-        self.columns.keys().for_each(|name| out.extend([",", &clean(name)]));
-        out.push('\n');
-        for (i, step) in self.steps.iter().enumerate() {
-            out.push_str(&(step + 1).to_string());
-            for column in self.columns.values() {
-                out.push(',');
-                if let Some(value) = column.get(i).copied().flatten() {
-                    out.push_str(&value.to_string());
-                }
-            }
-            out.push('\n');
-        }
-        out
+        let head = once("step".to_owned()).chain(self.columns.keys().map(ToString::to_string)).collect();
+        let rows = self.steps.iter().enumerate().map(|(i, step)| {
+            let values = self.columns.values().map(|column| column.get(i).copied().flatten());
+            let cells = values.map(|value| value.map(|v| v.to_string()).unwrap_or_default());
+            once((step + 1).to_string()).chain(cells).collect()
+        });
+        crate::show::escape::csv(once(head).chain(rows))
     }
 }
 

@@ -27,7 +27,9 @@ impl Needle {
             return true;
         }
         let holds = |text: &str| text.to_lowercase().contains(&self.text);
+        let is_named = |path: &str| std::path::Path::new(&path.to_lowercase()).ends_with(&self.text);
         record.is_some_and(|r| holds(&r.question) || r.id.as_deref().is_some_and(|id| id.to_lowercase() == self.text))
+            || record.is_some_and(|r| r.images.iter().filter_map(|image| image.path.as_deref()).any(is_named))
             || vote.clusters.iter().any(|c| holds(&c.example) || holds(&c.key))
     }
 }
@@ -44,11 +46,11 @@ mod tests {
             row: 40,
             id: Some("Q-7".into()),
             question: "<image>Which Angle is it?".into(),
-            images: Vec::new(),
+            images: vec![quorum_data::ImageBytes::new(Vec::new(), Some("photos/A13.png".into()))],
             ..Record::default()
         };
         let found = |text: &str| Needle::new(text).is_in(40, &vote, Some(&record));
-        assert!(["angle", " ANGLE ", "q-7", "row 40", "row40", "12"].iter().all(|t| found(t)));
+        assert!(["angle", " ANGLE ", "q-7", "row 40", "row40", "a13.png", "12"].iter().all(|t| found(t)));
         assert!(!["triangle", "q-77", "row 4", "13"].iter().any(|t| found(t)));
         assert!(Needle::new("12").is_in(40, &vote, None) && !Needle::new("angle").is_in(40, &vote, None));
     }

@@ -14,7 +14,7 @@ use crate::rundir::LEDGER;
 use crate::show::say;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use output::Output;
+use output::AnswerFile;
 use quorum_cluster::logging;
 use quorum_core::RunConfig;
 use quorum_core::words::count;
@@ -53,14 +53,16 @@ pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Resul
     ensure!(!config.model.path.is_empty(), "give a model: --model MODEL, or coordinator answer RUN_DIR");
     ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
     config.data.test.clear();
-    let output = Output::new(&options.to, &config.data.train)?;
+    // Answers have a column of questions, so they would look like another split of the folder.
+    let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
+    let output = AnswerFile::new(&options.to, &subject.inputs(&config).data(folder))?;
     let config = hub::fetched(config, Part::Whole)?;
     let work = options.to.with_added_extension("work");
     let lock = claim(&work)?;
     let rows = subject
         .with_weights(config, &work)
         .and_then(|(_, config)| rows_of(&Subruns::new(run, options.workers), &config, options.samples, &work))
-        .and_then(|rows| output.write(&rows, options.samples > 0, &work).map(|()| rows));
+        .and_then(|rows| output.write(&rows, options.samples > 0).map(|()| rows));
     drop(lock);
     if rows.is_err() && work.join(RUN).join(LEDGER).exists() {
         logging::tell(&format!(

@@ -6,6 +6,7 @@ use crate::questions::evaluate::Graded;
 use crate::questions::material::Material;
 use crate::record::aside;
 use crate::rundir::RunDir;
+use crate::show::images::{joined, relative};
 use anyhow::Context;
 use quorum_core::Purpose;
 use quorum_core::vote::vote;
@@ -68,10 +69,7 @@ pub(super) fn load(run_dir: &Path) -> anyhow::Result<Vec<Row>> {
 /// All rows of the data, usable or not.
 fn inputs(data: &Dataset) -> BTreeMap<u64, Row> {
     let input = |row: u64, id: &Option<String>, images: &[String], question: Option<&str>| {
-        // The images of a folder have absolute paths.
-        let name =
-            |name: &String| Path::new(name).strip_prefix(data.path()).unwrap_or(name.as_ref()).display().to_string();
-        let image = images.iter().map(name).reduce(|all, name| all + "; " + &name);
+        let image = joined(images.iter().map(|name| relative(name, data.path())));
         let question = question.map(|text| text.trim_start_matches(IMAGE_PLACEHOLDER).trim().to_owned());
         Row { row, id: id.clone(), image, question, ..Row::default() }
     };

@@ -6,6 +6,7 @@ mod judge;
 mod text;
 
 use super::options::RunOptions;
+use super::output::Output;
 use super::scratch::{Scratch, without_steps};
 use super::subject::Subject;
 use super::subrun::{Subruns, run_forwarding_signals};
@@ -55,7 +56,7 @@ pub struct EvalOptions {
 pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()> {
     let subject = Subject::new(run, options.run_dir.as_deref(), options.step)?;
     let (place, mut asked) = (Scratch::new("eval"), subject.configuration(&[])?);
-    asked.data.train.clear();
+    let train = std::mem::take(&mut asked.data.train);
     ensure!(
         !asked.model.path.is_empty(),
         "give a model: coordinator eval --model DIR --test PATH, or coordinator eval RUN_DIR"
@@ -63,12 +64,11 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     ensure!(!asked.data.test.is_empty(), "give labelled questions: --test PATH");
     let asked = hub::fetched(asked, Part::Whole)?;
     // What can be wrong is found out before anything is sampled.
+    let inputs = subject.inputs(&asked).data(&train).files(&options.against);
+    let output = options.to.as_deref().map(|path| Output::new(path, &inputs)).transpose().context("--to")?;
     let rows: HashMap<u64, String> = test_data(&asked)?.records().iter().map(|r| (r.row, digest(r))).collect();
     let other = against(options, &asked, &rows)?;
     let categories = options.by.as_deref().map(|column| categories(&asked, column)).transpose()?;
-    if let Some(path) = &options.to {
-        figures::writable(path)?;
-    }
     let judge = Judge::tried(&options.judge)?;
     let (name, asked) = subject.with_weights(asked, &place.0)?;
     let dir = place.0.join("run");
@@ -78,10 +78,12 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     let mut answers = answers(&dir, &rows, categories.as_ref())?;
     drop(place);
     // Whatever becomes of the judge, what the rules say is kept and shown.
-    let keep = |answers: &[Answered]| options.to.as_ref().map_or(Ok(()), |path| figures::write(path, answers));
+    let keep = |answers: &[Answered]| output.iter().try_for_each(|output| output.write(json_lines(answers)?));
+    if judge.is_some() && !output.as_ref().is_some_and(Output::is_stream) {
+        keep(&answers)?;
+    }
+    let judged = judge.map(|judge| judge.grade(test_data(&asked)?.records(), &mut answers));
     keep(&answers)?;
-    let judged =
-        judge.map(|judge| judge.grade(test_data(&asked)?.records(), &mut answers).and_then(|()| keep(&answers)));
     let change = other.map(|other| figures::change(&answers, &other)).transpose();
     let told = change.as_ref().ok().cloned().flatten();
     let seen = Seen::of(name, asked.data.test.clone(), &asked.eval, &answers, told);
@@ -91,6 +93,10 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
         text::text(&seen, columns(&console::Term::stdout()))
     })?;
     change.and(judged.transpose()).map(drop)
+}
+
+fn json_lines(answers: &[Answered]) -> serde_json::Result<String> {
+    answers.iter().map(|answer| Ok(serde_json::to_string(answer)? + "\n")).collect()
 }
 
 /// What tells a question from one in the same row of other data.

@@ -62,6 +62,8 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
         &[INPUTS, SETTINGS, "resume"],
         "resume runs/mine",
     ),
+    ("data", &[INPUTS, SETTINGS], &[], "data show --model my-model --data questions.jsonl"),
+    ("data show", &[INPUTS, SETTINGS], &[], "data show --model my-model --data questions.jsonl --limit 3"),
     (
         "plan",
         &[INPUTS, SETTINGS, SAMPLING, LEARNER, "engine-url"],

@@ -1,10 +1,11 @@
 //! A group as the ledger has it, read.
 
-use crate::ledger::GroupRow;
+use crate::ledger::{EvalRow, GroupRow};
+use crate::questions::lesson::Lesson;
 use anyhow::{Context, anyhow};
 use prost::Message;
 use quorum_core::group::Group;
-use quorum_core::types::Completion;
+use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::VoteRecord;
 use quorum_proto::v1;
 
@@ -48,6 +49,23 @@ impl Entry {
             version: row.version,
             worker: row.worker,
         })
+    }
+
+    /// The teacher's answers to a question, as the group that would imitate them.
+    pub fn of_teacher(row: &EvalRow) -> anyhow::Result<Self> {
+        let Lesson { vote, response } =
+            serde_json::from_str(&row.outcome).with_context(|| format!("the teacher's answers to row {}", row.row))?;
+        let paid = response.iter().filter(|kept| kept.paid);
+        let rewards = paid.flat_map(|kept| (0..vote.pool()).map(|i| f32::from(i == kept.sample))).collect();
+        let mut responses: Vec<Completion> = (0..vote.pool()).map(Completion::blank).collect();
+        if let Some(kept) = response
+            && let Some(place) = responses.get_mut(kept.sample as usize)
+        {
+            place.finish = if kept.cut { Finish::Length } else { Finish::Stop };
+            (place.text, place.tokens) = (kept.text, kept.tokens);
+        }
+        let &EvalRow { version, slot, row, .. } = row;
+        Ok(Self { step: version, slot, row, version, worker: String::new(), vote, rewards, responses: Some(responses) })
     }
 
     /// What response `i` was paid; nothing where nobody was.

@@ -2,71 +2,88 @@
 
 use super::Books;
 use super::entry::Entry;
+use quorum_core::Purpose;
 use quorum_core::types::{Completion, Finish};
 use quorum_core::words::count;
+use quorum_data::Record;
 use quorum_data::table::{Cells, Table};
+use std::collections::HashSet;
 use std::path::Path;
 
-/// Responses that are written at once.
-const PORTION: usize = 16_384;
+/// Groups that are written at once.
+const PORTION: usize = 1024;
 
 /// One response.
 struct Row<'a> {
     entry: &'a Entry,
     sample: usize,
-    question: Option<&'a str>,
+    /// Whether it has a step and a slot.
+    in_step: bool,
+    record: Option<&'a Record>,
+    image: Option<String>,
     answer: Option<&'a str>,
     /// Responses of the group with the same answer.
     votes: Option<u64>,
     /// None once it was pruned.
     said: Option<&'a Completion>,
-    /// Whether its log-prob is known: not that of a response that is imitated.
+    /// By the policy. The log-probs of a teacher's responses are not kept.
     sampled: bool,
 }
 
+/// Writes the groups of all steps, then the teacher's answers that no step repeats. Returns a summary.
 pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
+    let imitates = books.material.config.imitates();
     let mut table = Table::create(to, &columns(&[]))?;
-    let (mut waiting, mut responses, mut pruned) = (Vec::new(), 0, 0);
-    for step in books.steps.clone() {
-        waiting.extend(books.groups(step)?);
-        let held: usize = waiting.iter().map(|e: &Entry| e.vote.pool() as usize).sum();
-        if held < PORTION && step + 1 < books.steps.end {
-            continue;
-        }
-        let rows: Vec<Row<'_>> = waiting.iter().flat_map(|entry| rows(books, entry)).collect();
+    let (mut responses, mut pruned, mut questions) = (0, 0, HashSet::new());
+    let mut write = |entries: &[Entry], in_step: bool| {
+        let rows: Vec<Row<'_>> = entries.iter().flat_map(|entry| rows(books, entry, in_step)).collect();
         responses += rows.len() as u64;
-        pruned += rows.iter().filter(|r| r.said.is_none()).count() as u64;
-        if !rows.is_empty() {
-            table.write(&columns(&rows))?;
+        pruned += rows.iter().filter(|r| r.said.is_none()).count();
+        questions.extend(rows.iter().map(|r| r.entry.row));
+        if rows.is_empty() { Ok(()) } else { table.write(&columns(&rows)) }
+    };
+    let (mut waiting, mut imitated) = (Vec::new(), HashSet::new());
+    // With rollout.max_lag, several steps are under way.
+    let end = books.history.open_groups.iter().map(|(step, _)| step + 1).fold(books.steps.end, u64::max);
+    for step in 0..end {
+        waiting.extend(books.groups(step)?);
+        if waiting.len() >= PORTION || step + 1 == end {
+            imitated.extend(waiting.iter().filter(|_| imitates).map(|entry| (entry.version, entry.row)));
+            write(&std::mem::take(&mut waiting), true)?;
         }
-        waiting.clear();
+    }
+    let taught = books.history.evals.iter().filter(|e| e.purpose == Purpose::Teach.name());
+    for portion in Vec::from_iter(taught.filter(|e| !imitated.contains(&(e.version, e.row)))).chunks(PORTION) {
+        write(&portion.iter().copied().map(Entry::of_teacher).collect::<Result<Vec<_>, _>>()?, false)?;
     }
     table.close()?;
-    let mut said = format!("{}: {}\n", to.display(), count(responses, "response"));
+    let mut said = format!("{} to {}", count(responses, "response"), count(questions.len() as u64, "question"));
     if pruned > 0 {
-        let why = match books.material.config.imitates() {
-            true => "the run keeps only one teacher response per question",
-            false => "the run dropped them (checkpoint.texts_mb keeps more)",
+        let why = match (imitates, books.material.config.teacher.votes()) {
+            (true, _) => "the run keeps only one teacher response per question",
+            (_, true) => "the run keeps only the teacher's answers, and its own texts up to checkpoint.texts_mb",
+            _ => "the run dropped them (checkpoint.texts_mb keeps more)",
         };
-        said += &format!("tokens, logprob, finish and text of {pruned} of them are null: {why}\n");
+        said += &format!("\ntokens, logprob, finish and text of {pruned} of them are null: {why}");
     }
     Ok(said)
 }
 
 /// The responses of a group.
-fn rows<'a>(books: &'a Books, entry: &'a Entry) -> impl Iterator<Item = Row<'a>> {
-    let question = books.material.training_record(entry.row).map(|r| r.question.as_str());
-    let sampled = !books.material.config.imitates();
+fn rows<'a>(books: &'a Books, entry: &'a Entry, in_step: bool) -> impl Iterator<Item = Row<'a>> {
+    let record = books.material.training_record(entry.row);
+    let image = record.and_then(|record| books.images(record));
+    let sampled = in_step && !books.material.config.imitates();
     entry.vote.answers().into_iter().enumerate().map(move |(sample, answer)| {
         let cluster = entry.vote.clusters.iter().find(|c| c.samples.contains(&(sample as u32)));
         let votes = cluster.map(|c| c.samples.len() as u64);
         let said = entry.response(sample);
-        Row { entry, sample, question, answer, votes, said, sampled }
+        Row { entry, sample, in_step, record, image: image.clone(), answer, votes, said, sampled }
     })
 }
 
 /// The table of these rows.
-fn columns(rows: &[Row<'_>]) -> [(&'static str, Cells); 13] {
+fn columns(rows: &[Row<'_>]) -> [(&'static str, Cells); 17] {
     let whole = |of: fn(&Row<'_>) -> Option<u64>| {
         Cells::Whole(rows.iter().map(|r| of(r).and_then(|n| i64::try_from(n).ok())).collect())
     };
@@ -74,11 +91,11 @@ fn columns(rows: &[Row<'_>]) -> [(&'static str, Cells); 13] {
     let text = |of: fn(&Row<'_>) -> Option<String>| Cells::Text(rows.iter().map(of).collect());
     let finish = |c: &Completion| if c.finish == Finish::Length { "length" } else { "stop" }.to_owned();
     [
-        ("step", whole(|r| Some(r.entry.step + 1))),
-        ("slot", whole(|r| Some(u64::from(r.entry.slot)))),
+        ("step", whole(|r| r.in_step.then_some(r.entry.step + 1))),
+        ("slot", whole(|r| r.in_step.then_some(r.entry.slot.into()))),
         ("sample", whole(|r| Some(r.sample as u64))),
         ("row", whole(|r| Some(r.entry.row))),
-        ("question", text(|r| r.question.map(str::to_owned))),
+        ("question", text(|r| r.record.map(|record| record.question.clone()))),
         ("answer", text(|r| r.answer.map(str::to_owned))),
         ("votes", whole(|r| r.votes)),
         ("outcome", text(|r| Some(r.entry.vote.outcome.label().to_owned()))),
@@ -87,5 +104,9 @@ fn columns(rows: &[Row<'_>]) -> [(&'static str, Cells); 13] {
         ("logprob", real(|r| r.said.filter(|_| r.sampled).map(Completion::logprob))),
         ("finish", Cells::Text(rows.iter().map(|r| r.said.map(finish)).collect())),
         ("text", text(|r| r.said.map(|c| c.text.clone()))),
+        ("id", text(|r| r.record?.id.clone())),
+        ("image", text(|r| r.image.clone())),
+        ("source", text(|r| Some(if r.sampled { "policy" } else { "teacher" }.to_owned()))),
+        ("version", whole(|r| Some(r.entry.version))),
     ]
 }

@@ -8,13 +8,16 @@ mod show;
 mod tally;
 
 use super::options::RunOptions;
+use super::output::{Inputs, Output};
 use super::view::{Looked, look};
-use crate::ledger::Browser;
+use crate::ledger::{Browser, History};
 use crate::questions::material::Material;
 use crate::rundir::LEDGER;
+use crate::show::images;
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use entry::Entry;
+use quorum_core::Purpose;
 use quorum_core::vote::Outcome;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -54,7 +57,7 @@ pub enum Ask {
 
 #[derive(Debug, Clone, Args)]
 pub struct FindOptions {
-    /// Filter by text in the question or answers, by record id, or by `row N`.
+    /// Filter by text in the question or answers, by record id, by image name, or by `row N`.
     #[arg(long, value_name = "TEXT")]
     pub question: Option<String>,
     /// Filter by outcome: used, zero_variance, no_majority, below_threshold, above_band or tie.
@@ -105,6 +108,7 @@ fn steps(text: &str) -> Result<Range<u64>, String> {
 /// A run as its ledger tells it.
 struct Books {
     browser: Browser,
+    history: History,
     material: Arc<Material>,
     /// Steps that may have groups: those committed, and the one under way.
     steps: Range<u64>,
@@ -122,13 +126,18 @@ impl Books {
             run_dir.display()
         );
         let steps = 0..history.committed() + u64::from(!history.open_groups.is_empty());
-        Ok(Self { browser: Browser::new(&run_dir.join(LEDGER)), material, steps })
+        Ok(Self { browser: Browser::new(&run_dir.join(LEDGER)), history, material, steps })
     }
 
     /// The groups of a step, whole, in slot order; prompts that were given up have none.
     fn groups(&self, step: u64) -> anyhow::Result<Vec<Entry>> {
         let entries = self.browser.whole_groups(step)?.into_iter().map(Entry::read);
         entries.filter(|e| e.as_ref().map_or(true, |e| e.vote.pool() > 0)).collect()
+    }
+
+    /// The names of a question's images, if they have any.
+    fn images(&self, record: &quorum_data::Record) -> Option<String> {
+        images::joined(images::names(record, self.material.file_of(Purpose::Train)).into_iter().flatten())
     }
 
     /// The reference answer of a question, where one is known.
@@ -150,7 +159,13 @@ pub(super) fn ledger(run: &RunOptions, options: &LedgerOptions) -> anyhow::Resul
             let rule = rescore::rule(&options.run_dir, &set, asked)?;
             super::print::show(&rescore::rescore(&books, &rule, asked)?)
         }
-        Ask::Export { parquet } => super::print::show(&export::responses(&open(None)?, parquet)?),
+        Ask::Export { parquet } => {
+            let moved = run.data.clone().unwrap_or_default();
+            let inputs = Inputs::default().run(&options.run_dir).data(&moved.to_string_lossy());
+            let (output, books) = (Output::new(parquet, &inputs).context("--parquet")?, open(None)?);
+            let written = output.write_with(|draft| export::responses(&books, draft))?;
+            output.announce(&format!("{}: {written}", parquet.display()))
+        }
     }
 }
 

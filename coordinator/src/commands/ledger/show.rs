@@ -4,7 +4,6 @@ use super::Books;
 use super::entry::Entry;
 use super::find::excerpt;
 use anyhow::{Context, ensure};
-use quorum_cluster::foreign::printable;
 use quorum_core::answer::Label;
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::VoteRecord;
@@ -28,9 +27,11 @@ pub(super) fn group(books: &Books, step: u64, slot: u32) -> anyhow::Result<Strin
     );
     match books.material.training_record(entry.row) {
         Some(record) => {
+            lines(&mut out, "system: ", record.system.as_deref().unwrap_or_default());
             lines(&mut out, "", &record.question);
             if !record.images.is_empty() {
-                line!(out, "({})", count(record.images.len() as u64, "image"));
+                let names = books.images(record).map(|names| format!(": {names}")).unwrap_or_default();
+                line!(out, "({}{names})", count(record.images.len() as u64, "image"));
             }
         }
         None => line!(out, "(the question is not there)"),
@@ -115,9 +116,9 @@ fn response(
     lines(out, "  | ", &said.text);
 }
 
-/// A text as it is, each line behind `margin`; nothing in it steers the terminal.
+/// A text as it is, each line behind `margin`.
 fn lines(out: &mut String, margin: &str, text: &str) {
     for part in text.lines() {
-        line!(out, "{margin}{}", printable(part, usize::MAX));
+        line!(out, "{margin}{part}");
     }
 }

@@ -2,11 +2,13 @@
 
 use super::plan::{evaluation, settings, training};
 use super::wanted::{Data, Wanted};
+use crate::commands::output;
 use crate::hub::{self, Part};
+use crate::prepare::unusual::of_data;
 use crate::prepare::{hash_model, test_data, training_data};
 use anyhow::Context;
 use quorum_model::Checkpoint;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// Lines that stand with the arguments of a result.
@@ -18,8 +20,10 @@ pub(super) struct Inputs {
 }
 
 impl Inputs {
-    /// Reads everything once, so that what cannot be read is named before anything is trained.
-    pub fn of(wanted: &Wanted) -> anyhow::Result<Self> {
+    /// Reads everything once, so that what cannot be read is named before anything is trained, and prints the notes on the data. Also returns
+    /// the files that were read.
+    pub fn of(wanted: &Wanted) -> anyhow::Result<(Self, output::Inputs)> {
+        let (mut files, mut told) = (output::Inputs::default(), BTreeSet::new());
         let (mut inputs, mut models) = (Self::default(), BTreeMap::<String, String>::new());
         let mut lines = |data: &Data, trains: bool| -> anyhow::Result<[String; 2]> {
             let arguments = if trains { training(wanted, data) } else { evaluation(wanted, data) };
@@ -28,6 +32,14 @@ impl Inputs {
             if trains && !config.data.train_labels.is_empty() {
                 questions.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
             }
+            for note in of_data(trains.then_some(&questions), (!trains).then_some(&questions)) {
+                // A file may be both trained and tested on.
+                let note = note.split_once(": ").map_or(&*note, |(_key, note)| note);
+                if told.insert((questions.path().to_owned(), note.to_owned())) {
+                    quorum_cluster::logging::tell(&format!("{}: {note}", data.name));
+                }
+            }
+            files = std::mem::take(&mut files).config(&config);
             let path = &config.model.path;
             if !models.contains_key(path) {
                 let checkpoint = Checkpoint::open(Path::new(path)).context("the start model")?;
@@ -43,7 +55,7 @@ impl Inputs {
             let read = lines(data, false).with_context(|| format!("[[test]] {}", data.name))?;
             inputs.test.insert(data.name.clone(), read);
         }
-        Ok(inputs)
+        Ok((inputs, files))
     }
 
     pub fn train(&self, data: &Data) -> Vec<String> {

@@ -11,6 +11,7 @@ mod tuning;
 mod wanted;
 
 use super::options::RunOptions;
+use super::output::Output;
 use super::subrun::Subruns;
 use crate::show::say;
 use anyhow::{Context, anyhow, bail, ensure};
@@ -47,8 +48,13 @@ pub(super) fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<
     let wrong = |cell: &Cell<'_>| Some(format!("{}: {:#}", cell.name(), cell.check(&wanted).err()?));
     let wrong: Vec<String> = cells(&wanted, 1, |_| Some(0)).iter().chain(&trials).filter_map(wrong).collect();
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
-    let program = Program { wanted: &wanted, inputs: Inputs::of(&wanted)?, subruns, only_read: options.only_read };
+    let (inputs, read) = Inputs::of(&wanted)?;
+    let program = Program { wanted: &wanted, inputs, subruns, only_read: options.only_read };
     std::fs::create_dir_all(&wanted.out).with_context(|| format!("cannot make {}", wanted.out.display()))?;
+    let read = read.files([file]).files(&wanted.config);
+    let [markdown, csv, svg] =
+        ["table.md", "table.csv", "table.svg"].map(|name| Output::new(&wanted.out.join(name), &read));
+    let files = [markdown?, csv?, svg?];
 
     let sets: Vec<&Data> = wanted.evaluated().collect();
     let start = sets.iter().map(|set| {
@@ -59,7 +65,7 @@ pub(super) fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<
     let mut failed = Vec::new();
     let scores = Scores::of(&wanted, &finished(&program, &trials, &sets[columns.tests..], &mut failed)?);
     let done = finished(&program, &cells(&wanted, wanted.seeds, |method| scores.best(method)), &sets, &mut failed)?;
-    write(&wanted, &columns, &done, &scores)?;
+    write(&wanted, &columns, &done, &scores, &files)?;
     if !failed.is_empty() {
         bail!("{} failed; the same command tries again:\n{}", count(failed.len() as u64, "cell"), failed.join("\n"));
     }
@@ -110,20 +116,19 @@ fn rows(wanted: &Wanted, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> an
 }
 
 /// Writes the table in all its forms, and shows it.
-fn write(wanted: &Wanted, columns: &Columns, done: &[(Cell<'_>, Finished)], scores: &Scores) -> anyhow::Result<()> {
+fn write(
+    wanted: &Wanted,
+    columns: &Columns,
+    done: &[(Cell<'_>, Finished)],
+    scores: &Scores,
+    files: &[Output; 3],
+) -> anyhow::Result<()> {
     let names = columns.with_mean(wanted.evaluated().map(|set| set.name.as_str()).collect(), |_| "all tests");
     let (start, rows) = (columns.start_model()?, rows(wanted, columns, done)?);
     let markdown = text::markdown(&names, &start, &rows) + &scores.markdown(wanted) + &text::synthesized(&rows);
     let reported = &names[..names.len() - usize::from(wanted.tuning.is_some())];
-    let files = [
-        ("table.md", markdown.clone()),
-        ("table.csv", text::csv(&names, &start, &rows)),
-        ("table.svg", figure::svg(reported, &rows)),
-    ];
-    for (name, content) in files {
-        let path = wanted.out.join(name);
-        std::fs::write(&path, content).with_context(|| format!("cannot write {}", path.display()))?;
-    }
+    let contents = [&markdown, &text::csv(&names, &start, &rows), &figure::svg(reported, &rows)];
+    files.iter().zip(contents).try_for_each(|(file, content)| file.write(content))?;
     say("");
     markdown.lines().for_each(say);
     say(&format!("\n{}/table.md, table.csv and table.svg are written", wanted.out.display()));

@@ -6,6 +6,7 @@ use super::inputs::Inputs;
 use super::plan::{Cell, Part, evaluation, model_of, set, settings, suffixed};
 use super::wanted::{Data, Wanted};
 use crate::commands::eval::figures::{self, Answered};
+use crate::commands::output::Output;
 use crate::commands::scratch::read_json;
 use crate::commands::subrun::{Subruns, run_quietly};
 use crate::commands::synthesize::summary::Summary;
@@ -107,7 +108,7 @@ impl Program<'_> {
                 changed.map_or_else(String::new, |(a, b)| format!(" ({a}, now {b})")),
             );
         } else if !self.only_read {
-            std::fs::write(&beside, text).with_context(|| format!("cannot write {}", beside.display()))?;
+            Output::new(&beside, &Default::default())?.write(text)?;
         }
         Ok(())
     }

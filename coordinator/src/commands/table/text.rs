@@ -3,7 +3,7 @@
 use super::cells::{Figures, Row};
 use crate::commands::eval::figures::{FIGURES, Mean};
 use crate::commands::synthesize::summary::Summary;
-use std::fmt::Write as _;
+use crate::show::escape;
 
 const COST: &str =
     "Responses and tokens count training steps only. Seconds also include sampling by teachers, judges and synthesis.";
@@ -22,7 +22,7 @@ pub(super) fn grid(
     head: impl IntoIterator<Item = impl Into<String>>,
     rows: impl Iterator<Item = Vec<String>>,
 ) -> String {
-    let head: Vec<String> = head.into_iter().map(Into::into).collect();
+    let head: Vec<String> = head.into_iter().map(|name| escape::markdown(&name.into())).collect();
     let line = |cells: Vec<String>| format!("| {} |\n", cells.join(" | "));
     let rule = "|---".repeat(head.len()) + "|\n";
     [line(head), rule].into_iter().chain(rows.map(line)).collect()
@@ -68,26 +68,21 @@ pub(super) fn synthesized(rows: &[Row]) -> String {
 
 /// One line a cell and figure, with every seed's greedy change.
 pub(super) fn csv(tests: &[&str], base: &[Figures], rows: &[Row]) -> String {
-    let mut out =
-        "method,trained_on,test,figure,seeds,questions,percent,low,high,change,change_low,change_high,change_by_seed\n"
-            .to_owned();
+    let head =
+        "method,trained_on,test,figure,seeds,questions,percent,low,high,change,change_low,change_high,change_by_seed";
+    let mut out = vec![Vec::from_iter(head.split(',').map(str::to_owned))];
     let mut line = |method: &str, train: &str, test: &str, cell: &Figures| {
         for (name, _) in FIGURES {
             let Some(after) = cell.after.get(name) else { continue };
             let numbers = |mean: Option<&Mean>| {
                 let values = mean.map(|m| [m.mean, m.interval[0], m.interval[1]].map(|v| format!("{:.3}", 100.0 * v)));
-                values.map_or_else(|| ",,".to_owned(), |v| v.join(","))
+                values.unwrap_or_default()
             };
             let seeds: Vec<String> = cell.each.iter().map(|v| format!("{:.3}", 100.0 * v)).collect();
             let seeds = if name == "greedy" { seeds.join(" ") } else { String::new() };
-            let _ = writeln!(
-                out,
-                "{method},{train},{test},{name},{},{},{},{},{seeds}",
-                cell.seeds,
-                cell.questions,
-                numbers(Some(after)),
-                numbers(cell.change.get(name))
-            );
+            let names = [method, train, test, name].map(str::to_owned);
+            let counts = [cell.seeds.to_string(), cell.questions.to_string()];
+            out.push([&names[..], &counts, &numbers(Some(after)), &numbers(cell.change.get(name)), &[seeds]].concat());
         }
     };
     for (test, cell) in tests.iter().zip(base) {
@@ -98,7 +93,7 @@ pub(super) fn csv(tests: &[&str], base: &[Figures], rows: &[Row]) -> String {
             line(&row.method, &row.train, test, cell);
         }
     }
-    out
+    escape::csv(out)
 }
 
 #[cfg(test)]

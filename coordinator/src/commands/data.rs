@@ -1,0 +1,161 @@
+//! `coordinator data show`: rows as the model will get them, read by the same functions as in a run.
+
+use super::options::RunOptions;
+use super::print::show;
+use super::subject::Subject;
+use crate::hub::{self, Part};
+use crate::prepare::fit::fit_positions;
+use crate::prepare::lengths::{Followed, Ruler};
+use crate::prepare::unusual::of_data;
+use crate::prepare::{test_data, training_data};
+use crate::show::images;
+use anyhow::{Context, ensure};
+use clap::{Args, Subcommand};
+use quorum_cluster::logging::tell;
+use quorum_core::RunConfig;
+use quorum_core::answer::Label;
+use quorum_core::words::count;
+use quorum_data::{Dataset, Record};
+use quorum_model::{Checkpoint, Processor};
+use serde::Serialize;
+use std::path::Path;
+
+/// Skipped rows that are listed, unless `--limit` asks for more.
+const SKIPPED: usize = 20;
+
+#[derive(Debug, Clone, Subcommand)]
+pub enum DataCommand {
+    /// Show rows as the model will get them, the columns used, and the rows skipped.
+    Show(ShowOptions),
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct ShowOptions {
+    /// Number of rows to show; 0 = all.
+    #[arg(long, default_value_t = 5, value_name = "N")]
+    pub limit: usize,
+    /// Print one JSON object per row, and notes on stderr.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Serialize)]
+struct Row<'a> {
+    /// `train` or `test`.
+    set: &'a str,
+    row: u64,
+    id: Option<&'a str>,
+    question: &'a str,
+    system: Option<&'a str>,
+    prompt: String,
+    prompt_tokens: usize,
+    /// Names, or the hash of an image that has none.
+    images: Vec<String>,
+    choices: &'a [String],
+    labels: Vec<String>,
+    response: Option<&'a str>,
+}
+
+pub(super) fn data(run: &RunOptions, DataCommand::Show(options): &DataCommand) -> anyhow::Result<()> {
+    let mut config = Subject::new(run, None, None)?.configuration(&[])?;
+    ensure!(!config.model.path.is_empty(), "give the model whose prompts to show: --model MODEL");
+    match (&run.data, &run.test) {
+        (None, Some(_)) => config.data.train.clear(),
+        (_, None) if !config.data.train.is_empty() => config.data.test.clear(),
+        _ => ensure!(!config.data.test.is_empty(), "give the data: --data PATH, or --test PATH"),
+    }
+    let config = hub::fetched(config, Part::Shapes)?;
+    let processor = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?.processor;
+    let (config, _) = fit_positions(config, processor.max_positions());
+    let mut train = (!config.data.train.is_empty()).then(|| training_data(&config)).transpose()?;
+    let mut test = (!config.data.test.is_empty()).then(|| test_data(&config)).transpose()?;
+    if let Some(train) = train.as_mut().filter(|_| !config.data.train_labels.is_empty()) {
+        train.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
+    }
+    let limit = if options.limit == 0 { usize::MAX } else { options.limit };
+    let mut notes = Vec::new();
+    for (set, data, followed) in
+        [("train", &mut train, Followed::of_training(&config)), ("test", &mut test, Followed::Evaluated)]
+    {
+        let Some(data) = data else { continue };
+        Ruler::new(&config, &processor).narrow(data, followed);
+        for record in data.records().iter().take(limit) {
+            let row = Row::of(set, record, data.path(), &config, &processor)?;
+            show(&(if options.json { serde_json::to_string(&row)? } else { row.text() } + "\n"))?;
+        }
+        notes.extend(summary(data, limit));
+    }
+    notes.extend(of_data(train.as_ref(), test.as_ref()));
+    match options.json {
+        true => tell(&notes.join("\n")),
+        false => show(&(notes.join("\n") + "\n"))?,
+    }
+    for data in train.iter().chain(&test) {
+        ensure!(!data.is_empty(), "{}: no row can be used", data.path().display());
+    }
+    Ok(())
+}
+
+impl<'a> Row<'a> {
+    fn of(
+        set: &'a str,
+        record: &'a Record,
+        root: &Path,
+        config: &RunConfig,
+        processor: &Processor,
+    ) -> anyhow::Result<Self> {
+        let (system, text) = (record.system.as_deref(), quorum_data::prompt(&record.question, &config.data.suffix));
+        let names = images::names(record, root).into_iter().zip(&record.images);
+        Ok(Self {
+            set,
+            row: record.row,
+            id: record.id.as_deref(),
+            question: &record.question,
+            system,
+            prompt: processor.render_prompt(system, &text, record.images.len())?,
+            prompt_tokens: Ruler::new(config, processor).length(record, Followed::Evaluated)?.prompt.tokens,
+            images: names
+                .map(|(name, image)| name.unwrap_or_else(|| format!("embedded:{:.16}", image.hash())))
+                .collect(),
+            choices: &record.choices,
+            labels: record.answer.as_deref().map(Label::answers).unwrap_or_default(),
+            response: record.response.as_deref(),
+        })
+    }
+
+    fn text(&self) -> String {
+        let block = |text: &str| text.lines().flat_map(|line| ["  | ", line, "\n"]).collect::<String>();
+        let id = self.id.map(|id| format!(", id {id}")).unwrap_or_default();
+        let response = self.response.map(|text| format!("  response:\n{}", block(text))).unwrap_or_default();
+        format!(
+            "{} row {}{id}: {}\n{}  images: {}\n  labels: {}\n{response}",
+            self.set,
+            self.row,
+            count(self.prompt_tokens as u64, "token"),
+            block(&self.prompt),
+            list(self.images.iter().cloned()),
+            list(self.labels.iter().map(|label| format!("\"{label}\""))),
+        )
+    }
+}
+
+/// The number of rows, the use of each column, and the rows that were skipped.
+fn summary(data: &Dataset, limit: usize) -> Vec<String> {
+    let (rows, skipped) = (count(data.len() as u64, "usable row"), data.skipped());
+    let mut lines = vec![format!("{}: {rows}", data.path().display())];
+    if !data.columns().is_empty() {
+        let used = data.columns().iter().filter_map(|column| Some(format!("{} ({})", column.name, column.role?)));
+        let ignored = data.columns().iter().filter(|column| column.role.is_none()).map(|column| column.name.clone());
+        lines.extend([format!("columns used: {}", list(used)), format!("columns ignored: {}", list(ignored))]);
+    }
+    let listed = skipped.iter().take(limit.max(SKIPPED));
+    lines.extend(listed.map(|row| format!("skipped {}", data.told(row.row, &row.reason))));
+    if data.len() > limit || skipped.len() > limit.max(SKIPPED) {
+        lines.push("--limit 0 shows all rows".to_owned());
+    }
+    lines
+}
+
+fn list(items: impl Iterator<Item = String>) -> String {
+    items.reduce(|all, item| all + ", " + &item).unwrap_or_else(|| "none".to_owned())
+}

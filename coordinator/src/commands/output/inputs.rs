@@ -1,0 +1,132 @@
+//! What a command reads, and so must not write over.
+
+use super::{identity, resolved};
+use crate::record::aside;
+use crate::rundir::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT};
+use anyhow::{bail, ensure};
+use quorum_core::RunConfig;
+use quorum_data::{Limits, decode};
+use std::collections::HashSet;
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+/// Extensions of results that would be read as rows in a data folder.
+const TABLES: &[&str] = &["jsonl", "json", "csv", "tsv", "parquet"];
+/// Extensions of a model's files. Results that users keep beside them may be replaced.
+const MODEL: &[&str] = &["safetensors", "json", "jinja", "txt", "model", "md", ""];
+const IMAGES: &[&str] = &["png", "jpg", "jpeg", "webp", "gif", "bmp", "tif", "tiff"];
+/// Bytes within which an image states its size.
+const IMAGE_HEADER: u64 = 1 << 20;
+
+#[derive(Default)]
+pub(in crate::commands) struct Inputs {
+    /// Files, and folders with all that is in them.
+    paths: Vec<PathBuf>,
+    /// Data folders, each with the split that is read; empty for all.
+    folders: Vec<(PathBuf, String)>,
+}
+
+impl Inputs {
+    /// The model, data and labels of a configuration.
+    pub fn of(config: &RunConfig) -> Self {
+        Self::default().config(config)
+    }
+
+    pub fn config(self, config: &RunConfig) -> Self {
+        let model = entries(config.model.path.as_ref()).filter(|file| file.is_file() && has_extension(file, MODEL));
+        self.files(model).data(&config.data.train).data(&config.data.test).data(&config.data.train_labels)
+    }
+
+    /// A run's own files, and what it was trained from.
+    pub fn run(self, dir: &Path) -> Self {
+        let inputs = self.files(entries(dir).filter(|path| is_of_a_run(path)));
+        // The command itself reports a run that cannot be read.
+        match quorum_core::config::load_resolved(&dir.join(CONFIG), &[]) {
+            Ok(config) => inputs.config(&config),
+            Err(_) => inputs,
+        }
+    }
+
+    pub fn files(mut self, paths: impl IntoIterator<Item = impl Into<PathBuf>>) -> Self {
+        self.paths.extend(paths.into_iter().map(Into::into));
+        self
+    }
+
+    /// A file, a folder, or `DIR#SPLIT`.
+    pub fn data(mut self, source: &str) -> Self {
+        let parts = source.rsplit_once('#').filter(|_| !Path::new(source).exists());
+        let (place, split) = parts.unwrap_or((source, ""));
+        // In DIR/SUBSET#SPLIT, the subset need not be a folder.
+        let mut places = Path::new(place).ancestors().take(if parts.is_some() { 2 } else { 1 });
+        let place = places.find_map(|place| place.canonicalize().ok());
+        self.folders.extend(place.clone().filter(|place| place.is_dir()).map(|dir| (dir, split.to_owned())));
+        self.files(place)
+    }
+
+    /// Refuses an output that would replace an input, or become part of one.
+    pub(super) fn protect(&self, output: &Path) -> anyhow::Result<()> {
+        let (real, shown) = (resolved(output), output.display());
+        if real.is_file() {
+            if let Some(input) = self.find(&real) {
+                bail!("cannot write {shown}: it is the input {}; choose another file", input.display());
+            }
+            // Rows can name images anywhere, and no command writes one.
+            ensure!(!is_image(&real), "cannot write {shown}: it is an image, and may be an input; choose another file");
+        }
+        if let Some(run) = real.ancestors().find(|path| is_of_a_run(path)).and_then(Path::parent) {
+            bail!("cannot write {shown}: it belongs to the run in {}; choose another name", run.display());
+        }
+        let reads = |(dir, split): &(PathBuf, String)| {
+            real.strip_prefix(dir).is_ok_and(|name| name.to_string_lossy().contains(split))
+        };
+        ensure!(
+            !(has_extension(&real, TABLES) && self.folders.iter().any(reads)),
+            "cannot write {shown}: it is inside the input folder, where it would be read as data; choose a file outside it"
+        );
+        Ok(())
+    }
+
+    /// The input that is the same file as `file`.
+    fn find(&self, file: &Path) -> Option<PathBuf> {
+        let (wanted, mut pending, mut visited) = (identity(file)?, self.paths.clone(), HashSet::new());
+        while let Some(path) = pending.pop() {
+            let found = identity(&path);
+            if found == Some(wanted) {
+                return Some(path);
+            }
+            if path.is_dir() && visited.insert(found) {
+                // Reports and figures are not data, wherever they are kept.
+                pending.extend(entries(&path).filter(|entry| !has_extension(entry, &["html", "svg"])));
+            }
+        }
+        None
+    }
+}
+
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn has_extension(path: &Path, extensions: &[&str]) -> bool {
+    extensions.iter().any(|extension| path.extension().unwrap_or_default().eq_ignore_ascii_case(extension))
+}
+
+fn is_image(file: &Path) -> bool {
+    let mut header = Vec::new();
+    let read = File::open(file).and_then(|file| file.take(IMAGE_HEADER).read_to_end(&mut header));
+    has_extension(file, IMAGES) || (read.is_ok() && decode::dimensions(&header, &Limits::default()).is_ok())
+}
+
+/// Whether `path` is an entry of a run directory that the run writes, now or later.
+fn is_of_a_run(path: &Path) -> bool {
+    const FILES: &[&str] =
+        &[CONFIG, REPORT, ENDPOINTS, LOCK, aside::FILE, "owner.json", "metrics.jsonl", "timing.jsonl", "trace.json"];
+    const FOLDERS: &[&str] = &["checkpoints", "logs", "tensorboard", "weights"];
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let evaluated = name.strip_prefix("eval-").and_then(|rest| rest.strip_suffix(".jsonl"));
+    let own = FILES.iter().chain(FOLDERS).any(|own| name == *own)
+        || name.starts_with(LEDGER)
+        || evaluated.is_some_and(|step| matches!(step, "before" | "after") || step.parse::<u64>().is_ok());
+    own && path.with_file_name(LEDGER).is_file()
+}

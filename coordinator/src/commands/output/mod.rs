@@ -1,0 +1,156 @@
+//! The files that commands write: checked before any work is done, never one of the inputs, and complete or absent.
+
+mod inputs;
+#[cfg(test)]
+mod tests;
+
+pub(super) use inputs::Inputs;
+
+use anyhow::{Context, ensure};
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Component, Path, PathBuf};
+use tempfile::NamedTempFile;
+
+/// As many symbolic links in a row as Linux follows.
+const MAX_LINKS: usize = 40;
+
+pub(super) struct Output {
+    /// As the user gave it.
+    path: PathBuf,
+    target: Target,
+    replaces: bool,
+}
+
+enum Target {
+    /// With links resolved, so that they stay links.
+    File(PathBuf),
+    Stdout,
+    /// A pipe, a device or an open descriptor.
+    Stream,
+}
+
+impl Output {
+    /// A file that may replace an earlier result.
+    pub fn new(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
+        inputs.protect(path)?;
+        let is_dir = path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/");
+        ensure!(!is_dir, "cannot write {}: it is a directory; give a file name", path.display());
+        let descriptor = ["/dev/stderr", "/dev/fd", "/proc/self/fd"].iter().any(|place| path.starts_with(place));
+        let target = match fs::metadata(path) {
+            Ok(_) if identity(path) == identity("/dev/stdout".as_ref()) => Target::Stdout,
+            Ok(found) if descriptor || !found.is_file() => Target::Stream,
+            _ => Target::File(resolved(path)),
+        };
+        let output = Self { path: path.to_owned(), target, replaces: true };
+        output.draft().with_context(|| unwritable(path))?;
+        Ok(output)
+    }
+
+    /// A file that replaces nothing. Its directory is created.
+    pub fn fresh(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
+        inputs.protect(path)?;
+        path.parent().map_or(Ok(()), fs::create_dir_all).with_context(|| unwritable(path))?;
+        let output = Self { replaces: false, ..Self::new(path, &Inputs::default())? };
+        output.check_free().map(|()| output)
+    }
+
+    /// Whether a second write would follow the first instead of replacing it.
+    pub fn is_stream(&self) -> bool {
+        !matches!(self.target, Target::File(_))
+    }
+
+    pub fn write(&self, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
+        self.write_with(|draft| Ok(fs::write(draft, content)?))
+    }
+
+    /// Has `fill` write a temporary file, which becomes the output if all goes well.
+    pub fn write_with<T>(&self, fill: impl FnOnce(&Path) -> anyhow::Result<T>) -> anyhow::Result<T> {
+        let failed = || unwritable(&self.path);
+        let draft = self.draft().with_context(failed)?;
+        let result = fill(draft.path()).with_context(failed)?;
+        self.check_free()?;
+        match self.publish(draft) {
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error).with_context(failed),
+            _ => Ok(result),
+        }
+    }
+
+    /// Prints what was written: on stderr if stdout is the output.
+    pub fn announce(&self, text: &str) -> anyhow::Result<()> {
+        match self.target {
+            Target::Stdout => quorum_cluster::logging::tell(text),
+            _ => super::print::show(&format!("{text}\n"))?,
+        }
+        Ok(())
+    }
+
+    fn check_free(&self) -> anyhow::Result<()> {
+        let taken = !self.replaces && fs::metadata(&self.path).is_ok_and(|found| found.len() > 0);
+        ensure!(!taken, "{} exists; remove it, or choose another file", self.path.display());
+        Ok(())
+    }
+
+    fn draft(&self) -> io::Result<NamedTempFile> {
+        let Target::File(file) = &self.target else { return NamedTempFile::new() };
+        let mode = fs::metadata(file).map_or(0o666, |old| old.mode() | 0o600);
+        let draft = tempfile::Builder::new()
+            .permissions(Permissions::from_mode(mode))
+            .tempfile_in(file.parent().unwrap_or(file));
+        // The error would name the temporary file.
+        draft.map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => io::Error::other("its directory does not exist"),
+            kind => kind.into(),
+        })
+    }
+
+    fn publish(&self, mut draft: NamedTempFile) -> io::Result<()> {
+        match &self.target {
+            Target::File(file) => {
+                draft.as_file().sync_all()?;
+                draft.persist(file)?;
+                Ok(())
+            }
+            Target::Stdout => io::copy(&mut draft, &mut io::stdout()).and_then(|_| io::stdout().flush()),
+            Target::Stream => io::copy(&mut draft, &mut File::options().append(true).open(&self.path)?).map(drop),
+        }
+    }
+}
+
+/// Checks the place of a new model directory, which `quorum_model` then writes whole or not at all. Returns it with links resolved.
+pub(super) fn directory(path: &Path) -> anyhow::Result<PathBuf> {
+    Inputs::default().protect(path)?;
+    let (place, shown) = (resolved(path), path.display());
+    if place.exists() {
+        let mut entries = fs::read_dir(&place).with_context(|| format!("{shown} exists; choose a new directory"))?;
+        ensure!(entries.next().is_none(), "{shown} is not empty; choose another directory, or remove it");
+    }
+    let above = place.ancestors().skip(1).find(|dir| dir.exists()).unwrap_or(&place);
+    tempfile::tempfile_in(above).with_context(|| unwritable(path))?;
+    Ok(place)
+}
+
+fn unwritable(path: &Path) -> String {
+    format!("cannot write {}", path.display())
+}
+
+/// What all names of a file share. The file is not opened: that would block on a pipe.
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
+}
+
+/// The absolute path without links and `..`, also where its end does not exist yet.
+fn resolved(path: &Path) -> PathBuf {
+    let start = std::path::absolute(path).ok();
+    let links = std::iter::successors(start, |link| Some(link.parent()?.join(fs::read_link(link).ok()?)));
+    let mut real = PathBuf::new();
+    for part in links.take(MAX_LINKS).last().unwrap_or_default().components() {
+        match part {
+            Component::ParentDir => _ = real.pop(),
+            _ => real.push(part),
+        }
+        real = real.canonicalize().unwrap_or(real);
+    }
+    real
+}

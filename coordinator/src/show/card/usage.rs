@@ -1,0 +1,69 @@
+//! The card's example, which asks a question as the run's evaluations did.
+
+use super::{Facts, quoted};
+use crate::show::escape::fenced;
+use quorum_core::RunConfig;
+use quorum_data::template::Template;
+
+pub(super) fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
+    *out += &format!("## Use\n\n{}\n", fenced("python", &example(config, facts)));
+    *out += "The processor and `generation_config.json` in this directory have the run's settings: image sizes, its system prompt as the \
+             default, and greedy decoding without penalties.\n\n";
+    if !facts.row_system.is_empty() {
+        *out += "Rows of the data had their own system messages, which you must pass yourself; `system` is the first of them.\n\n";
+    }
+    if !config.data.suffix.is_empty() {
+        *out += "`suffix` was added to every question in training and evaluation; without it the results below do not hold.\n\n";
+    }
+    if !facts.adapter {
+        let media = if facts.images { " --limit-mm-per-prompt '{\"image\": 4}'" } else { "" };
+        // vLLM would round the weights to 16 bits.
+        let dtype = if facts.dtype == "float32" { " --dtype float32" } else { "" };
+        let command = fenced("sh", &format!("vllm serve THIS_DIRECTORY{media}{dtype}"));
+        *out += &format!("Served with an OpenAI-compatible API (ask with `temperature` 0):\n\n{command}\n");
+    }
+}
+
+fn example(config: &RunConfig, facts: &Facts) -> String {
+    let template = Template::parse(&config.data.template, |_| false);
+    let question = quoted(&if template.is_fixed() { template.render(|_| None) } else { "QUESTION".to_owned() });
+    let suffix = quoted(&quorum_data::prompt("", &config.data.suffix));
+    let (model, processor, names, image, user, system) = match facts.images {
+        true => (
+            "AutoModelForImageTextToText",
+            "AutoProcessor",
+            "path, image",
+            r#""IMAGE.png", "#,
+            r#"[{"type": "image", "path": image}, {"type": "text", "text": question + suffix}]"#,
+            r#"[{"type": "text", "text": system}]"#,
+        ),
+        false => ("AutoModelForCausalLM", "AutoTokenizer", "path", "", "question + suffix", "system"),
+    };
+    let (peft, weights, adapt) = match facts.adapter {
+        true => (
+            "from peft import PeftModel\n",
+            r#""BASE_MODEL""#,
+            "model.generation_config = model.generation_config.from_pretrained(path)\nmodel = PeftModel.from_pretrained(model, path)\n",
+        ),
+        false => ("", "path", ""),
+    };
+    let system = match facts.row_system.as_str() {
+        "" => String::new(),
+        text => {
+            format!("system = {}\nmessages.insert(0, {{\"role\": \"system\", \"content\": {system}}})\n", quoted(text))
+        }
+    };
+    let tokens = config.eval_tokens();
+    format!(
+        r#"{peft}from transformers import {model}, {processor}
+
+{names}, question, suffix = "THIS_DIRECTORY", {image}{question}, {suffix}
+processor = {processor}.from_pretrained(path)
+model = {model}.from_pretrained({weights}, dtype="auto", device_map="auto")
+{adapt}messages = [{{"role": "user", "content": {user}}}]
+{system}inputs = processor.apply_chat_template(messages, add_generation_prompt=True, tokenize=True,
+                                       return_dict=True, return_tensors="pt").to(model.device)
+out = model.generate(**inputs, max_new_tokens={tokens}, do_sample=False)
+print(processor.decode(out[0, inputs["input_ids"].shape[1]:], skip_special_tokens=True))"#
+    )
+}
