@@ -65,12 +65,16 @@ impl<'a> Ruler<'a> {
         let size = |image: &quorum_data::ImageBytes| image.dimensions(&self.limits);
         let sizes = record.images.iter().map(size).collect::<Result<Vec<_>, _>>()?;
         let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
-        let mut prompt = self.processor.prompt_length(&text, &sizes)?;
+        let mut prompt = self.processor.prompt_length_with_system(record.system.as_deref(), &text, &sizes)?;
         // Training reads it in other words, too.
         let words = &self.config.data.paraphrases;
         let views = if followed == Followed::Evaluated { 0..0 } else { 1..1 + words.len() as u32 };
         for view in views {
-            let other = self.processor.prompt_length(&quorum_data::paraphrase(&text, view, words), &sizes)?;
+            let other = self.processor.prompt_length_with_system(
+                record.system.as_deref(),
+                &quorum_data::paraphrase(&text, view, words),
+                &sizes,
+            )?;
             prompt = if other.tokens > prompt.tokens { other } else { prompt };
         }
         let response = match (followed, &record.response) {

@@ -268,7 +268,7 @@ pub(crate) fn looked_at(config: RunConfig, seen: Option<&str>) -> Result<(Materi
     let questions = DataSection { response_column: "none".to_owned(), ..config.data.clone() };
     let path = Path::new(&config.data.train);
     // The browser decodes what it shows.
-    let options = OpenOptions { check: ImageCheck::Header, ..OpenOptions::from(&questions) };
+    let options = OpenOptions { check: ImageCheck::Header, ..OpenOptions::from(&questions).lazy() };
     let (train, gone) = match Dataset::open(path, &options) {
         Ok(train) if seen.is_some_and(|seen| train.shown_digest() != seen) => {
             let why = format!("{} holds other questions or images than the run had", path.display());

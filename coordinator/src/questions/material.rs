@@ -336,7 +336,12 @@ impl Material {
         let record = self.record(task)?;
         let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
         let image = |image: &ImageBytes| if task.purpose == Purpose::Blind { self.grey(image) } else { image.hash() };
-        Ok(v1::PromptSpec { row: record.row, text, images: record.images.iter().map(image).collect() })
+        Ok(v1::PromptSpec {
+            row: record.row,
+            text,
+            system: record.system.clone(),
+            images: record.images.iter().map(image).collect(),
+        })
     }
 
     /// The configuration for those who look at the run.

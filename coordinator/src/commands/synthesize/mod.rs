@@ -9,7 +9,9 @@ mod sampled;
 pub(super) mod summary;
 
 use super::options::RunOptions;
+use super::output::{Inputs, Output};
 use crate::hub::{self, Part};
+use crate::prepare::unusual::of_data;
 use crate::prepare::{RunRequest, configuration, training_data};
 use crate::show::say;
 use anyhow::{Context, ensure};
@@ -91,9 +93,15 @@ pub(super) fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyho
         anyhow::bail!(line);
     }
     ensure!(options.to.extension().is_some_and(|e| e == "parquet"), "--to must name a .parquet file");
-    ensure!(!options.to.exists(), "{} exists; remove it, or name another", options.to.display());
     let config = hub::fetched(config, Part::Whole)?;
+    let inputs = Inputs::of(&config).files(&run.config);
+    let files = [
+        Output::fresh(&options.to, &inputs).context("--to")?,
+        Output::new(&options.to.with_extension("sources.jsonl"), &inputs)?,
+        Output::new(&Summary::beside(&options.to), &inputs)?,
+    ];
     let data = training_data(&config)?;
+    of_data(Some(&data), None).iter().for_each(|note| quorum_cluster::logging::tell(note));
     let take = options.limit.map_or(data.len(), |n| (n as usize).min(data.len()));
     let from: Vec<&Record> = (0..take).filter_map(|i| data.get(i * data.len() / take.max(1))).collect();
     ensure!(
@@ -116,7 +124,7 @@ pub(super) fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyho
     let summary = Summary { kept: made.len(), seconds: material.asker.seconds.get(), ..summary };
     let Summary { written, valid, new, answerable, .. } = summary;
     say(&format!("{written} written, {valid} valid, {new} new, {answerable} answerable"));
-    publish(options, made, &summary)?;
+    publish(&files, made, &summary)?;
     // What was sampled is no longer needed.
     std::fs::remove_dir_all(&work).with_context(|| work.display().to_string())?;
     say(&format!("{kept} in {to}; train on them with --data {to}{}", options.mode.learned()));
@@ -124,19 +132,13 @@ pub(super) fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyho
 }
 
 /// The data set, and beside it its summary and a line for each question.
-fn publish(options: &SynthesizeOptions, made: Vec<Made>, summary: &Summary) -> anyhow::Result<()> {
+fn publish([data, sources, totals]: &[Output; 3], made: Vec<Made>, summary: &Summary) -> anyhow::Result<()> {
     let (records, lines): (Vec<Record>, Vec<String>) =
         made.into_iter().map(|made| (made.record, format!("{}\n", made.source))).unzip();
-    for (beside, text) in [
-        (options.to.with_extension("sources.jsonl"), lines.concat()),
-        (Summary::beside(&options.to), serde_json::to_string_pretty(summary)? + "\n"),
-    ] {
-        std::fs::write(&beside, text).with_context(|| format!("cannot write {}", beside.display()))?;
-    }
-    // Last, and under another name until it is whole: the file says that all is done.
-    let draft = options.to.with_extension("part");
-    write_parquet(&draft, &records)?;
-    std::fs::rename(&draft, &options.to).with_context(|| format!("cannot write {}", options.to.display()))
+    sources.write(lines.concat())?;
+    totals.write(serde_json::to_string_pretty(summary)? + "\n")?;
+    // Last: the file says that all is done.
+    data.write_with(|draft| Ok(write_parquet(draft, &records)?))
 }
 
 #[cfg(test)]
