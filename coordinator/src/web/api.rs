@@ -85,7 +85,9 @@ pub(super) async fn image(
     hash: Result<Path<String>, PathRejection>,
 ) -> Result<Response, ApiError> {
     let Path(hash) = hash.map_err(misplaced)?;
-    let bytes = source.material.blob(&hash).ok_or_else(|| ApiError::NotFound(format!("there is no image {hash}")))?;
+    let wanted = hash.clone();
+    let bytes = source.read(move |source| Ok(source.material.blob(&wanted))).await?;
+    let bytes = bytes.ok_or_else(|| ApiError::NotFound(format!("there is no image {hash}")))?;
     let kind = image_type(&bytes).ok_or_else(|| ApiError::NotFound(format!("{hash} is no image")))?;
     // What is named by its content never changes.
     let headers = [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "private, max-age=31536000, immutable")];
