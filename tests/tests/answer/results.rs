@@ -42,7 +42,7 @@ fn rows_are_shown_as_prompts_and_their_text_stays_text() {
 fn every_command_prints_the_notes_on_its_data_once() {
     let desk = Desk::new();
     desk.write_rows("q.jsonl", &[row("a", "Sum?"), row("a", "Sum?"), row("b", "Sum?"), row("c", "Sum?")]);
-    let set = "[{name = 'q', path = 'q.jsonl'}]";
+    let set = "[{name = 'q', data = 'q.jsonl'}]";
     let table = format!("config = 'small.toml'\nmethod = [{{name = 'mm_upt'}}]\ntrain = {set}\ntest = {set}");
     fs::write(desk.at("table.toml"), table).unwrap();
     let commands = [
