@@ -1,6 +1,6 @@
 //! A policy that judges its own responses (self-rewarding language models, 2401.10020): what it is asked, and the score in what it says. Pure.
 
-use crate::answer::{ExtractRule, extract};
+use crate::answer::{ExtractRule, extract_by};
 use crate::config::JudgeSection;
 
 /// The five criteria are the paper's, the words ours.
@@ -35,7 +35,8 @@ pub fn asked(rule: &JudgeSection, question: &str, response: &str) -> String {
 /// The share of all points that a judgement gives: the number behind its last "score", or, where `judge.prompt` asks for a box, the one in its last box. None where
 /// there is none, or more than there are points.
 pub fn score(rule: &JudgeSection, said: &str) -> Option<f32> {
-    let boxed = || extract(said, &ExtractRule::default())?.parse().ok();
+    // Scores do not depend on `vote.rules`.
+    let boxed = || extract_by(said, &ExtractRule::default(), 1)?.parse().ok();
     let points: f32 = if rule.prompt.contains("\\boxed") { boxed() } else { announced(said) }?;
     (0.0..=rule.points as f32).contains(&points).then(|| points / rule.points.max(1) as f32)
 }

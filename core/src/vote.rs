@@ -1,9 +1,12 @@
 //! The majority vote over one group: cluster by equivalence, then count. A pure function of the answers; what is paid is in `reward`.
 
-use crate::answer::{ExtractRule, Notation, canonical_in, extract};
+mod cluster;
+
+pub use cluster::Cluster;
+
+use crate::answer::{ExtractRule, Grader, Notation, RULES, closes_thought, extract_by};
 use crate::types::{Completion, Finish};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// What a response that hit the length limit counts for in training.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +57,11 @@ pub struct VoteRule {
     pub margin_lead: f32,
     /// How answers are compared. Try it with `coordinator grade`.
     pub notation: Notation,
+    /// Version of the rules by which answers are extracted and compared, 1 or 2. A run keeps the version that it began with.
+    pub rules: u32,
+    /// Responses begin inside a thought, and have no answer until `</think>`. A run takes this from the model's chat template; set
+    /// it for `grade` and `vote`.
+    pub open_thought: bool,
     /// Shell command that extracts answers instead of `vote.extract`. It reads one JSON line per group and replies `{"answers":
     /// [...]}` within `rollout.reward_seconds` (docs/custom-rewards.md).
     pub extract_command: String,
@@ -62,6 +70,16 @@ pub struct VoteRule {
 }
 
 impl VoteRule {
+    /// The final answer of a response.
+    pub fn answer(&self, text: &str) -> Option<String> {
+        extract_by(text, &self.extract, self.rules).filter(|_| !self.open_thought || closes_thought(text))
+    }
+
+    /// Compares the answers to a question without choices.
+    pub fn grader(&self) -> Grader {
+        Grader::new(self.notation, self.rules)
+    }
+
     /// Whether the user's program reads the answers.
     pub fn by_program(&self) -> bool {
         !self.extract_command.trim().is_empty()
@@ -81,6 +99,8 @@ impl Default for VoteRule {
             margin_share: 0.375,
             margin_lead: 0.125,
             notation: Notation::default(),
+            rules: RULES,
+            open_thought: false,
             extract_command: String::new(),
             extract: ExtractRule::default(),
         }
@@ -134,17 +154,6 @@ impl Outcome {
     }
 }
 
-/// Samples whose answers are equivalent.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Cluster {
-    /// Canonical key.
-    pub key: String,
-    /// The shortest (then alphabetically first) way the answer was written.
-    pub example: String,
-    /// Indices into the pool, ascending.
-    pub samples: Vec<u32>,
-}
-
 /// One vote, complete enough to be audited and re-scored under another rule.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct VoteRecord {
@@ -187,6 +196,11 @@ impl VoteRecord {
         answers
     }
 
+    /// The same clusters under the thresholds of another rule.
+    pub fn recounted(&self, rule: &VoteRule) -> Self {
+        tally(self.clusters.clone(), self.pool(), rule)
+    }
+
     /// Samples in the pool.
     pub fn pool(&self) -> u32 {
         self.answered + self.missing
@@ -205,7 +219,8 @@ impl VoteRecord {
 
     /// Whether the answer that leads here leads in another vote on the question, too. None if none leads here, or the other was given up.
     pub fn stands_in(&self, other: &Self) -> Option<bool> {
-        self.leader().filter(|_| other.pool() > 0).map(|key| other.leader() == Some(key))
+        let leader = |vote: &Self| vote.leader().and(vote.clusters.first()).map(Cluster::answer);
+        leader(self).filter(|_| other.pool() > 0).map(|ours| leader(other).is_some_and(|theirs| theirs.matches(&ours)))
     }
 
     /// The answer with more votes than any other, whether it is paid or not.
@@ -216,7 +231,7 @@ impl VoteRecord {
 
 /// The answer of each completion, as it votes: where it may stand says `rule`; a truncated response has none if `truncated` punishes it.
 pub fn answers(completions: &[Completion], rule: &VoteRule, truncated: Truncated) -> Vec<Option<String>> {
-    counted(completions, completions.iter().map(|c| extract(&c.text, &rule.extract)).collect(), truncated)
+    counted(completions, completions.iter().map(|c| rule.answer(&c.text)).collect(), truncated)
 }
 
 /// The answers that vote, of those that were read in the texts: a truncated response has none if `truncated` punishes it.
@@ -227,8 +242,15 @@ pub fn counted(completions: &[Completion], answers: Vec<Option<String>>, truncat
 
 /// Votes over the pool (one entry a sample; `None` = no answer). The outcome does not depend on the order of the samples.
 pub fn vote(answers: &[Option<String>], rule: &VoteRule) -> VoteRecord {
-    let clusters = cluster(answers, rule.notation);
-    let pool = answers.len() as u32;
+    vote_with(answers, rule, &rule.grader())
+}
+
+/// As [`vote`], with the grader of a question that may have choices.
+pub fn vote_with(answers: &[Option<String>], rule: &VoteRule, grader: &Grader) -> VoteRecord {
+    tally(cluster::cluster(answers, grader), answers.len() as u32, rule)
+}
+
+fn tally(clusters: Vec<Cluster>, pool: u32, rule: &VoteRule) -> VoteRecord {
     let answered: u32 = clusters.iter().map(|c| c.samples.len() as u32).sum();
     let count = |i: usize| clusters.get(i).map_or(0, |c| c.samples.len() as u32);
     let share = |n: u32| if pool == 0 { 0.0 } else { (f64::from(n) / f64::from(pool)) as f32 };
@@ -260,37 +282,6 @@ pub fn vote(answers: &[Option<String>], rule: &VoteRule) -> VoteRecord {
         outcome,
         clusters,
     }
-}
-
-/// Longest answer that a vote quotes, bytes: longer ones are free text (`vote.extract.whole`).
-const QUOTED: usize = 1000;
-
-/// A long text by its beginning and its hash, so that the record of a vote stays small.
-fn short(text: String) -> String {
-    if text.len() <= QUOTED {
-        return text;
-    }
-    let hash = blake3::hash(text.as_bytes()).to_hex();
-    format!("{}… ({hash})", &text[..text.floor_char_boundary(QUOTED / 4)])
-}
-
-fn cluster(answers: &[Option<String>], notation: Notation) -> Vec<Cluster> {
-    let mut by_key: BTreeMap<String, Cluster> = BTreeMap::new();
-    for (i, answer) in answers.iter().enumerate() {
-        let Some(answer) = answer else { continue };
-        let Some(key) = canonical_in(answer, notation) else { continue };
-        let (key, answer) = (short(key.into_string()), short(answer.clone()));
-        let c =
-            by_key.entry(key.clone()).or_insert_with(|| Cluster { key, example: answer.clone(), samples: Vec::new() });
-        if (answer.len(), answer.as_str()) < (c.example.len(), c.example.as_str()) {
-            c.example = answer;
-        }
-        c.samples.push(i as u32);
-    }
-    let mut clusters: Vec<Cluster> = by_key.into_values().collect();
-    // Stable: equal counts stay in key order.
-    clusters.sort_by_key(|c| std::cmp::Reverse(c.samples.len()));
-    clusters
 }
 
 fn entropy(clusters: &[Cluster], answered: u32) -> f32 {

@@ -96,9 +96,10 @@ fn the_box_is_taken_as_the_fixture_says_but_for_named_cases() {
         serde_json::from_str(&std::fs::read_to_string(root("tests/fixtures/grading/grading_meta.json")).unwrap())
             .unwrap();
     // An empty box is no answer; neither it nor a broken box hides a whole one; `\fbox` and a blank before the brace count, and so does a
-    // number without braces; `\{` is a sign.
+    // number without braces or a box without its backslash; `\{` is a sign.
     let ours = [
         ("\\fbox{5}", Some("5")),
+        ("boxed{5}", Some("5")),
         ("\\boxed 5", Some("5")),
         ("\\boxed{5} \\boxed{}", Some("5")),
         ("\\boxed  {5}", Some("5")),

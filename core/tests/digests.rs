@@ -19,7 +19,12 @@ fn settings_keep_their_digests() {
     let all =
         |items: &[&str]| base(items).into_iter().chain(items.iter().copied()).map(str::to_owned).collect::<Vec<_>>();
     // As the resolved configuration of such a run is read, whatever the default is now.
-    let of = |items: &[&str]| digest(&load(None, &all(&[items, &["learner.share_prefixes=false"]].concat())).unwrap());
+    let of = |items: &[&str]| {
+        digest(
+            &load(None, &all(&[items, &["learner.share_prefixes=false", "data.rules=1", "vote.rules=1"]].concat()))
+                .unwrap(),
+        )
+    };
     let recorded = [
         "5b20479538ec8fd430610120db57e06a6ae21955fc57e4a46aeed1646b8b4523",
         "af384674fc8b6ecefd36657286dbcae96ce9f515e4aeecaa8dbfe0dc6fda5292",

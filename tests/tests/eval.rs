@@ -46,3 +46,57 @@ fn benchmarks_are_evaluated_by_their_categories() {
         assert_eq!(Vec::from_iter(seen["categories"].as_object().unwrap().keys()), categories, "{preset}");
     }
 }
+
+/// The bundled model boxes the right digit for each of these questions. Images: MNIST, CC BY-SA 3.0.
+const OPTIONS: &str = "tests/fixtures/answers/options.jsonl";
+
+fn options(model: &str, more: &[&str]) -> std::process::Command {
+    let prompt =
+        ["--set=data.suffix=\"\"", r#"--set=data.template="{choices}\n{question}""#, "--set=data.answer_form=letter"];
+    let short = ["--set=rollout.max_new_tokens=40", "--set=eval.samples=2"];
+    coordinator(&[&["eval", "--model", model, "--test", OPTIONS], &prompt[..], &short, more].concat())
+}
+
+fn greedy(mut command: std::process::Command) -> Value {
+    let out = command.arg("--json").output().unwrap();
+    assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
+    serde_json::from_slice::<Value>(&out.stdout).unwrap()["all"]["figures"]["greedy"]["mean"].take()
+}
+
+#[test]
+fn an_options_text_is_right_except_by_the_rules_of_stored_runs() {
+    assert_eq!(greedy(options("assets/model", &[])), 1.0);
+    assert_eq!(greedy(options("assets/model", &["--set=vote.rules=1"])), 0.0);
+}
+
+#[test]
+fn a_thought_that_the_template_opens_hides_the_answer() {
+    let (model, root) = (tempfile::tempdir().unwrap(), quorum_tests::repository());
+    for file in std::fs::read_dir(root.join("assets/model")).unwrap().flatten() {
+        std::fs::copy(file.path(), model.path().join(file.file_name())).unwrap();
+    }
+    std::fs::copy(root.join("tests/fixtures/answers/thinking.json"), model.path().join("chat_template.json")).unwrap();
+    let scratch = tempfile::tempdir().unwrap();
+    let unanswered = |rules: &str| {
+        let to = scratch.path().join(rules);
+        greedy(options(model.path().to_str().unwrap(), &["--set", rules, "--to", to.to_str().unwrap()]));
+        std::fs::read_to_string(to).unwrap().matches("\"greedy_answer\":null").count()
+    };
+    assert_eq!(unanswered("vote.rules=2"), 5);
+    assert!(unanswered("vote.rules=1") < 5);
+}
+
+#[test]
+fn metrics_are_reported_by_categories_that_can_be_told_apart() {
+    let more = ["--by=category", "--metric=vqa,anls,relaxed", "--set=data.answer_column=annotators"];
+    let text = String::from_utf8(options("assets/model", &more).output().unwrap().stdout).unwrap();
+    for (name, score) in [("VQA accuracy", " 60.0 ["), ("ANLS", "100.0 ["), ("relaxed accuracy", "100.0 [")] {
+        assert!(text.lines().any(|line| line.contains(name) && line.contains(score)), "{text}");
+    }
+    assert!(
+        ["\\u{1b}[31mred", "two\\nlines", "difficulty 1", "difficulty 2"].iter().all(|name| text.contains(name)),
+        "{text}"
+    );
+    let refused = options("assets/model", &["--metric=vqa"]).output().unwrap();
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("every annotator's answer"));
+}

@@ -7,12 +7,12 @@ use std::path::Path;
 
 /// Each pair with the verdict.
 pub(super) fn pairs(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
-    each(file, |line| Ok(answer::grade(line, rule.notation)?))
+    each(file, |line| Ok(answer::grade_by(line, rule)?))
 }
 
 /// Each response with the answer taken out of it and the verdict.
 pub(super) fn responses(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
-    each(file, |line| Ok(answer::grade_response(line, &rule.extract, rule.notation)?))
+    each(file, |line| Ok(answer::grade_response_by(line, rule)?))
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use super::lines::each;
 use anyhow::{Context, bail};
-use quorum_core::answer::extract;
-use quorum_core::vote::{VoteRule, vote};
+use quorum_core::answer::grader_of_line;
+use quorum_core::vote::{VoteRule, vote_with};
 use serde_json::Value;
 use std::path::Path;
 
@@ -24,12 +24,12 @@ fn voted(line: &Value, rule: &VoteRule) -> anyhow::Result<Value> {
     let mut answers = Vec::with_capacity(responses.len());
     for (i, response) in responses.iter().enumerate() {
         answers.push(match response {
-            Value::String(text) => extract(text, &rule.extract),
+            Value::String(text) => rule.answer(text),
             Value::Null => None,
             _ => bail!("response {} is neither a string nor null; a response is the model's whole text", i + 1),
         });
     }
-    let record = serde_json::to_value(vote(&answers, rule))?;
+    let record = serde_json::to_value(vote_with(&answers, rule, &grader_of_line(line, rule)?))?;
     out.insert("extracted".into(), answers.into());
     out.insert("vote".into(), record);
     Ok(Value::Object(out))

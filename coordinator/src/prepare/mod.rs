@@ -7,6 +7,7 @@ pub mod lengths;
 mod model;
 pub mod resume;
 mod taught;
+mod thought;
 pub(crate) mod tiles;
 pub mod unusual;
 
@@ -230,6 +231,9 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
     fitted.extend(by_data);
     let asked = test.as_ref().filter(|_| train.is_empty()).unwrap_or(&train);
     fitted.extend(tiles::fit_tiles(&mut config, &checkpoint.processor, asked));
+    if !begun {
+        fitted.extend(thought::fit_thought(&mut config, &checkpoint.processor));
+    }
     let about_training = matches!(sample_only, None | Some(SampleOnly::Probe));
     fitted.extend(match sample_only {
         None | Some(SampleOnly::Evaluation) => of_data(Some(&train), test.as_ref()),

@@ -103,6 +103,10 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     let mut then = config::from_toml(&stored.config, "the ledger")?;
     // A run that began before labels could be lists keeps its records.
     now.data.answer_lists &= then.data.answer_lists;
+    // A run also keeps the rules that it began with, and what it took from its chat template.
+    now.data.rules = now.data.rules.min(then.data.rules);
+    now.vote.rules = now.vote.rules.min(then.vote.rules);
+    now.vote.open_thought = then.vote.open_thought;
     if stored.is_sample_only() {
         then.train.lora.clone_from(&now.train.lora);
     }

@@ -71,12 +71,18 @@ fn newest(history: &History) -> serde_json::Result<HashMap<u64, Lesson>> {
 /// The same answers under this run's rules, and in its tokens. None if a response is wanted and there is none.
 fn own(material: &Material, row: u64, lesson: &Lesson) -> Option<Lesson> {
     let config = &material.config;
-    let vote = vote::vote(&answers(&lesson.vote), &config.vote);
+    let grader = material.grader(material.training_record(row));
+    let mut vote = vote::vote_with(&answers(&lesson.vote), &config.vote, &grader);
+    // A cluster's example may lack the unit that its other answers had.
+    for cluster in vote.clusters.iter_mut().filter(|cluster| cluster.unit.is_empty() && config.vote.rules >= 2) {
+        cluster.unit.extend(lesson.vote.clusters.iter().find(|c| c.key == cluster.key).map(|c| c.unit.as_str()));
+    }
     if !config.imitates() {
         return Some(Lesson::of(vote));
     }
     let Some(response) = &lesson.response else { return (vote.pool() == 0).then(|| Lesson::of(vote)) };
-    let label = material.training_record(row).and_then(|record| record.answer.as_deref());
+    let label = material.training_record(row).and_then(|record| Some(grader.resolve_label(record.answer.as_ref()?)));
+    let label = label.as_deref();
     let responses = blanks(config, Purpose::Teach, vote.pool());
     let amounts = pay_teacher(config, &Due { step: 0, row, responses: &responses, vote: &vote, taught: None, label });
     let most = amounts.iter().copied().fold(0.0, f32::max);

@@ -92,19 +92,22 @@ pub fn voted(
     (Group { vote: vote::vote(&answers, &material.config.vote), ..group }, answers)
 }
 
-/// What a group comes to, by its vote, which is that of `answers`.
+/// What a group comes to, by its vote, which is that of `answers` with the question's choices.
 ///
 /// # Errors
 /// There is no such task.
 pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option<String>>) -> Result<Checked, Wrong> {
     let record = material.record(task)?;
+    let grader = material.grader(Some(record));
+    let group = Group { vote: vote::vote_with(&answers, &material.config.vote, &grader), ..group };
+    let label = record.answer.as_deref().map(|label| grader.resolve_label(label));
     let due = |vote, taught| Due {
         step: task.step,
         row: record.row,
         responses: &group.completions,
         vote,
         taught,
-        label: record.answer.as_deref(),
+        label: label.as_deref(),
     };
     match task.purpose {
         Purpose::Train => {}
@@ -121,7 +124,7 @@ pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option
         }
         Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
             let label = record.answer.as_deref().unwrap_or_default();
-            let graded = Graded::grade(&group, answers, label, material.config.vote.notation);
+            let graded = Graded::by(&grader, &group, answers, label);
             if task.purpose == Purpose::EvalGreedy && material.sample_only.is_some_and(SampleOnly::keeps_responses) {
                 let whole = group.completions.first().map(|c| c.text.clone());
                 return Ok(Checked::Eval(Graded { tail: whole, ..graded }));

@@ -1,13 +1,13 @@
 //! Held-out accuracy: grading one question, and the figures over all of them with their intervals. Pure.
 
 use super::aliases::with_aliases;
-use quorum_core::answer::{Label, Notation, canonical_in};
+use quorum_core::answer::{Grader, Notation};
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
 use quorum_core::seed::Stream;
 use quorum_core::types::Finish;
 use quorum_core::verdict::Probe;
-use quorum_core::vote::{VoteRule, vote};
+use quorum_core::vote::{VoteRule, vote_with};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -39,15 +39,19 @@ pub struct Graded {
 impl Graded {
     /// Grades a group against the label. The vote of an evaluation needs no quorum and no band; a tie is wrong.
     pub fn grade(group: &Group, answers: Vec<Option<String>>, label: &str, notation: Notation) -> Self {
-        let label = Label::parse(label, notation);
-        let accepts = |key: &str| label.as_ref().is_some_and(|label| label.accepts(key));
-        let key = |a: &Option<String>| a.as_deref().and_then(|a| canonical_in(a, notation));
-        let rule = VoteRule { min_votes: 1, min_answered: 0.0, notation, ..VoteRule::default() };
-        let record = vote(&answers, &rule);
+        Self::by(&notation.into(), group, answers, label)
+    }
+
+    /// As [`Self::grade`], with a run's rules and the question's choices.
+    pub fn by(grader: &Grader, group: &Group, answers: Vec<Option<String>>, label: &str) -> Self {
+        let label = grader.label(label);
+        let accepts = |answer| label.as_ref().is_some_and(|label| label.accepts_answer(&answer));
+        let rule = VoteRule { min_votes: 1, min_answered: 0.0, ..VoteRule::default() };
+        let record = vote_with(&answers, &rule, grader);
         let winner = record.winner();
         Self {
-            correct: answers.iter().map(|a| key(a).is_some_and(|key| accepts(key.as_str()))).collect(),
-            vote_correct: winner.is_some_and(|w| accepts(&w.key)),
+            correct: answers.iter().map(|a| a.as_deref().and_then(|a| grader.read(a)).is_some_and(accepts)).collect(),
+            vote_correct: winner.is_some_and(|w| accepts(w.answer())),
             vote: winner.map(|w| w.example.clone()),
             truncated: group.completions.iter().filter(|c| c.finish == Finish::Length).count() as u32,
             tokens: group.completions.iter().map(|c| c.tokens.len() as u64).sum(),
@@ -275,6 +279,8 @@ fn bootstrap(values: &[f64]) -> [f64; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorum_core::answer::Label;
+    use quorum_core::vote::vote;
 
     fn outcome(correct: &[bool], vote_correct: bool) -> Graded {
         Graded {

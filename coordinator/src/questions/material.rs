@@ -10,7 +10,7 @@ use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
 use quorum_core::types::{Completion, Finish};
-use quorum_core::{answer, vote};
+use quorum_core::vote;
 use quorum_data::{DataError, Dataset, ImageBytes, Limits, Record, SetAside};
 use quorum_model::{FrozenSource, ModelError, Processor};
 use quorum_proto::v1;
@@ -381,7 +381,7 @@ impl Material {
         let text = record.response.clone().ok_or_else(|| missing("no response"))?;
         let processor = self.model.processor.as_ref().ok_or_else(|| missing("no tokenizer to encode its response"))?;
         let tokens = ended(processor, &text).map_err(|e| missing(&e.to_string()))?;
-        let answers = [answer::extract(&text, &self.config.vote.extract)];
+        let answers = [self.config.vote.answer(&text)];
         Ok(Group {
             step: task.step,
             slot: task.slot,

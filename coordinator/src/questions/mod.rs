@@ -3,6 +3,7 @@
 mod aliases;
 pub mod check;
 pub mod evaluate;
+mod grading;
 pub(crate) mod inquiry;
 pub mod lesson;
 pub mod material;

@@ -4,7 +4,6 @@ use super::search::Needle;
 use super::source::{ApiError, Source};
 use crate::ledger::GroupRow;
 use prost::Message;
-use quorum_core::answer::Label;
 use quorum_core::purpose::Purpose;
 use quorum_core::vote::{Cluster, Outcome, VoteRecord};
 use quorum_proto::v1;
@@ -240,18 +239,12 @@ fn excerpt(text: &str) -> String {
     short
 }
 
-/// The label of a question as answers are compared with it, where the data has one.
-fn truth(source: &Source, prompt: u64) -> Option<Label> {
-    let label = source.material.training_record(prompt).and_then(|r| r.answer.as_deref());
-    label.and_then(|l| Label::parse(l, source.material.config.vote.notation))
-}
-
 /// A group without its texts. `right` says of an answer whether it is the label, where the data has one: nobody is paid by it.
 fn summary(source: &Source, row: &GroupRow, vote: &VoteRecord, question: Option<&str>, change: Option<f64>) -> Value {
     let rewards: Vec<f64> = serde_json::from_str(&row.rewards).unwrap_or_default();
-    let truth = truth(source, row.prompt);
-    let right = |key: &str| truth.as_ref().map(|t| t.accepts(key));
-    let cluster = |c: &Cluster| json!({ "answer": c.example, "votes": c.samples.len(), "right": right(&c.key) });
+    let truth = source.material.training_label(row.prompt);
+    let right = |c: &Cluster| truth.as_ref().map(|t| t.accepts_cluster(c));
+    let cluster = |c: &Cluster| json!({ "answer": c.example, "votes": c.samples.len(), "right": right(c) });
     let clusters: Vec<Value> = vote.clusters.iter().map(cluster).collect();
     json!({
         "step": row.step + 1,
@@ -267,7 +260,7 @@ fn summary(source: &Source, row: &GroupRow, vote: &VoteRecord, question: Option<
         "answered": vote.answered,
         "missing": vote.missing,
         "majority": vote.winner().map(|c| c.example.as_str()),
-        "right": vote.winner().and_then(|c| right(&c.key)),
+        "right": vote.winner().and_then(right),
         "clusters": clusters,
         "rewards": rewards,
         "change": change,
@@ -283,7 +276,7 @@ fn taught_by(source: &Source, prompt: u64, vote: &VoteRecord) -> Value {
         "agreement": vote.agreement,
         "pays": vote.outcome.pays(),
         "imitated": source.material.config.imitates(),
-        "right": truth(source, prompt).zip(first).map(|(truth, c)| truth.accepts(&c.key)),
+        "right": source.material.training_label(prompt).zip(first).map(|(truth, c)| truth.accepts_cluster(c)),
     })
 }
 

@@ -1,6 +1,7 @@
 //! Grading of answer pairs and of whole responses, one JSON object a line: the arithmetic behind `coordinator grade`.
 
-use super::{ExtractRule, Label, Notation, canonical_in, extract};
+use super::{Choices, ExtractRule, Grader, Label, Notation};
+use crate::vote::VoteRule;
 use serde_json::{Map, Value};
 
 /// A line that cannot be graded.
@@ -14,6 +15,8 @@ pub enum GradeError {
     NotAnAnswer(&'static str, &'static str),
     #[error("key \"text\" is {0}; it holds the whole response, a string")]
     NotAText(&'static str),
+    #[error("key \"choices\" is {0}; write the texts of the options as a list")]
+    NotChoices(&'static str),
 }
 
 /// Adds `"equivalent"` to an object with answers `a` and `b` (strings, numbers or null). A missing or empty answer equals nothing.
@@ -21,9 +24,18 @@ pub enum GradeError {
 /// # Errors
 /// Not an object, a key missing, or an answer of another type.
 pub fn grade(line: &Value, notation: Notation) -> Result<Value, GradeError> {
+    grade_by(line, &VoteRule { notation, ..VoteRule::default() })
+}
+
+/// As [`grade`], with a run's settings.
+///
+/// # Errors
+/// As for [`grade`].
+pub fn grade_by(line: &Value, rule: &VoteRule) -> Result<Value, GradeError> {
+    let grader = grader_of_line(line, rule)?;
     let mut graded = line.as_object().ok_or(GradeError::NotAnObject("\"a\" and \"b\""))?.clone();
     let (a, b) = (answer(&graded, "a")?, answer(&graded, "b")?);
-    graded.insert("equivalent".into(), Value::Bool(same(a.as_deref(), b.as_deref(), notation)));
+    graded.insert("equivalent".into(), Value::Bool(a.zip(b).is_some_and(|(a, b)| grader.same(&a, &b))));
     Ok(Value::Object(graded))
 }
 
@@ -32,6 +44,15 @@ pub fn grade(line: &Value, notation: Notation) -> Result<Value, GradeError> {
 /// # Errors
 /// Not an object, a key missing, or a text or answer of another type.
 pub fn grade_response(line: &Value, rule: &ExtractRule, notation: Notation) -> Result<Value, GradeError> {
+    grade_response_by(line, &VoteRule { notation, extract: rule.clone(), ..VoteRule::default() })
+}
+
+/// As [`grade_response`], with a run's settings.
+///
+/// # Errors
+/// As for [`grade_response`].
+pub fn grade_response_by(line: &Value, rule: &VoteRule) -> Result<Value, GradeError> {
+    let grader = grader_of_line(line, rule)?;
     let mut graded = line.as_object().ok_or(GradeError::NotAnObject("\"text\" and \"answer\""))?.clone();
     let label = label(&graded)?;
     let text = match graded.get("text") {
@@ -39,19 +60,27 @@ pub fn grade_response(line: &Value, rule: &ExtractRule, notation: Notation) -> R
         Some(Value::String(s)) => s,
         Some(other) => return Err(GradeError::NotAText(kind(other))),
     };
-    let extracted = extract(text, rule);
-    let label = label.and_then(|label| Label::parse(&label, notation));
-    let key = extracted.as_deref().and_then(|answer| canonical_in(answer, notation));
-    let equivalent = label.zip(key).is_some_and(|(label, key)| label.accepts(key.as_str()));
+    let extracted = rule.answer(text);
+    let label = label.and_then(|label| grader.label(&label));
+    let given = extracted.as_deref().and_then(|answer| grader.read(answer));
+    let equivalent = label.zip(given).is_some_and(|(label, given)| label.accepts_answer(&given));
     graded.insert("extracted".into(), extracted.map_or(Value::Null, Value::String));
     graded.insert("equivalent".into(), Value::Bool(equivalent));
     Ok(Value::Object(graded))
 }
 
-/// A missing or empty answer equals nothing.
-fn same(a: Option<&str>, b: Option<&str>, notation: Notation) -> bool {
-    let key = |x: Option<&str>| x.and_then(|x| canonical_in(x, notation));
-    key(a).is_some_and(|a| Some(a) == key(b))
+/// The grader for a line, which may list its options under `"choices"`.
+///
+/// # Errors
+/// They are not a list of answers.
+pub fn grader_of_line(line: &Value, rule: &VoteRule) -> Result<Grader, GradeError> {
+    let option = |item| text(item, "choices").map(Option::unwrap_or_default);
+    let options: Vec<String> = match &line["choices"] {
+        Value::Null => Vec::new(),
+        Value::Array(items) => items.iter().map(option).collect::<Result<_, _>>()?,
+        other => return Err(GradeError::NotChoices(kind(other))),
+    };
+    Ok(rule.grader().with_choices(Choices::lettered(&options)))
 }
 
 /// The label in `answer`, which may be a list of accepted answers.

@@ -1,14 +1,15 @@
 //! Labels: one accepted answer, or several. Every comparison of an answer with a label goes through [`Label`].
 
-use super::{Canonical, Notation, canonical_in};
+use super::{Answer, Grader, Notation};
 use crate::list_text;
+use crate::vote::Cluster;
 
 /// Joins accepted answers. People and judge models read "or"; U+2063 INVISIBLE SEPARATOR tells it from the "or" inside one answer (`x = 1 or x = 2`).
 const OR: &str = " or\u{2063} ";
 
-/// The canonical keys of a label's accepted answers.
+/// A label's accepted answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Label(Vec<Canonical>);
+pub struct Label(Vec<Answer>);
 
 impl Label {
     /// The text of a label that accepts any of these answers, as records store it. One answer is stored unchanged; `None` if there are none.
@@ -22,18 +23,35 @@ impl Label {
         label.split(OR).filter(|answer| seen.insert(*answer)).map(str::to_owned).collect()
     }
 
-    /// Reads a label's text; `None` if it accepts nothing.
+    /// The accepted answers with their repeats.
     ///
     /// [`Notation::Text`] also reads a list that was written out as text, as in a CSV cell. In mathematics such a list is one answer.
-    pub fn parse(label: &str, notation: Notation) -> Option<Self> {
+    pub fn references(label: &str, notation: Notation) -> Vec<String> {
         let listed = if notation == Notation::Text { list_text::items(label) } else { None };
-        let accepted = listed.unwrap_or_else(|| label.split(OR).map(str::to_owned).collect());
-        let keys: Vec<_> = accepted.iter().filter_map(|answer| canonical_in(answer, notation)).collect();
-        (!keys.is_empty()).then_some(Self(keys))
+        listed.unwrap_or_else(|| label.split(OR).map(str::to_owned).collect())
     }
 
-    /// Whether the answer with this canonical key is correct.
+    /// Reads a label's text by the newest rules; `None` if it accepts nothing. A run's labels are read by [`Grader::label`].
+    pub fn parse(label: &str, notation: Notation) -> Option<Self> {
+        Grader::from(notation).label(label)
+    }
+
+    pub(super) fn of(accepted: Vec<Answer>) -> Option<Self> {
+        (!accepted.is_empty()).then_some(Self(accepted))
+    }
+
+    /// Whether the answer with this canonical key is correct, units aside.
     pub fn accepts(&self, key: &str) -> bool {
-        self.0.iter().any(|accepted| accepted.as_str() == key)
+        self.0.iter().any(|accepted| accepted.key == key)
+    }
+
+    /// Whether this answer is correct.
+    pub fn accepts_answer(&self, answer: &Answer) -> bool {
+        self.0.iter().any(|accepted| accepted.matches(answer))
+    }
+
+    /// Whether the answer of this cluster is correct.
+    pub fn accepts_cluster(&self, cluster: &Cluster) -> bool {
+        self.accepts_answer(&cluster.answer())
     }
 }

@@ -1,14 +1,19 @@
 //! Final answers: taking them out of a response (`extract`), and deciding which of them are the same (`canonical`).
 //!
-//! Two answers are equivalent exactly if their canonical keys are equal, so equivalence is symmetric and transitive by construction and
-//! clusters do not depend on order. What counts as the same, and why, is in `docs/answers.md`.
+//! Two answers are equivalent if their canonical keys are equal and their units do not contradict each other. A [`Grader`] reads
+//! both. What counts as the same, and why, is in `docs/answers.md`.
 
+pub mod benchmark;
+mod choices;
 mod expr;
 mod extract;
 mod grade;
+mod grader;
 mod label;
 mod lex;
 mod parse;
+mod pattern;
+mod prose;
 mod shape;
 mod text;
 mod units;
@@ -16,9 +21,12 @@ mod value;
 mod wide;
 mod work;
 
-pub use extract::{ExtractRule, extract};
-pub use grade::{GradeError, grade, grade_response};
+pub use choices::Choices;
+pub use extract::{ExtractRule, closes_thought, extract, extract_by, opened_thought};
+pub use grade::{GradeError, grade, grade_by, grade_response, grade_response_by, grader_of_line};
+pub use grader::{Answer, Grader, RULES};
 pub use label::Label;
+pub(crate) use prose::unit::covers;
 
 use serde::{Deserialize, Serialize};
 use work::Budget;
@@ -36,7 +44,7 @@ pub enum Notation {
     Text,
 }
 
-/// The canonical key of an answer: equal keys mean equivalent answers.
+/// The canonical key of an answer: equal keys mean equivalent answers, units aside.
 ///
 /// Readable for numbers (`3/2`), letters (`a`), text (`t:redcircle`) and structures of these; a digest for other expressions.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -71,18 +79,24 @@ pub fn canonical_in(answer: &str, notation: Notation) -> Option<Canonical> {
 
 /// The key, and how many elementary steps it took: never more than [`most_steps`] of the answer's length.
 pub fn canonical_counted(answer: &str, notation: Notation) -> (Option<Canonical>, u64) {
+    let (answer, steps) = Grader::from(notation).read_alone(answer);
+    (answer.map(|answer| Canonical(answer.key)), steps)
+}
+
+/// The key by the notation alone, within the steps that an answer of `bytes` bytes may take. Stored runs depend on every one of these keys.
+fn key_as_written(answer: &str, notation: Notation, bytes: usize) -> (Option<String>, u64) {
     // Blanks around an answer are not part of it, and so not of its length.
     let answer = answer.trim();
     if notation == Notation::Text {
-        return (text::key(answer).map(Canonical), answer.len() as u64);
+        return (text::key(answer), answer.len() as u64);
     }
     if answer.len() > MAX_BYTES {
         let plain: String = answer.chars().filter(|c| !c.is_whitespace()).flat_map(char::to_lowercase).collect();
-        return (shows_something(answer, notation).then(|| Canonical(shape::text_key(&plain))), answer.len() as u64);
+        return (shows_something(answer, notation).then(|| shape::text_key(&plain)), answer.len() as u64);
     }
-    let work = Budget::for_bytes(answer.len());
+    let work = Budget::for_bytes(bytes);
     let key = read(answer, notation, &work);
-    (key.map(Canonical), work.used())
+    (key, work.used())
 }
 
 /// The most steps that an answer of `bytes` bytes may take before it is compared as text.
@@ -156,7 +170,7 @@ fn without_full_stop(tokens: &[lex::Token]) -> &[lex::Token] {
     }
 }
 
-/// True if both answers have one key (in the default notation).
+/// True if both answers are the same (in the default notation).
 pub fn equivalent(a: &str, b: &str) -> bool {
-    canonical(a).is_some_and(|a| Some(a) == canonical(b))
+    Grader::from(Notation::default()).same(a, b)
 }

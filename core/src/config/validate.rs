@@ -83,6 +83,8 @@ fn rollout_and_vote(c: &RunConfig, need: &mut Need) {
         c.vote.min_votes <= c.rollout.group_size || !c.objective.kind.samples(),
         "vote.min_votes must not exceed rollout.group_size: no group could ever be rewarded",
     );
+    need(matches!(c.data.rules, 1 | 2), "data.rules must be 1 or 2");
+    need((1..=crate::answer::RULES).contains(&c.vote.rules), "vote.rules must be 1 or 2");
     need(
         (0.0..=1.0).contains(&c.vote.min_answered),
         "vote.min_answered must lie in 0..1: the share of a group's samples that must have an answer; 0 switches it off",
@@ -413,7 +415,9 @@ fn data(c: &RunConfig, need: &mut Need) {
         &format!("data.min_pixels is {low}: images would be enlarged to more than any model takes; MM-UPT uses 262144"),
     );
     need(
-        c.data.answer_form != AnswerForm::Letter || c.data.template.replace("{question}", "").contains('{'),
+        c.data.answer_form != AnswerForm::Letter
+            || c.data.rules >= 2
+            || c.data.template.replace("{question}", "").contains('{'),
         "data.answer_form = \"letter\" needs a data.template that shows the choices, e.g. \"{question}\\n{choices}\"",
     );
 }

@@ -42,6 +42,8 @@ const YOUNGER: &[&[Younger]] = &[
     &[("vote.soft_power", "1.0")],
     &[("vote.margin_share", "0.375"), ("vote.margin_lead", "0.125")],
     &[("vote.extract_command", "''")],
+    &[("vote.rules", "1")],
+    &[("vote.open_thought", "false")],
     &[("vote.extract.whole", "false")],
     &[
         ("judge.prompt", "''"),

@@ -1,7 +1,6 @@
 //! 1 for an answer that the label accepts, for comparisons. Without one nobody is paid.
 
 use super::{Payment, Pool, Rule};
-use crate::answer::Label;
 
 pub(super) static RULE: Rule = Rule {
     name: "ground_truth",
@@ -17,8 +16,8 @@ pub(super) static RULE: Rule = Rule {
 };
 
 fn pay(pool: &Pool, payment: &mut Payment) {
-    let Some(label) = pool.label.and_then(|label| Label::parse(label, pool.rule.notation)) else { return };
-    for cluster in pool.record.clusters.iter().filter(|cluster| label.accepts(&cluster.key)) {
+    let Some(label) = pool.label.and_then(|label| pool.rule.grader().label(label)) else { return };
+    for cluster in pool.record.clusters.iter().filter(|cluster| label.accepts_cluster(cluster)) {
         payment.pay(&cluster.samples, 1.0);
     }
 }

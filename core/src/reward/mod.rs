@@ -103,9 +103,11 @@ pub struct Pool<'a> {
 }
 
 impl Pool<'_> {
-    /// Samples of the group that answer `key`.
+    /// Samples of the group that give the answer which has `key` in the paying vote. A teacher may have split it by other units.
     fn answering(&self, key: &str) -> &[u32] {
-        self.record.clusters.iter().find(|c| c.key == key).map_or(&[], |c| &c.samples)
+        let Some(paid) = self.votes.clusters.iter().find(|c| c.key == key).map(|c| c.answer()) else { return &[] };
+        let matching = self.record.clusters.iter().filter(|c| c.answer().matches(&paid));
+        matching.min_by_key(|c| c.unit != paid.unit).map_or(&[], |c| &c.samples)
     }
 
     /// Pays each answered response what the policy said of it.

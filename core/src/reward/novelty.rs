@@ -23,7 +23,7 @@ fn pay(pool: &Pool, payment: &mut Payment) {
     let bags: Vec<Bag> = pool.responses.iter().map(|r| Bag::of(&r.text)).collect();
     let paid = pool.answering(majority);
     let others: Vec<u32> =
-        pool.record.clusters.iter().filter(|c| c.key != *majority).flat_map(|c| c.samples.clone()).collect();
+        pool.record.clusters.iter().filter(|c| c.samples != paid).flat_map(|c| c.samples.clone()).collect();
     for (part, low) in [(paid, 0.5), (&others[..], -1.0)] {
         let novel: Vec<f64> = part.iter().map(|&i| novelty(&bags, part, i as usize)).collect();
         let least = novel.iter().copied().fold(f64::INFINITY, f64::min);

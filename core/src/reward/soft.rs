@@ -19,7 +19,8 @@ fn pay(pool: &Pool, payment: &mut Payment) {
     if !pool.votes.outcome.pays() {
         return;
     }
-    for cluster in &pool.votes.clusters {
+    // The largest last: an answer without a unit may match several clusters of a teacher.
+    for cluster in pool.votes.clusters.iter().rev() {
         let share = cluster.samples.len() as f64 / f64::from(pool.votes.pool());
         payment.pay(pool.answering(&cluster.key), share.powf(pool.rule.soft_power.into()) as f32);
     }

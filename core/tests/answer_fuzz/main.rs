@@ -69,7 +69,7 @@ fn work_is_bounded_by_length_and_verdicts_are_an_equivalence() {
     assert_none(wrong);
 }
 
-/// The same answers whatever the settings of the test. Which ones changed, `coordinator grade` tells.
+/// By the rules of stored runs. The same answers whatever the settings of the test. Which ones changed, `coordinator grade` tells.
 #[test]
 fn keys_of_random_answers_stay() {
     let mut rng = ChaCha8Rng::seed_from_u64(4);
@@ -83,7 +83,12 @@ fn keys_of_random_answers_stay() {
             for (answer, notation) in
                 [(&last, Notation::Common), (&last, Notation::Wide), (&expression, Notation::Wide)]
             {
-                hash.update(canonical_in(answer, notation).map_or(String::new(), |key| key.into_string()).as_bytes());
+                hash.update(
+                    quorum_core::answer::Grader::new(notation, 1)
+                        .read(answer)
+                        .map_or(String::new(), |read| read.key)
+                        .as_bytes(),
+                );
                 hash.update(&[0]);
             }
         }

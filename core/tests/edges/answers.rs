@@ -58,7 +58,7 @@ fn up_to_each_limit_an_answer_is_read_and_beyond_it_is_text() {
         (13, |groups| format!("1{}", ".234".repeat(groups))),
         (13, |groups| format!("1{}", " 234".repeat(groups))),
         (20, |groups| format!("1{}", "{,}234".repeat(groups))),
-        (80, |bytes| format!("twenty{}one", " ".repeat(bytes - 9))),
+        (80, |bytes| format!("twenty{}one", "-".repeat(bytes - 9))),
         (10, |n| format!("\\{{{}\\}}\\cap\\{{1, 2, 3, 4\\}}", points(n))),
         (5, |depth| nested("(", "(0,1)", ")", depth) + "\\cup(2,3)"),
         (5, |depth| nested("(", "(0,3)", ")", depth) + "\\setminus(1,2)"),

@@ -1,5 +1,5 @@
 use super::frozen::frozen;
-use quorum_core::answer::{ExtractRule, Notation, canonical_in, extract};
+use quorum_core::answer::{ExtractRule, Grader, Notation, RULES, extract_by};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -19,6 +19,20 @@ fn in_a_line(text: &str) -> String {
     text.replace('\\', "\\\\").replace('\n', "\\n")
 }
 
+/// The results of version 1 of the rules, on which stored runs depend, and in a second file those that the newest version changes.
+fn frozen_by_rules(name: &str, inputs: &[String], result: impl Fn(&str, u32) -> String) {
+    let (mut first, mut changed) = (String::new(), String::new());
+    for input in inputs {
+        let (old, new) = (result(input, 1), result(input, RULES));
+        writeln!(first, "{} → {old}", in_a_line(input)).unwrap();
+        if old != new {
+            writeln!(changed, "{} → {new}", in_a_line(input)).unwrap();
+        }
+    }
+    frozen(name, &first);
+    frozen(&format!("{name}-changed"), &changed);
+}
+
 #[test]
 fn keys_of_answers_stay() {
     let mut all: BTreeSet<String> = texts("answers/cases.jsonl", &["a", "b", "answer"]).into_iter().collect();
@@ -26,14 +40,12 @@ fn keys_of_answers_stay() {
     all.extend(texts("grading/grading_pairs.jsonl", &["a", "b"]));
     all.extend(fixture("answers/odd.txt").lines().map(str::to_owned));
     assert!(all.len() > 8000, "{}", all.len());
-    let mut found = String::new();
-    for answer in &all {
-        let key = |notation| canonical_in(answer, notation).map_or_else(|| "–".to_owned(), |key| key.into_string());
+    frozen_by_rules("answers", &Vec::from_iter(all), |answer, rules| {
+        let key = |notation| Grader::new(notation, rules).read(answer).map_or_else(|| "–".to_owned(), |read| read.key);
         let (wide, common) = (key(Notation::Wide), key(Notation::Common));
         let common = if common == wide { String::new() } else { format!(" | {common}") };
-        writeln!(found, "{} → {}", in_a_line(answer), in_a_line(&format!("{wide}{common}"))).unwrap();
-    }
-    frozen("answers", &found);
+        in_a_line(&format!("{wide}{common}"))
+    });
 }
 
 #[test]
@@ -41,13 +53,11 @@ fn answers_taken_out_of_responses_stay() {
     let mut all = texts("answers/cases.jsonl", &["text", "response"]);
     let unescaped = |line: &str| line.replace("\\\\", "\0").replace("\\n", "\n").replace('\0', "\\");
     all.extend(fixture("answers/responses.txt").lines().map(unescaped));
-    let mut found = String::new();
-    for text in &all {
-        let by = |phrase, last_number, whole| extract(text, &ExtractRule { phrase, last_number, whole });
+    frozen_by_rules("extracted", &all, |text, version| {
+        let by = |phrase, last_number, whole| extract_by(text, &ExtractRule { phrase, last_number, whole }, version);
         let rules = [by(false, false, false), by(true, false, false), by(true, true, false), by(false, true, true)];
         let mut shown: Vec<String> = rules.map(|a| a.map_or_else(|| "–".to_owned(), |a| in_a_line(&a))).into();
         shown.dedup();
-        writeln!(found, "{} → {}", in_a_line(text), shown.join(" | ")).unwrap();
-    }
-    frozen("extracted", &found);
+        shown.join(" | ")
+    });
 }

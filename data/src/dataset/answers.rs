@@ -7,7 +7,7 @@ use super::name::folded;
 use super::notes::Note;
 use crate::fault::Fault;
 use crate::template::Shown;
-use quorum_core::answer::{ExtractRule, extract};
+use quorum_core::answer::{ExtractRule, extract_by};
 use quorum_core::config::AnswerForm;
 
 /// A row's accepted answers, before those of a multiple-choice row become letters.
@@ -113,7 +113,7 @@ pub(super) fn formed<'a>(cell: &str, form: AnswerForm, mut shown: impl Iterator<
     let found = match form {
         AnswerForm::AsWritten | AnswerForm::Index | AnswerForm::IndexFromOne => None,
         AnswerForm::Tagged => tagged(),
-        AnswerForm::Boxed => extract(cell, &ExtractRule::default()),
+        AnswerForm::Boxed => extract_by(cell, &ExtractRule::default(), 1),
         AnswerForm::AfterHashes => cell.rsplit_once("####").map(|(_, after)| after.to_string()),
         AnswerForm::Letter => shown.find_map(|s| s.letter_of(cell)),
     };

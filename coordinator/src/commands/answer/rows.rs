@@ -9,7 +9,7 @@ use crate::rundir::RunDir;
 use crate::show::images::{joined, relative};
 use anyhow::Context;
 use quorum_core::Purpose;
-use quorum_core::vote::vote;
+use quorum_core::vote::vote_with;
 use quorum_data::{Dataset, IMAGE_PLACEHOLDER};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -54,7 +54,8 @@ pub(crate) fn save(material: &Material, history: &History, dir: &RunDir) -> anyh
             row.response = graded.tail.map(|text| text.trim().to_owned());
             row.answer = graded.answers.into_iter().next().flatten();
         } else {
-            let most = vote(&graded.answers, &material.config.vote).votes(0);
+            let grader = material.grader(material.test().and_then(|data| data.by_row(answered.row)));
+            let most = vote_with(&graded.answers, &material.config.vote, &grader).votes(0);
             (row.vote, row.agreement) = (graded.vote, Some(f64::from(most) / graded.answers.len() as f64));
         }
     }

@@ -1,11 +1,12 @@
 //! What was answered, question by question, and the figures over all of them. Pure but for its files.
 
+use super::metric::Metric;
 use crate::questions::evaluate::mean_with_interval;
 use anyhow::{Context, ensure};
 use quorum_core::config::EvalSection;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// One question: a line of `eval-before.jsonl`, and its category.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -34,6 +35,15 @@ pub(in crate::commands) struct Answered {
     /// The model that judged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub judge: Option<String>,
+    /// Scores of the greedy answer by the metrics that were asked for.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metrics: BTreeMap<Metric, f64>,
+}
+
+impl Answered {
+    fn score(&self, metric: Metric) -> f64 {
+        self.metrics.get(&metric).copied().unwrap_or(0.0)
+    }
 }
 
 /// Names of the figures, each with what one question adds to it.
@@ -49,6 +59,13 @@ pub(in crate::commands) const FIGURES: [Figure; 5] = [
 
 /// One more, where a judge was asked.
 const JUDGED: Figure = ("judged", |a| f64::from(u8::from(a.judged.unwrap_or(a.greedy))));
+
+/// One more for each `--metric`.
+const METRICS: [(Metric, Figure); 3] = [
+    (Metric::Vqa, ("vqa", |a| a.score(Metric::Vqa))),
+    (Metric::Anls, ("anls", |a| a.score(Metric::Anls))),
+    (Metric::Relaxed, ("relaxed", |a| a.score(Metric::Relaxed))),
+];
 
 /// A mean over questions with its 95 % bootstrap interval; shares of 1, or differences of them.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -90,7 +107,9 @@ pub(in crate::commands) fn mean_of(values: &[f64]) -> Mean {
 fn part(questions: &[&Answered], value: impl Fn(&Answered, fn(&Answered) -> f64) -> f64) -> Part {
     let mean = |of: fn(&Answered) -> f64| mean_of(&questions.iter().map(|a| value(a, of)).collect::<Vec<_>>());
     let judged = questions.iter().all(|a| a.judge.is_some()).then_some(&JUDGED);
-    Part { n: questions.len(), figures: FIGURES.iter().chain(judged).map(|(name, of)| (*name, mean(*of))).collect() }
+    let scored = METRICS.iter().filter(|(metric, _)| questions.iter().any(|a| a.metrics.contains_key(metric)));
+    let figures = FIGURES.iter().chain(judged).chain(scored.map(|(_, figure)| figure));
+    Part { n: questions.len(), figures: figures.map(|(name, of)| (*name, mean(*of))).collect() }
 }
 
 impl Seen {
@@ -137,20 +156,6 @@ pub(in crate::commands) fn change(answers: &[Answered], other: &[Answered]) -> a
     Ok(change)
 }
 
-/// Beside `path`, until it is whole.
-fn draft(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".part");
-    name.into()
-}
-
-/// Finds out whether a file can be written, and leaves none.
-pub(in crate::commands) fn writable(path: &Path) -> anyhow::Result<()> {
-    let draft = draft(path);
-    let made = std::fs::write(&draft, "").and_then(|()| std::fs::remove_file(&draft));
-    made.with_context(|| format!("cannot write {}", path.display()))
-}
-
 pub(in crate::commands) fn read(path: &Path) -> anyhow::Result<Vec<Answered>> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let line = |(at, line): (usize, &str)| {
@@ -159,13 +164,6 @@ pub(in crate::commands) fn read(path: &Path) -> anyhow::Result<Vec<Answered>> {
         })
     };
     text.lines().enumerate().map(line).collect()
-}
-
-pub(in crate::commands) fn write(path: &Path, answers: &[Answered]) -> anyhow::Result<()> {
-    let lines = answers.iter().map(|a| Ok(serde_json::to_string(a)? + "\n")).collect::<anyhow::Result<String>>()?;
-    let draft = draft(path);
-    let written = std::fs::write(&draft, lines).and_then(|()| std::fs::rename(&draft, path));
-    written.with_context(|| format!("cannot write {}", path.display()))
 }
 
 #[cfg(test)]
@@ -187,6 +185,7 @@ mod tests {
             judged: None,
             question_digest: None,
             judge: None,
+            metrics: BTreeMap::new(),
         }
     }
 
@@ -219,7 +218,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.jsonl");
         let answers = vec![answered(3, true, 2, "a"), Answered { category: None, ..answered(4, false, 0, "") }];
-        write(&path, &answers).unwrap();
+        std::fs::write(&path, super::super::json_lines(&answers).unwrap()).unwrap();
         assert_eq!(read(&path).unwrap(), answers);
         std::fs::write(&path, "{}\n").unwrap();
         assert!(format!("{:#}", read(&path).unwrap_err()).contains("line 1"));

@@ -3,6 +3,7 @@
 
 pub(super) mod figures;
 mod judge;
+mod metric;
 mod text;
 
 use super::options::RunOptions;
@@ -20,6 +21,7 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use figures::{Answered, Seen};
 use judge::{Judge, JudgeOptions};
+use metric::{Metric, Scorer};
 use quorum_core::RunConfig;
 use quorum_core::config::DataSection;
 use quorum_data::Record;
@@ -40,6 +42,9 @@ pub struct EvalOptions {
     /// Also report accuracy for each value of this column.
     #[arg(long, value_name = "COLUMN")]
     pub by: Option<String>,
+    /// Also score greedy answers by a benchmark's own metric. Separate several with commas.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    pub(super) metric: Vec<Metric>,
     /// Write the result for each question as JSON lines.
     #[arg(long, value_name = "FILE.jsonl")]
     pub to: Option<PathBuf>,
@@ -66,8 +71,12 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     // What can be wrong is found out before anything is sampled.
     let inputs = subject.inputs(&asked).data(&train).files(&options.against);
     let output = options.to.as_deref().map(|path| Output::new(path, &inputs)).transpose().context("--to")?;
-    let rows: HashMap<u64, String> = test_data(&asked)?.records().iter().map(|r| (r.row, digest(r))).collect();
-    let other = against(options, &asked, &rows)?;
+    let test = test_data(&asked)?;
+    let rows: HashMap<u64, String> = test.records().iter().map(|r| (r.row, digest(r))).collect();
+    let scorer = Scorer::new(&options.metric, test.records(), asked.vote.notation)?;
+    drop(test);
+    let mut other = against(options, &asked, &rows)?;
+    scorer.score(other.as_deref_mut().unwrap_or_default());
     let categories = options.by.as_deref().map(|column| categories(&asked, column)).transpose()?;
     let judge = Judge::tried(&options.judge)?;
     let (name, asked) = subject.with_weights(asked, &place.0)?;
@@ -76,6 +85,7 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     run_forwarding_signals(&mut subruns.sample(&without_steps(&asked, &dir), SampleOnly::Evaluation)?)?;
 
     let mut answers = answers(&dir, &rows, categories.as_ref())?;
+    scorer.score(&mut answers);
     drop(place);
     // Whatever becomes of the judge, what the rules say is kept and shown.
     let keep = |answers: &[Answered]| output.iter().try_for_each(|output| output.write(json_lines(answers)?));

@@ -1,9 +1,11 @@
 //! The result for people.
 
 use super::figures::{Mean, Part, Seen};
+use console::{Alignment, measure_text_width, pad_str};
+use quorum_cluster::foreign::printable;
 use std::fmt::Write as _;
 
-/// Widest name of a category that is shown whole.
+/// Least width of the column of category names.
 const NAME: usize = 28;
 
 /// The table, with the categories below it.
@@ -12,6 +14,9 @@ pub(super) fn text(seen: &Seen, columns: usize) -> String {
     let rows = [
         ("greedy", "greedy".to_owned()),
         ("judged", "greedy, by the judge".to_owned()),
+        ("vqa", "greedy, VQA accuracy".to_owned()),
+        ("anls", "greedy, ANLS".to_owned()),
+        ("relaxed", "greedy, relaxed accuracy".to_owned()),
         ("mean", format!("mean of {n}, temperature {}", seen.temperature)),
         ("mean_cool", format!("mean of {n}, temperature {}", seen.cool_temperature)),
         ("vote", format!("vote of {n}")),
@@ -27,34 +32,37 @@ pub(super) fn text(seen: &Seen, columns: usize) -> String {
         let change = seen.change.as_ref().map_or_else(String::new, |change| format!("  {:>16}", signed(change, key)));
         let _ = writeln!(out, "{name:<30}  {:>19}{change}", value(&seen.all, key));
     }
-    if seen.categories.is_empty() {
-        return out;
-    }
-    let judged = |cell: &str| if seen.judge.is_some() { format!("  {cell:>6}") } else { String::new() };
-    let _ = writeln!(
-        out,
-        "\n{:<NAME$}  {:>5}  {:>19}  {:>6}  {:>6}{}",
-        "",
-        "n",
-        "greedy",
-        "vote",
-        "pass",
-        judged("judged")
-    );
+    if seen.categories.is_empty() { out } else { out + &categories(seen, columns) }
+}
+
+/// One row per category. Names are never cut: one that does not fit gets a line of its own.
+fn categories(seen: &Seen, columns: usize) -> String {
+    let cells = |n: &str, greedy: &str, cell: &dyn Fn(&str) -> String| {
+        let keys = ["vote", "pass", "judged", "vqa", "anls", "relaxed"]
+            .into_iter()
+            .filter(|key| seen.all.figures.contains_key(key));
+        keys.fold(format!("  {n:>5}  {greedy:>19}"), |row, key| format!("{row}  {:>1$}", cell(key), key.len().max(6)))
+    };
+    let header = cells("n", "greedy", &|key| key.to_owned());
+    let widths = seen.categories.keys().map(|category| measure_text_width(&shown(category)));
+    let width = widths.filter(|width| width + header.len() <= columns).fold(NAME, usize::max);
+    let mut out = format!("\n{:width$}{header}\n", "");
     for (category, part) in &seen.categories {
+        let mut name = shown(category);
+        if measure_text_width(&name) > width {
+            let _ = writeln!(out, "{}", std::mem::take(&mut name));
+        }
         let short = |key: &str| part.figures.get(key).map_or_else(String::new, |m| format!("{:.1}", 100.0 * m.mean));
-        let name: String = category.chars().take(NAME.min(columns)).collect();
-        let _ = writeln!(
-            out,
-            "{name:<NAME$}  {:>5}  {:>19}  {:>6}  {:>6}{}",
-            part.n,
-            value(part, "greedy"),
-            short("vote"),
-            short("pass"),
-            judged(&short("judged"))
-        );
+        let row = cells(&part.n.to_string(), &value(part, "greedy"), &short);
+        let _ = writeln!(out, "{}{row}", pad_str(&name, width, Alignment::Left, None));
     }
     out
+}
+
+/// A category's name, escaped so that no two look alike.
+fn shown(category: &str) -> String {
+    let name = printable(&category.replace('\\', "\\\\"), usize::MAX);
+    if name.is_empty() || name.trim() != name { format!("\"{name}\"") } else { name }
 }
 
 fn value(part: &Part, key: &str) -> String {

@@ -3,11 +3,11 @@
 use super::entry::Entry;
 use super::tally::{Right, Tally, paying};
 use super::{Books, RescoreOptions};
-use crate::questions::pay::{Due, answers, blanks, pay, pay_teacher, use_of};
+use crate::questions::pay::{Due, blanks, pay, pay_teacher, use_of};
 use crate::rundir::CONFIG;
 use anyhow::{bail, ensure};
 use quorum_core::RunConfig;
-use quorum_core::answer::Label;
+use quorum_core::answer::Grader;
 use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
 use quorum_core::vote::{self, VoteRecord};
@@ -58,16 +58,23 @@ struct Sums {
 fn answerable(own: &RunConfig, asked: &RunConfig) -> anyhow::Result<bool> {
     let read = |c: &RunConfig| {
         let vote = &c.vote;
-        (vote.extract.clone(), vote.extract_command.clone(), vote.notation, c.rollout.truncated)
+        (
+            vote.extract.clone(),
+            vote.extract_command.clone(),
+            vote.notation,
+            vote.rules,
+            vote.open_thought,
+            c.rollout.truncated,
+        )
     };
     let reads_anew = read(own) != read(asked);
     ensure!(
         !(reads_anew && own.teacher.votes()),
-        "of the teacher's answers only the votes are kept: vote.extract, vote.notation and rollout.truncated cannot be changed for this run"
+        "of the teacher's answers only the votes are kept: vote.rules, vote.extract, vote.notation and rollout.truncated cannot be changed for this run"
     );
     ensure!(
         !reads_anew || !(own.vote.by_program() || asked.vote.by_program()),
-        "rescore does not run vote.extract_command: vote.extract…, vote.notation and rollout.truncated cannot be changed"
+        "rescore does not run vote.extract_command: vote.extract…, vote.rules, vote.notation and rollout.truncated cannot be changed"
     );
     let reward = asked.rollout.reward.rule();
     ensure!(
@@ -99,12 +106,12 @@ pub(super) fn rescore(books: &Books, asked: &RunConfig, options: &RescoreOptions
                 sums.pruned += 1;
                 continue;
             }
-            let (vote, rewards) = paid(books, asked, &entry)?;
+            let (vote, rewards) = paid(books, asked, &entry, reads_anew)?;
             if same {
                 verify(&entry, &rewards)?;
             }
             let judge = |config, vote: &VoteRecord, rewards: &[f32], tally: &mut Tally| {
-                let right = right(config, books.label(entry.row), vote, rewards);
+                let right = right(&grader(books, config, entry.row), books.label(entry.row), vote, rewards);
                 tally.add(third as usize, use_of(config, vote, rewards), rewards, vote.pool(), right);
             };
             judge(own, &entry.vote, &entry.rewards, &mut sums.was);
@@ -138,22 +145,33 @@ fn told(tally: &Tally) -> Value {
     })
 }
 
+/// Compares the answers to a question under a rule.
+fn grader(books: &Books, rule: &RunConfig, row: u64) -> Grader {
+    let choices = books.material.training_record(row).map(|record| books.material.choices(record));
+    rule.vote.grader().with_choices(choices.unwrap_or_default())
+}
+
 /// Vote and rewards of a group under a rule.
-fn paid(books: &Books, rule: &RunConfig, entry: &Entry) -> anyhow::Result<(VoteRecord, Vec<f32>)> {
-    let label = books.label(entry.row);
+fn paid(books: &Books, rule: &RunConfig, entry: &Entry, reads_anew: bool) -> anyhow::Result<(VoteRecord, Vec<f32>)> {
+    let grader = grader(books, rule, entry.row);
+    let label = books.label(entry.row).map(|label| grader.resolve_label(label));
+    let label = label.as_deref();
     if rule.rollout.reward.rule().needs_labels && label.is_none() {
         bail!("row {} has no label, and this reward needs labels; name the file with --labels FILE", entry.row);
     }
     let taught = books.material.teacher.of(entry.step, entry.row);
     if rule.imitates() {
-        return Ok(imitated(books, rule, entry));
+        return Ok(imitated(books, rule, entry, label));
     }
-    let said = match &entry.responses {
-        Some(responses) if !rule.vote.by_program() => vote::answers(responses, &rule.vote, rule.rollout.truncated),
-        _ => answers(&entry.vote),
+    // Without the data, only the recorded clusters know a question's choices.
+    let readable = reads_anew || rule.vote.rules < 2 || books.material.training_record(entry.row).is_some();
+    let vote = match &entry.responses {
+        Some(responses) if readable && !rule.vote.by_program() => {
+            vote::vote_with(&vote::answers(responses, &rule.vote, rule.rollout.truncated), &rule.vote, &grader)
+        }
+        _ => entry.vote.recounted(&rule.vote),
     };
-    let vote = vote::vote(&said, &rule.vote);
-    let taught = taught.map(|t| vote::vote(&answers(&t.vote), &rule.vote));
+    let taught = taught.map(|t| t.vote.recounted(&rule.vote));
     let blank = || Cow::Owned(blanks(rule, Purpose::Train, vote.pool()));
     let responses = entry.responses.as_deref().map_or_else(blank, Cow::Borrowed);
     let due =
@@ -163,11 +181,11 @@ fn paid(books: &Books, rule: &RunConfig, entry: &Entry) -> anyhow::Result<(VoteR
 }
 
 /// The same of a group that is imitated: one of the teacher's responses is paid, that which was kept or another with as good an answer.
-fn imitated(books: &Books, rule: &RunConfig, entry: &Entry) -> (VoteRecord, Vec<f32>) {
-    let vote = vote::vote(&answers(&entry.vote), &rule.vote);
+fn imitated(books: &Books, rule: &RunConfig, entry: &Entry, label: Option<&str>) -> (VoteRecord, Vec<f32>) {
+    let vote = entry.vote.recounted(&rule.vote);
     let responses = blanks(rule, Purpose::Teach, vote.pool());
     // It was paid when the teacher answered.
-    let (step, row, label) = (entry.version, entry.row, books.label(entry.row));
+    let (step, row) = (entry.version, entry.row);
     let due = Due { step, row, responses: &responses, vote: &vote, taught: None, label };
     let same = rule.rollout.reward == books.material.config.rollout.reward;
     if same && entry.rewards.is_empty() && entry.vote.outcome.pays() {
@@ -206,9 +224,9 @@ fn verify(entry: &Entry, rewards: &[f32]) -> anyhow::Result<()> {
 }
 
 /// Whether the answer that pays is the label's; none where either is missing.
-fn right(config: &RunConfig, label: Option<&str>, vote: &VoteRecord, rewards: &[f32]) -> Option<bool> {
-    let truth = Label::parse(label?, config.vote.notation)?;
-    Some(truth.accepts(paying(vote, rewards)?))
+fn right(grader: &Grader, label: Option<&str>, vote: &VoteRecord, rewards: &[f32]) -> Option<bool> {
+    let (truth, key) = (grader.label(label?)?, paying(vote, rewards)?);
+    Some(vote.clusters.iter().any(|cluster| cluster.key == key && truth.accepts_cluster(cluster)))
 }
 
 /// The sums as a table: what was paid, and what would have been if that is another rule.
@@ -272,6 +290,7 @@ fn remarks(out: &mut String, sums: &Sums, same: bool, asked: &RunConfig) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::questions::pay::answers;
     use quorum_core::vote::VoteRule;
 
     #[test]

@@ -4,7 +4,6 @@ use super::Books;
 use super::entry::Entry;
 use super::find::excerpt;
 use anyhow::{Context, ensure};
-use quorum_core::answer::Label;
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::VoteRecord;
 use quorum_core::words::count;
@@ -59,7 +58,7 @@ pub(super) fn group(books: &Books, step: u64, slot: u32) -> anyhow::Result<Strin
 /// The clusters, and who decided what was paid.
 fn votes(out: &mut String, books: &Books, entry: &Entry) {
     let config = &books.material.config;
-    let truth = books.label(entry.row).and_then(|label| Label::parse(label, config.vote.notation));
+    let truth = books.material.training_label(entry.row);
     let lesson = books.material.teacher.of(entry.step, entry.row);
     let taught = lesson.as_ref().map(|lesson| &lesson.vote);
     let paying: Option<&VoteRecord> = if config.pays_by_own_vote() { Some(&entry.vote) } else { taught };
@@ -68,7 +67,7 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
     line!(out, "\nvote: {}, agreement {:.0} %", vote.outcome.label(), 100.0 * vote.agreement);
     for cluster in &vote.clusters {
         let paid = answer == Some(cluster.key.as_str());
-        let right = truth.as_ref().is_some_and(|t| t.accepts(&cluster.key));
+        let right = truth.as_ref().is_some_and(|t| t.accepts_cluster(cluster));
         let marks = [(paid, "  <- rewarded"), (right, "  (the label's)")].map(|(on, mark)| if on { mark } else { "" });
         line!(out, "{:>5}  {}{}", cluster.samples.len(), excerpt(&cluster.example), marks.concat());
     }

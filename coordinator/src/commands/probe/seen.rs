@@ -8,7 +8,6 @@ use crate::rundir::LEDGER;
 use anyhow::{Context, anyhow, ensure};
 use prost::Message;
 use quorum_core::anchor::Anchors;
-use quorum_core::answer::Label;
 use quorum_core::group::Group;
 use quorum_core::probe::{Forecast, Sampled, forecast};
 use quorum_core::verdict::Point;
@@ -100,8 +99,8 @@ fn judged(
         let used = use_of(config, &group.vote, &group.rewards);
         dropped += f64::from(u8::from(used == Use::Dropped));
         let teaches = used == Use::Teaches || (used == Use::Flat && rehearsal.real.imitates());
-        let truth = label.and_then(|label| Label::parse(label, config.vote.notation));
-        let right = truth.zip(group.vote.winner()).filter(|_| teaches).map(|(t, winner)| t.accepts(&winner.key));
+        let truth = label.and_then(|label| config.vote.grader().label(label));
+        let right = truth.zip(group.vote.winner()).filter(|_| teaches).map(|(t, winner)| t.accepts_cluster(winner));
         sampled.push(Sampled { vote: &group.vote, teaches, blind: blind.get(question).map(|g| &g.vote), right });
     }
     ensure!(!sampled.is_empty(), "no question could be answered");

@@ -42,7 +42,7 @@ pub(super) fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<
     let said = run.preset.is_some() || run.recipe.is_some() || !run.set.is_empty() || paths.iter().any(|p| p.is_some());
     let said = said || run.short_answers || run.question.is_some();
     ensure!(!said, "a table's settings belong in {}: model, config, set", file.display());
-    let wanted = Wanted::read(file)?;
+    let wanted = program::with_stored_rules(Wanted::read(file)?);
     let subruns = Subruns::new(run, (run.workers == 0).then_some(wanted.workers));
     let trials = tuning::trials(&wanted);
     let wrong = |cell: &Cell<'_>| Some(format!("{}: {:#}", cell.name(), cell.check(&wanted).err()?));

@@ -112,6 +112,9 @@ fn reading(wanted: &Wanted, data: &Data, key: &str) -> Vec<String> {
     shared(wanted, "digits-grpo").into_iter().chain(sets(&data.set)).chain([set(key, &data.data)]).collect()
 }
 
+/// What [`Wanted::first_rules`] adds to the arguments.
+pub(super) const FIRST_RULES: [&str; 2] = ["--set=data.rules=1", "--set=vote.rules=1"];
+
 /// Arguments that all parts have. Without a model and settings of one's own they are those of the bundled run.
 fn shared(wanted: &Wanted, preset: &str) -> Vec<String> {
     let mut arguments = Vec::new();
@@ -122,6 +125,7 @@ fn shared(wanted: &Wanted, preset: &str) -> Vec<String> {
             arguments.extend(model.iter().map(|path| set("model.path", path)));
         }
     }
+    arguments.extend(FIRST_RULES.into_iter().filter(|_| wanted.first_rules).map(str::to_owned));
     arguments.extend(sets(&wanted.set));
     // Another run may have the usual ports.
     arguments.extend(["cluster.listen", "cluster.http"].map(|key| format!("--set={key}=127.0.0.1:0")));

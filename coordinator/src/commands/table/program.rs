@@ -3,7 +3,7 @@
 
 use super::cells::{Cost, Finished};
 use super::inputs::Inputs;
-use super::plan::{Cell, Part, evaluation, model_of, set, settings, suffixed};
+use super::plan::{Cell, FIRST_RULES, Part, evaluation, model_of, set, settings, suffixed};
 use super::wanted::{Data, Wanted};
 use crate::commands::eval::figures::{self, Answered};
 use crate::commands::output::Output;
@@ -35,7 +35,7 @@ impl Program<'_> {
         let file = |test: &Data| suffixed(&dir, &format!("-on-{}.jsonl", test.name));
         let (mut done, mut so_far) = (Finished::default(), self.inputs.train(cell.train));
         for part in cell.parts(self.wanted) {
-            so_far.extend([self.resolved(&part.arguments)?, part.synthesize.clone()].concat());
+            so_far.extend([resolved(self.wanted, &part.arguments)?, part.synthesize.clone()].concat());
             self.same(&part.result, &so_far)?;
             let trains = part.synthesize.is_empty();
             let finished = if trains { part.result.join(REPORT).exists() } else { part.result.exists() };
@@ -82,18 +82,12 @@ impl Program<'_> {
     /// Answers of the model of `run`, or of the start model, which are in `to` once they are complete.
     fn answers(&self, run: Option<&Path>, test: &Data, to: &Path) -> anyhow::Result<Option<Vec<Answered>>> {
         let arguments = evaluation(self.wanted, test);
-        self.same(to, &[self.inputs.test(test), self.resolved(&arguments)?].concat())?;
+        self.same(to, &[self.inputs.test(test), resolved(self.wanted, &arguments)?].concat())?;
         if !to.exists() && !self.only_read {
             let trained = run.map(|run| self.exported(run)).transpose()?.map(|model| set("model.path", &model));
             run_quietly(self.subruns.command()?.args(&arguments).args(trained).arg("eval").arg("--to").arg(to))?;
         }
         if to.exists() { figures::read(to).map(Some) } else { Ok(None) }
-    }
-
-    /// Arguments, and the digest of what they come to with the file `config`.
-    fn resolved(&self, arguments: &[String]) -> anyhow::Result<Vec<String>> {
-        let digest = config::digest(&settings(self.wanted, arguments)?);
-        Ok([arguments, &[format!("configuration {digest:.16}")]].concat())
     }
 
     /// Notes the arguments of a result beside it; once it is begun they must stay.
@@ -112,6 +106,24 @@ impl Program<'_> {
         }
         Ok(())
     }
+}
+
+/// The table's own arguments, and the digest of what they come to with the file `config`.
+fn resolved(wanted: &Wanted, arguments: &[String]) -> anyhow::Result<Vec<String>> {
+    let digest = config::digest(&settings(wanted, arguments)?);
+    let own = arguments.iter().filter(|argument| !(wanted.first_rules && FIRST_RULES.contains(&argument.as_str())));
+    Ok(own.cloned().chain([format!("configuration {digest:.16}")]).collect())
+}
+
+/// The table with the data and answer rules by which its start model was evaluated.
+pub(super) fn with_stored_rules(wanted: Wanted) -> Wanted {
+    let first = Wanted { first_rules: true, ..wanted.clone() };
+    let begun = first.evaluated().any(|test| {
+        let stored = std::fs::read_to_string(first.out.join(format!("start-{}.jsonl.args", test.name)));
+        let lines = resolved(&first, &evaluation(&first, test));
+        stored.is_ok_and(|stored| lines.is_ok_and(|lines| stored.trim_end().ends_with(&lines.join("\n"))))
+    });
+    if begun { first } else { wanted }
 }
 
 /// A file or a directory, if it is there.

@@ -32,6 +32,9 @@ pub(super) struct Wanted {
     pub train: Vec<Data>,
     pub test: Vec<Data>,
     pub tuning: Option<Tuning>,
+    /// Whether `out` was begun under version 1 of the data and answer rules, which it keeps.
+    #[serde(skip)]
+    pub first_rules: bool,
 }
 
 fn one() -> u64 {

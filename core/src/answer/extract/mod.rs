@@ -4,7 +4,11 @@ mod boxes;
 mod number;
 mod phrase;
 
+use super::pattern::pattern;
+use super::{RULES, prose};
 use serde::{Deserialize, Serialize};
+
+const THOUGHTS: [(&str, &str); 2] = [("<think>", "</think>"), ("<thinking>", "</thinking>")];
 
 /// Where to look for the answer. By default, only the last balanced box or `<answer>` tag counts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,13 +24,20 @@ pub struct ExtractRule {
 
 /// The final answer of a response, trimmed; `None` if there is none or it is empty. One pass for each place where an answer may stand.
 pub fn extract(text: &str, rule: &ExtractRule) -> Option<String> {
+    extract_by(text, rule, RULES)
+}
+
+/// As [`extract`], by a version of the rules (`vote.rules`).
+pub fn extract_by(text: &str, rule: &ExtractRule, rules: u32) -> Option<String> {
     let text = without_thoughts(text);
+    let repaired = (rules >= 2).then(|| with_usual_marks(text));
+    let text = repaired.as_deref().unwrap_or(text);
     let (text, tagged) = match tag(text) {
         Some(inner) => (inner, true),
         None => (text, false),
     };
     let boxed = boxes::last(text);
-    let phrase = if rule.phrase && !tagged { phrase::find(text) } else { None };
+    let phrase = if rule.phrase && !tagged { phrase::find(text, rules) } else { None };
     let found = match (boxed, phrase) {
         // A box after the words is what they announce; words after the box are the answer to the question.
         (Some(found), Some(phrase)) if phrase.at > found.end && boxes::last(&phrase.answer).is_none() => {
@@ -36,19 +47,40 @@ pub fn extract(text: &str, rule: &ExtractRule) -> Option<String> {
         (None, Some(phrase)) => Some(phrase.answer),
         (None, None) if tagged => Some(text.to_owned()),
         (None, None) => {
-            let number = || number::last(&text.replace('−', "-")).map(str::to_owned);
-            let number = if rule.last_number { number() } else { None };
+            let number = if rule.last_number { last_number(&text.replace('−', "-"), rules) } else { None };
             number.or_else(|| rule.whole.then(|| text.to_owned()))
         }
     };
     found.map(|s| s.trim().to_owned()).filter(|s| !s.is_empty())
 }
 
+/// With answer tags in lower case, and the backslash that a box has lost.
+fn with_usual_marks(text: &str) -> String {
+    let text = pattern!(r"<(/?)(?:ANSWER|Answer)>").replace_all(text, "<${1}answer>");
+    pattern!(r"\x08oxed\{|(^|[\s$(:])boxed\{").replace_all(&text, r"$1\boxed{").into_owned()
+}
+
+/// The last number, or the date or telephone number that it ends.
+fn last_number(text: &str, rules: u32) -> Option<String> {
+    let is_last = |found: &regex::Match| rules >= 2 && number::last(&text[found.end()..]).is_none();
+    let date = prose::digit_groups().find_iter(text).last().filter(is_last);
+    date.map(|found| found.as_str()).or_else(|| number::last(text)).map(str::to_owned)
+}
+
+/// If a rendered prompt ends by opening a thought, the tag that closes it.
+pub fn opened_thought(prompt: &str) -> Option<&'static str> {
+    THOUGHTS.iter().find(|(open, _)| prompt.trim_end().ends_with(open)).map(|(_, close)| *close)
+}
+
+/// Whether a response has the end of a thought.
+pub fn closes_thought(text: &str) -> bool {
+    THOUGHTS.iter().any(|(_, close)| text.contains(close))
+}
+
 /// What follows the last `</think>`. A `<think>` that is never closed hides all after it: nothing was answered yet.
 fn without_thoughts(text: &str) -> &str {
-    const TAGS: [(&str, &str); 2] = [("<think>", "</think>"), ("<thinking>", "</thinking>")];
     let mut text = text;
-    for (open, close) in TAGS {
+    for (open, close) in THOUGHTS {
         if let Some(end) = text.rfind(close) {
             text = &text[end + close.len()..];
         }

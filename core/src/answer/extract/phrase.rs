@@ -1,5 +1,7 @@
 //! Answers announced by words: "the answer is", "**Answer:**", "答案是".
 
+use crate::answer::pattern::pattern;
+
 /// An announced answer, and where its announcement starts.
 pub(super) struct Found {
     pub answer: String,
@@ -62,8 +64,43 @@ const ENDS: &[&str] = &[
 /// Announcements that are tried, from the last one.
 const MOST_TRIED: usize = 8;
 
+/// The announced answer, by a version of the rules.
+pub(super) fn find(text: &str, rules: u32) -> Option<Found> {
+    let marked = after_mark(text, rules);
+    if rules < 2 {
+        return marked;
+    }
+    field(text).or(marked).or_else(|| named_option(text))
+}
+
+/// The value of `"answer"` in JSON, or what follows the heading 【答案】.
+fn field(text: &str) -> Option<Found> {
+    let name = pattern!(r#"(?i:"(?:final[_ ])?answer")\s*:|【(?:正确|参考)?答案】"#).find_iter(text).last()?;
+    let after = &text[name.end()..];
+    let answer = match name.as_str().ends_with(':') {
+        false => announced(after.split('【').next()?, 2)?.to_owned(),
+        true => match serde_json::Deserializer::from_str(after).into_iter().next()?.ok()? {
+            serde_json::Value::Null => return None,
+            serde_json::Value::String(answer) => answer,
+            other => other.to_string(),
+        },
+    };
+    Some(Found { answer, at: name.start() })
+}
+
+/// "Option B is correct", unless other options are said to be correct too.
+fn named_option(text: &str) -> Option<Found> {
+    let sentence = pattern!(
+        r"(?m)(?:^|[.:。，] ?|[a-z], |(?i:so|thus|therefore|hence) )\**(?i:option |choice |选项)?[*(]*([A-J])[*)]*(?: is (?:correct|right\.|the (?:(?:correct|right|best) (?:answer|option|choice|one)|answer))|(?:选项)?正确)"
+    );
+    let mut all = sentence.captures_iter(text).filter_map(|found| found.get(1));
+    let first = all.next()?;
+    // At 0, so that any box comes before it in rank.
+    all.all(|other| other.as_str() == first.as_str()).then(|| Found { answer: first.as_str().to_owned(), at: 0 })
+}
+
 /// The last announcement that something follows.
-pub(super) fn find(text: &str) -> Option<Found> {
+fn after_mark(text: &str, rules: u32) -> Option<Found> {
     let lower = text.to_ascii_lowercase();
     let mut marks: Vec<(usize, usize)> = Vec::new();
     for mark in MARKS {
@@ -72,13 +109,13 @@ pub(super) fn find(text: &str) -> Option<Found> {
     marks.sort_unstable_by(|a, b| b.cmp(a));
     marks.dedup_by_key(|(end, _)| *end);
     marks.iter().take(MOST_TRIED).find_map(|(end, start)| {
-        let answer = announced(text.get(*end..)?)?;
+        let answer = announced(text.get(*end..)?, rules)?;
         Some(Found { answer: answer.to_owned(), at: *start })
     })
 }
 
 /// The answer at the start of what follows an announcement: on this line, or on the next that is not empty.
-fn announced(after: &str) -> Option<&str> {
+fn announced(after: &str, rules: u32) -> Option<&str> {
     const MARKUP: &[char] = &[':', '：', ' ', '*', '_', '#', '\t', '`', '>'];
     let mut line = "";
     for l in after.lines().take(4) {
@@ -99,8 +136,14 @@ fn announced(after: &str) -> Option<&str> {
     for e in ENDS {
         end = lower.find(e).filter(|i| *i > 0).map_or(end, |i| end.min(i));
     }
-    end = end.min(sentence_end(line));
+    end = end.min(sentence_end(line, rules));
     let answer = line.get(..end)?.trim_matches(|c| matches!(c, '*' | '_' | '`' | ' '));
+    // Of `**B**. Paris`, only the closing stars are left.
+    let answer = if rules >= 2 && pattern!(r"^\(?[A-Z][.)]?\*\*[.:]? [^ao]").is_match(answer) {
+        answer.split("**").next()?
+    } else {
+        answer
+    };
     let answer = answer.trim_end_matches(['.', ',', ';', '!', ' ', '*']);
     let answer = answer.strip_prefix("\\[").and_then(|a| a.strip_suffix("\\]")).unwrap_or(answer).trim();
     (!answer.is_empty()).then_some(answer)
@@ -122,8 +165,11 @@ fn formula(line: &str) -> Option<&str> {
 }
 
 /// Where the first sentence ends: a full stop, a blank and a capital letter.
-fn sentence_end(line: &str) -> usize {
+fn sentence_end(line: &str, rules: u32) -> usize {
     for (i, _) in line.match_indices(". ") {
+        if rules >= 2 && is_abbreviation(&line[..i], &line[i + 2..]) {
+            continue;
+        }
         let letter = line[..i].chars().next_back().is_some_and(|c| c.is_ascii_uppercase());
         let option = letter && i == 1;
         let next = line[i + 2..].chars().next();
@@ -134,6 +180,13 @@ fn sentence_end(line: &str) -> usize {
         }
     }
     line.len()
+}
+
+/// Whether the point between these texts ends a title or an initial.
+fn is_abbreviation(before: &str, after: &str) -> bool {
+    let title = pattern!(r"\b(?:St|Mt|Ft|Dr|Mr|Mrs|Ms|Prof|Gen|Rev|Capt|vs)$").is_match(before);
+    let initial = pattern!(r"^(?:(?:[A-Z]\. ?){1,3}|[A-Z][a-z]{1,12}\.? )?[A-Z]$").is_match(before);
+    title || (initial && pattern!(r"^(?:[A-Z]\. ?){0,3}[A-Z][A-Za-z'-]{1,20}(?:\.|$)").is_match(after))
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@
 mod numbers;
 mod signs;
 
+pub(super) use numbers::spelt;
+
 use super::lex::{Kind, Token, lex};
 
 /// Tokens of an answer in the wide notation.

@@ -1,0 +1,72 @@
+//! `--metric`: the benchmarks' own scores of the greedy answers.
+
+use super::figures::Answered;
+use anyhow::bail;
+use quorum_core::answer::{Label, Notation, benchmark};
+use quorum_data::Record;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "snake_case")]
+pub(in crate::commands) enum Metric {
+    /// VQA accuracy (VQAv2, TextVQA). Labels must list every annotator's answer.
+    Vqa,
+    /// Average normalised Levenshtein similarity (DocVQA, InfographicVQA).
+    Anls,
+    /// Relaxed accuracy (ChartQA): numbers may be off by 5 %.
+    Relaxed,
+}
+
+/// The metrics that were asked for, and the references of each row.
+pub(super) struct Scorer {
+    metrics: Vec<Metric>,
+    references: HashMap<u64, [Vec<String>; 2]>,
+}
+
+/// The label's answers with their repeats; an option counts by its letter and by its text.
+fn references(record: &Record, notation: Notation) -> [Vec<String>; 2] {
+    let written = Label::references(record.answer.as_deref().unwrap_or_default(), notation);
+    let text = |answer: &String| {
+        ('A'..='Z')
+            .zip(&record.choices)
+            .find(|(letter, _)| answer.chars().eq([*letter]))
+            .map_or(answer, |(_, text)| text)
+            .clone()
+    };
+    [written.iter().map(text).collect(), written]
+}
+
+impl Scorer {
+    /// Fails if the labels do not suit a metric.
+    pub fn new(metrics: &[Metric], records: &[Record], notation: Notation) -> anyhow::Result<Self> {
+        let of = |record: &Record| references(record, notation);
+        if metrics.contains(&Metric::Vqa)
+            && let Some(Record { row, .. }) = records.iter().find(|record| of(record)[0].len() < 2)
+        {
+            bail!(
+                "--metric vqa needs every annotator's answer, but the label of row {row} has only one; name the column that lists them, with repeats: --set data.answer_column=NAME"
+            );
+        }
+        Ok(Self {
+            metrics: metrics.to_vec(),
+            references: records.iter().map(|record| (record.row, of(record))).collect(),
+        })
+    }
+
+    /// Scores each greedy answer; a missing one gets 0.
+    pub fn score(&self, answers: &mut [Answered]) {
+        for answered in answers {
+            let given = answered.greedy_answer.as_deref().zip(self.references.get(&answered.row));
+            let score = |metric| {
+                let score = match metric {
+                    Metric::Vqa => benchmark::vqa_accuracy,
+                    Metric::Anls => benchmark::anls,
+                    Metric::Relaxed => benchmark::relaxed_accuracy,
+                };
+                given.map_or(0.0, |(answer, [texts, written])| score(answer, texts).max(score(answer, written)))
+            };
+            answered.metrics = self.metrics.iter().map(|&metric| (metric, score(metric))).collect();
+        }
+    }
+}

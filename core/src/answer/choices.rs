@@ -1,0 +1,119 @@
+//! The possible answers to one question: a table from their spellings to one name each.
+
+use super::pattern::pattern;
+use super::prose::{option, tidy};
+use super::{Answer, Grader, MAX_BYTES};
+use std::sync::{Arc, OnceLock};
+
+#[derive(Debug)]
+struct Spelling {
+    /// What an answer with this spelling votes for.
+    name: String,
+    text: String,
+    visible: String,
+    /// Read when it is first needed: most answers are letters.
+    answer: OnceLock<Option<Answer>>,
+}
+
+/// Cheap to clone. Clones share what was read, so they must serve graders of one notation.
+#[derive(Debug, Clone, Default)]
+pub struct Choices {
+    spellings: Arc<[Spelling]>,
+    /// Whether the names are option letters, with one spelling each.
+    lettered: bool,
+    /// Whether a label may be an index. Not for a list in the question, which may ask how many of its items are true.
+    indexed: bool,
+}
+
+fn visible(text: &str) -> String {
+    tidy::plain(&tidy::unwrapped(text))
+}
+
+impl Choices {
+    /// From (spelling, name) pairs, such as `("cantaloupe", "melon")`.
+    pub fn new(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
+        let spelling =
+            |(text, name): (String, String)| Spelling { name, visible: visible(&text), text, answer: OnceLock::new() };
+        Self { spellings: pairs.into_iter().map(spelling).collect(), ..Self::default() }
+    }
+
+    /// The options A, B, C and so on. A text may begin with its own letter if all do.
+    pub fn lettered(options: &[String]) -> Self {
+        let letters = || ('A'..='Z').map(String::from);
+        let content = |(text, own): (&String, String)| {
+            option::lettered(text)
+                .filter(|(letter, rest)| *letter == own && !rest.is_empty())
+                .map(|(_, rest)| rest.to_owned())
+        };
+        let texts: Option<Vec<String>> = options.iter().zip(letters()).map(content).collect();
+        Self {
+            lettered: true,
+            indexed: true,
+            ..Self::new(texts.unwrap_or_else(|| options.to_vec()).into_iter().zip(letters()))
+        }
+    }
+
+    /// The options that a question lists one per line, as `A. cat` or `(A) cat`; empty if it has no such list.
+    pub fn in_question(question: &str) -> Self {
+        let lines = pattern!(r"(?m)^(?i:options: |choices: )? *\(?([A-Z])[.):] +(\S.*)$").captures_iter(question);
+        let text =
+            |(line, letter): (regex::Captures, char)| line[1].starts_with(letter).then(|| line[2].trim().to_owned());
+        let options: Option<Vec<String>> = lines.zip('A'..='Z').map(text).collect();
+        options
+            .filter(|options| options.len() > 1)
+            .map(|options| Self { indexed: false, ..Self::lettered(&options) })
+            .unwrap_or_default()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.spellings.is_empty()
+    }
+
+    /// The letter of the option with this index, counted from 0.
+    pub(super) fn at(&self, index: &str) -> Option<String> {
+        self.spellings.get(index.trim().parse::<usize>().ok()?).filter(|_| self.indexed).map(|s| s.name.clone())
+    }
+
+    /// The name that an answer votes for; `None` if it fits no choice, or more than one.
+    pub(super) fn resolve(&self, answer: &str, grader: &Grader) -> Option<String> {
+        if self.is_empty() || answer.len() > MAX_BYTES {
+            return None;
+        }
+        let text = visible(answer);
+        let marked =
+            option::lettered(&text).filter(|(letter, _)| self.has_letter(letter) && option::several(&text).is_none());
+        let by_value = || {
+            let read = grader.read_alone(answer).0?;
+            let fits = |s: &Spelling| {
+                s.answer.get_or_init(|| grader.read_alone(&s.text).0).as_ref().is_some_and(|own| own.matches(&read))
+            };
+            // A letter stays one, even if an option's text begins with it.
+            self.only(fits).filter(|_| !self.has_letter(&read.key.to_uppercase()))
+        };
+        if let Some((letter, "")) = marked {
+            return Some(letter.to_owned());
+        }
+        self.only(|s| s.visible == text)
+            .or_else(|| self.only(|s| text.len() > 1 && s.visible.eq_ignore_ascii_case(&text)))
+            .or_else(|| marked.map(|(letter, _)| letter.to_owned()))
+            .or_else(by_value)
+            .or_else(|| self.run_of_letters(&text))
+    }
+
+    fn has_letter(&self, letter: &str) -> bool {
+        self.lettered && self.spellings.iter().any(|s| s.name == letter)
+    }
+
+    /// The name of the spellings that fit, if they have the same.
+    fn only(&self, fits: impl Fn(&Spelling) -> bool) -> Option<String> {
+        let mut names = self.spellings.iter().filter(|s| fits(s)).map(|s| &s.name);
+        let first = names.next()?;
+        names.all(|name| name == first).then(|| first.clone())
+    }
+
+    /// Among options, `AC` is A and C.
+    fn run_of_letters(&self, text: &str) -> Option<String> {
+        let letters: Vec<String> = text.chars().map(String::from).collect();
+        (letters.len() > 1 && letters.iter().all(|letter| self.has_letter(letter))).then(|| letters.join(", "))
+    }
+}

@@ -1,0 +1,92 @@
+//! How the answers to one question are compared: the notation, the version of the rules and the question's choices.
+
+use super::prose::{self, Form, unit};
+use super::{Choices, Label, MAX_BYTES, Notation, key_as_written, plain_integer};
+
+/// The newest value of `vote.rules`.
+pub const RULES: u32 = 2;
+
+/// An answer as it is compared.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Answer {
+    /// The canonical key.
+    pub key: String,
+    /// What an answer may leave out but not contradict: its unit, what it counts, or the words after an option's letter. Empty if there is none.
+    pub unit: String,
+}
+
+impl Answer {
+    /// Whether both are the same answer. Not transitive: `5` matches `5 cm` and `5 km`, which do not match.
+    pub fn matches(&self, other: &Self) -> bool {
+        self.key == other.key && (unit::covers(&self.unit, &other.unit) || unit::covers(&other.unit, &self.unit))
+    }
+}
+
+/// Reads the answers to one question.
+#[derive(Debug, Clone)]
+pub struct Grader {
+    notation: Notation,
+    rules: u32,
+    choices: Choices,
+}
+
+impl From<Notation> for Grader {
+    fn from(notation: Notation) -> Self {
+        Self::new(notation, RULES)
+    }
+}
+
+impl Grader {
+    /// For a question without choices; `rules` is `vote.rules`.
+    pub fn new(notation: Notation, rules: u32) -> Self {
+        Self { notation, rules, choices: Choices::default() }
+    }
+
+    /// For a question with these choices. Version 1 of the rules ignores them.
+    pub fn with_choices(self, choices: Choices) -> Self {
+        if self.rules < 2 { self } else { Self { choices, ..self } }
+    }
+
+    /// `None` for an empty answer.
+    pub fn read(&self, answer: &str) -> Option<Answer> {
+        self.read_alone(self.choices.resolve(answer, self).as_deref().unwrap_or(answer)).0
+    }
+
+    /// Whether both are the same answer. An empty answer equals nothing.
+    pub fn same(&self, a: &str, b: &str) -> bool {
+        self.read(a).zip(self.read(b)).is_some_and(|(a, b)| a.matches(&b))
+    }
+
+    /// Reads a label's text; `None` if it accepts nothing.
+    pub fn label(&self, label: &str) -> Option<Label> {
+        let accepted = Label::references(&self.resolve_label(label), self.notation);
+        Label::of(accepted.iter().filter_map(|answer| self.read_alone(answer).0).collect())
+    }
+
+    /// The label with each choice by its name, so that it can be read without the choices.
+    pub fn resolve_label(&self, label: &str) -> String {
+        if self.choices.is_empty() {
+            return label.to_owned();
+        }
+        let name =
+            |answer: String| self.choices.resolve(&answer, self).or_else(|| self.choices.at(&answer)).unwrap_or(answer);
+        Label::join(&Label::references(label, self.notation).into_iter().map(name).collect::<Vec<_>>())
+            .unwrap_or_default()
+    }
+
+    /// The answer without regard to the choices, and the steps that it took.
+    pub(super) fn read_alone(&self, answer: &str) -> (Option<Answer>, u64) {
+        let answer = answer.trim();
+        let form = match self.rules < 2 || answer.len() > MAX_BYTES || plain_integer(answer).is_some() {
+            true => Form::Spelling(answer.to_owned(), String::new()),
+            false => prose::form(answer, self.notation),
+        };
+        match form {
+            Form::Key(key) => (Some(Answer { key, unit: String::new() }), answer.len() as u64),
+            Form::Spelling(text, unit) => {
+                let (key, steps) = key_as_written(&text, self.notation, answer.len());
+                (key.map(|key| Answer { key, unit }), steps)
+            }
+        }
+    }
+}

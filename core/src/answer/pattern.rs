@@ -1,0 +1,30 @@
+//! Regular expressions that are compiled on first use.
+
+use regex::{Captures, Regex};
+
+/// The `&'static Regex` of a constant pattern.
+macro_rules! pattern {
+    ($source:expr) => {{
+        static PATTERN: std::sync::LazyLock<regex::Regex> =
+            std::sync::LazyLock::new(|| $crate::answer::pattern::compile($source));
+        &*PATTERN
+    }};
+}
+pub(super) use pattern;
+
+/// Digits and word boundaries are those of ASCII, so a Latin word ends where Chinese text begins.
+pub(super) fn compile(source: impl AsRef<str>) -> Regex {
+    // An escaped backslash goes first: `\\degree` has no digit.
+    let source = source.as_ref().replace(r"\\", r"\x5c").replace(r"\d", "[0-9]").replace(r"\b", r"(?-u:\b)");
+    Regex::new(&source).expect("patterns are constants")
+}
+
+/// A named group; empty if it took no part in the match.
+pub(super) fn group<'t>(found: &Captures<'t>, name: &str) -> &'t str {
+    found.name(name).map_or("", |group| group.as_str())
+}
+
+/// Whether a list of words has this one, in either case.
+pub(super) fn listed(list: &str, word: &str) -> bool {
+    list.split(' ').any(|entry| entry.eq_ignore_ascii_case(word))
+}
