@@ -6,7 +6,9 @@ use crate::generator::Generator;
 use crate::model::Model;
 use crate::options::Options;
 use crate::relay::Shelf;
+use crate::sampler::{Sampler, Served};
 use quorum_cluster::member::Session;
+use std::sync::Arc;
 
 /// Engines that are ready for the leases of a session.
 pub struct Engines {
@@ -28,19 +30,35 @@ pub trait EngineSource {
 
 /// Engines on the run's model, loaded again only for another one.
 #[derive(Default)]
-pub(crate) struct Loaded(Option<(Model, Vec<EngineHandle>)>);
+pub(crate) struct Loaded {
+    ready: Option<(Model, Vec<EngineHandle>)>,
+    servers: Vec<Arc<Served>>,
+}
 
-impl EngineSource for Loaded {
+impl Loaded {
+    /// Leaves no adapter behind on any server.
+    pub async fn release(&mut self) {
+        futures::future::join_all(self.servers.iter().map(|server| server.release())).await;
+        self.servers.clear();
+    }
+}
+
+impl EngineSource for &mut Loaded {
     async fn engines(&mut self, session: &Session, options: &Options, shelf: &Shelf) -> Result<Engines, WorkerError> {
-        let (model, handles) = match self.0.take().filter(|(model, _)| model.serves(session)) {
-            Some(ready) => self.0.insert(ready),
+        let (model, handles) = match self.ready.take().filter(|(model, _)| model.serves(session)) {
+            Some(ready) => self.ready.insert(ready),
             None => {
+                self.release().await;
                 let model = Model::fetch(session).await?;
                 let samplers = model.samplers(session, options, shelf).await?;
+                self.servers.extend(samplers.iter().filter_map(|sampler| match sampler {
+                    Sampler::Served(server) => Some(server.clone()),
+                    Sampler::Own(_) => None,
+                }));
                 let start =
                     |s| EngineHandle::start(Generator::new(model.checkpoint.clone(), session.config.clone(), s));
                 let handles = samplers.into_iter().map(start).collect::<Result<_, _>>()?;
-                self.0.insert((model, handles))
+                self.ready.insert((model, handles))
             }
         };
         Ok(Engines { handles: handles.clone(), trainable: model.trainable(session)? })

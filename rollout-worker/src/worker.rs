@@ -42,7 +42,10 @@ pub(crate) enum End {
 pub async fn run(options: Options, stop: Stop) -> Result<(), WorkerError> {
     let metrics_address = metrics::start(&options.member.page()).await?;
     metrics::of_worker(&options.caller_id());
-    run_on(Loaded::default(), options, metrics_address, stop).await
+    let mut engines = Loaded::default();
+    let end = run_on(&mut engines, options, metrics_address, stop).await;
+    engines.release().await;
+    end
 }
 
 /// As [`run`], with other engines than those of the run's model; `metrics_address` is announced, empty = none.

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use quorum_core::types::Sampling;
 use quorum_engine::PolicyDist;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,6 +67,10 @@ pub(super) trait Dialect: Sync {
     fn fused(&self) -> &'static [&'static [&'static str]] {
         &[]
     }
+    /// Whether, on a CPU, it keeps the tied output head that it started with.
+    fn keeps_tied_head(&self) -> bool {
+        false
+    }
     /// Has it take a version, and forget what it has cached of the one before.
     fn load<'a>(&self, http: &'a Http, version: &'a Version) -> BoxFuture<'a, Result<(), Wrong>>;
 }
@@ -76,6 +80,8 @@ pub(super) struct Words {
     pub name: &'static str,
     /// The route that samples, and what to do where it is not served.
     pub generate: (&'static str, &'static str),
+    /// The routes that load and unload an adapter, and what to do where they are not served.
+    pub adapters: (&'static str, &'static str, &'static str),
     /// The flag that bounds a prompt with its response, and the tokens of that bound which it keeps to itself.
     pub length: (&'static str, usize),
     /// The flag that sizes images.
@@ -151,7 +157,10 @@ impl Wrong {
     /// Of a call to `path`. `missing`: what to do where there is no such route.
     pub fn of(error: CallError, path: &str, missing: &str) -> Self {
         match error {
-            CallError::Refused { status: 401 | 403 | 404 | 405, reason } => {
+            CallError::Refused { status: 401, .. } => Self::Server(format!(
+                "{path} needs a key (status 401): set QUORUM_ENGINE_KEY to the server's --api-key or --admin-api-key"
+            )),
+            CallError::Refused { status: 403 | 404 | 405, reason } => {
                 Self::Server(format!("{path} is not served ({reason}): {missing}"))
             }
             CallError::Refused { status, reason } => Self::Prompt(format!("{path}: status {status}: {reason}")),
@@ -173,10 +182,23 @@ pub(super) async fn post(http: &Http, path: &str, body: Value, limit: Duration, 
     http.post(path, &body, limit).await.map_err(|error| Wrong::of(error, path, missing))
 }
 
-/// Adapters that it has already will do; `phrases`: how it says so.
-pub(super) fn or_loaded(loaded: Result<Value, Wrong>, phrases: &[&str]) -> Result<(), Wrong> {
-    match loaded {
-        Err(Wrong::Prompt(reason)) if phrases.iter().any(|phrase| reason.contains(phrase)) => Ok(()),
-        other => other.map(drop),
+impl Words {
+    /// Loads an adapter, replacing one of that name: the server would reread that one from its old files, which may be gone. vLLM's `load_inplace` is
+    /// no substitute, because it makes every later batch reread the files.
+    pub async fn load_adapter(&self, http: &Http, name: &str, copy: &Copy) -> Result<(), Wrong> {
+        let (route, _, missing) = self.adapters;
+        let body = json!({"lora_name": name, "lora_path": copy.dir().to_string_lossy()});
+        match post(http, route, body.clone(), LONG, missing).await {
+            Err(Wrong::Prompt(reason)) if reason.contains("already") => {
+                self.unload_adapter(http, name).await;
+                post(http, route, body, LONG, missing).await.map(drop)
+            }
+            other => other.map(drop),
+        }
+    }
+
+    /// Unloads an adapter if the server still has it.
+    pub async fn unload_adapter(&self, http: &Http, name: &str) {
+        let _ = http.post(self.adapters.1, &json!({"lora_name": name}), SHORT).await;
     }
 }

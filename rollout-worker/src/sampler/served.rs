@@ -131,6 +131,16 @@ impl Served {
         self.server.goes_on()
     }
 
+    /// Unloads the run's last adapter, whose files are about to be removed.
+    pub(crate) async fn release(&self) {
+        let unload = async {
+            if let Some(known) = self.held.write().await.take() {
+                self.server.unload(&known.digest).await;
+            }
+        };
+        let _ = tokio::time::timeout(PAUSE, unload).await;
+    }
+
     /// Gives `done` the number and the answer of each prompt, as they come. Blocks.
     pub(crate) fn each(
         &self,

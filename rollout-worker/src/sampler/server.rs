@@ -52,6 +52,13 @@ impl Server {
         self.check_log_probs(&last.label).await
     }
 
+    /// Unloads the adapter with this label, if the run has adapters.
+    pub(super) async fn unload(&self, label: &str) {
+        if self.adapters {
+            self.dialect.words().unload_adapter(&self.http, label).await;
+        }
+    }
+
     async fn load_one(&self, version: &Version) -> Result<(), Wrong> {
         let told = |reason: String| match &version.source {
             Source::Model(copy) | Source::Adapters(copy) => {
@@ -86,7 +93,7 @@ impl Server {
 
     /// The model whose tied output head it keeps whatever is loaded later, as vLLM does on CPUs.
     pub(super) async fn keeps_head_of(&self) -> Result<Option<String>, Wrong> {
-        if self.dialect.words().name != ServerKind::Vllm.name() {
+        if !self.dialect.keeps_tied_head() {
             return Ok(None);
         }
         let Some(root) = self.about("/v1/models").await?["data"][0]["root"].as_str().map(str::to_owned) else {
@@ -100,6 +107,7 @@ impl Server {
     async fn about(&self, path: &str) -> Result<serde_json::Value, Wrong> {
         match self.http.get(path, SHORT).await {
             Err(CallError::Failed(reason)) => Err(Wrong::Passing(reason)),
+            Err(error @ CallError::Refused { status: 401, .. }) => Err(Wrong::of(error, path, "")),
             answer => Ok(answer.unwrap_or_default()),
         }
     }

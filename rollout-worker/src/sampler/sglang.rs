@@ -1,6 +1,6 @@
 //! SGLang's routes, as of 1.0. Those that change weights ask for its admin key.
 
-use super::dialect::{Ask, Dialect, LONG, Labelled, Response, SHORT, Source, Version, Words, Wrong, or_loaded, post};
+use super::dialect::{Ask, Dialect, LONG, Labelled, Response, SHORT, Source, Version, Words, Wrong, post};
 use super::http::Http;
 use super::program::Needs;
 use futures::future::BoxFuture;
@@ -46,6 +46,7 @@ impl Dialect for Sglang {
                 "/generate",
                 "if it has an --api-key, give the same as --admin-api-key and in QUORUM_ENGINE_KEY",
             ),
+            adapters: ("/load_lora_adapter", "/unload_lora_adapter", ADMIN),
             length: ("--context-length", 2),
             pixels: "--mm-process-config",
             raw: "start it without SGLANG_RETURN_ORIGINAL_LOGPROB in its environment",
@@ -126,12 +127,10 @@ async fn load(http: &Http, Version { label, before, fresh, source, .. }: &Versio
     match source {
         // What it caches is kept apart by adapter.
         Source::Adapters(copy) => {
-            let body = json!({"lora_name": label, "lora_path": copy.dir().to_string_lossy()});
-            or_loaded(admin("/load_lora_adapter", body, LONG).await, &["already loaded", "already exists"])?;
+            Sglang.words().load_adapter(http, label, copy).await?;
             admin("/update_weight_version", json!({"new_version": label}), SHORT).await?;
             if let Some(before) = before {
-                // One that is gone already will do as well.
-                let _ = admin("/unload_lora_adapter", json!({"lora_name": before}), SHORT).await;
+                Sglang.words().unload_adapter(http, before).await;
             }
             Ok(())
         }

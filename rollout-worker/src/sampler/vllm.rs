@@ -1,6 +1,6 @@
 //! vLLM's routes, as of 0.32. It must be started as docs/engines.md says; what is missing is named.
 
-use super::dialect::{Ask, Dialect, LONG, Labelled, Response, SHORT, Source, Version, Words, Wrong, or_loaded, post};
+use super::dialect::{Ask, Dialect, LONG, Labelled, Response, SHORT, Source, Version, Words, Wrong, post};
 use super::http::Http;
 use super::program::Needs;
 use futures::future::BoxFuture;
@@ -46,6 +46,7 @@ impl Dialect for Vllm {
         Words {
             name: "vllm",
             generate: ("/inference/v1/generate", "start it with --enable-scale-out"),
+            adapters: ("/v1/load_lora_adapter", "/v1/unload_lora_adapter", LORA),
             length: ("--max-model-len", 0),
             pixels: "--mm-processor-kwargs",
             raw: "start it with --logprobs-mode processed_logprobs",
@@ -112,30 +113,27 @@ impl Dialect for Vllm {
         true
     }
 
+    fn keeps_tied_head(&self) -> bool {
+        true
+    }
+
     fn load<'a>(&self, http: &'a Http, version: &'a Version) -> BoxFuture<'a, Result<(), Wrong>> {
         Box::pin(load(http, version))
     }
 }
 
-async fn load(http: &Http, Version { label, before, fresh, midway, source }: &Version) -> Result<(), Wrong> {
+async fn load(http: &Http, Version { label, before, midway, source, .. }: &Version) -> Result<(), Wrong> {
     // Responses that are under way rest, or come to their end first.
     post(http, if *midway { "/pause?mode=keep" } else { "/pause?mode=wait" }, json!({}), LONG, DEV).await?;
     match source {
         Source::Adapters(copy) => {
-            if *fresh {
-                // An earlier run may have left this name behind, and vLLM would read it again from files that are gone.
-                let _ = post(http, "/v1/unload_lora_adapter", json!({"lora_name": label}), SHORT, LORA).await;
-            }
-            let body = json!({"lora_name": label, "lora_path": copy.dir().to_string_lossy()});
-            let loaded = post(http, "/v1/load_lora_adapter", body, LONG, LORA).await;
-            if let Err(wrong) = or_loaded(loaded, &["already been loaded"]) {
+            if let Err(wrong) = Vllm.words().load_adapter(http, label, copy).await {
                 // The model itself is whole.
                 post(http, "/resume", json!({}), SHORT, DEV).await?;
                 return Err(wrong);
             }
             if let Some(before) = before {
-                // One that is gone already will do as well.
-                let _ = post(http, "/v1/unload_lora_adapter", json!({"lora_name": before}), SHORT, LORA).await;
+                Vllm.words().unload_adapter(http, before).await;
             }
         }
         Source::Model(copy) => {

@@ -69,3 +69,26 @@ async fn vllm_on_a_cpu_must_have_started_with_the_same_tied_head() {
     let error = answer(&stub, &[]).await.unwrap_err().to_string();
     assert!(error.contains("tied output head"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn no_adapter_outlives_its_files() {
+    for kind in [Vllm, Sglang] {
+        let stub = Stub::new(kind, checkpoint());
+        answer(&stub, &["q_proj"]).await.unwrap();
+        assert!(stub.inside().adapters.is_empty(), "{kind:?}");
+        // As a killed worker leaves it.
+        let name = stub.inside().loaded.pop().unwrap();
+        stub.inside().adapters.insert(name, "/removed".into());
+        stub.inside().adapter.clear();
+        answer(&stub, &["q_proj"]).await.unwrap();
+        assert!(!stub.inside().adapter.is_empty(), "{kind:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_missing_api_key_is_named() {
+    let stub = Stub::new(Vllm, checkpoint());
+    stub.inside().key = Some("secret".into());
+    let error = answer(&stub, &["q_proj"]).await.unwrap_err().to_string();
+    assert!(error.contains("QUORUM_ENGINE_KEY") && !error.contains("--enable"), "{error}");
+}

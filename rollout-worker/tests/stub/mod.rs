@@ -18,8 +18,8 @@ use quorum_model::positions::rope_positions;
 use quorum_model::{Checkpoint, EncodedPrompt};
 use quorum_rollout_worker::sampler::ServerKind;
 use serde_json::{Value, json};
-use std::collections::VecDeque;
-use std::path::Path;
+use std::collections::{BTreeMap, VecDeque};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// What goes wrong with an answer to a prompt.
@@ -70,6 +70,8 @@ pub struct Inside {
     pub loaded: Vec<String>,
     /// The adapter file that it loaded last. It is not applied.
     pub adapter: Vec<u8>,
+    /// The directories of the loaded adapters, by name.
+    pub adapters: BTreeMap<String, PathBuf>,
     /// The directory that it says it was started with, on a CPU.
     pub root: Option<String>,
     pub slow: bool,
@@ -102,6 +104,7 @@ impl Stub {
             longest: 4096,
             loaded: Vec::new(),
             adapter: Vec::new(),
+            adapters: BTreeMap::new(),
             root: None,
             slow: true,
             key: None,
@@ -137,9 +140,20 @@ impl Stub {
         self.inside().weights = Checkpoint::open(Path::new(dir.as_str().unwrap())).unwrap().load_weights().unwrap();
     }
 
-    fn read_adapter(&self, dir: &Value) {
-        self.inside().adapter =
-            std::fs::read(Path::new(dir.as_str().unwrap()).join("adapter_model.safetensors")).unwrap();
+    fn load_adapter(&self, body: &Value) -> Response {
+        let (name, dir) = (body["lora_name"].as_str().unwrap(), Path::new(body["lora_path"].as_str().unwrap()));
+        let mut inside = self.inside();
+        if inside.adapters.contains_key(name) {
+            return (StatusCode::BAD_REQUEST, "The lora adapter has already been loaded.").into_response();
+        }
+        inside.adapter = std::fs::read(dir.join("adapter_model.safetensors")).unwrap();
+        inside.adapters.insert(name.into(), dir.into());
+        StatusCode::OK.into_response()
+    }
+
+    fn unload_adapter(&self, body: &Value) -> Response {
+        let known = self.inside().adapters.remove(body["lora_name"].as_str().unwrap());
+        known.map_or(StatusCode::NOT_FOUND, |_| StatusCode::OK).into_response()
     }
 
     fn label(&self, label: &Value) {
@@ -151,6 +165,7 @@ impl Stub {
     fn generate(&self, body: &Value, fault: Option<Fault>) -> Value {
         let inside = self.inside();
         assert!(!inside.paused, "nothing is asked of a server that was paused");
+        assert!(inside.adapters.values().all(|dir| dir.exists()), "an evicted adapter is read again");
         let s = &body["sampling_params"];
         let prompt = self.prompt(body);
         let number = |key: &str| s[key].as_f64();
@@ -271,8 +286,9 @@ async fn answer(State(stub): State<Stub>, uri: Uri, headers: HeaderMap, body: St
             inside.pauses.extend(uri.query().map(str::to_owned));
         }
         "/resume" => stub.inside().paused = false,
-        "/reset_prefix_cache" | "/v1/unload_lora_adapter" => {}
-        "/v1/load_lora_adapter" => stub.read_adapter(&body["lora_path"]),
+        "/reset_prefix_cache" => {}
+        "/v1/unload_lora_adapter" => return stub.unload_adapter(&body),
+        "/v1/load_lora_adapter" => return stub.load_adapter(&body),
         "/update_weight_version" if stub.meets(Fault::Unnamed) => {
             stub.inside().faults.clear();
             return StatusCode::INTERNAL_SERVER_ERROR.into_response();

@@ -18,7 +18,8 @@ pub async fn answer(stub: Stub, path: &str, body: Value) -> Response {
             stub.read(&body["model_path"]);
             stub.label(&body["weight_version"]);
         }
-        "/load_lora_adapter" => stub.read_adapter(&body["lora_path"]),
+        "/load_lora_adapter" => return stub.load_adapter(&body),
+        "/unload_lora_adapter" => return stub.unload_adapter(&body),
         "/update_weight_version" => stub.label(&body["new_version"]),
         "/generate" => return super::generate(stub, request(body), response).await,
         path => panic!("{path} is not known"),
