@@ -7,9 +7,22 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 /// Serves `reply(prompt)` to who has the key, and is too busy for the fourth call; its address.
 fn judge(reply: fn(&str) -> &'static str) -> String {
+    serve(move |n, asked| {
+        assert_eq!(asked["temperature"], 0);
+        (if n == 3 { 429 } else { 200 }, message(reply(asked["messages"][0]["content"].as_str().unwrap()).into()))
+    })
+}
+
+fn message(content: Value) -> Value {
+    json!({"choices": [{"message": {"content": content}}]})
+}
+
+/// Answers the nth request with a status and a body.
+fn serve(mut answer: impl FnMut(usize, &Value) -> (u16, Value) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/v1", listener.local_addr().unwrap());
     std::thread::spawn(move || {
@@ -19,20 +32,13 @@ fn judge(reply: fn(&str) -> &'static str) -> String {
                 (&mut stream).lines().map(|l| l.unwrap().to_lowercase()).take_while(|l| !l.is_empty()).collect();
             let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap();
             let asked: Value = serde_json::from_reader((&mut stream).take(length)).unwrap();
-            assert!(
-                head[0].starts_with("post /v1/chat/completions ")
-                    && asked["model"] == "wise"
-                    && asked["temperature"] == 0
-            );
-            let status = match head.contains(&"authorization: bearer secret".to_owned()) {
-                false => 401,
-                true if n == 3 => 429,
-                true => 200,
-            };
-            let body = json!({"choices": [{"message": {"content": reply(asked["messages"][0]["content"].as_str().unwrap())}}]}).to_string();
+            assert!(head[0].starts_with("post /v1/chat/completions ") && asked["model"] == "wise");
+            let known = head.contains(&"authorization: bearer secret".to_owned());
+            let (status, body) = if known { answer(n, &asked) } else { (401, Value::Null) };
+            let body = body.to_string();
             write!(
                 stream.get_mut(),
-                "HTTP/1.1 {status} X\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
+                "HTTP/1.1 {status} X\r\nretry-after: 2\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
                 body.len()
             )
             .unwrap();
@@ -112,4 +118,21 @@ fn a_judge_of_no_use_is_refused_before_anything_is_sampled() {
         let (ok, seen, said) = eval(dir.path(), &url, key, &[]);
         assert!(!ok && seen.is_null() && said.contains(word), "{word}: {said}");
     }
+}
+
+#[test]
+fn a_rate_limited_reasoning_model_that_answers_in_parts_judges() {
+    let mut open = None;
+    let url = serve(move |_, asked| {
+        if Instant::now() < *open.get_or_insert_with(|| Instant::now() + Duration::from_secs(2)) {
+            return (429, Value::Null);
+        }
+        if asked.get("temperature").is_some() {
+            return (400, json!({"error": {"param": "temperature", "code": "unsupported_value"}}));
+        }
+        let verdict = likes_one(asked["messages"][0]["content"].as_str().unwrap());
+        (200, message(json!([{"type": "reasoning", "text": "No. Or is it"}, {"type": "text", "text": verdict}])))
+    });
+    let (ok, seen, said) = eval(tempfile::tempdir().unwrap().path(), &url, "secret", &[]);
+    assert!(ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && said.contains("temperature 0"), "{seen} {said}");
 }

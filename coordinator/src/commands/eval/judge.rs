@@ -11,13 +11,15 @@ use quorum_data::record::Record;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// Holds the bearer token, if the endpoint wants one. Not `OPENAI_API_KEY`, which would go to whatever address is given.
 const KEY: &str = "QUORUM_JUDGE_KEY";
 const CALL: Duration = Duration::from_secs(120);
 /// Tries after the first, with pauses that double from a second on: they outlast a limit by the minute.
 const RETRIES: u32 = 6;
+/// The longest `Retry-After` that is waited for.
+const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 /// One response in so many may stay without a verdict.
 const UNDECIDED: usize = 10;
 
@@ -74,6 +76,30 @@ pub(super) struct Judge {
     url: String,
     model: String,
     calls: usize,
+    /// Whether it accepts `temperature: 0`. Reasoning models do not.
+    greedy: AtomicBool,
+}
+
+/// An HTTP response.
+struct Reply {
+    status: u16,
+    body: String,
+    retry_after: Option<Duration>,
+}
+
+/// The pause that a `Retry-After` header asks for, in seconds or as a date.
+fn retry_after(header: &str, now: SystemTime) -> Option<Duration> {
+    match header.trim().parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => httpdate::parse_http_date(header).ok()?.duration_since(now).ok(),
+    }
+}
+
+/// The text of a message's `content`: a string, or a list of parts, of which thoughts are left out.
+fn text(content: &Value) -> Option<String> {
+    let Some(parts) = content.as_array() else { return content.as_str().map(str::to_owned) };
+    let said = parts.iter().filter(|part| matches!(part["type"].as_str(), None | Some("text" | "output_text")));
+    Some(said.filter_map(|part| part["text"].as_str().or(part.as_str())).collect())
 }
 
 impl Judge {
@@ -87,7 +113,7 @@ impl Judge {
         quorum_cluster::tls::choose_provider();
         let agent = ureq::Agent::config_builder().timeout_global(Some(CALL)).http_status_as_error(false).build().into();
         let url = format!("{}/chat/completions", url.trim_end_matches('/').trim_end_matches("/chat/completions"));
-        let judge = Self { agent, url, model, calls: options.judge_calls.into() };
+        let judge = Self { agent, url, model, calls: options.judge_calls.into(), greedy: true.into() };
         for (tail, right) in [("So there are five.", true), ("So there are six.", false)] {
             let said = judge.ask(&prompt("What is 2 + 3?", "5", tail), 1)?.map_err(|Undecided(why)| anyhow!(why))?;
             let called = if said { "right" } else { "wrong" };
@@ -137,16 +163,20 @@ impl Judge {
     fn ask(&self, prompt: &str, retries: u32) -> anyhow::Result<Result<bool, Undecided>> {
         let (url, mut answer) = (&self.url, self.post(prompt));
         for retry in 0..retries {
-            if !matches!(answer, Err(_) | Ok((408 | 429 | 500.., _))) {
-                break;
-            }
-            std::thread::sleep(Duration::from_secs(1 << retry));
+            let asked = match &answer {
+                Ok(Reply { status: 408 | 429 | 500.., retry_after, .. }) => retry_after.unwrap_or_default(),
+                Ok(_) => break,
+                Err(_) => Duration::ZERO,
+            };
+            ensure!(asked <= LONGEST_PAUSE, "judge at {url} asks to wait {} s; try again then", asked.as_secs());
+            std::thread::sleep(asked.max(Duration::from_secs(1 << retry)));
             answer = self.post(prompt);
         }
-        let (status, body) =
+        let Reply { status, body, .. } =
             answer.map_err(|error| anyhow!("judge at {url} does not answer ({error}); check --judge-url"))?;
         let reply = serde_json::from_str::<Value>(&body).unwrap_or_default();
-        let reply = reply["choices"][0]["message"]["content"].as_str();
+        let reply = text(&reply["choices"][0]["message"]["content"]);
+        let reply = reply.as_deref();
         let said = format!("judge at {url} answers {status} `{}`", printable(reply.unwrap_or(&body), 300));
         match status {
             200 | 400 => Ok(reply.and_then(verdict).ok_or_else(|| Undecided(format!("{said}, neither Yes nor No")))),
@@ -155,16 +185,25 @@ impl Judge {
         }
     }
 
-    /// Status and body.
-    fn post(&self, prompt: &str) -> Result<(u16, String), ureq::Error> {
+    fn post(&self, prompt: &str) -> Result<Reply, ureq::Error> {
         let mut request = self.agent.post(&self.url).content_type("application/json");
         if let Ok(key) = std::env::var(KEY) {
             request = request.header("authorization", format!("Bearer {}", key.trim()));
         }
-        let body =
-            json!({ "model": self.model, "temperature": 0, "messages": [{ "role": "user", "content": prompt }] });
+        let mut body = json!({ "model": self.model, "messages": [{ "role": "user", "content": prompt }] });
+        let greedy = self.greedy.load(Ordering::Relaxed);
+        if greedy {
+            body["temperature"] = 0.into();
+        }
         let mut answer = request.send(body.to_string())?;
-        Ok((answer.status().as_u16(), answer.body_mut().read_to_string()?))
+        let (status, body) = (answer.status().as_u16(), answer.body_mut().read_to_string()?);
+        if greedy && matches!(status, 400 | 422) && body.to_lowercase().contains("temperature") {
+            self.greedy.store(false, Ordering::Relaxed);
+            quorum_cluster::logging::tell(&format!("{} refuses temperature 0, so its verdicts may vary", self.model));
+            return self.post(prompt);
+        }
+        let header = answer.headers().get("retry-after").and_then(|value| value.to_str().ok());
+        Ok(Reply { status, body, retry_after: header.and_then(|header| retry_after(header, SystemTime::now())) })
     }
 }
 
@@ -183,6 +222,13 @@ mod tests {
             ["No.", "", "No doubt", "Yesterday", "It says yes"].map(verdict),
             [Some(false), None, None, None, None]
         );
+    }
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let headers = ["20", "Thu, 01 Jan 1970 00:01:00 GMT", "-1", "soon"];
+        let seconds = headers.map(|header| Some(retry_after(header, SystemTime::UNIX_EPOCH)?.as_secs()));
+        assert_eq!(seconds, [Some(20), Some(60), None, None]);
     }
 
     #[test]
