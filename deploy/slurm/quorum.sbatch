@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # A whole run as one heterogeneous job: coordinator | learner ranks | rollout workers. Sizes and partitions are set when it is submitted:
 #   export QUORUM_RUN_DIR=/shared/run1 QUORUM_BIN=/shared/quorum/bin QUORUM_CERTS=/shared/certs
-#   sbatch --mem=8G : --ntasks=4 --cpus-per-task=16 : --ntasks=8 --cpus-per-task=8 deploy/slurm/quorum.sbatch --config /shared/run.toml
-# Arguments go to the coordinator. Two minutes before the time limit the run makes a checkpoint and is queued again, and then goes on where it was.
+#   sbatch --mem=8G : --ntasks=4 --cpus-per-task=16 --mem=64G : --ntasks=8 --cpus-per-task=8 --mem=64G deploy/slurm/quorum.sbatch --config /shared/run.toml
+# Arguments go to the coordinator. Before the time limit the run makes a checkpoint and is queued again, and then goes on where it was.
 #SBATCH --job-name=quorum
 #SBATCH --output=quorum-%j.log
 #SBATCH --open-mode=append
@@ -25,11 +25,19 @@ start=$SLURM_JOB_ID-${SLURM_RESTART_COUNT:-0}
 say() { echo "$(date +%FT%T) quorum.sbatch: $*"; }
 say "start $start on ${SLURMD_NODENAME:-?}, $ranks learner ranks"
 
+# These describe the coordinator's component, and srun would apply them to the others.
+unset SLURM_MEM_PER_NODE SLURM_MEM_PER_CPU SLURM_MEM_PER_GPU SLURM_CPUS_PER_TASK SLURM_TRES_PER_TASK
+# Runs the tasks of a component. Since Slurm 22.05, srun does not inherit --cpus-per-task.
+tasks() {
+  local cpus=SLURM_CPUS_PER_TASK_HET_GROUP_$1
+  srun --het-group="$1" ${!cpus:+"--cpus-per-task=${!cpus}"} --label "${@:2}"
+}
+
 # Learner ranks: MPI needs all of them, so that one that dies ends the others, and all are started again.
 learners() {
   local mpi=()
   [ "$ranks" -le 1 ] || mpi=(--mpi="${QUORUM_MPI:-pmix}")
-  until srun --het-group=1 "${mpi[@]}" --kill-on-bad-exit=1 --label \
+  until tasks 1 "${mpi[@]}" --kill-on-bad-exit=1 \
     learner "${member[@]}" --id "learner-$start" --log "${QUORUM_LOG:-info}"; do
     say "learner ended by itself; starting it again"
     sleep 2
@@ -37,7 +45,7 @@ learners() {
 }
 # Workers are independent of each other.
 workers() {
-  srun --het-group=2 --kill-on-bad-exit=0 --label \
+  tasks 2 --kill-on-bad-exit=0 \
     bash -c "$served"'; until "$@"; do sleep 2; done' worker rollout-worker "${member[@]}" --log "${QUORUM_LOG:-info}"
 }
 learners & learners=$!
@@ -46,6 +54,18 @@ workers & workers=$!
 # The coordinator runs here, in the batch step, and is started again when something kills it.
 asked= coordinator=
 trap 'asked=1; say "asked to give the machine back"; [ -z "$coordinator" ] || kill -USR1 "$coordinator" 2>/dev/null' USR1
+# A large model needs more than the two minutes of --signal for a step and a checkpoint, but a fixed, longer notice would stop short jobs at once.
+end=$(SLURM_TIME_FORMAT=%s squeue -h -j "$SLURM_JOB_ID" -o %e | head -n 1)
+if [[ $end =~ ^[0-9]+$ ]]; then
+  left=$((end - $(date +%s)))
+  notice=${QUORUM_NOTICE_SECONDS:-$((left / 4 < 1800 ? left / 4 : 1800))}
+  if [ "$notice" -ge "$left" ]; then
+    say "the notice of $notice s is ignored, because the job has only $left s"
+  elif [ "$notice" -gt 180 ]; then
+    listen+=(--set "cluster.preempt_seconds=$((notice - 30))")
+    { sleep $((left - notice)) && kill -USR1 $$; } &
+  fi
+fi
 while :; do
   if [ -e "$QUORUM_RUN_DIR/ledger.db" ]; then run=(--resume "$QUORUM_RUN_DIR"); else run=(--set "run.dir=$QUORUM_RUN_DIR"); fi
   coordinator "${run[@]}" "${listen[@]}" --ranks "$ranks" --progress plain "$@" &

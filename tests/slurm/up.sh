@@ -42,7 +42,7 @@ SwitchType=switch/none
 SchedulerType=sched/backfill
 SchedulerParameters=bf_interval=1,sched_interval=2
 SelectType=select/cons_tres
-SelectTypeParameters=CR_Core
+SelectTypeParameters=${RESOURCES:-CR_Core}
 SlurmdParameters=config_overrides
 ReturnToService=2
 SlurmctldTimeout=30
@@ -53,8 +53,8 @@ RequeueExit=75
 EOF
 for i in $(seq 0 $((N - 1))); do
   mkdir -p "$D/spool/n$i"
-  echo "NodeName=n$i NodeHostname=$host NodeAddr=127.0.0.1 Port=$((PORT + 1 + i)) CPUs=4 Boards=1 SocketsPerBoard=1 CoresPerSocket=4" \
-    "ThreadsPerCore=1 RealMemory=4000 State=UNKNOWN" >> "$D/slurm.conf"
+  echo "NodeName=n$i NodeHostname=$host NodeAddr=127.0.0.1 Port=$((PORT + 1 + i)) CPUs=${CPUS:-4} Boards=1 SocketsPerBoard=1 CoresPerSocket=${CPUS:-4}" \
+    "ThreadsPerCore=1 RealMemory=${MEMORY:-4000} State=UNKNOWN" >> "$D/slurm.conf"
 done
 echo "PartitionName=all Nodes=n[0-$((N - 1))] Default=YES MaxTime=INFINITE State=UP" >> "$D/slurm.conf"
 
