@@ -27,7 +27,7 @@ use serde_json::Value;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Exit status after SIGUSR1: the batch system starts the job again.
@@ -40,8 +40,6 @@ const PARTIAL: &str =
     "rollout.partial: responses continue with the newest weights available, so the run is not bitwise reproducible";
 /// Between two looks at how far the run is.
 const GLANCE: Duration = Duration::from_millis(200);
-/// Time for the last copy to run.mirror after a run that is over.
-const LAST_COPY: Duration = Duration::from_secs(600);
 
 pub(super) fn run(options: RunOptions) -> anyhow::Result<ExitCode> {
     block_on(drive(&options))
@@ -100,10 +98,16 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     };
     let (ledger, running) = begin(options, &traces, prepared, sockets, progress.clone(), mirror.clone())?;
     let watchdog = watch_over(&running.handle, &material.config, &resuming(&dir, options))?;
-    let (end, signal) = wait(&running.handle, &mut give_back, options.answers_only).await?;
+    let (end, signal, preempted) = wait(&running.handle, &mut give_back, options.answers_only).await?;
     let over = matches!(end, RunEnd::Complete | RunEnd::Halted(_));
     if let Some(mirror) = mirror {
-        mirror.finish(if over { LAST_COPY } else { FAREWELL }).await;
+        let left = preempted.map(|since| material.config.cluster.preempt_seconds - since.elapsed().as_secs_f64());
+        logging::tell("finishing the copy in run.mirror; Ctrl-C gives it up");
+        let mut stop = StopSignals::watch()?;
+        tokio::select! {
+            () = mirror.finish(time_for_last_copy(over, left)) => {}
+            _ = stop.next() => mirror.finish(Duration::ZERO).await,
+        }
     }
     if options.stay && over {
         progress.close();
@@ -122,6 +126,15 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         conclude(&finish(&material, &dir)?, style);
     }
     cut_short(end, signal, &dir, &resuming(&dir, options))
+}
+
+/// `notice`: the seconds that a preempted run has left.
+fn time_for_last_copy(over: bool, notice: Option<f64>) -> Duration {
+    match notice {
+        Some(seconds) => Duration::try_from_secs_f64(seconds).unwrap_or_default().max(FAREWELL),
+        None if over => mirror::LONGEST_COPY,
+        None => FAREWELL,
+    }
 }
 
 /// Ends this process if the run's owner stalls; `again` goes on with the run.
@@ -233,20 +246,28 @@ pub(super) fn complete(prepared: &Prepared) -> bool {
     state.phase() == crate::state::Phase::Complete
 }
 
-/// Waits for the end of the run, a signal, or with `answers_only` for the teacher's answers; with the signal's number.
-async fn wait(handle: &Handle, give_back: &mut Signal, answers_only: bool) -> anyhow::Result<(RunEnd, u8)> {
+/// Waits for the end of the run, a signal, or with `answers_only` for the teacher's answers; with the signal's number and the time of SIGUSR1.
+async fn wait(
+    handle: &Handle,
+    give_back: &mut Signal,
+    answers_only: bool,
+) -> anyhow::Result<(RunEnd, u8, Option<Instant>)> {
     let mut stop = StopSignals::watch()?;
     let answered = |status: &Value| matches!(status["doing"]["phase"].as_str(), Some("sample" | "train"));
+    let mut preempted = None;
     let number = loop {
         tokio::select! {
-            end = handle.ended() => return Ok((end, 0)),
-            _ = give_back.recv() => handle.preempt().await,
+            end = handle.ended() => return Ok((end, 0, preempted)),
+            _ = give_back.recv() => {
+                preempted.get_or_insert_with(Instant::now);
+                handle.preempt().await;
+            }
             number = stop.next() => break number,
             () = until(handle, answered), if answers_only => break ANSWERED,
         }
     };
     handle.stop(RunEnd::Stopped).await;
-    Ok((handle.ended().await, number))
+    Ok((handle.ended().await, number, None))
 }
 
 /// Returns once the run's status says that it is enough.
@@ -269,4 +290,16 @@ fn finish(material: &Material, dir: &RunDir) -> anyhow::Result<Report> {
     }
     dir.write(REPORT, &format!("{:#}\n", serde_json::to_value(&report)?))?;
     Ok(report)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_copy_gets_all_the_time_there_is() {
+        assert_eq!(time_for_last_copy(true, None), mirror::LONGEST_COPY);
+        assert_eq!(time_for_last_copy(false, Some(900.0)).as_secs(), 900);
+        assert_eq!([None, Some(-1.0)].map(|notice| time_for_last_copy(false, notice)), [FAREWELL; 2]);
+    }
 }

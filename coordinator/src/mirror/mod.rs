@@ -26,6 +26,9 @@ pub use upload::Mirror;
 
 pub use place::Bucket;
 
+/// The longest that one copy may take. A stalled one fails much sooner, because each request has its own deadline.
+pub(crate) const LONGEST_COPY: std::time::Duration = std::time::Duration::from_secs(24 * 3600);
+
 /// Why the mirror cannot be used.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum MirrorError {

@@ -3,23 +3,26 @@
 use super::{Bucket, MirrorError};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path as Key;
 use object_store::{
-    ClientOptions, Error, ObjectStore, ObjectStoreExt, PutMode, PutOptions, RetryConfig, WriteMultipart,
+    ClientConfigKey, Error, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode, PutOptions, RetryConfig,
 };
 use quorum_core::digest::Sha256;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
 
-/// One request, and one with all its repetitions.
-const REQUEST: Duration = Duration::from_secs(30);
+/// One request with all its repetitions.
 const REPEATED: Duration = Duration::from_secs(60);
 const REPETITIONS: usize = 6;
-/// Bytes of a part of an upload; parts under way at once.
-const PART: usize = 8 << 20;
+/// S3 takes no more parts for one object.
+const MOST_PARTS: u64 = 10_000;
+/// Smallest part of an upload, bytes; parts under way at once.
+const PART: u64 = 8 << 20;
 const PARTS: usize = 3;
 /// The same of a download.
 const PIECE: u64 = 32 << 20;
@@ -30,33 +33,42 @@ const PIECES: usize = 8;
 pub(super) struct Store {
     inner: Arc<dyn ObjectStore>,
     pub(super) place: Bucket,
+    /// The multipart upload under way, kept here so that it can be aborted after [`Self::upload`] fails or is dropped.
+    unfinished: Arc<Mutex<Option<Box<dyn MultipartUpload>>>>,
 }
 
 impl Store {
     /// The bucket that the usual variables of the environment lead to.
     pub(super) fn open(place: &Bucket) -> Result<Self, MirrorError> {
-        quorum_cluster::tls::choose_provider();
         let endpoint = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"]
             .into_iter()
             .find_map(|key| std::env::var(key).ok().filter(|v| !v.is_empty()));
-        let plain = endpoint.as_ref().is_some_and(|e| e.starts_with("http://"));
-        let client = ClientOptions::new()
-            .with_timeout(REQUEST)
-            .with_connect_timeout(Duration::from_secs(5))
-            .with_allow_http(plain);
-        let retry = RetryConfig { max_retries: REPETITIONS, retry_timeout: REPEATED, ..RetryConfig::default() };
-        let mut builder =
-            AmazonS3Builder::from_env().with_bucket_name(&place.bucket).with_client_options(client).with_retry(retry);
-        if let Some(endpoint) = endpoint {
-            builder = builder.with_endpoint(endpoint);
-        }
-        let inner = builder.build().map_err(|e| failed(place, "opening", &e))?;
-        Ok(Self { inner: Arc::new(inner), place: place.clone() })
+        Self::configured(AmazonS3Builder::from_env(), endpoint, place)
     }
 
-    #[cfg(test)]
+    /// Adds to the user's settings. `with_client_options` would discard their proxy and timeouts.
+    pub(super) fn configured(
+        builder: AmazonS3Builder,
+        endpoint: Option<String>,
+        place: &Bucket,
+    ) -> Result<Self, MirrorError> {
+        quorum_cluster::tls::choose_provider();
+        let retry = RetryConfig { max_retries: REPETITIONS, retry_timeout: REPEATED, ..RetryConfig::default() };
+        let mut builder = builder.with_bucket_name(&place.bucket).with_retry(retry);
+        for (key, default) in [(ClientConfigKey::Timeout, "30s"), (ClientConfigKey::ConnectTimeout, "5s")] {
+            let key = AmazonS3ConfigKey::Client(key);
+            if builder.get_config_value(&key).is_none() {
+                builder = builder.with_config(key, default);
+            }
+        }
+        if let Some(endpoint) = endpoint {
+            builder = builder.with_allow_http(endpoint.starts_with("http://")).with_endpoint(endpoint);
+        }
+        Ok(Self::of(Arc::new(builder.build().map_err(|e| failed(place, "opening", &e))?), place))
+    }
+
     pub(super) fn of(inner: Arc<dyn ObjectStore>, place: &Bucket) -> Self {
-        Self { inner, place: place.clone() }
+        Self { inner, place: place.clone(), unfinished: Arc::default() }
     }
 
     fn key(&self, name: &str) -> Key {
@@ -83,34 +95,35 @@ impl Store {
         let local = |e: std::io::Error| MirrorError::Local { path: path.display().to_string(), reason: e.to_string() };
         let wrong = |e: Error| self.error(format!("writing {name}"), &e);
         let mut file = tokio::fs::File::open(path).await.map_err(local)?;
-        let (mut hash, mut total) = (Sha256::new(), 0u64);
-        let mut parts: Option<WriteMultipart> = None;
+        let (size, mut hash) = (file.metadata().await.map_err(local)?.len(), Sha256::new());
+        if size <= PART {
+            let whole = read_part(&mut file, size, &mut hash).await.map_err(local)?;
+            self.inner.put(&self.key(name), whole.into()).await.map_err(wrong)?;
+            return Ok((size, hash.finish_hex()));
+        }
+        let mut unfinished = self.unfinished.lock().await;
+        let upload = unfinished.insert(self.inner.put_multipart(&self.key(name)).await.map_err(wrong)?);
+        let (each, mut left, mut sending) = (PART.max(size.div_ceil(MOST_PARTS)), size, JoinSet::new());
         loop {
-            let mut part = Vec::with_capacity(PART);
-            (&mut file).take(PART as u64).read_to_end(&mut part).await.map_err(local)?;
-            hash.update(&part);
-            total += part.len() as u64;
-            let last = part.len() < PART;
-            let Some(upload) = &mut parts else {
-                if last {
-                    self.inner.put(&self.key(name), Bytes::from(part).into()).await.map_err(wrong)?;
-                    return Ok((total, hash.finish_hex()));
-                }
-                let begun = self.inner.put_multipart(&self.key(name)).await.map_err(wrong)?;
-                let upload = parts.insert(WriteMultipart::new_with_chunk_size(begun, PART));
-                upload.put(part.into());
-                continue;
-            };
-            upload.wait_for_capacity(PARTS).await.map_err(wrong)?;
-            upload.put(part.into());
-            if last {
-                break;
+            while left > 0 && sending.len() < PARTS {
+                let part = read_part(&mut file, each.min(left), &mut hash).await.map_err(local)?;
+                left -= part.len() as u64;
+                sending.spawn(upload.put_part(part.into()));
             }
+            let Some(sent) = sending.join_next().await else { break };
+            sent.map_err(|e| local(e.into()))?.map_err(wrong)?;
         }
-        if let Some(upload) = parts {
-            upload.finish().await.map_err(wrong)?;
+        upload.complete().await.map_err(wrong)?;
+        *unfinished = None;
+        Ok((size, hash.finish_hex()))
+    }
+
+    /// Aborts an upload that did not finish: S3 bills for its parts until then.
+    pub(super) async fn abort(&self) {
+        let Some(mut upload) = self.unfinished.lock().await.take() else { return };
+        if let Err(error) = upload.abort().await {
+            tracing::warn!("run.mirror: parts of an unfinished upload remain in {}: {error}", self.place);
         }
-        Ok((total, hash.finish_hex()))
     }
 
     /// A small object.
@@ -160,6 +173,13 @@ impl Store {
             Err(e) => Err(self.error(format!("removing {name}"), &e)),
         }
     }
+}
+
+async fn read_part(file: &mut tokio::fs::File, bytes: u64, hash: &mut Sha256) -> std::io::Result<Bytes> {
+    let mut part = vec![0; bytes as usize];
+    file.read_exact(&mut part).await?;
+    hash.update(&part);
+    Ok(part.into())
 }
 
 fn failed(place: &Bucket, action: &str, e: &Error) -> MirrorError {

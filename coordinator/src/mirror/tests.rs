@@ -131,3 +131,44 @@ async fn only_the_newest_coordinator_writes() {
     assert!(matches!(late, MirrorError::Fenced { own: 1, theirs: 2, .. }), "{late}");
     assert!(!run.store.list("snapshots").await.unwrap().iter().any(|n| n.starts_with(&name(2, 1))));
 }
+
+/// A proxy in front of an S3 server that refuses every part, or never answers one; and the method, address and length of each request.
+async fn proxied(hangs: bool) -> (Store, tokio::sync::watch::Receiver<Vec<(String, u64)>>) {
+    use axum::http::StatusCode;
+    let (tell, seen) = tokio::sync::watch::channel(Vec::new());
+    let answer = move |request: axum::extract::Request| async move {
+        let line = format!("{} {}", request.method(), request.uri());
+        let body = axum::body::to_bytes(request.into_body(), usize::MAX).await.unwrap_or_default();
+        tell.send_modify(|seen| seen.push((line.clone(), body.len() as u64)));
+        if line.contains("partNumber") && hangs {
+            std::future::pending::<()>().await;
+        }
+        let status = if line.contains("partNumber") { StatusCode::FORBIDDEN } else { StatusCode::OK };
+        (status, [("etag", "e")], "<Result><UploadId>u1</UploadId></Result>")
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+    let builder = object_store::aws::AmazonS3Builder::new().with_access_key_id("a").with_secret_access_key("b");
+    (Store::configured(builder.with_proxy_url(&url), Some(url), &place()).unwrap(), seen)
+}
+
+#[tokio::test]
+async fn a_huge_file_fits_into_ten_thousand_parts_and_an_unfinished_upload_is_aborted() {
+    const SIZE: u64 = 120_000_000_000;
+    for hangs in [false, true] {
+        let (store, mut seen) = proxied(hangs).await;
+        let run = Run { store, ..run().await };
+        let row = run.step(0).await;
+        let sparse = run.dir.path().join("checkpoints").join(&row.name).join("optimizer.safetensors");
+        std::fs::File::create(sparse).unwrap().set_len(SIZE).unwrap();
+        let (mirror, minute) = (super::Mirror::with(run.uploader(1)), std::time::Duration::from_secs(60));
+        mirror.offer(&row);
+        let large_part = seen.wait_for(|seen| seen.iter().any(|(_, bytes)| bytes * 10_000 >= SIZE));
+        assert!(tokio::time::timeout(minute, large_part).await.is_ok());
+        mirror.finish(minute * u32::from(!hangs)).await;
+        // Only requests to a proxy have whole addresses.
+        let aborts = |line: &str| line.starts_with("DELETE http://") && line.ends_with("uploadId=u1");
+        assert!(seen.borrow().iter().any(|(line, _)| aborts(line)), "{:?}", *seen.borrow());
+    }
+}

@@ -2,7 +2,7 @@
 
 use super::manifest::{Entry, FORMAT, Manifest, name};
 use super::store::Store;
-use super::{Bucket, MirrorError, claim};
+use super::{Bucket, LONGEST_COPY, MirrorError, claim};
 use crate::ledger::{CheckpointRow, Ledger};
 use crate::rundir::RunDir;
 use quorum_core::metric;
@@ -11,8 +11,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// One upload with everything in it.
-const UPLOAD: Duration = Duration::from_secs(3600);
+/// Time to abort an upload that is given up.
+const ABORT: Duration = Duration::from_secs(5);
 /// Where an upload is prepared, in the run directory.
 const STAGE: &str = ".mirror";
 
@@ -20,6 +20,8 @@ const STAGE: &str = ".mirror";
 struct Wish {
     newest: Option<CheckpointRow>,
     closing: bool,
+    /// There is no time left for any copy.
+    abandoned: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -53,7 +55,7 @@ impl Mirror {
         Ok(Self::with(uploader))
     }
 
-    fn with(uploader: Uploader) -> Self {
+    pub(super) fn with(uploader: Uploader) -> Self {
         let (wish, wishes) = watch::channel(Wish::default());
         let (tell, news) = watch::channel(News::default());
         tokio::spawn(uploader.run(wishes, tell));
@@ -75,12 +77,14 @@ impl Mirror {
         }
     }
 
-    /// Waits for what was offered, at most so long.
+    /// Waits for what was offered, at most so long; then the upload is aborted.
     pub async fn finish(&self, patience: Duration) {
         self.wish.send_modify(|w| w.closing = true);
         let mut news = self.news.clone();
         if tokio::time::timeout(patience, news.wait_for(|n| n.ended)).await.is_err() {
             tracing::warn!("the last upload to run.mirror did not end within {} s", patience.as_secs());
+            self.wish.send_modify(|w| w.abandoned = true);
+            let _ = tokio::time::timeout(ABORT, news.wait_for(|n| n.ended)).await;
         }
     }
 }
@@ -98,9 +102,9 @@ impl Uploader {
         let mut done: Option<CheckpointRow> = None;
         loop {
             let wish = wishes.borrow_and_update().clone();
-            match wish.newest.filter(|newest| done.as_ref() != Some(newest)) {
+            match wish.newest.filter(|newest| !wish.abandoned && done.as_ref() != Some(newest)) {
                 Some(newest) => {
-                    match self.one(&newest).await {
+                    match self.one(&newest, wishes.clone()).await {
                         Err(error @ MirrorError::Fenced { .. }) => {
                             tell.send_modify(|n| (n.fenced, n.ended) = (Some(error.to_string()), true));
                             return;
@@ -128,15 +132,17 @@ impl Uploader {
     }
 
     /// One copy, under its deadline.
-    async fn one(&self, row: &CheckpointRow) -> Result<(), MirrorError> {
+    async fn one(&self, row: &CheckpointRow, mut wishes: watch::Receiver<Wish>) -> Result<(), MirrorError> {
         let began = Instant::now();
-        let copied = tokio::time::timeout(UPLOAD, self.copy(row)).await;
-        let _ = tokio::fs::remove_dir_all(self.dir.join(STAGE)).await;
-        let late = || {
-            let reason = format!("it took longer than {} s", UPLOAD.as_secs());
-            MirrorError::Store { place: self.store.place.clone(), action: "uploading".into(), reason }
+        let copied = tokio::select! {
+            copied = self.copy(row) => copied,
+            _ = tokio::time::timeout(LONGEST_COPY, wishes.wait_for(|wish| wish.abandoned)) => {
+                Err(self.local(&format!("the upload was given up after {} s", began.elapsed().as_secs())))
+            }
         };
-        copied.map_err(|_| late())??;
+        self.store.abort().await;
+        let _ = tokio::fs::remove_dir_all(self.dir.join(STAGE)).await;
+        copied?;
         metric::CHECKPOINT_DURATION_SECONDS.with(["mirror"]).record(began.elapsed().as_secs_f64());
         tracing::info!(checkpoint = row.name, place = %self.store.place, seconds = began.elapsed().as_secs_f64(), "copied");
         Ok(())
