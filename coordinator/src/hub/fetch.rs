@@ -2,9 +2,10 @@
 //! what failed, and keeps what is there.
 
 use super::progress::{Arrived, Bar, Seen};
+use super::snapshot::Snapshot;
 use super::{Name, Part};
 use crate::record::one_line;
-use hf_hub::{HFClient, HFError, HFRepository, RepoType};
+use hf_hub::{HFClient, HFError, RepoTypeDataset, RepoTypeModel};
 use quorum_cluster::{logging, tls};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -12,15 +13,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Configuration, tokenizer, processor and chat template.
-const SIDE_FILES: [&str; 4] = ["*.json", "*.jinja", "*.txt", "*.model"];
+const SIDE_FILES: [&str; 4] = [".json", ".jinja", ".txt", ".model"];
+const CARD: &str = "README.md";
 const WEIGHTS: &str = "model.safetensors";
 const INDEX: &str = "model.safetensors.index.json";
 
 /// How often the progress is checked.
 const TICK: Duration = Duration::from_millis(200);
-/// How long the hub may take to list the files of a model that is cached.
+/// How long the hub may take to list the files of a repository that is cached.
 const CACHED_SILENCE: Duration = Duration::from_secs(10);
-/// How long nothing may arrive. Before the first byte the hub is asked for each file.
+/// How long nothing may arrive.
 const SILENCE: Duration = Duration::from_secs(300);
 
 /// The hub and the cache on this machine.
@@ -58,40 +60,40 @@ impl Hub {
 
     async fn fetch(&self, name: &Name, part: Part) -> Result<PathBuf, String> {
         let client = self.client().map_err(|e| e.to_string())?;
-        if name.data {
-            return self.download(client.dataset(&name.owner, &name.name), name, None, &[".git*"], self.silence).await;
-        }
-        let cached = Self { offline: true, ..self.clone() }.model(&client, name, part, self.silence).await;
+        let cached = Self { offline: true, ..self.clone() }.watched(&client, name, part, self.silence).await;
         match cached {
             _ if self.offline => cached,
-            Err(_) => self.model(&client, name, part, self.silence).await,
-            Ok(dir) => self.model(&client, name, part, self.silence.min(CACHED_SILENCE)).await.or_else(|reason| {
+            Err(_) => self.watched(&client, name, part, self.silence).await,
+            Ok(dir) => self.watched(&client, name, part, self.silence.min(CACHED_SILENCE)).await.or_else(|reason| {
                 logging::tell(&format!("using the cached copy of {}: {reason}", name.id()));
                 Ok(dir)
             }),
         }
     }
 
-    /// Fetches the side files and one set of weights: the single file, or else the shards that the index names.
-    async fn model(&self, client: &HFClient, name: &Name, part: Part, wait: Duration) -> Result<PathBuf, String> {
-        let repository = || client.model(&name.owner, &name.name);
-        let files = SIDE_FILES.into_iter().chain((part == Part::Whole).then_some(WEIGHTS)).map(str::to_owned);
-        // Sub-folders hold the same weights in other formats.
-        let dir = self.download(repository(), name, Some(files.collect()), &["*/*", "*.index.json"], wait).await?;
-        if part == Part::Shapes || holds_weights(&dir) {
-            return Ok(dir);
+    async fn download(
+        &self,
+        client: &HFClient,
+        name: &Name,
+        part: Part,
+        arrived: Arc<Arrived>,
+    ) -> Result<PathBuf, HFError> {
+        let (models, datasets) = (client.model(&name.owner, &name.name), client.dataset(&name.owner, &name.name));
+        let (revision, fields) = (name.revision.as_deref().unwrap_or("main"), vec!["sha".to_owned()]);
+        let commit = match (self.offline, name.data) {
+            (true, _) => None,
+            (false, true) => datasets.info().revision(revision).expand(fields).send().await?.sha,
+            (false, false) => models.info().revision(revision).expand(fields).send().await?.sha,
+        };
+        if !self.offline && !commit.as_ref().is_some_and(|sha| sha.bytes().all(|b| b.is_ascii_hexdigit())) {
+            return Err(HFError::Other(format!("the hub names no commit for {revision}; check HF_ENDPOINT")));
         }
-        if self.offline {
-            return Err(
-                "HF_HUB_OFFLINE is set, and the cache holds no weights of this model: fetch it once without".into()
-            );
+        let root = |kind| client.cache_dir().join(format!("{kind}--{}", name.id().replace('/', "--")));
+        if name.data {
+            data(Snapshot::open(datasets, root("datasets"), revision, commit, arrived).await?, name).await
+        } else {
+            model(Snapshot::open(models, root("models"), revision, commit, arrived).await?, part).await
         }
-        let commit = Name { revision: dir.file_name().map(|hash| hash.to_string_lossy().into()), ..name.clone() };
-        self.download(repository(), &commit, Some(vec![INDEX.to_owned()]), &[], self.silence).await?;
-        let shards = shards(&dir).ok_or_else(|| {
-            format!("the repository has neither {WEIGHTS} nor a usable {INDEX}; only whole models in safetensors format are read")
-        })?;
-        self.download(repository(), &commit, Some(shards.into_iter().collect()), &["*/*"], self.silence).await
     }
 
     fn client(&self) -> Result<HFClient, HFError> {
@@ -105,25 +107,10 @@ impl Hub {
         builder.build()
     }
 
-    /// `wait`: how long the hub may take to list the files.
-    async fn download<T: RepoType>(
-        &self,
-        repository: HFRepository<T>,
-        name: &Name,
-        files: Option<Vec<String>>,
-        ignored: &[&str],
-        wait: Duration,
-    ) -> Result<PathBuf, String> {
+    /// Downloads with progress and a deadline. `wait`: how long the hub may be silent until it has listed the files.
+    async fn watched(&self, client: &HFClient, name: &Name, part: Part, wait: Duration) -> Result<PathBuf, String> {
         let arrived = Arc::new(Arrived::default());
-        let download = repository
-            .snapshot_download()
-            .maybe_revision(name.revision.clone())
-            .maybe_allow_patterns(files)
-            .ignore_patterns(ignored.iter().copied().map(str::to_owned).collect::<Vec<_>>())
-            .local_files_only(self.offline)
-            .progress(arrived.clone())
-            .send();
-        let mut download = std::pin::pin!(download);
+        let mut download = Box::pin(self.download(client, name, part, arrived.clone()));
         let (mut last, mut since) = (Seen::default(), Instant::now());
         let mut bar = Bar::default();
         loop {
@@ -131,7 +118,7 @@ impl Hub {
                 done = &mut download => return done.map_err(|error| self.reason(name, &error)),
                 () = tokio::time::sleep(TICK) => {}
             }
-            let now = arrived.seen();
+            let now = arrived.seen().clone();
             let limit = if now.total.is_some() { self.silence } else { wait };
             if now != last {
                 bar.show(&name.id(), &now);
@@ -150,9 +137,10 @@ impl Hub {
     fn reason(&self, name: &Name, error: &HFError) -> String {
         let kind = if name.data { "data set" } else { "model" };
         match error {
-            HFError::LocalEntryNotFound { .. } => {
-                format!("HF_HUB_OFFLINE is set, and the cache does not hold this {kind}: fetch it once without")
+            HFError::LocalEntryNotFound { path } => {
+                format!("HF_HUB_OFFLINE is set, and the cache lacks `{path}` of this {kind}: fetch it once without")
             }
+            HFError::Other(reason) => reason.clone(),
             HFError::RepoNotFound { .. } | HFError::AuthRequired { .. } => format!(
                 "the hub has no such {kind}, or it is private: check the name, or set HF_TOKEN (`hf auth login` also works)"
             ),
@@ -172,6 +160,42 @@ impl Hub {
             _ => one_line(error),
         }
     }
+}
+
+/// Fetches the side files and one set of weights: the single file, or else the shards that the index names.
+async fn model(snapshot: Snapshot<RepoTypeModel>, part: Part) -> Result<PathBuf, HFError> {
+    let (dir, whole) = (snapshot.dir(), part == Part::Whole);
+    // Sub-folders hold the same weights in other formats.
+    let is_side = |file: &str| {
+        !file.contains('/') && !file.ends_with(".index.json") && SIDE_FILES.iter().any(|end| file.ends_with(end))
+    };
+    snapshot.fetch(|file| is_side(file) || whole && file == WEIGHTS).await?;
+    if whole && !holds_weights(&dir) {
+        snapshot.fetch(|file| file == INDEX).await?;
+        let shards = shards(&dir).unwrap_or_default();
+        snapshot.fetch(|file| shards.contains(file)).await?;
+    }
+    match whole && !holds_weights(&dir) {
+        false => snapshot.finish(),
+        true if snapshot.files().is_empty() => Err(HFError::LocalEntryNotFound { path: WEIGHTS.into() }),
+        true => Err(HFError::Other(format!(
+            "the repository has neither {WEIGHTS} nor a usable {INDEX}; only whole models in safetensors format are read"
+        ))),
+    }
+}
+
+/// Fetches the files of one subset and split.
+async fn data(snapshot: Snapshot<RepoTypeDataset>, name: &Name) -> Result<PathBuf, HFError> {
+    let files = snapshot.files();
+    if !files.is_empty() {
+        snapshot.fetch(|file| file == CARD).await?;
+        let card = std::fs::read_to_string(snapshot.dir().join(CARD)).ok();
+        let wanted =
+            quorum_data::dataset::select_files(&files, card.as_deref(), name.subset.as_deref(), name.split.as_deref());
+        let wanted = BTreeSet::from_iter(wanted.map_err(|error| HFError::Other(error.to_string()))?);
+        snapshot.fetch(|file| wanted.contains(file)).await?;
+    }
+    snapshot.finish()
 }
 
 /// The files that the index in `dir` names.

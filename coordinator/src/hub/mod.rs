@@ -5,11 +5,13 @@
 mod fetch;
 #[cfg(feature = "hub")]
 mod progress;
+#[cfg(feature = "hub")]
+mod snapshot;
 #[cfg(all(test, feature = "hub"))]
 mod tests;
 
 use quorum_core::config::RunConfig;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 const SCHEME: &str = "hf://";
 
@@ -38,6 +40,8 @@ struct Name {
     owner: String,
     name: String,
     revision: Option<String>,
+    subset: Option<String>,
+    split: Option<String>,
 }
 
 /// Whether a path names something on the hub.
@@ -48,7 +52,7 @@ pub(crate) fn is_name(path: &str) -> bool {
 /// Whether `model.path` names a model on the hub: with the scheme, or as `ORGANISATION/NAME` if there is no such local path.
 pub(crate) fn is_model_name(path: &str) -> bool {
     // A preset that is started outside the repository must not download somebody's `assets/model`.
-    let has_owner = |(name, _): (Name, &str)| !matches!(name.owner.as_str(), "" | "assets");
+    let has_owner = |name: Name| !matches!(name.owner.as_str(), "" | "assets");
     is_name(path) || (parse(path, false).is_ok_and(has_owner) && Path::new(path).symlink_metadata().is_err())
 }
 
@@ -79,9 +83,9 @@ pub(crate) fn is_asked(config: &mut RunConfig) -> bool {
 pub fn fetched(config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
     let mut config = crate::bundled::located(config);
     for (key, place) in places(&mut config).into_iter().filter(|(key, place)| is_remote(key, place)) {
-        let found = parse(place, key != "model.path").and_then(|(name, split)| {
+        let found = parse(place, key != "model.path").and_then(|name| {
             let directory = directory(&name, part)?;
-            Ok(format!("{}{split}", std::path::absolute(&directory).unwrap_or(directory).display()))
+            Ok(format!("{}{}", std::path::absolute(&directory).unwrap_or(directory).display(), name.selection()))
         });
         let local =
             if is_name(place) { "" } else { "there is no such local directory, so it was tried as a hub name: " };
@@ -93,19 +97,19 @@ pub fn fetched(config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
 /// A run that has begun (`then`) keeps the directories that its names of the hub led to, whatever the hub has there by now.
 pub(crate) fn keep(config: &mut RunConfig, mut then: RunConfig) {
     for ((key, place), (_, before)) in places(config).into_iter().zip(places(&mut then)) {
-        let asked = parse(place, key != "model.path").ok().map(|(name, split)| name.id() + split);
+        let asked = parse(place, key != "model.path").ok().map(|name| name.id() + &name.selection());
         if is_remote(key, place) && asked.is_some() && asked == named(before) {
             place.clone_from(before);
         }
     }
 }
 
-/// What stands behind the scheme, and the split of a data set with its `#`.
-fn parse(path: &str, data: bool) -> Result<(Name, &str), String> {
+/// What stands behind the scheme.
+fn parse(path: &str, data: bool) -> Result<Name, String> {
     let rest = path.strip_prefix(SCHEME).unwrap_or(path);
-    let (rest, split) = match rest.find('#') {
-        Some(at) if data => rest.split_at(at),
-        _ => (rest, ""),
+    let (rest, split) = match rest.split_once('#') {
+        Some((rest, split)) if data => (rest, Some(split.to_owned())),
+        _ => (rest, None),
     };
     let rest = if data { rest.strip_prefix("datasets/").unwrap_or(rest) } else { rest };
     let (id, revision) = match rest.split_once('@') {
@@ -113,15 +117,24 @@ fn parse(path: &str, data: bool) -> Result<(Name, &str), String> {
         None => (rest, None),
     };
     let (owner, name) = id.split_once('/').unwrap_or(("", id));
+    let (name, subset) = match name.split_once('/') {
+        Some((name, subset)) if data => (name, Some(subset.to_owned())),
+        _ => (name, None),
+    };
+    let inside = subset.iter().flat_map(|subset| subset.split('/')).all(|part| part.contains(|c: char| c != '.'));
     let plain = |part: &str| {
         part.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) && part.contains(|c: char| c != '.')
     };
-    let sound = plain(name) && (plain(owner) || !id.contains('/')) && revision.as_deref() != Some("");
+    let sound = inside && plain(name) && (plain(owner) || !id.contains('/')) && revision.as_deref() != Some("");
     if !sound {
-        let form = if data { "hf://ORGANISATION/NAME[@REVISION][#SPLIT]" } else { "hf://ORGANISATION/NAME[@REVISION]" };
+        let form = if data {
+            "hf://ORGANISATION/NAME[/SUBSET][@REVISION][#SPLIT]"
+        } else {
+            "hf://ORGANISATION/NAME[@REVISION]"
+        };
         return Err(format!("this is not a hub name; give {form}"));
     }
-    Ok((Name { data, owner: owner.to_owned(), name: name.to_owned(), revision }, split))
+    Ok(Name { data, owner: owner.to_owned(), name: name.to_owned(), revision, subset, split })
 }
 
 #[cfg(feature = "hub")]
@@ -139,25 +152,25 @@ fn directory(name: &Name, _: Part) -> Result<PathBuf, String> {
 }
 
 impl Name {
+    /// `/SUBSET#SPLIT`, as far as they are given.
+    fn selection(&self) -> String {
+        let marked =
+            |mark, part: &Option<String>| part.as_ref().map(|part| format!("{mark}{part}")).unwrap_or_default();
+        marked('/', &self.subset) + &marked('#', &self.split)
+    }
+
     /// As the hub writes it.
     fn id(&self) -> String {
         if self.owner.is_empty() { self.name.clone() } else { format!("{}/{}", self.owner, self.name) }
     }
 }
 
-/// The name of the repository that a directory of the hub's cache holds, with the split of a data set.
+/// The name of the repository that a directory of the hub's cache holds, with the subset and split of a data set.
 pub(crate) fn named(path: &str) -> Option<String> {
-    let parts: Vec<_> = Path::new(path)
-        .components()
-        .filter_map(|part| match part {
-            Component::Normal(part) => part.to_str(),
-            _ => None,
-        })
-        .collect();
-    let [.., repository, "snapshots", revision] = parts.as_slice() else { return None };
+    let (repository, commit) = path.trim_end_matches('/').rsplit_once("/snapshots/")?;
+    let repository = repository.rsplit('/').next()?;
     let id = repository.strip_prefix("models--").or_else(|| repository.strip_prefix("datasets--"))?;
-    let split = revision.find('#').and_then(|at| revision.get(at..)).unwrap_or_default();
-    Some(id.replace("--", "/") + split)
+    Some(id.replace("--", "/") + commit.trim_start_matches(|c| !matches!(c, '/' | '#')))
 }
 
 #[cfg(test)]
@@ -166,7 +179,7 @@ mod names {
 
     #[test]
     fn names_have_an_owner_a_revision_and_a_split() {
-        let of = |path, data| parse(path, data).map(|(n, split)| (n.id(), n.revision, split.to_owned()));
+        let of = |path, data| parse(path, data).map(|n| (n.id(), n.revision.clone(), n.selection()));
         let some = |id: &str, revision: Option<&str>, split: &str| {
             Ok((id.to_owned(), revision.map(str::to_owned), split.to_owned()))
         };
@@ -174,6 +187,8 @@ mod names {
         assert_eq!(of("hf://gpt2@refs/pr/1", false), some("gpt2", Some("refs/pr/1"), ""));
         let data = "hf://datasets/hiyouga/geometry3k@main#train";
         assert_eq!(of(data, true), some("hiyouga/geometry3k", Some("main"), "#train"));
+        assert_eq!(of("hf://MMMU/MMMU/Math@v1#dev", true), some("MMMU/MMMU", Some("v1"), "/Math#dev"));
+        assert!(of("hf://a/b/../c", true).is_err());
         for wrong in
             ["hf://", "hf:///x", "hf://x/", "hf://a/b/c", "hf://a/..", "hf://a/b@", "hf://a/b c", "hf://a/b#train"]
         {
@@ -204,10 +219,10 @@ mod names {
     fn a_run_keeps_the_directories_it_began_with() {
         let (mut now, mut then) = (RunConfig::default(), RunConfig::default());
         now.model.path = "a/model".into();
-        now.data.train = "hf://datasets/a/data#train".into();
+        now.data.train = "hf://datasets/a/data/main#train".into();
         now.data.test = "hf://b/data#test".into();
         then.model.path = "/c/models--a--model/snapshots/01".into();
-        then.data.train = "/c/datasets--a--data/snapshots/02#train".into();
+        then.data.train = "/c/datasets--a--data/snapshots/02/main#train".into();
         then.data.test = "/c/datasets--a--data/snapshots/02#test".into();
         keep(&mut now, then.clone());
         assert_eq!((&now.model, &now.data.train), (&then.model, &then.data.train));

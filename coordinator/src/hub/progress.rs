@@ -3,7 +3,7 @@
 use hf_hub::progress::{DownloadEvent, ProgressEvent, ProgressHandler};
 use quorum_cluster::logging;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Time between two lines where there is no terminal.
@@ -20,14 +20,23 @@ pub(super) struct Arrived(Mutex<Seen>);
 pub(super) struct Seen {
     /// Bytes to download; `None` until the hub has listed the files.
     pub total: Option<u64>,
-    files: BTreeMap<String, u64>,
-    /// Bytes of files that come in chunks, which the client does not tell apart.
-    chunks: u64,
+    /// Files listed or fetched: they show that the hub answers, even if they have no bytes.
+    pub files: u64,
+    /// Bytes of finished files.
+    finished: u64,
+    /// Bytes of each file that is under way.
+    partial: BTreeMap<String, u64>,
 }
 
 impl Seen {
     fn bytes(&self) -> u64 {
-        self.files.values().sum::<u64>().max(self.chunks)
+        self.finished + self.partial.values().sum::<u64>()
+    }
+
+    pub fn finish(&mut self, file: &str, bytes: u64) {
+        self.partial.remove(file);
+        self.finished += bytes;
+        self.files += 1;
     }
 
     /// "120 of 518 MB".
@@ -44,24 +53,22 @@ impl Seen {
 }
 
 impl Arrived {
-    pub fn seen(&self) -> Seen {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub fn seen(&self) -> MutexGuard<'_, Seen> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl ProgressHandler for Arrived {
+/// Receives the events of the file with this name.
+pub(super) struct OfFile(pub Arc<Arrived>, pub String);
+
+impl ProgressHandler for OfFile {
     fn on_progress(&self, event: &ProgressEvent) {
-        let ProgressEvent::Download(event) = event else { return };
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match event {
-            // The client announces the whole snapshot, and then each file again.
-            DownloadEvent::Start { total_bytes, .. } => seen.total = seen.total.max(Some(*total_bytes)),
-            DownloadEvent::Progress { files } => {
-                seen.files.extend(files.iter().map(|file| (file.filename.clone(), file.bytes_completed)));
-            }
-            DownloadEvent::AggregateProgress { bytes_completed, .. } => seen.chunks = *bytes_completed,
-            DownloadEvent::Complete => {}
-        }
+        let bytes = match event {
+            ProgressEvent::Download(DownloadEvent::Progress { files }) => files.iter().map(|f| f.bytes_completed).sum(),
+            ProgressEvent::Download(DownloadEvent::AggregateProgress { bytes_completed, .. }) => *bytes_completed,
+            _ => return,
+        };
+        self.0.seen().partial.insert(self.1.clone(), bytes);
     }
 }
 
@@ -100,17 +107,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_start_of_one_file_does_not_replace_the_total() {
-        let arrived = Arrived::default();
-        for (total_files, total_bytes) in [(2, 500), (1, 3)] {
-            arrived.on_progress(&ProgressEvent::Download(DownloadEvent::Start { total_files, total_bytes }));
-        }
-        assert_eq!(arrived.seen().total, Some(500));
-    }
-
-    #[test]
     fn the_bar_shows_the_share_that_has_arrived() {
-        let line = |total| Seen { total, chunks: 125_000_000, ..Seen::default() }.line("a/b");
+        let line = |total| Seen { total, finished: 125_000_000, ..Seen::default() }.line("a/b");
         assert_eq!(line(Some(500_000_000)).unwrap(), "downloading [#####---------------] 125 of 500 MB a/b");
         assert_eq!((line(None), line(Some(0))), (None, None));
     }

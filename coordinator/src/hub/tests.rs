@@ -23,6 +23,14 @@ const FILES: [(&str, &str); 11] = [
     ("onnx/model.safetensors", "and again"),
     (".gitattributes", ""),
 ];
+const DATA: [(&str, &str); 6] = [
+    ("Art/dev-00000-of-00001.parquet", "art"),
+    ("Math/dev-00000-of-00002.parquet", "twice"),
+    ("Math/dev-00001-of-00002.parquet", "twice"),
+    ("Math/validation-00000-of-00001.parquet", "more"),
+    ("Math/test-00000-of-00002.parquet", "arrives"),
+    ("Math/test-00001-of-00002.parquet", "refused"),
+];
 
 /// Where it listens, and the requests that came.
 fn hub(silent: bool) -> (String, Arc<Mutex<Vec<String>>>) {
@@ -45,18 +53,23 @@ fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Opt
     lines.find(String::is_empty)?;
     seen.lock().unwrap().push(request.clone());
     let (method, path) = request.strip_suffix(" HTTP/1.1")?.split_once(' ')?;
-    let tree: Vec<_> = FILES
+    let files = if path.contains("/datasets/") { &DATA[..] } else { &FILES };
+    let tree: Vec<_> = files
         .iter()
         .filter(|(file, _)| !path.contains("/sharded") || *file != "model.safetensors")
-        .map(|(path, text)| serde_json::json!({"type": "file", "oid": "0", "size": text.len(), "path": path}))
+        .map(|(path, text)| serde_json::json!({"type": "file", "oid": text, "size": text.len(), "path": path}))
         .collect();
-    let file = path.split_once(&format!("/resolve/{COMMIT}/")).and_then(|(_, name)| FILES.iter().find(|f| f.0 == name));
+    let file = path.split_once(&format!("/resolve/{COMMIT}/")).and_then(|(_, name)| files.iter().find(|f| f.0 == name));
     let (status, body) = match file {
         _ if silent => {
             std::thread::sleep(Duration::from_secs(30));
             return None;
         }
         _ if path.contains("/private") => ("401 Unauthorized", "{}".to_owned()),
+        Some((_, "refused")) if method == "GET" => {
+            std::thread::sleep(Duration::from_secs(1));
+            ("403 Forbidden", "the link has expired".to_owned())
+        }
         Some((_, text)) => ("200 OK", (*text).to_owned()),
         None if path.contains("/tree/") => ("200 OK", serde_json::Value::from(tree).to_string()),
         None => ("200 OK", serde_json::json!({"id": "a/model", "sha": COMMIT}).to_string()),
@@ -76,7 +89,7 @@ fn at(endpoint: &str, cache: &Path) -> Hub {
 }
 
 fn name(path: &str, data: bool) -> Name {
-    parse(path, data).unwrap().0
+    parse(path, data).unwrap()
 }
 
 fn names(dir: &Path) -> Vec<String> {
@@ -95,7 +108,7 @@ fn a_model_is_fetched_once_and_found_without_the_hub() {
     let dir = hub.snapshot(&model, Part::Shapes).unwrap();
     assert_eq!(names(&dir), ["config.json", "tokenizer.json"]);
     let offline = Hub { endpoint: Some("http://127.0.0.1:9".into()), offline: true, ..hub.clone() };
-    assert!(offline.snapshot(&model, Part::Whole).unwrap_err().contains("no weights"));
+    assert!(offline.snapshot(&model, Part::Whole).unwrap_err().contains("lacks `model.safetensors`"));
     assert_eq!(hub.snapshot(&model, Part::Whole).unwrap(), dir);
     assert_eq!(names(&dir), ["config.json", "model.safetensors", "tokenizer.json"]);
     assert_eq!(std::fs::read(dir.join("model.safetensors")).unwrap(), b"weights");
@@ -124,7 +137,7 @@ fn only_the_shards_of_the_index_are_fetched_and_all_are_needed_offline() {
     let offline = Hub { offline: true, ..hub };
     assert_eq!(offline.snapshot(&model, Part::Whole).unwrap(), dir);
     std::fs::remove_file(dir.join("part-2.safetensors")).unwrap();
-    assert!(offline.snapshot(&model, Part::Whole).unwrap_err().contains("no weights"));
+    assert!(offline.snapshot(&model, Part::Whole).unwrap_err().contains("lacks `part-2.safetensors`"));
 }
 
 #[test]
@@ -137,12 +150,30 @@ fn a_cached_model_is_used_when_the_hub_does_not_answer() {
 }
 
 #[test]
-fn a_data_set_comes_whole() {
+fn only_the_subset_and_split_are_fetched_and_identical_files_once() {
     let tmp = tempfile::tempdir().unwrap();
     let (endpoint, asked) = hub(false);
-    let dir = at(&endpoint, tmp.path()).snapshot(&name("hf://a/data@v1#train", true), Part::Whole).unwrap();
-    assert_eq!((names(&dir).len(), names(&dir.join("onnx"))), (10, vec!["model.safetensors".to_owned()]));
-    assert!(asked.lock().unwrap().iter().any(|request| request.contains("/api/datasets/a/data/revision/v1")));
+    let (hub, dev) = (at(&endpoint, tmp.path()), name("hf://a/data/Math@v1#dev", true));
+    let count = |start: &str| asked.lock().unwrap().iter().filter(|request| request.starts_with(start)).count();
+    let error = hub.snapshot(&name("hf://a/data#dev", true), Part::Shapes).unwrap_err();
+    assert!(error.contains("Art, Math"), "{error}");
+    let dir = hub.snapshot(&dev, Part::Whole).unwrap();
+    assert_eq!(names(&dir), ["Math"]);
+    assert_eq!(names(&dir.join("Math")), ["dev-00000-of-00002.parquet", "dev-00001-of-00002.parquet"]);
+    assert_eq!((count("GET /api/datasets/a/data/revision/v1"), count("GET /datasets/a/data/resolve")), (1, 1));
+    let offline = Hub { offline: true, ..hub };
+    assert_eq!(offline.snapshot(&dev, Part::Whole).unwrap(), dir);
+    let error = offline.snapshot(&name("hf://a/data/Math@v1#validation", true), Part::Whole).unwrap_err();
+    assert!(error.contains("lacks `Math/validation"), "{error}");
+}
+
+#[test]
+fn a_failed_file_is_discarded_and_finished_ones_are_kept() {
+    let tmp = tempfile::tempdir().unwrap();
+    let error = at(&hub(false).0, tmp.path()).snapshot(&name("hf://a/data/Math#test", true), Part::Whole).unwrap_err();
+    assert!(error.contains(DATA[5].0), "{error}");
+    let dir = tmp.path().join("datasets--a--data/snapshots").join(COMMIT);
+    assert_eq!([4, 5].map(|i| dir.join(DATA[i].0).exists()), [true, false]);
 }
 
 #[test]
