@@ -160,7 +160,7 @@ impl Wrong {
             CallError::Refused { status: 401, .. } => Self::Server(format!(
                 "{path} needs a key (status 401): set QUORUM_ENGINE_KEY to the server's --api-key or --admin-api-key"
             )),
-            CallError::Refused { status: 403 | 404 | 405, reason } => {
+            CallError::Refused { status: 403..=405, reason } => {
                 Self::Server(format!("{path} is not served ({reason}): {missing}"))
             }
             CallError::Refused { status, reason } => Self::Prompt(format!("{path}: status {status}: {reason}")),
