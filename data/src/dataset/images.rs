@@ -13,6 +13,9 @@ use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+/// Tried in this order where a name leaves its extension out.
+const EXTENSIONS: [&str; 7] = ["jpg", "jpeg", "png", "webp", "JPG", "JPEG", "PNG"];
+
 /// An image, and whether it lost grey levels.
 type Checked = (ImageBytes, bool);
 
@@ -104,7 +107,9 @@ fn resolve(name: &str, place: &Loader) -> Result<PathBuf, Fault> {
     let starts = if options.image_root.is_some() { vec![root] } else { vec![place.base, root] };
     // Files from Windows have their own separator.
     let slashed = name.replace('\\', "/");
-    let path = [name, &slashed].into_iter().flat_map(|n| starts.iter().map(move |s| s.join(n))).find(|p| p.exists());
+    let find = |name: &str| starts.iter().map(|start| start.join(name)).find(|path| path.exists());
+    let mut completed = EXTENSIONS.iter().filter(|_| options.rules().columns).map(|end| format!("{slashed}.{end}"));
+    let path = find(name).or_else(|| find(&slashed)).or_else(|| completed.find_map(|name| find(&name)));
     let Some(path) = path else {
         let tried = starts.first().map(|s| quoted(&s.join(name).display().to_string())).unwrap_or_default();
         return Err(fault(format!("{tried} does not exist; paths start at the data file, or at data.image_root")));

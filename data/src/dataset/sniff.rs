@@ -19,6 +19,8 @@ const SAMPLE: usize = 20;
 enum Sign {
     /// A link, a video, or the name of a file that is not there. Its rows are skipped with that reason.
     Name,
+    /// A file's name without an extension, which an id or a count can match by chance.
+    Stem,
     File,
     Embedded,
 }
@@ -36,7 +38,10 @@ fn sign(cell: &Cell, loader: &Loader) -> Option<(Sign, blake3::Hash)> {
         }
     };
     match loader.locate(&name).filter(|path| read_file(path, 16).is_ok_and(|start| picture::is_image(&start))) {
-        Some(path) => Some((Sign::File, blake3::hash(path.as_os_str().as_encoded_bytes()))),
+        Some(path) => {
+            let sign = if is_image(Path::new(&name)) { Sign::File } else { Sign::Stem };
+            Some((sign, blake3::hash(path.as_os_str().as_encoded_bytes())))
+        }
         None => (is_image(Path::new(&name)) || is_video(Path::new(&name))).then(|| (Sign::Name, blake3::hash(b""))),
     }
 }
@@ -62,7 +67,7 @@ pub(super) fn image_columns(
         if done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     let best = |signs: &[(Sign, blake3::Hash)]| signs.iter().map(|(sign, _)| *sign).max();
-    samples.retain(|(_, seen, signs)| 2 * signs.len() > *seen || best(signs) > Some(Sign::Name));
+    samples.retain(|(_, seen, signs)| 2 * signs.len() > *seen || best(signs) > Some(Sign::Stem));
     let most = samples.iter().filter_map(|(.., signs)| best(signs)).max();
     samples.retain(|(.., signs)| best(signs) == most);
     let series = |name: &str| name.replace(|c: char| c.is_ascii_digit(), "");

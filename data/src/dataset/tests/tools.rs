@@ -45,6 +45,8 @@ fn images_are_found_wherever_they_are() {
     for row in [
         json!({"question": "Q", "filename": "a.png", "path": "./a.png", "url": "https://example.org/a.png"}),
         json!({"question": "Q", "image": null, "scan": {"where": "a.png"}}),
+        json!({"question": "Q", "filename": "a"}),
+        json!({"question": "Q", "id": "a", "file": "a.png"}),
         json!({"Question": "Q", "Image Path": "['a.png']"}),
         json!({"question": "Q", "images": [{"type": "image", "image": "a.png"}]}),
         json!({"question": "Q", "image": "{'bytes': None, 'path': 'a.png'}"}),
