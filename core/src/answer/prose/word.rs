@@ -52,6 +52,9 @@ pub(super) fn code(text: &str) -> Option<Form> {
 
 /// Words without their hyphens, points and brackets.
 pub(super) fn words(text: &str) -> Option<Form> {
+    if pattern!(r"^[一-龥]+$").is_match(text) {
+        return Some(Form::spelling(text));
+    }
     let parts: Vec<&str> = text.split(|c: char| !c.is_alphabetic()).filter(|part| !part.is_empty()).collect();
     if parts.iter().any(|part| is_mathematical(part)) {
         return None;
