@@ -17,9 +17,14 @@ const LIVE_ONLY: [&str; 5] = ["/metrics", "/status", "/sd", "/healthz", "/readyz
 
 /// A copy of the run, with this checkout's model and data.
 fn run_in(scratch: &Path) -> PathBuf {
+    copy_of("run", scratch)
+}
+
+fn copy_of(run: &str, scratch: &Path) -> PathBuf {
     let dir = scratch.join("run");
-    copy_dir(&released().join("run"), &dir);
-    let config = snapshot("run/config.resolved.toml").replace("/tmp/quorum", &repository().to_string_lossy());
+    copy_dir(&released().join(run), &dir);
+    let config =
+        snapshot(&format!("{run}/config.resolved.toml")).replace("/tmp/quorum", &repository().to_string_lossy());
     fs::write(dir.join("config.resolved.toml"), config).expect("scratch is writable");
     dir
 }
@@ -85,6 +90,23 @@ fn it_resumes_to_the_weights_and_fields_of_the_release() {
 
     stdout(coordinator(&["export"]).arg(&dir).arg("--to").arg(&model));
     assert_eq!(format!("{:x}", Sha256::digest(fs::read(model.join("model.safetensors")).unwrap())), EXPORT_SHA256);
+}
+
+#[test]
+fn it_keeps_the_data_and_answer_rules_that_it_began_with() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = copy_of("options-run", scratch.path());
+    let expected: Value = serde_json::from_str(&snapshot("options-report.json")).unwrap();
+    let report = Cluster::resume(&dir, 1).finish(LIMIT);
+    assert_eq!(report["weights_sha256"], expected["weights_sha256"].as_str().unwrap());
+    assert_eq!(report["eval"]["after"]["greedy"], expected["eval"]["after"]["greedy"].as_f64().unwrap());
+    let rescored = stdout(coordinator(&["ledger"]).arg(&dir).args(["rescore", "--json"]));
+    let facts = |json: &str| {
+        Vec::from_iter(
+            leaves(&serde_json::from_str(json).unwrap()).iter().map(|(key, value)| format!("{key} = {value}")),
+        )
+    };
+    assert_kept(facts(&snapshot("options-rescore.json")), &facts(&rescored));
 }
 
 /// `now` has both names of each field, and is read like an evaluation with only one of them.
