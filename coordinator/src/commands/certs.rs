@@ -1,6 +1,7 @@
 //! `coordinator certs`: an authority of its own, certificates for each role and a token, so that a run can leave the machine in one command.
 //! The authority's key is used here and forgotten: no file can make another certificate. To renew, make a new directory.
 
+use super::output::{Inputs, Output};
 use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_cluster::certificate::{LEARNER_NAME, VIEWER_NAME, WORKER_NAME};
@@ -12,9 +13,7 @@ use rcgen::{
     KeyUsagePurpose, date_time_ymd,
 };
 use std::fs;
-use std::io::Write;
 use std::net::Ipv6Addr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -184,13 +183,7 @@ fn secret() -> anyhow::Result<String> {
 
 /// Writes a new file that never had wider permissions than `mode`.
 fn write(path: &Path, content: &str, mode: u32) -> anyhow::Result<()> {
-    let written = fs::OpenOptions::new()
-        .create_new(true)
-        .write(true)
-        .mode(mode)
-        .open(path)
-        .and_then(|mut f| f.write_all(content.as_bytes()).and_then(|()| f.sync_all()));
-    written.with_context(|| path.display().to_string())
+    Output::fresh(path, &Inputs::default())?.with_mode(mode).write(content)
 }
 
 /// Commands for a shell that use the files.

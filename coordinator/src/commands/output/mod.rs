@@ -21,6 +21,7 @@ pub(super) struct Output {
     path: PathBuf,
     target: Target,
     replaces: bool,
+    mode: u32,
 }
 
 enum Target {
@@ -43,7 +44,8 @@ impl Output {
             Ok(found) if descriptor || !found.is_file() => Target::Stream,
             _ => Target::File(resolved(path)),
         };
-        let output = Self { path: path.to_owned(), target, replaces: true };
+        let mode = fs::metadata(path).map_or(0o666, |old| old.mode() | 0o600);
+        let output = Self { path: path.to_owned(), target, replaces: true, mode };
         output.draft().with_context(|| unwritable(path))?;
         Ok(output)
     }
@@ -54,6 +56,11 @@ impl Output {
         path.parent().map_or(Ok(()), fs::create_dir_all).with_context(|| unwritable(path))?;
         let output = Self { replaces: false, ..Self::new(path, &Inputs::default())? };
         output.check_free().map(|()| output)
+    }
+
+    /// With at most these permissions, from the moment that the file is created.
+    pub fn with_mode(self, mode: u32) -> Self {
+        Self { mode, ..self }
     }
 
     /// Whether a second write would follow the first instead of replacing it.
@@ -94,9 +101,8 @@ impl Output {
 
     fn draft(&self) -> io::Result<NamedTempFile> {
         let Target::File(file) = &self.target else { return NamedTempFile::new() };
-        let mode = fs::metadata(file).map_or(0o666, |old| old.mode() | 0o600);
         let draft = tempfile::Builder::new()
-            .permissions(Permissions::from_mode(mode))
+            .permissions(Permissions::from_mode(self.mode))
             .tempfile_in(file.parent().unwrap_or(file));
         // The error would name the temporary file.
         draft.map_err(|error| match error.kind() {
