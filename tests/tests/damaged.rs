@@ -66,3 +66,28 @@ fn damage_is_said_and_never_leads_to_another_end() {
         }
     }
 }
+
+#[test]
+fn an_image_that_changes_during_a_run_stops_it_and_nothing_is_lost() {
+    let scratch = tempfile::tempdir().unwrap();
+    let [photos, dir, undisturbed] = ["photos", "run", "undisturbed"].map(|name| scratch.path().join(name));
+    fs::create_dir(&photos).unwrap();
+    let draw =
+        |i: u8, grey: u8| image::GrayImage::from_pixel(56, 56, [grey].into()).save(photos.join(format!("{i}.png")));
+    (0..4).for_each(|i| draw(i, i).unwrap());
+    let train = format!("data.train={}", photos.display());
+    let sets = [SETS[0], SETS[1], "run.steps=1", "data.template=Which digit is larger?", &train];
+    let expected = Cluster::fresh(&undisturbed, 1, &sets).finish(LIMIT);
+
+    let (mut waiting, endpoints) = (Cluster::fresh(&dir, 0, &sets), dir.join("endpoints.json"));
+    waiting.wait_for("its address", LIMIT, |_| endpoints.exists().then_some(()));
+    draw(2, 200).unwrap();
+    let members = ["learner", "rollout-worker"].map(|name| {
+        let mut member = Command::new(quorum_tests::executable(name));
+        Cluster::spawn(&scratch.path().join(name), member.arg("--coordinator-file").arg(&endpoints))
+    });
+    assert!(!waiting.status(LIMIT).success() && waiting.log().contains("2.png has changed"), "{}", waiting.log());
+    drop(members);
+    draw(2, 2).unwrap();
+    assert_eq!(Cluster::resume(&dir, 1).finish(LIMIT)["weights_sha256"], expected["weights_sha256"]);
+}
