@@ -257,7 +257,7 @@ fn a_column_of_labels_is_asked_of_the_held_out_questions_alone() {
         path.display().to_string()
     };
     let train = file("train.jsonl", r#"{"question": "What is 1 + 2?"}"#);
-    let test = file("test.jsonl", r#"{"question": "What is 2 + 2?", "label": "4"}"#);
+    let test = file("test.jsonl", r#"{"question": "What is 2 + 2?", "sum": "4"}"#);
     let model = repository().join("assets/model").display().to_string();
     let plan = |more: &[&str]| {
         let out = at_home(&[&["plan", "--model", &model, "--data", &train, "--test", &test][..], more].concat());
@@ -265,7 +265,7 @@ fn a_column_of_labels_is_asked_of_the_held_out_questions_alone() {
     };
     let (code, text) = plan(&[]);
     assert!(code == Some(1) && text.contains("data.answer_column"), "{text}");
-    let (code, text) = plan(&["--set", "data.answer_column=label"]);
+    let (code, text) = plan(&["--set", "data.answer_column=sum"]);
     assert_eq!(code, Some(0), "{text}");
     // A run tells what is wrong with either at once, too.
     let dir = format!("run.dir={}", tmp.path().join("run").display());

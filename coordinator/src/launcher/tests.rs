@@ -42,7 +42,7 @@ fn a_child_that_keeps_dying_is_given_up_with_its_last_error() {
         }
     };
     assert_eq!(restarts, 4);
-    assert!(reason.contains("w died 5 times") && reason.contains("error: no such thing"), "{reason}");
+    assert!(reason.contains("w died 5 times") && reason.contains("exit status 3: no such thing"), "{reason}");
     drop(launcher);
     let log = std::fs::read_to_string(tmp.path().join("w.log")).unwrap();
     assert_eq!(log.matches("starting").count(), 5);

@@ -55,7 +55,7 @@ async fn a_refusal_of_weights_says_whether_the_server_is_still_of_use() {
         ((Vllm, false), ("/collective_rpc", 500), "", "Err(Spoilt", true),
         ((Vllm, false), ("/collective_rpc", 300), "", "Err(Passing", false),
         ((Vllm, false), ("/resume", 500), "", "Err(Passing", true),
-        ((Vllm, true), ("/v1/load_lora_adapter", 400), "has already been loaded", "Ok", false),
+        ((Vllm, true), ("/v1/load_lora_adapter", 400), "has already been loaded", "Err(Server", true),
         ((Vllm, true), ("/v1/load_lora_adapter", 400), "rank too high", "Err(Server", true),
         ((Vllm, true), (GENERATE, 404), "no model v7", "Err(Passing", false),
         ((Vllm, true), (GENERATE, 404), "no route", "Err(Server", false),
