@@ -53,7 +53,7 @@ fn a_killed_run_with_a_cache_ends_as_one_without() {
     assert!(text(&at("merged/processor_config.json")).contains(r#""do_image_splitting": false"#));
     export("adapter", &["--adapter"]);
     assert!(text(&at("adapter/adapter_config.json")).contains("text_model"));
-    assert!(text(&at("adapter/README.md")).contains("do_image_splitting=False"));
+    assert!(text(&at("adapter/processor_config.json")).contains(r#""do_image_splitting": false"#));
 }
 
 #[test]
