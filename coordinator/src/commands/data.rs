@@ -8,7 +8,7 @@ use crate::prepare::fit::fit_positions;
 use crate::prepare::lengths::{Followed, Ruler};
 use crate::prepare::unusual::of_data;
 use crate::prepare::{test_data, training_data};
-use crate::show::images;
+use crate::record::images;
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use quorum_cluster::logging::tell;

@@ -2,8 +2,8 @@
 
 mod usage;
 
-use super::escape::{fenced, markdown};
 use crate::questions::evaluate::{Figures, Gains};
+use crate::record::escape::{fenced, markdown};
 use crate::show::{MEASURES, cell, change};
 use quorum_core::config::{ObjectiveKind, Precision, RunConfig};
 use quorum_core::verdict::rollback::Rollback;

@@ -1,8 +1,6 @@
 //! What the user sees: progress while a run goes, a table and report.json at its end.
 
 pub mod card;
-pub(crate) mod escape;
-pub(crate) mod images;
 mod line;
 mod live;
 mod progress;

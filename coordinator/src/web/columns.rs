@@ -93,7 +93,7 @@ impl Columns {
             let cells = values.map(|value| value.map(|v| v.to_string()).unwrap_or_default());
             once((step + 1).to_string()).chain(cells).collect()
         });
-        crate::show::escape::csv(once(head).chain(rows))
+        crate::record::escape::csv(once(head).chain(rows))
     }
 }
 

@@ -186,7 +186,7 @@ pub fn detail(source: &Source, step: u64, slot: u32) -> Result<Value, ApiError> 
     let mut group = summary(source, &row, &vote, record.map(|r| r.question.as_str()), None);
     if let Some(object) = group.as_object_mut() {
         object.insert("images".into(), images.into());
-        let names = record.map(|r| crate::show::images::names(r, source.material.file_of(Purpose::Train)));
+        let names = record.map(|r| crate::record::images::names(r, source.material.file_of(Purpose::Train)));
         object.insert("image_names".into(), names.unwrap_or_default().into());
         object.insert("system".into(), record.and_then(|r| r.system.clone()).into());
         object.insert("id".into(), record.and_then(|r| r.id.clone()).into());

@@ -2,7 +2,7 @@
 
 use super::rows::Row;
 use crate::commands::output::{Inputs, Output};
-use crate::show::escape::write_csv;
+use crate::record::escape::write_csv;
 use anyhow::{Context, bail};
 use quorum_data::table::{Cells, Table};
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! The card's example, which asks a question as the run's evaluations did.
 
 use super::{Facts, quoted};
-use crate::show::escape::fenced;
+use crate::record::escape::fenced;
 use quorum_core::RunConfig;
 use quorum_data::template::Template;
 
