@@ -18,10 +18,13 @@
   };
   Q.image = (hash, path) => (embedded ? embedded.images[hash] || '' : 'api/v1/' + path + 'images/' + hash);
 
-  const WORDS = { starting: 'Starting', healthy: 'Healthy', watch: 'Watch', collapsing: 'Collapsing', failing: 'Failing' };
+  const WORDS = { starting: 'Starting', healthy: 'Healthy', watch: 'Watch', collapsing: 'Collapsing', failing: 'Failing',
+    improved: 'Improved', worse: 'Worse', cannot_tell: 'Cannot tell', not_measured: 'Not measured' };
   const time = Q.time;
   const last = (key) => { const c = Q.columns[key] || []; for (let i = c.length - 1; i >= 0; i--) if (c[i] !== null) return c[i]; return null; };
   const tile = (value, label, extra) => h('div', { class: 'tile' }, h('b', null, value), h('span', null, label), extra || null);
+
+  const interval = (f, key) => '[' + f[key + '_interval'].map((end) => (100 * end).toFixed(1)).join(', ') + ']';
 
   let run = null;
   // When `run` was told, by this clock: what counts time is counted on from there.
@@ -32,7 +35,7 @@
 
   function tiles() {
     const s = run.status || {}, versions = Object.keys(run.evaluations || {}).map(Number).sort((a, b) => a - b);
-    const first = versions.length ? run.evaluations[versions[0]] : null, newest = versions.length ? run.evaluations[versions.at(-1)] : null;
+    const newest = versions.length ? run.evaluations[versions.at(-1)] : null;
     const workers = (s.members || []).filter((m) => m.role === 'rollout_worker').length;
     const step = last('step_seconds'), left = run.steps - run.committed;
     const bar = h('progress', { max: run.steps, value: run.committed });
@@ -40,7 +43,7 @@
     if (last('reward_mean') !== null) list.push(tile(Q.number(last('reward_mean')), 'reward'));
     if (last('agreement_mean') !== null) list.push(tile(Q.percent(last('agreement_mean')), 'vote agreement'));
     else if (last('loss') !== null) list.push(tile(Q.number(last('loss')), 'loss'));
-    if (newest) list.push(tile(Q.percent(newest.greedy), versions.length > 1 ? 'held-out greedy, started at ' + Q.percent(first.greedy) : 'held-out greedy at version ' + versions[0]));
+    if (newest) list.push(tile(Q.percent(newest.greedy), interval(newest, 'greedy') + ' held-out greedy at version ' + versions.at(-1)));
     if (last('tokens_per_second') !== null) list.push(tile(Q.number(last('tokens_per_second')), 'tokens per second'));
     const parts = [['sampling', 'sample'], ['waiting', 'wait'], ['training', 'train']].map(([name, key]) => [name, last(key + '_seconds')]);
     if (step !== null && parts.every(([, v]) => v !== null)) list.push(tile(Q.number(step) + ' s', 'per step = ' + parts.map(([name, v]) => name + ' ' + Q.number(v)).join(' + ')));
@@ -52,12 +55,15 @@
   }
 
   function verdict() {
-    const v = run.verdict, box = $('verdict');
-    box.className = v.level;
-    box.children[0].textContent = WORDS[v.level] || v.level;
-    box.children[1].textContent = v.line;
+    for (const id of ['outcome', 'verdict']) {
+      const { level, line } = run[id], box = $(id);
+      box.className = level;
+      box.children[0].textContent = WORDS[level] || level;
+      box.children[1].textContent = line;
+    }
+    const v = run.verdict, headline = ['starting', 'healthy'].includes(v.level) ? run.outcome : v;
     $('reasons').replaceChildren(...v.reasons.slice(1).map((r) => h('li', null, r.text)));
-    document.title = (WORDS[v.level] || '') + ' · ' + run.committed + '/' + run.steps + ' · Quorum';
+    document.title = (WORDS[headline.level] || '') + ' · ' + run.committed + '/' + run.steps + ' · Quorum';
   }
 
   function waiting() {
@@ -85,7 +91,7 @@
   function accuracy() {
     const versions = Object.keys(run.evaluations || {}).map(Number).sort((a, b) => a - b);
     $('table-section').hidden = !versions.length;
-    const cell = (f, key) => h('td', { class: 'n' }, Q.percent(f[key]));
+    const cell = (f, key) => h('td', { class: 'n' }, Q.percent(f[key]) + ' ' + interval(f, key));
     $('table').replaceChildren(
       h('thead', null, h('tr', null, h('th', null, 'Version'), ...['Questions', 'Greedy', 'Mean of samples', 'Mean at low temperature', 'Vote'].map((t) => h('th', { class: 'n' }, t)))),
       h('tbody', null, ...versions.map((v) => { const f = run.evaluations[v]; return h('tr', null, h('td', null, v === 0 ? '0 (start)' : String(v)), h('td', { class: 'n' }, String(f.n)), cell(f, 'greedy'), cell(f, 'mean'), cell(f, 'mean_cool'), cell(f, 'vote')); })));

@@ -28,6 +28,7 @@ try {
   const before = await page.evaluate(() => Q.columns.step.length);
   await until('the curves move', 60, (n) => Q.columns.step.length > n, before);
   check((await page.locator('#verdict b').textContent()) !== 'Starting', 'the verdict is given: ' + (await page.locator('#verdict').textContent()));
+  check((await page.locator('#outcome b').textContent()) === 'Not measured', 'no gain is claimed before a second evaluation');
 
   // A killed worker.
   const worker = await page.locator('#fleet tr[data-id="worker-1"] td').first().getAttribute('title');

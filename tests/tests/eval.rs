@@ -100,3 +100,16 @@ fn metrics_are_reported_by_categories_that_can_be_told_apart() {
     let refused = options("assets/model", &["--metric=vqa"]).output().unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("every annotator's answer"));
 }
+
+#[test]
+fn a_model_that_got_worse_is_called_so_by_report_card_and_export() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (dir, model) = (scratch.path().join("run"), scratch.path().join("model"));
+    let ruinous =
+        ["run.steps=1", "optim.learning_rate=0.1", "optim.warmup_steps=0", "eval.questions=24", "eval.samples=1"];
+    let report = quorum_tests::Cluster::fresh(&dir, 1, &ruinous).finish(std::time::Duration::from_secs(180));
+    assert_eq!(report["outcome"]["level"], "worse", "{report}");
+    let export = coordinator(&["export"]).arg(&dir).arg("--to").arg(&model).output().unwrap();
+    assert!(String::from_utf8_lossy(&export.stderr).contains("measured as worse"), "{export:?}");
+    assert!(std::fs::read_to_string(model.join("README.md")).unwrap().contains("Result: **worse**"));
+}

@@ -4,6 +4,7 @@ use super::cli::ExportOptions;
 use crate::ledger::{CheckpointRow, History};
 use crate::ledger::{recover, supervised_per_step};
 use crate::prepare::hash_model;
+use crate::questions::outcome::Level;
 use crate::record::aside::{self, Aside};
 use crate::rundir::checkpoints::{ADAPTER, MODEL};
 use crate::show::card::{Facts, card, rounding};
@@ -56,6 +57,9 @@ pub(super) fn write(options: &ExportOptions, as_trained: bool) -> anyhow::Result
         facts.update_kept = (dtype == SaveDtype::Bf16).then(|| kept_in_bf16(&checkpoint, &whole)).transpose()?;
         let extra = vec![("README.md", card(&config, &facts))];
         checkpoint.save_with(&to, &whole, &SaveOptions { dtype, shard_bytes: options.max_shard_size, extra })?;
+    }
+    if as_trained && facts.outcome().level == Level::Worse {
+        quorum_cluster::logging::tell(&format!("warning: this model was measured as {}", facts.outcome()));
     }
     if let Some(loss) = rounding(&config, &facts) {
         quorum_cluster::logging::tell(&format!("warning: {loss}"));

@@ -1,10 +1,10 @@
 //! Held-out accuracy: grading one question, and the figures over all of them with their intervals. Pure.
 
 use super::aliases::with_aliases;
+use super::interval::{DIFFERENCE, SCORE, interval};
 use quorum_core::answer::{Grader, Notation};
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
-use quorum_core::seed::Stream;
 use quorum_core::types::Finish;
 use quorum_core::verdict::Probe;
 use quorum_core::vote::{VoteRule, vote_with};
@@ -13,8 +13,6 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-/// Bootstrap resamples of the intervals.
-const RESAMPLES: u64 = 2000;
 /// Characters at the end of a response that a judge sees.
 const TAIL: usize = 1000;
 
@@ -107,11 +105,11 @@ impl Question {
 #[derive(Debug, Clone, Default)]
 pub struct Evaluation {
     questions: BTreeMap<u32, Question>,
-    /// Kept once they are known: the intervals take thousands of resamples, and every look at the run asks for them.
+    /// Kept once they are known: every look at the run asks for them.
     figures: OnceLock<Figures>,
 }
 
-/// The figures of one version; all are ratios in 0..=1, the intervals are 95 % bootstrap intervals over questions.
+/// The figures of one version; all are ratios in 0..=1, the intervals are 95 % intervals over questions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Figures {
@@ -135,11 +133,19 @@ impl Figures {
     }
 }
 
-/// A difference of two ratios, with its 95 % paired bootstrap interval over questions.
+/// A difference of two ratios, with its 95 % paired interval over questions.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Gain {
     pub change: f64,
     pub interval: [f64; 2],
+}
+
+/// `+1.9 [0.5, 3.3]`, in points.
+impl std::fmt::Display for Gain {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let [low, high] = self.interval.map(|v| 100.0 * v);
+        write!(f, "{:+.1} [{low:.1}, {high:.1}]", 100.0 * self.change)
+    }
 }
 
 /// What changed between two versions.
@@ -190,10 +196,10 @@ impl Evaluation {
             mean_cool: average(&cool),
             vote: average(&vote),
             n: greedy.len() as u64,
-            greedy_interval: bootstrap(&greedy),
-            mean_interval: bootstrap(&mean),
-            mean_cool_interval: bootstrap(&cool),
-            vote_interval: bootstrap(&vote),
+            greedy_interval: interval(&greedy, SCORE),
+            mean_interval: interval(&mean, SCORE),
+            mean_cool_interval: interval(&cool, SCORE),
+            vote_interval: interval(&vote, SCORE),
             truncated: average(&truncated),
         }
     }
@@ -205,7 +211,9 @@ impl Evaluation {
         let of = |f: &dyn Fn(&Question) -> Option<f64>| {
             let pairs = self.questions.iter().filter_map(|(slot, q)| Some((q, after.questions.get(slot)?)));
             let differences: Option<Vec<f64>> = pairs.map(|(b, a)| Some(f(a)? - f(b)?)).collect();
-            differences.filter(|d| !d.is_empty()).map(|d| Gain { change: average(&d), interval: bootstrap(&d) })
+            differences
+                .filter(|d| !d.is_empty())
+                .map(|d| Gain { change: average(&d), interval: interval(&d, DIFFERENCE) })
         };
         Some(Gains {
             greedy: of(&|q| share(q.of(Purpose::EvalGreedy)))?,
@@ -241,39 +249,29 @@ impl Evaluation {
     }
 }
 
-/// The figures of every complete evaluation, as JSON, by version.
+/// The figures of every complete evaluation, as JSON, by version. The newest also has its `gain` over the start model.
 pub fn figures_by_version(evaluations: &BTreeMap<u64, Evaluation>, questions: u32) -> BTreeMap<u64, Value> {
     let of = |(version, e): (&u64, &Evaluation)| Some((*version, serde_json::to_value(e.figures(questions)?).ok()?));
-    evaluations.iter().filter_map(of).collect()
+    let mut figures: BTreeMap<u64, Value> = evaluations.iter().filter_map(of).collect();
+    if let Some((version, newest)) = figures.range_mut(1..).next_back() {
+        newest["gain"] = serde_json::json!(evaluations.get(&0).and_then(|start| start.gain(evaluations.get(version)?)));
+    }
+    figures
 }
 
 fn ratio(part: usize, whole: usize) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }
 
-fn average(values: &[f64]) -> f64 {
+pub(crate) fn average(values: &[f64]) -> f64 {
     if values.is_empty() { 0.0 } else { values.iter().sum::<f64>() / values.len() as f64 }
 }
 
-/// The mean over questions, with its 95 % bootstrap interval.
+/// The mean over questions, with its 95 % interval. The values are taken for scores, or for differences if any is negative.
 pub fn mean_with_interval(values: &[f64]) -> (f64, [f64; 2]) {
-    (average(values), bootstrap(values))
-}
-
-/// 95 % percentile interval of the mean over resampled questions; deterministic.
-fn bootstrap(values: &[f64]) -> [f64; 2] {
-    let n = values.len();
-    let mut stream = Stream::named("bootstrap", &[n as u64]);
-    let mut means: Vec<f64> = (0..RESAMPLES)
-        .map(|r| {
-            let base = r * n as u64;
-            let sum: f64 = (0..n as u64).map(|i| values[stream.below(n as u64, base + i) as usize]).sum();
-            sum / n as f64
-        })
-        .collect();
-    means.sort_by(f64::total_cmp);
-    let at = |q: f64| means.get(((means.len() as f64 - 1.0) * q).round() as usize).copied().unwrap_or(0.0);
-    [at(0.025), at(0.975)]
+    let largest = values.iter().fold(1.0, |largest, value| value.abs().max(largest));
+    let range = if values.iter().any(|value| *value < 0.0) { DIFFERENCE } else { SCORE };
+    (average(values), interval(values, range.map(|end| end * largest)))
 }
 
 #[cfg(test)]
@@ -317,14 +315,14 @@ mod tests {
         let f = e.figures(4).unwrap();
         assert_eq!((f.greedy, f.mean, f.mean_cool, f.vote, f.n), (0.75, 0.75, 1.0, 0.5, 4));
         assert!(f.greedy_interval[0] < 0.75 && f.greedy_interval[1] > 0.75);
-        assert_eq!(f.mean_cool_interval, [1.0, 1.0]);
+        assert!(f.mean_cool_interval[0] < 0.5 && f.mean_cool_interval[1] == 1.0);
         assert_eq!(e.lines().lines().count(), 4);
         let mut better = e.clone();
         for slot in 0..4 {
             better.add(slot, u64::from(slot), Purpose::EvalGreedy, outcome(&[true], false));
         }
         let g = e.gain(&better).unwrap();
-        assert_eq!((g.greedy.change, g.mean.change, g.mean.interval), (0.25, 0.0, [0.0, 0.0]));
+        assert_eq!((g.greedy.change, g.mean.change, g.mean.interval), (0.25, 0.0, [-0.49, 0.49]));
         assert!(g.greedy.interval[0] < 0.25 && g.greedy.interval[1] > 0.25, "paired over questions");
         assert!(e.gain(&Evaluation::default()).is_none());
     }

@@ -5,8 +5,10 @@ pub mod check;
 pub mod evaluate;
 mod grading;
 pub(crate) mod inquiry;
+pub(crate) mod interval;
 pub mod lesson;
 pub mod material;
+pub mod outcome;
 pub mod pay;
 #[cfg(test)]
 mod pay_properties;

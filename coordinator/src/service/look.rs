@@ -41,6 +41,7 @@ impl Look {
             _ => Value::Null,
         };
         status.as_object_mut()?.insert("verdict".into(), verdict);
+        status["outcome"] = serde_json::json!(crate::questions::outcome::Outcome::of_newest(&status["evaluations"]));
         Some(status)
     }
 

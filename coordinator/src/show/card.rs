@@ -3,8 +3,9 @@
 mod usage;
 
 use crate::questions::evaluate::{Figures, Gains};
+use crate::questions::outcome::Outcome;
 use crate::record::escape::{fenced, markdown};
-use crate::show::{MEASURES, cell, change};
+use crate::show::{MEASURES, cell};
 use quorum_core::config::{ObjectiveKind, Precision, RunConfig};
 use quorum_core::verdict::rollback::Rollback;
 use quorum_core::words::count;
@@ -49,6 +50,12 @@ pub struct Facts {
     pub quorum_version: String,
 }
 
+impl Facts {
+    pub(crate) fn outcome(&self) -> Outcome {
+        Outcome::of(self.steps, self.gain, self.after.as_ref().map(|after| after.n))
+    }
+}
+
 /// README.md with front matter. Writing to a String cannot fail.
 pub fn card(config: &RunConfig, facts: &Facts) -> String {
     let mut out = String::new();
@@ -56,7 +63,8 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     front_matter(&mut out, &base, config, facts);
     let base = markdown(&base);
     let _ = writeln!(out, "# {base}, trained with Quorum\n");
-    let _ = writeln!(out, "{}\n", method(config));
+    let Outcome { level, line } = facts.outcome();
+    let _ = writeln!(out, "Result: **{level}** ({line}).\n\n{}\n", method(config));
     let _ = writeln!(
         out,
         "**Licence: the same as the base model's.** This is a derivative of {base}; its licence and terms of use hold, and those of the data below. \
@@ -177,13 +185,13 @@ fn results(out: &mut String, config: &RunConfig, facts: &Facts) {
     };
     let _ = writeln!(
         out,
-        "Accuracy in % on {}, with 95 % intervals: bootstrap over questions, paired for the change. One run with seed {}; other seeds differ.\n",
+        "Accuracy in % on {}, with 95 % intervals over questions, paired for the change. One run with seed {}; other seeds differ.\n",
         count(after.n, "held-out question"),
         config.run.seed
     );
     let _ = writeln!(out, "| | base | this model | change |\n|---|---|---|---|");
     for (name, get, gain) in MEASURES {
-        let difference = facts.gain.as_ref().map_or_else(|| "–".to_owned(), |g| change(&gain(g)));
+        let difference = facts.gain.as_ref().map_or_else(|| "–".to_owned(), |g| gain(g).to_string());
         let _ = writeln!(out, "| {name} | {} | {} | {difference} |", cell(before, get).trim(), cell(after, get).trim());
     }
     let (samples, t, cool) = (config.eval.samples, config.eval.temperature, config.eval.cool_temperature);

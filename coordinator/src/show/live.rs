@@ -4,6 +4,7 @@
 use super::line::{bar, wrapped};
 use super::progress::{evaluated, figures, spent};
 use crate::questions::evaluate::Figures;
+use crate::questions::outcome::Outcome;
 use crate::record::words::{duration, thousands};
 use console::{Alignment, measure_text_width, pad_str, truncate_str};
 use quorum_cluster::foreign::inert;
@@ -19,6 +20,7 @@ pub(crate) fn screen(status: &Value, width: usize, height: usize) -> Vec<String>
     let text = |key: &str| status.get(key).and_then(Value::as_str).unwrap_or_default();
     let seconds = status.get("seconds").and_then(Value::as_f64).unwrap_or(0.0);
     let mut lines = vec![format!("run {} · {} · {}", text("run_id"), inert(text("run_dir")), duration(seconds))];
+    lines.extend(outcome(status).iter().flat_map(|outcome| wrapped(&inert(&outcome.to_string()), width)));
     lines.extend(wrapped(&judgement(status), width));
     let reasons = status.pointer("/verdict/reasons").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     let more = reasons.iter().skip(1).filter_map(|r| r.get("text")?.as_str());
@@ -50,6 +52,7 @@ pub(crate) fn sentence(status: &Value) -> String {
     parts.extend(pace(status).into_iter().flatten());
     parts.extend(waiting(status));
     parts.push(words::count(workers(status).len() as u64, "worker"));
+    parts.extend(outcome(status).map(|outcome| outcome.level.to_string()));
     parts.push(judgement(status));
     parts.retain(|p| !p.is_empty());
     console::strip_ansi_codes(&parts.join("  ")).into_owned()
@@ -74,6 +77,10 @@ fn members(status: &Value) -> &[Value] {
     status.get("members").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
 
+fn outcome(status: &Value) -> Option<Outcome> {
+    serde_json::from_value(status.get("outcome")?.clone()).ok()
+}
+
 fn judgement(status: &Value) -> String {
     let ended = match status.get("state").and_then(Value::as_str) {
         Some("failed") => "Failed",
@@ -87,7 +94,7 @@ fn judgement(status: &Value) -> String {
     let text = |key: &str| status.pointer(&format!("/verdict/{key}")).and_then(Value::as_str).unwrap_or_default();
     let word = match text("level") {
         "starting" => console::style("Starting").dim(),
-        "healthy" => console::style("Healthy").green().bold(),
+        "healthy" => console::style("Healthy training").dim(),
         "watch" => console::style("Watch").yellow().bold(),
         "collapsing" => console::style("Collapsing").red().bold(),
         "failing" => console::style("Failing").red().bold(),
@@ -237,6 +244,8 @@ mod tests {
         assert_eq!(low.len(), 12);
         assert!(low[11].starts_with("… and 3 more"), "{low:#?}");
         let mut ended = status();
+        ended["outcome"] = json!({"level": "worse", "line": "it fell"});
+        assert_eq!(screen(&ended, 80, 50)[1], "worse: it fell");
         (ended["state"], ended["reason"]) = ("halted".into(), "the sentinel ended the run".into());
         assert!(sentence(&ended).ends_with("Halted  the sentinel ended the run"), "{}", sentence(&ended));
     }

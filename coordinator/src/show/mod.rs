@@ -14,4 +14,4 @@ pub use progress::{Progress, Start, Style};
 pub use report::{Report, report};
 pub use say::{flush, say};
 pub use table::table;
-pub(crate) use table::{MEASURES, cell, change};
+pub(crate) use table::{MEASURES, cell};

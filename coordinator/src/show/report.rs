@@ -2,6 +2,7 @@
 
 use crate::ledger::{Contradiction, History, recover};
 use crate::questions::evaluate::{Figures, Gains};
+use crate::questions::outcome::Outcome;
 use crate::record::aside::AsideReport;
 use quorum_core::config::{self, RunConfig};
 use quorum_core::verdict::{Level, Point, Probe, verdict};
@@ -22,8 +23,11 @@ pub struct EvalReport {
 /// The content of report.json.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Report {
+    /// Whether the model got better.
+    #[serde(default)]
+    pub outcome: Outcome,
     pub eval: EvalReport,
-    /// How the run went, in one line: the level and the first reason; the page shows all.
+    /// How stable training was, in one line: the level and the first reason; the page shows all.
     #[serde(default)]
     pub verdict: String,
     /// Why the sentinel ended the run, and how to go on; empty = it did not.
@@ -82,6 +86,7 @@ pub fn report(
     let config = config::from_toml(&meta("config"), "the ledger").unwrap_or_default();
     let judged = judged(history, recovery.evaluations.keys().filter_map(|v| Some((*v, figures(*v)?))), &config);
     Ok(Report {
+        outcome: Outcome::of(steps, gain, figures(steps).map(|after| after.n)),
         verdict: judged,
         halted: history.halted().unwrap_or_default().to_owned(),
         eval: EvalReport { before: figures(0), after: figures(steps), gain },

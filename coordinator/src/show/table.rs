@@ -20,12 +20,6 @@ pub(crate) const MEASURES: [Measure; 4] = [
     ("vote", |f| (f.vote, f.vote_interval), |g| g.vote),
 ];
 
-/// `+1.9 [0.5, 3.3]`, in points.
-pub(crate) fn change(gain: &Gain) -> String {
-    let [low, high] = gain.interval.map(|v| 100.0 * v);
-    format!("{:+.1} [{low:.1}, {high:.1}]", 100.0 * gain.change)
-}
-
 pub(crate) fn cell(figures: &Figures, get: fn(&Figures) -> (f64, [f64; 2])) -> String {
     let (value, [low, high]) = get(figures);
     format!("{:5.1} [{:4.1}, {:4.1}]", 100.0 * value, 100.0 * low, 100.0 * high)
@@ -33,14 +27,14 @@ pub(crate) fn cell(figures: &Figures, get: fn(&Figures) -> (f64, [f64; 2])) -> S
 
 /// The table as text.
 pub fn table(report: &Report) -> String {
-    let mut out = String::new();
+    let mut out = wrapped(&report.outcome.to_string(), WIDTH).join("\n") + "\n\n";
     // Writing to a String cannot fail.
     if let (Some(before), Some(after)) = (&report.eval.before, &report.eval.after) {
         let _ = writeln!(out, "held-out accuracy, % [95 % interval], n = {}", after.n);
         let _ = writeln!(out, "{:<21} {:>17}  {:>17}  {:>17}", "", "before", "after", "change, paired");
         for (name, get, gain) in MEASURES {
             let change = match &report.eval.gain {
-                Some(gains) => change(&gain(gains)),
+                Some(gains) => gain(gains).to_string(),
                 None => format!("{:+.1}", 100.0 * (get(after).0 - get(before).0)),
             };
             let _ = writeln!(out, "{name:<21} {:>17}  {:>17}  {change:>17}", cell(before, get), cell(after, get));
@@ -48,7 +42,9 @@ pub fn table(report: &Report) -> String {
         let _ = writeln!(out);
     }
     if !report.verdict.is_empty() {
-        wrapped(&report.verdict, WIDTH).iter().for_each(|line| _ = writeln!(out, "{line}"));
+        wrapped(&format!("training stability: {}", report.verdict), WIDTH)
+            .iter()
+            .for_each(|line| _ = writeln!(out, "{line}"));
     }
     if !report.halted.is_empty() {
         wrapped(&report.halted, WIDTH).iter().for_each(|line| _ = writeln!(out, "{line}"));
@@ -127,6 +123,7 @@ mod tests {
         let report = Report {
             eval: EvalReport { before: Some(figures(0.7)), after: Some(figures(0.8)), gain: None },
             verdict: "watch: responses shrank".into(),
+            outcome: Default::default(),
             halted: String::new(),
             steps: 1,
             extended_from: vec![2],
@@ -158,13 +155,15 @@ mod tests {
         let text = table(&report);
         assert!(text.contains("n = 10") && text.contains("+10.0") && text.contains("80.0 [10.0, 90.0]"), "{text}");
         assert!(
-            text.contains("runs/x/checkpoints/step-000003") && text.contains("\nwatch: responses shrank\n"),
+            text.contains("runs/x/checkpoints/step-000003")
+                && text.contains("\ntraining stability: watch: responses shrank\n"),
             "{text}"
         );
         assert!(text.contains("8 records skipped") && text.contains("a.parquet, row 3: no image"), "{text}");
         assert!(text.contains("more in runs/x/set-aside.jsonl") && text.contains("nothing was learned"), "{text}");
         assert!(text.contains("extended after step 2") && text.contains("\n1 step, 24 responses, 12 s\n"), "{text}");
-        let accuracy = text.lines().take_while(|l| !l.is_empty());
+        assert!(text.starts_with("not measured: "), "{text}");
+        let accuracy = text.lines().skip_while(|l| !l.starts_with("held-out accuracy")).take_while(|l| !l.is_empty());
         assert!(accuracy.map(console::measure_text_width).all(|w| w <= 79), "{text}");
         let halted = Report { groups_used: Some(2.0), halted: "the sentinel ended the run".into(), ..report };
         let text = table(&halted);

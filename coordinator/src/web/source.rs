@@ -6,6 +6,7 @@ use super::snapshots::Snapshots;
 use super::visits::Visits;
 use crate::ledger::{Browser, LedgerError};
 use crate::questions::material::Material;
+use crate::questions::outcome::Outcome;
 use crate::run::Handle;
 use axum::Json;
 use axum::http::StatusCode;
@@ -226,6 +227,7 @@ impl Source {
             "group_size": self.material.config.rollout.group_size,
             "train_questions": self.material.train_len(),
             "test_questions": asked.max(u64::from(self.material.questions())),
+            "outcome": Outcome::of_newest(&evaluations),
             "verdict": verdict,
             "note": self.note,
             "halted": halted,

@@ -1,7 +1,8 @@
 //! What was answered, question by question, and the figures over all of them. Pure but for its files.
 
 use super::metric::Metric;
-use crate::questions::evaluate::mean_with_interval;
+use crate::questions::evaluate::average;
+use crate::questions::interval::{DIFFERENCE, SCORE, interval};
 use anyhow::{Context, ensure};
 use quorum_core::config::EvalSection;
 use serde::{Deserialize, Serialize};
@@ -67,7 +68,7 @@ const METRICS: [(Metric, Figure); 3] = [
     (Metric::Relaxed, ("relaxed", |a| a.score(Metric::Relaxed))),
 ];
 
-/// A mean over questions with its 95 % bootstrap interval; shares of 1, or differences of them.
+/// A mean over questions with its 95 % interval; shares of 1, or differences of them.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(in crate::commands) struct Mean {
     pub mean: f64,
@@ -99,13 +100,12 @@ pub(in crate::commands) struct Seen {
 }
 
 /// A mean with its interval.
-pub(in crate::commands) fn mean_of(values: &[f64]) -> Mean {
-    let (mean, interval) = mean_with_interval(values);
-    Mean { mean, interval }
+pub(in crate::commands) fn mean_of(values: &[f64], range: [f64; 2]) -> Mean {
+    Mean { mean: average(values), interval: interval(values, range) }
 }
 
-fn part(questions: &[&Answered], value: impl Fn(&Answered, fn(&Answered) -> f64) -> f64) -> Part {
-    let mean = |of: fn(&Answered) -> f64| mean_of(&questions.iter().map(|a| value(a, of)).collect::<Vec<_>>());
+fn part(questions: &[&Answered], range: [f64; 2], value: impl Fn(&Answered, fn(&Answered) -> f64) -> f64) -> Part {
+    let mean = |of: fn(&Answered) -> f64| mean_of(&questions.iter().map(|a| value(a, of)).collect::<Vec<_>>(), range);
     let judged = questions.iter().all(|a| a.judge.is_some()).then_some(&JUDGED);
     let scored = METRICS.iter().filter(|(metric, _)| questions.iter().any(|a| a.metrics.contains_key(metric)));
     let figures = FIGURES.iter().chain(judged).chain(scored.map(|(_, figure)| figure));
@@ -128,8 +128,8 @@ impl Seen {
             temperature: eval.temperature,
             cool_temperature: eval.cool_temperature,
             judge: answers.first().and_then(|a| a.judge.clone()),
-            all: part(&answers.iter().collect::<Vec<_>>(), alone),
-            categories: by.into_iter().map(|(category, of)| (category, part(&of, alone))).collect(),
+            all: part(&answers.iter().collect::<Vec<_>>(), SCORE, alone),
+            categories: by.into_iter().map(|(category, of)| (category, part(&of, SCORE, alone))).collect(),
             change,
         }
     }
@@ -148,7 +148,7 @@ pub(in crate::commands) fn change(answers: &[Answered], other: &[Answered]) -> a
         answers.len()
     );
     let all: Vec<&Answered> = answers.iter().collect();
-    let mut change = part(&all, |a, of| of(a) - before.get(&a.row).map_or(0.0, |b| of(b)));
+    let mut change = part(&all, DIFFERENCE, |a, of| of(a) - before.get(&a.row).map_or(0.0, |b| of(b)));
     // Two judges differ by more than most models.
     if answers.iter().zip(other).any(|(a, b)| a.judge != b.judge) {
         change.figures.remove(JUDGED.0);

@@ -3,6 +3,7 @@
 use crate::commands::eval::figures::{Answered, FIGURES, Mean, mean_of};
 use crate::commands::scratch::read_json;
 use crate::commands::synthesize::summary::Summary;
+use crate::questions::interval::{DIFFERENCE, SCORE};
 use crate::rundir::REPORT;
 use anyhow::{Context, ensure};
 use serde_json::Value;
@@ -147,17 +148,17 @@ impl Figures {
             let base = |a: &Answered| before.get(&a.row).map_or(0.0, |b| of(b));
             values.into_iter().zip(first.iter()).map(|(value, a)| value - base(a)).collect::<Vec<f64>>()
         };
-        let figures = |f: &dyn Fn(fn(&Answered) -> f64) -> Vec<f64>| {
-            FIGURES.iter().map(|(name, of)| (*name, mean_of(&f(*of)))).collect::<BTreeMap<_, _>>()
+        let figures = |range, f: &dyn Fn(fn(&Answered) -> f64) -> Vec<f64>| {
+            FIGURES.iter().map(|(name, of)| (*name, mean_of(&f(*of), range))).collect::<BTreeMap<_, _>>()
         };
         let greedy = FIGURES[0].1;
-        let each = |seed: &&Vec<Answered>| mean_of(&less(seed.iter().map(greedy).collect(), greedy)).mean;
+        let each = |seed: &&Vec<Answered>| mean_of(&less(seed.iter().map(greedy).collect(), greedy), DIFFERENCE).mean;
         let compared = base.is_some();
         Ok(Self {
             seeds: seeds.len(),
             questions: first.len(),
-            after: figures(&over_seeds),
-            change: if compared { figures(&|of| less(over_seeds(of), of)) } else { BTreeMap::new() },
+            after: figures(SCORE, &over_seeds),
+            change: if compared { figures(DIFFERENCE, &|of| less(over_seeds(of), of)) } else { BTreeMap::new() },
             each: if compared { seeds.iter().map(each).collect() } else { Vec::new() },
         })
     }

@@ -1,0 +1,116 @@
+//! Did the model get better? The headline of every report, from the paired change in held-out greedy accuracy alone.
+
+use super::evaluate::{Gain, Gains};
+use quorum_core::words::count;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::fmt;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Level {
+    Improved,
+    Worse,
+    CannotTell,
+    NotMeasured,
+}
+
+/// The answer, with its evidence or what to do next.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Outcome {
+    pub level: Level,
+    pub line: String,
+}
+
+impl Default for Outcome {
+    fn default() -> Self {
+        let line =
+            "no held-out comparison with the start model yet; use --test in training, or `coordinator eval --against`";
+        Self { level: Level::NotMeasured, line: line.into() }
+    }
+}
+
+impl Outcome {
+    /// Of a model after `steps` steps, given its gains on `n` questions.
+    pub fn of(steps: u64, gains: Option<Gains>, n: Option<u64>) -> Self {
+        let Some((Gains { greedy, .. }, n)) = gains.zip(n) else { return Self::default() };
+        let (steps, questions) = (count(steps, "step"), count(n, "held-out question"));
+        let line = format!("greedy accuracy changed by {greedy} points in {steps}, on {questions}");
+        match greedy.interval {
+            [low, _] if low > 0.0 => Self { level: Level::Improved, line },
+            [_, high] if high < 0.0 => Self { level: Level::Worse, line },
+            _ => Self { level: Level::CannotTell, line: format!("{line}; {}", more_labels(greedy, n)) },
+        }
+    }
+
+    /// Of the evaluations that [`figures_by_version`](super::evaluate::figures_by_version) gives.
+    pub(crate) fn of_newest(evaluations: &Value) -> Self {
+        let of = |(version, figures): (&String, &Value)| {
+            Some(Self::of(
+                version.parse().ok()?,
+                serde_json::from_value(figures.get("gain")?.clone()).ok(),
+                figures["n"].as_u64(),
+            ))
+        };
+        evaluations.as_object().into_iter().flatten().find_map(of).unwrap_or_default()
+    }
+}
+
+/// How many more questions would show the observed change four times in five; without any, a change of half the present margin.
+fn more_labels(Gain { change, interval: [low, high] }: Gain, n: u64) -> String {
+    let margin = (high - low) / 2.0;
+    let size = if change == 0.0 { margin / 2.0 } else { change.abs() };
+    // The margin shrinks with the square root of n, and that power takes twice the questions at which it equals the change.
+    let more = (n as f64 * (2.0 * (margin / size).powi(2) - 1.0)).max(1.0);
+    format!("about {:.0} more labels would show a change of {:.1} points", (more / 10.0).ceil() * 10.0, 100.0 * size)
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Improved => "improved",
+            Self::Worse => "worse",
+            Self::CannotTell => "cannot tell",
+            Self::NotMeasured => "not measured",
+        })
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.level, self.line)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::questions::evaluate::{Evaluation, Graded, figures_by_version};
+    use quorum_core::Purpose;
+
+    /// Of evaluations after 0, 1, … steps, in each of which the first `right` of 100 questions are right.
+    fn of(right: &[u32]) -> Outcome {
+        let evaluation = |&right: &u32| {
+            let mut evaluation = Evaluation::default();
+            for (slot, purpose) in (0..100).flat_map(|slot| Purpose::EVALUATION.map(|purpose| (slot, purpose))) {
+                evaluation.add(slot, slot.into(), purpose, Graded { correct: vec![slot < right], ..Graded::failed(1) });
+            }
+            evaluation
+        };
+        Outcome::of_newest(&serde_json::json!(figures_by_version(
+            &(0..).zip(right.iter().map(evaluation)).collect(),
+            100
+        )))
+    }
+
+    #[test]
+    fn the_newest_evaluation_is_held_against_the_start() {
+        assert_eq!([of(&[]), of(&[73])].map(|outcome| outcome.level), [Level::NotMeasured; 2]);
+        assert_eq!(of(&[73, 90, 64]).level, Level::Worse);
+        assert_eq!(of(&[73, 90, 82]).level, Level::Improved);
+        assert_eq!(of(&[73, 73]).level, Level::CannotTell);
+        let unclear = of(&[73, 76]).to_string();
+        assert!(unclear.starts_with("cannot tell: greedy accuracy changed by +3.0 [-2.1, 7.8]"), "{unclear}");
+        assert!(unclear.contains("about 450 more labels"), "{unclear}");
+    }
+}
