@@ -24,8 +24,7 @@ pub struct Outcome {
 
 impl Default for Outcome {
     fn default() -> Self {
-        let line =
-            "no held-out comparison with the start model yet; use --test in training, or `coordinator eval --against`";
+        let line = "a run with --test is measured after its last step; otherwise use `coordinator eval --against`";
         Self { level: Level::NotMeasured, line: line.into() }
     }
 }
