@@ -3,14 +3,11 @@
 use quorum_core::RunConfig;
 use quorum_core::answer::opened_thought;
 use quorum_model::Processor;
-use serde_json::json;
 
 /// Sets `vote.open_thought`, so that workers and `rescore` need not look at the template. Returns a note if it opens a thought.
 pub(super) fn fit_thought(config: &mut RunConfig, processor: &Processor) -> Option<String> {
     config.vote.open_thought = false;
-    let contents = [json!([{"type": "text", "text": "?"}]), json!("?")];
-    let prompt =
-        contents.iter().find_map(|content| processor.render(&json!([{"role": "user", "content": content}])).ok())?;
+    let prompt = processor.render_prompt(None, "?", 0).ok()?;
     let close = opened_thought(&prompt).filter(|_| config.vote.rules >= 2)?;
     let is_special = |ids: Vec<u32>| ids.len() == 1 && processor.decode(&ids, true).is_ok_and(|text| text.is_empty());
     if processor.encode_text(close).is_ok_and(is_special) {

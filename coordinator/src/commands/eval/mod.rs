@@ -74,7 +74,6 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     let test = test_data(&asked)?;
     let rows: HashMap<u64, String> = test.records().iter().map(|r| (r.row, digest(r))).collect();
     let scorer = Scorer::new(&options.metric, test.records(), asked.vote.notation)?;
-    drop(test);
     let mut other = against(options, &asked, &rows)?;
     scorer.score(other.as_deref_mut().unwrap_or_default());
     let categories = options.by.as_deref().map(|column| categories(&asked, column)).transpose()?;
@@ -92,7 +91,7 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     if judge.is_some() && !output.as_ref().is_some_and(Output::is_stream) {
         keep(&answers)?;
     }
-    let judged = judge.map(|judge| judge.grade(test_data(&asked)?.records(), &mut answers));
+    let judged = judge.map(|judge| judge.grade(test.records(), &mut answers));
     keep(&answers)?;
     let change = other.map(|other| figures::change(&answers, &other)).transpose();
     let told = change.as_ref().ok().cloned().flatten();

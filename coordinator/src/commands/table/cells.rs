@@ -3,6 +3,7 @@
 use crate::commands::eval::figures::{Answered, FIGURES, Mean, mean_of};
 use crate::commands::scratch::read_json;
 use crate::commands::synthesize::summary::Summary;
+use crate::questions::evaluate::average;
 use crate::questions::interval::{DIFFERENCE, SCORE};
 use crate::rundir::REPORT;
 use anyhow::{Context, ensure};
@@ -152,7 +153,7 @@ impl Figures {
             FIGURES.iter().map(|(name, of)| (*name, mean_of(&f(*of), range))).collect::<BTreeMap<_, _>>()
         };
         let greedy = FIGURES[0].1;
-        let each = |seed: &&Vec<Answered>| mean_of(&less(seed.iter().map(greedy).collect(), greedy), DIFFERENCE).mean;
+        let each = |seed: &&Vec<Answered>| average(&less(seed.iter().map(greedy).collect(), greedy));
         let compared = base.is_some();
         Ok(Self {
             seeds: seeds.len(),
