@@ -97,6 +97,9 @@ fn metrics_are_reported_by_categories_that_can_be_told_apart() {
         ["\\u{1b}[31mred", "two\\nlines", "difficulty 1", "difficulty 2"].iter().all(|name| text.contains(name)),
         "{text}"
     );
+    let intervals: usize =
+        text.lines().filter(|line| line.contains("31mred")).map(|line| line.matches(", ").count()).sum();
+    assert_eq!(intervals, 6, "greedy, vote, pass and three metrics: {text}");
     let refused = options("assets/model", &["--metric=vqa"]).output().unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("every annotator's answer"));
 }

@@ -1,5 +1,6 @@
 //! Whom `coordinator status` asks, and how: a coordinator's HTTP page on this machine, or its gRPC address from anywhere.
 
+use crate::questions::outcome::Outcome;
 use crate::rundir::{ENDPOINTS, LEDGER, REPORT, RunDir};
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
@@ -112,6 +113,8 @@ fn parsed(body: &str, http: &str) -> anyhow::Result<Value> {
 #[error("{message}")]
 pub(super) struct Finished {
     message: String,
+    /// Whether the model got better; reports of older versions do not say.
+    pub outcome: Option<Outcome>,
     /// For `--json`: the report, and those fields of a live status that still apply.
     pub status: Value,
 }
@@ -126,9 +129,11 @@ fn finished(dir: &Path) -> Finished {
          steps with `coordinator extend {word} --steps N`"
     );
     let state = if halted.is_some() { "halted" } else { "complete" };
+    let outcome: Option<Outcome> = report.get("outcome").and_then(|found| serde_json::from_value(found.clone()).ok());
     Finished {
         message: halted.map_or(complete, str::to_owned),
-        status: json!({"state": state, "reason": halted, "run_dir": dir, "committed": report.get("steps"), "report": report}),
+        status: json!({"state": state, "outcome": outcome, "reason": halted, "run_dir": dir, "committed": report.get("steps"), "report": report}),
+        outcome,
     }
 }
 

@@ -173,7 +173,7 @@ fn period(params: &mut CertificateParams, days: u64) -> anyhow::Result<()> {
 }
 
 /// Random bytes of the kernel, in hex.
-fn secret() -> anyhow::Result<String> {
+pub(super) fn secret() -> anyhow::Result<String> {
     let mut bytes = [0u8; SECRET];
     let mut random = fs::File::open("/dev/urandom").context("/dev/urandom")?;
     std::io::Read::read_exact(&mut random, &mut bytes).context("/dev/urandom")?;

@@ -5,6 +5,7 @@ use super::ask::AskOptions;
 use super::asking::StatusOptions;
 use super::certs::CertsOptions;
 use super::chaos::ChaosOptions;
+use super::compare::CompareOptions;
 use super::data::DataCommand;
 use super::eval::EvalOptions;
 use super::extend::ExtendOptions;
@@ -120,6 +121,8 @@ pub enum Command {
     SampleOnly { kind: SampleOnly },
     /// Measure a model's accuracy on labelled data.
     Eval(EvalOptions),
+    /// Measure whether a run improved its model, without labels.
+    Compare(CompareOptions),
     /// Have a model write new training questions.
     Synthesize(SynthesizeOptions),
     /// Train two models on each other's pseudo-labels.

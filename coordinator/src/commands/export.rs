@@ -4,9 +4,9 @@ use super::cli::ExportOptions;
 use crate::ledger::{CheckpointRow, History};
 use crate::ledger::{recover, supervised_per_step};
 use crate::prepare::hash_model;
-use crate::questions::outcome::Level;
 use crate::record::aside::{self, Aside};
 use crate::rundir::checkpoints::{ADAPTER, MODEL};
+use crate::rundir::compared::Comparisons;
 use crate::show::card::{Facts, card, rounding};
 use crate::show::say;
 use anyhow::{Context, bail, ensure};
@@ -31,13 +31,7 @@ pub(super) fn write(options: &ExportOptions, as_trained: bool) -> anyhow::Result
     let to = super::output::directory(&options.to).context("--to")?;
     let mut checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;
     // What was not trained comes from the base: another base would make another model than the one that was evaluated.
-    let files = hash_model(Path::new(&config.model.path), &checkpoint, &Default::default())?;
-    ensure!(
-        history.meta.get("model_files").is_none_or(|began| *began == files),
-        "the content of model.path {} changed since run {} began; put the old files back to export it",
-        config.model.path,
-        run.display()
-    );
+    check_base(run, &history, &config.model.path, &checkpoint, "export")?;
     let parts = Partition::of(&checkpoint.config, &checkpoint.layout, &config.train)?;
     let weights = weights(&history, &row, &dir, &parts)?;
     let dtype: SaveDtype = if options.adapter { SaveDtype::F32 } else { options.dtype.into() };
@@ -58,8 +52,8 @@ pub(super) fn write(options: &ExportOptions, as_trained: bool) -> anyhow::Result
         let extra = vec![("README.md", card(&config, &facts))];
         checkpoint.save_with(&to, &whole, &SaveOptions { dtype, shard_bytes: options.max_shard_size, extra })?;
     }
-    if as_trained && facts.outcome().level == Level::Worse {
-        quorum_cluster::logging::tell(&format!("warning: this model was measured as {}", facts.outcome()));
+    if let Some(worse) = facts.worse().filter(|_| as_trained) {
+        quorum_cluster::logging::tell(&format!("warning: this model was measured as {worse}"));
     }
     if let Some(loss) = rounding(&config, &facts) {
         quorum_cluster::logging::tell(&format!("warning: {loss}"));
@@ -71,6 +65,23 @@ pub(super) fn write(options: &ExportOptions, as_trained: bool) -> anyhow::Result
         options.to.display(),
         facts.weights_sha256
     ))
+}
+
+/// Refuses to `verb` a run whose start model, the `checkpoint` at `path`, is not what it was.
+pub(super) fn check_base(
+    run: &Path,
+    history: &History,
+    path: &str,
+    checkpoint: &Checkpoint,
+    verb: &str,
+) -> anyhow::Result<()> {
+    let files = hash_model(Path::new(path), checkpoint, &Default::default())?;
+    ensure!(
+        history.meta.get("model_files").is_none_or(|began| *began == files),
+        "the content of model.path {path} changed since run {} began; put the old files back to {verb} it",
+        run.display()
+    );
+    Ok(())
 }
 
 /// What a checkpoint's run trained. Its digest in the ledger is the proof that it is whole, whatever else is damaged.
@@ -89,7 +100,7 @@ fn weights(history: &History, row: &CheckpointRow, dir: &Path, parts: &Partition
 }
 
 /// Digest of the version a checkpoint holds.
-fn promised<'a>(history: &'a History, row: &CheckpointRow) -> &'a str {
+pub(super) fn promised<'a>(history: &'a History, row: &CheckpointRow) -> &'a str {
     history.steps.iter().find(|s| s.version == row.steps).map(|s| s.digest.as_str()).unwrap_or_default()
 }
 
@@ -151,6 +162,7 @@ fn facts(
         before: figures(0),
         after: figures(row.steps),
         gain,
+        compared: Comparisons::shown(run).of_weights(promised(history, row)),
         adapter: false,
         update_kept: None,
         row_system: meta("row_system"),

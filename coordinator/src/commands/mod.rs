@@ -7,6 +7,7 @@ mod at_rest;
 mod certs;
 mod chaos;
 mod cli;
+mod compare;
 mod config;
 mod data;
 mod eval;
@@ -108,6 +109,7 @@ fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Answer(options)) => answer::answer(&cli.run, &options).map(done),
         Some(Command::SampleOnly { kind }) => sample::sample(&cli.run, kind).map(done),
         Some(Command::Eval(options)) => eval::eval(&cli.run, &options).map(done),
+        Some(Command::Compare(options)) => compare::compare(&cli.run, &options).map(done),
         Some(Command::Synthesize(options)) => synthesize::synthesize(&cli.run, &options).map(done),
         Some(Command::Peers(options)) => peers::peers(&cli.run, &options).map(done),
         Some(Command::Table(options)) => table::table(&cli.run, &options).map(done),

@@ -177,7 +177,7 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
         }
         RunEnd::Stopped if signal == ANSWERED => {
             say(&format!(
-                "the pseudo-labels are ready; train on them with --set teacher.run={}",
+                "the pseudo-labels are ready; check them with `coordinator compare {0}`, and train on them with --set teacher.run={0}",
                 shell::path(dir.path())
             ));
             Ok(ExitCode::SUCCESS)

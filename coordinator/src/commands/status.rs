@@ -15,10 +15,10 @@ pub(super) fn status(options: &StatusOptions) -> anyhow::Result<ExitCode> {
         return watch::watch(&asking);
     }
     let status = asking.ask();
-    if options.json
-        && let Some(Finished { status, .. }) = status.as_ref().err().and_then(|e| e.downcast_ref::<Finished>())
-    {
-        super::print::show(&format!("{status:#}\n"))?;
+    match status.as_ref().err().and_then(|e| e.downcast_ref::<Finished>()) {
+        Some(Finished { status, .. }) if options.json => super::print::show(&format!("{status:#}\n"))?,
+        Some(Finished { outcome: Some(outcome), .. }) => quorum_cluster::logging::tell(&outcome.to_string()),
+        _ => {}
     }
     let status = status?;
     match &options.member {

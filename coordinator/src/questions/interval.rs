@@ -8,7 +8,7 @@ pub const SCORE: [f64; 2] = [0.0, 1.0];
 /// The range of the difference of two scores.
 pub const DIFFERENCE: [f64; 2] = [-1.0, 1.0];
 
-const Z: f64 = 1.96;
+pub(super) const Z: f64 = 1.96;
 
 /// The interval of the mean of `values`, each of which lies from `low` to `high`.
 pub fn interval(values: &[f64], [low, high]: [f64; 2]) -> [f64; 2] {

@@ -2,6 +2,7 @@
 
 mod aliases;
 pub mod check;
+pub mod comparison;
 pub mod evaluate;
 mod grading;
 pub(crate) mod inquiry;

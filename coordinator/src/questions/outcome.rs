@@ -15,6 +15,17 @@ pub enum Level {
     NotMeasured,
 }
 
+impl Level {
+    /// Where the interval of a gain lies.
+    pub fn of(gain: Gain) -> Self {
+        match gain.interval {
+            [low, _] if low > 0.0 => Self::Improved,
+            [_, high] if high < 0.0 => Self::Worse,
+            _ => Self::CannotTell,
+        }
+    }
+}
+
 /// The answer, with its evidence or what to do next.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
@@ -24,7 +35,7 @@ pub struct Outcome {
 
 impl Default for Outcome {
     fn default() -> Self {
-        let line = "a run with --test is measured after its last step; otherwise use `coordinator eval --against`";
+        let line = "`coordinator compare RUN_DIR --data HELD_OUT` needs no labels; a run with --test is measured after its last step";
         Self { level: Level::NotMeasured, line: line.into() }
     }
 }
@@ -35,10 +46,21 @@ impl Outcome {
         let Some((Gains { greedy, .. }, n)) = gains.zip(n) else { return Self::default() };
         let (steps, questions) = (count(steps, "step"), count(n, "held-out question"));
         let line = format!("greedy accuracy changed by {greedy} points in {steps}, on {questions}");
-        match greedy.interval {
-            [low, _] if low > 0.0 => Self { level: Level::Improved, line },
-            [_, high] if high < 0.0 => Self { level: Level::Worse, line },
-            _ => Self { level: Level::CannotTell, line: format!("{line}; {}", more_labels(greedy, n)) },
+        match Level::of(greedy) {
+            Level::CannotTell => Self { level: Level::CannotTell, line: format!("{line}; {}", more_labels(greedy, n)) },
+            level => Self { level, line },
+        }
+    }
+
+    /// The last of several measurements of one model. It names an earlier one that decided otherwise, so that measuring again hides nothing.
+    pub(crate) fn followed_by(self, later: &[Self]) -> Self {
+        let Some((last, between)) = later.split_last() else { return self };
+        let said = |level| between.iter().rev().chain([&self]).find(|one| one.level == level && level != last.level);
+        match said(Level::Worse).or_else(|| said(Level::Improved)) {
+            Some(other) => {
+                Self { level: last.level, line: format!("{}. An earlier measurement said {other}", last.line) }
+            }
+            None => last.clone(),
         }
     }
 
@@ -55,13 +77,19 @@ impl Outcome {
     }
 }
 
-/// How many more questions would show the observed change four times in five; without any, a change of half the present margin.
-fn more_labels(Gain { change, interval: [low, high] }: Gain, n: u64) -> String {
+fn more_labels(gain: Gain, n: u64) -> String {
+    let (more, size) = shortfall(gain, n);
+    format!("about {more:.0} more labels would show a change of {:.1} points", 100.0 * size)
+}
+
+/// How many more than `n` questions, in tens, would show a change four times in five, and its size: the observed one, or without any, half the
+/// present margin.
+pub(super) fn shortfall(Gain { change, interval: [low, high] }: Gain, n: u64) -> (f64, f64) {
     let margin = (high - low) / 2.0;
     let size = if change == 0.0 { margin / 2.0 } else { change.abs() };
     // The margin shrinks with the square root of n, and that power takes twice the questions at which it equals the change.
     let more = (n as f64 * (2.0 * (margin / size).powi(2) - 1.0)).max(1.0);
-    format!("about {:.0} more labels would show a change of {:.1} points", (more / 10.0).ceil() * 10.0, 100.0 * size)
+    ((more / 10.0).ceil() * 10.0, size)
 }
 
 impl fmt::Display for Level {
@@ -100,6 +128,14 @@ mod tests {
             &(0..).zip(right.iter().map(evaluation)).collect(),
             100
         )))
+    }
+
+    #[test]
+    fn a_later_measurement_leads_but_hides_no_loss() {
+        let (worse, unclear) = (of(&[73, 60]), of(&[73, 73]));
+        assert_eq!(Outcome::default().followed_by(&[unclear.clone(), worse.clone()]), worse);
+        let both = worse.clone().followed_by(&[unclear]);
+        assert!(both.level == Level::CannotTell && both.line.ends_with(&worse.to_string()), "{both}");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::path::Path;
 pub const MODEL: &str = "model.safetensors";
 /// The same where adapters are trained.
 pub const ADAPTER: &str = "adapter.safetensors";
-const MANIFEST: &str = "MANIFEST.json";
+pub(super) const MANIFEST: &str = "MANIFEST.json";
 
 /// What is wrong with a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! The run directory: its lock, its files, and writing them so that a reader never sees half of one.
 
 pub mod checkpoints;
+pub(crate) mod compared;
 mod error;
 mod files;
 mod kept;

@@ -2,6 +2,7 @@
 //! end too, because the servers stay for a moment.
 
 use super::Shared;
+use crate::questions::outcome::Outcome;
 use crate::web::Source;
 use serde_json::Value;
 use std::path::Path;
@@ -34,14 +35,15 @@ impl Look {
         if status.get("state")?.as_str() == Some("running") {
             *self.asked.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         }
-        let judged = self.source.judged(self.source.evaluations(&status));
-        let verdict = match tokio::time::timeout(PATIENCE, judged).await {
-            Ok(Ok((_, _, verdict))) => serde_json::to_value(verdict).unwrap_or_default(),
+        let evaluations = self.source.evaluations(&status);
+        let judged = async { (self.source.judged(evaluations.clone()).await, self.source.outcome(&evaluations).await) };
+        let (verdict, outcome) = match tokio::time::timeout(PATIENCE, judged).await {
+            Ok((Ok((_, _, verdict)), Ok(outcome))) => (serde_json::to_value(verdict).unwrap_or_default(), outcome),
             // A busy disk: the next answer has it again.
-            _ => Value::Null,
+            _ => (Value::Null, Outcome::of_newest(&evaluations)),
         };
         status.as_object_mut()?.insert("verdict".into(), verdict);
-        status["outcome"] = serde_json::json!(crate::questions::outcome::Outcome::of_newest(&status["evaluations"]));
+        status["outcome"] = serde_json::json!(outcome);
         Some(status)
     }
 

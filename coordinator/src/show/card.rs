@@ -3,7 +3,7 @@
 mod usage;
 
 use crate::questions::evaluate::{Figures, Gains};
-use crate::questions::outcome::Outcome;
+use crate::questions::outcome::{Level, Outcome};
 use crate::record::escape::{fenced, markdown};
 use crate::show::{MEASURES, cell};
 use quorum_core::config::{ObjectiveKind, Precision, RunConfig};
@@ -37,6 +37,8 @@ pub struct Facts {
     pub before: Option<Figures>,
     pub after: Option<Figures>,
     pub gain: Option<Gains>,
+    /// What `coordinator compare` found of these weights, the newest last.
+    pub compared: Vec<Outcome>,
     /// Whether the model takes images.
     pub images: bool,
     /// The directory holds low-rank adapters instead of a whole model.
@@ -51,8 +53,17 @@ pub struct Facts {
 }
 
 impl Facts {
-    pub(crate) fn outcome(&self) -> Outcome {
+    fn evaluated(&self) -> Outcome {
         Outcome::of(self.steps, self.gain, self.after.as_ref().map(|after| after.n))
+    }
+
+    fn outcome(&self) -> Outcome {
+        self.evaluated().followed_by(&self.compared)
+    }
+
+    /// The newest measurement that found these weights worse than the start.
+    pub(crate) fn worse(&self) -> Option<Outcome> {
+        self.compared.iter().rev().cloned().chain([self.evaluated()]).find(|outcome| outcome.level == Level::Worse)
     }
 }
 
@@ -179,8 +190,13 @@ fn results(out: &mut String, config: &RunConfig, facts: &Facts) {
     if let Some(loss) = rounding(config, facts) {
         let _ = writeln!(out, "**Warning:** {loss}.\n");
     }
+    for Outcome { level, line } in &facts.compared {
+        let _ = writeln!(out, "Compared with the base model: **{level}** ({line}).\n");
+    }
     let (Some(before), Some(after)) = (&facts.before, &facts.after) else {
-        let _ = writeln!(out, "No held-out evaluation of these weights was made; nothing is claimed.\n");
+        if facts.compared.is_empty() {
+            let _ = writeln!(out, "No held-out evaluation of these weights was made; nothing is claimed.\n");
+        }
         return;
     };
     let _ = writeln!(

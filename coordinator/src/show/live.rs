@@ -230,7 +230,7 @@ mod tests {
             "sampling step 8, 4 of 64",
             "reward 0.250  agreement 0.750  1 min 5 s left  2400 tok/s",
             "newest step 5.0 s = sampling 3.0 s + waiting 0.2 s + training 1.8 s",
-            "version 12 on 10 held-out questions: greedy 60.0 %",
+            "version 12 on 10 held-out questions: greedy 60.0 % [0.0, 100.0]  mean 50.0 % [",
             "worker-1   rollout worker  cpu, avx512 and more        7       2      31      1234    0 s ago",
         ];
         words.iter().for_each(|w| assert!(text.contains(w), "{w}: {text}"));
@@ -239,7 +239,7 @@ mod tests {
         let narrow = screen(&status(), 80, 50);
         assert!(narrow.iter().all(|l| measure_text_width(l) <= 80), "{narrow:#?}");
         assert!(narrow.last().unwrap().contains("cpu, a… ") && narrow.last().unwrap().ends_with("ago"), "{narrow:#?}");
-        assert!(narrow.iter().any(|l| l.trim_start().ends_with("vote 50.0 %")), "{narrow:#?}");
+        assert!(narrow.iter().any(|l| l.trim_start().ends_with("vote 50.0 % [0.0, 100.0]")), "{narrow:#?}");
         let low = screen(&status(), 80, 12);
         assert_eq!(low.len(), 12);
         assert!(low[11].starts_with("… and 3 more"), "{low:#?}");

@@ -337,14 +337,15 @@ fn tok(rate: f64) -> String {
 }
 
 pub(super) fn evaluated(version: u64, f: &Figures) -> String {
-    let percent = |v: f64| 100.0 * v;
+    let percent =
+        |value: f64, [low, high]: [f64; 2]| format!("{:.1} % [{:.1}, {:.1}]", 100.0 * value, 100.0 * low, 100.0 * high);
     format!(
-        "version {version} on {} held-out questions: greedy {:.1} %  mean {:.1} %  mean at low temperature {:.1} %  vote {:.1} %",
+        "version {version} on {} held-out questions: greedy {}  mean {}  mean at low temperature {}  vote {}",
         f.n,
-        percent(f.greedy),
-        percent(f.mean),
-        percent(f.mean_cool),
-        percent(f.vote)
+        percent(f.greedy, f.greedy_interval),
+        percent(f.mean, f.mean_interval),
+        percent(f.mean_cool, f.mean_cool_interval),
+        percent(f.vote, f.vote_interval)
     )
 }
 

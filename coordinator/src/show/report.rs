@@ -1,9 +1,10 @@
-//! report.json: what a finished run reached, taken from the ledger alone, so that it can be made again at any time.
+//! report.json: what a finished run reached, taken from the ledger and its comparisons alone, so that it can be made again at any time.
 
 use crate::ledger::{Contradiction, History, recover};
 use crate::questions::evaluate::{Figures, Gains};
 use crate::questions::outcome::Outcome;
 use crate::record::aside::AsideReport;
+use crate::rundir::compared::Comparisons;
 use quorum_core::config::{self, RunConfig};
 use quorum_core::verdict::{Level, Point, Probe, verdict};
 use serde::{Deserialize, Serialize};
@@ -85,8 +86,9 @@ pub fn report(
     let weights_sha256 = history.steps.last().map_or_else(|| meta("start_weights"), |s| s.digest.clone());
     let config = config::from_toml(&meta("config"), "the ledger").unwrap_or_default();
     let judged = judged(history, recovery.evaluations.keys().filter_map(|v| Some((*v, figures(*v)?))), &config);
+    let own = Outcome::of(steps, gain, figures(steps).map(|after| after.n));
     Ok(Report {
-        outcome: Outcome::of(steps, gain, figures(steps).map(|after| after.n)),
+        outcome: Comparisons::shown(run_dir.as_ref()).of_run(run_dir.as_ref(), &weights_sha256, own),
         verdict: judged,
         halted: history.halted().unwrap_or_default().to_owned(),
         eval: EvalReport { before: figures(0), after: figures(steps), gain },

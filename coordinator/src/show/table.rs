@@ -3,6 +3,7 @@
 use super::line::wrapped;
 use super::report::Report;
 use crate::questions::evaluate::{Figures, Gain, Gains};
+use crate::questions::outcome::Level;
 use quorum_core::words::count;
 use std::fmt::Write;
 
@@ -74,6 +75,9 @@ pub fn table(report: &Report) -> String {
     let _ = writeln!(out, "metrics        {}/metrics.jsonl", report.run_dir);
     if !report.checkpoint.is_empty() {
         let _ = writeln!(out, "checkpoint     {}/{}", report.run_dir, report.checkpoint);
+        if report.outcome.level == Level::NotMeasured {
+            let _ = writeln!(out, "measure        coordinator compare {word} --data HELD_OUT");
+        }
         let _ = writeln!(out, "export         coordinator export {word} --to DIR");
     }
     out
@@ -162,7 +166,7 @@ mod tests {
         assert!(text.contains("8 records skipped") && text.contains("a.parquet, row 3: no image"), "{text}");
         assert!(text.contains("more in runs/x/set-aside.jsonl") && text.contains("nothing was learned"), "{text}");
         assert!(text.contains("extended after step 2") && text.contains("\n1 step, 24 responses, 12 s\n"), "{text}");
-        assert!(text.starts_with("not measured: "), "{text}");
+        assert!(text.starts_with("not measured: ") && text.contains("compare runs/x --data"), "{text}");
         let accuracy = text.lines().skip_while(|l| !l.starts_with("held-out accuracy")).take_while(|l| !l.is_empty());
         assert!(accuracy.map(console::measure_text_width).all(|w| w <= 79), "{text}");
         let halted = Report { groups_used: Some(2.0), halted: "the sentinel ended the run".into(), ..report };

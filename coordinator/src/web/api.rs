@@ -95,7 +95,7 @@ pub(super) async fn image(
 }
 
 /// Media type of an encoded image; none for anything else, such as a model's side file.
-pub(super) fn image_type(bytes: &[u8]) -> Option<&'static str> {
+pub(crate) fn image_type(bytes: &[u8]) -> Option<&'static str> {
     let starts = |magic: &[u8]| bytes.starts_with(magic);
     match () {
         () if starts(b"\x89PNG") => Some("image/png"),

@@ -14,6 +14,7 @@ mod source;
 mod tests;
 mod visits;
 
+pub(crate) use api::image_type;
 pub use door::{Caller, Plain, Secure, welcoming};
 pub use host::local_names;
 pub use report::report_page;
@@ -26,7 +27,7 @@ use axum::routing::get;
 use std::sync::Arc;
 
 /// Nothing but the page's own files and data is loaded, whatever a question or an answer may hold.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+pub(crate) const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 macro_rules! file {
     ($name:literal, $kind:literal) => {

@@ -8,6 +8,7 @@ use crate::ledger::{Browser, LedgerError};
 use crate::questions::material::Material;
 use crate::questions::outcome::Outcome;
 use crate::run::Handle;
+use crate::rundir::compared::Comparisons;
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -193,6 +194,16 @@ impl Source {
         .await
     }
 
+    /// Whether the model got better, by these evaluations and the run's comparisons.
+    pub(crate) async fn outcome(self: &Arc<Self>, evaluations: &Value) -> Result<Outcome, ApiError> {
+        let own = Outcome::of_newest(evaluations);
+        self.read(move |source| {
+            let (dir, digest) = (Path::new(&source.run_dir), source.columns()?.digest().to_owned());
+            Ok(Comparisons::shown(dir).of_run(dir, &digest, own))
+        })
+        .await
+    }
+
     /// The overview for listeners: made once for all who ask within the same moment.
     pub(super) async fn news(self: &Arc<Self>) -> Result<Arc<News>, ApiError> {
         let mut latest = self.news.lock().await;
@@ -212,6 +223,7 @@ impl Source {
         let asked =
             evaluations.as_object().into_iter().flatten().filter_map(|(_, f)| f.get("n")?.as_u64()).max().unwrap_or(0);
         let (steps, digest, verdict) = self.judged(evaluations.clone()).await?;
+        let outcome = self.outcome(&evaluations).await?;
         let now = status.get("reason").filter(|_| status.get("state").is_some_and(|state| state == "halted"));
         let halted = now.and_then(Value::as_str).or(self.halted.as_deref());
         Ok(json!({
@@ -227,7 +239,7 @@ impl Source {
             "group_size": self.material.config.rollout.group_size,
             "train_questions": self.material.train_len(),
             "test_questions": asked.max(u64::from(self.material.questions())),
-            "outcome": Outcome::of_newest(&evaluations),
+            "outcome": outcome,
             "verdict": verdict,
             "note": self.note,
             "halted": halted,

@@ -223,7 +223,7 @@ fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict
         reasons.iter_mut().for_each(Reason::of_teacher);
     }
     reasons.sort_by_key(|r| std::cmp::Reverse(r.level));
-    let good = good_news(head, tail, probes, config);
+    let good = good_news(head, tail, config);
     let (level, line) = match reasons.first() {
         Some(first) => (first.level, first.text.clone()),
         None if is_early(points, head, tail) => (Level::Starting, early(points, good)),
@@ -247,20 +247,11 @@ fn early(points: &[Point], figures: Option<String>) -> String {
     format!("too early to judge after {steps}{of}{figures}")
 }
 
-/// How agreement and accuracy went, in one line.
-fn good_news(head: &[Point], tail: &[Point], probes: &[Probe], config: &RunConfig) -> Option<String> {
-    let mut parts = Vec::new();
-    if let Some((a, b)) = trend::pair(head, tail, |p| p.agreement) {
-        let whose = if config.imitates() { "the teacher's agreement" } else { "agreement" };
-        parts.push(format!("{whose} {} → {}", percent(a), percent(b)));
+/// How agreement went, in one line. Accuracy is the outcome's business.
+fn good_news(head: &[Point], tail: &[Point], config: &RunConfig) -> Option<String> {
+    let whose = if config.imitates() { "the teacher's agreement" } else { "agreement" };
+    match trend::pair(head, tail, |p| p.agreement) {
+        Some((a, b)) => Some(format!("{whose} {} → {}", percent(a), percent(b))),
+        None => mean(tail, |p| p.length).map(|length| format!("responses of {length:.0} tokens")),
     }
-    if let (Some(first), Some(last)) = (probes.first(), probes.last().filter(|_| probes.len() > 1)) {
-        parts.push(format!("held-out greedy accuracy {:.1} % → {:.1} %", 100.0 * first.greedy, 100.0 * last.greedy));
-    }
-    if parts.is_empty()
-        && let Some(length) = mean(tail, |p| p.length)
-    {
-        parts.push(format!("responses of {length:.0} tokens"));
-    }
-    (!parts.is_empty()).then(|| parts.join(", "))
 }

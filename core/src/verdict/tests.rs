@@ -368,6 +368,11 @@ fn accuracy_counts_only_beyond_its_error() {
     assert_eq!(level(50.0, 0.8, 0.77), Level::Healthy, "3 points of 50 questions are noise");
     assert_eq!(level(2000.0, 0.8, 0.784), Level::Watch);
     assert_eq!(level(2000.0, 0.7, 0.8), Level::Healthy);
+    assert_eq!(
+        verdict(&steps, &[probe(50.0, 0.8), probe(50.0, 0.77)]),
+        verdict(&steps, &[]),
+        "healthy quotes no accuracy"
+    );
     let none = verdict(&steps[..1], &[probe(200.0, 0.0)]);
     assert_eq!((none.level, none.reasons[0].keys[0]), (Level::Watch, "vote.extract"));
 }

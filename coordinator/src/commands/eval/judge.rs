@@ -17,11 +17,11 @@ use std::time::{Duration, SystemTime};
 const KEY: &str = "QUORUM_JUDGE_KEY";
 const CALL: Duration = Duration::from_secs(120);
 /// Tries after the first, with pauses that double from a second on: they outlast a limit by the minute.
-const RETRIES: u32 = 6;
+pub(in crate::commands) const RETRIES: u32 = 6;
 /// The longest `Retry-After` that is waited for.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 /// One response in so many may stay without a verdict.
-const UNDECIDED: usize = 10;
+pub(in crate::commands) const UNDECIDED: usize = 10;
 
 #[derive(Debug, Clone, Args)]
 pub struct JudgeOptions {
@@ -38,7 +38,7 @@ pub struct JudgeOptions {
 }
 
 /// docs/evaluation.md publishes it: figures of two versions of Quorum compare only while it stays.
-fn prompt(question: &str, label: &str, tail: &str) -> String {
+pub(in crate::commands) fn prompt(question: &str, label: &str, tail: &str) -> String {
     format!(
         "Grade a response against the reference answer. Do not solve the question yourself.
 
@@ -69,13 +69,13 @@ fn verdict(reply: &str) -> Option<bool> {
 }
 
 /// Why the judge, who can be reached, has no verdict on one response: a content filter, a reply in prose.
-struct Undecided(String);
+pub(in crate::commands) struct Undecided(pub String);
 
-pub(super) struct Judge {
+pub(in crate::commands) struct Judge {
     agent: ureq::Agent,
     url: String,
-    model: String,
-    calls: usize,
+    pub model: String,
+    pub calls: usize,
     /// Whether it accepts `temperature: 0`. Reasoning models do not.
     greedy: AtomicBool,
 }
@@ -105,7 +105,12 @@ fn text(content: &Value) -> Option<String> {
 impl Judge {
     /// The judge that is named, if any, once it has told a right response from a wrong one.
     pub fn tried(options: &JudgeOptions) -> anyhow::Result<Option<Self>> {
-        let Some((url, model)) = options.judge_url.as_ref().zip(options.judge_model.clone()) else { return Ok(None) };
+        let named = options.judge_url.as_ref().zip(options.judge_model.clone());
+        named.map(|(url, model)| Self::at(url, model, options.judge_calls)).transpose()
+    }
+
+    /// The same of the `model` at `url`, which takes so many `calls` at a time.
+    pub fn at(url: &str, model: String, calls: u8) -> anyhow::Result<Self> {
         ensure!(
             url.starts_with("http://") || url.starts_with("https://"),
             "--judge-url {url}: give it as http://HOST:PORT/v1, or with https"
@@ -113,9 +118,10 @@ impl Judge {
         quorum_cluster::tls::choose_provider();
         let agent = ureq::Agent::config_builder().timeout_global(Some(CALL)).http_status_as_error(false).build().into();
         let url = format!("{}/chat/completions", url.trim_end_matches('/').trim_end_matches("/chat/completions"));
-        let judge = Self { agent, url, model, calls: options.judge_calls.into(), greedy: true.into() };
+        let judge = Self { agent, url, model, calls: calls.into(), greedy: true.into() };
         for (tail, right) in [("So there are five.", true), ("So there are six.", false)] {
-            let said = judge.ask(&prompt("What is 2 + 3?", "5", tail), 1)?.map_err(|Undecided(why)| anyhow!(why))?;
+            let said =
+                judge.ask(&prompt("What is 2 + 3?", "5", tail).into(), 1)?.map_err(|Undecided(why)| anyhow!(why))?;
             let called = if said { "right" } else { "wrong" };
             ensure!(
                 said == right,
@@ -123,11 +129,11 @@ impl Judge {
                 judge.model
             );
         }
-        Ok(Some(judge))
+        Ok(judge)
     }
 
     /// Gives the answers their verdicts. A few may stay without one, which is said.
-    pub fn grade(self, questions: &[Record], answers: &mut [Answered]) -> anyhow::Result<()> {
+    pub(super) fn grade(self, questions: &[Record], answers: &mut [Answered]) -> anyhow::Result<()> {
         let by_row: HashMap<u64, &Record> = questions.iter().map(|record| (record.row, record)).collect();
         let of = |answered: &Answered| {
             let (record, tail) = (by_row.get(&answered.row)?, answered.greedy_tail.as_ref()?);
@@ -142,7 +148,8 @@ impl Judge {
                 let Some((row, prompt)) = prompts[i].as_ref().filter(|_| !failed.load(Ordering::Relaxed)) else {
                     return Ok(Ok(false));
                 };
-                let said = self.ask(prompt, RETRIES).with_context(|| format!("row {row} is not judged"));
+                let said =
+                    self.ask(&prompt.as_str().into(), RETRIES).with_context(|| format!("row {row} is not judged"));
                 said.inspect_err(|_| failed.store(true, Ordering::Relaxed))
             };
             parallel(self.calls, prompts.len(), |panic| anyhow!(panic), one)
@@ -160,7 +167,8 @@ impl Judge {
         Ok(())
     }
 
-    fn ask(&self, prompt: &str, retries: u32) -> anyhow::Result<Result<bool, Undecided>> {
+    /// Yes or no to a message whose content is `prompt`: text, or a list of parts.
+    pub fn ask(&self, prompt: &Value, retries: u32) -> anyhow::Result<Result<bool, Undecided>> {
         let (url, mut answer) = (&self.url, self.post(prompt));
         for retry in 0..retries {
             let asked = match &answer {
@@ -185,7 +193,7 @@ impl Judge {
         }
     }
 
-    fn post(&self, prompt: &str) -> Result<Reply, ureq::Error> {
+    fn post(&self, prompt: &Value) -> Result<Reply, ureq::Error> {
         let mut request = self.agent.post(&self.url).content_type("application/json");
         if let Ok(key) = std::env::var(KEY) {
             request = request.header("authorization", format!("Bearer {}", key.trim()));

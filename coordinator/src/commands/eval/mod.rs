@@ -2,7 +2,7 @@
 //! directory that is removed afterwards.
 
 pub(super) mod figures;
-mod judge;
+pub(super) mod judge;
 mod metric;
 mod text;
 

@@ -7,6 +7,9 @@ use std::fmt::Write as _;
 
 /// Least width of the column of category names.
 const NAME: usize = 28;
+/// Widths of a number of questions, and of an accuracy with its interval.
+const COUNT: usize = 5;
+const CELL: usize = 19;
 
 /// The table, with the categories below it.
 pub(super) fn text(seen: &Seen, columns: usize) -> String {
@@ -35,15 +38,20 @@ pub(super) fn text(seen: &Seen, columns: usize) -> String {
     if seen.categories.is_empty() { out } else { out + &categories(seen, columns) }
 }
 
-/// One row per category. Names are never cut: one that does not fit gets a line of its own.
+/// The figures by category, in as many tables as the terminal's width needs.
 fn categories(seen: &Seen, columns: usize) -> String {
-    let cells = |n: &str, greedy: &str, cell: &dyn Fn(&str) -> String| {
-        let keys = ["vote", "pass", "judged", "vqa", "anls", "relaxed"]
-            .into_iter()
-            .filter(|key| seen.all.figures.contains_key(key));
-        keys.fold(format!("  {n:>5}  {greedy:>19}"), |row, key| format!("{row}  {:>1$}", cell(key), key.len().max(6)))
+    let mut keys = vec!["greedy", "vote", "pass", "judged", "vqa", "anls", "relaxed"];
+    keys.retain(|key| seen.all.figures.contains_key(key));
+    let side_by_side = (columns.saturating_sub(NAME + 2 + COUNT) / (2 + CELL)).max(1);
+    keys.chunks(side_by_side).map(|keys| table(seen, keys, columns)).collect()
+}
+
+/// One row per category. Names are never cut: one that does not fit gets a line of its own.
+fn table(seen: &Seen, keys: &[&str], columns: usize) -> String {
+    let cells = |n: &str, cell: &dyn Fn(&str) -> String| {
+        keys.iter().fold(format!("  {n:>COUNT$}"), |row, key| format!("{row}  {:>CELL$}", cell(key)))
     };
-    let header = cells("n", "greedy", &|key| key.to_owned());
+    let header = cells("n", &|key| key.to_owned());
     let widths = seen.categories.keys().map(|category| measure_text_width(&shown(category)));
     let width = widths.filter(|width| width + header.len() <= columns).fold(NAME, usize::max);
     let mut out = format!("\n{:width$}{header}\n", "");
@@ -52,8 +60,7 @@ fn categories(seen: &Seen, columns: usize) -> String {
         if measure_text_width(&name) > width {
             let _ = writeln!(out, "{}", std::mem::take(&mut name));
         }
-        let short = |key: &str| part.figures.get(key).map_or_else(String::new, |m| format!("{:.1}", 100.0 * m.mean));
-        let row = cells(&part.n.to_string(), &value(part, "greedy"), &short);
+        let row = cells(&part.n.to_string(), &|key| value(part, key));
         let _ = writeln!(out, "{}{row}", pad_str(&name, width, Alignment::Left, None));
     }
     out

@@ -95,6 +95,12 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
         "eval runs/mine --test test.jsonl",
     ),
     (
+        "compare",
+        &["data question set progress", SAMPLING, SERVERS],
+        &["model config test short-answers"],
+        "compare runs/mine --data held-out.jsonl",
+    ),
+    (
         "synthesize",
         &["model data question short-answers progress", SETTINGS, SAMPLING, SERVERS],
         &[],

@@ -1,0 +1,80 @@
+//! A model's answers as a file with the columns of `coordinator answer`: made once, given by the user, or taken from the pseudo-labels.
+
+use super::{read_lines, write_lines};
+use crate::commands::answer::rows::Row;
+use crate::ledger::{History, recover};
+use crate::record::images::{joined, names};
+use anyhow::{Context, ensure};
+use quorum_core::vote::VoteRule;
+use quorum_data::{IMAGE_PLACEHOLDER, Record};
+use std::collections::{BTreeMap, HashMap};
+use std::fs;
+use std::path::Path;
+
+const FORMAT: &str = "a line of `coordinator answer --to FILE.jsonl`";
+
+/// The first pseudo-label of each training row that has one.
+pub(super) fn pseudo_labels(history: &History) -> anyhow::Result<BTreeMap<u64, String>> {
+    let first =
+        recover(history, None)?.taught.into_iter().filter(|(version, _, lesson)| *version == 0 && lesson.pays());
+    Ok(first.filter_map(|(_, row, lesson)| Some((row, lesson.vote.winner()?.example.clone()))).collect())
+}
+
+/// The answers in `file`. If it does not exist, `answer` makes them in a work directory that stays until they are complete.
+pub(super) fn kept(file: &Path, answer: impl FnOnce(&Path) -> anyhow::Result<Vec<Row>>) -> anyhow::Result<Vec<Row>> {
+    if file.is_file() {
+        return read_lines(file, FORMAT).context("remove the damaged file to answer again");
+    }
+    let work = file.with_extension("work");
+    fs::create_dir_all(&work).with_context(|| format!("cannot make {}", work.display()))?;
+    let rows = answer(&work).inspect_err(|_| {
+        quorum_cluster::logging::tell(&format!(
+            "the answers so far are kept in {}; the same command resumes",
+            work.display()
+        ));
+    })?;
+    write(file, &rows)?;
+    if let Err(error) = fs::remove_dir_all(&work) {
+        tracing::warn!("cannot remove {}: {error}", work.display());
+    }
+    Ok(rows)
+}
+
+pub(super) fn write(file: &Path, rows: &[Row]) -> anyhow::Result<()> {
+    let line = |row: &Row| {
+        let mut line = serde_json::json!(row);
+        line.as_object_mut().into_iter().for_each(|line| line.retain(|key, _| key != "vote" && key != "agreement"));
+        line
+    };
+    write_lines(file, rows.iter().map(line))
+}
+
+/// The columns that describe a record of the data at `root`.
+pub(super) fn unanswered(record: &Record, root: &Path) -> Row {
+    let image = joined(names(record, root).into_iter().flatten());
+    let question = Some(record.question.trim_start_matches(IMAGE_PLACEHOLDER).trim().to_owned());
+    Row { row: record.row, id: record.id.clone(), image, question, ..Row::default() }
+}
+
+/// The user's file, if it answers these records. Which model answered cannot be checked.
+pub(super) fn given(file: &Path, records: &[Record], root: &Path, rule: &VoteRule) -> anyhow::Result<Vec<Row>> {
+    let rows: Vec<Row> = read_lines(file, FORMAT)?;
+    let (by_row, file): (HashMap<u64, &Row>, _) = (rows.iter().map(|row| (row.row, row)).collect(), file.display());
+    for ours in records.iter().map(|record| unanswered(record, root)) {
+        let same = |its: &&Row| (&its.id, &its.image, &its.question) == (&ours.id, &ours.image, &ours.question);
+        ensure!(
+            by_row.get(&ours.row).is_some_and(same),
+            "{file} has no row {} with the id, image and question that it has in {}; give answers to the same data, or leave the option out",
+            ours.row,
+            root.display()
+        );
+    }
+    // They would all count as wrong, and flatter the trained model.
+    let unread =
+        |row: &&Row| row.answer.is_none() && row.response.as_ref().is_some_and(|text| rule.answer(text).is_some());
+    ensure!(
+        rule.by_program() || 2 * rows.iter().filter(unread).count() <= rows.len(),
+        "most responses in {file} have no answer, though this run's rules find one; answer with the run's settings, such as --short-answers"
+    );
+    Ok(rows)
+}

@@ -1,0 +1,161 @@
+//! `coordinator compare`: whether a run's model got better, without labels. Both models answer, and somebody judges a random sample of the rows on
+//! which they differ. The statistics are in [`crate::questions::comparison`].
+
+mod answers;
+mod model;
+mod overlap;
+mod page;
+mod pairs;
+mod result;
+mod sample;
+mod sheet;
+mod sides;
+
+use super::eval::judge::Judge;
+use super::options::RunOptions;
+use crate::rundir::compared::{COMPARE, Comparisons};
+use anyhow::{Context, bail};
+use clap::{ArgGroup, Args, value_parser};
+use page::{Conclude, Page};
+use sample::{Judged, Sample};
+use sheet::Sheet;
+use sides::Sides;
+use std::fs::{self, File, TryLockError};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+#[derive(Debug, Clone, Args)]
+#[command(group(ArgGroup::new("judge").args(["http", "csv", "judge_url", "by_labels"])))]
+pub struct CompareOptions {
+    /// Run directory. --data names the held-out questions. Default: the run's test data.
+    #[arg(value_name = "RUN_DIR")]
+    pub run_dir: PathBuf,
+    /// Step of the checkpoint. Default: the newest.
+    #[arg(long, value_name = "N")]
+    pub step: Option<u64>,
+    /// Compare the pseudo-labels with the start model's answers, as for a run without a checkpoint.
+    #[arg(long, conflicts_with = "step")]
+    pub pseudo_labels: bool,
+    /// Rollout workers to start on this machine. Default: 1.
+    #[arg(long, value_name = "N")]
+    pub workers: Option<u32>,
+    /// Take the start model's answers from this file of `coordinator answer` or of another comparison.
+    #[arg(long, value_name = "FILE.jsonl")]
+    pub start_answers: Option<PathBuf>,
+    /// Differing rows to judge. Default: as last time, or 60; with --by-labels, all.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    pub judgements: Option<u32>,
+    /// Seed of the sample. Default: as last time, or 0.
+    #[arg(long, value_name = "N")]
+    pub seed: Option<u64>,
+    /// Loopback address of the judging page. Default: 127.0.0.1:7079.
+    #[arg(long, value_name = "ADDR")]
+    pub http: Option<String>,
+    /// Judge in a spreadsheet: write this file, or read it if it exists.
+    #[arg(long, value_name = "FILE")]
+    pub csv: Option<PathBuf>,
+    /// Judge by the data's labels.
+    #[arg(long)]
+    pub by_labels: bool,
+    /// Judge with a model at this OpenAI-compatible URL. It receives questions, answers, and labels or else images. API key:
+    /// QUORUM_JUDGE_KEY.
+    #[arg(long, value_name = "URL", requires = "judge_model")]
+    pub judge_url: Option<String>,
+    /// Name of the judge model.
+    #[arg(long, value_name = "NAME", requires = "judge_url")]
+    pub judge_model: Option<String>,
+    /// Concurrent requests to the judge.
+    #[arg(long, value_name = "N", default_value_t = 8, requires = "judge_url", value_parser = value_parser!(u8).range(1..))]
+    pub judge_calls: u8,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Where the judgements come from.
+enum Source {
+    Page(Page),
+    Sheet(Sheet),
+    Model(Judge),
+    Labels,
+}
+
+impl Source {
+    /// Finds out what is wrong with it before anything is answered.
+    fn new(options: &CompareOptions, sides: &Sides) -> anyhow::Result<Self> {
+        Ok(match (&options.csv, options.judge_url.as_ref().zip(options.judge_model.clone())) {
+            (Some(path), _) => Self::Sheet(Sheet::new(path, &sides.inputs())?),
+            (_, Some((url, model))) => Self::Model(Judge::at(url, model, options.judge_calls)?),
+            _ if options.by_labels => sides.check_labels().map(|()| Self::Labels)?,
+            _ => Self::Page(Page::bind(options.http.as_deref())?),
+        })
+    }
+
+    fn judged(&self) -> Judged {
+        match self {
+            Self::Page(_) | Self::Sheet(_) => Judged::ByPerson,
+            Self::Model(judge) => Judged::ByModel(judge.model.clone()),
+            Self::Labels => Judged::ByLabels,
+        }
+    }
+
+    /// The sample with as many judgements as can be had now.
+    fn judge(self, sample: Sample, conclude: Conclude) -> anyhow::Result<Sample> {
+        match self {
+            Self::Sheet(sheet) => sheet.exchange(sample),
+            _ if sample.is_finished() => Ok(sample),
+            Self::Page(page) => page.serve(sample, conclude),
+            Self::Model(judge) => model::judge(judge, sample),
+            Self::Labels => Ok(sample),
+        }
+    }
+}
+
+pub(super) fn compare(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<()> {
+    let sides = Sides::open(run, options)?;
+    let _lock = claim(&options.run_dir)?;
+    Comparisons::read(&options.run_dir).context("remove the damaged file; no judgement is lost with it")?;
+    let source = Source::new(options, &sides)?;
+    let comparison = Arc::new(sides.answered()?);
+    let sample = Sample::open(&comparison, source.judged(), options.judgements, options.seed)?;
+    let (run_dir, of) = (options.run_dir.clone(), comparison.clone());
+    let outcome = move |sample: &Sample| Ok(serde_json::json!(result::conclude(&run_dir, &of, sample)?.outcome));
+    let sample = source.judge(sample, Box::new(outcome))?;
+    let result = result::conclude(&options.run_dir, &comparison, &sample)?;
+    super::print::show(&if options.json { serde_json::to_string_pretty(&result)? + "\n" } else { result.text() })
+}
+
+/// Makes and locks the folder of the run's comparisons.
+fn claim(run_dir: &Path) -> anyhow::Result<File> {
+    let dir = run_dir.join(COMPARE);
+    let lock = fs::create_dir_all(&dir).and_then(|()| File::create(dir.join("lock")));
+    let lock =
+        lock.with_context(|| format!("cannot write to {}; compare a writable copy of the run", dir.display()))?;
+    if let Err(TryLockError::WouldBlock) = lock.try_lock() {
+        bail!("another `coordinator compare` is using {}; finish or stop it first", run_dir.display());
+    }
+    Ok(lock)
+}
+
+/// A name for whatever these parts determine.
+fn key(parts: &serde_json::Value) -> String {
+    format!("{:.16}", blake3::hash(parts.to_string().as_bytes()).to_hex())
+}
+
+/// Replaces a file with JSON lines, whole or not at all.
+fn write_lines(path: &Path, lines: impl IntoIterator<Item = serde_json::Value>) -> anyhow::Result<()> {
+    let (dir, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
+    fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    let text: Vec<String> = lines.into_iter().map(|line| format!("{line}\n")).collect();
+    Ok(crate::rundir::replace(dir, &name, &text.concat())?)
+}
+
+/// Reads JSON lines, each of which is `what`.
+fn read_lines<T: serde::de::DeserializeOwned>(path: &Path, what: &str) -> anyhow::Result<Vec<T>> {
+    let text = fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let lines = text.trim_start_matches('\u{feff}').lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
+    let read = |(at, line): (usize, &str)| {
+        serde_json::from_str(line).with_context(|| format!("{}, line {}: this is not {what}", path.display(), at + 1))
+    };
+    lines.map(read).collect()
+}

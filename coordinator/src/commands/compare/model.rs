@@ -1,0 +1,77 @@
+//! `eval`'s judge model in place of a person. It grades each answer alone, so their order cannot sway it.
+
+use super::pairs::Pair;
+use super::sample::Sample;
+use crate::commands::eval::judge::{Judge, RETRIES, UNDECIDED, Undecided, prompt};
+use crate::commands::scratch::unless_stopped;
+use crate::questions::comparison::Judgement;
+use anyhow::{Context, anyhow, ensure};
+use quorum_cluster::logging::tell;
+use quorum_core::parallel::parallel;
+use quorum_core::words::count;
+use serde_json::{Value, json};
+
+/// For rows without a label. docs/compare.md publishes it.
+fn unlabelled(question: &str, answer: &str) -> String {
+    format!(
+        "Question:\n{question}\n\nProposed answer:\n{answer}\n\nIs the proposed answer correct? Reply with one word: Yes or No."
+    )
+}
+
+/// `eval`'s prompt if the row has a label; otherwise the judge needs the images.
+fn content(pair: &Pair, answer: &str) -> anyhow::Result<Value> {
+    if let Some(label) = &pair.record.answer {
+        return Ok(prompt(&pair.question(), label, answer).into());
+    }
+    let (text, urls) = (unlabelled(&pair.question(), answer), pair.image_urls()?);
+    if urls.is_empty() {
+        return Ok(text.into());
+    }
+    let images = urls.into_iter().map(|url| json!({"type": "image_url", "image_url": {"url": url}}));
+    Ok(images.chain([json!({"type": "text", "text": text})]).collect())
+}
+
+fn ask(judge: &Judge, pair: &Pair) -> anyhow::Result<Result<Judgement, Undecided>> {
+    let right = |answer: &Option<String>| match answer {
+        Some(answer) => judge.ask(&content(pair, answer)?, RETRIES),
+        None => Ok(Ok(false)),
+    };
+    let (start, candidate) = (right(&pair.answers[0])?, right(&pair.answers[1])?);
+    Ok(start.and_then(|start_right| Ok(Judgement { start_right, candidate_right: candidate? })))
+}
+
+/// Finishes the sample. A few rows without a verdict count as ties, which is said.
+pub(super) fn judge(judge: Judge, mut sample: Sample) -> anyhow::Result<Sample> {
+    let open: Vec<Pair> = sample.open_pairs().cloned().collect();
+    tell(&format!("{} judges {}", judge.model, count(open.len() as u64, "row")));
+    unless_stopped(move || {
+        let mut undecided = Vec::new();
+        for pairs in open.chunks(judge.calls) {
+            let said = parallel(judge.calls, pairs.len(), |panic| anyhow!(panic), |at| Ok(ask(&judge, &pairs[at])))?;
+            let decided =
+                pairs.iter().zip(&said).filter_map(|(pair, said)| Some((pair, *said.as_ref().ok()?.as_ref().ok()?)));
+            sample.record(decided)?;
+            for (pair, said) in pairs.iter().zip(said) {
+                let said =
+                    said.with_context(|| format!("row {} is not judged; the same command resumes", pair.record.row))?;
+                undecided.extend(said.err().map(|Undecided(why)| (pair, why)));
+            }
+        }
+        if let Some((pair, why)) = undecided.first() {
+            let size = sample.pairs().len();
+            let said = format!("no verdict on {} of {size} rows; row {}: {why}", undecided.len(), pair.record.row);
+            ensure!(undecided.len() * UNDECIDED <= size, "{said}; take another --judge-model, one that accepts images");
+            tell(&format!("warning: {said}; these count as ties"));
+        }
+        undecided.iter().for_each(|(pair, _)| sample.pass_over(pair));
+        Ok(sample)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_prompt_is_the_published_one() {
+        assert!(include_str!("../../../../docs/compare.md").contains(&super::unlabelled("{question}", "{answer}")));
+    }
+}

@@ -1,0 +1,191 @@
+//! The rows on which two sets of answers differ, and how each is shown to a judge who must not know whose answer is whose.
+
+use crate::commands::answer::rows::Row;
+use crate::questions::comparison::{Judgement, differ};
+use crate::questions::material::Material;
+use crate::rundir::compared::Weights;
+use anyhow::{Context, ensure};
+use base64::Engine as _;
+use quorum_cluster::logging::tell;
+use quorum_core::answer::Grader;
+use quorum_core::words::count;
+use quorum_data::{IMAGE_PLACEHOLDER, Record};
+use serde::Deserialize;
+use std::collections::{HashMap, HashSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// No spreadsheet takes a word of these for a number or a date.
+const LETTERS: &[u8; 16] = b"bcdfghkmnpqrstvz";
+const ITEM_LETTERS: usize = 12;
+
+/// Which of the shown answers are right.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Choice {
+    Left,
+    Right,
+    Both,
+    Neither,
+}
+
+/// A row with two different answers.
+#[derive(Debug, Clone)]
+pub(super) struct Pair {
+    /// Names this row with these answers, in this comparison alone.
+    pub item: String,
+    pub record: Record,
+    /// The start model's, then the candidate's.
+    pub answers: [Option<String>; 2],
+    /// What the label says, if there is one.
+    pub labelled: Option<Judgement>,
+    start_is_left: bool,
+}
+
+impl Pair {
+    pub fn new(folder: &str, record: Record, answers: [Option<String>; 2], labelled: Option<Judgement>) -> Self {
+        let hash = blake3::hash(serde_json::json!([folder, record.row, answers]).to_string().as_bytes());
+        let [side, rest @ ..] = hash.as_bytes();
+        let item = rest.iter().take(ITEM_LETTERS).map(|byte| char::from(LETTERS[usize::from(byte % 16)])).collect();
+        Self { item, record, answers, labelled, start_is_left: side.is_multiple_of(2) }
+    }
+
+    pub fn question(&self) -> String {
+        self.record.question.replace(IMAGE_PLACEHOLDER, "").trim().to_owned()
+    }
+
+    /// Left and right. A final full stop is dropped, because only one of the models may write it.
+    pub fn shown(&self) -> [&str; 2] {
+        let [start, candidate] = self.answers.each_ref().map(|answer| match answer.as_deref().map(str::trim) {
+            Some(text) => {
+                text.strip_suffix('.').filter(|rest| !rest.is_empty() && !rest.ends_with('.')).unwrap_or(text)
+            }
+            None => "(no answer)",
+        });
+        if self.start_is_left { [start, candidate] } else { [candidate, start] }
+    }
+
+    /// A missing answer is wrong, whatever is chosen.
+    pub fn judgement(&self, choice: Choice) -> Judgement {
+        let (left, right) =
+            (matches!(choice, Choice::Left | Choice::Both), matches!(choice, Choice::Right | Choice::Both));
+        let (start, candidate) = if self.start_is_left { (left, right) } else { (right, left) };
+        Judgement {
+            start_right: start && self.answers[0].is_some(),
+            candidate_right: candidate && self.answers[1].is_some(),
+        }
+    }
+
+    /// The media type and bytes of each image.
+    pub fn images(&self) -> anyhow::Result<Vec<(&'static str, Arc<[u8]>)>> {
+        let typed = |bytes: Arc<[u8]>| (crate::web::image_type(&bytes).unwrap_or("application/octet-stream"), bytes);
+        let images: Result<_, _> = self.record.images.iter().map(|image| image.load().map(typed)).collect();
+        images.with_context(|| format!("cannot show row {}", self.record.row))
+    }
+
+    /// The images as `data:` URLs.
+    pub fn image_urls(&self) -> anyhow::Result<Vec<String>> {
+        let base64 = base64::engine::general_purpose::STANDARD;
+        Ok(self.images()?.iter().map(|(kind, bytes)| format!("data:{kind};base64,{}", base64.encode(bytes))).collect())
+    }
+}
+
+/// Two sets of answers to the same rows.
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    /// Where it is kept, and the same below the run's folder of comparisons.
+    pub dir: PathBuf,
+    pub folder: String,
+    pub data: String,
+    /// The start model's answers and the candidate's.
+    pub files: [PathBuf; 2],
+    /// None for pseudo-labels.
+    pub checkpoint: Option<Weights>,
+    /// Rows that both answered, and those of them that the training data holds.
+    pub rows: usize,
+    pub trained_on: usize,
+    /// Rows that one of them could not be asked.
+    pub skipped: usize,
+    /// What the labels say of the rows that have one.
+    pub labelled: Vec<Judgement>,
+    /// The rows that differ, in order.
+    pub pairs: Vec<Pair>,
+}
+
+impl Comparison {
+    /// With the start model's and the candidate's `answers` to `records`.
+    pub fn paired(
+        mut self,
+        material: &Material,
+        records: Vec<Record>,
+        answers: [&[Row]; 2],
+        trained_on: &HashSet<u64>,
+    ) -> anyhow::Result<Self> {
+        let asked = answers.map(|rows| rows.iter().filter(|row| row.response.is_some()));
+        let by_row = asked.map(|rows| rows.map(|row| (row.row, &row.answer)).collect::<HashMap<_, _>>());
+        let mut unanswered = 0;
+        for record in records {
+            let [Some(start), Some(candidate)] = by_row.each_ref().map(|rows| rows.get(&record.row)) else { continue };
+            let (grader, answers) = (material.grader(Some(&record)), [(*start).clone(), (*candidate).clone()]);
+            let labelled = by_label(&grader, &record, &answers);
+            self.rows += 1;
+            self.trained_on += usize::from(trained_on.contains(&record.row));
+            self.labelled.extend(labelled);
+            unanswered += usize::from(answers.contains(&None));
+            if differ(&grader, start.as_deref(), candidate.as_deref()) {
+                self.pairs.push(Pair::new(&self.folder, record, answers, labelled));
+            }
+        }
+        ensure!(self.rows > 0, "no row was answered by both; see `error` in {}", self.files[0].display());
+        self.skipped = answers[1].len().saturating_sub(self.rows);
+        if self.skipped > 0 {
+            let rows = count(self.skipped as u64, "row");
+            tell(&format!("warning: {rows} could not be asked and are left out; see `error` in the files of answers"));
+        }
+        if 2 * unanswered > self.rows {
+            tell(&format!(
+                "warning: in {unanswered} of {} rows a response has no answer, which counts as wrong; see {}",
+                self.rows,
+                self.files[1].display()
+            ));
+        }
+        Ok(self)
+    }
+}
+
+fn by_label(grader: &Grader, record: &Record, answers: &[Option<String>; 2]) -> Option<Judgement> {
+    let label = grader.label(record.answer.as_deref()?);
+    let [start_right, candidate_right] = answers.each_ref().map(|answer| {
+        let answer = answer.as_deref().and_then(|answer| grader.read(answer));
+        label.as_ref().zip(answer).is_some_and(|(label, answer)| label.accepts_answer(&answer))
+    });
+    Some(Judgement { start_right, candidate_right })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pair(folder: &str, row: u64, start: Option<&str>) -> Pair {
+        Pair::new(folder, Record { row, ..Record::default() }, [start.map(String::from), Some("new".into())], None)
+    }
+
+    #[test]
+    fn sides_are_random_and_a_choice_goes_to_the_model_behind_it() {
+        let pairs = Vec::from_iter((0..400).map(|row| pair("a", row, Some(" old."))));
+        let left = pairs.iter().filter(|pair| pair.shown() == ["old", "new"]).count();
+        assert!((160..240).contains(&left), "{left}");
+        for pair in &pairs {
+            let choice = if pair.shown()[0] == "new" { Choice::Left } else { Choice::Right };
+            assert_eq!(pair.judgement(choice), Judgement { start_right: false, candidate_right: true });
+        }
+        assert!(!pair("a", 0, None).judgement(Choice::Both).start_right, "a missing answer is never right");
+    }
+
+    #[test]
+    fn an_item_belongs_to_one_comparison_row_and_answer() {
+        let items =
+            [("a", 0, "x"), ("b", 0, "x"), ("a", 1, "x"), ("a", 0, "y")].map(|(f, row, a)| pair(f, row, Some(a)).item);
+        assert_eq!(HashSet::from(items).len(), 4);
+    }
+}

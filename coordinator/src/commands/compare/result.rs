@@ -1,0 +1,187 @@
+//! What a sample shows, for people and for programs. A finished one becomes the outcome of its checkpoint.
+
+use super::pairs::Comparison;
+use super::sample::{Judged, Sample};
+use crate::commands::eval::figures::{Mean, mean_of};
+use crate::commands::scratch::read_json;
+use crate::questions::comparison::{Judgement, Tally};
+use crate::questions::evaluate::Gain;
+use crate::questions::interval::SCORE;
+use crate::questions::outcome::{Level, Outcome};
+use crate::rundir::compared::{Compared, Comparisons};
+use crate::rundir::{REPORT, replace};
+use quorum_cluster::logging::tell;
+use quorum_core::words::{count, hanging};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+const WIDTH: usize = 80;
+
+/// What `--json` prints.
+#[derive(Debug, Serialize)]
+pub(super) struct Found {
+    pub outcome: Outcome,
+    /// None, as are the next two, until the sample is finished: stopping at a good moment would bias them.
+    gain: Option<Gain>,
+    wins: Option<u64>,
+    losses: Option<u64>,
+    rows: usize,
+    differing: usize,
+    sample: usize,
+    judged: u64,
+    seed: u64,
+    look: Option<u32>,
+    judge: &'static str,
+    judge_model: Option<String>,
+    /// None for pseudo-labels.
+    step: Option<u64>,
+    data: String,
+    trained_on: usize,
+    skipped: usize,
+    /// With `--by-labels`, over all rows.
+    start_accuracy: Option<Mean>,
+    candidate_accuracy: Option<Mean>,
+    start_answers: PathBuf,
+    candidate_answers: PathBuf,
+    judgements: PathBuf,
+}
+
+/// Sums the sample up and, if it is finished, adds it to the run's comparisons, once however often this is called.
+pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyhow::Result<Found> {
+    let tally = Tally::of(of.rows, of.pairs.len(), sample.judgements());
+    let look = sample.is_finished().then(|| record(run_dir, of, sample, tally)).transpose()?;
+    let unfinished = || {
+        let line =
+            format!("{} of {} judgements are made; the same command goes on", tally.judged, sample.pairs().len());
+        Outcome { level: Level::NotMeasured, line }
+    };
+    let accuracy = |right: fn(&Judgement) -> bool| {
+        let scores = Vec::from_iter(of.labelled.iter().map(|judgement| f64::from(u8::from(right(judgement)))));
+        (sample.judged == Judged::ByLabels).then(|| mean_of(&scores, SCORE))
+    };
+    let (judge, judge_model) = match &sample.judged {
+        Judged::ByPerson => ("person", None),
+        Judged::ByModel(model) => ("model", Some(model.clone())),
+        Judged::ByLabels => ("labels", None),
+    };
+    let [start_answers, candidate_answers] = of.files.clone();
+    Ok(Found {
+        outcome: look.map_or_else(unfinished, |look| outcome(of, &sample.judged, tally, look)),
+        gain: look.map(|look| tally.gain_at(look)),
+        wins: look.map(|_| tally.wins),
+        losses: look.map(|_| tally.losses),
+        rows: of.rows,
+        differing: of.pairs.len(),
+        sample: sample.pairs().len(),
+        judged: tally.judged,
+        seed: sample.seed,
+        look,
+        judge,
+        judge_model,
+        step: of.checkpoint.as_ref().map(|weights| weights.step),
+        data: of.data.clone(),
+        trained_on: of.trained_on,
+        skipped: of.skipped,
+        start_accuracy: accuracy(|judgement| judgement.start_right),
+        candidate_accuracy: accuracy(|judgement| judgement.candidate_right),
+        start_answers,
+        candidate_answers,
+        judgements: sample.file.clone(),
+    })
+}
+
+/// Makes a finished sample the run's newest result. Returns which look at these answers it is: a repeated result keeps its number.
+fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) -> anyhow::Result<u32> {
+    let mut all = Comparisons::read(run_dir)?;
+    let (judge, mut seed) = (sample.judged.name(), sample.seed);
+    let alike = |one: &Compared| one.folder == of.folder && one.judge == judge;
+    if sample.judged == Judged::ByLabels {
+        if tally.judged < tally.differing {
+            tell("note: this is the result of a sample; the run's own outcome counts all labels");
+        }
+        (tally, seed) = (Tally::of(of.rows, of.pairs.len(), of.pairs.iter().filter_map(|pair| pair.labelled)), 0);
+        all.0.retain(|one| !alike(one));
+    }
+    let same =
+        |one: &Compared| alike(one) && one.tally == tally && (one.seed == seed || tally.judged == tally.differing);
+    let look = match all.0.iter().position(same) {
+        Some(at) => all.0.remove(at).look,
+        None => 1 + all.0.iter().filter(|one| alike(one)).map(|one| one.look).max().unwrap_or(0),
+    };
+    let (folder, checkpoint, outcome) =
+        (of.folder.clone(), of.checkpoint.clone(), outcome(of, &sample.judged, tally, look));
+    all.0.push(Compared { folder, checkpoint, judge, seed, tally, look, outcome });
+    all.write(run_dir)?;
+    if let Err(error) = refresh_report(run_dir, &all) {
+        tell(&format!("warning: {REPORT} keeps its old outcome: {error:#}"));
+    }
+    Ok(look)
+}
+
+/// Gives a finished run's report.json the outcome that it would get if it were written now.
+fn refresh_report(run_dir: &Path, all: &Comparisons) -> anyhow::Result<()> {
+    if !run_dir.join(REPORT).is_file() {
+        return Ok(());
+    }
+    let mut report: serde_json::Map<String, Value> = read_json(&run_dir.join(REPORT))?;
+    let old = json!(report);
+    let gains = serde_json::from_value(old["eval"]["gain"].clone()).ok();
+    let own = Outcome::of(old["steps"].as_u64().unwrap_or(0), gains, old["eval"]["after"]["n"].as_u64());
+    report
+        .insert("outcome".into(), json!(all.of_run(run_dir, old["weights_sha256"].as_str().unwrap_or_default(), own)));
+    Ok(replace(run_dir, REPORT, &format!("{:#}\n", Value::Object(report)))?)
+}
+
+fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome {
+    let gain = tally.gain_at(look);
+    let mut parts = vec![match &of.checkpoint {
+        Some(weights) => {
+            let (steps, rows) = (count(weights.step, "step"), count(tally.rows, "held-out question"));
+            format!("greedy accuracy changed by {gain} points in {steps}, on {rows}")
+        }
+        None => {
+            let rows = count(tally.rows, "training question");
+            format!("the pseudo-labels' accuracy is {gain} points from the start model's, on {rows}")
+        }
+    }];
+    let by = match judged {
+        Judged::ByPerson => "by a person".to_owned(),
+        Judged::ByLabels => "by labels".to_owned(),
+        // The line goes into Markdown as it is.
+        Judged::ByModel(model) => {
+            format!("by {} (model-labelled)", model.replace(|c: char| !c.is_alphanumeric() && !"./:-".contains(c), "-"))
+        }
+    };
+    let (wins, losses) = (count(tally.wins, "win"), count(tally.losses, "loss"));
+    parts.push(match tally.differing {
+        0 => "no answer differs".to_owned(),
+        differing => format!("answers differ on {differing}, {} judged {by}: {wins}, {losses}", tally.judged),
+    });
+    parts.extend((of.trained_on > 0).then(|| format!("the training data holds {} of the questions", of.trained_on)));
+    parts.extend((look > 1).then(|| format!("the interval is widened, because this is look {look} at these answers")));
+    let level = Level::of(gain);
+    parts.extend((level == Level::CannotTell).then(|| tally.advice(look)));
+    Outcome { level, line: parts.join("; ") }
+}
+
+impl Found {
+    pub fn text(&self) -> String {
+        let mut out = hanging("", &self.outcome.to_string(), 4, WIDTH) + "\n";
+        let candidate = if self.step.is_some() { "trained model" } else { "pseudo-labels" };
+        // Writing to a String cannot fail.
+        for (name, accuracy) in [("start model", self.start_accuracy), (candidate, self.candidate_accuracy)] {
+            if let Some(Mean { mean, interval: [low, high] }) = accuracy {
+                let _ =
+                    writeln!(out, "{name:<15}{:.1} % right [{:.1}, {:.1}]", 100.0 * mean, 100.0 * low, 100.0 * high);
+            }
+        }
+        let _ = writeln!(out, "{:<15}{}", "start answers", self.start_answers.display());
+        let _ = writeln!(out, "{:<15}{}", "other answers", self.candidate_answers.display());
+        if self.judged > 0 {
+            let _ = writeln!(out, "{:<15}{}", "judgements", self.judgements.display());
+        }
+        out
+    }
+}

@@ -1,0 +1,98 @@
+//! Judging in a spreadsheet: a CSV file of the open rows is written, filled in and read back. It is never written over.
+
+mod read;
+
+use super::pairs::Pair;
+use super::sample::Sample;
+use crate::commands::output::{Inputs, Output};
+use crate::record::escape::csv;
+use anyhow::{Context, bail};
+use quorum_cluster::logging::tell;
+use quorum_core::words::count;
+use std::collections::{HashMap, HashSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const COLUMNS: [&str; 6] = [read::ITEM, "image", "question", "left", "right", read::JUDGEMENT];
+
+pub(super) enum Sheet {
+    New(PathBuf, Output),
+    Filled(PathBuf, Vec<read::Entry>),
+}
+
+impl Sheet {
+    pub fn new(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
+        if !fs::metadata(path).is_ok_and(|found| found.is_file() && found.len() > 0) {
+            return Ok(Self::New(path.to_owned(), Output::fresh(path, inputs).context("--csv")?));
+        }
+        let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+        Ok(Self::Filled(path.to_owned(), read::entries(&bytes).with_context(|| format!("--csv {}", path.display()))?))
+    }
+
+    /// Writes the sample's open rows, or saves the file's judgements.
+    pub fn exchange(self, mut sample: Sample) -> anyhow::Result<Sample> {
+        match self {
+            Self::New(path, _) if sample.is_finished() => {
+                tell(&format!("nothing is left to judge, so {} is not written", path.display()))
+            }
+            Self::New(path, output) => {
+                let rows = sample.open_pairs().map(|pair| row(pair, &sample.dir().join("images")));
+                let rows = rows.collect::<anyhow::Result<Vec<_>>>()?;
+                let number = count(rows.len() as u64, "row");
+                // Without the byte order mark, Excel does not read UTF-8.
+                output
+                    .write(format!("\u{feff}{}", csv(std::iter::once(COLUMNS.map(String::from).into()).chain(rows))))?;
+                tell(&format!(
+                    "wrote {number} to {}; in the column `judgement`, say which answer is correct (left, right, both or neither), then repeat the command",
+                    path.display()
+                ));
+            }
+            Self::Filled(path, entries) => take(&path, &entries, &mut sample)?,
+        }
+        Ok(sample)
+    }
+}
+
+/// Its images are copied to `images`, because the data may hold them inside a file.
+fn row(pair: &Pair, images: &Path) -> anyhow::Result<Vec<String>> {
+    let mut files = Vec::new();
+    for (at, (kind, bytes)) in pair.images()?.into_iter().enumerate() {
+        let file = images.join(format!("{}-{}.{}", pair.item, at + 1, kind.strip_prefix("image/").unwrap_or("bin")));
+        let written = fs::create_dir_all(images).and_then(|()| fs::write(&file, bytes));
+        written.with_context(|| format!("cannot write {}", file.display()))?;
+        files.push(file.display().to_string());
+    }
+    let [left, right] = pair.shown().map(String::from);
+    Ok(vec![pair.item.clone(), files.join("; "), pair.question(), left, right, String::new()])
+}
+
+/// Saves all of the file's judgements, or none.
+fn take(path: &Path, entries: &[read::Entry], sample: &mut Sample) -> anyhow::Result<()> {
+    let (differing, path) = (sample.differing().to_vec(), path.display());
+    let by_item: HashMap<&str, &Pair> = differing.iter().map(|pair| (pair.item.as_str(), pair)).collect();
+    let mut judged = Vec::new();
+    for read::Entry { line, item, choice } in entries {
+        match (by_item.get(item.as_str()), choice) {
+            (Some(pair), Some(choice)) => judged.push((*pair, pair.judgement(*choice))),
+            (None, Some(_)) => bail!(
+                "--csv {path}, line {line}: item {item:?} is not of this comparison; restore the cell, or give the checkpoint, data and settings that the file was written for"
+            ),
+            (_, None) => {}
+        }
+    }
+    sample.record(judged)?;
+    let open: HashSet<&str> = sample.open_pairs().map(|pair| pair.item.as_str()).collect();
+    let blank: Vec<&read::Entry> = entries.iter().filter(|entry| open.contains(entry.item.as_str())).collect();
+    if let Some(first) = blank.first() {
+        tell(&format!(
+            "{path} has {} without a judgement, first on line {}",
+            count(blank.len() as u64, "row"),
+            first.line
+        ));
+    }
+    if open.len() > blank.len() {
+        let rows = count((open.len() - blank.len()) as u64, "row");
+        tell(&format!("{path} lacks {rows} of the sample; give --csv a new file name to get all open rows"));
+    }
+    Ok(())
+}

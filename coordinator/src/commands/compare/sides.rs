@@ -1,0 +1,208 @@
+//! What is compared: the start model and a checkpoint on held-out rows, or the start model and the pseudo-labels on training rows.
+
+use super::pairs::Comparison;
+use super::{CompareOptions, answers, key, overlap};
+use crate::commands::answer::{rows::Row, rows_of};
+use crate::commands::options::RunOptions;
+use crate::commands::output::Inputs;
+use crate::commands::scratch::{without_steps, written};
+use crate::commands::subject::Subject;
+use crate::commands::subrun::Subruns;
+use crate::commands::{at_rest, export};
+use crate::hub::{self, Part};
+use crate::ledger::History;
+use crate::prepare::training_data;
+use crate::questions::material::{Material, Model};
+use crate::rundir::compared::{COMPARE, Weights};
+use anyhow::{Context, bail, ensure};
+use quorum_cluster::logging::tell;
+use quorum_core::RunConfig;
+use quorum_core::words::count;
+use quorum_data::{Dataset, Record};
+use quorum_model::Checkpoint;
+use serde_json::json;
+use std::collections::{BTreeMap, HashSet};
+use std::path::{Path, PathBuf};
+
+enum Candidate {
+    Checkpoint(Weights),
+    /// By row.
+    PseudoLabels(BTreeMap<u64, String>),
+}
+
+/// Everything that can be checked before a model answers.
+pub(super) struct Sides {
+    run_dir: PathBuf,
+    history: History,
+    subject: Subject,
+    subruns: Subruns,
+    /// The run's settings, with the compared data as `data.train`.
+    config: RunConfig,
+    data: Dataset,
+    /// The rows of `data` that are compared.
+    records: Vec<Record>,
+    trained_on: HashSet<u64>,
+    candidate: Candidate,
+    /// The file of `--start-answers`, and its rows.
+    given: Option<(PathBuf, Vec<Row>)>,
+}
+
+impl Sides {
+    pub fn open(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<Self> {
+        let run_dir = &options.run_dir;
+        let (history, trained) = at_rest::opened(run_dir)?;
+        let candidate = candidate(options, &history)?;
+        let step = if let Candidate::Checkpoint(weights) = &candidate { Some(weights.step) } else { None };
+        if step.is_none() && run.data.is_some() {
+            tell("note: --data is not read, because pseudo-labels are compared on the training data");
+        }
+        let run = RunOptions { data: run.data.clone().filter(|_| step.is_some()), ..run.clone() };
+        let subject = Subject::new(&run, Some(run_dir), step)?;
+        let mut config = subject.configuration(&[])?;
+        let test = std::mem::take(&mut config.data.test);
+        if step.is_some() && run.data.is_none() {
+            ensure!(!test.is_empty(), "give questions that the run did not train on: --data FILE, or --data FOLDER");
+            config.data.train = test;
+        }
+        let config = hub::fetched(config, Part::Whole)?;
+        let data = questions(&config, &history, &candidate, options.by_labels)?;
+        let mut records = data.records().to_vec();
+        let mut trained_on = HashSet::new();
+        match &candidate {
+            Candidate::PseudoLabels(labels) => records.retain(|record| labels.contains_key(&record.row)),
+            Candidate::Checkpoint(_) => trained_on = warn_of_overlap(&trained, &records),
+        }
+        let read =
+            |file: &PathBuf| answers::given(file, &records, data.path(), &config.vote).map(|rows| (file.clone(), rows));
+        let given = options.start_answers.as_ref().map(read).transpose().context("--start-answers")?;
+        let (run_dir, subruns) = (run_dir.clone(), Subruns::new(&run, options.workers));
+        Ok(Self { run_dir, history, subject, subruns, config, data, records, trained_on, candidate, given })
+    }
+
+    pub fn inputs(&self) -> Inputs {
+        self.subject.inputs(&self.config).files(self.given.iter().map(|(file, _)| file))
+    }
+
+    pub fn check_labels(&self) -> anyhow::Result<()> {
+        let Some(record) = self.records.iter().find(|record| record.answer.is_none()) else { return Ok(()) };
+        let fix = match self.candidate {
+            Candidate::Checkpoint(_) => "name their column with --set data.answer_column=NAME",
+            Candidate::PseudoLabels(_) => "name their file with --set data.train_labels=FILE",
+        };
+        bail!("--by-labels: {}; {fix}, or leave the option out", self.data.told(record.row, "no label"))
+    }
+
+    /// Has both sides answer, unless they have, and pairs their answers.
+    pub fn answered(mut self) -> anyhow::Result<Comparison> {
+        let asked = without_steps(&self.config, Path::new(""));
+        let rows = Vec::from_iter(self.records.iter().map(|record| record.row));
+        let start_model = self.history.meta.get("model_files");
+        let questions = key(&json!([start_model, quorum_core::config::digest(&asked), self.data.shown_digest(), rows]));
+        let (name, file) = match &self.candidate {
+            Candidate::Checkpoint(w) => (format!("step-{:06}-{:.16}", w.step, w.weights_sha256), "trained.jsonl"),
+            Candidate::PseudoLabels(labels) => {
+                (format!("pseudo-labels-{}", key(&json!(labels))), "pseudo-labels.jsonl")
+            }
+        };
+        let (root, folder) = (std::path::absolute(self.run_dir.join(COMPARE))?, format!("{questions}/{name}"));
+        let dir = root.join(&folder);
+        let start_file =
+            if self.given.is_some() { dir.join("start-given.jsonl") } else { dir.with_file_name("start.jsonl") };
+        let start = match self.given.take() {
+            Some((_, rows)) => answers::write(&start_file, &rows).map(|()| rows)?,
+            None => answers::kept(&start_file, |work| self.start_answers(work))?,
+        };
+        let candidate = answers::kept(&dir.join(file), |work| self.candidate_answers(work))?;
+        let comparison = Comparison {
+            data: self.config.data.train,
+            files: [start_file, dir.join(file)],
+            checkpoint: if let Candidate::Checkpoint(weights) = self.candidate { Some(weights) } else { None },
+            dir,
+            folder,
+            ..Comparison::default()
+        };
+        let material = Material::new(asked, String::new(), self.data, None, Model::default());
+        comparison.paired(&material, self.records, [&start, &candidate], &self.trained_on)
+    }
+
+    fn start_answers(&self, work: &Path) -> anyhow::Result<Vec<Row>> {
+        let path = &self.config.model.path;
+        let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
+        export::check_base(&self.run_dir, &self.history, path, &model, "compare")?;
+        tell("the start model answers");
+        if self.records.len() == self.data.len() {
+            return rows_of(&self.subruns, &self.config, 0, work);
+        }
+        let (file, mut config) = (work.join("questions.parquet"), self.config.clone());
+        quorum_data::writer::write_parquet(&file, &self.records)?;
+        config.data = written(&config.data, &file, self.records.iter().any(|record| !record.images.is_empty()));
+        let renumbered = |answered: Row| {
+            let record = self.records.get(usize::try_from(answered.row).ok()?)?;
+            let Row { response, answer, finish_reason, error, .. } = answered;
+            Some(Row { response, answer, finish_reason, error, ..answers::unanswered(record, self.data.path()) })
+        };
+        Ok(rows_of(&self.subruns, &config, 0, work)?.into_iter().filter_map(renumbered).collect())
+    }
+
+    fn candidate_answers(&self, work: &Path) -> anyhow::Result<Vec<Row>> {
+        let Candidate::PseudoLabels(labels) = &self.candidate else {
+            tell("the trained model answers");
+            let (_, config) = self.subject.with_weights(self.config.clone(), work)?;
+            return rows_of(&self.subruns, &config, 0, work);
+        };
+        let row = |record: &Record| {
+            let label = labels.get(&record.row).cloned();
+            Row { response: label.clone(), answer: label, ..answers::unanswered(record, self.data.path()) }
+        };
+        Ok(self.records.iter().map(row).collect())
+    }
+}
+
+fn candidate(options: &CompareOptions, history: &History) -> anyhow::Result<Candidate> {
+    let (checkpoints, run) = (history.checkpoints(), options.run_dir.display());
+    if options.step.is_some() || !(options.pseudo_labels || checkpoints.is_empty()) {
+        let (row, _) = export::choose(&options.run_dir, &checkpoints, options.step)?;
+        return Ok(Candidate::Checkpoint(Weights::new(&row, export::promised(history, &row))));
+    }
+    let labels = answers::pseudo_labels(history)?;
+    let lacks = if checkpoints.is_empty() { "no checkpoint yet, and " } else { "" };
+    ensure!(
+        !labels.is_empty(),
+        "run {run} has {lacks}no pseudo-labels; only a teacher (teacher.samples) makes them before training"
+    );
+    Ok(Candidate::PseudoLabels(labels))
+}
+
+/// The compared data, with its labels if it has any.
+fn questions(config: &RunConfig, history: &History, candidate: &Candidate, by_labels: bool) -> anyhow::Result<Dataset> {
+    let opened = training_data(&without_steps(config, Path::new("")));
+    if let Candidate::Checkpoint(_) = candidate {
+        return opened.context("the held-out questions (--data)");
+    }
+    let moved = "if the training data has moved, give --set data.train=PATH";
+    let mut data = opened.context(moved)?;
+    // Records that the run set aside are not known here, and would be in the digest.
+    let whole = history.meta.get("set_aside").is_some_and(|n| n == "0");
+    ensure!(
+        !whole || history.meta.get("data_shown").is_none_or(|seen| *seen == data.shown_digest()),
+        "{} holds other questions or images than the run had; {moved}",
+        config.data.train
+    );
+    if by_labels && !config.data.train_labels.is_empty() {
+        data.attach_labels(config.data.train_labels.as_ref()).context("data.train_labels")?;
+    }
+    Ok(data)
+}
+
+fn warn_of_overlap(run: &RunConfig, records: &[Record]) -> HashSet<u64> {
+    let unknown = |error: &_| tell(&format!("warning: cannot check whether these rows were trained on: {error}"));
+    let rows = overlap::trained_on(run, records).inspect_err(unknown).unwrap_or_default();
+    if let Some(first) = rows.iter().min() {
+        tell(&format!(
+            "warning: the training data holds {} of {}, first row {first}; a gain on them need not carry over to new data",
+            rows.len(),
+            count(records.len() as u64, "held-out row")
+        ));
+    }
+    rows
+}

@@ -1,0 +1,119 @@
+//! Seeded simulations of comparisons: the interval's coverage, its false alarms and its power. `--nocapture` prints the figures.
+
+use super::{JUDGEMENTS, Judgement, Level, Tally};
+use quorum_core::seed::Stream;
+
+const TRIALS: usize = 2000;
+const MOST_JUDGED: usize = 200;
+
+/// The probabilities that a row differs, and that a differing row is a win or a loss.
+#[derive(Debug, Clone, Copy)]
+struct World {
+    differs: f64,
+    win: f64,
+    loss: f64,
+}
+
+impl World {
+    /// `ties` is the share of ties among the differing rows that the gain does not need. None if too few rows differ for the gain.
+    fn new(gain: f64, differs: f64, ties: f64) -> Option<Self> {
+        let net = gain / differs;
+        let decided = 1.0 - ties * (1.0 - net.abs());
+        (net.abs() <= 1.0).then_some(Self { differs, win: (decided + net) / 2.0, loss: (decided - net) / 2.0 })
+    }
+
+    /// The judgements of the differing ones among `rows` random rows.
+    fn rows(self, rows: u64, seed: u64) -> Vec<Judgement> {
+        let mut stream = Stream::named("simulated rows", &[seed]);
+        let places = (0..rows).map(|row| stream.uniform(row) / self.differs).filter(|place| *place < 1.0);
+        places.map(|u| Judgement { candidate_right: u < self.win, start_right: u >= 1.0 - self.loss }).collect()
+    }
+}
+
+/// The binomial distribution functions of 0 to `most` tries.
+fn binomials(most: usize, p: f64) -> Vec<Vec<f64>> {
+    let next = |last: &Vec<f64>| {
+        let at = |k: usize| last.get(k).copied().unwrap_or(1.0);
+        Some(Vec::from_iter((0..=last.len()).map(|k| (1.0 - p) * at(k) + p * k.checked_sub(1).map_or(0.0, at))))
+    };
+    std::iter::successors(Some(vec![1.0]), next).take(most + 1).collect()
+}
+
+fn quantile(distribution: &[f64], u: f64) -> usize {
+    distribution.partition_point(|below| *below <= u).min(distribution.len() - 1)
+}
+
+/// For each number of rows and of judgements, the shares of trials that cover `gain` and that say improved. Only counts are drawn, for speed.
+fn cells(world: World, gain: f64, differing: &[Vec<f64>], stream: &mut Stream) -> Vec<([usize; 2], f64, f64)> {
+    let wins = binomials(MOST_JUDGED, world.win);
+    let losses = binomials(MOST_JUDGED, (world.loss / (1.0 - world.win).max(1e-12)).min(1.0));
+    let random = Vec::from_iter((0..TRIALS as u64).map(|trial| [0, 1, 2].map(|i| stream.uniform(3 * trial + i))));
+    let cell = |[rows, judgements]: [usize; 2]| {
+        let (mut covered, mut improved) = (0, 0);
+        for [u, v, w] in &random {
+            let differing = quantile(&differing[rows], *u);
+            let judged = differing.min(judgements);
+            let wins = quantile(&wins[judged], *v);
+            let losses = quantile(&losses[judged - wins], *w);
+            let [rows, differing, judged, wins, losses] = [rows, differing, judged, wins, losses].map(|n| n as u64);
+            let [low, high] = Tally { rows, differing, judged, wins, losses }.gain().interval;
+            covered += u32::from(low <= gain && gain <= high);
+            improved += u32::from(low > 0.0);
+        }
+        ([rows, judgements], f64::from(covered) / TRIALS as f64, f64::from(improved) / TRIALS as f64)
+    };
+    [40, 128, 1000].into_iter().flat_map(|rows| [10, 25, 60, MOST_JUDGED].map(|judged| cell([rows, judged]))).collect()
+}
+
+#[test]
+fn the_interval_covers_the_truth_and_rarely_calls_an_equal_model_improved() {
+    let (mut coverages, mut alarms) = (Vec::new(), Vec::new());
+    for differs in [0.05, 0.25, 0.5, 0.9] {
+        let differing = binomials(1000, differs);
+        for (points, ties) in (-20..=20).step_by(5).flat_map(|points| [0.0, 0.5, 0.9].map(|ties| (points, ties))) {
+            let gain = f64::from(points) / 100.0;
+            let Some(world) = World::new(gain, differs, ties) else { continue };
+            let mut stream = Stream::named("simulated counts", &[coverages.len() as u64]);
+            for (size, covered, improved) in cells(world, gain, &differing, &mut stream) {
+                assert!(covered >= 0.93, "{world:?}, {size:?}: {covered}");
+                coverages.push(covered);
+                alarms.extend((points == 0).then_some(improved));
+            }
+        }
+    }
+    let (cells, alarm) = (coverages.len(), alarms.iter().copied().fold(0.0, f64::max));
+    let (mean, least) = (coverages.iter().sum::<f64>() / cells as f64, coverages.into_iter().fold(1.0, f64::min));
+    println!("{cells} cells: coverage {least} at least, {mean:.3} on average; false alarms {alarm} at most");
+    assert!(cells > 1000 && alarm <= 0.05, "{alarm}");
+}
+
+#[test]
+fn sixty_judgements_find_real_changes() {
+    for (rows, gain, differs, ties, level) in [
+        (500, 0.08, 0.30, 0.7, Level::Improved),
+        (500, 0.08, 0.30, 0.4, Level::Improved),
+        (500, 0.10, 0.25, 0.7, Level::Improved),
+        (128, -0.23, 0.50, 0.7, Level::Worse),
+        (128, -0.23, 0.80, 0.7, Level::Worse),
+    ] {
+        let world = World::new(gain, differs, ties).unwrap();
+        let finds =
+            |seed: &u64| Tally::drawn(rows, &world.rows(rows as u64, *seed), JUDGEMENTS, *seed).level() == level;
+        let found = (0..400).filter(finds).count();
+        println!("{gain:+} on {rows} rows, {world:.2?}: {level} in {found} of 400");
+        assert!(found > 200, "{world:?}: {found}");
+    }
+}
+
+#[test]
+fn looking_again_and_again_rarely_finds_a_gain_that_is_not_there() {
+    let world = World::new(0.0, 0.5, 0.2).unwrap();
+    let finds = |seed: &u64| {
+        let rows = world.rows(400, *seed);
+        let tally = |look: u32| Tally::of(400, rows.len(), rows.iter().copied().take(20 * look as usize));
+        (1..=10).any(|look| Level::of(tally(look).gain_at(look)) == Level::Improved)
+    };
+    let found = (0..1000).filter(finds).count();
+    println!("improved at one of ten looks: {found} of 1000");
+    assert!(found <= 50, "{found}");
+}
