@@ -52,6 +52,21 @@ pub(super) fn wrapped(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
+/// As [`wrapped`], for figures that two blanks separate: a line breaks within one only if that alone is too wide.
+pub(super) fn wrapped_figures(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for figure in text.split("  ") {
+        match lines.last_mut() {
+            Some(line) if measure_text_width(line) + 2 + measure_text_width(figure) <= width => {
+                line.extend(["  ", figure]);
+            }
+            Some(_) => lines.extend(wrapped(&format!("    {figure}"), width)),
+            None => lines.extend(wrapped(figure, width)),
+        }
+    }
+    lines
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

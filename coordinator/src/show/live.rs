@@ -1,7 +1,7 @@
 //! A running run as text, from the answer of `coordinator status`: a screen for people, one line for pipes. Pure; the figures are those of page and
 //! progress line.
 
-use super::line::{bar, wrapped};
+use super::line::{bar, wrapped, wrapped_figures};
 use super::progress::{evaluated, figures, spent};
 use crate::questions::evaluate::Figures;
 use crate::questions::outcome::Outcome;
@@ -30,7 +30,7 @@ pub(crate) fn screen(status: &Value, width: usize, height: usize) -> Vec<String>
     lines.extend(waiting(status).iter().flat_map(|text| wrapped(text, width)));
     lines.extend(pace(status).map(|parts| parts.join("  ")).iter().flat_map(|text| wrapped(text, width)));
     lines.extend(times(status));
-    lines.extend(newest_evaluation(status).iter().flat_map(|text| wrapped(text, width)));
+    lines.extend(newest_evaluation(status).iter().flat_map(|text| wrapped_figures(text, width)));
     let table = if members(status).is_empty() { Vec::new() } else { fleet(status, width) };
     lines.extend((!table.is_empty()).then(String::new));
     let room = height.saturating_sub(lines.len());
