@@ -140,7 +140,7 @@ impl Comparison {
         self.skipped = answers[1].len().saturating_sub(self.rows);
         if self.skipped > 0 {
             let rows = count(self.skipped as u64, "row");
-            tell(&format!("warning: {rows} could not be asked and are left out; see `error` in the files of answers"));
+            tell(&format!("warning: leaving out {rows} that could not be asked; see `error` in the files of answers"));
         }
         if 2 * unanswered > self.rows {
             tell(&format!(

@@ -82,7 +82,7 @@ impl Tally {
     /// The same for the `look`-th result, from 1, that somebody sees of one pair of models. Each look has half the error rate of the one before, so
     /// that all of them together call an equal model improved at most 5 % of the time.
     ///
-    /// This is the plus-four interval of [`super::interval`], and equal to it when all differing rows are judged. The delta method adds the variances
+    /// This is a plus-four interval, equal to that of an evaluation when all differing rows are judged. The delta method adds the variances
     /// of the two factors.
     pub fn gain_at(&self, look: u32) -> Gain {
         let [rows, differing, judged, wins, losses] =

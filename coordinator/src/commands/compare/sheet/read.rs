@@ -72,7 +72,7 @@ fn rows(text: &str, delimiter: u8) -> Vec<Cells> {
     let reader =
         csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text.as_bytes());
     let cell = |cell: &str| {
-        cell.trim_matches(|c: char| !c.is_ascii_graphic() && !c.is_alphanumeric() || "'\"".contains(c)).to_lowercase()
+        cell.trim_matches(|c: char| !c.is_ascii_graphic() && !c.is_alphanumeric() || "'\".".contains(c)).to_lowercase()
     };
     let row = |record: csv::StringRecord| {
         // A record's position is before the empty lines that precede it.
@@ -116,7 +116,7 @@ mod tests {
             PLAIN.replace('\n', "\r"),
             format!("sep=;\nMy notes;;\n\n{};;\n", PLAIN.replace(',', ";")),
             PLAIN.to_uppercase(),
-            "Judgment ,note,Item\n N\u{a0},,kmn\n,later,fgh\n'l,,bcd\n".to_owned(),
+            "Judgment ,note,Item\n N\u{a0},,kmn\n,later,fgh\n'l.,,bcd\n".to_owned(),
         ] {
             assert_eq!(read(text.as_bytes()), expected, "{text}");
         }
