@@ -5,7 +5,7 @@
   const OUTCOMES = {
     used: ['used', 'rewards differ, so advantages are non-zero'], zero_variance: ['unanimous', 'all samples agree: without a teacher, advantages are zero'],
     tie: ['tie', 'two answers are tied: no reward'], no_majority: ['no majority', 'too few answers'],
-    below_threshold: ['low agreement', 'agreement below vote.band_low: dropped'], above_band: ['high agreement', 'agreement above vote.band_high: dropped'],
+    below_threshold: ['low agreement', 'agreement below vote.band_low, or not among the most confident (pool.keep): dropped'], above_band: ['high agreement', 'agreement above vote.band_high: dropped'],
   };
   const colour = (i) => 'var(--c' + ((i % 6) + 1) + ')';
   const chip = (outcome) => { const [name, why] = OUTCOMES[outcome] || [outcome, '']; return h('span', { class: 'chip ' + outcome, title: why }, name); };
@@ -60,12 +60,27 @@
     const rows = g.clusters.map((c, i) => [c.answer, c.votes, colour(i), c.answer === g.majority, c.right]);
     if (g.missing) rows.push(['no answer', g.missing, 'var(--quiet)', false, null]);
     return h('div', { class: 'votes' }, ...rows.flatMap(([answer, n, k, win, right]) => [
-      h('span', { class: win ? 'a win' : 'a' }, answer, win ? h('span', { class: 'chip', title: 'the answer with the most votes' }, 'majority') : null, win || right ? judged(right) : null),
+      h('span', { class: win ? 'a win' : 'a' }, answer, win ? h('span', { class: 'chip', title: 'the answer that is rewarded' }, n < g.clusters[0].votes ? 'pseudo-label' : 'majority') : null, win || right ? judged(right) : null),
       h('span', { class: 'b' }, h('i', { style: { width: (100 * n) / pool(g) + '%', background: k } })), h('span', { class: 'n' }, n + ' of ' + pool(g))]));
   };
 
   const taught = (t) => h('p', null, 'Teacher: ' + (t.answer === null ? 'no answer' : t.answer) + ', ' + Math.round(100 * t.agreement) + ' % of its answers; '
     + (!t.pays ? 'too few for a pseudo-label, so the group is dropped ' : t.imitated ? 'the model is trained on one response that gives it ' : 'responses that agree with it are rewarded '), t.right === null ? null : judged(t.right));
+
+  const percent = (p) => (100 * p).toFixed(p < 0.0995 ? 1 : 0) + ' %';
+  const table = (heads, rows) => h('div', { class: 'scroll' }, h('table', null,
+    h('thead', null, h('tr', null, ...heads.map((t, i) => h('th', { class: i ? 'n' : null }, t)))),
+    h('tbody', null, ...rows.map(([name, ...shares]) => h('tr', null, h('td', null, name), ...shares.map((p) => h('td', { class: 'n' }, percent(p))))))));
+  const neighbour = (n) => h('figure', null, n.image ? picture(n.image) : null,
+    h('figcaption', { class: 'quiet' }, (n.answer === null ? 'no answer' : n.answer) + ' · similarity ' + n.similarity.toFixed(2)));
+
+  // A pseudo-label that was scored or chosen by the pool, with the evidence behind it.
+  const pseudoLabel = (t) => h('div', { id: 'pseudo-label' }, h('h3', null, 'Pseudo-label'),
+    h('p', null, h('strong', null, t.answer === null ? 'no answer' : t.answer), ' ', judged(t.right), ' ' + t.reason),
+    t.candidates ? table(['Answer', t.scores ? 'Score' : 'Votes', 'Share of pool', 'After prior', 'With neighbours'], t.candidates.map((c) => [c.answer, c.own, c.share, c.corrected, c.confidence]))
+      : t.scores ? table(['Answer', 'Score'], t.scores.answers) : null,
+    t.neighbours.length ? h('p', { class: 'quiet' }, 'The most similar images, each with the teacher’s own answer:') : null,
+    t.neighbours.length ? h('div', { class: 'images neighbours' }, ...t.neighbours.map(neighbour)) : null);
 
   const response = (r) => h('tr', null,
     h('td', { class: 'n' }, String(r.sample + 1)), h('td', null, r.answer === null ? '–' : r.answer),
@@ -99,7 +114,9 @@
         g.system ? h('p', { class: 'question quiet' }, 'System: ' + g.system) : null,
         g.note ? notice(g.note) : h('p', { class: 'question' }, plain(g.question)),
         images.length ? h('div', { class: 'images' }, ...images) : null,
-        h('h3', null, 'Vote'), votes(g), g.teacher ? taught(g.teacher) : null,
+        g.teacher && g.teacher.reason ? pseudoLabel(g.teacher) : null,
+        ...(g.teacher && g.teacher.scores && g.teacher.imitated ? [] : [h('h3', null, 'Vote'), votes(g)]),
+        g.teacher && !g.teacher.reason ? taught(g.teacher) : null,
         g.label === null || g.label === undefined ? null : h('p', { class: 'quiet' }, 'Label: ' + g.label + ' (not seen by training unless rollout.reward says so)'),
         h('h3', null, 'Responses'),
         kept ? null : h('p', { class: 'quiet' }, 'The texts of this step are no longer in the ledger; answers and rewards are.'),

@@ -23,12 +23,22 @@ pub enum Purpose {
     Blind,
     /// A training question that the start model answered, asked again and again to see whether the policy stands by it. Nothing is paid or learned.
     Anchor,
+    /// A question with choices that the start model answers freely, to show how it spells an answer. Nothing is paid or learned.
+    Spell,
 }
 
 impl Purpose {
     /// Every purpose, in the order of their keys.
-    pub const ALL: [Self; 7] =
-        [Self::Train, Self::EvalGreedy, Self::EvalSampled, Self::EvalCool, Self::Teach, Self::Blind, Self::Anchor];
+    pub const ALL: [Self; 8] = [
+        Self::Train,
+        Self::EvalGreedy,
+        Self::EvalSampled,
+        Self::EvalCool,
+        Self::Teach,
+        Self::Blind,
+        Self::Anchor,
+        Self::Spell,
+    ];
     /// What an evaluation asks of every question.
     pub const EVALUATION: [Self; 3] = [Self::EvalGreedy, Self::EvalSampled, Self::EvalCool];
 
@@ -42,6 +52,7 @@ impl Purpose {
             Self::Teach => 4,
             Self::Blind => 5,
             Self::Anchor => 6,
+            Self::Spell => 7,
         }
     }
 
@@ -55,6 +66,7 @@ impl Purpose {
             Self::Teach => "teach",
             Self::Blind => "blind",
             Self::Anchor => "anchor",
+            Self::Spell => "spell",
         }
     }
 
@@ -67,7 +79,13 @@ impl Purpose {
     pub fn trains(self) -> bool {
         match self {
             Self::Train => true,
-            Self::EvalGreedy | Self::EvalSampled | Self::EvalCool | Self::Teach | Self::Blind | Self::Anchor => false,
+            Self::EvalGreedy
+            | Self::EvalSampled
+            | Self::EvalCool
+            | Self::Teach
+            | Self::Blind
+            | Self::Anchor
+            | Self::Spell => false,
         }
     }
 
@@ -75,7 +93,7 @@ impl Purpose {
     pub fn is_of_step(self) -> bool {
         match self {
             Self::Train | Self::Blind | Self::Anchor => true,
-            Self::EvalGreedy | Self::EvalSampled | Self::EvalCool | Self::Teach => false,
+            Self::EvalGreedy | Self::EvalSampled | Self::EvalCool | Self::Teach | Self::Spell => false,
         }
     }
 
@@ -83,7 +101,7 @@ impl Purpose {
     pub fn grades(self) -> bool {
         match self {
             Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => true,
-            Self::Train | Self::Teach | Self::Blind | Self::Anchor => false,
+            Self::Train | Self::Teach | Self::Blind | Self::Anchor | Self::Spell => false,
         }
     }
 
@@ -98,7 +116,7 @@ impl Purpose {
             Self::Train | Self::Blind | Self::Anchor => {
                 (0..config.rollout.group_size).map(|i| (i, i % config.view.count.max(1))).collect()
             }
-            Self::EvalGreedy => vec![(0, 0)],
+            Self::EvalGreedy | Self::Spell => vec![(0, 0)],
             Self::EvalSampled | Self::EvalCool => (0..config.eval.samples).map(|i| (i, 0)).collect(),
             Self::Teach => (0..config.teacher.samples).map(|i| (i, i % config.teacher.views.max(1))).collect(),
         }
@@ -115,7 +133,7 @@ impl Purpose {
                 top_k: rollout.top_k,
                 max_new_tokens: rollout.max_new_tokens,
             },
-            Self::EvalGreedy => plain(0.0),
+            Self::EvalGreedy | Self::Spell => plain(0.0),
             Self::EvalSampled => plain(eval.temperature),
             Self::EvalCool => plain(eval.cool_temperature),
             Self::Teach => Sampling { max_new_tokens: rollout.max_new_tokens, ..plain(config.teacher.temperature) },
@@ -133,7 +151,8 @@ impl Purpose {
         let strength = match self.asked_as(config) {
             Self::Teach => config.teacher.view_strength,
             Self::Train if step < ramp_steps => (step + 1) as f32 / ramp_steps as f32,
-            Self::Train | Self::Blind | Self::Anchor | Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => 1.0,
+            Self::Train | Self::Blind | Self::Anchor | Self::Spell => 1.0,
+            Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => 1.0,
         };
         ViewSection {
             count,

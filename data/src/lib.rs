@@ -19,7 +19,7 @@ pub mod view;
 pub mod writer;
 
 pub use blank::blank;
-pub use dataset::{Dataset, ImageCheck, OpenOptions, Skipped};
+pub use dataset::{Dataset, ImageCheck, OpenOptions, Skipped, read_choices};
 pub use decode::{DecodeError, Limits, decode};
 pub use error::DataError;
 pub use fault::{Fault, SET_ASIDE_KEPT, SetAside};

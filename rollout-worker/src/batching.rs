@@ -31,13 +31,14 @@ struct Decoding {
 }
 
 impl Generator {
-    /// Rewards that read responses once more need the memory of the batch for that.
+    /// Rewards that read responses once more need the memory of the batch for that, and so do scores and features.
     pub(crate) fn batching(&self) -> Batching {
         let reads_again = matches!(self.config.rollout.reward, RewardSource::Judge | RewardSource::SelfCertainty);
         let long = self.config.rollout.max_new_tokens.max(self.config.eval_tokens()) > SHORT;
         let partial = self.config.rollout.partial;
+        let annotates = self.config.teacher.scores || self.config.eval.scores || self.config.pool.neighbours > 0;
         let (able, goes_on) = match &self.sampler {
-            Sampler::Own(engine) => ((long || partial) && engine.batches_continuously(), true),
+            Sampler::Own(engine) => ((long || partial) && !annotates && engine.batches_continuously(), true),
             Sampler::Served(server) => (true, server.goes_on()),
         };
         match able && !reads_again {
@@ -63,7 +64,8 @@ impl Generator {
         std::thread::scope(|scope| {
             let (mut next, mut batch) = (None, Vec::new());
             while let Some(job) = next.take().or_else(|| inbox.blocking_recv()) {
-                match (self.batching(), &self.sampler) {
+                let scored = job.tasks.iter().any(|task| !task.leased.grant.candidates.is_empty());
+                match (if scored { Batching::Whole } else { self.batching() }, &self.sampler) {
                     (Batching::Whole, _) => self.whole(&job.weights, job.tasks),
                     (_, Sampler::Own(engine)) => next = self.decode(engine, job, &mut batch, &mut inbox),
                     // The server batches; the worker's room bounds these threads.

@@ -137,7 +137,9 @@ impl Generator {
             RewardSource::SelfCertainty => self.weigh(weights, &prepared, &mut groups),
             _ => {}
         }
-        groups.into_iter().map(|group| group.map_or_else(|other| *other, told)).collect()
+        let mut answers = Vec::from_iter(groups.into_iter().map(|group| group.map_or_else(|other| *other, told)));
+        self.annotate(weights, work, &prepared, &mut answers, cancel);
+        answers
     }
 
     /// By all cores: photographs take longer to decode than to sample an answer to.
@@ -174,11 +176,13 @@ impl Generator {
         let mut views = Vec::new();
         for (work, prepared) in work.iter().zip(prepared) {
             let Ok(prepared) = prepared else { continue };
-            asked.extend(self.asked(&work.grant, prepared));
-            views.push(prepared.views.len());
+            let before = asked.len();
+            asked.extend(self.asked(&work.grant, prepared).filter(|_| work.grant.candidates.is_empty()));
+            views.push(asked.len() - before);
         }
         let tokens = asked.iter().map(|a| a.request.prompt.ids.len()).sum();
-        let mut samples = self.sampler.generate(weights, asked, cancel)?.into_iter();
+        let samples = if asked.is_empty() { Vec::new() } else { self.sampler.generate(weights, asked, cancel)? };
+        let mut samples = samples.into_iter();
         metrics::prefilled(tokens);
         let whole = |n: usize| {
             let views: Vec<Answer> = samples.by_ref().take(n).collect();

@@ -21,6 +21,7 @@ pub mod options;
 pub mod relay;
 pub mod room;
 pub mod sampler;
+mod scores;
 mod serving;
 pub mod submit;
 pub mod weights;

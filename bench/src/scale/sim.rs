@@ -79,6 +79,7 @@ pub fn run(job: &Job, machines: &Machines, lengths: Lengths, steps: u64, max_lag
         refill: 0,
         blind: 0,
         anchors: Default::default(),
+        spelled: 0,
         questions: 0,
         eval_every: 0,
         lessons: std::collections::BTreeMap::new(),

@@ -30,11 +30,15 @@ pub struct RunOptions {
     /// text.
     #[arg(long)]
     pub short_answers: bool,
+    /// Text file of the possible answers, one a line, with synonyms after commas (data.choices). They are scored instead of
+    /// sampled: by the teacher in training, and as the only answers of ask, answer and eval. Implies --short-answers.
+    #[arg(long, value_name = "FILE", value_parser = ChoiceFile::read)]
+    pub choices: Option<ChoiceFile>,
     /// Bundled model, data and settings, e.g. digits, the default when no model, data or file is given. Not tuned for other
     /// models.
     #[arg(long, value_name = "NAME")]
     pub preset: Option<String>,
-    /// Training method: mm_upt, mm_upt_lora, grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer or
+    /// Training method: mm_upt, mm_upt_lora, adapt, grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer or
     /// distillation. Overrides --config.
     #[arg(long, value_name = "NAME")]
     pub recipe: Option<String>,
@@ -109,6 +113,19 @@ pub struct RunOptions {
     pub exec_on_step: Option<String>,
 }
 
+/// The file of `--choices`, read.
+#[derive(Debug, Clone)]
+pub struct ChoiceFile {
+    pub path: PathBuf,
+    lists: Vec<Vec<String>>,
+}
+
+impl ChoiceFile {
+    fn read(path: &str) -> Result<Self, String> {
+        Ok(Self { lists: quorum_data::read_choices(path.as_ref())?, path: path.into() })
+    }
+}
+
 fn question(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() { Err("the question is empty") } else { Ok(text.to_owned()) }
 }
@@ -181,11 +198,16 @@ impl RunOptions {
 
     /// What `--short-answers` sets; nothing without the flag.
     pub(super) fn short_answer_settings(&self) -> impl Iterator<Item = String> {
-        SHORT_ANSWERS.into_iter().filter(|_| self.short_answers).map(str::to_owned)
+        SHORT_ANSWERS.into_iter().filter(|_| self.short_answers || self.choices.is_some()).map(str::to_owned)
     }
 
     /// The request, with settings of the environment variable QUORUM_SET (separated by `;`) before those of the command line.
     pub fn request(&self) -> RunRequest {
+        self.request_scoring("teacher.scores")
+    }
+
+    /// The same, where `--choices` turns on this key.
+    pub(super) fn request_scoring(&self, key: &str) -> RunRequest {
         let environment = std::env::var("QUORUM_SET").unwrap_or_default();
         let mut set: Vec<String> =
             environment.split(';').map(str::trim).filter(|s| !s.is_empty()).map(str::to_owned).collect();
@@ -197,6 +219,9 @@ impl RunOptions {
             set.extend(path.iter().map(|path| text(key, &path.to_string_lossy())));
         }
         set.extend(self.question.iter().map(|question| text("data.template", &Template::literal(question))));
+        if let Some(choices) = &self.choices {
+            set.extend([format!("data.choices={}", toml::Value::from(choices.lists.clone())), format!("{key}=true")]);
+        }
         set.extend(self.set.iter().cloned());
         set.extend(self.ranks.map(|ranks| format!("learner.ranks={ranks}")));
         if self.answers_only {

@@ -5,7 +5,8 @@ use quorum_cluster::member::StopSignals;
 use quorum_core::RunConfig;
 use quorum_core::config::{
     AnswerForm, CheckpointSection, ClusterSection, ConfigError, DataSection, ImagePlacement, LoraSection,
-    ObjectiveSection, OptimSection, RolloutSection, RunSection, SentinelSection, TeacherSection, from_toml, to_toml,
+    ObjectiveSection, OptimSection, PoolSection, RolloutSection, RunSection, SentinelSection, TeacherSection,
+    from_toml, to_toml,
 };
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -89,7 +90,7 @@ pub(super) fn without_learning(given: &RunConfig, dir: &Path, steps: u64) -> Run
     };
     (c.vote.min_votes, c.vote.min_answered) = (1, 0.0);
     c.view.count = 1;
-    c.teacher = TeacherSection::default();
+    (c.teacher, c.pool) = (TeacherSection::default(), PoolSection::default());
     c.objective = ObjectiveSection { beta: 0.0, skip_flat_groups: true, ..ObjectiveSection::default() };
     c.optim = OptimSection { learning_rate: 0.0, gradient_batches: 1, ..OptimSection::default() };
     c.train.freeze.clear();

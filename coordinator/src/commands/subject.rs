@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 pub(super) struct Subject {
     request: RunRequest,
+    choices: Option<PathBuf>,
     run_dir: Option<PathBuf>,
     /// Of the run's checkpoint; the newest by default.
     step: Option<u64>,
@@ -28,7 +29,12 @@ impl Subject {
             "RUN_DIR supplies the model and settings: remove --model and --config, or RUN_DIR"
         );
         ensure!(step.is_none() || run_dir.is_some(), "--step chooses a checkpoint of a run: give its RUN_DIR");
-        Ok(Self { request: options.request(), run_dir, step })
+        Ok(Self {
+            request: options.request_scoring("eval.scores"),
+            choices: options.choices.map(|file| file.path),
+            run_dir,
+            step,
+        })
     }
 
     /// The settings. The command's own `defaults` (`key=value`) apply unless a run, a file or a preset is named.
@@ -45,7 +51,9 @@ impl Subject {
 
     /// The files that a command with these settings reads.
     pub fn inputs(&self, config: &RunConfig) -> Inputs {
-        self.run_dir.iter().fold(Inputs::of(config).files(&self.request.config), |inputs, dir| inputs.run(dir))
+        self.run_dir
+            .iter()
+            .fold(Inputs::of(config).files(&self.request.config).files(&self.choices), |inputs, dir| inputs.run(dir))
     }
 
     fn sets(&self, prefix: &str) -> bool {

@@ -1,18 +1,30 @@
 //! From what the ledger says to the state a coordinator starts with.
 
-use crate::ledger::{CheckpointRow, History};
+use crate::ledger::{CheckpointRow, EvalRow, History};
 use crate::questions::evaluate::{Evaluation, Graded};
-use crate::questions::lesson::Lesson;
+use crate::questions::lesson::{Lesson, Response};
 use crate::state::{Recovered, Task};
 use quorum_core::config::{MOST_LAG, RunConfig};
 use quorum_core::purpose::Purpose;
 use quorum_core::verdict::Point;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Meta key that marks a sample-only run.
 pub(crate) const SAMPLE_ONLY: &str = "sample_only";
 /// Meta key of such a run: seconds from the first lease to the end of its last epoch.
 pub(crate) const SAMPLING_SECONDS: &str = "sampling_seconds";
+
+/// In place of a purpose, in the rows of `evals` that hold a generation's lessons after the pool stage. One transaction writes them all.
+pub(crate) const POOLED: &str = "pool";
+
+impl History {
+    /// The rows of the lessons that are trained on: the pool stage's where it ran, else the teacher's own.
+    pub(crate) fn lessons(&self) -> impl Iterator<Item = &EvalRow> {
+        let pooled: BTreeSet<u64> = self.evals.iter().filter(|e| e.purpose == POOLED).map(|e| e.version).collect();
+        let purpose = move |version| if pooled.contains(&version) { POOLED } else { Purpose::Teach.name() };
+        self.evals.iter().filter(move |e| e.purpose == purpose(e.version))
+    }
+}
 
 /// Everything the actor takes over from earlier epochs.
 #[derive(Debug, Default)]
@@ -21,6 +33,8 @@ pub struct Recovery {
     pub evaluations: BTreeMap<u64, Evaluation>,
     /// Votes of the teacher: version, row and vote.
     pub taught: Vec<(u64, u64, Lesson)>,
+    /// The start model's free responses, by slot.
+    pub spelled: Vec<(u32, Response)>,
     /// Newest first.
     pub checkpoints: Vec<CheckpointRow>,
     /// Figures of the committed steps.
@@ -72,16 +86,15 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
         recovered.done.insert(Task { purpose: Purpose::Train, step, slot });
     }
     let mut evaluations: BTreeMap<u64, Evaluation> = BTreeMap::new();
-    let mut taught = Vec::new();
-    for row in &history.evals {
+    let mut spelled = Vec::new();
+    for row in history.evals.iter().filter(|row| row.purpose != POOLED) {
         let damaged = |what: String| Contradiction::Evaluation { version: row.version, row: row.row, what };
         let purpose =
             Purpose::named(&row.purpose).ok_or_else(|| damaged(format!("unknown purpose {}", row.purpose)))?;
         recovered.done.insert(Task { purpose, step: row.version, slot: row.slot });
         if !purpose.grades() && !purpose.trains() {
-            let lesson = serde_json::from_str(&row.outcome).map_err(|e| damaged(e.to_string()))?;
-            if purpose == Purpose::Teach {
-                taught.push((row.version, row.row, lesson));
+            if purpose != Purpose::Teach {
+                spelled.extend(lesson(row)?.response.filter(|_| purpose == Purpose::Spell).map(|r| (row.slot, r)));
             }
             continue;
         }
@@ -91,7 +104,8 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
     let supervised = supervised_per_step.map_or(0, |n| u64::from(n) * recovered.committed);
     Ok(Recovery {
         evaluations,
-        taught,
+        taught: history.lessons().map(|row| Ok((row.version, row.row, lesson(row)?))).collect::<Result<_, _>>()?,
+        spelled,
         checkpoints: history.checkpoints(),
         points: history
             .steps
@@ -105,6 +119,11 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
         bad_rows: bad_rows(history),
         recovered,
     })
+}
+
+fn lesson(row: &EvalRow) -> Result<Lesson, Contradiction> {
+    let damaged = |what: String| Contradiction::Evaluation { version: row.version, row: row.row, what };
+    serde_json::from_str(&row.outcome).map_err(|e| damaged(e.to_string()))
 }
 
 /// The first step that does not ask for a prompt any more which was given up. What a teacher is asked comes before the step of its number.

@@ -18,7 +18,7 @@ const SAMPLED: u64 = 4 << 30;
 
 /// Looks at configuration, files and addresses; fills `plan.mistakes` and `plan.notes`.
 pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> Found {
-    let Examined { config, recipe, mistakes } = config::examine(request.config.as_deref(), &request.set);
+    let Examined { config, recipe, mistakes, .. } = config::examine(request.config.as_deref(), &request.set);
     plan.mistakes.extend(mistakes);
     plan.notes.extend(recipe.map(config::said_of));
     let config = prepare::placed(config, request);

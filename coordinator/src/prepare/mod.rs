@@ -1,5 +1,6 @@
 //! Everything that can be wrong with a run is found here, before anything starts: configuration, model, data, run directory, ledger.
 
+mod choices;
 mod data;
 mod error;
 pub mod fit;
@@ -204,8 +205,18 @@ fn notes(request: &RunRequest, config: &RunConfig, fitted: Vec<String>, unusual:
     let misplaced = preset.and_then(|name| unusual::misplaced(name, config));
     // What a preset sets belongs together; what was set beside it may do nothing there.
     let unusual = if preset.is_some() && misplaced.is_none() { unusual::without_effect(config) } else { unusual };
-    let said = preset.map(config::said_of).into_iter().chain(misplaced);
+    let said = preset.map(config::said_of).into_iter().chain(misplaced).chain(implied(request, config));
     said.chain(fitted).chain(unevaluated(config)).chain(unusual).collect()
+}
+
+/// What `--recipe adapt` has set besides its method, as far as that stands.
+fn implied(request: &RunRequest, config: &RunConfig) -> Option<String> {
+    let short = config.vote.extract.whole && config.data.suffix.is_empty();
+    let both =
+        [(short, "--short-answers"), (!config.data.tiles, "no tiles (--set data.tiles=true sees more detail, slowly)")];
+    let implied: Vec<&str> = both.into_iter().filter_map(|(stands, what)| stands.then_some(what)).collect();
+    let adapts = config::examine(request.config.as_deref(), &request.set).method == Some("adapt");
+    (adapts && !implied.is_empty()).then(|| format!("recipe adapt implies {}", implied.join(" and ")))
 }
 
 /// Model and data of a run.
@@ -260,6 +271,7 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
     let toml = config::to_toml(&config)?;
     let mut material = Material::new(config, toml, train, test, model);
     material.sample_only = sample_only;
+    choices::check(&material)?;
     Ok(Opened { material, hashes, fitted, unusual, row_system })
 }
 

@@ -5,6 +5,7 @@ use crate::ledger::{History, Ledger, Write};
 use crate::questions::lesson::{Lesson, Response};
 use crate::questions::material::Material;
 use crate::questions::pay::{Due, answers, blanks, pay_teacher};
+use crate::questions::scores::{KEPT, Scores};
 use crate::rundir::{LEDGER, RunDir};
 use crate::state::Task;
 use quorum_core::purpose::Purpose;
@@ -42,9 +43,22 @@ pub(super) fn taken_over(material: &Material) -> Result<(Vec<Write>, Option<Stri
         let task = Task { purpose: Purpose::Teach, step: 0, slot };
         let row = material.record(task).map_err(|e| unfit(e.to_string()))?.row;
         let Some(lesson) = answered.get(&row) else { continue };
-        let lesson = own(material, row, lesson).ok_or_else(|| {
-            unfit("it kept no responses to imitate; its own objective.kind must be \"imitation\", too".into())
-        })?;
+        let features = lesson.features.clone();
+        let lesson = match &lesson.scores {
+            Some(scores) if !is_scored_alike(material, row, scores) => {
+                return Err(unfit("it scored other choices than this run does; give both the same --choices".into()));
+            }
+            Some(_) => lesson.clone(),
+            None if config.teacher.scores
+                && material.training_record(row).is_some_and(|r| !material.choices(r).is_empty()) =>
+            {
+                return Err(unfit("it voted where this run scores choices; set teacher.scores=false".into()));
+            }
+            None => own(material, row, lesson).ok_or_else(|| {
+                unfit("it kept no responses to imitate; its own objective.kind must be \"imitation\", too".into())
+            })?,
+        };
+        let lesson = Lesson { features, ..lesson };
         paying += u32::from(lesson.pays());
         let outcome = serde_json::to_string(&lesson).map_err(|e| unfit(e.to_string()))?;
         writes.push(Write::Eval { version: 0, purpose: Purpose::Teach.name(), slot, row, outcome });
@@ -52,12 +66,18 @@ pub(super) fn taken_over(material: &Material) -> Result<(Vec<Write>, Option<Stri
     if writes.is_empty() {
         return Err(unfit("its teacher has answered none of the questions of this run (teacher.samples)".into()));
     }
-    let told = format!(
-        "the teacher of {} answered {} of {questions} questions; {paying} of them have a pseudo-label",
-        path.display(),
-        writes.len()
-    );
+    let mut told = format!("the teacher of {} answered {} of {questions} questions", path.display(), writes.len());
+    if !config.pools() {
+        told += &format!("; {paying} of them have a pseudo-label");
+    }
     Ok((writes, Some(told)))
+}
+
+/// Whether this run would score the row, and with these choices.
+fn is_scored_alike(material: &Material, row: u64, scores: &Scores) -> bool {
+    let lists = material.training_record(row).map(|record| material.choices(record).synonyms()).unwrap_or_default();
+    let known = scores.answers.iter().all(|(name, _)| lists.iter().any(|names| names[0] == *name));
+    material.config.teacher.scores && known && scores.answers.len() == lists.len().min(KEPT)
 }
 
 /// What the teacher of a run said last, by row.
@@ -89,5 +109,6 @@ fn own(material: &Material, row: u64, lesson: &Lesson) -> Option<Lesson> {
     let best = most > 0.0 && amounts.get(response.sample as usize) == Some(&most);
     let tokens = material.own_tokens(response)?;
     let fits = tokens.len() <= config.rollout.max_new_tokens as usize;
-    Some(Lesson { vote, response: Some(Response { tokens, paid: best && fits && !response.cut, ..response.clone() }) })
+    let response = Response { tokens, paid: best && fits && !response.cut, ..response.clone() };
+    Some(Lesson { response: Some(response), ..Lesson::of(vote) })
 }

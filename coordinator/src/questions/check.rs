@@ -1,15 +1,18 @@
 //! Whether a submitted group is what its lease asked for, its vote recomputed, and what its samples are paid. Pure.
 
 use crate::questions::evaluate::Graded;
-use crate::questions::lesson::Lesson;
+use crate::questions::lesson::{Lesson, Response};
 use crate::questions::material::{Material, NoSuchTask};
 use crate::questions::pay::{Due, pay, pay_teacher};
 use crate::questions::sample_only::SampleOnly;
+use crate::questions::scores::Scores;
+use crate::questions::speller::Candidates;
 use crate::questions::vocabulary::{Impossible, Vocabulary};
 use crate::state::Task;
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
+use quorum_core::seed::Stream;
 use quorum_core::types::{Completion, Finish, Span};
 use quorum_core::vote::{self, VoteRecord};
 use quorum_proto::v1;
@@ -50,6 +53,8 @@ pub enum Wrong {
         "sample {sample} names other weights than version {version}: they must rise along its tokens, up to version {newest}"
     )]
     Spans { sample: u32, version: u64, newest: u64 },
+    #[error("the lease asks for the log-probs of {0} candidates; a worker of an older release cannot score them")]
+    Scores(usize),
     #[error(transparent)]
     Token(#[from] Impossible),
 }
@@ -111,6 +116,10 @@ pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option
     };
     match task.purpose {
         Purpose::Train => {}
+        Purpose::Spell => {
+            let response = group.completions.first().map(|c| Response::of(c, false));
+            return Ok(Checked::Taught(Lesson { response, ..Lesson::of(group.vote) }, 0));
+        }
         Purpose::Teach | Purpose::Blind | Purpose::Anchor => {
             let tokens = group.completions.iter().map(|c| c.tokens.len() as u64).sum();
             if task.purpose != Purpose::Teach || !material.config.imitates() {
@@ -136,6 +145,40 @@ pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option
     let taught = material.teacher.of(task.step, record.row);
     let rewards = pay(&material.config, &due(&group.vote, taught.as_ref().map(|lesson| &lesson.vote)));
     Ok(Checked::Train(Group { rewards, ..group }))
+}
+
+/// What the scores of a question's choices come to. An evaluation's responses are drawn from them.
+///
+/// # Errors
+/// They are not those of the lease.
+pub fn scored(
+    material: &Material,
+    task: Task,
+    candidates: &Candidates,
+    mut group: Group,
+    logprobs: &[f32],
+) -> Result<Checked, Wrong> {
+    let (config, record) = (&material.config, material.record(task)?);
+    same(task, group.version, record.row, &group)?;
+    let scores = Scores::of(candidates, logprobs).ok_or(Wrong::Scores(candidates.prefixes.len()))?;
+    if task.purpose == Purpose::Teach {
+        let vote = scores.vote(scores.draw(0.0, 0.0), &config.vote, &material.grader(Some(record)));
+        return Ok(Checked::Taught(Lesson { scores: Some(scores), ..Lesson::of(vote) }, 0));
+    }
+    let mut stream = Stream::named("choices", &[config.run.seed, task.purpose.key().into(), task.step, record.row]);
+    let mut answers = Vec::new();
+    group.completions.clear();
+    for (sample, _) in task.purpose.samples(config) {
+        let name = scores.draw(task.purpose.sampling(config).temperature, stream.uniform(sample.into()));
+        let Response { text, tokens, .. } = material.spelled_response(name)?;
+        group.completions.push(Completion { text, tokens, ..Completion::blank(sample) });
+        answers.push(Some(name.to_owned()));
+    }
+    let shown = task.purpose == Purpose::EvalGreedy && material.sample_only.is_some_and(SampleOnly::keeps_responses);
+    Ok(match settle(material, task, group, answers)? {
+        Checked::Eval(graded) if shown => Checked::Eval(Graded { scores: Some(scores), ..graded }),
+        other => other,
+    })
 }
 
 /// Checks a group that the ledger holds for the open step: a learner must be able to train on it.

@@ -32,6 +32,9 @@ pub struct Graded {
     /// End of the greedy response, for a judge; kept by runs that do nothing but evaluate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tail: Option<String>,
+    /// The probabilities of the choices, where they were scored for `answer`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scores: Option<super::scores::Scores>,
 }
 
 impl Graded {
@@ -55,6 +58,7 @@ impl Graded {
             tokens: group.completions.iter().map(|c| c.tokens.len() as u64).sum(),
             answers,
             tail: None,
+            scores: None,
         }
     }
 
@@ -83,6 +87,7 @@ impl Graded {
             truncated: 0,
             tokens: 0,
             tail: None,
+            scores: None,
         }
     }
 }
@@ -283,6 +288,7 @@ mod tests {
     fn outcome(correct: &[bool], vote_correct: bool) -> Graded {
         Graded {
             tail: None,
+            scores: None,
             correct: correct.to_vec(),
             answers: vec![None; correct.len()],
             vote: None,

@@ -1,5 +1,7 @@
 //! What is kept of a teacher's answers to a question: their vote, and the response that stands for it. Pure.
 
+use super::scores::Scores;
+use quorum_core::pool::{PseudoLabel, Unpooled};
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::VoteRecord;
 use serde::{Deserialize, Serialize};
@@ -13,6 +15,25 @@ pub struct Lesson {
     /// What the policy imitates; kept only where it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response: Option<Response>,
+    /// Where choices were scored. The vote is then that of one response.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scores: Option<Scores>,
+    /// The image's features as base64 of bf16, until the pool stage has used them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub features: Option<String>,
+    /// Set by the pool stage, after which the vote's majority is the pseudo-label.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<Pooled>,
+}
+
+/// What the pool stage made of a lesson.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Pooled {
+    /// None of its steps is on.
+    Off,
+    Skipped(Unpooled),
+    Label(PseudoLabel<String>),
 }
 
 /// A response as it was sampled.
@@ -33,7 +54,50 @@ pub struct Response {
 impl Lesson {
     /// A vote alone.
     pub fn of(vote: VoteRecord) -> Self {
-        Self { vote, response: None }
+        Self { vote, response: None, scores: None, features: None, pool: None }
+    }
+
+    /// The evidence, if the pool chose its answer.
+    pub fn pseudo_label(&self) -> Option<&PseudoLabel<String>> {
+        if let Some(Pooled::Label(label)) = &self.pool { Some(label) } else { None }
+    }
+
+    /// The answer that it teaches, or would if it were kept.
+    pub fn answer(&self) -> Option<&str> {
+        let chosen = self.pseudo_label().and_then(|label| label.candidates.first()).map(|c| c.answer.as_str());
+        chosen.or(self.vote.winner().or(self.vote.clusters.first()).map(|cluster| cluster.example.as_str()))
+    }
+
+    /// The answer that the teacher found likeliest, whatever the pool chose.
+    pub fn own_answer(&self) -> Option<&str> {
+        let scored = self.scores.as_ref().and_then(|scores| scores.answers.first()).map(|(name, _)| name);
+        scored.or(self.vote.clusters.first().map(|cluster| &cluster.example)).map(String::as_str)
+    }
+
+    /// Why it is trained on or not, if the pool stage has seen it.
+    pub fn reason(&self) -> Option<String> {
+        let why = match self.pool.as_ref()? {
+            Pooled::Label(PseudoLabel { rank: 0, .. }) => "the filters of [vote] drop it".to_owned(),
+            Pooled::Label(PseudoLabel { kept: true, .. }) if !self.pays() => {
+                "no whole response gives this answer".to_owned()
+            }
+            Pooled::Label(PseudoLabel { rank, of, .. }) => {
+                format!("number {rank} by confidence of the {of} rows with this answer")
+            }
+            Pooled::Off => "the teacher's own answer".to_owned(),
+            Pooled::Skipped(Unpooled::NoAnswer) => "the teacher gave no answer".to_owned(),
+            Pooled::Skipped(Unpooled::RareQuestion) => {
+                "the teacher's own answer, as its question does not recur".to_owned()
+            }
+            Pooled::Skipped(Unpooled::RareAnswers) => "the teacher's own answer, as answers do not recur".to_owned(),
+        };
+        Some(format!("{}: {why}", if self.pays() { "kept" } else { "not kept" }))
+    }
+
+    /// Whether the pool chose an answer that the teacher found less likely than another.
+    pub fn is_overruled(&self) -> bool {
+        let chosen = self.pseudo_label().and_then(|label| label.candidates.first());
+        chosen.is_some_and(|chosen| chosen.own < self.vote.agreement - 1e-6)
     }
 
     /// Whether the policy learns from it. Where a response is imitated it must have come to an end, too.
@@ -58,12 +122,12 @@ impl Lesson {
         } else {
             usual(paid.into_iter()).map(|c| Response::of(c, true))
         };
-        Self { vote, response }
+        Self { response, ..Self::of(vote) }
     }
 }
 
 impl Response {
-    fn of(c: &Completion, paid: bool) -> Self {
+    pub(super) fn of(c: &Completion, paid: bool) -> Self {
         let cut = c.finish == Finish::Length;
         Self { sample: c.sample, text: c.text.clone(), tokens: c.tokens.clone(), paid, cut }
     }

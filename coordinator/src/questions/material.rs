@@ -1,5 +1,6 @@
 //! What a run is about: questions, images, labels and the model's side files. Which row stands in a slot is decided here, as a pure function of configuration and data.
 
+use crate::questions::choices::Scoring;
 use crate::questions::lesson::{Lesson, Response};
 use crate::questions::sample_only::SampleOnly;
 use crate::questions::teacher::Votes;
@@ -68,6 +69,7 @@ pub struct Material {
     anchor_indices: Vec<usize>,
     /// Grey images that were given out, by BLAKE3: one a size.
     greys: Mutex<HashMap<String, ImageBytes>>,
+    pub(super) scoring: Scoring,
 }
 
 /// The further prompts of a step are found in so many steps after it: they are a step of prompts at most, and as many can be passed over because they are the
@@ -118,6 +120,12 @@ fn lessons(config: &RunConfig, train: usize) -> BTreeMap<u64, Vec<usize>> {
 #[error("{0}")]
 pub struct NoSuchTask(String);
 
+impl NoSuchTask {
+    pub(crate) fn new(why: impl ToString) -> Self {
+        Self(why.to_string())
+    }
+}
+
 impl Material {
     /// Puts the parts together; `train` has labels already if the rewards need them.
     pub fn new(config: RunConfig, config_toml: String, train: Dataset, test: Option<Dataset>, model: Model) -> Self {
@@ -143,6 +151,7 @@ impl Material {
         };
         let (orders, teacher, greys) = Default::default();
         Self {
+            scoring: Scoring::new(&config, &train, test.as_ref()),
             config,
             config_toml,
             config_digest,
@@ -211,6 +220,15 @@ impl Material {
     /// Positions of the model; as many as there can be where it is not known.
     pub fn positions(&self) -> usize {
         self.model.processor.as_ref().map_or(usize::MAX, Processor::max_positions)
+    }
+
+    /// The model's tokenizer and templates; none where a run is only looked at.
+    pub(crate) fn processor(&self) -> Option<&Processor> {
+        self.model.processor.as_ref()
+    }
+
+    pub(crate) fn train(&self) -> &Dataset {
+        &self.train
     }
 
     /// Usable training questions.
@@ -311,6 +329,10 @@ impl Material {
                 anchor.and_then(|anchor| self.train.get(*self.anchor_indices.get(anchor)?))
             }
             Purpose::Teach => self.lessons.get(&task.step).and_then(|l| l.get(slot)).and_then(|&i| self.train.get(i)),
+            Purpose::Spell => self.scoring.spelled.get(slot).and_then(|&(held_out, i)| match held_out {
+                true => self.test.as_ref()?.get(i),
+                false => self.train.get(i),
+            }),
             Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
                 self.test.as_ref().filter(|_| task.slot < self.questions()).and_then(|t| t.get(slot))
             }

@@ -2,6 +2,7 @@
 
 mod aliases;
 pub mod check;
+mod choices;
 pub mod comparison;
 pub mod evaluate;
 mod grading;
@@ -14,8 +15,11 @@ pub mod pay;
 #[cfg(test)]
 mod pay_properties;
 pub mod payer;
+pub mod pool;
 pub(crate) mod program;
 pub mod reader;
 pub mod sample_only;
+pub mod scores;
+pub mod speller;
 pub mod teacher;
 pub mod vocabulary;

@@ -35,13 +35,21 @@ impl Votes {
         Some((*version, votes.get(&row)?.clone()))
     }
 
+    /// The generations that the pool stage has not seen, each by row.
+    pub fn unpooled(&self) -> Vec<(u64, Vec<(u64, Arc<Lesson>)>)> {
+        let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
+        // It replaces all lessons of a generation at once.
+        let open = generations.iter().filter(|(_, votes)| votes.values().next().is_some_and(|l| l.pool.is_none()));
+        open.map(|(version, votes)| (*version, Vec::from_iter(BTreeMap::from_iter(votes.clone())))).collect()
+    }
+
     /// Drops the responses, not the votes, of generations that no step from `step` on learns from.
     pub fn forget_responses_before(&self, step: u64) {
         let mut generations = self.generations.write().unwrap_or_else(PoisonError::into_inner);
         let Some(needed) = generations.range(..=step).next_back().map(|(version, _)| *version) else { return };
         for lesson in generations.range_mut(..needed).flat_map(|(_, votes)| votes.values_mut()) {
             if lesson.response.is_some() {
-                *lesson = Arc::new(Lesson::of(lesson.vote.clone()));
+                *lesson = Arc::new(Lesson { response: None, ..Lesson::clone(lesson) });
             }
         }
     }

@@ -85,6 +85,7 @@ pub fn terms_of(material: &Material) -> Terms {
         refill: material.refill(),
         blind: material.blind(),
         anchors: material.anchors,
+        spelled: material.spelled(),
         questions: if c.eval.enabled { material.questions() } else { 0 },
         eval_every: c.eval.every,
         lessons: material.lessons(),
@@ -121,6 +122,7 @@ pub fn start(parts: Parts) -> Handle {
     metric::COORDINATOR_EPOCH.with([]).set(parts.epoch as f64);
     let mut recovery = parts.recovery;
     parts.material.teacher.remember(std::mem::take(&mut recovery.taught));
+    recovery.spelled.drain(..).for_each(|(slot, response)| parts.material.add_spelled(slot, response));
     if let Some(second) = recovery.checkpoints.get(1) {
         parts.material.teacher.forget_responses_before(second.steps);
     }
@@ -305,6 +307,12 @@ impl Actor {
             return;
         }
         let before = self.announced.replace(phase);
+        if let Some(example) = (before == Some(Phase::Spell)).then(|| self.material.spelled_example()).flatten() {
+            self.observed.note(format!("choices are scored as the model spells them, such as {example:?}"));
+        }
+        if let Err(error) = self.pool().await {
+            return self.fail(error.to_string()).await;
+        }
         quorum_cluster::logging::about_step(phase.number().unwrap_or(self.state.committed()));
         self.observed.enter(self.epoch.now(), phase);
         if before.is_some() {

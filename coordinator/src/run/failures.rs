@@ -65,9 +65,8 @@ impl Actor {
         let slots = match task.purpose {
             Purpose::Train => self.material.config.rollout.prompts_per_step,
             Purpose::Teach => self.state.terms().lessons.get(&task.step).copied().unwrap_or(0),
-            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool | Purpose::Blind | Purpose::Anchor => {
-                return false;
-            }
+            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => return false,
+            Purpose::Blind | Purpose::Anchor | Purpose::Spell => return false,
         };
         // Further prompts in place of others are no more than that.
         task.slot < slots && self.given_up.count(task) >= slots && slots > 1
@@ -85,6 +84,10 @@ impl Actor {
             Purpose::Teach => {
                 self.given_up.add(row, task);
                 self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?
+            }
+            // The others show the spelling, and the row fails again when it is scored.
+            Purpose::Spell => {
+                return Ok(vec![self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?]);
             }
             // The prompt itself is not to blame: it is not set aside.
             Purpose::Blind | Purpose::Anchor => {

@@ -26,8 +26,10 @@ impl Actor {
     pub(super) fn lesson_write(&mut self, task: Task, lesson: Lesson) -> Result<Write, RunError> {
         let row = self.material.record(task)?.row;
         let json = serde_json::to_string(&lesson)?;
-        if task.purpose == Purpose::Teach {
-            self.material.teacher.add(task.step, row, lesson);
+        match (task.purpose, lesson) {
+            (Purpose::Teach, lesson) => self.material.teacher.add(task.step, row, lesson),
+            (Purpose::Spell, Lesson { response: Some(response), .. }) => self.material.add_spelled(task.slot, response),
+            _ => {}
         }
         Ok(Write::Eval { version: task.step, purpose: task.purpose.name(), slot: task.slot, row, outcome: json })
     }
@@ -43,6 +45,9 @@ impl Actor {
     pub(super) fn announce_lesson(&mut self, version: u64) {
         let Some((questions, paying, agreement)) = self.material.teacher.summary(version) else { return };
         self.observed.tally.pace.taught(self.epoch.now(), questions);
+        if self.material.config.pools() {
+            return;
+        }
         self.observed.note(format!(
             "teacher (version {version}): {questions} questions answered, mean agreement {:.1} %; {paying} of them have a pseudo-label",
             100.0 * agreement

@@ -18,6 +18,7 @@ mod members;
 mod observed;
 mod pace;
 mod pause;
+mod pool;
 mod preempt;
 mod refill;
 mod refuse;

@@ -4,10 +4,11 @@ use super::names::Names;
 use super::poll::Wait;
 use super::{Shared, entry};
 use crate::questions::check::{self, Checked};
+use crate::questions::pool;
 use crate::run::{Delivery, RunEnd, group_row, status_of};
 use crate::state::{Grant, Refusal, Task, TopUp};
 use futures::future::join_all;
-use quorum_core::group::Group;
+use quorum_core::{Group, Purpose};
 use quorum_proto::SUBMISSIONS;
 use quorum_proto::v1::rollout_server::Rollout;
 use quorum_proto::v1::{self, SubmitOutcome};
@@ -29,13 +30,25 @@ enum Unfit {
     Call(Status),
 }
 
+impl Unfit {
+    fn group(why: impl ToString) -> Self {
+        Self::Group(why.to_string())
+    }
+}
+
+/// No decoder is wider.
+const MOST_FEATURES: usize = 1 << 15;
+
 impl RolloutService {
     fn grant(&self, grant: Grant) -> Result<v1::LeaseGrant, Status> {
         let material = &self.shared.material;
         let Task { purpose, step, slot } = grant.task;
         let prompt = material.prompt(grant.task).map_err(|e| Status::internal(e.to_string()))?;
-        let samples =
-            purpose.samples(&material.config).into_iter().map(|(sample, view)| v1::SampleSpec { sample, view });
+        let scored = material.candidates(grant.task).map_err(|e| Status::internal(e.to_string()))?;
+        let samples = if scored.is_some() { vec![(0, 0)] } else { purpose.samples(&material.config) };
+        let samples = samples.into_iter().map(|(sample, view)| v1::SampleSpec { sample, view });
+        let candidates =
+            scored.iter().flat_map(|all| &all.prefixes).map(|(tokens, _)| v1::Candidate { tokens: tokens.clone() });
         Ok(v1::LeaseGrant {
             lease_id: grant.lease,
             fence: grant.fence,
@@ -48,40 +61,61 @@ impl RolloutService {
             sampling: Some(purpose.sampling(&material.config).into()),
             samples: samples.collect(),
             deadline_seconds: grant.seconds,
+            candidates: candidates.collect(),
+            features: self.wants_features(purpose),
         })
     }
 
-    /// Reads and checks the group of a submission, and the answers in its texts.
-    fn read(&self, task: Task, group: Option<v1::GroupMsg>) -> Result<(Group, Vec<Option<String>>), String> {
-        let message = group.ok_or("neither a group nor a failure was submitted")?;
-        let group = Group::try_from(message).map_err(|e| e.to_string())?;
-        // The version is judged by the state: a stale one is no malformed group.
-        let answers = check::read(&self.shared.material, task, group.version, &group).map_err(|e| e.to_string())?;
-        Ok((group, answers))
+    fn wants_features(&self, purpose: Purpose) -> bool {
+        purpose == Purpose::Teach && self.shared.material.config.pool.neighbours > 0
     }
 
-    /// The group of a submission, checked and paid.
-    async fn answer(&self, caller: &v1::Caller, task: Task, submission: v1::SubmitRequest) -> Result<Delivery, Unfit> {
+    /// A sampled group, checked and paid.
+    async fn sampled(&self, caller: &v1::Caller, task: Task, lease: u64, mut group: Group) -> Result<Checked, Unfit> {
         let material = &self.shared.material;
-        let (mut group, mut answers) = self.read(task, submission.group).map_err(Unfit::Group)?;
-        let (version, row) = (group.version, group.prompt);
+        // The version is judged by the state: a stale one is no malformed group.
+        let mut answers = check::read(material, task, group.version, &group).map_err(Unfit::group)?;
         let question = material.record(task).map(|r| r.question.as_str()).unwrap_or_default();
         let payer = self.shared.payer.as_ref().filter(|_| task.purpose.trains());
         // A program may take longer than the lease. It is not asked about a group that nobody waits for.
         let asks = (self.shared.reader.is_some() || payer.is_some())
-            && self.shared.run.hold(caller, submission.lease_id).await.map_err(Unfit::Call)?;
+            && self.shared.run.hold(caller, lease).await.map_err(Unfit::Call)?;
         if let Some(reader) = self.shared.reader.as_ref().filter(|_| asks) {
-            let said = reader.answers(task, row, question, &group.completions).await.map_err(Unfit::Program)?;
+            let said =
+                reader.answers(task, group.prompt, question, &group.completions).await.map_err(Unfit::Program)?;
             (group, answers) = check::voted(material, task, group, said);
         }
-        let mut checked = check::settle(material, task, group, answers).map_err(|e| Unfit::Group(e.to_string()))?;
+        let mut checked = check::settle(material, task, group, answers).map_err(Unfit::group)?;
         if let (Checked::Train(group), Some(payer)) = (&mut checked, payer.filter(|_| asks)) {
             group.rewards = payer.pay(group, question).await.map_err(Unfit::Program)?;
+        }
+        Ok(checked)
+    }
+
+    /// The group of a submission, sampled or scored, as it is recorded.
+    async fn answer(&self, caller: &v1::Caller, task: Task, submission: v1::SubmitRequest) -> Result<Delivery, Unfit> {
+        let material = &self.shared.material;
+        let mut message =
+            submission.group.ok_or_else(|| Unfit::group("neither a group nor a failure was submitted"))?;
+        let (scores, features) = (std::mem::take(&mut message.scores), std::mem::take(&mut message.features));
+        let group = Group::try_from(message).map_err(Unfit::group)?;
+        let version = group.version;
+        let mut checked = match material.candidates(task).map_err(Unfit::group)? {
+            Some(candidates) => check::scored(material, task, &candidates, group, &scores).map_err(Unfit::group)?,
+            None => self.sampled(caller, task, submission.lease_id, group).await?,
+        };
+        if let Checked::Taught(lesson, _) = &mut checked
+            && self.wants_features(task.purpose)
+            && !features.is_empty()
+        {
+            let usable = pool::encoded(&features).filter(|_| features.len() <= MOST_FEATURES);
+            lesson.features =
+                Some(usable.ok_or_else(|| Unfit::group("its image features are too many, or not finite"))?);
         }
         let row = match &checked {
             Checked::Train(group) => {
                 let set = self.shared.run.instruction_set(&caller.caller_id);
-                let row = group_row(group, &caller.caller_id, &set).map_err(|e| Unfit::Group(e.to_string()))?;
+                let row = group_row(group, &caller.caller_id, &set).map_err(Unfit::group)?;
                 Some(Box::new(row))
             }
             Checked::Eval(_) | Checked::Taught(..) => None,

@@ -138,6 +138,9 @@ fn method(config: &RunConfig) -> String {
     if config.objective.kind.needs_responses() {
         return "Supervised fine-tuning on worked responses.".into();
     }
+    if config.pools() {
+        return pseudo_labelled(config);
+    }
     if config.imitates() {
         return format!(
             "Self-training: the model answered each question {} times, and was fine-tuned to give the best of these responses, judged {}.",
@@ -168,6 +171,31 @@ fn method(config: &RunConfig) -> String {
         "Group-relative policy optimisation (GRPO) after MM-UPT (arXiv 2505.22453): {} sampled responses to each question, rewarded {}.",
         config.rollout.group_size,
         config.rollout.reward.rule().paid
+    )
+}
+
+/// The same where pseudo-labels were scored or pooled.
+fn pseudo_labelled(config: &RunConfig) -> String {
+    let (pool, samples, choices) = (&config.pool, config.teacher.samples, config.data.choices.len());
+    let source = match config.teacher.scores {
+        true if choices > 0 => format!("its probabilities of {choices} given answers"),
+        true if samples == 0 => "its probabilities of each question's options".to_owned(),
+        true => {
+            format!("its probabilities of a question's options if it has any, or else a vote of {samples} responses")
+        }
+        false => format!("a vote of {samples} of its responses"),
+    };
+    let steps = [
+        (pool.prior > 0.0).then(|| "corrected for each answer's share of the data".to_owned()),
+        (pool.neighbours > 0).then(|| format!("averaged over the {} most similar images", pool.neighbours)),
+        (pool.keep < 1.0).then(|| format!("limited to the most confident {:.0} % of each answer", 100.0 * pool.keep)),
+    ];
+    let steps = Vec::from_iter(steps.into_iter().flatten()).join(", then ");
+    let pooled =
+        if steps.is_empty() { steps } else { format!(" Where questions and answers recur, they were {steps}.") };
+    let how = if config.imitates() { "fine-tuned on" } else { "rewarded for giving" };
+    format!(
+        "Self-training: the model was {how} pseudo-labels from {source}: **no label of the training data was used**.{pooled}"
     )
 }
 

@@ -15,6 +15,7 @@ pub(super) fn terms() -> Terms {
         refill: 0,
         blind: 0,
         anchors: Default::default(),
+        spelled: 0,
         questions: 2,
         eval_every: 2,
         lessons: BTreeMap::new(),

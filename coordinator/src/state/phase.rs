@@ -20,6 +20,8 @@ pub struct Terms {
     /// The first prompts of a step that are also asked without their images.
     pub blind: u32,
     pub anchors: Anchors,
+    /// Questions that the start model answers freely before any choices are scored.
+    pub spelled: u32,
     /// Questions of an evaluation; 0 = no evaluation.
     pub questions: u32,
     /// Evaluate also every this many steps; 0 = never.
@@ -52,7 +54,9 @@ impl Terms {
     /// What follows when `committed` steps are done, and of the phases that belong to a version those in `answered`.
     pub fn phase(&self, committed: u64, answered: &BTreeSet<Phase>) -> Phase {
         let (evaluate, teach) = (Phase::Evaluate { version: committed }, Phase::Teach { version: committed });
-        if self.evaluates(committed) && !answered.contains(&evaluate) {
+        if committed == 0 && self.spelled > 0 && !answered.contains(&Phase::Spell) {
+            Phase::Spell
+        } else if self.evaluates(committed) && !answered.contains(&evaluate) {
             evaluate
         } else if self.lessons.contains_key(&committed) && !answered.contains(&teach) {
             teach
@@ -78,7 +82,7 @@ impl Terms {
         let (open, first) = match phase {
             Phase::Evaluate { version } => (version, version),
             Phase::Sample { step } | Phase::Train { step } => (step, step + 1),
-            Phase::Teach { .. } | Phase::Answer | Phase::Complete => return Vec::new(),
+            Phase::Spell | Phase::Teach { .. } | Phase::Answer | Phase::Complete => return Vec::new(),
         };
         let end = if self.max_lag == 0 { first } else { (open + self.max_lag + 1).min(self.steps) };
         let free = |step: &u64| self.lessons.range(first..=*step).next().is_none();
@@ -102,6 +106,7 @@ impl Terms {
                 let questions = self.lessons.get(&version).copied().unwrap_or(0);
                 (0..questions).map(|slot| Task { purpose: Purpose::Teach, step: version, slot }).collect()
             }
+            Phase::Spell => (0..self.spelled).map(|slot| Task { purpose: Purpose::Spell, step: 0, slot }).collect(),
             Phase::Train { .. } | Phase::Answer | Phase::Complete => Vec::new(),
         }
     }
@@ -122,6 +127,8 @@ pub enum Phase {
     Complete,
     /// The only phase of a sample-only run: workers answer all of its prompts with version 0.
     Answer,
+    /// Before all else: the start model answers a few questions freely, to show how it spells choices.
+    Spell,
 }
 
 impl Phase {
@@ -132,7 +139,7 @@ impl Phase {
             | Phase::Teach { version: n }
             | Phase::Sample { step: n }
             | Phase::Train { step: n } => Some(n),
-            Phase::Answer => Some(0),
+            Phase::Spell | Phase::Answer => Some(0),
             Phase::Complete => None,
         }
     }
@@ -144,6 +151,7 @@ impl Phase {
             Phase::Teach { version } => ("teach", Some(("version", version))),
             Phase::Sample { step } => ("sample", Some(("step", step + 1))),
             Phase::Train { step } => ("train", Some(("step", step + 1))),
+            Phase::Spell => ("spell", None),
             Phase::Answer => ("answer", None),
             Phase::Complete => ("complete", None),
         }
@@ -152,7 +160,7 @@ impl Phase {
     /// Whether questions are answered that belong to no step: each answer counts by itself.
     pub fn asks(self) -> bool {
         match self {
-            Phase::Evaluate { .. } | Phase::Teach { .. } | Phase::Answer => true,
+            Phase::Spell | Phase::Evaluate { .. } | Phase::Teach { .. } | Phase::Answer => true,
             Phase::Sample { .. } | Phase::Train { .. } | Phase::Complete => false,
         }
     }
@@ -164,6 +172,7 @@ impl Phase {
             Phase::Teach { version } => format!("version {version} answers as teacher"),
             Phase::Sample { step } => format!("sampling step {}", step + 1),
             Phase::Train { step } => format!("training step {}", step + 1),
+            Phase::Spell => "finding how the model spells answers".into(),
             Phase::Answer => "answering".into(),
             Phase::Complete => "complete".into(),
         }

@@ -63,6 +63,8 @@ pub struct RunState {
     pub(super) idle: Option<Cost>,
     /// Unusable groups of tasks that are not committed.
     pub(super) spoilt: HashMap<Task, Vec<Unusable>>,
+    /// The tasks of a sample-only run, while it finds the spelling.
+    pub(super) queued: Vec<Task>,
     /// Leases that ended without an answer, and why; until they are asked for.
     pub(super) ended: Vec<(u64, &'static str)>,
 }
@@ -88,6 +90,7 @@ impl RunState {
             workers_gone_at: 0.0,
             idle: None,
             spoilt: HashMap::new(),
+            queued: Vec::new(),
             ended: Vec::new(),
             terms,
         };
@@ -171,7 +174,11 @@ impl RunState {
     /// Leaves a phase whose tasks are all durable. True if another phase must be opened, or more tasks of this one.
     pub(super) fn close(&mut self) -> bool {
         match self.phase {
-            Phase::Evaluate { .. } | Phase::Teach { .. } => self.answered.insert(self.phase),
+            Phase::Spell if !self.queued.is_empty() => {
+                self.answer_queued();
+                false
+            }
+            Phase::Spell | Phase::Evaluate { .. } | Phase::Teach { .. } => self.answered.insert(self.phase),
             Phase::Sample { .. } if self.tasks().len() > self.board.len() => true,
             Phase::Sample { step } => {
                 self.phase = Phase::Train { step };

@@ -12,16 +12,25 @@ impl RunState {
         let of_question = |slot| purposes.iter().map(move |&purpose| Task { purpose, step: 0, slot });
         // A run that was started with a learner may have committed steps.
         let groups = (recovered.committed..terms.steps).flat_map(|step| terms.tasks(Phase::Sample { step }));
-        let tasks: Vec<_> = (0..terms.questions).flat_map(of_question).chain(groups).map(|task| (task, 0)).collect();
+        let tasks: Vec<_> = (0..terms.questions).flat_map(of_question).chain(groups).collect();
         // With no step to train and version 0 at hand, no learner is waited for.
         let mut state = Self::new(Terms { steps: 0, ..terms }, Recovered { committed: 0, ..recovered });
-        (state.phase, state.served, state.stored) = (Phase::Answer, Some(0), [0].into());
-        let count = tasks.len();
-        state.board.load(tasks, count, &state.done);
-        if state.board.open() == 0 {
-            state.close();
+        (state.queued, state.served, state.stored) = (tasks, Some(0), [0].into());
+        if state.phase != Phase::Spell {
+            state.answer_queued();
         }
         state
+    }
+
+    /// Opens the one phase.
+    pub(super) fn answer_queued(&mut self) {
+        let tasks: Vec<_> = self.queued.drain(..).map(|task| (task, 0)).collect();
+        let count = tasks.len();
+        (self.phase, self.idle) = (Phase::Answer, None);
+        self.board.load(tasks, count, &self.done);
+        if self.board.open() == 0 {
+            self.close();
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::search::Needle;
 use super::source::{ApiError, Source};
+use super::teacher::taught_by;
 use crate::ledger::GroupRow;
 use prost::Message;
 use quorum_core::purpose::Purpose;
@@ -195,7 +196,7 @@ pub fn detail(source: &Source, step: u64, slot: u32) -> Result<Value, ApiError> 
         object.insert("responses".into(), responses.into());
         object.insert("visits".into(), history(source, row.prompt)?);
         let taught = source.material.teacher.of(row.step, row.prompt);
-        object.insert("teacher".into(), taught.map(|lesson| taught_by(source, row.prompt, &lesson.vote)).into());
+        object.insert("teacher".into(), taught.map(|lesson| taught_by(source, row.step, row.prompt, &lesson)).into());
     }
     Ok(group)
 }
@@ -265,18 +266,6 @@ fn summary(source: &Source, row: &GroupRow, vote: &VoteRecord, question: Option<
         "rewards": rewards,
         "change": change,
         "kept": row.kept,
-    })
-}
-
-/// The teacher's vote on a question: what pays in place of the group's own.
-fn taught_by(source: &Source, prompt: u64, vote: &VoteRecord) -> Value {
-    let first = vote.clusters.first();
-    json!({
-        "answer": first.map(|c| c.example.as_str()),
-        "agreement": vote.agreement,
-        "pays": vote.outcome.pays(),
-        "imitated": source.material.config.imitates(),
-        "right": source.material.training_label(prompt).zip(first).map(|(truth, c)| truth.accepts_cluster(c)),
     })
 }
 

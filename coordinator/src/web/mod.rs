@@ -10,6 +10,7 @@ mod report;
 pub(crate) mod search;
 mod snapshots;
 mod source;
+mod teacher;
 #[cfg(test)]
 mod tests;
 mod visits;

@@ -37,6 +37,20 @@ impl Choices {
         Self { spellings: pairs.into_iter().map(spelling).collect(), ..Self::default() }
     }
 
+    /// From lists of synonyms, each of which is named by its first.
+    pub fn of_synonyms(lists: &[Vec<String>]) -> Self {
+        Self::new(lists.iter().flat_map(|names| names.iter().map(move |text| (text.clone(), names[0].clone()))))
+    }
+
+    /// One list a choice: its name, then its other spellings.
+    pub fn synonyms(&self) -> Vec<Vec<String>> {
+        let list = |same: &[Spelling]| {
+            let others = same.iter().filter(|s| s.text != s.name).map(|s| s.text.clone());
+            std::iter::once(same[0].name.clone()).chain(others).collect()
+        };
+        self.spellings.chunk_by(|a, b| a.name == b.name).map(list).collect()
+    }
+
     /// The options A, B, C and so on. A text may begin with its own letter if all do.
     pub fn lettered(options: &[String]) -> Self {
         let letters = || ('A'..='Z').map(String::from);

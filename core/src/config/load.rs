@@ -49,15 +49,17 @@ pub struct Examined {
     pub config: RunConfig,
     /// The recipe that it builds on.
     pub recipe: Option<&'static str>,
+    /// The method that was asked for by name.
+    pub method: Option<&'static str>,
     /// One line each.
     pub mistakes: Vec<String>,
 }
 
 /// The configuration of [`load`] as far as it can be read, the recipe it builds on, and every mistake.
 pub fn examine(file: Option<&Path>, overrides: &[String]) -> Examined {
-    let Gathered { config, recipe, mistakes } = gather(file.map(Overlay::read), overrides);
+    let Gathered { config, recipe, method, mistakes } = gather(file.map(Overlay::read), overrides);
     let mistakes = mistakes.iter().flat_map(ConfigError::mistakes).collect();
-    Examined { config: config.unwrap_or_default(), recipe, mistakes }
+    Examined { config: config.unwrap_or_default(), recipe, method, mistakes }
 }
 
 /// The resolved configuration as TOML.
@@ -74,6 +76,7 @@ pub fn to_table(config: &RunConfig) -> Result<Table, ConfigError> {
 struct Gathered {
     config: Option<RunConfig>,
     recipe: Option<&'static str>,
+    method: Option<&'static str>,
     mistakes: Mistakes,
 }
 
@@ -91,10 +94,7 @@ fn gather(file: Option<Result<Overlay, ConfigError>>, overrides: &[String]) -> G
             Err(e) => mistakes.push(e),
         }
     }
-    let fitting = methods::apply(&mut overlays).unwrap_or_else(|e| {
-        mistakes.push(e);
-        None
-    });
+    let (method, fitting) = methods::apply(&mut overlays).map_err(|e| mistakes.push(e)).ok().flatten().unzip();
     let recipe = recipes::chosen(&mut overlays, !whole, fitting).unwrap_or_else(|e| {
         mistakes.push(e);
         None
@@ -114,7 +114,7 @@ fn gather(file: Option<Result<Overlay, ConfigError>>, overrides: &[String]) -> G
     if by_steps {
         put(&mut table, "run.epochs", Value::Float(0.0));
     }
-    Gathered { recipe, ..finish(table, &known, mistakes) }
+    Gathered { recipe, method, ..finish(table, &known, mistakes) }
 }
 
 /// Whether `run.steps` is set by a stronger source than `run.epochs`, if any. One source that sets both means a resolved configuration, where one is 0.

@@ -13,9 +13,10 @@ macro_rules! methods {
     };
 }
 
-const METHODS: [Method; 14] = methods![
+const METHODS: [Method; 15] = methods![
     "mm_upt" on "digits-grpo",
     "mm_upt_lora" on "digits-grpo",
+    "adapt" on "digits",
     "grpo" on "digits-grpo",
     "sft" on "digits",
     "lmsi" on "digits",
@@ -36,8 +37,8 @@ pub fn methods() -> impl Iterator<Item = (&'static str, &'static str)> {
     METHODS.into_iter().map(move |(name, _, text)| (name, said(text)))
 }
 
-/// Puts the settings of the method that was asked for last (`recipe = NAME`) before those of the source that asked, which are stronger. The preset that fits it.
-pub(super) fn apply(overlays: &mut Vec<Overlay>) -> Result<Option<&'static str>, ConfigError> {
+/// Puts the settings of the method that was asked for last (`recipe = NAME`) before those of the source that asked, which are stronger. Its name, and the preset that fits it.
+pub(super) fn apply(overlays: &mut Vec<Overlay>) -> Result<Option<(&'static str, &'static str)>, ConfigError> {
     let mut asked = None;
     for (at, overlay) in overlays.iter_mut().enumerate() {
         asked = overlay.table.remove("recipe").map(|name| (at, name)).or(asked);
@@ -50,7 +51,7 @@ pub(super) fn apply(overlays: &mut Vec<Overlay>) -> Result<Option<&'static str>,
         return Err(ConfigError::Value { key: "recipe".into(), message });
     };
     overlays.insert(at, Overlay::parse(text, format!("recipe {name}"))?);
-    Ok(Some(preset))
+    Ok(Some((name, preset)))
 }
 
 #[cfg(test)]
@@ -72,6 +73,12 @@ mod tests {
             assert_eq!((own.objective.kind, own.rollout.reward), (bundled.objective.kind, bundled.rollout.reward));
             assert!(said.contains(':') && bundled.model.path == "assets/model", "{name}: {said}");
         }
+    }
+
+    #[test]
+    fn adapt_implies_short_answers_and_no_tiles() {
+        let own = ["model.path=m", "data.train=d", "recipe=adapt"];
+        assert_eq!(with(&own), with(&[&own[..], &super::super::SHORT_ANSWERS, &["data.tiles=false"]].concat()));
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod sections;
 mod tests;
 mod train;
 mod validate;
+mod validate_pool;
 mod younger;
 
 pub use crate::vote::Truncated;
@@ -49,6 +50,9 @@ pub const SHORT_ANSWERS: [&str; 8] = [
     "eval.max_new_tokens=0",
 ];
 
+/// Why a server cannot answer a question that is scored.
+pub const UNSCORED: &str = "only Quorum's own engine scores choices: remove --engine-url, or sample instead with --set teacher.scores=false --set eval.scores=false";
+
 /// Everything a run needs to know. An unknown key is an error that names the nearest right one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -61,6 +65,7 @@ pub struct RunConfig {
     pub view: ViewSection,
     pub vote: crate::vote::VoteRule,
     pub teacher: TeacherSection,
+    pub pool: PoolSection,
     pub judge: JudgeSection,
     pub objective: ObjectiveSection,
     pub optim: OptimSection,
@@ -89,16 +94,30 @@ impl RunConfig {
         let paid = match purpose {
             Purpose::Train => self.objective.kind.samples() && self.objective.kind.is_paid(),
             Purpose::Teach => self.imitates(),
-            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool | Purpose::Blind | Purpose::Anchor => false,
+            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => false,
+            Purpose::Blind | Purpose::Anchor | Purpose::Spell => false,
         };
         paid && self.rollout.reward.rule().judged.is_some()
     }
 
     /// Why no server may sample for this run in our engine's place, if so.
     pub fn unserved(&self) -> Option<&'static str> {
+        if self.eval.scores || (self.teacher.scores && !self.data.choices.is_empty()) {
+            return Some(UNSCORED);
+        }
         (self.rollout.reward == RewardSource::SelfCertainty).then_some(
             "rollout.reward = \"self_certainty\" needs the probabilities of all tokens, which no server gives: remove --engine-url, or choose another reward",
         )
+    }
+
+    /// Whether questions of this purpose that have choices are scored instead of sampled.
+    pub fn scores(&self, purpose: Purpose) -> bool {
+        if purpose.grades() { self.eval.scores } else { purpose == Purpose::Teach && self.teacher.scores }
+    }
+
+    /// Whether the teacher's answers go through the pool stage before they are trained on.
+    pub fn pools(&self) -> bool {
+        self.teacher.scores || self.pool.is_on()
     }
 
     /// Whether responses of this purpose may go on by newer weights than those they were leased for, up to the ones that their step trains.

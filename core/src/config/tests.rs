@@ -157,7 +157,7 @@ fn the_bundled_recipe_reaches_no_other_model_or_data() {
 fn recipes_are_asked_for_by_name_in_any_source_and_stand_below_all_of_them() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "preset = \"digits\"\n[rollout]\ngroup_size = 12\n").unwrap();
-    let Examined { config, recipe, mistakes } = examine(Some(file.path()), &all(&["optim.beta2=0.5"]));
+    let Examined { config, recipe, mistakes, .. } = examine(Some(file.path()), &all(&["optim.beta2=0.5"]));
     assert_eq!((recipe, mistakes.len()), (Some(BUNDLED), 0), "{mistakes:?}");
     assert_eq!((config.rollout.group_size, config.optim.beta2, config.view.count), (12, 0.5, 8));
     let other = set(&["preset=geometry3k"]).unwrap_err().to_string();

@@ -6,7 +6,7 @@ use crate::advantage::Baseline;
 use crate::reward::RewardSource;
 
 /// Notes the message if the condition does not hold.
-type Need<'a> = dyn FnMut(bool, &str) + 'a;
+pub(super) type Need<'a> = dyn FnMut(bool, &str) + 'a;
 
 /// Checks ranges and combinations.
 pub(super) fn validate(c: &RunConfig) -> Result<(), ConfigError> {
@@ -16,11 +16,13 @@ pub(super) fn validate(c: &RunConfig) -> Result<(), ConfigError> {
             wrong.push(message.to_owned());
         }
     };
-    let sections: [fn(&RunConfig, &mut Need); 11] = [
+    let sections: [fn(&RunConfig, &mut Need); 13] = [
         run,
         rollout_and_vote,
         views,
         teacher,
+        super::validate_pool::pool,
+        super::validate_pool::choices,
         judge,
         objective_and_optimiser,
         doubt,
@@ -177,11 +179,11 @@ fn teacher(c: &RunConfig, need: &mut Need) {
         return;
     }
     need(
-        t.samples >= c.vote.min_votes.max(2),
+        t.samples == 0 || t.samples >= c.vote.min_votes.max(2),
         "teacher.samples must be at least 2, and not below vote.min_votes; 0 = no teacher",
     );
     need(t.temperature > 0.0 && t.temperature.is_finite(), "teacher.temperature must be above 0");
-    need((1..=t.samples).contains(&t.views), "teacher.views must be from 1 to teacher.samples");
+    need((1..=t.samples.max(1)).contains(&t.views), "teacher.views must be from 1 to teacher.samples");
     need((0.0..=4.0).contains(&t.view_strength), "teacher.view_strength must be between 0 and 4");
     let reward = c.rollout.reward.rule();
     need(

@@ -82,6 +82,10 @@ const YOUNGER: &[&[Younger]] = &[
     &[("data.tiles", "true")],
     &[("data.rules", "1")],
     &[("cache.dir", "''"), ("cache.max_mb", "4096")],
+    &[("data.choices", "[]")],
+    &[("teacher.scores", "false")],
+    &[("eval.scores", "false")],
+    &[("pool.prior", "0.0"), ("pool.neighbours", "0"), ("pool.keep", "1.0")],
 ];
 
 /// What runs did before the key existed.

@@ -8,6 +8,7 @@ mod build;
 mod card;
 mod cells;
 mod chat;
+mod choice_list;
 mod choices;
 mod columns;
 mod digest;
@@ -35,6 +36,7 @@ mod source;
 mod splits;
 mod stored;
 
+pub use choice_list::read_choices;
 pub(crate) use implied::SHOWN_CHOICES;
 pub use options::{ImageCheck, OpenOptions};
 pub use select::select_files;

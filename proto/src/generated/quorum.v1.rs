@@ -412,6 +412,17 @@ pub struct LeaseGrant {
     pub samples: ::prost::alloc::vec::Vec<SampleSpec>,
     #[prost(double, tag = "11")]
     pub deadline_seconds: f64,
+    /// Beginnings of responses to score at temperature 1. With any, nothing is sampled.
+    #[prost(message, repeated, tag = "12")]
+    pub candidates: ::prost::alloc::vec::Vec<Candidate>,
+    /// Also return the features of the images, if the engine can tell them.
+    #[prost(bool, tag = "13")]
+    pub features: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Candidate {
+    #[prost(uint32, repeated, tag = "1")]
+    pub tokens: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaseRequest {
@@ -487,6 +498,12 @@ pub struct GroupMsg {
     pub worker: ::prost::alloc::string::String,
     #[prost(string, tag = "9")]
     pub instruction_set: ::prost::alloc::string::String,
+    /// The log-prob of each of the lease's candidates, in nats.
+    #[prost(float, repeated, tag = "10")]
+    pub scores: ::prost::alloc::vec::Vec<f32>,
+    /// The mean of the image tokens that the decoder gets, where the lease asks for it.
+    #[prost(float, repeated, tag = "11")]
+    pub features: ::prost::alloc::vec::Vec<f32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitRequest {
@@ -735,6 +752,7 @@ pub enum Purpose {
     Teach = 5,
     Blind = 6,
     Anchor = 7,
+    Spell = 8,
 }
 impl Purpose {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -751,6 +769,7 @@ impl Purpose {
             Self::Teach => "PURPOSE_TEACH",
             Self::Blind => "PURPOSE_BLIND",
             Self::Anchor => "PURPOSE_ANCHOR",
+            Self::Spell => "PURPOSE_SPELL",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -764,6 +783,7 @@ impl Purpose {
             "PURPOSE_TEACH" => Some(Self::Teach),
             "PURPOSE_BLIND" => Some(Self::Blind),
             "PURPOSE_ANCHOR" => Some(Self::Anchor),
+            "PURPOSE_SPELL" => Some(Self::Spell),
             _ => None,
         }
     }

@@ -67,6 +67,7 @@ pub fn grant(config: &RunConfig, lease_id: u64, slot: u32, step: u64, prompt: v1
         }),
         samples: samples.collect(),
         deadline_seconds: 20.0,
+        ..Default::default()
     }
 }
 

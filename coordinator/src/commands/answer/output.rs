@@ -36,15 +36,16 @@ impl AnswerFile {
     }
 
     pub fn write(&self, rows: &[Row], votes: bool) -> anyhow::Result<()> {
-        let names: Vec<String> = columns(&[], votes).into_iter().map(|(name, _)| name.to_owned()).collect();
+        let scores = rows.iter().any(|row| row.probability.is_some());
+        let names: Vec<String> = columns(&[], votes, scores).into_iter().map(|(name, _)| name.to_owned()).collect();
         let cells = |row: &Row| {
             let mut row = serde_json::json!(row);
             names.iter().map(move |name| (name.clone(), row[name].take()))
         };
         self.output.write_with(|draft| match self.format {
             Format::Parquet => {
-                let mut table = Table::create(draft, &columns(&[], votes))?;
-                rows.chunks(ROW_GROUP).try_for_each(|rows| table.write(&columns(rows, votes)))?;
+                let mut table = Table::create(draft, &columns(&[], votes, scores))?;
+                rows.chunks(ROW_GROUP).try_for_each(|rows| table.write(&columns(rows, votes, scores)))?;
                 Ok(table.close()?)
             }
             Format::Csv => {
@@ -60,7 +61,7 @@ impl AnswerFile {
     }
 }
 
-fn columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Cells)> {
+fn columns(rows: &[Row], votes: bool, scores: bool) -> Vec<(&'static str, Cells)> {
     let text = |of: fn(&Row) -> &Option<String>| Cells::Text(rows.iter().map(of).cloned().collect());
     let mut columns = vec![
         ("row", Cells::Whole(rows.iter().map(|r| i64::try_from(r.row).ok()).collect())),
@@ -70,6 +71,15 @@ fn columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Cells)> {
         ("response", text(|r| &r.response)),
         ("answer", text(|r| &r.answer)),
     ];
+    if scores {
+        columns.extend([
+            ("probability", Cells::Real(rows.iter().map(|r| r.probability).collect())),
+            (
+                "probabilities",
+                Cells::Text(rows.iter().map(|r| r.probabilities.as_ref().map(Value::to_string)).collect()),
+            ),
+        ]);
+    }
     if votes {
         columns.extend([
             ("vote", text(|r| &r.vote)),

@@ -32,6 +32,9 @@ pub(crate) struct Row {
     /// The most frequent sampled answer, unless there is a tie, and its share of all samples.
     pub vote: Option<String>,
     pub agreement: Option<f64>,
+    /// Where choices were scored: the probability of the answer, and those of the likeliest choices by name.
+    pub probability: Option<f64>,
+    pub probabilities: Option<serde_json::Value>,
     /// Why the response or the vote is missing.
     pub error: Option<String>,
 }
@@ -42,7 +45,7 @@ pub(crate) fn save(material: &Material, history: &History, dir: &RunDir) -> anyh
     for failed in &history.quarantine {
         rows.entry(failed.row).and_modify(|row| row.error = Some(aside::quarantined(material, failed).reason));
     }
-    for answered in &history.evals {
+    for answered in history.evals.iter().filter(|e| Purpose::named(&e.purpose).is_some_and(Purpose::grades)) {
         let row = rows.get_mut(&answered.row).with_context(|| format!("the data has no row {}", answered.row))?;
         let graded: Graded = serde_json::from_str(&answered.outcome)?;
         if graded.tokens == 0 {
@@ -52,6 +55,10 @@ pub(crate) fn save(material: &Material, history: &History, dir: &RunDir) -> anyh
         if answered.purpose == Purpose::EvalGreedy.name() {
             row.finish_reason = Some(if graded.truncated > 0 { "length" } else { "stop" }.into());
             row.response = graded.tail.map(|text| text.trim().to_owned());
+            // By way of the text, so that no digits are made up.
+            let wide = |p: f32| p.to_string().parse::<f64>().ok();
+            row.probability = graded.scores.as_ref().and_then(|scores| wide(scores.answers.first()?.1));
+            row.probabilities = graded.scores.map(|s| s.answers.into_iter().map(|(name, p)| (name, wide(p))).collect());
             row.answer = graded.answers.into_iter().next().flatten();
         } else {
             let grader = material.grader(material.test().and_then(|data| data.by_row(answered.row)));

@@ -12,11 +12,13 @@ use std::fs;
 use std::path::Path;
 
 const FORMAT: &str = "a line of `coordinator answer --to FILE.jsonl`";
+/// Columns of votes and scores, which free greedy answers lack.
+const OPTIONAL: [&str; 4] = ["vote", "agreement", "probability", "probabilities"];
 
-/// The first pseudo-label of each training row that has one.
-pub(super) fn pseudo_labels(history: &History) -> anyhow::Result<BTreeMap<u64, String>> {
-    let first =
-        recover(history, None)?.taught.into_iter().filter(|(version, _, lesson)| *version == 0 && lesson.pays());
+/// The first pseudo-label of each training row that has one. In a run that `pools`, the teacher's own answers are none.
+pub(super) fn pseudo_labels(history: &History, pools: bool) -> anyhow::Result<BTreeMap<u64, String>> {
+    let taught = recover(history, None)?.taught.into_iter().filter(|(.., lesson)| !pools || lesson.pool.is_some());
+    let first = taught.filter(|(version, _, lesson)| *version == 0 && lesson.pays());
     Ok(first.filter_map(|(_, row, lesson)| Some((row, lesson.vote.winner()?.example.clone()))).collect())
 }
 
@@ -43,7 +45,7 @@ pub(super) fn kept(file: &Path, answer: impl FnOnce(&Path) -> anyhow::Result<Vec
 pub(super) fn write(file: &Path, rows: &[Row]) -> anyhow::Result<()> {
     let line = |row: &Row| {
         let mut line = serde_json::json!(row);
-        line.as_object_mut().into_iter().for_each(|line| line.retain(|key, _| key != "vote" && key != "agreement"));
+        line.as_object_mut().into_iter().for_each(|line| line.retain(|key, _| !OPTIONAL.contains(&key.as_str())));
         line
     };
     write_lines(file, rows.iter().map(line))

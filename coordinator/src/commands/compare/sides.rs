@@ -51,12 +51,12 @@ impl Sides {
     pub fn open(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<Self> {
         let run_dir = &options.run_dir;
         let (history, trained) = at_rest::opened(run_dir)?;
-        let candidate = candidate(options, &history)?;
+        let candidate = candidate(options, &history, trained.pools())?;
         let step = if let Candidate::Checkpoint(weights) = &candidate { Some(weights.step) } else { None };
         if step.is_none() && run.data.is_some() {
             tell("note: --data is not read, because pseudo-labels are compared on the training data");
         }
-        let run = RunOptions { data: run.data.clone().filter(|_| step.is_some()), ..run.clone() };
+        let run = RunOptions { data: run.data.clone().filter(|_| step.is_some()), choices: None, ..run.clone() };
         let subject = Subject::new(&run, Some(run_dir), step)?;
         let mut config = subject.configuration(&[])?;
         let test = std::mem::take(&mut config.data.test);
@@ -158,17 +158,17 @@ impl Sides {
     }
 }
 
-fn candidate(options: &CompareOptions, history: &History) -> anyhow::Result<Candidate> {
+fn candidate(options: &CompareOptions, history: &History, pools: bool) -> anyhow::Result<Candidate> {
     let (checkpoints, run) = (history.checkpoints(), options.run_dir.display());
     if options.step.is_some() || !(options.pseudo_labels || checkpoints.is_empty()) {
         let (row, _) = export::choose(&options.run_dir, &checkpoints, options.step)?;
         return Ok(Candidate::Checkpoint(Weights::new(&row, export::promised(history, &row))));
     }
-    let labels = answers::pseudo_labels(history)?;
+    let labels = answers::pseudo_labels(history, pools)?;
     let lacks = if checkpoints.is_empty() { "no checkpoint yet, and " } else { "" };
     ensure!(
         !labels.is_empty(),
-        "run {run} has {lacks}no pseudo-labels; only a teacher (teacher.samples) makes them before training"
+        "run {run} has {lacks}no pseudo-labels; only a teacher (--recipe adapt, --choices or teacher.samples) makes them before training, once it has answered everything"
     );
     Ok(Candidate::PseudoLabels(labels))
 }

@@ -1,6 +1,6 @@
 //! Which shared options each sub-command uses, and its example. Lists are long option names separated by spaces.
 
-const INPUTS: &str = "model data test question short-answers";
+const INPUTS: &str = "model data test question short-answers choices";
 const SETTINGS: &str = "recipe preset config set";
 const SAMPLING: &str = "workers device";
 const LEARNER: &str = "learner-device ranks";
@@ -78,19 +78,19 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     ),
     (
         "ask",
-        &["model short-answers config set device", SERVERS],
+        &["model short-answers choices config set device", SERVERS],
         &[SETTINGS, "data question workers progress"],
         "ask --model my-model --image photo.jpg 'Which fruit is this?'",
     ),
     (
         "answer",
-        &["model data question short-answers progress", SETTINGS, SAMPLING, SERVERS],
+        &["model data question short-answers choices progress", SETTINGS, SAMPLING, SERVERS],
         &["test"],
         "answer runs/mine --data questions.jsonl --to answers.csv",
     ),
     (
         "eval",
-        &["model test question short-answers progress", SETTINGS, SAMPLING, SERVERS],
+        &["model test question short-answers choices progress", SETTINGS, SAMPLING, SERVERS],
         &[],
         "eval runs/mine --test test.jsonl",
     ),

@@ -53,7 +53,7 @@ impl Entry {
 
     /// The teacher's answers to a question, as the group that would imitate them.
     pub fn of_teacher(row: &EvalRow) -> anyhow::Result<Self> {
-        let Lesson { vote, response } =
+        let Lesson { vote, response, .. } =
             serde_json::from_str(&row.outcome).with_context(|| format!("the teacher's answers to row {}", row.row))?;
         let paid = response.iter().filter(|kept| kept.paid);
         let rewards = paid.flat_map(|kept| (0..vote.pool()).map(|i| f32::from(i == kept.sample))).collect();

@@ -2,7 +2,6 @@
 
 use super::Books;
 use super::entry::Entry;
-use quorum_core::Purpose;
 use quorum_core::types::{Completion, Finish};
 use quorum_core::words::count;
 use quorum_data::Record;
@@ -52,7 +51,7 @@ pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
             write(&std::mem::take(&mut waiting), true)?;
         }
     }
-    let taught = books.history.evals.iter().filter(|e| e.purpose == Purpose::Teach.name());
+    let taught = books.history.lessons();
     for portion in Vec::from_iter(taught.filter(|e| !imitated.contains(&(e.version, e.row)))).chunks(PORTION) {
         write(&portion.iter().copied().map(Entry::of_teacher).collect::<Result<Vec<_>, _>>()?, false)?;
     }

@@ -3,6 +3,7 @@
 mod entry;
 mod export;
 mod find;
+mod pseudo_labels;
 mod rescore;
 mod show;
 mod tally;
@@ -45,7 +46,7 @@ pub enum Ask {
     },
     /// List groups, newest first.
     Find(FindOptions),
-    /// Recompute rewards under another reward or other vote.* settings. With neither, verify the recorded rewards.
+    /// Recompute rewards and pseudo-labels under another reward, or other vote.* or pool.* settings. With none, verify the recorded ones.
     Rescore(RescoreOptions),
     /// Export all responses, one per row.
     Export {

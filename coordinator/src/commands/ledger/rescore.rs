@@ -1,9 +1,11 @@
 //! `coordinator ledger … rescore`: what the recorded groups would have been paid under another rule, and whether they were paid by the run's own.
 
 use super::entry::Entry;
+use super::pseudo_labels::Relabelled;
 use super::tally::{Right, Tally, paying};
 use super::{Books, RescoreOptions};
 use crate::questions::pay::{Due, blanks, pay, pay_teacher, use_of};
+use crate::questions::teacher::Votes;
 use crate::rundir::CONFIG;
 use anyhow::{bail, ensure};
 use quorum_core::RunConfig;
@@ -22,10 +24,12 @@ use std::path::Path;
 pub(super) fn rule(run_dir: &Path, set: &[String], asked: &RescoreOptions) -> anyhow::Result<RunConfig> {
     for item in set {
         let key = item.split('=').next().unwrap_or_default().trim();
-        let pays = key.starts_with("vote.") || ["rollout.reward", "rollout.truncated"].contains(&key);
+        let pays = key.starts_with("vote.")
+            || key.starts_with("pool.")
+            || ["rollout.reward", "rollout.truncated"].contains(&key);
         ensure!(
             pays,
-            "--set {item}: only vote.…, rollout.reward and rollout.truncated affect the rewards of recorded groups"
+            "--set {item}: only vote.…, pool.…, rollout.reward and rollout.truncated affect the rewards of recorded groups"
         );
     }
     let text = |key: &str, value: &str| format!("{key}={}", toml::Value::from(value));
@@ -76,6 +80,10 @@ fn answerable(own: &RunConfig, asked: &RunConfig) -> anyhow::Result<bool> {
         !reads_anew || !(own.vote.by_program() || asked.vote.by_program()),
         "rescore does not run vote.extract_command: vote.extract…, vote.rules, vote.notation and rollout.truncated cannot be changed"
     );
+    ensure!(
+        own.data.choices.is_empty() || own.vote.notation == asked.vote.notation,
+        "vote.notation cannot be changed for a run with data.choices"
+    );
     let reward = asked.rollout.reward.rule();
     ensure!(
         !(asked.imitates() && reward.reads_responses),
@@ -95,7 +103,8 @@ pub(super) fn rescore(books: &Books, asked: &RunConfig, options: &RescoreOptions
     let reads_anew = answerable(own, asked)?;
     let reward = asked.rollout.reward.rule();
     let needs_texts = reads_anew || reward.reads_responses || asked.rollout.overlong_buffer > 0;
-    let same = (&asked.vote, &asked.rollout) == (&own.vote, &own.rollout);
+    let same = (&asked.vote, &asked.rollout, &asked.pool) == (&own.vote, &own.rollout, &own.pool);
+    let relabelled = (own.pools() || asked.pools()).then(|| Relabelled::of(books, asked, same)).transpose()?;
     let all = &books.steps;
     let steps = options.steps.as_ref().map_or(all.clone(), |s| s.start.min(all.end)..s.end.min(all.end));
     let mut sums = Sums::default();
@@ -106,7 +115,7 @@ pub(super) fn rescore(books: &Books, asked: &RunConfig, options: &RescoreOptions
                 sums.pruned += 1;
                 continue;
             }
-            let (vote, rewards) = paid(books, asked, &entry, reads_anew)?;
+            let (vote, rewards) = paid(books, asked, &entry, reads_anew, relabelled.as_ref().map(|r| &r.votes))?;
             if same {
                 verify(&entry, &rewards)?;
             }
@@ -122,14 +131,18 @@ pub(super) fn rescore(books: &Books, asked: &RunConfig, options: &RescoreOptions
         }
     }
     match (sums.was.groups, sums.pruned) {
+        (0, 0) if relabelled.is_some() && options.steps.is_none() => {}
         (0, 0) => bail!("the run has no groups of these steps; those it has are of {}", count(all.end, "step")),
         (0, _) => bail!("the responses of these groups were dropped (checkpoint.texts_mb), and this rule reads them"),
         _ => {}
     }
     if options.json {
-        return Ok(json!({ "was": told(&sums.was), "would": told(&sums.would) }).to_string() + "\n");
+        let pseudo_labels = relabelled.as_ref().map(Relabelled::told);
+        let all = json!({ "was": told(&sums.was), "would": told(&sums.would), "pseudo_labels": pseudo_labels });
+        return Ok(all.to_string() + "\n");
     }
-    Ok(text(&sums, &steps, same, asked))
+    let groups = (sums.was.groups > 0).then(|| text(&sums, &steps, same, asked));
+    Ok(relabelled.map(|r| r.text(same)).into_iter().chain(groups).collect())
 }
 
 /// The sums for programs; null where nothing is known.
@@ -151,15 +164,26 @@ fn grader(books: &Books, rule: &RunConfig, row: u64) -> Grader {
     rule.vote.grader().with_choices(choices.unwrap_or_default())
 }
 
-/// Vote and rewards of a group under a rule.
-fn paid(books: &Books, rule: &RunConfig, entry: &Entry, reads_anew: bool) -> anyhow::Result<(VoteRecord, Vec<f32>)> {
+/// Vote and rewards of a group under a rule, and with that rule's `pooled` lessons if it has any.
+fn paid(
+    books: &Books,
+    rule: &RunConfig,
+    entry: &Entry,
+    reads_anew: bool,
+    pooled: Option<&Votes>,
+) -> anyhow::Result<(VoteRecord, Vec<f32>)> {
     let grader = grader(books, rule, entry.row);
     let label = books.label(entry.row).map(|label| grader.resolve_label(label));
     let label = label.as_deref();
     if rule.rollout.reward.rule().needs_labels && label.is_none() {
         bail!("row {} has no label, and this reward needs labels; name the file with --labels FILE", entry.row);
     }
-    let taught = books.material.teacher.of(entry.step, entry.row);
+    let taught = pooled.unwrap_or(&books.material.teacher).of(entry.step, entry.row);
+    if let Some(lesson) = taught.as_ref().filter(|_| pooled.is_some() && rule.imitates()) {
+        let paid = lesson.response.as_ref().map_or(0, |response| response.sample);
+        let rewards = (0..lesson.vote.pool()).filter(|_| lesson.pays()).map(|i| f32::from(i == paid));
+        return Ok((lesson.vote.clone(), rewards.collect()));
+    }
     if rule.imitates() {
         return Ok(imitated(books, rule, entry, label));
     }
@@ -171,7 +195,7 @@ fn paid(books: &Books, rule: &RunConfig, entry: &Entry, reads_anew: bool) -> any
         }
         _ => entry.vote.recounted(&rule.vote),
     };
-    let taught = taught.map(|t| t.vote.recounted(&rule.vote));
+    let taught = taught.map(|t| if pooled.is_some() { t.vote.clone() } else { t.vote.recounted(&rule.vote) });
     let blank = || Cow::Owned(blanks(rule, Purpose::Train, vote.pool()));
     let responses = entry.responses.as_deref().map_or_else(blank, Cow::Borrowed);
     let due =

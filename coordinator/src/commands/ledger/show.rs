@@ -3,6 +3,7 @@
 use super::Books;
 use super::entry::Entry;
 use super::find::excerpt;
+use crate::questions::lesson::Lesson;
 use anyhow::{Context, ensure};
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::VoteRecord;
@@ -74,6 +75,9 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
     if vote.missing > 0 {
         line!(out, "{:>5}  (no answer)", vote.missing);
     }
+    if let Some((lesson, reason)) = lesson.as_ref().and_then(|lesson| Some((lesson, lesson.reason()?))) {
+        return pseudo_label(out, lesson, &reason);
+    }
     match (taught, paying) {
         (_, None) if !config.objective.kind.is_paid() => {
             line!(out, "no reward decides what is learned with this objective.kind");
@@ -91,6 +95,20 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
         (None, None) => line!(out, "the teacher has no vote on this question: no response is rewarded"),
         (None, Some(own)) if own.majority.is_none() => line!(out, "no response is rewarded by this vote"),
         _ => {}
+    }
+}
+
+/// What the pool stage made of the teacher's answers.
+fn pseudo_label(out: &mut String, lesson: &Lesson, reason: &str) {
+    line!(out, "\npseudo-label: {}, {reason}", excerpt(lesson.answer().unwrap_or("none")));
+    let Some(label) = lesson.pseudo_label() else { return };
+    line!(out, "  teacher  share of pool  after prior  with neighbours");
+    for c in &label.candidates {
+        let [own, share, corrected, confidence] = [c.own, c.share, c.corrected, c.confidence].map(|p| 100.0 * p);
+        line!(out, "{own:>7.1} %{share:>13.1} %{corrected:>11.1} %{confidence:>15.1} %  {}", excerpt(&c.answer));
+    }
+    for (row, similarity) in &label.neighbours {
+        line!(out, "  neighbour: row {row}, similarity {similarity:.2}");
     }
 }
 

@@ -11,7 +11,7 @@ pub(super) struct Right {
 }
 
 impl Right {
-    fn add(&mut self, right: bool) {
+    pub fn add(&mut self, right: bool) {
         self.right += u64::from(right);
         self.of += 1;
     }

@@ -101,11 +101,11 @@ fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images
     if c.rollout.reward.rule().needs_labels {
         c.rollout.reward = RewardSource::Majority;
     }
-    if config.imitates() {
+    if config.imitates() && config.teacher.samples > 0 {
         as_the_teacher(&mut c);
     }
     // Groups vote on themselves, and every step is sampled from the same weights.
-    c.teacher = TeacherSection::default();
+    (c.teacher, c.pool) = (TeacherSection::default(), Default::default());
     // Whoever learns from the votes: here groups vote on themselves.
     c.objective.kind = ObjectiveKind::Grpo;
     c.eval.enabled = false;

@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 use toml::{Table, Value};
 
 /// Where the types of the configuration are written down.
-const SOURCES: [&str; 15] = [
+const SOURCES: [&str; 16] = [
     include_str!("../mod.rs"),
     include_str!("../sections/run.rs"),
     include_str!("../sections/sentinel.rs"),
@@ -24,6 +24,7 @@ const SOURCES: [&str; 15] = [
     include_str!("../sections/data.rs"),
     include_str!("../sections/rollout.rs"),
     include_str!("../sections/teacher.rs"),
+    include_str!("../sections/pool.rs"),
     include_str!("../sections/judge.rs"),
     include_str!("../sections/objective.rs"),
     include_str!("../sections/cluster.rs"),

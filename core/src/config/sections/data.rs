@@ -71,6 +71,9 @@ pub struct DataSection {
     /// Text augmentations, e.g. ["Look closely. {question}"], where `{question}` includes the suffix. Augmented views
     /// (`view.count`, `teacher.views`) cycle through them; view 0 and evaluation use the original.
     pub paraphrases: Vec<String>,
+    /// The possible answers (`--choices`), each a list of synonyms, e.g. [["apple"], ["eggplant", "aubergine"]]. Synonyms count as
+    /// the first name in votes and grading. A row's own options take precedence.
+    pub choices: Vec<Vec<String>>,
     /// Which part of the answer column is the label.
     pub answer_form: AnswerForm,
     /// Treat a list in the answer column as accepted answers, any of which is correct. false = skip records that list several.
@@ -110,6 +113,7 @@ impl Default for DataSection {
             template: "{question}".into(),
             suffix: "method".into(),
             paraphrases: Vec::new(),
+            choices: Vec::new(),
             answer_form: AnswerForm::AsWritten,
             answer_lists: true,
             image_root: String::new(),

@@ -128,6 +128,9 @@ pub struct EvalSection {
     pub cool_temperature: f32,
     /// Maximum response length in evaluation; 0 = `rollout.max_new_tokens`. MM-UPT uses 16,384.
     pub max_new_tokens: u32,
+    /// Answer by scoring a question's choices (`data.choices`, or the row's own options), so that no other answer can be given.
+    /// Also applies to `ask` and `answer`.
+    pub scores: bool,
 }
 
 impl Default for EvalSection {
@@ -140,6 +143,7 @@ impl Default for EvalSection {
             temperature: 0.2,
             cool_temperature: 0.3,
             max_new_tokens: 0,
+            scores: false,
         }
     }
 }

@@ -7,8 +7,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TeacherSection {
-    /// Teacher responses per question; 0 = no teacher, as in MM-UPT. The filters of `[vote]` apply to its votes.
+    /// Teacher responses per question; 0 = no teacher, as in MM-UPT, unless it scores. The filters of `[vote]` apply to its votes.
     pub samples: u32,
+    /// Score the choices of a question (`data.choices`, or the row's own options) instead of sampling. Questions without choices
+    /// are still sampled, so they need `teacher.samples`.
+    pub scores: bool,
     /// Start from the pseudo-labels of this other run, which must have the same training data. The policy labels any missing
     /// questions, and takes over after `teacher.every` steps.
     pub run: String,
@@ -30,6 +33,7 @@ impl Default for TeacherSection {
     fn default() -> Self {
         Self {
             samples: 0,
+            scores: false,
             run: String::new(),
             every: 0,
             rate: 1.0,
@@ -44,7 +48,7 @@ impl Default for TeacherSection {
 impl TeacherSection {
     /// Whether there is one.
     pub fn votes(&self) -> bool {
-        self.samples > 0
+        self.samples > 0 || self.scores
     }
 
     /// Whether it has weights of its own: a moving average of the policy's.

@@ -12,14 +12,14 @@ use std::sync::Arc;
 
 pub(super) const BOM: &[u8] = b"\xef\xbb\xbf";
 
-pub(super) struct TextFile {
+pub(in crate::dataset) struct TextFile {
     pub path: PathBuf,
     converted: Option<Arc<File>>,
     pub note: Option<String>,
 }
 
 /// A reader with a position of its own.
-pub(super) struct At(Arc<File>, u64);
+pub(in crate::dataset) struct At(Arc<File>, u64);
 
 impl Read for At {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

@@ -15,6 +15,8 @@ mod sheet;
 mod webdataset;
 mod whole;
 
+pub(super) use encoding::TextFile;
+
 use super::OpenOptions;
 use super::available::Available;
 use super::cells::Cell;

@@ -1,0 +1,108 @@
+//! `coordinator ledger … rescore` for the pool stage: the pseudo-labels that other settings would give, from the teacher's recorded answers.
+
+use super::Books;
+use super::tally::Right;
+use crate::ledger::EvalRow;
+use crate::questions::interval::{SCORE, interval};
+use crate::questions::lesson::Lesson;
+use crate::questions::pool::pooled;
+use crate::questions::teacher::Votes;
+use anyhow::{Context, ensure};
+use quorum_core::{Purpose, RunConfig};
+use serde_json::{Value, json};
+
+/// The pseudo-labels of all generations under one rule.
+#[derive(Default)]
+struct Count {
+    rows: u64,
+    kept: u64,
+    /// Of the rows that have a label: all, and the kept ones.
+    all_right: Right,
+    kept_right: Right,
+}
+
+/// Recorded and recomputed pseudo-labels.
+pub(super) struct Relabelled {
+    pub votes: Votes,
+    was: Count,
+    would: Count,
+    /// Rows that would be taught something else, or nothing.
+    changed: u64,
+}
+
+impl Count {
+    fn add(&mut self, books: &Books, row: u64, lesson: &Lesson) {
+        self.rows += 1;
+        self.kept += u64::from(lesson.pays());
+        let Some(label) = books.material.training_label(row) else { return };
+        let grader = books.material.grader(books.material.training_record(row));
+        let right = lesson.answer().and_then(|answer| grader.read(answer)).is_some_and(|a| label.accepts_answer(&a));
+        self.all_right.add(right);
+        if lesson.pays() {
+            self.kept_right.add(right);
+        }
+    }
+
+    fn told(&self) -> Value {
+        json!({"rows": self.rows, "kept": self.kept, "right": self.all_right.share(), "kept_right": self.kept_right.share()})
+    }
+
+    fn text(&self) -> String {
+        let share = |name: &str, r: Right| {
+            let [low, high] = interval(&Vec::from_iter((0..r.of).map(|i| f64::from(i < r.right))), SCORE);
+            Some(format!("; {name} {:.1} % [{:.1}, {:.1}]", 100.0 * r.share()?, 100.0 * low, 100.0 * high))
+        };
+        let shares = [share("accuracy of the kept", self.kept_right), share("of all", self.all_right)];
+        format!("{} of {} kept{}\n", self.kept, self.rows, String::from_iter(shares.into_iter().flatten()))
+    }
+}
+
+impl Relabelled {
+    /// Under `rule`. If that is the `same` as the run's, every recorded pseudo-label must follow from it.
+    pub fn of(books: &Books, rule: &RunConfig, same: bool) -> anyhow::Result<Self> {
+        let (votes, was, would) = Default::default();
+        let mut this = Self { votes, was, would, changed: 0 };
+        let answers: Vec<&EvalRow> =
+            books.history.evals.iter().filter(|e| e.purpose == Purpose::Teach.name()).collect();
+        for generation in answers.chunk_by(|a, b| a.version == b.version) {
+            let version = generation[0].version;
+            let read = |e: &&EvalRow| Ok((e.row, serde_json::from_str::<Lesson>(&e.outcome)?));
+            let mut answered = generation.iter().map(read).collect::<anyhow::Result<Vec<_>>>()?;
+            answered.sort_by_key(|(row, _)| *row);
+            ensure!(
+                rule.pool.neighbours == 0
+                    || books.material.config.pool.neighbours > 0
+                    || answered.iter().any(|(_, l)| l.features.is_some()),
+                "pool.neighbours: this run recorded no image features; only a run with pool.neighbours above 0 does"
+            );
+            for (row, lesson) in pooled(&books.material, rule, &answered)? {
+                let recorded = books.material.teacher.of(version, row).context("the ledger lacks a pseudo-label")?;
+                let taught = |lesson: &Lesson| lesson.vote.majority.clone().filter(|_| lesson.pays());
+                let differs = taught(&recorded) != taught(&lesson);
+                ensure!(
+                    !(same && differs && recorded.pool.is_some()),
+                    "row {row}: the recorded pseudo-label does not follow from the run's own rule: the ledger is of another version of Quorum"
+                );
+                this.changed += u64::from(differs);
+                this.was.add(books, row, &recorded);
+                this.would.add(books, row, &lesson);
+                this.votes.add(version, row, lesson);
+            }
+        }
+        ensure!(this.was.rows > 0, "the teacher of this run has not answered yet");
+        Ok(this)
+    }
+
+    pub fn told(&self) -> Value {
+        json!({"was": self.was.told(), "would": self.would.told(), "changed": self.changed})
+    }
+
+    pub fn text(&self, same: bool) -> String {
+        let recorded = format!("pseudo-labels: {}", self.was.text());
+        if same {
+            recorded
+        } else {
+            format!("{recorded}     would be: {}{} rows would change\n", self.would.text(), self.changed)
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! From the teacher's answers to all questions to the lessons that are trained on, by way of [`quorum_core::pool`]. Pure.
+
+use super::lesson::{Lesson, Pooled, Response};
+use super::material::{Material, NoSuchTask};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use quorum_core::RunConfig;
+use quorum_core::pool::{Candidate, Features, PseudoLabel, Row, pseudo_labels};
+use quorum_core::spelling::mode;
+use quorum_core::vote::{Cluster, Outcome, VoteRecord};
+use quorum_data::Record;
+use std::borrow::Borrow;
+use std::collections::HashMap;
+use std::hash::Hash;
+
+/// Scores that stay with a lesson, to be shown.
+const SHOWN: usize = 4;
+
+/// Features as the ledger holds them; `None` unless they are usable.
+pub fn encoded(features: &[f32]) -> Option<String> {
+    Features::new(features).map(|features| BASE64_STANDARD.encode(features.to_bytes()))
+}
+
+fn number<K: Hash + Eq>(numbers: &mut HashMap<K, usize>, key: K) -> usize {
+    let next = numbers.len();
+    *numbers.entry(key).or_insert(next)
+}
+
+/// An answer to one question, over all of its rows.
+#[derive(Default)]
+struct Answer<'a> {
+    name: &'a str,
+    /// As it was first voted for.
+    cluster: Option<&'a Cluster>,
+    /// The sampled responses that give it.
+    responses: Vec<&'a Response>,
+}
+
+/// The lessons of one generation under `config`, in the order given, which must be that of their rows.
+///
+/// # Errors
+/// A row is not in the data, or a choice cannot be tokenised.
+pub fn pooled(
+    material: &Material,
+    config: &RunConfig,
+    answered: &[(u64, impl Borrow<Lesson>)],
+) -> Result<Vec<(u64, Lesson)>, NoSuchTask> {
+    let (mut questions, mut numbers, mut answers) = (HashMap::new(), HashMap::new(), Vec::<Answer>::new());
+    let (mut rows, mut own) = (Vec::new(), Vec::new());
+    for (row, lesson) in answered {
+        let lesson: &Lesson = lesson.borrow();
+        let missing = || NoSuchTask::new(format!("the training data has no row {row}; give its path with --data"));
+        let record = material.training_record(*row).ok_or_else(missing)?;
+        let question = number(&mut questions, (&record.system, &record.question, &record.choices));
+        let mut said = Vec::new();
+        for (key, name, cluster, p) in said_by(lesson) {
+            let at = number(&mut numbers, (question, key));
+            if at == answers.len() {
+                answers.push(Answer { name, cluster, ..Answer::default() });
+            }
+            answers[at].responses.extend(cluster.and_then(|cluster| response_of(lesson, cluster)));
+            said.push((at, p));
+        }
+        let vote = match &lesson.scores {
+            Some(scores) => scores.vote(scores.draw(0.0, 0.0), &config.vote, &material.grader(Some(record))),
+            None => lesson.vote.recounted(&config.vote),
+        };
+        // The pool can break a tie, but does not overrule the filters of `[vote]`.
+        let eligible = vote.outcome.pays() || vote.outcome == Outcome::Tie && vote.agreement >= config.vote.band_low;
+        let features =
+            lesson.features.as_ref().and_then(|text| Features::from_bytes(&BASE64_STANDARD.decode(text).ok()?));
+        rows.push(Row { question, answers: said, voted: lesson.scores.is_none(), eligible, features });
+        own.push((*row, record, lesson, vote));
+    }
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let labels = match config.pool.is_on() {
+        true => pseudo_labels(&rows, &config.pool, threads).into_iter().map(Some).collect(),
+        false => vec![None; rows.len()],
+    };
+    answers.iter_mut().for_each(Answer::keep_usual_response);
+    let derive = |((row, record, lesson, vote), label): (
+        (u64, &Record, &Lesson, VoteRecord),
+        Option<Result<PseudoLabel, _>>,
+    )| {
+        let chosen = label.as_ref().and_then(|l| l.as_ref().ok()).map(|l| (&answers[l.candidates[0].answer], l.kept));
+        let mut derived = taught(material, config, (record, lesson), vote, chosen)?;
+        let named = |label| Pooled::Label(named(label, &answers, |at| answered[at as usize].0));
+        derived.pool = Some(label.map_or(Pooled::Off, |label| label.map_or_else(Pooled::Skipped, named)));
+        Ok((row, derived))
+    };
+    own.into_iter().zip(labels).map(derive).collect()
+}
+
+/// Key, name, cluster and probability of each answer, the likeliest first.
+fn said_by(lesson: &Lesson) -> Vec<(&str, &str, Option<&Cluster>, f32)> {
+    let share = |cluster: &Cluster| cluster.samples.len() as f32 / lesson.vote.pool() as f32;
+    match &lesson.scores {
+        Some(scores) => scores.answers.iter().map(|(name, p)| (name.as_str(), name.as_str(), None, *p)).collect(),
+        None => lesson.vote.clusters.iter().map(|c| (c.key.as_str(), c.example.as_str(), Some(c), share(c))).collect(),
+    }
+}
+
+/// The lesson's response, if it is whole and gives this answer.
+fn response_of<'a>(lesson: &'a Lesson, cluster: &Cluster) -> Option<&'a Response> {
+    lesson.response.as_ref().filter(|response| !response.cut && cluster.samples.contains(&response.sample))
+}
+
+impl Answer<'_> {
+    fn keep_usual_response(&mut self) {
+        let usual = mode(self.responses.iter().map(|response| &response.tokens)).map(|(tokens, _)| tokens);
+        self.responses =
+            Vec::from_iter(self.responses.iter().copied().find(|response| Some(&response.tokens) == usual));
+    }
+}
+
+/// The lesson whose vote names the `chosen` answer, if the pool chose one, and pays if the pool keeps it.
+fn taught(
+    material: &Material,
+    config: &RunConfig,
+    (record, lesson): (&Record, &Lesson),
+    mut vote: VoteRecord,
+    chosen: Option<(&Answer, bool)>,
+) -> Result<Lesson, NoSuchTask> {
+    if let Some((answer, kept)) = chosen {
+        let key = match (&lesson.scores, answer.cluster) {
+            (Some(scores), _) => {
+                vote.clusters = scores.vote(answer.name, &config.vote, &material.grader(Some(record))).clusters;
+                vote.clusters.first().map(|cluster| cluster.key.clone())
+            }
+            (None, cluster) => {
+                let absent = cluster.filter(|new| vote.clusters.iter().all(|own| own.key != new.key));
+                vote.clusters.extend(absent.map(|new| Cluster { samples: Vec::new(), ..new.clone() }));
+                cluster.map(|cluster| cluster.key.clone())
+            }
+        };
+        vote.majority = key.filter(|_| kept);
+        vote.outcome = match (vote.majority.is_some(), vote.outcome.pays()) {
+            (true, false) => Outcome::Used,
+            (true, true) if vote.winner().is_some_and(|winner| winner.samples.is_empty()) => Outcome::Used,
+            (false, true) => Outcome::BelowThreshold,
+            _ => vote.outcome,
+        };
+    }
+    let paid = |response: &Response| Response { paid: true, ..response.clone() };
+    let unpaid = || lesson.response.clone().map(|response| Response { paid: false, ..response });
+    let response = match (&lesson.scores, vote.winner()) {
+        _ if !config.imitates() => None,
+        (Some(_), _) => match vote.clusters.first().filter(|_| material.processor().is_some()) {
+            Some(one) => Some(Response { paid: vote.outcome.pays(), ..material.spelled_response(&one.example)? }),
+            None => None,
+        },
+        (None, None) => unpaid(),
+        (None, Some(winner)) => {
+            // A response that is no more than its answer fits any image. One that reasons fits only its own.
+            let usual = chosen.filter(|_| config.vote.extract.whole).and_then(|(answer, _)| answer.responses.first());
+            let sample = winner.samples.first().copied().unwrap_or(vote.pool());
+            usual
+                .map(|usual| Response { sample, ..paid(usual) })
+                .or(response_of(lesson, winner).map(paid))
+                .or_else(unpaid)
+        }
+    };
+    let mut scores = lesson.scores.clone();
+    scores.iter_mut().for_each(|scores| scores.answers.truncate(SHOWN));
+    Ok(Lesson { response, scores, ..Lesson::of(vote) })
+}
+
+/// With names for answers, and rows of the data for neighbours.
+fn named(label: PseudoLabel, answers: &[Answer], row: impl Fn(u64) -> u64) -> PseudoLabel<String> {
+    let PseudoLabel { candidates, neighbours, alone, rank, of, kept } = label;
+    let name = |Candidate { answer, own, share, corrected, confidence }: Candidate<usize>| Candidate {
+        answer: answers[answer].name.to_owned(),
+        own,
+        share,
+        corrected,
+        confidence,
+    };
+    let neighbours = neighbours.into_iter().map(|(at, cosine)| (row(at), cosine)).collect();
+    PseudoLabel { candidates: candidates.into_iter().map(name).collect(), neighbours, alone, rank, of, kept }
+}

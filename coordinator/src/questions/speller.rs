@@ -1,0 +1,71 @@
+//! How the start model spells answers, found from a few of its free responses, and the tokens of choices in that spelling.
+
+use super::lesson::Response;
+use quorum_core::spelling::{Spelling, distinguishing, mode};
+use quorum_model::{ModelError, Processor};
+
+/// Questions that the start model answers freely.
+pub const SPELLED: usize = 16;
+
+/// A model's spelling with its tokenizer.
+pub struct Speller {
+    spelling: Spelling,
+    /// The token that ends most responses.
+    stop: Option<u32>,
+}
+
+/// What workers score for the choices of a question.
+#[derive(Debug, Default)]
+pub struct Candidates {
+    /// The name of each choice.
+    pub names: Vec<String>,
+    /// The distinguishing tokens of each spelling, and its choice.
+    pub prefixes: Vec<(Vec<u32>, usize)>,
+}
+
+impl Speller {
+    /// From free responses, each with all names of its question's choices.
+    pub fn of(responses: &[(&Response, Vec<String>)], processor: &Processor) -> Self {
+        let texts: Vec<_> = responses.iter().map(|(response, names)| (response.text.as_str(), names.clone())).collect();
+        let ends = responses.iter().filter(|(response, _)| !response.cut).filter_map(|(r, _)| r.tokens.last().copied());
+        let stop = mode(ends).map(|(token, _)| token).or(processor.stop_tokens().first().copied());
+        Self { spelling: Spelling::infer(&texts), stop }
+    }
+
+    /// The text of the response that gives this name.
+    pub fn text(&self, name: &str) -> String {
+        self.spelling.spell(name)
+    }
+
+    /// The whole response.
+    ///
+    /// # Errors
+    /// The tokenizer's.
+    pub fn response(&self, name: &str, processor: &Processor) -> Result<Response, ModelError> {
+        let text = self.text(name);
+        Ok(Response { sample: 0, tokens: self.tokens(&text, processor)?, text, paid: true, cut: false })
+    }
+
+    /// The candidates of these lists of synonyms.
+    ///
+    /// # Errors
+    /// The tokenizer's.
+    pub fn candidates(&self, lists: &[Vec<String>], processor: &Processor) -> Result<Candidates, ModelError> {
+        let mut spellings = Vec::new();
+        for (choice, names) in lists.iter().enumerate() {
+            for (synonym, name) in names.iter().enumerate() {
+                let variants = self.spelling.variants(name).into_iter().enumerate();
+                spellings.extend(variants.map(|(variant, text)| ((variant, synonym), text, choice)));
+            }
+        }
+        // A name goes before another choice's synonym or plural with the same tokens.
+        spellings.sort_by_key(|(precedence, ..)| *precedence);
+        let tokens = spellings.iter().map(|(_, text, choice)| Ok((self.tokens(text, processor)?, *choice)));
+        let prefixes = distinguishing(tokens.collect::<Result<Vec<_>, ModelError>>()?);
+        Ok(Candidates { names: lists.iter().map(|names| names[0].clone()).collect(), prefixes })
+    }
+
+    fn tokens(&self, text: &str, processor: &Processor) -> Result<Vec<u32>, ModelError> {
+        Ok(processor.encode_text(text)?.into_iter().chain(self.stop).collect())
+    }
+}

@@ -1,0 +1,94 @@
+//! The most similar images of each row: cosines of features that are centred over the pool. Products are summed as integers, so that no order of
+//! summation, and so no instruction set, can change a rank.
+
+use crate::parallel::parallel;
+
+/// Most rows that are compared with each other. A larger pool is cut into equal blocks of consecutive rows, so that time grows linearly.
+pub const BLOCK: usize = 8192;
+/// Rows that stay in the cache while all others pass by.
+const TILE: usize = 32;
+/// Length of a unit vector in integers. Products of two fit in 32 bits.
+const UNIT: f64 = 16384.0;
+
+/// What a vision tower makes of an image, as bf16.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Features(Vec<u16>);
+
+impl Features {
+    /// Rounds to nearest. `None` unless there are values, and all are finite.
+    pub fn new(values: &[f32]) -> Option<Self> {
+        Self::checked(values.iter().map(|x| (x.to_bits().saturating_add(0x8000) >> 16) as u16).collect())
+    }
+
+    /// Little-endian.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.0.iter().flat_map(|x| x.to_le_bytes()).collect()
+    }
+
+    /// Reads [`Self::to_bytes`].
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        Self::checked(bytes.as_chunks().0.iter().map(|&x| u16::from_le_bytes(x)).collect())
+    }
+
+    fn checked(values: Vec<u16>) -> Option<Self> {
+        Some(Self(values)).filter(|this| !this.0.is_empty() && this.values().all(f64::is_finite))
+    }
+
+    fn values(&self) -> impl Iterator<Item = f64> {
+        self.0.iter().map(|&x| f64::from(f32::from_bits(u32::from(x) << 16)))
+    }
+}
+
+/// Rows and their cosines, the nearest first.
+pub(super) type Nearest = Vec<(usize, f32)>;
+
+/// Up to `k` other rows for each; of equally near ones, the earlier. Rows without features of the first one's width neither have nor are any.
+pub(super) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) -> Vec<Nearest> {
+    let mut found = vec![Vec::new(); features.len()];
+    let Some(width) = features.iter().flatten().next().map(|first| first.0.len()) else { return found };
+    let usable = features.iter().enumerate().filter_map(|(i, f)| Some((i, f.filter(|f| f.0.len() == width)?)));
+    let (places, features): (Vec<usize>, Vec<&Features>) = usable.unzip();
+    let mut mean = vec![0.0; width];
+    for row in &features {
+        mean.iter_mut().zip(row.values()).for_each(|(mean, x)| *mean += x / features.len() as f64);
+    }
+    let size = features.len().div_ceil(features.len().div_ceil(BLOCK));
+    for (places, block) in places.chunks(size).zip(features.chunks(size)) {
+        let units: Vec<i16> = block.iter().flat_map(|row| unit(row, &mean)).collect();
+        let tile = |t: usize| Ok(of_tile(&units, width, t * TILE, k));
+        let tiles = parallel(threads, block.len().div_ceil(TILE), |words| words, tile);
+        // Only a bug can fail here, and it must not pass for a pool without neighbours.
+        for (&row, best) in places.iter().zip(tiles.unwrap_or_else(|words| panic!("{words}")).into_iter().flatten()) {
+            found[row] =
+                best.into_iter().map(|(j, dot)| (places[j], (f64::from(dot) / (UNIT * UNIT)) as f32)).collect();
+        }
+    }
+    found
+}
+
+/// Centred and scaled to [`UNIT`].
+fn unit(row: &Features, mean: &[f64]) -> Vec<i16> {
+    let centred = || row.values().zip(mean).map(|(x, mean)| x - mean);
+    let length = centred().map(|x| x * x).sum::<f64>().sqrt().max(f64::MIN_POSITIVE);
+    centred().map(|x| (x / length * UNIT).round() as i16).collect()
+}
+
+/// The `k` largest products of each row of the tile that begins at `first`.
+fn of_tile(units: &[i16], width: usize, first: usize, k: usize) -> Vec<Vec<(usize, i32)>> {
+    let tile: Vec<&[i16]> = units.chunks_exact(width).skip(first).take(TILE).collect();
+    let mut best: Vec<Vec<(usize, i32)>> = vec![Vec::new(); tile.len()];
+    for (j, other) in units.chunks_exact(width).enumerate() {
+        for (i, (own, best)) in (first..).zip(tile.iter().zip(&mut best)) {
+            let dot = dot(own, other);
+            if i != j && best.get(k - 1).is_none_or(|&(_, least)| dot > least) {
+                best.insert(best.partition_point(|&(_, larger)| larger >= dot), (j, dot));
+                best.truncate(k);
+            }
+        }
+    }
+    best
+}
+
+fn dot(a: &[i16], b: &[i16]) -> i32 {
+    a.iter().zip(b).map(|(&a, &b)| i32::from(a) * i32::from(b)).sum()
+}

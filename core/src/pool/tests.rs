@@ -1,0 +1,132 @@
+use super::*;
+use crate::seed::Stream;
+
+fn row(answers: &[(usize, f32)], features: &[f32]) -> Row {
+    Row { question: 0, answers: answers.to_vec(), voted: false, eligible: true, features: Features::new(features) }
+}
+
+fn labelled(rows: &[Row], prior: f32, neighbours: u32, keep: f32) -> Vec<PseudoLabel> {
+    pseudo_labels(rows, &PoolSection { prior, neighbours, keep }, 2).into_iter().map(Result::unwrap).collect()
+}
+
+fn answers(labels: &[PseudoLabel]) -> Vec<usize> {
+    labels.iter().map(|label| label.candidates[0].answer).collect()
+}
+
+#[test]
+fn the_most_confident_share_of_each_answer_is_kept() {
+    // Every row of answer 0 is surer than every row of answer 1.
+    let sure =
+        |i: usize| if i < 20 { row(&[(0, 0.8 + i as f32 / 200.0)], &[]) } else { row(&[(1, i as f32 / 50.0)], &[]) };
+    let mut rows: Vec<Row> = (0..30).map(sure).collect();
+    let kept = |rows: &[Row], keep| Vec::from_iter((0..30).filter(|&i| labelled(rows, 0.0, 0, keep)[i].kept));
+    assert_eq!(kept(&rows, 0.3), [14, 15, 16, 17, 18, 19, 27, 28, 29]);
+    assert_eq!(kept(&rows, 0.01), [19, 29], "rounded up");
+    assert_eq!(kept(&rows, 1.0).len(), 30);
+    rows[19].eligible = false;
+    assert_eq!(kept(&rows, 0.01), [18, 29]);
+    assert_eq!(labelled(&rows, 0.0, 0, 0.5).iter().map(|l| (l.rank, l.of)).nth(21), Some((9, 10)));
+}
+
+#[test]
+fn the_prior_takes_a_bias_out() {
+    let biased = |i| if i % 2 == 0 { row(&[(0, 0.9), (1, 0.1)], &[]) } else { row(&[(0, 0.6), (1, 0.4)], &[]) };
+    let rows: Vec<Row> = (0..20).map(biased).collect();
+    assert_eq!(answers(&labelled(&rows, 0.0, 0, 1.0)), [0; 20]);
+    assert_eq!(answers(&labelled(&rows, 1.0, 0, 1.0))[..4], [0, 1, 0, 1]);
+    for (power, want) in [(1.0, 1.6 / (1.6 + 0.8)), (0.5, 0.8 / (0.8 + 0.6 / 0.75f32.sqrt()))] {
+        let Candidate { answer, own, share, corrected, .. } = labelled(&rows, power, 0, 1.0)[1].candidates[0];
+        assert_eq!((answer, own, share), (1, 0.4, 0.25));
+        assert!((corrected - want).abs() < 1e-3, "{corrected} against {want}");
+    }
+}
+
+#[test]
+fn a_stray_vote_does_not_become_a_pseudo_label() {
+    let mut rows = vec![Row { voted: true, ..row(&[(0, 1.0)], &[]) }; 40];
+    rows[0].answers = vec![(0, 0.75), (7, 0.25)];
+    let labels = labelled(&rows, 1.0, 0, 0.9);
+    assert_eq!((answers(&labels), labels[0].candidates[0].confidence, labels[0].kept), (vec![0; 40], 0.75, false));
+}
+
+/// Two clusters far from the origin, so that only centring tells them apart; row 0 has the other cluster's answer.
+fn clusters() -> Vec<Row> {
+    let of = |i: usize| {
+        let (side, answer) = (if i < 10 { 1.0 } else { -1.0 }, usize::from(i >= 10 || i == 0));
+        let sure = if i == 0 { 0.6 } else { 0.7 };
+        row(&[(answer, sure), (1 - answer, 1.0 - sure)], &[20.0 + 4.0 * side, (i % 10) as f32 / 8.0])
+    };
+    (0..20).map(of).collect()
+}
+
+#[test]
+fn similar_images_outvote_a_wrong_answer() {
+    assert_eq!(answers(&labelled(&clusters(), 0.0, 0, 1.0))[0], 1);
+    let labels = labelled(&clusters(), 0.0, 3, 1.0);
+    assert_eq!(answers(&labels), [[0; 10], [1; 10]].concat());
+    assert_eq!(Vec::from_iter(labels[0].neighbours.iter().map(|n| n.0)), [1, 2, 3]);
+    assert!((labels[0].candidates[0].confidence - (0.4 + 0.7) / 2.0).abs() < 1e-6);
+    let mut sure = clusters();
+    sure[0].answers = vec![(1, 0.8), (0, 0.2)];
+    assert_eq!(answers(&labelled(&sure, 0.0, 3, 1.0))[0], 1, "a row that is surer than its neighbours stands");
+    assert!(labelled(&clusters(), 0.0, 10, 1.0)[0].neighbours[9].1 < -0.9, "the other cluster is opposite");
+}
+
+#[test]
+fn steps_turn_themselves_off_where_nothing_recurs() {
+    let rule = PoolSection { prior: 1.0, neighbours: 3, keep: 0.5 };
+    let mut rows = clusters();
+    rows.extend((0..19).map(|_| Row { question: 1, ..row(&[(0, 1.0)], &[24.0, 0.0]) }));
+    rows.extend((0..20).map(|i| Row { question: 2, ..row(&[(i.min(5), 1.0)], &[]) }));
+    rows.push(row(&[], &[24.0, 0.0]));
+    let labels = pseudo_labels(&rows, &rule, 1);
+    assert_eq!(labels[..20], pseudo_labels(&clusters(), &rule, 1), "other questions have no say");
+    let why = [20, 39, 59].map(|i| labels[i].clone().unwrap_err());
+    assert_eq!(why, [Unpooled::RareQuestion, Unpooled::RareAnswers, Unpooled::NoAnswer]);
+
+    let alone = |rows: &[Row]| labelled(rows, 0.0, 3, 1.0).into_iter().map(|l| (l.alone, l.neighbours.len())).next();
+    let mut rows = clusters();
+    rows[0].features = None;
+    assert_eq!(alone(&rows), Some((Some(Alone::NoFeatures), 0)));
+    rows.iter_mut().enumerate().for_each(|(i, row)| row.answers = vec![(i % 2, 1.0)]);
+    assert_eq!(alone(&rows), Some((Some(Alone::Unrelated), 0)));
+}
+
+fn random(rows: usize, width: usize) -> Vec<Vec<f32>> {
+    let mut stream = Stream::named("features", &[]);
+    // Exact in bf16.
+    (0..rows).map(|i| (0..width).map(|j| stream.below(200, (i * width + j) as u64) as f32).collect()).collect()
+}
+
+#[test]
+fn neighbours_are_those_of_a_plain_search_on_any_number_of_threads() {
+    let values = random(70, 37);
+    let features: Vec<_> = values.iter().map(|v| Features::new(v)).collect();
+    let found = |threads| neighbours::nearest(&Vec::from_iter(features.iter().map(Option::as_ref)), 4, threads);
+    assert_eq!(found(1), found(3));
+    let mean = |j: usize| values.iter().map(|v| v[j]).sum::<f32>() / 70.0;
+    let dot = |a: usize, b: usize| (0..37).map(|j| (values[a][j] - mean(j)) * (values[b][j] - mean(j))).sum::<f32>();
+    for (i, nearest) in found(1).into_iter().enumerate() {
+        let cosine = |j: usize| dot(i, j) / (dot(i, i) * dot(j, j)).sqrt();
+        let mut want: Vec<f32> = (0..70).filter(|&j| j != i).map(cosine).collect();
+        want.sort_by(|a, b| b.total_cmp(a));
+        assert_eq!(nearest.len(), 4);
+        for ((j, told), want) in nearest.into_iter().zip(want) {
+            assert!((told - want).abs() < 1e-3 && (cosine(j) - want).abs() < 1e-3, "row {i}");
+        }
+    }
+}
+
+#[test]
+fn a_large_pool_is_searched_in_equal_blocks() {
+    let features: Vec<_> = random(BLOCK + 2, 2).iter().map(|v| Features::new(v)).collect();
+    let found = neighbours::nearest(&Vec::from_iter(features.iter().map(Option::as_ref)), 1, 2);
+    assert!(found.iter().enumerate().all(|(i, near)| (i <= BLOCK / 2) == (near[0].0 <= BLOCK / 2)));
+}
+
+#[test]
+fn features_are_finite_and_survive_the_ledger() {
+    let features = Features::new(&[1.0, -3.3, 1e20]).unwrap();
+    assert_eq!(Features::from_bytes(&features.to_bytes()), Some(features));
+    assert_eq!([&[][..], &[f32::NAN], &[1.0, f32::INFINITY], &[f32::MAX]].map(Features::new), [None, None, None, None]);
+}

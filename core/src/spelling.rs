@@ -1,0 +1,200 @@
+//! How a model writes a short answer, such as `" Apple."`, and the tokens by which given answers are told apart. Pure.
+
+use std::collections::BTreeMap;
+
+/// What becomes of a name's first letter.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Case {
+    #[default]
+    AsWritten,
+    Upper,
+    Lower,
+}
+
+/// What a model puts around an answer.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Spelling {
+    pub before: String,
+    pub case: Case,
+    pub after: String,
+}
+
+/// A response cut around its answer, and the name that it is, if any.
+struct Parts<'a> {
+    before: &'a str,
+    answer: &'a str,
+    after: &'a str,
+    name: Option<&'a str>,
+}
+
+impl Spelling {
+    /// From free responses, each with the names of its question's choices. Words before the answer count if most responses have them.
+    pub fn infer(responses: &[(&str, Vec<String>)]) -> Self {
+        let all: Vec<Parts> = responses.iter().map(|(text, names)| parts(text, names)).collect();
+        let margin = |(text, _): &(&'_ str, _)| text[..text.len() - text.trim_start().len()].to_owned();
+        let before = match mode(all.iter().map(|p| p.before.to_owned())) {
+            Some((before, count)) if 2 * count > all.len() => Some(before),
+            _ => mode(responses.iter().map(margin)).map(|(margin, _)| margin),
+        };
+        let after = mode(all.iter().map(|p| p.after).filter(|after| !after.contains(char::is_alphanumeric)));
+        let words = || all.iter().filter(|p| p.answer.chars().count() > 1);
+        let count = |is: fn(char) -> bool| words().filter(|p| p.answer.starts_with(is)).count();
+        let lowered = |p: &Parts| {
+            p.answer.starts_with(char::is_lowercase) && p.name.is_some_and(|n| n.starts_with(char::is_uppercase))
+        };
+        let case = match count(char::is_uppercase) > count(char::is_lowercase) {
+            true => Case::Upper,
+            false if words().any(lowered) => Case::Lower,
+            false => Case::AsWritten,
+        };
+        Self { before: before.unwrap_or_default(), case, after: after.map_or("", |(after, _)| after).to_owned() }
+    }
+
+    /// The response that gives this name.
+    pub fn spell(&self, name: &str) -> String {
+        format!("{}{}{}", self.before, self.cased(name), self.after)
+    }
+
+    /// The responses that count for this name: [`Self::spell`] first, then others in case, number and final punctuation.
+    pub fn variants(&self, name: &str) -> Vec<String> {
+        let lower = (name.chars().count() > 1).then(|| name.to_lowercase()).filter(|lower| lower != name);
+        let numbers = |name: String| [Some(name.clone()), plural(&name)].into_iter().flatten();
+        let names = std::iter::once(name.to_owned()).chain(lower).flat_map(numbers);
+        let ended =
+            |name: String| [&self.after, "", "."].map(|end| format!("{}{}{end}", self.before, self.cased(&name)));
+        names.flat_map(ended).collect()
+    }
+
+    /// Single letters and names with inner capitals stay as they are.
+    fn cased(&self, name: &str) -> String {
+        let mut chars = name.chars();
+        let (first, rest) = (chars.next(), chars.as_str());
+        match (first.filter(|_| !rest.is_empty() && !rest.contains(char::is_uppercase)), self.case) {
+            (Some(first), Case::Upper) => first.to_uppercase().chain(chars).collect(),
+            (Some(first), Case::Lower) => first.to_lowercase().chain(chars).collect(),
+            _ => name.to_owned(),
+        }
+    }
+}
+
+/// The most frequent item and its count; of several, the first in order.
+pub fn mode<T: Ord>(items: impl IntoIterator<Item = T>) -> Option<(T, usize)> {
+    let mut counts = BTreeMap::new();
+    items.into_iter().for_each(|item| *counts.entry(item).or_insert(0) += 1);
+    counts.into_iter().rev().max_by_key(|&(_, count)| count)
+}
+
+/// The regular English plural of a name that ends in a word. A wrong guess is harmless: the model gives it no probability.
+fn plural(name: &str) -> Option<String> {
+    let last = name.rsplit(' ').next().filter(|word| word.len() > 2)?;
+    if !last.bytes().all(|b| b.is_ascii_alphabetic()) {
+        return None;
+    }
+    Some(match name.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e', 'o', 'u'])) {
+        Some(stem) => format!("{stem}ies"),
+        None if ["s", "x", "z", "ch", "sh", "to", "go"].iter().any(|end| name.ends_with(end)) => format!("{name}es"),
+        None => format!("{name}s"),
+    })
+}
+
+/// Cuts at the first and longest name in the text; without one, around all of its words.
+fn parts<'a>(text: &'a str, names: &'a [String]) -> Parts<'a> {
+    // Scripts without case have no spaces between words either.
+    let in_word = |c: char| c.is_lowercase() || c.is_uppercase() || c.is_numeric();
+    let cut = |from: usize, to: usize, name| Parts {
+        before: &text[..from],
+        answer: &text[from..to],
+        after: &text[to..],
+        name,
+    };
+    for (from, _) in text.char_indices().filter(|&(at, _)| !text[..at].ends_with(in_word)) {
+        let ends = |name: &'a String| {
+            let forms = [Some(name.clone()), plural(name)].into_iter().flatten();
+            let found = forms.filter(|form| text.get(from..from + form.len()).is_some_and(|said| same(said, form)));
+            found
+                .map(|form| (from + form.len(), name.as_str()))
+                .filter(|&(to, _)| !text[to..].starts_with(in_word))
+                .max()
+        };
+        if let Some((to, name)) = names.iter().filter_map(ends).max() {
+            return cut(from, to, Some(name));
+        }
+    }
+    let from = text.find(char::is_alphanumeric).unwrap_or(text.len());
+    cut(from, text.trim_end_matches(|c: char| !c.is_alphanumeric()).len().max(from), None)
+}
+
+/// Without regard to case, except for single letters: `a` is not option `A`.
+fn same(said: &str, name: &str) -> bool {
+    said == name || (name.chars().count() > 1 && said.to_lowercase() == name.to_lowercase())
+}
+
+/// Cuts each `(tokens, answer)` behind the first token that tells it from all other answers, so that few tokens are scored and the results are
+/// probabilities of disjoint events. Tokens must end with a stop token. Of two answers with the same tokens, the one listed first has them.
+pub fn distinguishing(spellings: impl IntoIterator<Item = (Vec<u32>, usize)>) -> Vec<(Vec<u32>, usize)> {
+    let mut sorted: BTreeMap<Vec<u32>, usize> = BTreeMap::new();
+    spellings.into_iter().for_each(|(tokens, answer)| _ = sorted.entry(tokens).or_insert(answer));
+    let sorted = Vec::from_iter(sorted);
+    let cut = |(at, (tokens, answer)): (usize, &(Vec<u32>, usize))| {
+        // In sorted order, the nearest spelling of another answer on either side shares the most.
+        let other = |(_, its): &&(Vec<u32>, usize)| its != answer;
+        let rivals = sorted[..at].iter().rfind(other).into_iter().chain(sorted[at..].iter().find(other));
+        let shared = rivals.map(|(rival, _)| rival.iter().zip(tokens).take_while(|(a, b)| a == b).count()).max();
+        (tokens.iter().take(shared.unwrap_or(0) + 1).copied().collect(), *answer)
+    };
+    let mut prefixes: Vec<(Vec<u32>, usize)> = sorted.iter().enumerate().map(cut).collect();
+    prefixes.dedup();
+    prefixes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spelled(responses: &[&str], names: &str, name: &str) -> String {
+        let names: Vec<String> = names.split(',').map(str::to_owned).collect();
+        Spelling::infer(&Vec::from_iter(responses.iter().map(|&text| (text, names.clone())))).spell(name)
+    }
+
+    #[test]
+    fn the_frame_of_most_responses_is_the_spelling() {
+        let fruit = "apple,pear,bell pepper,pepper";
+        assert_eq!(spelled(&[" Apples.", " Green apple.", " Pear.", " Kiwi"], fruit, "bell pepper"), " Bell pepper.");
+        assert_eq!(spelled(&[" Red apple.", " Green apple.", " Kiwi."], fruit, "pear"), " Pear.");
+        assert_eq!(spelled(&["It is **apple**", "It is **bell peppers**"], fruit, "pear"), "It is **pear**");
+        assert_eq!(spelled(&["pear, which is", "apple and more"], fruit, "pear"), "pear");
+        assert_eq!(spelled(&[" Answer: B", " Answer: A", " a cat"], "A,cat,B,dog", "B"), " Answer: B");
+        assert_eq!(spelled(&["cat", "dog"], "Cat,Dog", "Cat"), "cat");
+        assert_eq!(spelled(&["Phone."], "iPhone,TV", "iPhone"), "iPhone.");
+        assert_eq!(spelled(&["这是猫。", "这是狗。"], "猫,狗", "猫"), "这是猫。");
+        assert_eq!(spelled(&["", "…"], fruit, "pear"), "pear");
+        assert_eq!(spelled(&[], fruit, "pear"), "pear");
+    }
+
+    #[test]
+    fn case_number_and_final_punctuation_count_for_a_name() {
+        let spelling = Spelling { before: " ".into(), case: Case::Upper, after: "!".into() };
+        let variants = spelling.variants("CHERRY");
+        assert_eq!(variants[0], spelling.spell("CHERRY"));
+        assert!(
+            [" Cherry!", " Cherries.", " Cherry"].iter().all(|v| variants.contains(&(*v).to_owned())),
+            "{variants:?}"
+        );
+        assert_eq!(spelling.variants("B"), [" B!", " B", " B."]);
+    }
+
+    #[test]
+    fn spellings_are_cut_where_no_other_answer_goes_on() {
+        let spellings: [(&[u32], usize); 7] = [
+            (&[1, 2, 0], 0),
+            (&[1, 3, 0], 0),
+            (&[4, 0], 1),
+            (&[4, 5, 6, 0], 2),
+            (&[4, 5, 7, 0], 2),
+            (&[4, 0], 3),
+            (&[8, 9, 0], 3),
+        ];
+        let cut = distinguishing(spellings.map(|(tokens, answer)| (tokens.to_vec(), answer)));
+        assert_eq!(cut, [(vec![1], 0), (vec![4, 0], 1), (vec![4, 5], 2), (vec![8], 3)]);
+    }
+}
