@@ -1,5 +1,6 @@
 //! Benchmarks of Quorum: the held-out gain of whole runs, and the speed of training and decoding beside their peers.
 
+mod adapt;
 mod answers;
 mod asynchronous;
 mod bootstrap;
@@ -14,6 +15,7 @@ mod memory;
 mod page;
 mod peak;
 mod peers;
+mod pool;
 mod probe;
 mod rewards;
 mod scale;
@@ -37,6 +39,10 @@ enum Command {
     Answers(answers::Args),
     /// Held-out gain of the default recipe over seeds, with ground truth and random reward beside it. One JSON line a run.
     Gain(gain::Args),
+    /// The table of bench/adapt.sh, as CSV.
+    Adapt(adapt::Args),
+    /// Time and memory of the pool stage on synthetic rows. One JSON line a size.
+    Pool(pool::Args),
     /// Rewards, gates and teachers over seeds: what they gain on held-out questions, and how often the answers that taught were right. One JSON line a run.
     Rewards(rewards::Args),
     /// Provoked collapses over seeds: how far they fall, when the sentinel trips, and what it keeps; healthy runs beside them. One JSON line a run.
@@ -89,6 +95,8 @@ fn main() -> anyhow::Result<()> {
     match Cli::parse().command {
         Command::Answers(args) => answers::run(&args),
         Command::Gain(args) => gain::run(&args),
+        Command::Adapt(args) => adapt::run(&args),
+        Command::Pool(args) => pool::run(&args),
         Command::Rewards(args) => rewards::run(&args),
         Command::Collapse(args) => collapse::run(&args),
         Command::Probe(args) => probe::run(&args),

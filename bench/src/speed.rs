@@ -264,7 +264,7 @@ pub(crate) fn cpu_seconds() -> f64 {
     t.tv_sec as f64 + t.tv_nsec as f64 * 1e-9
 }
 
-fn peak_rss_mb() -> f64 {
+pub(crate) fn peak_rss_mb() -> f64 {
     // SAFETY: an all-zero rusage is valid, and the pointer is valid for the call.
     let usage = unsafe {
         let mut usage: libc::rusage = std::mem::zeroed();
