@@ -134,7 +134,7 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
         (*all, *kept) = (*all + 1, *kept + usize::from(lesson.pays()));
     }
     assert!(of_answer.values().all(|&(all, kept)| kept == (7 * all).div_ceil(10)), "{of_answer:?}");
-    for (name, set) in [("keep", "pool.keep=0.3"), ("prior", "pool.prior=0"), ("neighbours", "pool.neighbours=20")] {
+    for (name, set) in [("keep", "pool.keep=0.3"), ("prior", "pool.prior=0"), ("neighbours", "pool.neighbours=1")] {
         assert_ne!(desk.train(name, &format!("{again} --set {set}")), whole, "{set}");
         let (was, now) = (taught(&desk.at("whole")), taught(&desk.at(name)));
         let rescored = &desk.json(&format!("ledger whole rescore --json --set {set}"))["pseudo_labels"];
