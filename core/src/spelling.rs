@@ -30,12 +30,14 @@ struct Parts<'a> {
 impl Spelling {
     /// From free responses, each with the names of its question's choices. Words before the answer count if most responses have them.
     pub fn infer(responses: &[(&str, Vec<String>)]) -> Self {
-        let all: Vec<Parts> = responses.iter().map(|(text, names)| parts(text, names)).collect();
+        let mut all: Vec<Parts> = responses.iter().map(|(text, names)| parts(text, names)).collect();
         let margin = |(text, _): &(&'_ str, _)| text[..text.len() - text.trim_start().len()].to_owned();
-        let before = match mode(all.iter().map(|p| p.before.to_owned())) {
-            Some((before, count)) if 2 * count > all.len() => Some(before),
-            _ => mode(responses.iter().map(margin)).map(|(margin, _)| margin),
-        };
+        let usual = mode(all.iter().map(|p| p.before.to_owned())).filter(|(_, count)| 2 * count > all.len());
+        if usual.is_none() {
+            // The name will open the response, so it takes the case of the response's first word.
+            all.iter_mut().zip(responses).for_each(|(p, (text, _))| p.answer = text.trim_start());
+        }
+        let before = usual.or_else(|| mode(responses.iter().map(margin))).map(|(before, _)| before);
         let after = mode(all.iter().map(|p| p.after).filter(|after| !after.contains(char::is_alphanumeric)));
         let words = || all.iter().filter(|p| p.answer.chars().count() > 1);
         let count = |is: fn(char) -> bool| words().filter(|p| p.answer.starts_with(is)).count();

@@ -17,7 +17,7 @@ pub(super) struct Scoring {
     /// `data.choices`.
     listed: Choices,
     /// The questions that are answered freely: whether each is held out, and its index in its data.
-    pub(super) spelled: Vec<(bool, usize)>,
+    spelled: Vec<(bool, usize)>,
     /// Their responses, by slot.
     responses: Mutex<BTreeMap<u32, Response>>,
     /// Made once all responses are in.
@@ -60,6 +60,12 @@ impl Material {
     /// Questions that the start model answers freely before any is scored.
     pub fn spelled(&self) -> u32 {
         self.scoring.spelled.len() as u32
+    }
+
+    /// The one of them in this slot.
+    pub(super) fn spelled_record(&self, slot: usize) -> Option<&Record> {
+        let &(held_out, i) = self.scoring.spelled.get(slot)?;
+        if held_out { self.test()?.get(i) } else { self.train().get(i) }
     }
 
     /// Notes the response to one of them.

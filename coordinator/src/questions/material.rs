@@ -329,10 +329,7 @@ impl Material {
                 anchor.and_then(|anchor| self.train.get(*self.anchor_indices.get(anchor)?))
             }
             Purpose::Teach => self.lessons.get(&task.step).and_then(|l| l.get(slot)).and_then(|&i| self.train.get(i)),
-            Purpose::Spell => self.scoring.spelled.get(slot).and_then(|&(held_out, i)| match held_out {
-                true => self.test.as_ref()?.get(i),
-                false => self.train.get(i),
-            }),
+            Purpose::Spell => self.spelled_record(slot),
             Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
                 self.test.as_ref().filter(|_| task.slot < self.questions()).and_then(|t| t.get(slot))
             }
