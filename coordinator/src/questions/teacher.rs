@@ -4,6 +4,9 @@ use crate::questions::lesson::Lesson;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 
+/// The lessons of one version, by row.
+pub type Generation = Vec<(u64, Arc<Lesson>)>;
+
 /// The votes of all generations.
 #[derive(Debug, Default)]
 pub struct Votes {
@@ -36,7 +39,7 @@ impl Votes {
     }
 
     /// The generations that the pool stage has not seen, each by row.
-    pub fn unpooled(&self) -> Vec<(u64, Vec<(u64, Arc<Lesson>)>)> {
+    pub fn unpooled(&self) -> Vec<(u64, Generation)> {
         let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
         // It replaces all lessons of a generation at once.
         let open = generations.iter().filter(|(_, votes)| votes.values().next().is_some_and(|l| l.pool.is_none()));

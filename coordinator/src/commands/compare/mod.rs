@@ -93,9 +93,9 @@ impl Source {
 
     fn judged(&self) -> Judged {
         match self {
-            Self::Page(_) | Self::Sheet(_) => Judged::ByPerson,
-            Self::Model(judge) => Judged::ByModel(judge.model.clone()),
-            Self::Labels => Judged::ByLabels,
+            Self::Page(_) | Self::Sheet(_) => Judged::Person,
+            Self::Model(judge) => Judged::Model(judge.model.clone()),
+            Self::Labels => Judged::Labels,
         }
     }
 

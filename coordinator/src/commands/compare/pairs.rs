@@ -15,6 +15,9 @@ use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+/// A media type and bytes.
+pub(super) type TypedImage = (&'static str, Arc<[u8]>);
+
 /// No spreadsheet takes a word of these for a number or a date.
 const LETTERS: &[u8; 16] = b"bcdfghkmnpqrstvz";
 const ITEM_LETTERS: usize = 12;
@@ -76,8 +79,8 @@ impl Pair {
         }
     }
 
-    /// The media type and bytes of each image.
-    pub fn images(&self) -> anyhow::Result<Vec<(&'static str, Arc<[u8]>)>> {
+    /// The row's images.
+    pub fn images(&self) -> anyhow::Result<Vec<TypedImage>> {
         let typed = |bytes: Arc<[u8]>| (crate::web::image_type(&bytes).unwrap_or("application/octet-stream"), bytes);
         let images: Result<_, _> = self.record.images.iter().map(|image| image.load().map(typed)).collect();
         images.with_context(|| format!("cannot show row {}", self.record.row))

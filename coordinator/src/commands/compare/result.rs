@@ -59,12 +59,12 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
     };
     let accuracy = |right: fn(&Judgement) -> bool| {
         let scores = Vec::from_iter(of.labelled.iter().map(|judgement| f64::from(u8::from(right(judgement)))));
-        (sample.judged == Judged::ByLabels).then(|| mean_of(&scores, SCORE))
+        (sample.judged == Judged::Labels).then(|| mean_of(&scores, SCORE))
     };
     let (judge, judge_model) = match &sample.judged {
-        Judged::ByPerson => ("person", None),
-        Judged::ByModel(model) => ("model", Some(model.clone())),
-        Judged::ByLabels => ("labels", None),
+        Judged::Person => ("person", None),
+        Judged::Model(model) => ("model", Some(model.clone())),
+        Judged::Labels => ("labels", None),
     };
     let [start_answers, candidate_answers] = of.files.clone();
     Ok(Found {
@@ -97,7 +97,7 @@ fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) ->
     let mut all = Comparisons::read(run_dir)?;
     let (judge, mut seed) = (sample.judged.name(), sample.seed);
     let alike = |one: &Compared| one.folder == of.folder && one.judge == judge;
-    if sample.judged == Judged::ByLabels {
+    if sample.judged == Judged::Labels {
         if tally.judged < tally.differing {
             tell("note: this is the result of a sample; the run's own outcome counts all labels");
         }
@@ -147,10 +147,10 @@ fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome
         }
     }];
     let by = match judged {
-        Judged::ByPerson => "by a person".to_owned(),
-        Judged::ByLabels => "by labels".to_owned(),
+        Judged::Person => "by a person".to_owned(),
+        Judged::Labels => "by labels".to_owned(),
         // The line goes into Markdown as it is.
-        Judged::ByModel(model) => {
+        Judged::Model(model) => {
             format!("by {} (model-labelled)", model.replace(|c: char| !c.is_alphanumeric() && !"./:-".contains(c), "-"))
         }
     };

@@ -12,18 +12,18 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Judged {
-    ByPerson,
-    ByModel(String),
-    ByLabels,
+    Person,
+    Model(String),
+    Labels,
 }
 
 impl Judged {
     /// In file names and results. Each judge has judgements of its own.
     pub fn name(&self) -> String {
         match self {
-            Self::ByPerson => "person".into(),
-            Self::ByModel(model) => format!("model-{}", key(&json!(model))),
-            Self::ByLabels => "labels".into(),
+            Self::Person => "person".into(),
+            Self::Model(model) => format!("model-{}", key(&json!(model))),
+            Self::Labels => "labels".into(),
         }
     }
 }
@@ -64,7 +64,7 @@ impl Sample {
     pub fn open(comparison: &Comparison, judged: Judged, size: Option<u32>, seed: Option<u64>) -> anyhow::Result<Self> {
         let (dir, name, all) = (&comparison.dir, judged.name(), comparison.pairs.len());
         let (plan_file, file) = (dir.join(format!("sample-{name}.json")), dir.join(format!("judgements-{name}.jsonl")));
-        let by_labels = judged == Judged::ByLabels;
+        let by_labels = judged == Judged::Labels;
         let last = match plan_file.is_file() {
             true => read_json(&plan_file).context("remove the damaged file, and give --judgements and --seed again")?,
             false => Plan { judgements: if by_labels { all } else { JUDGEMENTS }, seed: 0 },
