@@ -31,9 +31,12 @@ fn lonely_run(dir: &Path, more: &[&str]) -> Child {
     command(&[&sets[..], more].concat()).spawn().unwrap()
 }
 
+/// Standard output and error, without the progress lines of a machine that reads the data slowly.
 fn texts(output: &Output) -> (String, String) {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-    (text(&output.stdout), text(&output.stderr))
+    let stderr = text(&output.stderr);
+    let lines = stderr.split_inclusive('\n').filter(|line| !line.ends_with(" rows so far\n"));
+    (text(&output.stdout), lines.collect())
 }
 
 fn json_lines(text: &str) -> Vec<Value> {
