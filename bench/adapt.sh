@@ -12,7 +12,8 @@ BIN=${QUORUM_BIN:-target/release}
 TRAIN_ROWS=400
 
 grocery() {
-    cp -r --no-preserve=mode "${GROCERY:?}"/{images,test.jsonl,choices.txt} "$1"
+    cp -r --no-preserve=mode "${GROCERY:?}"/{images,choices.txt} "$1"
+    head -n "$test_rows" "$GROCERY/test.jsonl" > "$1/test.jsonl"
     head -n $TRAIN_ROWS "$GROCERY/train.jsonl" > "$1/train.jsonl"
     # The true labels as worked responses, spelled as SmolVLM spells its answers.
     jq -cn --slurpfile rows "$1/train.jsonl" --slurpfile labels "$GROCERY/train.labels.jsonl" '
@@ -44,9 +45,9 @@ train() {
 
 # Writes SET/ROW.jsonl: the row's greedy answers to the test questions.
 measure() {
-    local set=$OUT/${1%/*} row=${1#*/} model=HuggingFaceTB/SmolVLM-256M-Instruct
+    local set=$OUT/${1%/*} row=${1#*/} model=HuggingFaceTB/SmolVLM-256M-Instruct test_rows=500
     [ ! -f "$set/$row.jsonl" ] || return 0
-    [[ $set != *-500m ]] || model=HuggingFaceTB/SmolVLM-500M-Instruct
+    [[ $set != *-500m ]] || model=HuggingFaceTB/SmolVLM-500M-Instruct test_rows=300
     if [ ! -d "$set/data" ]; then
         rm -rf "$set/draft" && mkdir -p "$set/draft"
         "${1%%-*}" "$set/draft"
