@@ -26,6 +26,17 @@ impl History {
     }
 }
 
+impl EvalRow {
+    /// What the row stores as JSON: a [`Graded`] for an evaluation, otherwise a [`Lesson`].
+    pub(crate) fn read<T: serde::de::DeserializeOwned>(&self) -> Result<T, Contradiction> {
+        serde_json::from_str(&self.outcome).map_err(|e| self.damaged(e.to_string()))
+    }
+
+    fn damaged(&self, what: String) -> Contradiction {
+        Contradiction::Evaluation { version: self.version, row: self.row, what }
+    }
+}
+
 /// Everything the actor takes over from earlier epochs.
 #[derive(Debug, Default)]
 pub struct Recovery {
@@ -88,23 +99,23 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
     let mut evaluations: BTreeMap<u64, Evaluation> = BTreeMap::new();
     let mut spelled = Vec::new();
     for row in history.evals.iter().filter(|row| row.purpose != POOLED) {
-        let damaged = |what: String| Contradiction::Evaluation { version: row.version, row: row.row, what };
         let purpose =
-            Purpose::named(&row.purpose).ok_or_else(|| damaged(format!("unknown purpose {}", row.purpose)))?;
+            Purpose::named(&row.purpose).ok_or_else(|| row.damaged(format!("unknown purpose {}", row.purpose)))?;
         recovered.done.insert(Task { purpose, step: row.version, slot: row.slot });
         if !purpose.grades() && !purpose.trains() {
             if purpose != Purpose::Teach {
-                spelled.extend(lesson(row)?.response.filter(|_| purpose == Purpose::Spell).map(|r| (row.slot, r)));
+                let Lesson { response, .. } = row.read()?;
+                spelled.extend(response.filter(|_| purpose == Purpose::Spell).map(|r| (row.slot, r)));
             }
             continue;
         }
-        let outcome: Graded = serde_json::from_str(&row.outcome).map_err(|e| damaged(e.to_string()))?;
+        let outcome: Graded = row.read()?;
         evaluations.entry(row.version).or_default().add(row.slot, row.row, purpose, outcome);
     }
     let supervised = supervised_per_step.map_or(0, |n| u64::from(n) * recovered.committed);
     Ok(Recovery {
         evaluations,
-        taught: history.lessons().map(|row| Ok((row.version, row.row, lesson(row)?))).collect::<Result<_, _>>()?,
+        taught: history.lessons().map(|row| Ok((row.version, row.row, row.read()?))).collect::<Result<_, _>>()?,
         spelled,
         checkpoints: history.checkpoints(),
         points: history
@@ -119,11 +130,6 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
         bad_rows: bad_rows(history),
         recovered,
     })
-}
-
-fn lesson(row: &EvalRow) -> Result<Lesson, Contradiction> {
-    let damaged = |what: String| Contradiction::Evaluation { version: row.version, row: row.row, what };
-    serde_json::from_str(&row.outcome).map_err(|e| damaged(e.to_string()))
 }
 
 /// The first step that does not ask for a prompt any more which was given up. What a teacher is asked comes before the step of its number.

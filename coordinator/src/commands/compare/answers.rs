@@ -2,7 +2,8 @@
 
 use super::{read_lines, write_lines};
 use crate::commands::answer::rows::Row;
-use crate::ledger::{History, recover};
+use crate::ledger::History;
+use crate::questions::lesson::Lesson;
 use crate::record::images::{joined, names};
 use anyhow::{Context, ensure};
 use quorum_core::vote::VoteRule;
@@ -17,9 +18,14 @@ const OPTIONAL: [&str; 4] = ["vote", "agreement", "probability", "probabilities"
 
 /// The first pseudo-label of each training row that has one. In a run that `pools`, the teacher's own answers are none.
 pub(super) fn pseudo_labels(history: &History, pools: bool) -> anyhow::Result<BTreeMap<u64, String>> {
-    let taught = recover(history, None)?.taught.into_iter().filter(|(.., lesson)| !pools || lesson.pool.is_some());
-    let first = taught.filter(|(version, _, lesson)| *version == 0 && lesson.pays());
-    Ok(first.filter_map(|(_, row, lesson)| Some((row, lesson.vote.winner()?.example.clone()))).collect())
+    let mut labels = BTreeMap::new();
+    for row in history.lessons().filter(|row| row.version == 0) {
+        let lesson: Lesson = row.read()?;
+        if lesson.pays() && (!pools || lesson.pool.is_some()) {
+            labels.extend(lesson.vote.winner().map(|winner| (row.row, winner.example.clone())));
+        }
+    }
+    Ok(labels)
 }
 
 /// The answers in `file`. If it does not exist, `answer` makes them in a work directory that stays until they are complete.

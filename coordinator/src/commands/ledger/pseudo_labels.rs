@@ -66,7 +66,7 @@ impl Relabelled {
             books.history.evals.iter().filter(|e| e.purpose == Purpose::Teach.name()).collect();
         for generation in answers.chunk_by(|a, b| a.version == b.version) {
             let version = generation[0].version;
-            let read = |e: &&EvalRow| Ok((e.row, serde_json::from_str::<Lesson>(&e.outcome)?));
+            let read = |e: &&EvalRow| Ok((e.row, e.read::<Lesson>()?));
             let mut answered = generation.iter().map(read).collect::<anyhow::Result<Vec<_>>>()?;
             answered.sort_by_key(|(row, _)| *row);
             ensure!(
