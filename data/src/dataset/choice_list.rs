@@ -29,7 +29,7 @@ pub fn read_choices(path: &Path) -> Result<Vec<Vec<String>>, String> {
     let (file, mut text) = (TextFile::open(path, Rules::of(2)).map_err(why)?, String::new());
     let read = file.reader(0).and_then(|mut reader| reader.read_to_string(&mut text));
     let text = text.trim_start_matches('\u{feff}');
-    if read.is_err() || text.contains('\0') {
+    if read.is_err() || text.contains(|c: char| c.is_control() && !c.is_whitespace()) {
         return wrong("it is not text");
     }
     if text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<serde_json::Value>(text).is_ok() {
@@ -50,7 +50,10 @@ fn names(line: &str) -> Option<Vec<String>> {
         match c {
             '"' if quoted && chars.next_if_eq(&'"').is_some() => name.push(c),
             '"' if quoted || name.trim().is_empty() => quoted = !quoted,
-            _ if !quoted && SEPARATORS.contains(&c) => names.push(std::mem::take(&mut name).trim().to_owned()),
+            _ if !quoted && SEPARATORS.contains(&c) => {
+                // A no-break or double space would be scored and taught as other tokens than the model writes.
+                names.push(Vec::from_iter(std::mem::take(&mut name).split_whitespace()).join(" "));
+            }
             _ => name.push(c),
         }
     }
@@ -75,18 +78,20 @@ mod tests {
         let sheet = "\u{feff}pâté;\r\n\r\nbeet;red beet\r\n1,000;\"12\"\" pie\"\r\n;\r\n".replace("1,000", "\"1,000\"");
         let wide: Vec<u8> = sheet.replace(';', "\t").encode_utf16().flat_map(u16::to_le_bytes).collect();
         let western = encoding_rs::WINDOWS_1252.encode(plain).0;
-        for bytes in [plain.as_bytes(), sheet.as_bytes(), &wide, &western] {
+        let pasted = plain.replace("red ", "red\u{a0} ");
+        for bytes in [plain.as_bytes(), sheet.as_bytes(), &wide, &western, pasted.as_bytes()] {
             assert_eq!(read(bytes).unwrap(), want);
         }
     }
 
     #[test]
     fn what_is_no_list_is_refused() {
-        let wrong: [(&[u8], &str); 5] = [
+        let wrong: [(&[u8], &str); 6] = [
             (b"apple, pear, plum\n", "fewer than two"),
             (b"", "fewer than two"),
             (b"[\n\"apple\",\n\"pear\"\n]", "JSON"),
             (b"apple\n\"pear\n", "`\"pear`"),
+            (b"\x1b[32mapple\x1b[0m\npear\n", "not text"),
             (b"PK\x03\x04\0\0\n\0\0", "not text"),
         ];
         for (bytes, words) in wrong {
