@@ -1,5 +1,6 @@
 //! The learner's state and the verbs of the loop.
 
+use crate::backend::{Backend, Context, Teacher};
 use crate::batch::{Batch, Packs, Part, gradient_batches, own_packs};
 use crate::checkpoint::Written;
 use crate::connection::Connection;
@@ -10,16 +11,12 @@ use crate::losses::BatchLosses;
 use crate::metrics::{self, StepRecord, Timer};
 use crate::mismatch;
 use crate::objective::{GradientBatch, LogProbs, Rule};
-use crate::publish::{self, Whose};
-use crate::reference::{self, Reader, follow};
+use crate::reference::{self, Reader};
 use crate::schedule::teacher_rate;
-use crate::zero::{StepError, Zero};
 use quorum_cluster::logging::about_step;
 use quorum_core::config::RunConfig;
-use quorum_core::digest::policy_digest;
-use quorum_core::parallel::each;
-use quorum_engine::{EngineError, PolicyDist, StepStats, Trainer};
-use quorum_model::Checkpoint;
+use quorum_engine::{EngineError, PolicyDist, StepStats};
+use quorum_model::{Checkpoint, Partition};
 use quorum_proto::v1;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -36,30 +33,22 @@ pub struct Learner<'g> {
     pub config: Arc<RunConfig>,
     pub(crate) connection: Connection,
     pub(crate) model: Checkpoint,
+    pub(crate) model_dir: PathBuf,
+    pub(crate) parts: Partition,
     /// The other ranks.
     pub(crate) group: &'g mut Group,
-    pub(crate) trainer: Trainer,
-    /// This rank's part of the optimiser.
-    pub(crate) zero: Zero,
+    /// Holds the weights of version `step`.
+    pub(crate) backend: Box<dyn Backend>,
     pub(crate) rule: Rule,
     pub(crate) policy: PolicyDist,
-    /// Trainable weights of version `step`, f32 masters.
-    pub(crate) weights: Arc<Vec<f32>>,
     /// Of the weights as published.
     pub(crate) digest: String,
-    /// Those of the reference policy, if it has its own: version 0 while β > 0, or a teacher. With adapters that is little: the base is the frozen part of both.
-    pub(crate) reference: Option<Vec<f32>>,
-    /// Those of a teacher that votes, if it is a moving average of the policy.
-    pub(crate) average: Option<Arc<Vec<f32>>>,
     pub(crate) step: u64,
     pub(crate) run_dir: PathBuf,
     pub(crate) threads: usize,
     /// Instruction set of our own kernels; empty on other devices, which do not repeat its bits.
     pub(crate) instruction_set: String,
     pub(crate) timer: Timer,
-    /// To the workers of this learner's fabric.
-    #[cfg(feature = "nccl")]
-    pub(crate) broadcaster: Option<crate::broadcast::Broadcaster>,
 }
 
 impl Learner<'_> {
@@ -68,30 +57,16 @@ impl Learner<'_> {
         self.step
     }
 
-    /// Uploads the weights held as version `step`; rank 0 does it for all.
+    /// Publishes the weights held as version `step`.
     ///
     /// # Errors
     /// The coordinator is gone or refuses them.
     pub fn publish(&mut self) -> Result<(), LearnerError> {
         let start = Instant::now();
-        let c = &self.connection;
-        c.holds(self.step);
-        if !self.group.leads() {
-            return Ok(());
-        }
-        // First, so that it is there whenever this version's leases are granted.
-        if let Some(average) = self.average.as_ref().filter(|_| self.config.average_answers(self.step)) {
-            let digest = policy_digest(average, self.config.train.precision);
-            c.wait(publish::publish(&c.session, Whose::Teacher, average, self.step, &digest, SAYING))?;
-        }
-        c.wait(publish::publish(&c.session, Whose::Policy, &self.weights, self.step, &self.digest, SAYING))?;
-        #[cfg(feature = "nccl")]
-        if let Some(broadcaster) = &mut self.broadcaster {
-            c.wait(async {
-                broadcaster.begin(&c.session, &self.weights, self.step).await;
-                Ok::<(), LearnerError>(())
-            })?;
-        }
+        self.connection.holds(self.step);
+        let digest = self.digest.clone();
+        let (backend, cx) = self.backend();
+        backend.publish(cx, &digest)?;
         self.timer.add("publish", start);
         Ok(())
     }
@@ -133,17 +108,9 @@ impl Learner<'_> {
     /// # Errors
     /// As the engine's.
     pub fn reference_logprobs(&mut self, packs: &Packs) -> Result<Option<LogProbs>, LearnerError> {
-        let weights = match &self.reference {
-            Some(weights) => weights,
-            // A teacher that is the policy itself, with another look at the images.
-            None if self.config.objective.distils() => &*self.weights,
-            None => return Ok(None),
-        };
-        let start = Instant::now();
-        let scores = reference::of_step(self.trainer.engine(), weights, packs, Reader::Reference, &self.policy)
-            .map_err(|e| self.engine(e))?;
-        self.timer.add("logprob", start);
-        Ok(Some(scores))
+        let objective = &self.config.objective;
+        // A teacher may be the policy itself, with another look at the images.
+        (objective.keeps_reference() || objective.distils()).then(|| self.score(packs, Reader::Reference)).transpose()
     }
 
     /// π_old of all packs, before the first update moves the weights. None with one gradient batch: there π_old is the training forward's own.
@@ -154,11 +121,15 @@ impl Learner<'_> {
         if self.config.optim.gradient_batches <= 1 || !self.config.objective.kind.samples() {
             return Ok(None);
         }
+        self.score(packs, Reader::Policy).map(Some)
+    }
+
+    fn score(&mut self, packs: &Packs, reader: Reader) -> Result<LogProbs, LearnerError> {
         let start = Instant::now();
-        let scores = reference::of_step(self.trainer.engine(), &self.weights, packs, Reader::Policy, &self.policy)
-            .map_err(|e| self.engine(e))?;
+        let (backend, cx) = self.backend();
+        let scores = backend.score(cx, packs, reader)?;
         self.timer.add("logprob", start);
-        Ok(Some(scores))
+        Ok(scores)
     }
 
     /// Forward and backward of this rank's packs of one gradient batch, and the losses of all ranks. `None`: numbers of some rank were not finite
@@ -176,36 +147,34 @@ impl Learner<'_> {
         self.connection.check()?;
         let start = Instant::now();
         let batch = GradientBatch {
-            rule: &self.rule,
+            rule: &self.rule.clone(),
             packs: packs.packs.get(part.own.clone()).unwrap_or_default(),
             old: old.and_then(|o| o.get(part.own.clone())),
             reference: reference.and_then(|r| r.get(part.own.clone())),
             normaliser: self.rule.normaliser(&packs.outline, part, self.config.rollout.max_new_tokens as usize),
         };
-        let inputs = reference::packs(batch.packs, Reader::Policy);
-        let result = if batch.is_finite() {
-            self.trainer.accumulate(&self.weights, &inputs, &self.policy, &|i, scores| batch.gradient(i, scores))
-        } else {
-            Err(EngineError::NotFinite("log-probs before the first update".into()))
-        };
+        // A rank that has nothing to add still takes part.
+        let inputs = if batch.is_finite() { reference::packs(batch.packs, Reader::Policy) } else { Vec::new() };
+        let (backend, cx) = self.backend();
+        let result = backend.backward(cx, &inputs, &|i, scores| batch.gradient(i, scores)).and_then(|scores| {
+            let source = EngineError::NotFinite("log-probs before the first update".into());
+            if batch.is_finite() { Ok(scores) } else { Err(LearnerError::Engine { step: self.step, source }) }
+        });
         let own = match result {
             Ok(scores) => batch
                 .pack_losses(&scores)
                 .map(Some)
                 .map_err(|e| LearnerError::Batch { step: self.step, reason: e.to_string() }),
-            Err(EngineError::NotFinite(place)) => {
+            Err(LearnerError::Engine { source: EngineError::NotFinite(place), .. }) => {
                 tracing::error!(step = self.step + 1, place, "gradient batch skipped: not finite");
                 Ok(None)
             }
-            Err(error) => Err(self.engine(error)),
+            Err(error) => Err(error),
         };
         self.timer.add("forward_backward", start);
-        if let Some(bytes) = self.trainer.engine().gpu_memory() {
-            metrics::gpu_memory(self.group.share().rank, bytes);
-        }
         let sums = self.exchange(packs, part, own)?;
         if sums.is_none() {
-            self.trainer.clear();
+            self.backend.clear()?;
         }
         Ok(sums)
     }
@@ -216,17 +185,12 @@ impl Learner<'_> {
     /// As the engine's; a rank that is lost or late.
     pub fn optimizer_step(&mut self, part: &Part, rate: f32) -> Result<StepStats, LearnerError> {
         let start = Instant::now();
-        let weights: &mut Vec<f32> = Arc::make_mut(&mut self.weights);
-        let stats = self.zero.step(self.group.ranks(), &mut self.trainer, weights, part.packs.len(), rate);
-        let between = self.zero.take_spent();
+        let (backend, cx) = self.backend();
+        let (stats, between) = backend.step(cx, part, rate)?;
         self.timer.add_time("optimizer", start.elapsed().saturating_sub(between));
         if !between.is_zero() {
             self.timer.add_time("all_reduce", between);
         }
-        let stats = stats.map_err(|e| match e {
-            StepError::Engine(e) => self.engine(e),
-            StepError::Collective(source) => LearnerError::Group { what: "optimiser step", source },
-        })?;
         if !stats.finite {
             tracing::error!(step = self.step + 1, "optimiser step skipped: the gradient is not finite");
         }
@@ -238,11 +202,15 @@ impl Learner<'_> {
     /// # Errors
     /// A replayed step that ends in other weights than the ledger says.
     pub fn advance(&mut self, batch: &Batch) -> Result<(), LearnerError> {
-        let parts: Vec<&[f32]> = self.weights.chunks(1 << 24).collect();
-        if !each(&parts, |part| part.iter().all(|w| w.is_finite()), || false).into_iter().all(|finite| finite) {
-            return Err(LearnerError::NotFinite { step: batch.step });
+        let RunConfig { objective, teacher, run, .. } = &*self.config;
+        if objective.averages() {
+            self.backend.follow(Teacher::Reference, objective.teacher_rate)?;
         }
-        self.digest = policy_digest(&self.weights, self.config.train.precision);
+        if teacher.averages() {
+            self.backend.follow(Teacher::Average, teacher_rate(teacher, run.horizon(self.step), self.step))?;
+        }
+        self.step += 1;
+        self.seal()?;
         self.group.same("weights after a step", &self.digest)?;
         if batch.is_replay() && batch.expected_digest != self.digest {
             return Err(LearnerError::Replay {
@@ -251,15 +219,14 @@ impl Learner<'_> {
                 found: self.digest.clone(),
             });
         }
-        let objective = &self.config.objective;
-        if let Some(teacher) = self.reference.as_mut().filter(|_| objective.averages()) {
-            follow(teacher, &self.weights, objective.teacher_rate);
-        }
-        if let Some(average) = &mut self.average {
-            let rate = teacher_rate(&self.config.teacher, self.config.run.horizon(self.step), self.step);
-            follow(Arc::make_mut(average).as_mut_slice(), &self.weights, rate);
-        }
-        self.step += 1;
+        Ok(())
+    }
+
+    pub(crate) fn seal(&mut self) -> Result<(), LearnerError> {
+        let start = Instant::now();
+        let (backend, cx) = self.backend();
+        self.digest = backend.seal(cx)?;
+        self.timer.add("publish", start);
         Ok(())
     }
 
@@ -315,7 +282,8 @@ impl Learner<'_> {
         if self.config.sampled_by(self.step) == self.step { &self.instruction_set } else { "" }
     }
 
-    fn engine(&self, source: EngineError) -> LearnerError {
-        LearnerError::Engine { step: self.step, source }
+    pub(crate) fn backend(&mut self) -> (&mut dyn Backend, Context<'_>) {
+        let Self { backend, config, connection, model, model_dir, parts, policy, run_dir, group, step, .. } = self;
+        (backend.as_mut(), Context { config, connection, model, model_dir, parts, policy, run_dir, group, step: *step })
     }
 }

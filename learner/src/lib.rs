@@ -3,6 +3,7 @@
 // They panic where nothing can be written; a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod backend;
 pub mod batch;
 #[cfg(feature = "nccl")]
 pub mod broadcast;

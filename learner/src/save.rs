@@ -1,11 +1,10 @@
 //! The checkpoint of a step. A full disk is waited for, and the coordinator told of it.
 
 use crate::batch::Batch;
-use crate::checkpoint::{self, Contents, Written, sharded};
+use crate::checkpoint::{self, Written};
 use crate::error::LearnerError;
 use crate::learner::Learner;
 use crate::metrics;
-use quorum_core::digest::slab_digest;
 use std::time::{Duration, Instant};
 
 /// Between two tries on a full disk.
@@ -22,7 +21,8 @@ impl Learner<'_> {
         }
         let start = Instant::now();
         let written = loop {
-            match self.write_checkpoint() {
+            let (backend, cx) = self.backend();
+            match backend.save(cx) {
                 Ok(written) => break written,
                 Err(error) => self.wait_for_room(error)?,
             }
@@ -46,25 +46,10 @@ impl Learner<'_> {
         }
         if full {
             tracing::warn!(%error, "the disk is full: the checkpoint is tried again");
-            let megabytes = self.weights.len() * 12 / 1_000_000 + 1;
+            let megabytes = self.parts.trainable.total() * 12 / 1_000_000 + 1;
             let name = checkpoint::name_of(self.step);
             self.connection.disk_full(&format!("{}/checkpoints/{name} ({megabytes} MB)", self.run_dir.display()));
         }
         self.connection.rest(AGAIN)
-    }
-
-    fn write_checkpoint(&mut self) -> Result<Written, LearnerError> {
-        let (reply, optim) = (&self.connection.session.reply, self.trainer.state());
-        let state =
-            checkpoint::state(self.step, optim.t, &slab_digest(&self.weights), &reply.run_id, &reply.config_digest);
-        let parts = self.trainer.engine().partition().clone();
-        let teacher = self.reference.as_deref().filter(|_| self.config.objective.averages());
-        let teacher = teacher.or(self.average.as_deref().map(Vec::as_slice));
-        let held = Contents { parts: &parts, state: &state, weights: &self.weights, teacher };
-        if self.group.share().world == 1 {
-            checkpoint::write(&self.run_dir, held, optim).map_err(LearnerError::from)
-        } else {
-            sharded::write(self.group, &self.run_dir, held, optim)
-        }
     }
 }
