@@ -216,7 +216,7 @@ async fn weights_of_whoever_is_not_the_learner_are_refused_before_they_come() {
     let c = Coordinator::start(dir.path(), &["cluster.heartbeat_seconds=5"]);
     let worker = Worker::join(&c.url, "w").await.unwrap();
     let chunk = v1::WeightChunk { total: fake::SLAB as u64, weights_digest: "0".repeat(64), ..Default::default() };
-    let first = v1::PublishChunk { caller: Some(worker.caller()), chunk: Some(chunk), teacher: false };
+    let first = v1::PublishChunk { caller: Some(worker.caller()), chunk: Some(chunk), ..Default::default() };
     let upload = tokio_stream::iter([first]).chain(tokio_stream::pending());
     let mut client = LearnerClient::connect(c.url.clone()).await.unwrap();
     let said = tokio::time::timeout(Duration::from_secs(10), client.publish(upload)).await;

@@ -36,6 +36,50 @@ pub fn sha256_hex(bytes: &[u8]) -> String {
     hash.finish_hex()
 }
 
+/// The digest of weights that are published as shards, from the SHA-256 of each shard's data. One shard keeps its own.
+pub fn combined(shards: &[String]) -> String {
+    match shards {
+        [one] => one.clone(),
+        all => sha256_hex(all.concat().as_bytes()),
+    }
+}
+
+/// The [`combined`] digest of a stream, as it passes.
+#[derive(Clone, Default)]
+pub struct ShardedSha256 {
+    /// Bytes still to come of each shard but the last.
+    left: std::collections::VecDeque<u64>,
+    done: Vec<String>,
+    open: Sha256,
+}
+
+impl ShardedSha256 {
+    /// For shards of these sizes. Without any, the stream is one shard.
+    pub fn new(shard_bytes: &[u64]) -> Self {
+        Self { left: shard_bytes.iter().copied().rev().skip(1).rev().collect(), ..Self::default() }
+    }
+
+    /// Adds bytes.
+    pub fn update(&mut self, mut bytes: &[u8]) {
+        while let Some(left) = self.left.pop_front() {
+            let Some((own, rest)) = usize::try_from(left).ok().and_then(|n| bytes.split_at_checked(n)) else {
+                self.left.push_front(left - bytes.len() as u64);
+                break;
+            };
+            self.open.update(own);
+            self.done.push(std::mem::take(&mut self.open).finish_hex());
+            bytes = rest;
+        }
+        self.open.update(bytes);
+    }
+
+    /// 64 lower-case hex digits.
+    pub fn finish_hex(mut self) -> String {
+        self.done.push(self.open.finish_hex());
+        combined(&self.done)
+    }
+}
+
 /// Whether `text` is a SHA-256 as it is written here: 64 lowercase hex digits.
 pub fn is_sha256(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
@@ -119,6 +163,20 @@ mod tests {
         assert_eq!(sha256_hex(b"abc"), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
         let slab: Vec<f32> = (0..40_000).map(|i| i as f32 * 0.5).collect();
         assert_eq!(slab_digest(&slab), sha256_hex(&f32_to_le(&slab)));
+    }
+
+    #[test]
+    fn a_stream_has_the_digest_of_its_shards_however_it_is_cut() {
+        let of = |shards: &[u64], piece| {
+            let mut hash = ShardedSha256::new(shards);
+            b"abcdefghi".chunks(piece).for_each(|part| hash.update(part));
+            hash.finish_hex()
+        };
+        let three = sha256_hex([&b"ab"[..], b"cdef", b"ghi"].map(sha256_hex).concat().as_bytes());
+        for piece in 1..=9 {
+            assert_eq!(of(&[2, 4, 3], piece), three);
+            assert_eq!([of(&[], piece), of(&[9], piece)], [(); 2].map(|()| sha256_hex(b"abcdefghi")));
+        }
     }
 
     #[test]

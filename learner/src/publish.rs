@@ -69,6 +69,11 @@ fn chunks(
             data: data.into(),
             weights_digest: digest.clone(),
         };
-        v1::PublishChunk { caller: caller.take(), chunk: Some(chunk), teacher: whose == Whose::Teacher }
+        v1::PublishChunk {
+            caller: caller.take(),
+            chunk: Some(chunk),
+            teacher: whose == Whose::Teacher,
+            in_files: false,
+        }
     })
 }

@@ -57,20 +57,29 @@ pub fn save_adapter(
     extra: &[(&str, String)],
 ) -> Result<(), ModelError> {
     check_length(parts, trainable)?;
-    let Some(lora) = &parts.lora else {
-        let problem = "is 0: this run trained no adapters; export the model instead (without --adapter)";
-        return Err(ModelError::key("configuration", "train.lora.rank", problem));
-    };
-    let names = parts.trainable.entries().iter().map(|e| (format!("base_model.model.{}", module(model, &e.name)), e));
-    let layout = Layout::new(names.map(|(name, e)| (name, e.shape.clone())));
+    let (layout, config) = peft_format(model, parts, base)?;
     write_directory(dir, |temporary| {
-        let config = format!("{:#}\n", config(model, lora, base));
+        let config = format!("{config:#}\n");
         write_file(&temporary.join("adapter_config.json"), |out| Ok(out.write_all(config.as_bytes())?))?;
         for (name, text) in extra {
             write_file(&temporary.join(name), |out| Ok(out.write_all(text.as_bytes())?))?;
         }
         save_safetensors(&temporary.join("adapter_model.safetensors"), &layout, trainable)
     })
+}
+
+/// The adapters under PEFT's names, and their `adapter_config.json`.
+///
+/// # Errors
+/// A run without adapters.
+pub fn peft_format(model: &Checkpoint, parts: &Partition, base: &str) -> Result<(Layout, Value), ModelError> {
+    let Some(lora) = &parts.lora else {
+        let problem = "is 0: this run trained no adapters; export the model instead (without --adapter)";
+        return Err(ModelError::key("configuration", "train.lora.rank", problem));
+    };
+    let names = parts.trainable.entries().iter().map(|e| (format!("base_model.model.{}", module(model, &e.name)), e));
+    let layout = Layout::new(names.map(|(name, e)| (name, e.shape.clone())));
+    Ok((layout, config(model, lora, base)))
 }
 
 /// The name a module has inside the Python model, which for a vision-language model may differ from that in its files.

@@ -26,6 +26,11 @@ pub trait EngineSource {
         options: &Options,
         shelf: &Shelf,
     ) -> impl Future<Output = Result<Engines, WorkerError>> + Send;
+
+    /// The servers behind those engines.
+    fn servers(&self) -> Vec<Arc<Served>> {
+        Vec::new()
+    }
 }
 
 /// Engines on the run's model, loaded again only for another one.
@@ -55,6 +60,7 @@ impl EngineSource for &mut Loaded {
                     Sampler::Served(server) => Some(server.clone()),
                     Sampler::Own(_) => None,
                 }));
+                self.servers.dedup_by(|a, b| Arc::ptr_eq(a, b));
                 let start =
                     |s| EngineHandle::start(Generator::new(model.checkpoint.clone(), session.config.clone(), s));
                 let handles = samplers.into_iter().map(start).collect::<Result<_, _>>()?;
@@ -62,5 +68,9 @@ impl EngineSource for &mut Loaded {
             }
         };
         Ok(Engines { handles: handles.clone(), trainable: model.trainable(session)? })
+    }
+
+    fn servers(&self) -> Vec<Arc<Served>> {
+        self.servers.clone()
     }
 }

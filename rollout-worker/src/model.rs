@@ -3,7 +3,9 @@
 use crate::error::WorkerError;
 use crate::options::Options;
 use crate::relay::Shelf;
-use crate::sampler::{Copies, FILES_ONLY, FrozenFiles, Needs, Program, Sampler, Served, Server, ServerKind, Way};
+use crate::sampler::{
+    Copies, FILES_ONLY, FrozenFiles, Needs, Program, Sampler, Served, Server, ServerKind, VersionFiles, Way,
+};
 use bytes::Bytes;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::{Both, ContentError, Sink, Stream, fetch_blob, fetch_frozen, report_frozen};
@@ -67,6 +69,13 @@ impl Model {
             0 => None,
             _ => Some(FrozenFiles::fetch(session, model, &parts, &copies).await?),
         };
+        // Adapters are padded, deltas applied and broadcasts received in memory.
+        let in_memory = adapters
+            || session.config.cluster.weight_delta
+            || options.member.fabric.is_some()
+            || options.engine_nccl.is_some();
+        let versions = (!in_memory)
+            .then(|| Arc::new(VersionFiles::new(model.clone(), &parts, copies.clone(), options.engine_dir.is_none())));
         let way = match options.engine_nccl {
             // Adapters are small, and are taken as files only.
             #[cfg(feature = "nccl")]
@@ -90,7 +99,7 @@ impl Model {
             let key = program.as_ref().map(|program| program.key().to_owned()).or_else(Program::given_key);
             let server = Server::new(kind, url, key.as_deref(), adapters);
             let server = Served::new(server, program, way.clone(), model.clone(), parts.clone());
-            let server = Arc::new(server.with_frozen(frozen.clone()));
+            let server = Arc::new(server.with_files(frozen.clone(), versions.clone()));
             samplers.extend((0..BATCHES).map(|_| Sampler::Served(server.clone())));
         }
         Ok(samplers)

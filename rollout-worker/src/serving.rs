@@ -9,6 +9,7 @@ use crate::metrics;
 use crate::options::Options;
 use crate::relay::Shelf;
 use crate::room::{Room, Share};
+use crate::sampler::Served;
 use crate::submit::submit;
 use crate::weights::{Author, WeightStore};
 use crate::worker::{End, PAUSE, Stop};
@@ -41,6 +42,7 @@ pub(crate) struct Serving {
     patience: Duration,
     /// Those that are idle together share their leases; none waits for another.
     engines: Vec<EngineHandle>,
+    servers: Vec<Arc<Served>>,
     heartbeat: Heartbeat,
     pub vitals: Arc<Vitals>,
     weights: Mutex<WeightStore>,
@@ -68,6 +70,7 @@ impl Serving {
         Ok(Self {
             weights: Mutex::new(WeightStore::new(trainable, shelf.clone()).following(&session, options)),
             engines: handles,
+            servers: engines.servers(),
             session,
             patience: options.member.reconnect_patience(),
             heartbeat,
@@ -256,14 +259,15 @@ impl Serving {
     async fn weights(&self, lease: &v1::LeaseGrant) -> Result<Option<Arc<PolicyVersion>>, WorkerError> {
         let (version, author) = (lease.version, Author::of(lease, &self.session.config));
         set_ready(self.vitals.version.load(Ordering::Relaxed) == version);
-        let weights = match self.weights.lock().await.of(&self.session, author).await {
+        let files = self.servers.first().and_then(|server| server.versions.as_deref());
+        let weights = match self.weights.lock().await.placed(&self.session, author, files).await {
             Ok(weights) => weights,
-            Err(error @ ClientError::Missing { .. }) => {
+            Err(WorkerError::Client(error @ ClientError::Missing { .. })) => {
                 tracing::info!(version, %error, "leases dropped: their version is gone");
                 tokio::time::sleep(PAUSE).await;
                 return Ok(None);
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         };
         self.vitals.version.store(version, Ordering::Relaxed);
         metrics::serves(version);

@@ -1,10 +1,12 @@
 //! The newest two versions of the policy or its teacher, each fetched whole and verified before it is used (INV-8), and handed on.
 
 use crate::arrivals::Arrivals;
+use crate::error::WorkerError;
 use crate::options::Options;
 use crate::relay::Shelf;
+use crate::sampler::VersionFiles;
 use quorum_cluster::member::{ClientError, Session};
-use quorum_cluster::weights::{Fetched, PolicyVersion, fetch_teacher, fetch_weights};
+use quorum_cluster::weights::{Fetched, PolicyVersion, Stream, fetch_teacher, fetch_weights};
 use quorum_core::config::RunConfig;
 use quorum_core::footprint::LARGE_SLAB;
 use quorum_core::footprint::VERSIONS;
@@ -76,20 +78,46 @@ impl WeightStore {
         self.of(session, Author::Policy(version)).await
     }
 
-    /// The same of policy or teacher.
-    pub(crate) async fn of(&mut self, session: &Session, author: Author) -> Result<Arc<PolicyVersion>, ClientError> {
-        if session.reply.sample_only {
-            let digest = session.reply.frozen_digest.clone();
-            return Ok(Arc::new(PolicyVersion { version: 0, slab: Vec::new(), digest }));
-        }
-        if let Some(held) = self.held.get(&author).cloned().or_else(|| self.dropped.get(&author)?.upgrade()) {
+    /// The same of policy or teacher, in the servers' `files` if they are given.
+    pub(crate) async fn placed(
+        &mut self,
+        session: &Session,
+        author: Author,
+        files: Option<&VersionFiles>,
+    ) -> Result<Arc<PolicyVersion>, WorkerError> {
+        let Some(files) = files else { return Ok(self.of(session, author).await?) };
+        if let Some(held) = self.held_or_room(session, author) {
             return Ok(held);
         }
+        let stream = match author {
+            Author::Policy(version) => Stream::Whole(version),
+            Author::Teacher(version) => Stream::Teacher(version),
+        };
+        let weights = files.fetch(session, stream, &self.shelf, self.patience()).await?;
+        self.held.insert(author, weights.clone());
+        Ok(weights)
+    }
+
+    /// The weights if they are here. Otherwise makes room for them: two old versions and a new one would be three.
+    fn held_or_room(&mut self, session: &Session, author: Author) -> Option<Arc<PolicyVersion>> {
+        if session.reply.sample_only {
+            let digest = session.reply.frozen_digest.clone();
+            return Some(Arc::new(PolicyVersion { version: 0, slab: Vec::new(), digest }));
+        }
+        if let Some(held) = self.held.get(&author).cloned().or_else(|| self.dropped.get(&author)?.upgrade()) {
+            return Some(held);
+        }
         self.dropped.retain(|_, weights| weights.strong_count() > 0);
-        // Room first: two old versions and a new one would be three slabs.
         let held = if self.elements > LARGE_SLAB { 1 } else { VERSIONS };
         while self.held.len() >= held {
             self.dropped.extend(self.held.pop_first().map(|(author, weights)| (author, Arc::downgrade(&weights))));
+        }
+        None
+    }
+
+    async fn of(&mut self, session: &Session, author: Author) -> Result<Arc<PolicyVersion>, ClientError> {
+        if let Some(held) = self.held_or_room(session, author) {
+            return Ok(held);
         }
         let weights = match author {
             Author::Policy(version) => self.fetch_policy(session, version).await?,

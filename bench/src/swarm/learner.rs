@@ -39,7 +39,7 @@ pub async fn publish(session: &Session, version: u64, bytes: usize) -> anyhow::R
                 chunk_digest: blake3::hash(part).as_bytes().to_vec().into(),
                 weights_digest: digest.clone(),
             };
-            v1::PublishChunk { caller: caller.take(), chunk: Some(chunk), teacher: false }
+            v1::PublishChunk { caller: caller.take(), chunk: Some(chunk), ..Default::default() }
         })
         .collect();
     let link = &session.link;

@@ -7,7 +7,7 @@ use super::transfer::{Sink, damaged, transfer};
 use crate::member::{ClientError, Session};
 use bytes::Bytes;
 use quorum_core::config::Precision;
-use quorum_core::digest::{Sha256, policy_from_le, policy_to_le, weight_size};
+use quorum_core::digest::{ShardedSha256, policy_from_le, policy_to_le, weight_size};
 use quorum_proto::v1;
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,6 +115,26 @@ pub async fn fetch_weights(
     }
 }
 
+/// Hands a whole version to `sink` as it was published, and keeps none of it: the slab of the result is empty. If it was published as files and `take`
+/// accepts their directory, nothing travels.
+///
+/// # Errors
+/// As for [`fetch_frozen`].
+pub async fn fetch_into(
+    session: &Session,
+    stream: Stream,
+    sink: &mut dyn Sink,
+    take: impl FnOnce(&std::path::Path) -> bool,
+) -> Result<Fetched, ClientError> {
+    let located = locate(session, stream, &[], &[], sink.passive()).await?;
+    let (located, delivery) = match !located.directory.is_empty() && take(located.directory.as_ref()) {
+        true => (located, Delivery::default()),
+        false => transfer(session, located, &[], sink).await?,
+    };
+    let (version, digest) = (stream.version().unwrap_or_default(), located.weights_digest);
+    Ok(Fetched { weights: PolicyVersion { version, slab: Vec::new(), digest }.into(), stream, delivery })
+}
+
 /// The `elements` weights of a teacher that has its own, as they are at `version`.
 ///
 /// # Errors
@@ -207,7 +227,7 @@ impl Assembly {
             let old = |from: usize, len: usize| {
                 policy_to_le(base.slab.get(from / size..(from + len) / size).unwrap_or_default(), precision)
             };
-            let mut hash = Sha256::new();
+            let mut hash = ShardedSha256::new(&located.shard_bytes);
             self.slab.reserve_exact(self.elements);
             let slab = &mut self.slab;
             delta::decode(&delta, self.elements * size, precision, old, |bytes| {

@@ -29,6 +29,8 @@ impl Incoming {
             weights_digest: round.weights_digest.clone(),
             base_digest: String::new(),
             relay: None,
+            shard_bytes: Vec::new(),
+            directory: String::new(),
         };
         let mut assembly = Assembly::new(round.version, elements, precision);
         assembly.begin(stated.stream, stated.total, &stated.digest)?;

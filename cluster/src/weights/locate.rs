@@ -63,6 +63,9 @@ pub(super) struct Located {
     pub weights_digest: String,
     pub base_digest: String,
     pub relay: Option<v1::WeightSource>,
+    /// Of a version that was published as files: their sizes and directory.
+    pub shard_bytes: Vec<u64>,
+    pub directory: String,
 }
 
 /// Asks the coordinator for the sources of what `wanted` brings; `have` may be the base of a difference.
@@ -93,7 +96,8 @@ pub(super) async fn locate(
         (Some(v), Some(d)) => (Stream::Delta(d.base_version, v), d.bytes, d.digest, d.base_digest),
         _ => (wanted, reply.weights_bytes, reply.weights_digest.clone(), String::new()),
     };
-    Ok(Located { stream, total, digest, weights_digest: reply.weights_digest, base_digest, relay })
+    let v1::LocateWeightsReply { weights_digest, shard_bytes, directory, .. } = reply;
+    Ok(Located { stream, total, digest, weights_digest, base_digest, relay, shard_bytes, directory })
 }
 
 /// Tells the coordinator what is held now, for others to be served from here. That it fails is no reason to stop.
@@ -119,6 +123,15 @@ pub(super) async fn report(session: &Session, version: Option<u64>, delta: bool,
 impl Located {
     pub(super) fn of(stream: Stream, total: u64, weights_digest: &str, base_digest: &str) -> Self {
         let (digest, weights_digest, base_digest) = (String::new(), weights_digest.to_owned(), base_digest.to_owned());
-        Self { stream, total, digest, weights_digest, base_digest, relay: None }
+        Self {
+            stream,
+            total,
+            digest,
+            weights_digest,
+            base_digest,
+            relay: None,
+            shard_bytes: Vec::new(),
+            directory: String::new(),
+        }
     }
 }

@@ -5,7 +5,7 @@ use super::error::ContentError;
 use super::locate::{Delivery, Located, Stream, locate};
 use crate::member::{ClientError, Session};
 use bytes::Bytes;
-use quorum_core::digest::Sha256;
+use quorum_core::digest::ShardedSha256;
 use quorum_proto::v1;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -38,7 +38,7 @@ pub trait Sink: Send {
 /// A transfer under way.
 struct Progress {
     have: u64,
-    hash: Sha256,
+    hash: ShardedSha256,
     how: Delivery,
     /// Failures that the coordinator has not been told of.
     untold: Vec<v1::RelayFailure>,
@@ -64,8 +64,13 @@ pub(super) async fn transfer(
     have: &[u64],
     sink: &mut dyn Sink,
 ) -> Result<(Located, Delivery), ClientError> {
-    let mut at =
-        Progress { have: 0, hash: Sha256::new(), how: Delivery::default(), untold: Vec::new(), from: Vec::new() };
+    let mut at = Progress {
+        have: 0,
+        hash: ShardedSha256::default(),
+        how: Delivery::default(),
+        untold: Vec::new(),
+        from: Vec::new(),
+    };
     begin(session, &located, sink, &mut at)?;
     let mut relays = 0;
     loop {
@@ -116,7 +121,8 @@ async fn elsewhere(
 }
 
 fn begin(session: &Session, located: &Located, sink: &mut dyn Sink, at: &mut Progress) -> Result<(), ClientError> {
-    (at.have, at.hash) = (0, Sha256::new());
+    let shards = if matches!(located.stream, Stream::Delta(..)) { &[][..] } else { &located.shard_bytes };
+    (at.have, at.hash) = (0, ShardedSha256::new(shards));
     at.from.clear();
     let begun = sink.begin(located.stream, located.total, &located.digest);
     begun.map_err(|e| damaged(session, located.stream, e.to_string()))
@@ -278,8 +284,13 @@ mod tests {
             weights_digest: String::new(),
         };
         let check = |chunk: &v1::WeightChunk| {
-            let mut at =
-                Progress { have: 16, hash: Sha256::new(), how: Delivery::default(), untold: vec![], from: vec![] };
+            let mut at = Progress {
+                have: 16,
+                hash: ShardedSha256::default(),
+                how: Delivery::default(),
+                untold: vec![],
+                from: vec![],
+            };
             match take(&located, chunk, &mut at) {
                 Ok(()) => Ok(at.have),
                 Err(Stopped::Source("checksum", reason)) => Err(reason),

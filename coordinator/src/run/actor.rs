@@ -320,6 +320,9 @@ impl Actor {
         }
         self.wake();
         if phase == Phase::Complete {
+            if !self.material.samples_ahead() {
+                kept::forget_before(self.dir.path(), self.state.committed() + 1, 0..0);
+            }
             self.finish(RunEnd::Complete).await;
         }
     }

@@ -60,6 +60,7 @@ impl Actor {
                     }
                 }
                 if self.material.samples_ahead()
+                    && published.body.shards().is_none()
                     && let Err(e) = kept::keep(self.dir.path(), version)
                 {
                     // Without it a later learner begins earlier.
@@ -220,12 +221,10 @@ impl Actor {
             self.checkpoints.insert(0, row.clone());
         }
         self.state.commit(self.epoch.now(), step, &request.weights_digest);
-        if self.material.samples_ahead() {
-            // A run that is rewound to its checkpoint samples the steps behind it by the versions before it.
-            let (config, checkpoint) = (&self.material.config, self.checkpoints.first().map_or(0, |c| c.steps));
-            let spared = config.sampled_by(checkpoint + 1)..checkpoint;
-            kept::forget_before(self.dir.path(), config.sampled_by(request.version), spared);
-        }
+        // A run that is rewound to its checkpoint samples the steps behind it by the versions before it.
+        let (config, newest) = (&self.material.config, self.checkpoints.first().map_or(0, |c| c.steps));
+        let spared = config.sampled_by(newest + 1)..newest;
+        kept::forget_before(self.dir.path(), config.sampled_by(request.version), spared);
         self.follow(step, &record.figures);
         self.observed.write(self.epoch.now(), request.version, &record, &self.dir)?;
         if let Some(newest) = checkpoint {

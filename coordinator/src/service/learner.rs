@@ -84,6 +84,15 @@ impl LearnerService {
     }
 }
 
+fn reply(verdict: PublishVerdict) -> Response<v1::PublishReply> {
+    Response::new(match verdict {
+        PublishVerdict::Keep | PublishVerdict::Known => v1::PublishReply { accepted: true, reason: String::new() },
+        PublishVerdict::Refused(reason) | PublishVerdict::Diverged(reason) => {
+            v1::PublishReply { accepted: false, reason }
+        }
+    })
+}
+
 #[tonic::async_trait]
 impl Learner for LearnerService {
     async fn form_group(&self, request: Request<v1::FormGroupRequest>) -> Result<Response<v1::FormGroupReply>, Status> {
@@ -153,6 +162,17 @@ impl Learner for LearnerService {
                 if let PublishVerdict::Refused(reason) = due {
                     return no(reason);
                 }
+                if message.in_files {
+                    return match Published::in_files(
+                        dir,
+                        chunk.version,
+                        &chunk.weights_digest,
+                        self.0.material.slab_bytes(),
+                    ) {
+                        Ok(published) => self.take(entry::caller(caller), published, teacher).await.map(reply),
+                        Err(reason) => no(reason),
+                    };
+                }
                 let keep = self.0.material.samples_ahead() && !teacher;
                 match Upload::begin(&chunk, self.0.material.slab_bytes(), dir, keep) {
                     Ok(u) => upload = Some(u),
@@ -174,12 +194,7 @@ impl Learner for LearnerService {
                 return self.untaken(why);
             }
         };
-        match self.take(entry::caller(caller), published, teacher).await? {
-            PublishVerdict::Keep | PublishVerdict::Known => {
-                Ok(Response::new(v1::PublishReply { accepted: true, reason: String::new() }))
-            }
-            PublishVerdict::Refused(reason) | PublishVerdict::Diverged(reason) => no(reason),
-        }
+        self.take(entry::caller(caller), published, teacher).await.map(reply)
     }
 
     async fn refuse(&self, request: Request<v1::RefuseRequest>) -> Result<Response<v1::RefuseReply>, Status> {

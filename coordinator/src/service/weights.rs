@@ -23,32 +23,33 @@ pub(super) async fn locate(
 ) -> Result<v1::LocateWeightsReply, Status> {
     let id = known(shared, request.caller)?;
     if request.teacher {
-        let Published { digest: weights_digest, body, .. } = teacher(shared, request.version)?;
-        let (weights_bytes, sources) = (body.size() as u64, vec![v1::WeightSource::default()]);
-        return Ok(v1::LocateWeightsReply { weights_digest, weights_bytes, sources, delta: None });
+        let sources = vec![v1::WeightSource::default()];
+        return Ok(v1::LocateWeightsReply { sources, ..described(teacher(shared, request.version)?) });
     }
     let fanout = &shared.weights.fanout;
     fanout.failed(&id, &entry::failures(request.failed));
     let item = Item::of(request.frozen, request.version);
     let cluster = &shared.material.config.cluster;
     let mut delta = None;
-    let (weights_digest, weights_bytes) = if request.frozen {
+    let whole = if request.frozen {
         let frozen = shared.material.frozen().ok_or_else(nothing_frozen)?;
-        (frozen.digest.clone(), frozen.source.total())
+        v1::LocateWeightsReply {
+            weights_digest: frozen.digest.clone(),
+            weights_bytes: frozen.source.total(),
+            ..Default::default()
+        }
     } else {
         let published = held(shared, request.version)?;
         let base = request.version.checked_sub(1).filter(|base| request.have_versions.contains(base));
         if base.is_some() && cluster.weight_delta {
             delta = shared.weights.delta(request.version, shared.material.config.train.precision).await;
         }
-        (published.digest, published.body.size() as u64)
+        described(published)
     };
     let form = delta.as_ref().map_or(Form::Whole, |d| Form::Delta(d.base_version));
     let relay = fanout.locate(&id, item, form, cluster.relay_fanout as usize, request.passive);
     let relay = relay.map(|(caller_id, address)| v1::WeightSource { caller_id, address });
     Ok(v1::LocateWeightsReply {
-        weights_digest,
-        weights_bytes,
         sources: relay.into_iter().chain([v1::WeightSource::default()]).collect(),
         delta: delta.map(|d| v1::WeightDelta {
             base_version: d.base_version,
@@ -56,7 +57,20 @@ pub(super) async fn locate(
             bytes: d.published.body.size() as u64,
             digest: d.published.digest,
         }),
+        ..whole
     })
+}
+
+fn described(Published { digest, body, .. }: Published) -> v1::LocateWeightsReply {
+    let (shard_bytes, directory) =
+        body.shards().map(|s| (s.sizes(), s.dir().display().to_string())).unwrap_or_default();
+    v1::LocateWeightsReply {
+        weights_digest: digest,
+        weights_bytes: body.size() as u64,
+        shard_bytes,
+        directory,
+        ..Default::default()
+    }
 }
 
 /// Notes who holds what, and who failed.

@@ -2,28 +2,27 @@
 //! again: they lie in the run directory until nobody needs them.
 
 use super::published::{Body, Published};
-use quorum_core::digest::Sha256;
+use quorum_cluster::weights::{Shards, WEIGHTS};
+use quorum_core::digest::{Sha256, ShardedSha256};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Where they are, in the run directory.
-const PLACE: &str = "weights";
 const PART: usize = 1 << 20;
 
 fn named(dir: &Path, version: u64) -> PathBuf {
-    dir.join(PLACE).join(format!("version-{version:06}"))
+    dir.join(WEIGHTS).join(format!("version-{version:06}"))
 }
 
 fn arriving(dir: &Path, version: u64) -> PathBuf {
-    dir.join(PLACE).join(format!("arriving-{version:06}"))
+    dir.join(WEIGHTS).join(format!("arriving-{version:06}"))
 }
 
 /// The file that an upload is put into.
 pub(super) fn begin(dir: &Path, version: u64) -> io::Result<File> {
-    fs::create_dir_all(dir.join(PLACE))?;
+    fs::create_dir_all(dir.join(WEIGHTS))?;
     File::options().read(true).write(true).create(true).truncate(true).open(arriving(dir, version))
 }
 
@@ -33,16 +32,22 @@ pub(super) fn begin(dir: &Path, version: u64) -> io::Result<File> {
 /// The file cannot be renamed.
 pub fn keep(dir: &Path, version: u64) -> io::Result<()> {
     fs::rename(arriving(dir, version), named(dir, version))?;
-    File::open(dir.join(PLACE))?.sync_all()
+    File::open(dir.join(WEIGHTS))?.sync_all()
 }
 
 /// A version that an earlier coordinator kept, if it is whole.
 pub fn load(dir: &Path, version: u64, digest: &str, bytes: u64) -> Option<Published> {
-    let path = named(dir, version);
-    let mut file = File::open(&path).ok().filter(|file| file.metadata().is_ok_and(|m| m.len() == bytes))?;
-    let found = sha256_of(&mut file).inspect_err(|error| tracing::warn!("{}: {error}", path.display())).ok()?;
-    let body = Body::File(Arc::new(file), usize::try_from(bytes).ok()?);
-    (found == digest).then(|| Published { version, digest: digest.to_owned(), body })
+    let in_one_file = || {
+        let file =
+            File::open(named(dir, version)).ok().filter(|file| file.metadata().is_ok_and(|m| m.len() == bytes))?;
+        Some(Body::File(Arc::new(file), usize::try_from(bytes).ok()?))
+    };
+    let body = in_one_file().or_else(|| Some(Published::in_files(dir, version, digest, bytes).ok()?.body))?;
+    let mut hash = ShardedSha256::new(&body.shards().map(Shards::sizes).unwrap_or_default());
+    for from in (0..body.size()).step_by(PART) {
+        hash.update(&body.part(from, body.size().min(from + PART))?);
+    }
+    (hash.finish_hex() == digest).then(|| Published { version, digest: digest.to_owned(), body })
 }
 
 /// SHA-256 in hex of what is left to read.
@@ -63,12 +68,12 @@ pub(crate) fn sha256_of(file: &mut File) -> io::Result<String> {
 pub fn forget_before(dir: &Path, version: u64, spared: Range<u64>) {
     let spared = named(dir, spared.start)..named(dir, spared.end);
     let (first, arriving) = (named(dir, version), format!("arriving-{version:06}"));
-    for entry in fs::read_dir(dir.join(PLACE)).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(dir.join(WEIGHTS)).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let old =
             name.to_string_lossy().starts_with("version-") && entry.path() < first && !spared.contains(&entry.path());
         if old || name.to_string_lossy().starts_with("arriving-") && *name.to_string_lossy() < *arriving {
-            let _ = fs::remove_file(entry.path());
+            let _ = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()));
         }
     }
 }

@@ -71,6 +71,7 @@ impl Learner {
         let chunks: Vec<v1::PublishChunk> = [(0, &self.weights[..half]), (half, &self.weights[half..])]
             .into_iter()
             .map(|(offset, data)| v1::PublishChunk {
+                in_files: false,
                 caller: (offset == 0).then(|| self.caller()),
                 teacher: false,
                 chunk: Some(v1::WeightChunk {

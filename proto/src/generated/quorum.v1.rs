@@ -263,6 +263,13 @@ pub struct LocateWeightsReply {
     /// Absent = the whole version is to be fetched.
     #[prost(message, optional, tag = "4")]
     pub delta: ::core::option::Option<WeightDelta>,
+    /// Of a version that was published as safetensors files: the bytes of tensor data in each. With several, weights_digest is the SHA-256 of their
+    /// SHA-256 digests in hex.
+    #[prost(uint64, repeated, tag = "5")]
+    pub shard_bytes: ::prost::alloc::vec::Vec<u64>,
+    /// The directory of those files, as the coordinator sees it.
+    #[prost(string, tag = "6")]
+    pub directory: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportWeightsRequest {
@@ -643,6 +650,9 @@ pub struct PublishChunk {
     /// The teacher's weights at this version, where they are not the policy's; sent before those. First message only.
     #[prost(bool, tag = "3")]
     pub teacher: bool,
+    /// The version is a directory of safetensors files in the run directory, and this is the only message. Its chunk has no data.
+    #[prost(bool, tag = "4")]
+    pub in_files: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishReply {

@@ -3,7 +3,7 @@
 use super::stash::{IN_MEMORY, Stash};
 use bytes::Bytes;
 use quorum_cluster::member::Session;
-use quorum_cluster::weights::{ContentError, PolicyVersion, Sink, Stream};
+use quorum_cluster::weights::{ContentError, PolicyVersion, Shards, Sink, Stream};
 use quorum_core::config::Precision;
 use quorum_core::footprint::{LARGE_VERSION, VERSIONS};
 use std::collections::BTreeMap;
@@ -151,6 +151,17 @@ pub struct Tee {
 }
 
 impl Tee {
+    /// A whole version is in these files, whether it passed here or not.
+    pub(crate) fn finish_in_files(mut self, weights: &PolicyVersion, shards: Shards) {
+        if self.stash.is_none() {
+            // Others fall back to the coordinator.
+            let _ = self.begin(Stream::Whole(weights.version), shards.total(), &weights.digest);
+        }
+        if let Some(stash) = self.stash.take() {
+            stash.complete_in_files(shards);
+        }
+    }
+
     /// The transfer is complete and verified; `weights` are what it brought, unless it was the frozen ones.
     pub fn finish(mut self, weights: Option<&Arc<PolicyVersion>>) {
         let Some(stash) = self.stash.take() else { return };

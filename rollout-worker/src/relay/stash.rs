@@ -2,7 +2,7 @@
 //! nobody ever gets a complete stream of wrong bytes from an honest relay.
 
 use bytes::Bytes;
-use quorum_cluster::weights::{PolicyVersion, Stream};
+use quorum_cluster::weights::{PolicyVersion, Shards, Stream};
 use quorum_core::config::Precision;
 use quorum_core::digest::{policy_to_le, weight_size};
 use std::fs::File;
@@ -24,6 +24,7 @@ enum Store {
     /// Nowhere: readers wait for the finished weights.
     Nowhere,
     Slab(Arc<PolicyVersion>, Precision),
+    Shards(Shards),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -105,7 +106,7 @@ impl Stash {
                 Ok(())
             }
             Store::File(file) => file.write_all_at(part, at),
-            Store::Nowhere | Store::Slab(..) => Ok(()),
+            Store::Nowhere | Store::Slab(..) | Store::Shards(_) => Ok(()),
         };
         inside.have += part.len() as u64;
         if let Err(error) = kept {
@@ -127,6 +128,12 @@ impl Stash {
             inside.state = if kept { State::Whole } else { State::Failed };
         }
         drop(inside);
+        self.changed.send_replace(());
+    }
+
+    /// The same for a version in files.
+    pub(super) fn complete_in_files(&self, shards: Shards) {
+        *self.inside() = Inside { store: Store::Shards(shards), have: self.total, state: State::Whole };
         self.changed.send_replace(());
     }
 
@@ -172,6 +179,7 @@ fn read(store: &Store, from: u64, until: u64) -> Option<Bytes> {
             Some(part.into())
         }
         Store::Nowhere => None,
+        Store::Shards(shards) => shards.read(from, until).ok(),
         Store::Slab(weights, precision) => {
             let size = weight_size(*precision) as u64;
             let values = usize::try_from(from / size).ok()?..usize::try_from(until.div_ceil(size)).ok()?;

@@ -1,9 +1,26 @@
-//! The trainable weights in the file formats that servers load.
+//! Weights in the file formats that servers load. Nothing is synced to disk: no copy outlives its worker.
 
+use crate::error::WorkerError;
 use anyhow::Context;
+use bytes::Bytes;
+use quorum_cluster::weights::{ContentError, Sink, Stream};
 use quorum_core::config::{LoraSection, Precision, TrainSection};
-use quorum_model::{Checkpoint, Partition, SaveDtype, save_adapter, save_safetensors};
-use std::path::Path;
+use quorum_core::digest::policy_to_le;
+use quorum_model::adapter::peft_format;
+use quorum_model::{Checkpoint, Entry, Layout, Partition};
+use serde_json::json;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+/// The server keeps the tensors that this file lacks.
+const MODEL: &str = "model.safetensors";
+
+/// Makes a model directory without weights.
+pub(super) fn begin(dir: &Path, model: &Checkpoint) -> anyhow::Result<()> {
+    let side_files = |()| model.side_files().iter().try_for_each(|(name, bytes)| fs::write(dir.join(name), bytes));
+    fs::create_dir_all(dir).and_then(side_files).with_context(|| dir.display().to_string())
+}
 
 /// Writes `slab` to `dir`. `fused` lists the groups of projections whose adapters the server only takes together.
 pub(super) fn write(
@@ -21,13 +38,16 @@ pub(super) fn write(
         let lora = LoraSection { rank: lora.rank as u32, alpha: lora.alpha, targets };
         return write_adapters(dir, model, parts, slab, lora);
     }
-    if parts.frozen.total() == 0 {
-        let dtype = if parts.precision == Precision::Bf16 { SaveDtype::Bf16 } else { SaveDtype::F32 };
-        return Ok(model.save(dir, slab, dtype)?);
-    }
-    // The server keeps what is not named.
-    std::fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
-    Ok(save_safetensors(&dir.join("model.safetensors"), &parts.trainable, slab)?)
+    begin(dir, model)?;
+    write_slab(&dir.join(MODEL), &parts.trainable, slab, parts.precision)
+}
+
+fn write_slab(path: &Path, layout: &Layout, slab: &[f32], precision: Precision) -> anyhow::Result<()> {
+    let fill = |mut file: File| {
+        file.write_all(&header(layout, |_| precision == Precision::Bf16))?;
+        slab.chunks(1 << 18).try_for_each(|part| file.write_all(&policy_to_le(part, precision)))
+    };
+    File::create(path).and_then(fill).with_context(|| path.display().to_string())
 }
 
 /// Writes adapters for all targets of `lora`; those that the run does not train are zero.
@@ -46,10 +66,60 @@ fn write_adapters(
             values[entry.range.clone()].copy_from_slice(&slab[trained.range.clone()]);
         }
     }
-    save_adapter(dir, model, &padded, &values, "", &[])?;
+    let (layout, mut config) = peft_format(model, &padded, "")?;
     // PEFT needs a pattern to spare the vision tower; SGLang takes names only.
-    let file = dir.join("adapter_config.json");
-    let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(&file)?)?;
     config["target_modules"] = train.lora.targets.into();
-    std::fs::write(&file, config.to_string()).with_context(|| file.display().to_string())
+    let written = fs::create_dir_all(dir).and_then(|()| fs::write(dir.join("adapter_config.json"), config.to_string()));
+    written.with_context(|| dir.display().to_string())?;
+    write_slab(&dir.join("adapter_model.safetensors"), &layout, &values, parts.precision)
+}
+
+/// The safetensors header that describes a stream of weights: tensors in layout order, each in bf16 or f32.
+pub(super) fn header(layout: &Layout, bf16: impl Fn(&Entry) -> bool) -> Vec<u8> {
+    let (mut tensors, mut start) = (json!({"__metadata__": {"format": "pt"}}), 0);
+    for entry in layout.entries() {
+        let (dtype, size) = if bf16(entry) { ("BF16", 2) } else { ("F32", 4) };
+        let end = start + entry.range.len() * size;
+        tensors[&entry.name] = json!({"dtype": dtype, "shape": entry.shape, "data_offsets": [start, end]});
+        start = end;
+    }
+    let mut text = tensors.to_string().into_bytes();
+    text.resize(text.len().next_multiple_of(8), b' ');
+    [&(text.len() as u64).to_le_bytes()[..], &text].concat()
+}
+
+/// Writes a stream of weights into a model directory as it arrives.
+pub(super) struct FileSink<'a> {
+    path: PathBuf,
+    header: &'a [u8],
+    /// A write error is kept here: returned, it would count as a damaged transfer and be retried.
+    file: Option<io::Result<File>>,
+}
+
+impl<'a> FileSink<'a> {
+    pub fn new(dir: &Path, header: &'a [u8]) -> Self {
+        Self { path: dir.join(MODEL), header, file: None }
+    }
+
+    /// Whether all that arrived was written.
+    pub fn finish(self) -> Result<(), WorkerError> {
+        self.file.transpose().map(drop).map_err(|e| WorkerError::EngineDir(format!("{}: {e}", self.path.display())))
+    }
+
+    fn append(&mut self, bytes: &[u8]) {
+        self.file = self.file.take().map(|file| file.and_then(|mut file| file.write_all(bytes).map(|()| file)));
+    }
+}
+
+impl Sink for FileSink<'_> {
+    fn begin(&mut self, _: Stream, _: u64, _: &str) -> Result<(), ContentError> {
+        self.file = Some(File::create(&self.path));
+        self.append(self.header);
+        Ok(())
+    }
+
+    fn add(&mut self, part: &Bytes) -> Result<(), ContentError> {
+        self.append(part);
+        Ok(())
+    }
 }

@@ -12,6 +12,7 @@ mod server;
 mod sglang;
 #[cfg(feature = "nccl")]
 mod transfer;
+mod versions;
 mod vllm;
 
 pub use copies::Copies;
@@ -21,6 +22,7 @@ pub use program::{Needs, Program};
 pub(crate) use served::Wanted;
 pub use served::{Served, Way};
 pub use server::Server;
+pub(crate) use versions::VersionFiles;
 
 use image::RgbImage;
 use quorum_cluster::weights::PolicyVersion;

@@ -5,7 +5,7 @@ use super::copies::{Copies, Copy};
 use super::dialect::{Source, Version, Wrong};
 use super::program::Program;
 use super::server::Server;
-use super::{Answer, Asked, FrozenFiles, SampleError, files};
+use super::{Answer, Asked, FrozenFiles, SampleError, VersionFiles, files};
 use anyhow::Context;
 use futures::StreamExt;
 use futures::future::Either;
@@ -38,6 +38,8 @@ pub struct Served {
     checkpoint: Arc<Checkpoint>,
     parts: Partition,
     frozen: Option<FrozenFiles>,
+    /// Where versions are fetched to, if not into memory.
+    pub(crate) versions: Option<Arc<VersionFiles>>,
     /// The version that was handed over last.
     copy: Mutex<Option<Arc<Copy>>>,
     /// Dropped after the copies, whose parent directory it owns.
@@ -110,6 +112,7 @@ impl Served {
             checkpoint,
             parts,
             frozen,
+            versions: None,
             copy,
             way,
             held,
@@ -122,8 +125,8 @@ impl Served {
     }
 
     /// Also loads the run's frozen weights into the server, at first and whenever it may have been restarted.
-    pub(crate) fn with_frozen(self, frozen: Option<FrozenFiles>) -> Self {
-        Self { frozen, ..self }
+    pub(crate) fn with_files(self, frozen: Option<FrozenFiles>, versions: Option<Arc<VersionFiles>>) -> Self {
+        Self { frozen, versions, ..self }
     }
 
     /// Whether responses that are under way can go on by new weights.
@@ -332,6 +335,9 @@ impl Served {
     }
 
     fn source(&self, weights: &Arc<PolicyVersion>) -> anyhow::Result<Source> {
+        if let Some(copy) = self.versions.as_ref().and_then(|versions| versions.of(weights)) {
+            return Ok(Source::Model(copy));
+        }
         match &self.way {
             Way::Files(copies) if self.parts.lora.is_some() => self.copy_of(copies, weights).map(Source::Adapters),
             Way::Files(copies) => self.copy_of(copies, weights).map(Source::Model),

@@ -260,6 +260,8 @@ impl Cluster for Fake {
         let bytes = if request.frozen { inside.frozen.clone() } else { f32_to_le(slab?) };
         inside.located.push(request);
         Ok(Response::new(v1::LocateWeightsReply {
+            shard_bytes: Vec::new(),
+            directory: String::new(),
             weights_digest: sha256_hex(&bytes),
             weights_bytes: bytes.len() as u64,
             sources: vec![v1::WeightSource::default()],

@@ -1,0 +1,96 @@
+//! Versions that go straight to the servers' directory and never into this worker's memory. The learner's own files are linked where they can be seen.
+
+use super::copies::{Copies, Copy};
+use super::files::{self, FileSink};
+use crate::error::WorkerError;
+use crate::relay::Shelf;
+use quorum_cluster::member::Session;
+use quorum_cluster::weights::{Both, PolicyVersion, Shards, Stream, fetch_into};
+use quorum_core::config::Precision;
+use quorum_core::digest::weight_size;
+use quorum_model::{Checkpoint, Partition};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+use std::{fs, io};
+use tokio::time::Instant;
+
+type Held = Vec<(Weak<PolicyVersion>, Arc<Copy>)>;
+
+/// The files of the versions in use, for all servers of a worker.
+pub(crate) struct VersionFiles {
+    held: Mutex<Held>,
+    fetched: AtomicU64,
+    model: Arc<Checkpoint>,
+    header: Vec<u8>,
+    bytes: u64,
+    /// The servers see what this worker sees, so a symbolic link will do.
+    same_view: bool,
+    /// Owns the parent directory, so it is dropped last.
+    copies: Arc<Copies>,
+}
+
+impl VersionFiles {
+    pub fn new(model: Arc<Checkpoint>, parts: &Partition, copies: Arc<Copies>, same_view: bool) -> Self {
+        let header = files::header(&parts.trainable, |_| parts.precision == Precision::Bf16);
+        let bytes = (parts.trainable.total() * weight_size(parts.precision)) as u64;
+        Self { held: Mutex::default(), fetched: AtomicU64::new(0), model, header, bytes, same_view, copies }
+    }
+
+    fn held(&self) -> MutexGuard<'_, Held> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The files of a version that `fetch` returned.
+    pub(super) fn of(&self, weights: &Arc<PolicyVersion>) -> Option<Arc<Copy>> {
+        self.held().iter().find(|(known, _)| known.as_ptr() == Arc::as_ptr(weights)).map(|(_, copy)| copy.clone())
+    }
+
+    /// A version with an empty slab. Its files stay until the first fetch after it is dropped.
+    pub async fn fetch(
+        &self,
+        session: &Session,
+        stream: Stream,
+        shelf: &Shelf,
+        patience: Duration,
+    ) -> Result<Arc<PolicyVersion>, WorkerError> {
+        let (start, of_policy) = (Instant::now(), matches!(stream, Stream::Whole(_)));
+        self.held().retain(|(weights, _)| weights.strong_count() > 0);
+        let name = format!("weights-{}", self.fetched.fetch_add(1, Ordering::Relaxed));
+        let copy = self
+            .copies
+            .of(&name, |dir| files::begin(dir, &self.model))
+            .map_err(|e| WorkerError::EngineDir(format!("{e:#}")))?;
+        let dir = copy.dir();
+        let fetch = || async {
+            let (mut sink, mut tee) = (FileSink::new(dir, &self.header), shelf.tee(!(of_policy && shelf.listens())));
+            let link = |from: &Path| {
+                self.link(from, dir).inspect_err(|error| tracing::debug!(%error, "weights are copied")).is_ok()
+            };
+            let fetched = fetch_into(session, stream, &mut Both(&mut sink, &mut tee), link).await?;
+            Ok((fetched, sink, tee))
+        };
+        let (fetched, sink, tee) = session.retry("FetchWeights", patience, fetch).await?;
+        sink.finish()?;
+        let shards =
+            Shards::open(dir, self.bytes).map_err(|e| WorkerError::EngineDir(format!("{}: {e}", dir.display())))?;
+        tee.finish_in_files(&fetched.weights, shards);
+        if of_policy {
+            fetched.report(session, start.elapsed().as_secs_f64()).await;
+        }
+        self.held().push((Arc::downgrade(&fetched.weights), copy));
+        Ok(fetched.weights)
+    }
+
+    /// Links all files of `from` into `to`, or none.
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+        let link = |name| match fs::hard_link(from.join(name), to.join(name)) {
+            Err(_) if self.same_view => std::os::unix::fs::symlink(from.join(name), to.join(name)),
+            linked => linked,
+        };
+        let linked = names.iter().try_for_each(link).and_then(|()| Shards::open(to, self.bytes));
+        linked.map(drop).inspect_err(|_| names.iter().for_each(|name| drop(fs::remove_file(to.join(name)))))
+    }
+}
