@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Builds the executables with CUDA and NCCL into target/cuda/build/release, warnings denied; needs no GPU. About 15 processor minutes the first time.
-# Usage: deploy/cuda/build.sh [TOOLCHAIN]   CUDA_COMPUTE_CAP says for which GPUs: 90 (default) = H100, H200; 80 = A100; 100 = B200
+# Usage: deploy/cuda/build.sh [TOOLCHAIN]   CUDA_COMPUTE_CAP says from which GPUs on: 80 (default) = A100; 90 = H100, H200; 100 = B200
 # Ends by starting each executable as a user without a GPU would, if there is none.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 eval "$(deploy/cuda/install-toolchain.sh "${1:-target/cuda/toolchain}")"
-export CUDA_HOME CUDA_PATH=$CUDA_HOME CUDA_COMPUTE_CAP=${CUDA_COMPUTE_CAP:-90} PATH=$CUDA_HOME/bin:$PATH CARGO_TERM_COLOR=never
+export CUDA_HOME CUDA_PATH=$CUDA_HOME CUDA_COMPUTE_CAP=${CUDA_COMPUTE_CAP:-80} PATH=$CUDA_HOME/bin:$PATH CARGO_TERM_COLOR=never
 log=target/cuda/build.log
 folder=target/cuda/build/release
 
@@ -18,6 +18,8 @@ if grep -q '^warning' "$log"; then
     echo "the build warns: $log" >&2
     exit 1
 fi
+
+printf 'export PATH=%q:$PATH LD_LIBRARY_PATH=%q${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}\n' "$PWD/$folder" "$CUDA_HOME/lib:$NCCL_HOME/lib" > target/cuda/env
 
 # None of the libraries may be needed to start.
 for name in coordinator learner rollout-worker; do

@@ -14,7 +14,7 @@ LIBRARIES = {
     "cuda": (["libcuda.so.1"], 100),  # CUDA_ERROR_NO_DEVICE
     "cublas": (["libcublas.so.13", "libcublas.so"], 1),
     "cublasLt": (["libcublasLt.so.13", "libcublasLt.so"], 1),
-    "curand": (["libcurand.so.10", "libcurand.so"], 1),
+    "curand": (["libcurand.so.10", "libcurand.so"], 203),
     "nvrtc": (["libnvrtc.so.13", "libnvrtc.so"], 1),
     "nccl": (["libnccl.so.2", "libnccl.so"], 1),
 }

@@ -34,7 +34,7 @@ impl Device {
         let missing = |reason: String| Err(EngineError::Unavailable { device: self.to_string(), reason });
         match self {
             Self::Cpu => Ok(()),
-            Self::CandleCpu if cfg!(feature = "candle") => Ok(()),
+            Self::CandleCpu if cfg!(feature = "candle") => self.open_check(),
             Self::CandleCpu => missing(format!("this executable was built without it; {}", build("candle"))),
             Self::Cuda(_) if !cfg!(feature = "cuda") => {
                 missing(format!("this executable was built without CUDA; {}", build("cuda")))
@@ -45,7 +45,13 @@ impl Device {
 
     #[cfg(feature = "candle")]
     fn open_check(self) -> Result<(), EngineError> {
-        self.open().map(|_| ())
+        // Kernels are loaded at their first launch, which must not wait for the first step.
+        let ones = candle_core::Tensor::ones((8, 8), candle_core::DType::F32, &self.open()?);
+        match ones.and_then(|ones| ones.matmul(&ones)?.sum_all()?.to_scalar::<f32>()) {
+            Ok(512.0) => Ok(()),
+            Ok(sum) => Err(self.unusable(&format!("a matrix product gave {sum} instead of 512"))),
+            Err(error) => Err(self.unusable(&error.to_string())),
+        }
     }
 
     #[cfg(not(feature = "candle"))]
@@ -67,10 +73,29 @@ impl Device {
             Ok(Err(error)) => error.to_string(),
             Err(_) => "the CUDA driver's library cannot be loaded".into(),
         };
-        let reason = reason.lines().next().unwrap_or_default().to_owned();
-        let reason =
-            format!("no usable CUDA device {n} on this machine ({reason}); check nvidia-smi, or use --device cpu");
-        Err(EngineError::Unavailable { device: self.to_string(), reason })
+        Err(self.unusable(&reason))
+    }
+
+    /// The first line of what CUDA said, with the fix.
+    #[cfg(feature = "candle")]
+    fn unusable(self, said: &str) -> EngineError {
+        let said = said.lines().next().unwrap_or_default();
+        let names = |codes: &[&str]| codes.iter().any(|code| said.contains(code));
+        let reason = if names(&["CUBLAS_STATUS_NOT_INITIALIZED", "CURAND_STATUS_INITIALIZATION_FAILED"]) {
+            format!(
+                "cuBLAS or cuRAND of CUDA 13 cannot be loaded ({said}); put them on LD_LIBRARY_PATH, as `. target/cuda/env` does"
+            )
+        } else if names(&["UNSUPPORTED_PTX_VERSION"]) {
+            format!("the driver is older than the kernels ({said}); install driver 580 or newer")
+        } else if names(&["INVALID_PTX", "NO_BINARY_FOR_GPU"]) {
+            format!(
+                "the kernels were built for a newer GPU ({said}); run deploy/cuda/build.sh with this GPU's CUDA_COMPUTE_CAP, e.g. 80 for an A100"
+            )
+        } else {
+            let n = self.ordinal().unwrap_or(0);
+            format!("no usable CUDA device {n} on this machine ({said}); check nvidia-smi, or use --device cpu")
+        };
+        EngineError::Unavailable { device: self.to_string(), reason }
     }
 
     /// Holds candle's thread pools to `threads`. Their workers spin: several processes on few cores would starve one another.
@@ -96,25 +121,8 @@ fn on_one_stream(ordinal: usize) -> candle_core::Result<candle_core::Device> {
     if let candle_core::Device::Cuda(device) = &device {
         // SAFETY: nothing is used on a second stream, so no tensor has to wait for another's.
         unsafe { device.disable_event_tracking() };
-        keep_memory(device);
     }
     Ok(device)
-}
-
-/// Has the driver keep freed memory for the next tensor, where it would hand it back whenever the host waits for the device. A learner and a worker may share
-/// the GPU: what a process holds beyond a quarter of it is handed back.
-#[cfg(feature = "cuda")]
-fn keep_memory(device: &candle_core::CudaDevice) {
-    use candle_core::cuda::cudarc::driver::{result, sys::CUmemPool_attribute::CU_MEMPOOL_ATTR_RELEASE_THRESHOLD};
-    let mut kept = device.cuda_stream().context().total_mem().map_or(u64::MAX, |bytes| bytes as u64 / 4);
-    // SAFETY: the device is open, and the attribute is a 64-bit number that is read during the call.
-    let set = unsafe {
-        let pool = result::device::get_default_mem_pool(device.cuda_stream().context().cu_device());
-        pool.and_then(|p| result::mem_pool::set_attribute(p, CU_MEMPOOL_ATTR_RELEASE_THRESHOLD, (&raw mut kept).cast()))
-    };
-    if let Err(error) = set {
-        tracing::debug!(%error, "freed memory of the GPU is not kept");
-    }
 }
 
 /// The devices of one engine: one, or several of a kind that hold a part of the model each (`cuda:0+cuda:1`). Never empty.
@@ -271,6 +279,21 @@ mod tests {
         refused("cpu+cpu", "use cpu");
         refused("candle-cpu+cuda:0", "one kind");
         refused("cuda:0+cuda:1+cuda:0", "twice");
+    }
+
+    #[cfg(feature = "candle")]
+    #[test]
+    fn each_failure_of_cuda_names_its_own_fix() {
+        Device::CandleCpu.check().unwrap();
+        for (said, fix) in [
+            ("CublasError(CUBLAS_STATUS_NOT_INITIALIZED)", "LD_LIBRARY_PATH"),
+            ("CurandError(CURAND_STATUS_INITIALIZATION_FAILED)", "LD_LIBRARY_PATH"),
+            ("DriverError(CUDA_ERROR_INVALID_PTX)", "CUDA_COMPUTE_CAP"),
+            ("DriverError(CUDA_ERROR_UNSUPPORTED_PTX_VERSION)", "driver 580"),
+            ("DriverError(CUDA_ERROR_NO_DEVICE)", "no usable CUDA device 3"),
+        ] {
+            assert!(Device::Cuda(3).unusable(said).to_string().contains(fix), "{said}");
+        }
     }
 
     #[cfg(not(feature = "cuda"))]

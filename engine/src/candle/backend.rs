@@ -97,6 +97,8 @@ impl Backend {
 
     /// Runs `work` for every shard, side by side; what they return, in their order.
     fn each<'s, R: Send>(&'s self, work: impl Fn(&'s Shard, Peer) -> Result<R> + Sync) -> Result<Vec<R>> {
+        #[cfg(feature = "cuda")]
+        let _kept: Vec<_> = self.shards.iter().map(|shard| super::memory::KeepMemory::on(&shard.device)).collect();
         self.group.run(|peer| work(&self.shards[peer.rank()], peer))
     }
 

@@ -26,6 +26,8 @@ mod group;
 mod head;
 mod kv;
 mod layers;
+#[cfg(feature = "cuda")]
+mod memory;
 mod model;
 #[cfg(all(feature = "cuda", feature = "nccl"))]
 mod nccl;

@@ -8,6 +8,8 @@ use std::ffi::c_void;
 
 /// The stream does not wait for the default stream, nor that for it.
 const NON_BLOCKING: u32 = 1;
+/// Longest copy between host and device.
+const COPY: std::time::Duration = std::time::Duration::from_secs(600);
 
 /// The context of a device on this thread, its streams, and device memory.
 pub struct Device {
@@ -97,8 +99,18 @@ impl Device {
     /// As for `zero`.
     pub fn upload_aside(&self, at: usize, data: &[u8]) -> Result<(), GpuError> {
         self.to_device(at, data, self.aside)?;
-        // Waits for the copy alone: nothing else is ever queued there.
-        while !self.done(self.aside)? {
+        self.finish_copy(self.aside)
+    }
+
+    /// Waits for a stream that holds nothing but copies.
+    fn finish_copy(&self, stream: CUstream) -> Result<(), GpuError> {
+        let start = std::time::Instant::now();
+        while !self.done(stream)? {
+            if start.elapsed() > COPY {
+                // Returning would free memory that the driver may still write.
+                tracing::error!("a copy from or to the GPU has not finished after {} s", COPY.as_secs());
+                std::process::abort();
+            }
             std::thread::yield_now();
         }
         Ok(())
@@ -123,7 +135,7 @@ impl Device {
         self.driver.check("cuMemcpyHtoDAsync", code)
     }
 
-    /// The driver has written pageable memory, such as a slice's, by the time it returns.
+    /// The driver may return before it has written pageable memory, such as a slice's, so this waits.
     fn to_host<T: Copy>(&self, at: usize, data: &mut [T], stream: CUstream) -> Result<(), GpuError> {
         let bytes = size_of_val(data);
         if bytes == 0 {
@@ -132,7 +144,8 @@ impl Device {
         let from = self.inside(at, bytes)?;
         // SAFETY: source and target hold `bytes`; every caller's T is a number, for which all bits are valid.
         let code = unsafe { (self.driver.to_host)(data.as_mut_ptr().cast::<c_void>(), from, bytes, stream) };
-        self.driver.check("cuMemcpyDtoHAsync", code)
+        self.driver.check("cuMemcpyDtoHAsync", code)?;
+        self.finish_copy(stream)
     }
 
     /// Whether all queued operations are done.
