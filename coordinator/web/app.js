@@ -116,12 +116,16 @@
   }
 
   // One request at a time; news that comes meanwhile is fetched by the next round.
-  let busy = false;
+  let busy = false, rewinds = 0;
   async function catchUp() {
     if (busy) return;
     busy = true;
     try {
-      const fresh = Q.columns.step.length < run.committed;
+      // After a return to a checkpoint, the steps that were fetched are no longer the run's.
+      const now = run.status?.rewinds ?? rewinds, rewound = now !== rewinds;
+      rewinds = now;
+      if (rewound) for (const column of Object.values(Q.columns)) column.length = 0;
+      const fresh = rewound || Q.columns.step.length < run.committed;
       if (fresh) Q.add(await Q.api('steps?from=' + (Q.columns.step.length + 1) + '&keys=' + Q.keys.join(',')));
       const moved = JSON.stringify(Q.runs[0].evaluations) !== JSON.stringify(run.evaluations || {});
       Q.runs[0].evaluations = run.evaluations || {};

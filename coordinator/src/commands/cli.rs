@@ -153,7 +153,7 @@ pub enum Command {
     Extend(ExtendOptions),
     /// Discard the steps after a run's newest checkpoint.
     Rewind {
-        /// Directory of a stopped run whose steps cannot be replayed exactly, as can happen on a GPU.
+        /// Directory of a stopped run whose steps cannot be replayed exactly, as can happen on another kind of CPU.
         #[arg(value_name = "RUN_DIR")]
         run_dir: PathBuf,
         /// Use the previous checkpoint, because the newest is damaged or missing.

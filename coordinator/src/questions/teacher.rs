@@ -46,6 +46,11 @@ impl Votes {
         open.map(|(version, votes)| (*version, Vec::from_iter(BTreeMap::from_iter(votes.clone())))).collect()
     }
 
+    /// Drops the generations of later versions.
+    pub fn forget_after(&self, version: u64) {
+        self.generations.write().unwrap_or_else(PoisonError::into_inner).retain(|answered, _| *answered <= version);
+    }
+
     /// Drops the responses, not the votes, of generations that no step from `step` on learns from.
     pub fn forget_responses_before(&self, step: u64) {
         let mut generations = self.generations.write().unwrap_or_else(PoisonError::into_inner);

@@ -1,6 +1,6 @@
 //! Why a run cannot go on.
 
-use crate::ledger::{Damaged, LedgerError};
+use crate::ledger::{Contradiction, Damaged, LedgerError};
 use crate::questions::material::NoSuchTask;
 use crate::rundir::RunDirError;
 use quorum_proto::wire::WireError;
@@ -10,6 +10,8 @@ use quorum_proto::wire::WireError;
 pub(crate) enum RunError {
     #[error(transparent)]
     Ledger(#[from] LedgerError),
+    #[error(transparent)]
+    Contradiction(#[from] Contradiction),
     #[error(transparent)]
     Dir(#[from] RunDirError),
     #[error(transparent)]

@@ -22,6 +22,7 @@ mod pool;
 mod preempt;
 mod refill;
 mod refuse;
+mod rewind;
 mod sentinel;
 mod status;
 mod steps;

@@ -73,6 +73,7 @@ impl Actor {
         let evaluations = figures_by_version(&self.evaluations, questions);
         json!({
             "run_id": self.epoch.run_id,
+            "rewinds": tally.rewinds,
             "run_dir": self.dir.path().display().to_string(),
             "epoch": self.epoch.number,
             "config_digest": self.material.config_digest,

@@ -45,6 +45,9 @@ impl Actor {
         published: Published,
     ) -> Result<PublishVerdict, Refusal> {
         self.first_speaks(caller)?;
+        if let Err(error) = self.rewind_for(&caller.caller_id, &published).await {
+            return self.unwritten(error).await.map(PublishVerdict::Refused);
+        }
         let verdict = self.state.judge_publish(published.version, &published.digest);
         match &verdict {
             PublishVerdict::Keep => {
@@ -52,11 +55,7 @@ impl Actor {
                 if version == 0 && self.state.digest(0).is_none() {
                     let write = Write::Meta { key: "start_weights", value: digest.clone() };
                     if let Err(e) = self.ledger.commit(vec![write]).await {
-                        if e.is_full() {
-                            return Err(Refusal::Later(e.to_string()));
-                        }
-                        self.fail(e.to_string()).await;
-                        return Ok(PublishVerdict::Refused(e.to_string()));
+                        return self.unwritten(RunError::Uncommitted(e)).await.map(PublishVerdict::Refused);
                     }
                 }
                 if self.material.samples_ahead()
@@ -77,6 +76,15 @@ impl Actor {
             PublishVerdict::Diverged(reason) => self.fail(reason.clone()).await,
         }
         Ok(verdict)
+    }
+
+    /// On a full disk the learner is told to ask again. Any other error ends the run, and is the reason for refusing.
+    async fn unwritten(&mut self, error: RunError) -> Result<String, Refusal> {
+        if error.is_full() {
+            return Err(Refusal::Later(error.to_string()));
+        }
+        self.fail(error.to_string()).await;
+        Ok(error.to_string())
     }
 
     /// The batch of `step`, if it is complete.
@@ -179,11 +187,7 @@ impl Actor {
                         self.pause.hear(&caller.caller_id, String::new());
                         self.look_for_room().await;
                     }
-                    Err(error) if error.is_full() => return Err(Refusal::Later(error.to_string())),
-                    Err(error) => {
-                        self.fail(error.to_string()).await;
-                        return Ok(CommitVerdict::Refused(error.to_string()));
-                    }
+                    Err(error) => return self.unwritten(error).await.map(CommitVerdict::Refused),
                 }
                 self.end_if_lost().await;
                 if !request.checkpoint.is_empty() && self.preempt.asked() {

@@ -15,6 +15,8 @@ use serde_json::Value;
 pub(super) struct Tally {
     pub(super) samples: u64,
     pub(super) quarantined: u64,
+    /// Returns to a checkpoint since this start.
+    pub(super) rewinds: u64,
     pub(super) step: OpenStep,
     /// The newest line of metrics.jsonl.
     pub(super) last_step: Option<Value>,

@@ -23,6 +23,7 @@ mod phase;
 #[cfg(test)]
 mod props;
 mod refill;
+mod rewind;
 mod run;
 mod sample_only;
 #[cfg(test)]

@@ -138,6 +138,13 @@ impl Source {
     /// The columns with everything the ledger has by now.
     pub(super) fn columns(&self) -> Result<MutexGuard<'_, Columns>, ApiError> {
         let mut columns = self.columns.lock().unwrap_or_else(PoisonError::into_inner);
+        // A run that returned to a checkpoint has other steps than those that were read.
+        if let Some(last) = columns.next().checked_sub(1)
+            && self.ledger.steps(last, 1)?.first().is_none_or(|row| row.digest != columns.digest())
+        {
+            *columns = Columns::default();
+            *self.visits.lock().unwrap_or_else(PoisonError::into_inner) = Visits::default();
+        }
         loop {
             let before = columns.len();
             for row in self.ledger.steps(columns.next(), PORTION)? {

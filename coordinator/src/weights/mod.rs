@@ -63,6 +63,13 @@ impl WeightStore {
         *self.full.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
+    /// Drops all versions.
+    pub fn clear(&self) {
+        self.versions.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        *self.teacher.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        self.fanout.clear();
+    }
+
     /// Keeps a teacher's weights, unless they are of a replay and newer ones are there.
     pub fn insert_teacher(&self, published: Published) {
         let mut teacher = self.teacher.lock().unwrap_or_else(PoisonError::into_inner);

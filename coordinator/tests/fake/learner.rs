@@ -31,13 +31,18 @@ pub struct Learner {
 
 impl Learner {
     pub async fn join(url: &str, id: &str, dir: &Path) -> Result<Self, Status> {
+        Self::join_as(url, join(v1::Role::Learner, id), dir).await
+    }
+
+    pub async fn join_as(url: &str, request: v1::JoinRequest, dir: &Path) -> Result<Self, Status> {
+        let id = request.caller_id.clone();
         let channel = Channel::from_shared(url.to_owned())
             .unwrap()
             .connect()
             .await
             .map_err(|e| Status::unavailable(e.to_string()))?;
         let mut cluster = ClusterClient::new(channel.clone());
-        let reply = cluster.join(join(v1::Role::Learner, id)).await?.into_inner();
+        let reply = cluster.join(request).await?.into_inner();
         let start = reply.learner.clone().unwrap();
         let checkpoints = dir.join("run/checkpoints");
         let weights = match start.checkpoint.as_str() {
@@ -47,7 +52,7 @@ impl Learner {
         let client = LearnerClient::new(channel);
         let version = start.checkpoint_step;
         Ok(Self {
-            id: id.into(),
+            id,
             cluster,
             client,
             reply,

@@ -157,6 +157,11 @@ impl Fanout {
         }
     }
 
+    /// Forgets who holds which version.
+    pub(super) fn clear(&self) {
+        self.inside().items.retain(|item, _| *item == Item::Frozen);
+    }
+
     /// Relays that failed a worker.
     pub fn failed(&self, by: &str, failures: &[v1::RelayFailure]) {
         let now = self.now();
