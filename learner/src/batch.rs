@@ -1,7 +1,7 @@
 //! What the coordinator hands over for one step, read into sequences with advantages, and its order: slots ascending, views ascending, samples ascending.
 
 use crate::error::LearnerError;
-use crate::share::Share;
+use crate::share::{Share, balance};
 use quorum_core::advantage::{AdvantageRule, advantages};
 use quorum_core::config::{ObjectiveKind, RunConfig, Truncated};
 use quorum_core::types::{Completion, Finish};
@@ -277,6 +277,18 @@ pub struct Outline {
     pub prompts: usize,
     /// Slot and length of every sequence that counts in the loss mean, whether computed or not.
     pub counted: Vec<(usize, usize)>,
+    /// Estimated tokens of each pack, if ranks are dealt packs by them. Otherwise they are dealt whole lanes.
+    pub tokens: Option<Vec<usize>>,
+}
+
+impl Outline {
+    /// The rank of each pack of a gradient batch.
+    pub(crate) fn owners(&self, packs: &Range<usize>, share: Share) -> Vec<usize> {
+        match self.tokens.as_ref().and_then(|tokens| tokens.get(packs.clone())) {
+            Some(tokens) => balance(tokens, share.world),
+            None => (0..packs.len()).map(|i| share.owner(i)).collect(),
+        }
+    }
 }
 
 /// The part of a step that one rank computes.
@@ -312,17 +324,19 @@ pub fn gradient_batches(outline: &Outline, parts: u32, share: Share) -> Vec<Part
             let first = outline.packs.partition_point(|(slot, ..)| *slot < slots.start);
             let end = outline.packs.partition_point(|(slot, ..)| *slot < slots.end);
             let start = own;
-            own += (0..end - first).filter(|i| share.owns(*i)).count();
+            own += outline.owners(&(first..end), share).iter().filter(|rank| **rank == share.rank).count();
             Part { slots, packs: first..end, own: start..own }
         })
         .filter(|part| !part.packs.is_empty())
         .collect()
 }
 
-/// The packs of this rank, in order: a pack goes by its place in its gradient batch.
+/// The packs of this rank, in order.
 pub fn own_packs(outline: &Outline, parts: &[Part], share: Share) -> BTreeSet<PackName> {
-    let of = |part: &Part| outline.packs.get(part.packs.clone()).unwrap_or_default().iter().enumerate();
-    parts.iter().flat_map(of).filter(|(i, _)| share.owns(*i)).map(|(_, pack)| *pack).collect()
+    let of = |part: &Part| {
+        outline.packs.get(part.packs.clone()).unwrap_or_default().iter().zip(outline.owners(&part.packs, share))
+    };
+    parts.iter().flat_map(of).filter(|(_, rank)| *rank == share.rank).map(|(pack, _)| *pack).collect()
 }
 
 #[cfg(test)]

@@ -45,7 +45,21 @@ pub fn outline(batch: &Batch, config: &RunConfig) -> Outline {
         .flat_map(|(slot, item)| item.sequences.iter().map(move |s| (slot, s.tokens.len())))
         .collect();
     let packs = items().filter(|(_, item)| is_computed(item, config)).flat_map(names).collect();
-    Outline { packs, prompts: batch.items.len(), counted }
+    Outline { packs, prompts: batch.items.len(), counted, tokens: None }
+}
+
+/// Tokens of each pack. Those of a prompt are a guess, because only its owner fetches the images.
+pub(crate) fn estimated_tokens(batch: &Batch, packs: &[PackName], config: &RunConfig) -> Vec<usize> {
+    const IMAGE_TOKENS: usize = 256;
+    const TOKEN_BYTES: usize = 4;
+    let of = |&(slot, view, pass): &PackName| {
+        let Item { prompt, sequences, .. } = &batch.items[slot];
+        let own = sequences.iter().zip(of_item(sequences, config)).filter(|(s, p)| (s.view, *p) == (view, pass));
+        prompt.images.len() * IMAGE_TOKENS
+            + prompt.text.len() / TOKEN_BYTES
+            + own.map(|(s, _)| s.tokens.len()).sum::<usize>()
+    };
+    packs.iter().map(of).collect()
 }
 
 /// Encodes the packs `own` of a batch on `threads` threads, in that order; the result does not depend on the threads.

@@ -27,9 +27,9 @@ impl Learner<'_> {
         let torn = || LearnerError::Batch { step: self.step, reason: "losses of a rank do not fit the batch".into() };
         let open = |message: &Vec<u8>| losses::from_bytes(message.get(1..)?).map(Vec::into_iter);
         let mut ranks = told.iter().map(open).collect::<Option<Vec<_>>>().ok_or_else(torn)?;
-        let share = self.group.share();
-        let mut next = |i: usize| ranks.get_mut(share.owner(i)).and_then(Iterator::next).ok_or_else(torn);
-        let all = (0..part.packs.len()).map(&mut next).collect::<Result<Vec<_>, _>>()?;
+        let owners = packs.outline.owners(&part.packs, self.group.share());
+        let next = |rank: usize| ranks.get_mut(rank).and_then(Iterator::next).ok_or_else(torn);
+        let all = owners.into_iter().map(next).collect::<Result<Vec<_>, _>>()?;
         let slots = packs.outline.packs.get(part.packs.clone()).unwrap_or_default().iter().map(|(slot, ..)| *slot);
         let compared = slots.zip(all.iter().map(|p| p.mismatch));
         let found = mismatch::judge(compared, &packs.sampled_by, self.config.mismatch_bound());

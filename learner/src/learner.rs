@@ -4,7 +4,7 @@ use crate::backend::{Backend, Context, Teacher};
 use crate::batch::{Batch, Packs, Part, gradient_batches, own_packs};
 use crate::checkpoint::Written;
 use crate::connection::Connection;
-use crate::encode::{encode, outline};
+use crate::encode::{encode, estimated_tokens, outline};
 use crate::error::LearnerError;
 use crate::group::Group;
 use crate::losses::BatchLosses;
@@ -14,7 +14,7 @@ use crate::objective::{GradientBatch, LogProbs, Rule};
 use crate::reference::{self, Reader};
 use crate::schedule::teacher_rate;
 use quorum_cluster::logging::about_step;
-use quorum_core::config::RunConfig;
+use quorum_core::config::{Reduction, RunConfig};
 use quorum_engine::{EngineError, PolicyDist, StepStats};
 use quorum_model::{Checkpoint, Partition};
 use quorum_proto::v1;
@@ -93,7 +93,11 @@ impl Learner<'_> {
     /// Names the image or slot.
     pub fn encode(&mut self, batch: &Batch) -> Result<Packs, LearnerError> {
         let start = Instant::now();
-        let (outline, share) = (outline(batch, &self.config), self.group.share());
+        let (mut outline, share) = (outline(batch, &self.config), self.group.share());
+        // The deal changes the order of sums, which runs on our CPU kernels must keep.
+        let balanced = self.config.learner.reduction == Reduction::Fast
+            && matches!(self.group.ranks().transport(), "nccl" | "torch");
+        outline.tokens = balanced.then(|| estimated_tokens(batch, &outline.packs, &self.config));
         let parts = gradient_batches(&outline, self.config.optim.gradient_batches, share);
         let own = own_packs(&outline, &parts, share);
         let items = own.iter().filter_map(|(slot, ..)| batch.items.get(*slot));

@@ -1,4 +1,4 @@
-//! Which part of a gradient batch a rank computes: whole lanes, so that each lane sums what it sums in a learner of one rank.
+//! Which part of a gradient batch a rank computes: whole lanes, so that each lane sums what it sums in a learner of one rank, or an equal part of the tokens.
 
 /// The place of one rank in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +29,18 @@ impl Share {
     pub fn own_lanes(&self) -> usize {
         self.lanes.saturating_sub(self.rank).div_ceil(self.world)
     }
+}
+
+/// The bin of each item: the largest first, each into the bin that holds least so far.
+pub(crate) fn balance(sizes: &[usize], bins: usize) -> Vec<usize> {
+    let mut order: Vec<usize> = (0..sizes.len()).collect();
+    order.sort_by_key(|&i| std::cmp::Reverse(sizes[i]));
+    let (mut held, mut placed) = (vec![0; bins.max(1)], vec![0; sizes.len()]);
+    for i in order {
+        placed[i] = (0..held.len()).min_by_key(|&bin| held[bin]).unwrap_or(0);
+        held[placed[i]] += sizes[i];
+    }
+    placed
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use quorum_learner::share::Share;
 /// Two packs a slot, but none for the slots in `without`.
 fn outline(prompts: usize, without: &[usize]) -> Outline {
     let packs = (0..prompts).filter(|s| !without.contains(s)).flat_map(|s| [(s, 0, 0), (s, 1, 0)]).collect();
-    Outline { packs, prompts, counted: (0..prompts).map(|s| (s, s + 1)).collect() }
+    Outline { packs, prompts, counted: (0..prompts).map(|s| (s, s + 1)).collect(), tokens: None }
 }
 
 #[test]
@@ -73,4 +73,22 @@ fn flat_groups_are_computed_for_their_kl_unless_they_are_skipped() {
     config.objective.skip_flat_groups = true;
     assert!(!is_computed(&item(Usage::Flat), &config));
     assert!(is_computed(&item(Usage::Train), &config) && !is_computed(&item(Usage::Dropped), &config));
+}
+
+#[test]
+fn packs_that_are_dealt_by_tokens_give_ranks_equal_work() {
+    let tokens = [900, 100, 800, 200, 700, 300, 600, 400];
+    let packs = (0..tokens.len()).map(|slot| (slot, 0, 0)).collect();
+    let by_lane = Outline { packs, prompts: tokens.len(), ..Outline::default() };
+    let work = |outline: &Outline| {
+        [0, 1].map(|rank| {
+            let share = Share { rank, world: 2, lanes: 2 };
+            let parts = gradient_batches(outline, 2, share);
+            let own = own_packs(outline, &parts, share);
+            assert_eq!(parts[1].own.end, own.len());
+            own.iter().map(|(slot, ..)| tokens[*slot]).sum::<usize>()
+        })
+    };
+    assert_eq!(work(&by_lane), [3000, 1000]);
+    assert_eq!(work(&Outline { tokens: Some(tokens.into()), ..by_lane }), [2000, 2000]);
 }

@@ -54,6 +54,9 @@ pub struct RunOptions {
     /// Learner processes (learner.ranks). More than one needs a build with the mpi or nccl feature.
     #[arg(long, value_name = "R")]
     pub ranks: Option<u32>,
+    /// Timeout for a collective operation of the ranks. Default: 300, plus the time to write a checkpoint at 50 MB/s.
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    pub group_seconds: Option<u64>,
     /// Devices for local processes, assigned in turn, e.g. cuda:0,cuda:1. With cuda:0+cuda:1, one model is split across both.
     /// Default: the CPU.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
@@ -182,6 +185,7 @@ impl RunOptions {
         let flags = [
             ("--device", self.device.join(",")),
             ("--learner-device", self.learner_device.join(",")),
+            ("--group-seconds", self.group_seconds.map(|seconds| seconds.to_string()).unwrap_or_default()),
             ("--engine-url", self.engine_url.join(",")),
             ("--engine-launch", self.engine_launch.clone().unwrap_or_default()),
         ];

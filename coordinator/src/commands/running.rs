@@ -27,6 +27,8 @@ use std::time::Duration;
 
 /// Time for children to leave by themselves after the run, and for the last copy of one that is not complete.
 pub(super) const FAREWELL: Duration = Duration::from_secs(5);
+/// Bytes a second.
+const SLOW_DISK: u64 = 50_000_000;
 
 /// What runs beside the run's owner.
 pub(super) struct Running {
@@ -179,9 +181,13 @@ fn wanted(options: &RunOptions, material: &Material, grpc: SocketAddr, workers: 
     } else {
         "[::1]"
     };
+    // The other ranks wait while rank 0 writes f32 weights and two moments.
+    let checkpoint_bytes =
+        12 * material.slab_bytes() / quorum_core::digest::weight_size(material.config.train.precision) as u64;
     Wanted {
         workers,
         ranks: material.config.learner.ranks,
+        group_seconds: options.group_seconds.unwrap_or(300 + checkpoint_bytes / SLOW_DISK),
         devices: options.devices(),
         engines: options.engine_url.clone(),
         engine_launch: options.engine_launch.clone(),

@@ -12,6 +12,8 @@ pub struct Wanted {
     pub workers: u32,
     /// Ranks of the learner.
     pub ranks: u32,
+    /// How long they wait for each other.
+    pub group_seconds: u64,
     pub devices: Devices,
     /// Servers that sample for the workers, likewise; empty = the workers themselves.
     pub engines: Vec<String>,
@@ -63,7 +65,9 @@ pub fn plan(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
         n => n as usize,
     };
     let transport = Transport::of(ranks, devices);
-    let mut launches = transport.launches(&sibling(&own, "learner")?, ranks, threads, devices, &common_flags(wanted));
+    let mut flags = common_flags(wanted);
+    flags.extend(["--group-seconds".to_owned(), wanted.group_seconds.to_string()]);
+    let mut launches = transport.launches(&sibling(&own, "learner")?, ranks, threads, devices, &flags);
     launches.extend(plan_workers(wanted)?);
     Ok(launches)
 }
