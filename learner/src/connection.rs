@@ -64,6 +64,10 @@ impl Connection {
         })
     }
 
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.runtime
+    }
+
     /// Announces the version now held.
     pub fn holds(&self, version: u64) {
         self.vitals.version.store(version, Ordering::Relaxed);

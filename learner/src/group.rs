@@ -111,6 +111,18 @@ impl Group {
         told.into_iter().enumerate().map(open).collect()
     }
 
+    /// This rank's result, if `what` went well on all.
+    pub(crate) fn all_did<T>(&mut self, what: &'static str, mine: Result<T, LearnerError>) -> Result<T, LearnerError> {
+        let mut kept = None;
+        self.agree(what, mine.map(|value| kept = Some(value)).map(|()| Vec::new()))?;
+        kept.ok_or(LearnerError::Peer { rank: self.share.rank, what, reason: "it said nothing".into() })
+    }
+
+    /// Whether it holds on any rank.
+    pub(crate) fn any(&mut self, what: &'static str, mine: bool) -> Result<bool, LearnerError> {
+        Ok(self.agree(what, Ok(vec![u8::from(mine)]))?.contains(&vec![1]))
+    }
+
     /// Checks that all ranks hold the same.
     ///
     /// # Errors

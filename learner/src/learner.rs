@@ -12,9 +12,12 @@ use crate::metrics::{self, StepRecord, Timer};
 use crate::mismatch;
 use crate::objective::{GradientBatch, LogProbs, Rule};
 use crate::reference::{self, Reader};
+use crate::save::Background;
 use crate::schedule::teacher_rate;
 use quorum_cluster::logging::about_step;
+use quorum_cluster::weights::WEIGHTS;
 use quorum_core::config::{Reduction, RunConfig};
+use quorum_core::digest::weight_size;
 use quorum_engine::{EngineError, PolicyDist, StepStats};
 use quorum_model::{Checkpoint, Partition};
 use quorum_proto::v1;
@@ -49,6 +52,7 @@ pub struct Learner<'g> {
     /// Instruction set of our own kernels; empty on other devices, which do not repeat its bits.
     pub(crate) instruction_set: String,
     pub(crate) timer: Timer,
+    pub(crate) background: Option<Background>,
 }
 
 impl Learner<'_> {
@@ -228,8 +232,10 @@ impl Learner<'_> {
 
     pub(crate) fn seal(&mut self) -> Result<(), LearnerError> {
         let start = Instant::now();
-        let (backend, cx) = self.backend();
-        self.digest = backend.seal(cx)?;
+        self.digest = self.with_room(WEIGHTS, weight_size(self.parts.precision), |learner| {
+            let (backend, cx) = learner.backend();
+            backend.seal(cx)
+        })?;
         self.timer.add("publish", start);
         Ok(())
     }
@@ -242,6 +248,7 @@ impl Learner<'_> {
         let step = self.step - 1;
         let figures = record.figures();
         if !self.group.leads() {
+            self.finish_in_background(None);
             metrics::durations(&self.timer);
             return Ok(());
         }
@@ -261,16 +268,8 @@ impl Learner<'_> {
             checkpoint: name,
             checkpoint_manifest: manifest,
         };
-        let reply = c.wait(c.session.retry("Commit", SAYING, || {
-            let (link, request) = (c.session.link.clone(), request.clone());
-            async move { link.call("Commit", COMMIT, link.learner().commit(request)).await }
-        }))?;
-        if !reply.accepted {
-            return Err(LearnerError::NotAccepted {
-                what: format!("the commit of step {}", step + 1),
-                reason: reply.reason,
-            });
-        }
+        c.wait(crate::publish::commit(&c.session, &request))?;
+        self.finish_in_background(Some(request));
         metrics::export(step, &figures, &self.timer);
         tracing::info!(step = step + 1, digest = %self.digest, loss = figures.get("loss"), "step committed");
         Ok(())

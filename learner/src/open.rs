@@ -60,6 +60,7 @@ impl<'g> Learner<'g> {
             run_dir,
             threads,
             timer: Timer::default(),
+            background: None,
         };
         learner.begin(&checkpoints(&place)).map_err(|e| learner.cause(e))?;
         let (version, digest) = (learner.step, &learner.digest);

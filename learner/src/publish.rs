@@ -1,6 +1,7 @@
-//! A policy version as a stream of chunks, each with its digest, for the coordinator to hand on (INV-8).
+//! A policy version as a stream of chunks, each with its digest, for the coordinator to hand on (INV-8); and its commit.
 
 use crate::error::LearnerError;
+use crate::learner::{COMMIT, SAYING};
 use futures::stream;
 use quorum_cluster::member::Session;
 use quorum_core::digest::{policy_to_le, weight_size};
@@ -32,10 +33,21 @@ pub async fn publish(
     digest: &str,
     patience: Duration,
 ) -> Result<(), LearnerError> {
+    send(session, version, patience, || chunks(session, whose, weights.clone(), version, digest.to_owned())).await
+}
+
+async fn send<I>(
+    session: &Session,
+    version: u64,
+    patience: Duration,
+    chunks: impl Fn() -> I,
+) -> Result<(), LearnerError>
+where
+    I: Iterator<Item = v1::PublishChunk> + Send + 'static,
+{
     let reply = session
         .retry("Publish", patience, || {
-            let chunks = chunks(session, whose, weights.clone(), version, digest.to_owned());
-            let link = session.link.clone();
+            let (chunks, link) = (chunks(), session.link.clone());
             async move { link.call("Publish", CALL, link.learner().publish(stream::iter(chunks))).await }
         })
         .await?;
@@ -43,6 +55,18 @@ pub async fn publish(
         return Ok(());
     }
     Err(LearnerError::NotAccepted { what: format!("weights version {version}"), reason: reply.reason })
+}
+
+/// Commits a step, again after a passing failure.
+pub(crate) async fn commit(session: &Session, request: &v1::CommitRequest) -> Result<(), LearnerError> {
+    let link = &session.link;
+    let reply = session
+        .retry("Commit", SAYING, || async { link.call("Commit", COMMIT, link.learner().commit(request.clone())).await })
+        .await?;
+    if reply.accepted {
+        return Ok(());
+    }
+    Err(LearnerError::NotAccepted { what: format!("the commit of step {}", request.version), reason: reply.reason })
 }
 
 /// The chunks of a slab, made one by one as they are sent.

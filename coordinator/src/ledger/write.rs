@@ -1,5 +1,6 @@
 //! Changes of the ledger, each one statement or a few, applied inside the writer's transaction.
 
+use super::read::{CheckpointRow, STEP, StepRow, step_row};
 use super::seal::{GROUP, insert, int};
 use rusqlite::types::ValueRef::{Blob, Integer, Text};
 use rusqlite::{OptionalExtension, Transaction, params};
@@ -63,6 +64,8 @@ pub enum Write {
         epoch: u64,
         seconds: f64,
     },
+    /// Names a checkpoint that became durable after the commit of its step.
+    Checkpoint(CheckpointRow),
 }
 
 /// Applies one change. A key that is already there is an error: nothing is written twice (INV-1).
@@ -99,6 +102,14 @@ pub(super) fn apply(tx: &Transaction<'_>, write: &Write) -> rusqlite::Result<()>
             let numbers = [int(*step), int(*version)].map(Integer);
             let texts = [digest, metrics, timings, checkpoint, manifest].map(|t| Text(t.as_bytes()));
             insert(tx, sql, &[&numbers[..], &texts].concat(), &[])?;
+        }
+        Write::Checkpoint(CheckpointRow { name, steps, manifest }) => {
+            // Written anew, for the row's hash.
+            let sql = format!("DELETE FROM steps WHERE version = ?1 RETURNING {STEP}");
+            let StepRow { step, version, digest, metrics, timings, .. } =
+                tx.query_row(&sql, [int(*steps)], step_row)?;
+            let (checkpoint, manifest) = (name.clone(), manifest.clone());
+            apply(tx, &Write::Commit { step, version, digest, metrics, timings, checkpoint, manifest })?;
         }
         Write::Prune { below, keep } => prune(tx, *below, *keep)?,
         Write::Seconds { epoch, seconds } => {

@@ -177,7 +177,14 @@ impl Actor {
             verdict = self.book_rollback(&mut request);
         }
         match &verdict {
-            CommitVerdict::Replayed => self.state.learner_lives(self.epoch.now()),
+            CommitVerdict::Replayed => {
+                self.state.learner_lives(self.epoch.now());
+                if let Some(row) = checkpoint_of(&request)
+                    && let Err(error) = self.name_checkpoint(row).await
+                {
+                    return self.unwritten(error).await.map(CommitVerdict::Refused);
+                }
+            }
             CommitVerdict::Refused(_) => {}
             CommitVerdict::Diverged(reason) => self.fail(reason.clone()).await,
             CommitVerdict::Fresh => {
@@ -204,11 +211,7 @@ impl Actor {
         let groups = groups.into_iter().map(Group::try_from).collect::<Result<Vec<_>, _>>()?;
         let beside = (&unseen, self.anchors_kept(step).await?);
         let record = self.observed.tally.record(&self.epoch, &self.material, &groups, beside, request);
-        let checkpoint = (!request.checkpoint.is_empty()).then(|| CheckpointRow {
-            name: request.checkpoint.clone(),
-            steps: request.version,
-            manifest: request.checkpoint_manifest.clone(),
-        });
+        let checkpoint = checkpoint_of(request);
         let mut writes = self.writes(request, &record);
         if self.material.config.imitates() {
             // Nobody submitted them, but they are to be looked up like any others. Some may be there, of a step whose commit was taken back.
@@ -217,13 +220,7 @@ impl Actor {
             writes.extend(groups.iter().map(imitated_row).collect::<Result<Vec<_>, _>>()?);
         }
         self.ledger.commit(writes).await.map_err(RunError::Uncommitted)?;
-        if let Some(row) = &checkpoint {
-            // As for the texts of groups: nobody goes back beyond the one before.
-            if let Some(second) = self.checkpoints.first() {
-                self.material.teacher.forget_responses_before(second.steps);
-            }
-            self.checkpoints.insert(0, row.clone());
-        }
+        checkpoint.iter().for_each(|row| self.add_checkpoint(row));
         self.state.commit(self.epoch.now(), step, &request.weights_digest);
         // A run that is rewound to its checkpoint samples the steps behind it by the versions before it.
         let (config, newest) = (&self.material.config, self.checkpoints.first().map_or(0, |c| c.steps));
@@ -231,10 +228,7 @@ impl Actor {
         kept::forget_before(self.dir.path(), config.sampled_by(request.version), spared);
         self.follow(step, &record.figures);
         self.observed.write(self.epoch.now(), request.version, &record, &self.dir)?;
-        if let Some(newest) = checkpoint {
-            self.dir.prune_checkpoints(&self.checkpoints, &self.keep());
-            self.observed.checkpoint(newest);
-        }
+        checkpoint.into_iter().for_each(|row| self.announce_checkpoint(row));
         self.observed.step(request, &record, self.state.terms());
         Ok(())
     }
@@ -253,11 +247,7 @@ impl Actor {
             },
             Write::Seconds { epoch: self.epoch.number, seconds: self.epoch.now() },
         ];
-        // With a new checkpoint nobody goes back beyond the one before it.
-        if let Some(second) = self.checkpoints.first().filter(|_| !request.checkpoint.is_empty()) {
-            let keep = self.material.config.checkpoint.texts_mb.saturating_mul(1_000_000);
-            writes.push(Write::Prune { below: second.steps, keep });
-        }
+        writes.extend(self.prune_texts().filter(|_| !request.checkpoint.is_empty()));
         writes
     }
 
@@ -270,6 +260,11 @@ impl Actor {
         }
         self.observed.evaluated(version, figures, &self.dir);
     }
+}
+
+fn checkpoint_of(request: &Committing) -> Option<CheckpointRow> {
+    let (name, manifest) = (request.checkpoint.clone(), request.checkpoint_manifest.clone());
+    (!name.is_empty()).then_some(CheckpointRow { name, steps: request.version, manifest })
 }
 
 fn reference(checkpoint: &CheckpointRow) -> v1::CheckpointRef {

@@ -47,8 +47,17 @@ pub(crate) trait Backend {
     /// Hands the sealed version to the coordinator. A teacher goes first, so that it is there whenever the version's leases are granted.
     fn publish(&mut self, cx: Context<'_>, digest: &str) -> Result<(), LearnerError>;
 
-    /// Writes the checkpoint of `cx.step`.
-    fn save(&mut self, cx: Context<'_>) -> Result<Written, LearnerError>;
+    /// Writes the checkpoint of `cx.step`, or begins to. The one before it is finished.
+    fn save(&mut self, cx: Context<'_>) -> Result<Saved, LearnerError>;
+}
+
+/// Waits until a checkpoint is durable. Only rank 0 learns its manifest's digest.
+pub(crate) type Finish = Box<dyn FnOnce() -> Result<Written, LearnerError> + Send>;
+
+pub(crate) enum Saved {
+    Durable(Written),
+    /// The state is copied, and training may go on while it is written.
+    Begun(Finish),
 }
 
 /// Weights that a backend keeps beside the policy's.

@@ -1,8 +1,8 @@
 //! Quorum's own engine as the backend. Every rank holds all weights, and its stretch of the optimiser.
 
-use super::{Backend, Context, Teacher};
+use super::{Backend, Context, Saved, Teacher};
 use crate::batch::{Packs, Part};
-use crate::checkpoint::{self, Contents, Loaded, Origin, Written, sharded};
+use crate::checkpoint::{self, Contents, Loaded, Origin, sharded};
 use crate::error::LearnerError;
 use crate::learner::SAYING;
 use crate::metrics;
@@ -157,7 +157,7 @@ impl Backend for Native {
         Ok(())
     }
 
-    fn save(&mut self, cx: Context<'_>) -> Result<Written, LearnerError> {
+    fn save(&mut self, cx: Context<'_>) -> Result<Saved, LearnerError> {
         let (reply, optim) = (&cx.connection.session.reply, self.trainer.state());
         let state =
             checkpoint::state(cx.step, optim.t, &slab_digest(&self.weights), &reply.run_id, &reply.config_digest);
@@ -168,7 +168,7 @@ impl Backend for Native {
             1 => checkpoint::write(cx.run_dir, held, optim)?,
             _ => sharded::write(cx.group, cx.run_dir, held, optim)?,
         };
-        Ok(written)
+        Ok(Saved::Durable(written))
     }
 }
 

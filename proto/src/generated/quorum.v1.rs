@@ -678,7 +678,8 @@ pub struct CommitRequest {
     /// Durations and rates: go to timing.jsonl.
     #[prost(map = "string, double", tag = "6")]
     pub timings: ::std::collections::HashMap<::prost::alloc::string::String, f64>,
-    /// Directory name of a complete checkpoint made by this step; empty = none.
+    /// Directory name of a complete checkpoint made by this step; empty = none. One that was written in the background is named by sending the
+    /// same commit again, before the next.
     #[prost(string, tag = "7")]
     pub checkpoint: ::prost::alloc::string::String,
     /// SHA-256 of its MANIFEST.json.
