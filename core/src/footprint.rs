@@ -7,6 +7,8 @@ pub const LOGITS: usize = 1 << 24;
 /// Both on a GPU, where many rows at once pay.
 pub const GPU_ROWS: usize = 8192;
 pub const GPU_LOGITS: usize = 1 << 27;
+/// Tokens of a micro-batch of the torch backend on a CPU, unless `train.micro_batch_tokens` is set.
+pub const TORCH_ROWS: usize = 2048;
 /// Slabs of more trainable elements are held in one version on a device: the policy or its reference, not both.
 pub const GPU_LARGE_SLAB: usize = 1 << 30;
 /// Own tokens of a response that a device's cache has room for at first; doubled when used up.

@@ -1,10 +1,12 @@
 //! Checkpoints: written whole or not at all, verified before use. Which of them count is the ledger's business, and so is pruning.
 //! One rank writes its moments into one file; of several each writes its own (`sharded`). Either can be loaded by any number of ranks.
 
+pub(crate) mod distributed;
 mod draft;
 pub mod sharded;
 
 pub use draft::write;
+pub(crate) use draft::{Draft, sync_directory};
 
 use crate::error::{CheckpointError, LearnerError};
 use crate::group::Group;
@@ -17,7 +19,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const MODEL: &str = "model.safetensors";
 const ADAPTER: &str = "adapter.safetensors";
@@ -44,9 +46,9 @@ impl CheckpointError {
 
 /// Size and digest of one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Entry {
+pub(crate) struct Entry {
     sha256: String,
-    bytes: u64,
+    pub bytes: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +64,7 @@ pub struct State {
     pub step: u64,
     /// Optimiser steps taken.
     pub adam_steps: u64,
-    /// SHA-256 of the trainable slab, f32.
+    /// SHA-256 of the trainable slab, f32. In format 2, the digest of the version as it was published.
     pub weights_sha256: String,
     pub run_id: String,
     pub config_digest: String,
@@ -117,21 +119,9 @@ pub fn load(
     parts: &Partition,
     owned: &Range<usize>,
 ) -> Result<Loaded, CheckpointError> {
-    let name = named.name.as_str();
-    let digits = name.strip_prefix("step-").unwrap_or_default();
-    let step: u64 =
-        digits.parse().ok().filter(|_| digits.len() >= 6).ok_or_else(|| CheckpointError::Name(name.to_owned()))?;
-    let dir = run_dir.join("checkpoints").join(name);
     let (layout, file) = (&parts.trainable, weights_file(parts));
-    let (moments, taught) = verify(&dir, &named.manifest, file)?;
-    let text = fs::read(dir.join(STATE)).map_err(io(&dir, "read state.json"))?;
-    let state: State = serde_json::from_slice(&text).map_err(|e| damaged(&dir, format!("{STATE}: {e}")))?;
-    if state.format != FORMAT {
-        return Err(damaged(&dir, format!("{STATE} has format {}, this build reads {FORMAT}", state.format)));
-    }
-    if state.step != step {
-        return Err(damaged(&dir, format!("{STATE} says step {}", state.step)));
-    }
+    let (dir, manifest, state) = open(run_dir, named, FORMAT)?;
+    let (moments, taught) = verify(&dir, &manifest, file)?;
     let weights = load_safetensors(&dir.join(file), layout)?;
     let [m, v] = load_moments(&dir, &moments, layout, owned)?;
     let digest = slab_digest(&weights);
@@ -140,6 +130,32 @@ pub fn load(
     }
     let teacher = if taught { Some(load_safetensors(&dir.join(TEACHER), layout)?) } else { None };
     Ok(Loaded { state, weights, teacher, m, v })
+}
+
+/// The directory, the manifest, whose SHA-256 the ledger has, and the state of a checkpoint.
+fn open(run_dir: &Path, named: &CheckpointRef, format: u32) -> Result<(PathBuf, Manifest, State), CheckpointError> {
+    let name = named.name.as_str();
+    let digits = name.strip_prefix("step-").unwrap_or_default();
+    let step: u64 =
+        digits.parse().ok().filter(|_| digits.len() >= 6).ok_or_else(|| CheckpointError::Name(name.to_owned()))?;
+    let dir = run_dir.join("checkpoints").join(name);
+    let path = dir.join(MANIFEST);
+    let text = fs::read(&path).map_err(io(&path, "read it"))?;
+    let (found, promised) = (sha256_hex(&text), &named.manifest);
+    if found != *promised {
+        return Err(damaged(&dir, format!("{MANIFEST} has SHA-256 {found}, the ledger says {promised}")));
+    }
+    let manifest: Manifest = serde_json::from_slice(&text).map_err(|e| damaged(&dir, format!("{MANIFEST}: {e}")))?;
+    check_files(&dir, &manifest, &[STATE])?;
+    let text = fs::read(dir.join(STATE)).map_err(io(&dir, "read state.json"))?;
+    let state: State = serde_json::from_slice(&text).map_err(|e| damaged(&dir, format!("{STATE}: {e}")))?;
+    if state.format != format {
+        return Err(damaged(&dir, format!("{STATE} has format {}, this build reads {format}", state.format)));
+    }
+    if state.step != step {
+        return Err(damaged(&dir, format!("{STATE} says step {}", state.step)));
+    }
+    Ok((dir, manifest, state))
 }
 
 /// The stretch `owned` of both moments, from one file or from those of several ranks.
@@ -171,8 +187,7 @@ pub struct Origin<'a> {
 
 impl Origin<'_> {
     /// A directory copied from another run, or from one with other settings, is whole and wrong all the same.
-    fn check(&self, dir: &Path, loaded: Loaded) -> Result<Loaded, CheckpointError> {
-        let state = &loaded.state;
+    fn check(&self, dir: &Path, state: &State) -> Result<(), CheckpointError> {
         let run = state.run_id == self.run_id;
         let configuration = self.config_digests.contains(&state.config_digest);
         let own = self.config_digests.first().map(String::as_str).unwrap_or_default();
@@ -186,7 +201,7 @@ impl Origin<'_> {
                 ));
             }
         }
-        Ok(loaded)
+        Ok(())
     }
 }
 
@@ -202,10 +217,19 @@ pub fn load_newest(
     owned: &Range<usize>,
     group: &mut Group,
 ) -> Result<Option<Loaded>, LearnerError> {
+    first_usable(named, group, |one| {
+        let loaded = load(run_dir, one, parts, owned)?;
+        origin.check(&run_dir.join("checkpoints").join(&one.name), &loaded.state).map(|()| loaded)
+    })
+}
+
+fn first_usable<T>(
+    named: &[CheckpointRef],
+    group: &mut Group,
+    load: impl Fn(&CheckpointRef) -> Result<T, CheckpointError>,
+) -> Result<Option<T>, LearnerError> {
     for one in named {
-        let name = &one.name;
-        let dir = run_dir.join("checkpoints").join(name);
-        let loaded = load(run_dir, one, parts, owned).and_then(|loaded| origin.check(&dir, loaded));
+        let (name, loaded) = (&one.name, load(one));
         if let Err(error) = &loaded {
             quorum_core::metric::CHECKPOINT_FAILURES.with(["verify"]).increment(1);
             tracing::warn!(%error, "checkpoint not used; falling back to an older one");
@@ -232,15 +256,8 @@ pub fn state(step: u64, adam_steps: u64, weights_sha256: &str, run_id: &str, con
     }
 }
 
-/// Checks the manifest, whose SHA-256 the ledger has, and every file of a checkpoint; returns those that hold moments, and whether there is a teacher.
-fn verify(dir: &Path, promised: &str, weights: &str) -> Result<(Vec<String>, bool), CheckpointError> {
-    let path = dir.join(MANIFEST);
-    let text = fs::read(&path).map_err(io(&path, "read it"))?;
-    let found = sha256_hex(&text);
-    if found != promised {
-        return Err(damaged(dir, format!("{MANIFEST} has SHA-256 {found}, the ledger says {promised}")));
-    }
-    let manifest: Manifest = serde_json::from_slice(&text).map_err(|e| damaged(dir, format!("{MANIFEST}: {e}")))?;
+/// Checks the weights and moments; returns the files that hold moments, and whether there is a teacher.
+fn verify(dir: &Path, manifest: &Manifest, weights: &str) -> Result<(Vec<String>, bool), CheckpointError> {
     let shards = manifest.files.keys().filter(|name| sharded::is_shard(name)).cloned();
     let moments = match shards.collect::<Vec<_>>() {
         none if none.is_empty() => vec![OPTIMIZER.to_owned()],
@@ -248,11 +265,16 @@ fn verify(dir: &Path, promised: &str, weights: &str) -> Result<(Vec<String>, boo
     };
     let taught = manifest.files.contains_key(TEACHER);
     let files: Vec<&str> =
-        moments.iter().map(String::as_str).chain([weights, STATE]).chain(taught.then_some(TEACHER)).collect();
+        moments.iter().map(String::as_str).chain([weights]).chain(taught.then_some(TEACHER)).collect();
+    check_files(dir, manifest, &files)?;
+    Ok((moments, taught))
+}
+
+fn check_files(dir: &Path, manifest: &Manifest, files: &[&str]) -> Result<(), CheckpointError> {
     if let Some(file) = files.iter().find(|file| !manifest.files.contains_key(**file)) {
         return Err(damaged(dir, format!("{MANIFEST} lacks {file}")));
     }
-    for (file, found) in files.iter().zip(measured(dir, &files)?) {
+    for (file, found) in files.iter().zip(measured(dir, files)?) {
         let Some(promised) = manifest.files.get(*file) else { continue };
         if found.bytes != promised.bytes {
             return Err(damaged(dir, format!("{file} has {} bytes, {MANIFEST} says {}", found.bytes, promised.bytes)));
@@ -264,7 +286,7 @@ fn verify(dir: &Path, promised: &str, weights: &str) -> Result<(Vec<String>, boo
             ));
         }
     }
-    Ok((moments, taught))
+    Ok(())
 }
 
 /// Files that are read at once.
@@ -291,7 +313,7 @@ fn measure(path: &Path) -> Result<Entry, CheckpointError> {
     }
 }
 
-fn io(path: &Path, action: &'static str) -> impl FnOnce(std::io::Error) -> CheckpointError + use<> {
+pub(crate) fn io(path: &Path, action: &'static str) -> impl FnOnce(std::io::Error) -> CheckpointError + use<> {
     let path = path.to_path_buf();
     move |source| CheckpointError::Io { path, action, source }
 }

@@ -52,7 +52,7 @@ pub enum LearnerError {
     )]
     WorldRank { rank: u32, world: u32 },
     #[error(
-        "this build of the learner has no transport between ranks; build it with `cargo build --release -p quorum-learner --features {feature}`"
+        "this build of the learner has no transport between ranks; build it with `cargo build --release -p quorum-learner --features {feature}`, or give --backend torch if the run uses that"
     )]
     NoTransport { feature: &'static str },
     #[error("learner group, {what}: {source}")]
@@ -67,9 +67,17 @@ pub enum LearnerError {
     Apart { what: &'static str, own: usize, mine: String, rank: usize, other: String },
     #[error("cannot start {what}: {source}")]
     Start { what: &'static str, source: std::io::Error },
+    #[error("torch backend: {0}")]
+    Torch(String),
+    #[error("torch backend: python3 was killed, perhaps for lack of memory")]
+    PythonKilled,
 }
 
 impl LearnerError {
+    pub(crate) fn torch(reason: impl Into<String>) -> Self {
+        Self::Torch(reason.into())
+    }
+
     /// Whether joining again may help: this rank was fenced, or its group lost another.
     pub fn may_pass(&self) -> bool {
         self.is_fenced() || matches!(self, Self::Group { .. } | Self::Peer { .. })

@@ -1,5 +1,6 @@
 //! The ranks of one learner: meeting over the coordinator, agreeing on what happened, and leaving together.
 
+use crate::backend::torch::{Python, Ranks};
 use crate::collective::{Collective, OneRank, Patience};
 use crate::connection::Connection;
 use crate::error::LearnerError;
@@ -7,11 +8,16 @@ use crate::options::Options;
 use crate::share::Share;
 use quorum_core::config::RunConfig;
 use quorum_proto::v1;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::rc::Rc;
 
 /// This rank and its way to the others.
 pub struct Group {
     collective: Box<dyn Collective>,
     share: Share,
+    /// With the torch backend, the process that connects this rank also computes for it.
+    pub(crate) python: Option<Rc<Python>>,
 }
 
 /// How a rank's part went, first byte of what it tells the others.
@@ -22,7 +28,7 @@ impl Group {
     /// A group over ranks that are connected already.
     pub fn new(collective: Box<dyn Collective>, lanes: usize) -> Self {
         let share = Share { rank: collective.rank(), world: collective.world().max(1), lanes: lanes.max(1) };
-        Self { collective, share }
+        Self { collective, share, python: None }
     }
 
     /// The group of a learner of one rank.
@@ -40,26 +46,35 @@ impl Group {
         if place.world != config.learner.ranks {
             return Err(LearnerError::World { asked: place.world, ranks: config.learner.ranks });
         }
-        if place.world == 1 {
-            return Ok(Self::alone(&config));
-        }
-        let transport = options.way()?;
-        let mut request = v1::FormGroupRequest {
-            caller: Some(connection.session.caller("")),
-            rank: place.rank,
-            world: place.world,
-            collective_id: bytes::Bytes::new(),
-            transport: transport.to_string(),
-            wait_seconds: 0.0,
+        let meet = |transport: &str, id: &dyn Fn() -> Result<Vec<u8>, LearnerError>| {
+            let reply = connection.form_group(&v1::FormGroupRequest {
+                caller: Some(connection.session.caller("")),
+                rank: place.rank,
+                world: place.world,
+                collective_id: if place.rank == 0 { id()?.into() } else { bytes::Bytes::new() },
+                transport: transport.to_owned(),
+                wait_seconds: 0.0,
+            })?;
+            tracing::info!(rank = place.rank, generation = reply.generation, members = ?reply.members, %transport, "group formed");
+            Ok::<_, LearnerError>(reply.collective_id)
         };
-        if place.rank == 0 {
-            request.collective_id = transport.new_id()?.into();
-        }
-        let reply = connection.form_group(&request)?;
-        tracing::info!(rank = place.rank, generation = reply.generation, members = ?reply.members, %transport, "group formed");
-        let patience = Patience { deadline: options.group_patience(), interrupt: connection.interrupt() };
-        let collective = transport.connect(&reply.collective_id, place, options.device_index(), patience)?;
-        let mut group = Self::new(collective, config.learner.lanes as usize);
+        let lanes = config.learner.lanes as usize;
+        let mut group = if config.learner.uses_torch() {
+            let id = meet(Ranks::TRANSPORT, &|| Ok(Ranks::new_id()))?;
+            let ranks = Ranks::connect(&id, place, connection, options).map_err(|e| connection.cause(e))?;
+            Self { python: Some(ranks.python.clone()), ..Self::new(Box::new(ranks), lanes) }
+        } else if options.uses_torch() {
+            return Err(LearnerError::torch(
+                "the run has learner.backend = \"native\"; remove --backend, or start a run with --set learner.backend=torch",
+            ));
+        } else if place.world == 1 {
+            Self::alone(&config)
+        } else {
+            let transport = options.way()?;
+            let id = meet(&transport.to_string(), &|| transport.new_id())?;
+            let patience = Patience { deadline: options.group_patience(), interrupt: connection.interrupt() };
+            Self::new(transport.connect(&id, place, options.device_index(), patience)?, lanes)
+        };
         if let Err(error) = group.same("where to begin", &beginning(connection)) {
             group.abort(&error.to_string());
             return Err(error);
@@ -109,6 +124,19 @@ impl Group {
             None => Err(LearnerError::Peer { rank, what, reason: "it said nothing".into() }),
         };
         told.into_iter().enumerate().map(open).collect()
+    }
+
+    /// As [`Self::agree`], with values instead of bytes.
+    pub(crate) fn gather<T: Serialize + DeserializeOwned>(
+        &mut self,
+        what: &'static str,
+        mine: Result<T, LearnerError>,
+    ) -> Result<Vec<T>, LearnerError> {
+        let told = self.agree(what, mine.map(|value| serde_json::to_vec(&value).unwrap_or_default()))?;
+        let read = |(rank, bytes): (usize, &Vec<u8>)| {
+            serde_json::from_slice(bytes).map_err(|e| LearnerError::Peer { rank, what, reason: e.to_string() })
+        };
+        told.iter().enumerate().map(read).collect()
     }
 
     /// This rank's result, if `what` went well on all.

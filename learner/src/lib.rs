@@ -32,5 +32,6 @@ pub mod transport;
 pub mod unusable;
 pub mod zero;
 
+pub use backend::torch::check as check_torch;
 pub use error::LearnerError;
 pub use options::Options;

@@ -10,8 +10,9 @@ use quorum_learner::connection::Connection;
 use quorum_learner::group::Group;
 use quorum_learner::learner::Learner;
 use quorum_learner::transport::{self, WorldRank};
-use quorum_learner::{LearnerError, Options, grpo_loop, metrics};
+use quorum_learner::{LearnerError, Options, check_torch, grpo_loop, metrics};
 use quorum_proto::v1;
+use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -35,8 +36,12 @@ fn main() -> ExitCode {
         }
         Err(error) => {
             logging::fail(&error.to_string());
-            let failed = error.downcast_ref().is_some_and(LearnerError::is_run_failed);
-            if failed { ExitCode::from(RUN_FAILED) } else { ExitCode::FAILURE }
+            match error.downcast_ref::<LearnerError>() {
+                Some(error) if error.is_run_failed() => ExitCode::from(RUN_FAILED),
+                // As a shell reports a command that got SIGKILL.
+                Some(LearnerError::PythonKilled) => ExitCode::from(128 + 9),
+                _ => ExitCode::FAILURE,
+            }
         }
     }
 }
@@ -44,13 +49,23 @@ fn main() -> ExitCode {
 fn start(options: &Options) -> anyhow::Result<()> {
     logging::init(&options.log, "learner", "info");
     listen::raise_file_limit();
-    options.device.check()?;
+    let mut found = options.device.describe();
+    if options.uses_torch() {
+        // Opening a GPU takes memory that a server may hold, so that waits for the run.
+        found = check_torch(&if options.check_device {
+            options.device.clone()
+        } else {
+            quorum_engine::Device::Cpu.into()
+        })?;
+    } else {
+        options.device.check()?;
+    }
     options.member.check_fabric(options.device_index())?;
     if options.check_device {
-        return Ok(());
+        return Ok(writeln!(std::io::stdout(), "{}", found.trim())?);
     }
     let place = options.place()?;
-    if place.world > 1 {
+    if place.world > 1 && !options.uses_torch() {
         // Before anything else: a build without a way to the other ranks says so at once.
         options.way()?;
     }
@@ -84,7 +99,11 @@ fn serve(options: &Options, place: WorldRank, runtime: &Handle, stop: &Cancellat
         caller_id: options.caller_id(place),
         run_id: options.member.run.clone(),
         config_digest: String::new(),
-        instruction_set: options.device.describe(),
+        instruction_set: if options.uses_torch() {
+            format!("torch {}", options.device)
+        } else {
+            options.device.describe()
+        },
         metrics_address: runtime.block_on(metrics::start(&options.member.page()))?,
         relay_address: String::new(),
         rank: place.rank,

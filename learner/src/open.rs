@@ -1,7 +1,8 @@
 //! Opening a learner, and rolling it back: the model, the newest checkpoint that verifies, the reference policy.
 
-use crate::backend::Context;
 use crate::backend::native::Native;
+use crate::backend::torch::Torch;
+use crate::backend::{Backend, Context};
 use crate::batch::Batch;
 use crate::connection::Connection;
 use crate::error::LearnerError;
@@ -43,10 +44,15 @@ impl<'g> Learner<'g> {
             group,
             step: 0,
         };
-        let backend = Box::new(Native::open(cx, options, adamw(&config))?);
+        let backend: Box<dyn Backend> = match cx.group.python.clone() {
+            Some(python) => {
+                Box::new(Torch::open(cx, python, options, adamw(&config)).map_err(|e| connection.cause(e))?)
+            }
+            None => Box::new(Native::open(cx, options, adamw(&config))?),
+        };
         let mut learner = Self {
             rule: Rule::of(&config.objective),
-            instruction_set: own_kernels(&options.device),
+            instruction_set: own_kernels(&options.device, &config),
             config,
             connection,
             model,
@@ -92,8 +98,8 @@ impl<'g> Learner<'g> {
 }
 
 /// Instruction set of our own kernels, whose bits are the same in every process; empty where another backend computes.
-fn own_kernels(devices: &Devices) -> String {
-    if devices.first() == Device::Cpu { devices.describe() } else { String::new() }
+fn own_kernels(devices: &Devices, config: &RunConfig) -> String {
+    if devices.first() == Device::Cpu && !config.learner.uses_torch() { devices.describe() } else { String::new() }
 }
 
 fn adamw(config: &RunConfig) -> AdamW {

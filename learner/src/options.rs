@@ -31,6 +31,9 @@ pub struct Options {
     /// Device: cpu, candle-cpu, cuda:N, or cuda for the local rank's GPU. With cuda:0+cuda:1, the model is split across both.
     #[arg(long, value_name = "DEVICE", default_value = "cpu")]
     pub device: Devices,
+    /// The run's learner.backend, for the checks before joining. With torch, GPUs and several ranks need no special build.
+    #[arg(long, value_name = "NAME", value_parser = ["native", "torch"], default_value = "native")]
+    pub backend: String,
     /// Only say whether this executable can compute on --device here: asked by the coordinator before a run begins.
     #[arg(long, hide = true)]
     pub check_device: bool,
@@ -65,6 +68,11 @@ impl Options {
             Some(id) => id.clone(),
             None => format!("learner-{}-{}", place.rank, std::process::id()),
         }
+    }
+
+    /// Whether `--backend torch` was given.
+    pub fn uses_torch(&self) -> bool {
+        self.backend == "torch"
     }
 
     /// The way to the other ranks.

@@ -36,6 +36,17 @@ pub async fn publish(
     send(session, version, patience, || chunks(session, whose, weights.clone(), version, digest.to_owned())).await
 }
 
+/// Tells the coordinator of a version whose files are in the run directory.
+pub(crate) async fn announce(session: &Session, whose: Whose, version: u64, digest: &str) -> Result<(), LearnerError> {
+    let message = v1::PublishChunk {
+        caller: Some(session.caller(format!("version-{version}"))),
+        chunk: Some(v1::WeightChunk { version, weights_digest: digest.to_owned(), ..Default::default() }),
+        teacher: whose == Whose::Teacher,
+        in_files: true,
+    };
+    send(session, version, SAYING, || std::iter::once(message.clone())).await
+}
+
 async fn send<I>(
     session: &Session,
     version: u64,

@@ -120,7 +120,7 @@ impl Options {
     /// # Errors
     /// Names the device and what is missing.
     pub fn check_devices(&self) -> Result<(), EngineError> {
-        for (i, devices) in self.device.iter().enumerate() {
+        for (i, devices) in self.device.iter().enumerate().filter(|_| self.engine_url.is_empty()) {
             let before = |d: &&Device| self.device.iter().take(i).any(|other| other.all().contains(d));
             if let Some(device) = devices.all().iter().filter(|_| devices.is_cuda()).find(before) {
                 let reason = "it is named twice; one engine fills a GPU".to_owned();

@@ -5,7 +5,7 @@ use crate::ledger::{CheckpointRow, History};
 use crate::ledger::{recover, supervised_per_step};
 use crate::prepare::hash_model;
 use crate::record::aside::{self, Aside};
-use crate::rundir::checkpoints::{ADAPTER, MODEL};
+use crate::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
 use crate::rundir::compared::Comparisons;
 use crate::show::card::{Facts, card, rounding};
 use crate::show::say;
@@ -14,7 +14,7 @@ use quorum_core::config::RunConfig;
 use quorum_core::verdict::rollback::Rollbacks;
 use quorum_core::words::count;
 use quorum_model::rounding::kept_in_bf16;
-use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions};
+use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions, StoredWeights};
 use std::path::{Path, PathBuf};
 
 pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
@@ -33,7 +33,7 @@ pub(super) fn write(options: &ExportOptions, as_trained: bool) -> anyhow::Result
     // What was not trained comes from the base: another base would make another model than the one that was evaluated.
     check_base(run, &history, &config.model.path, &checkpoint, "export")?;
     let parts = Partition::of(&checkpoint.config, &checkpoint.layout, &config.train)?;
-    let weights = weights(&history, &row, &dir, &parts)?;
+    let weights = weights(&history, &config, &row, &dir, &parts)?;
     let dtype: SaveDtype = if options.adapter { SaveDtype::F32 } else { options.dtype.into() };
     let mut facts = Facts { adapter: options.adapter, ..facts(run, &history, &row, &config, &checkpoint, dtype)? };
     if as_trained {
@@ -85,11 +85,25 @@ pub(super) fn check_base(
 }
 
 /// What a checkpoint's run trained. Its digest in the ledger is the proof that it is whole, whatever else is damaged.
-fn weights(history: &History, row: &CheckpointRow, dir: &Path, parts: &Partition) -> anyhow::Result<Vec<f32>> {
+fn weights(
+    history: &History,
+    config: &RunConfig,
+    row: &CheckpointRow,
+    dir: &Path,
+    parts: &Partition,
+) -> anyhow::Result<Vec<f32>> {
     let another = "use another checkpoint with --step";
-    let path = dir.join(if parts.lora.is_some() { ADAPTER } else { MODEL });
-    let weights = quorum_model::load_safetensors(&path, &parts.trainable).with_context(|| another)?;
-    let digest = quorum_core::digest::policy_digest(&weights, parts.precision);
+    let (layout, sharded) = (&parts.trainable, config.learner.uses_torch());
+    let path = if sharded { dir.to_owned() } else { dir.join(if parts.lora.is_some() { ADAPTER } else { MODEL }) };
+    let weights = match sharded {
+        true => StoredWeights::of_shards(dir, SHARDS, layout).and_then(|stored| stored.load(layout)),
+        false => quorum_model::load_safetensors(&path, layout),
+    };
+    let weights = weights.with_context(|| another)?;
+    let digest = match sharded {
+        true => quorum_model::weights::sharded_digest(layout, &weights, parts.precision),
+        false => quorum_core::digest::policy_digest(&weights, parts.precision),
+    };
     ensure!(
         digest == promised(history, row),
         "{} is damaged: it holds weights {digest}, the ledger says {}; {another}",

@@ -51,7 +51,7 @@ pub struct RunOptions {
     /// Rollout workers to start on this machine. With 0, training waits for a learner and workers that you start yourself.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub workers: u32,
-    /// Learner processes (learner.ranks). More than one needs a build with the mpi or nccl feature.
+    /// Learner processes (learner.ranks). More than one needs learner.backend=torch, or a build with the mpi or nccl feature.
     #[arg(long, value_name = "R")]
     pub ranks: Option<u32>,
     /// Timeout for a collective operation of the ranks. Default: 300, plus the time to write a checkpoint at 50 MB/s.
@@ -177,7 +177,9 @@ impl RunOptions {
     /// Devices of the processes that are started here.
     pub fn devices(&self) -> Devices {
         let learner = if self.learner_device.is_empty() { &self.device } else { &self.learner_device };
-        Devices { workers: self.device.clone(), learner: learner.clone() }
+        // Workers that drive servers compute nothing.
+        let workers = if self.engine_url.is_empty() { self.device.clone() } else { Vec::new() };
+        Devices { workers, learner: learner.clone() }
     }
 
     /// The flags that say where processes compute, for commands that start them again.

@@ -160,7 +160,7 @@ fn check_flags(options: &RunOptions, config: &RunConfig) -> anyhow::Result<()> {
             let whose = "--device and --learner-device are for the processes that --workers N starts";
             Err(anyhow!("{whose}; give --device to rollout-worker and learner themselves"))
         }
-        (n, _) => Ok(launcher::check(n, config.learner.ranks, &options.devices())?),
+        (n, _) => Ok(launcher::check_run(n, config, &options.devices())?),
     }
 }
 

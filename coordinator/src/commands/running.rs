@@ -187,6 +187,7 @@ fn wanted(options: &RunOptions, material: &Material, grpc: SocketAddr, workers: 
     Wanted {
         workers,
         ranks: material.config.learner.ranks,
+        torch: material.config.learner.uses_torch(),
         group_seconds: options.group_seconds.unwrap_or(300 + checkpoint_bytes / SLOW_DISK),
         devices: options.devices(),
         engines: options.engine_url.clone(),

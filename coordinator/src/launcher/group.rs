@@ -1,8 +1,10 @@
-//! How the ranks of a learner are started on this machine: one by itself, several under `mpirun`, or one process a GPU that meet over NCCL. What
+//! How the ranks of a learner are started on this machine: one by itself, several under `mpirun`, or one process each that meet over NCCL or PyTorch. What
 //! cannot work is found before anything starts.
 
 use super::launch::{Launch, LaunchError};
-use super::probe::features;
+use super::probe::{features, has_torch};
+use quorum_core::parallel::parallel;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// What the learner must be built with, and how.
@@ -16,6 +18,8 @@ pub(super) enum Transport {
     One,
     Mpi,
     Nccl,
+    /// Through the Python process of each.
+    Torch,
 }
 
 impl Transport {
@@ -41,6 +45,7 @@ impl Transport {
     pub(super) fn check(self, learner: &Path, ranks: u32, devices: &[String]) -> Result<(), LaunchError> {
         let (feature, build) = match self {
             Self::One => return Ok(()),
+            Self::Torch => return check_torch(learner, ranks, devices),
             Self::Mpi => ("mpi", BUILD_MPI),
             Self::Nccl => ("nccl", BUILD_NCCL),
         };
@@ -81,11 +86,12 @@ impl Transport {
                 let place = ["--rank", "0", "--world", "1"].map(str::to_owned);
                 vec![plain("learner-0".into(), rank("learner-0", devices.first(), &place))]
             }
-            Self::Nccl => (0..ranks)
+            Self::Nccl | Self::Torch => (0..ranks)
                 .map(|r| {
                     let name = format!("learner-{r}");
                     let place = ["--rank".to_owned(), r.to_string(), "--world".into(), ranks.to_string()];
-                    let args = rank(&name, devices.get(r as usize), &place);
+                    let mut args = rank(&name, devices.get(r as usize), &place);
+                    args.extend(["--backend", "torch"].into_iter().filter(|_| self == Self::Torch).map(str::to_owned));
                     plain(name, args)
                 })
                 .collect(),
@@ -100,6 +106,17 @@ impl Transport {
             }
         }
     }
+}
+
+/// All ranks must be on the CPU, or each on a GPU of its own.
+fn check_torch(learner: &Path, ranks: u32, devices: &[String]) -> Result<(), LaunchError> {
+    let own = Vec::from_iter(devices.iter().take(ranks as usize).collect::<BTreeSet<_>>());
+    let gpus = own.iter().filter(|device| device.starts_with("cuda")).count();
+    if gpus > 0 && gpus < ranks as usize {
+        return Err(LaunchError::Devices { ranks, devices: devices.join(",") });
+    }
+    let one = |i: usize| has_torch(learner, own.get(i).map_or("cpu", |device| device));
+    parallel(own.len(), own.len().max(1), LaunchError::Backend, one).map(drop)
 }
 
 fn on_path(program: &str) -> Option<PathBuf> {

@@ -22,7 +22,7 @@ pub enum LaunchError {
     #[error("cannot start the launcher's thread: {0}")]
     Thread(std::io::Error),
     #[error(
-        "learner.ranks = {ranks} needs a learner with feature {feature}, this one was built with: {built}; build it with: {build}"
+        "learner.ranks = {ranks} needs a learner with feature {feature}, this one was built with: {built}; build it with: {build}; or use --set learner.backend=torch"
     )]
     Feature { ranks: u32, feature: &'static str, built: String, build: &'static str },
     #[error(
@@ -37,4 +37,6 @@ pub enum LaunchError {
     Device { devices: String, program: String, reason: String },
     #[error("cannot ask {program} what it was built with: {reason}", program = .program.display())]
     Probe { program: PathBuf, reason: String },
+    #[error("{0}")]
+    Backend(String),
 }

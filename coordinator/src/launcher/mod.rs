@@ -12,7 +12,7 @@ mod tests;
 
 pub use launch::{Launch, LaunchError};
 pub use plan::{Devices, Wanted, check, plan};
-pub(crate) use plan::{check_workers, plan_workers};
+pub(crate) use plan::{check_run, check_workers, plan_workers};
 
 use child::Child;
 use std::collections::BTreeMap;

@@ -3,6 +3,7 @@
 use super::group::Transport;
 use super::launch::{Launch, LaunchError};
 use super::probe::computes_on;
+use quorum_core::RunConfig;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -12,6 +13,8 @@ pub struct Wanted {
     pub workers: u32,
     /// Ranks of the learner.
     pub ranks: u32,
+    /// They compute with PyTorch.
+    pub torch: bool,
     /// How long they wait for each other.
     pub group_seconds: u64,
     pub devices: Devices,
@@ -58,16 +61,15 @@ impl Devices {
 /// # Errors
 /// An executable is missing.
 pub fn plan(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
-    let own = std::env::current_exe().map_err(LaunchError::OwnPath)?;
     let (ranks, devices) = (wanted.ranks.max(1), &wanted.devices.learner);
     let threads = match wanted.learner_threads {
         0 => (wanted.cores / ranks as usize).max(1),
         n => n as usize,
     };
-    let transport = Transport::of(ranks, devices);
+    let transport = if wanted.torch { Transport::Torch } else { Transport::of(ranks, devices) };
     let mut flags = common_flags(wanted);
     flags.extend(["--group-seconds".to_owned(), wanted.group_seconds.to_string()]);
-    let mut launches = transport.launches(&sibling(&own, "learner")?, ranks, threads, devices, &flags);
+    let mut launches = transport.launches(&executable("learner")?, ranks, threads, devices, &flags);
     launches.extend(plan_workers(wanted)?);
     Ok(launches)
 }
@@ -90,10 +92,9 @@ fn common_flags(wanted: &Wanted) -> Vec<String> {
 
 /// As [`plan`], for the rollout workers alone.
 pub(crate) fn plan_workers(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
-    let own = std::env::current_exe().map_err(LaunchError::OwnPath)?;
     let (all, common, mut launches) = (wanted.cores.max(1), common_flags(wanted), Vec::new());
     if wanted.workers > 0 {
-        let worker = sibling(&own, "rollout-worker")?;
+        let worker = executable("rollout-worker")?;
         for i in 0..wanted.workers as usize {
             let name = format!("worker-{i}");
             let mut args = common.clone();
@@ -124,16 +125,24 @@ pub(crate) fn plan_workers(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> 
 /// # Errors
 /// What is missing.
 pub fn check(workers: u32, ranks: u32, devices: &Devices) -> Result<(), LaunchError> {
-    let own = std::env::current_exe().map_err(LaunchError::OwnPath)?;
-    let learner = sibling(&own, "learner")?;
+    let learner = executable("learner")?;
     Transport::of(ranks, &devices.learner).check(&learner, ranks, &devices.learner)?;
     check_workers(workers, devices)?;
     devices.of_learner(ranks).iter().try_for_each(|device| computes_on(&learner, device))
 }
 
+/// As [`check`], for the backend that the run has.
+pub(crate) fn check_run(workers: u32, config: &RunConfig, devices: &Devices) -> Result<(), LaunchError> {
+    if !config.learner.uses_torch() {
+        return check(workers, config.learner.ranks, devices);
+    }
+    Transport::Torch.check(&executable("learner")?, config.learner.ranks, &devices.learner)?;
+    check_workers(workers, devices)
+}
+
 /// As [`check`], for the rollout workers alone.
 pub(crate) fn check_workers(workers: u32, devices: &Devices) -> Result<(), LaunchError> {
-    let worker = sibling(&std::env::current_exe().map_err(LaunchError::OwnPath)?, "rollout-worker")?;
+    let worker = executable("rollout-worker")?;
     let shares: BTreeSet<String> =
         (0..workers as usize).map(|i| devices.of_worker(workers as usize, i).join(",")).collect();
     shares.iter().filter(|share| !share.is_empty()).try_for_each(|share| computes_on(&worker, share))
@@ -151,6 +160,11 @@ fn dealt(devices: &[String], n: usize, i: usize) -> Vec<String> {
 /// Cores of worker `i` of `n`: an even share, the first ones take the rest, at least 1.
 fn share(cores: usize, n: usize, i: usize) -> usize {
     (cores / n + usize::from(i < cores % n)).max(1)
+}
+
+/// One of the executables beside this one.
+pub(crate) fn executable(program: &'static str) -> Result<PathBuf, LaunchError> {
+    sibling(&std::env::current_exe().map_err(LaunchError::OwnPath)?, program)
 }
 
 fn sibling(own: &Path, program: &'static str) -> Result<PathBuf, LaunchError> {

@@ -3,12 +3,13 @@
 
 use super::launch::LaunchError;
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
-/// Time for an answer; opening a GPU takes seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(5);
+/// Time for an answer; opening a GPU takes seconds, and importing torch may take minutes.
+const PATIENCE: Duration = Duration::from_secs(300);
+/// Followed by a device. The coordinator is never dialled.
+pub(crate) const CHECK: [&str; 4] = ["--check-device", "--coordinator", "http://127.0.0.1:1", "--device"];
 
 /// Cargo features of `program`: `learner 0.1.0 (features: mpi, nccl)`.
 ///
@@ -25,37 +26,21 @@ pub(super) fn features(program: &Path) -> Result<Vec<String>, LaunchError> {
 /// # Errors
 /// What it says against it.
 pub(super) fn computes_on(program: &Path, devices: &str) -> Result<(), LaunchError> {
-    // It is never dialled.
-    let flags = ["--check-device", "--coordinator", "http://127.0.0.1:1", "--device", devices];
-    ask(program, &flags).map(drop).map_err(|reason| LaunchError::Device {
+    ask(program, &[&CHECK[..], &[devices]].concat()).map(drop).map_err(|reason| LaunchError::Device {
         devices: devices.to_owned(),
         program: program.file_name().unwrap_or_default().display().to_string(),
         reason,
     })
 }
 
+/// Whether the learner's Python can compute on `device`.
+pub(super) fn has_torch(learner: &Path, device: &str) -> Result<(), LaunchError> {
+    ask(learner, &[&CHECK[..], &[device, "--backend", "torch"]].concat()).map(drop).map_err(LaunchError::Backend)
+}
+
 /// What it prints, or its error.
 fn ask(program: &Path, flags: &[&str]) -> Result<String, String> {
-    let mut command = Command::new(program);
-    command.args(flags).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut process = command.spawn().map_err(|e| e.to_string())?;
-    let start = Instant::now();
-    while process.try_wait().map_err(|e| e.to_string())?.is_none() {
-        if start.elapsed() > PATIENCE {
-            // An error means that it has ended after all.
-            let _ = process.kill();
-            let _ = process.wait();
-            return Err(format!("it does not answer {} within {} s", flags.join(" "), PATIENCE.as_secs()));
-        }
-        std::thread::sleep(POLL);
-    }
-    let output = process.wait_with_output().map_err(|e| e.to_string())?;
-    if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
-    }
-    let text = String::from_utf8_lossy(&output.stderr);
-    let told = text.lines().find_map(|l| l.strip_prefix("error: ")).unwrap_or_else(|| text.trim());
-    Err(if told.is_empty() { output.status.to_string() } else { told.to_owned() })
+    quorum_cluster::process::ask(Command::new(program).args(flags), PATIENCE)
 }
 
 fn named(version: &str) -> Vec<String> {

@@ -158,7 +158,7 @@ fn places(config: &RunConfig, setting: Setting, plan: &mut Plan) {
     }
     if setting.launched {
         let workers = setting.workers.try_into().unwrap_or(u32::MAX);
-        let checked = launcher::check(workers, config.learner.ranks, setting.devices);
+        let checked = launcher::check_run(workers, config, setting.devices);
         plan.mistakes.extend(checked.err().map(|e| e.to_string()));
     }
     plan.mistakes.extend(mirror::wanted(&config.run.mirror).err().map(|e| format!("run.mirror: {e}")));

@@ -56,7 +56,8 @@ impl Actor {
 
     /// Whether the learner computes with our own CPU kernels.
     fn is_exact(&self, learner: &str) -> bool {
-        self.state.members().any(|(id, member)| id == learner && !member.instruction_set.starts_with("candle"))
+        !self.material.config.learner.uses_torch()
+            && self.state.members().any(|(id, member)| id == learner && !member.instruction_set.starts_with("candle"))
     }
 
     /// Makes all that follows from the ledger follow from it again.

@@ -11,6 +11,8 @@ use std::path::Path;
 pub const MODEL: &str = "model.safetensors";
 /// The same where adapters are trained.
 pub const ADAPTER: &str = "adapter.safetensors";
+/// How the files with the weights begin where the torch backend wrote them.
+pub(crate) const SHARDS: &str = "model";
 pub(super) const MANIFEST: &str = "MANIFEST.json";
 
 /// What is wrong with a checkpoint.
@@ -52,7 +54,7 @@ pub fn verify(dir: &Path, row: &CheckpointRow) -> Result<(), Fault> {
     let told: Vec<String> = wrong.iter().map(|(name, why)| format!("{name} is damaged ({why})")).collect();
     Err(Fault {
         reason: told.join(", "),
-        weights_whole: wrong.iter().all(|(name, _)| ![MODEL, ADAPTER].contains(name)),
+        weights_whole: wrong.iter().all(|(name, _)| !name.starts_with(SHARDS) && *name != ADAPTER),
     })
 }
 

@@ -329,7 +329,7 @@ fn provenance(out: &mut String, config: &RunConfig, facts: &Facts) {
     }
     let _ = writeln!(
         out,
-        "\nThe same base model, data, configuration and seed give the same `weights_sha256` on CPUs of one instruction set, with any number of workers.\n"
+        "\nWith Quorum's own engine, the same base model, data, configuration and seed give the same `weights_sha256` on CPUs of one instruction set, with any number of workers.\n"
     );
 }
 

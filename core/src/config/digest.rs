@@ -33,8 +33,8 @@ pub fn digest(config: &RunConfig) -> String {
     c.rollout.reward_command = String::new();
     c.vote.extract_command = if c.vote.by_program() { "a program".to_owned() } else { String::new() };
     c.rollout.reward_seconds = RolloutSection::default().reward_seconds;
-    if c.learner.reduction == Reduction::Fixed {
-        // The bits of one rank, and so one digest.
+    if c.learner.reduction == Reduction::Fixed || c.learner.uses_torch() {
+        // The bits of one rank, or no promise of bits, and so one digest.
         (c.learner.ranks, c.learner.reduction) = (1, Reduction::Fast);
     }
     // Serialising plain structs of numbers and strings cannot fail.

@@ -348,9 +348,13 @@ fn learner(c: &RunConfig, need: &mut Need) {
         c.learner.max_mismatch_nats > 0.0 && c.learner.max_mismatch_nats.is_finite(),
         "learner.max_mismatch_nats must be a number above 0, in nats; 1.0 is the default",
     );
+    need(
+        !c.learner.uses_torch() || c.learner.reduction == super::Reduction::Fast,
+        "learner.reduction = \"fixed\" needs learner.backend = \"native\": PyTorch chooses the order of its sums",
+    );
     let (ranks, lanes) = (c.learner.ranks, c.learner.lanes);
     need(
-        ranks <= lanes.max(1),
+        ranks <= lanes.max(1) || c.learner.uses_torch(),
         &format!(
             "learner.ranks is {ranks}, but {lanes} lanes have work for {lanes}: set learner.lanes to {ranks} or more"
         ),

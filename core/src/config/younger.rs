@@ -86,6 +86,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("teacher.scores", "false")],
     &[("eval.scores", "false")],
     &[("pool.prior", "0.0"), ("pool.neighbours", "0"), ("pool.keep", "1.0")],
+    &[("learner.backend", "'native'")],
 ];
 
 /// What runs did before the key existed.

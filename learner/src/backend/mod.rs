@@ -1,6 +1,7 @@
 //! The boundary to whatever holds the weights and computes gradients. Batches, objectives, the schedule and commits stay on this side of it.
 
 pub(crate) mod native;
+pub(crate) mod torch;
 
 use crate::batch::{Packs, Part};
 use crate::checkpoint::Written;

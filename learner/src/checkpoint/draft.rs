@@ -1,9 +1,11 @@
 //! Writing a checkpoint: temporary directory → files, each durable → directory → MANIFEST.json with sizes and digests → rename → parent directory.
 
 use super::{
-    CheckpointError, Contents, Entry, MANIFEST, MOMENTS, Manifest, OPTIMIZER, STATE, TEACHER, Written, damaged, io,
-    measure, measured, name_of, sharded, weights_file,
+    CheckpointError, Contents, Entry, MANIFEST, MOMENTS, Manifest, OPTIMIZER, STATE, State, TEACHER, Written, damaged,
+    io, measure, measured, name_of, sharded, weights_file,
 };
+use crate::error::LearnerError;
+use crate::group::Group;
 use quorum_core::digest::sha256_hex;
 use quorum_core::footprint::LARGE_SLAB;
 use quorum_engine::OptimState;
@@ -33,7 +35,7 @@ pub fn write(run_dir: &Path, held: Contents<'_>, optim: OptimState<'_>) -> Resul
 }
 
 /// A checkpoint while it is written. One that gets no name leaves nothing behind: a disk that is full must not get fuller.
-pub(super) struct Draft {
+pub(crate) struct Draft {
     parent: PathBuf,
     pub(super) temporary: PathBuf,
     name: String,
@@ -50,26 +52,45 @@ impl Draft {
         Ok(draft)
     }
 
+    /// Rank 0 makes the directory and gets the draft; all get its path.
+    pub(crate) fn begin_together(
+        group: &mut Group,
+        run_dir: &Path,
+        step: u64,
+    ) -> Result<(Option<Self>, PathBuf), LearnerError> {
+        let mut draft = None;
+        let begun = group.leads().then(|| Self::begin(run_dir, step)).transpose();
+        let path = begun.map(|own| own.map(|own| draft.insert(own).temporary.clone()).unwrap_or_default());
+        Ok((draft, group.gather("beginning a checkpoint", path.map_err(Into::into))?.swap_remove(0)))
+    }
+
     /// Adds the other files to the moments that lie there, and gives the whole its name.
     pub(super) fn finish(
         self,
         held: Contents<'_>,
-        moments: BTreeMap<String, Entry>,
+        mut moments: BTreeMap<String, Entry>,
     ) -> Result<Written, CheckpointError> {
         let Contents { parts, state, weights, teacher } = held;
-        let Self { parent, temporary, name } = &self;
-        let (file, target) = (weights_file(parts), parent.join(name));
+        let (file, temporary) = (weights_file(parts), &self.temporary);
         save_safetensors(&temporary.join(file), &parts.trainable, weights)?;
         if let Some(teacher) = teacher {
             save_safetensors(&temporary.join(TEACHER), &parts.trainable, teacher)?;
         }
+        let files: Vec<&str> = [file].into_iter().chain(teacher.map(|_| TEACHER)).collect();
+        let entries = measured(temporary, &files)?;
+        moments.extend(files.into_iter().map(str::to_owned).zip(entries));
+        self.name(state, moments)
+    }
+
+    /// Adds state and manifest to the durable `files` that lie there, and gives the whole its name.
+    pub(crate) fn name(self, state: &State, files: BTreeMap<String, Entry>) -> Result<Written, CheckpointError> {
+        let Self { parent, temporary, name } = &self;
+        let target = parent.join(name);
         let text = serde_json::to_vec_pretty(state).map_err(|e| damaged(temporary, e.to_string()))?;
         write_durable(&temporary.join(STATE), &text)?;
         sync_directory(temporary)?;
-        let mut manifest = Manifest { files: moments };
-        let files: Vec<&str> = [file, STATE].into_iter().chain(teacher.map(|_| TEACHER)).collect();
-        let entries = measured(temporary, &files)?;
-        manifest.files.extend(files.into_iter().map(str::to_owned).zip(entries));
+        let mut manifest = Manifest { files };
+        manifest.files.insert(STATE.to_owned(), measure(&temporary.join(STATE))?);
         let text = serde_json::to_vec_pretty(&manifest).map_err(|e| damaged(temporary, e.to_string()))?;
         write_durable(&temporary.join(MANIFEST), &text)?;
         sync_directory(temporary)?;
@@ -94,7 +115,7 @@ fn write_durable(path: &Path, bytes: &[u8]) -> Result<(), CheckpointError> {
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(io(path, "write it"))
 }
 
-fn sync_directory(path: &Path) -> Result<(), CheckpointError> {
+pub(crate) fn sync_directory(path: &Path) -> Result<(), CheckpointError> {
     File::open(path).and_then(|d| d.sync_all()).map_err(io(path, "make it durable"))
 }
 

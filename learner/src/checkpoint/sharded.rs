@@ -55,19 +55,7 @@ pub fn write(
 ) -> Result<Written, LearnerError> {
     let place = group.share();
     // Rank 0 makes the directory, everybody a file in it, rank 0 the rest.
-    let draft = if group.leads() { Some(Draft::begin(run_dir, held.state.step)) } else { None };
-    let (draft, told) = match draft.transpose() {
-        Ok(draft) => {
-            let name = draft.as_ref().and_then(|d| d.temporary.file_name()?.to_str()).unwrap_or_default();
-            let name = name.as_bytes().to_vec();
-            (draft, group.agree("beginning a checkpoint", Ok(name))?)
-        }
-        Err(error) => {
-            return Err(group.agree("beginning a checkpoint", Err(error.into())).err().unwrap_or_else(unsaid));
-        }
-    };
-    let name = told.first().map(|bytes| String::from_utf8_lossy(bytes).into_owned()).unwrap_or_default();
-    let temporary = run_dir.join("checkpoints").join(name);
+    let (draft, temporary) = Draft::begin_together(group, run_dir, held.state.step)?;
     let own = write_own(&temporary, place.rank, place.world, optim).map_err(LearnerError::from);
     let entries = group.agree("writing a checkpoint", own)?;
     let written = match draft {

@@ -6,12 +6,14 @@ mod names;
 mod raw;
 mod read;
 mod reader;
+mod shards;
 mod stored;
 mod write;
 
 pub use init::random_weights;
 pub use raw::RawTensor;
 pub use read::{load_model, load_safetensors, load_slabs};
+pub use shards::{Shard, sharded_digest, shards};
 pub use stored::StoredWeights;
 pub use write::{SaveDtype, save_safetensors, save_slabs};
 pub(crate) use write::{ShardLimit, Tensor, Values, write_model, write_sharded};

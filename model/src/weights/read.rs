@@ -9,7 +9,7 @@ use crate::error::ModelError;
 use crate::layout::{Entry, Layout};
 use memmap2::UncheckedAdvice;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 /// Hub name of the output matrix.
@@ -36,7 +36,7 @@ pub fn load_model(dir: &Path, layout: &Layout, tied: bool) -> Result<Vec<f32>, M
 /// # Errors
 /// As for [`load_model`].
 pub fn load_safetensors(path: &Path, layout: &Layout) -> Result<Vec<f32>, ModelError> {
-    StoredWeights::own(path, layout, &[""])?.slab("", layout)
+    StoredWeights::own(path, &[path.into()], layout, &[""])?.slab("", layout)
 }
 
 /// Loads a file written by [`super::save_slabs`] with the same prefixes; one slab a prefix.
@@ -44,7 +44,7 @@ pub fn load_safetensors(path: &Path, layout: &Layout) -> Result<Vec<f32>, ModelE
 /// # Errors
 /// As for [`load_model`].
 pub fn load_slabs(path: &Path, layout: &Layout, prefixes: &[&str]) -> Result<Vec<Vec<f32>>, ModelError> {
-    let stored = StoredWeights::own(path, layout, prefixes)?;
+    let stored = StoredWeights::own(path, &[path.into()], layout, prefixes)?;
     prefixes.iter().map(|prefix| stored.slab(prefix, layout)).collect()
 }
 
@@ -101,15 +101,31 @@ impl StoredWeights {
         differ
     }
 
-    /// Maps a file of our own writing: exactly the tensors of `layout` under their names after each prefix.
-    fn own(path: &Path, layout: &Layout, prefixes: &[&str]) -> Result<Self, ModelError> {
+    /// Maps the [`shards`](super::shards()) of `layout` in `dir`.
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    pub fn of_shards(dir: &Path, stem: &str, layout: &Layout) -> Result<Self, ModelError> {
+        let files: Vec<PathBuf> = super::shards(stem, layout).iter().map(|shard| dir.join(&shard.file)).collect();
+        Self::own(dir, &files, layout, &[""])
+    }
+
+    /// The file, the first byte and the type of an entry of the layout it was opened with.
+    pub fn place_of(&self, entry: &Entry) -> Option<(&Path, usize, super::SaveDtype)> {
+        self.found.get(&entry.name).map(|found| (self.files[found.file].0.as_path(), found.bytes.start, found.dtype))
+    }
+
+    /// Maps files of our own writing: exactly the tensors of `layout` under their names after each prefix.
+    fn own(place: &Path, files: &[PathBuf], layout: &Layout, prefixes: &[&str]) -> Result<Self, ModelError> {
         let shape = |names: &[String]| {
             let name = names.first()?;
             let entry = prefixes.iter().find_map(|p| layout.get(name.strip_prefix(p)?))?;
             Some((name.clone(), entry.shape.as_slice()))
         };
-        let mut reader = Reader::new(path);
-        reader.read(path, |name| Meaning::Weight(vec![name.to_owned()]), &shape)?;
+        let mut reader = Reader::new(place);
+        for file in files {
+            reader.read(file, |name| Meaning::Weight(vec![name.to_owned()]), &shape)?;
+        }
         let entries = layout.entries();
         let wanted = prefixes.iter().flat_map(|p| entries.iter().map(move |e| format!("{p}{}", e.name)));
         reader.finish(wanted, true, Vec::new())

@@ -99,16 +99,28 @@ pub enum Reduction {
     Fixed,
 }
 
+/// What computes the learner's gradients.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LearnerBackend {
+    /// Quorum's own engine. Every rank holds the whole model.
+    #[default]
+    Native,
+    /// PyTorch's FSDP2, with the model sharded over the ranks. Needs the quorum-torch Python package.
+    Torch,
+}
+
 /// `[learner]`: how the learner shares its work.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LearnerSection {
     /// Gradient buffers, summed in a fixed order. More lanes use more threads, cost 4 bytes per trained parameter each, and
-    /// change rounding.
+    /// change rounding. Native backend only.
     pub lanes: u32,
     /// Threads per rank; 0 = one per core. Never affects results.
     pub threads: u32,
-    /// Learner processes, at most one per lane. May change on resume only with `reduction = "fixed"`.
+    /// Learner processes. The native backend takes at most one per lane, and another number on resume only with
+    /// `reduction = "fixed"`.
     pub ranks: u32,
     /// How ranks sum gradients. With several ranks, it cannot change on resume.
     pub reduction: Reduction,
@@ -117,6 +129,15 @@ pub struct LearnerSection {
     pub max_mismatch_nats: f32,
     /// Compute the shared prefixes of a group's responses once, on `cpu` only. Faster, and changes only rounding.
     pub share_prefixes: bool,
+    /// What computes gradients.
+    pub backend: LearnerBackend,
+}
+
+impl LearnerSection {
+    /// Whether PyTorch computes the gradients.
+    pub fn uses_torch(&self) -> bool {
+        self.backend == LearnerBackend::Torch
+    }
 }
 
 impl Default for LearnerSection {
@@ -128,6 +149,7 @@ impl Default for LearnerSection {
             reduction: Reduction::Fast,
             max_mismatch_nats: 1.0,
             share_prefixes: true,
+            backend: LearnerBackend::Native,
         }
     }
 }

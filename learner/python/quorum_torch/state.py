@@ -1,0 +1,112 @@
+"""What a rank holds between steps: its shards of the weights, of Adam's moments and of other versions of the policy."""
+
+import math
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+
+import torch
+import torch.distributed as dist
+from torch import Tensor
+from torch.optim.adamw import adamw
+
+
+@dataclass(frozen=True)
+class AdamW:
+    beta1: float
+    beta2: float
+    eps: float
+    weight_decay: float
+    max_grad_norm: float | None
+
+
+def local(tensors: Iterable[Any]) -> list[Tensor]:
+    """This rank's rows of sharded tensors, as views."""
+    with torch.no_grad():
+        return [tensor.to_local() for tensor in tensors]
+
+
+class State:
+    def __init__(self, tensors: dict[str, Any], optimizer: AdamW, device: torch.device) -> None:
+        self.tensors, self.optimizer, self.device = tensors, optimizer, device
+        self.trainable = {name: tensor for name, tensor in tensors.items() if tensor.requires_grad}
+        self.moments = {kind: {name: torch.zeros_like(w) for name, w in self.trainable.items()} for kind in "mv"}
+        # The reference policy and the EMA teacher, in host memory.
+        self.copies: dict[str, list[Tensor]] = {}
+        self._offloaded: list[tuple[Any, Any]] = []
+
+    def keep(self, copy: str) -> None:
+        self.copies[copy] = [shard.to("cpu", copy=True) for shard in local(self.trainable.values())]
+
+    def swap(self, copy: str) -> None:
+        """Exchanges the trainable weights with a copy. Calling it again undoes that."""
+        kept = self.copies[copy]
+        for i, shard in enumerate(local(self.trainable.values())):
+            other, kept[i] = kept[i], shard.to("cpu", copy=True)
+            shard.copy_(other)
+
+    def follow(self, copy: str, rate: float) -> None:
+        for kept, shard in zip(self.copies[copy], local(self.trainable.values()), strict=True):
+            kept.lerp_(shard.cpu(), rate)
+
+    def clear(self) -> None:
+        for weight in self.trainable.values():
+            weight.grad = None
+
+    def step(self, rate: float, steps: int) -> tuple[float | None, bool]:
+        """Takes Adam's step after `steps` earlier ones. Returns the gradient's norm, if finite, and if it was clipped."""
+        # A tensor that was not used still decays and follows its momentum.
+        grads = local(torch.zeros_like(w) if w.grad is None else w.grad for w in self.trainable.values())
+        self.clear()
+        # Row by row, because one long f32 sum loses digits.
+        squares = torch.cat([grad.norm(dim=-1).flatten() for grad in grads]).double().square().sum()
+        dist.all_reduce(squares)
+        norm, o = math.sqrt(squares.item()), self.optimizer
+        if not math.isfinite(norm):
+            return None, False
+        excess = (norm + 1e-6) / (o.max_grad_norm or math.inf)
+        adamw(
+            local(self.trainable.values()),
+            grads,
+            local(self.moments["m"].values()),
+            local(self.moments["v"].values()),
+            max_exp_avg_sqs=[],
+            state_steps=[torch.full((), float(steps), device=self.device) for _ in grads],
+            fused=True,
+            grad_scale=torch.full((), excess, device=self.device) if excess > 1 else None,
+            amsgrad=False,
+            beta1=o.beta1,
+            beta2=o.beta2,
+            lr=rate,
+            weight_decay=o.weight_decay,
+            eps=o.eps,
+            maximize=False,
+        )
+        return norm, excess > 1
+
+    def is_finite(self) -> bool:
+        return bool(torch.stack([shard.sum() for shard in local(self.trainable.values())]).isfinite().all())
+
+    def offload(self) -> None:
+        """Moves weights and moments to the host. Their storages shrink in place, so FSDP's views stay valid."""
+        for storage in self._storages():
+            if storage.nbytes():
+                self._offloaded.append((storage, torch.UntypedStorage(storage.nbytes()).copy_(storage)))
+                storage.resize_(0)
+        if self.device.type == "cuda":
+            torch.cuda.empty_cache()
+
+    def restore(self) -> None:
+        """Undoes `offload`, if it was called."""
+        while self._offloaded:
+            storage, kept = self._offloaded.pop()
+            storage.resize_(kept.nbytes())
+            storage.copy_(kept)
+
+    def device_bytes(self) -> int:
+        """What weights and moments occupy on the device now."""
+        return sum(storage.nbytes() for storage in self._storages())
+
+    def _storages(self) -> list[Any]:
+        groups = (self.tensors, *self.moments.values())
+        return [shard.untyped_storage() for group in groups for shard in local(group.values())]

@@ -1,0 +1,131 @@
+//! The ranks of the torch backend. Their few messages go through PyTorch's process group, so the learner needs neither MPI nor NCCL.
+
+use super::process::Python;
+use crate::collective::{Collective, CollectiveError, Patience};
+use crate::connection::Connection;
+use crate::error::LearnerError;
+use crate::options::Options;
+use crate::transport::WorldRank;
+use quorum_cluster::member::seconds;
+use serde_json::json;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Instant;
+
+/// Begins the name of the file in the run directory that a group meets in.
+const MEETING: &str = ".ranks-";
+/// Heartbeats from the loss of a rank until the others have heard of it.
+const NOTICE: f64 = 7.0;
+
+pub(crate) struct Ranks {
+    pub python: Rc<Python>,
+    place: WorldRank,
+    meeting: PathBuf,
+}
+
+impl Ranks {
+    pub const TRANSPORT: &str = "torch";
+
+    /// A name that no earlier group had.
+    pub fn new_id() -> Vec<u8> {
+        super::files::unique(MEETING).into()
+    }
+
+    /// Starts this rank's Python process and connects it to the others.
+    pub fn connect(
+        id: &[u8],
+        place: WorldRank,
+        connection: &Connection,
+        options: &Options,
+    ) -> Result<Self, LearnerError> {
+        if options.member.fabric.is_some() {
+            return Err(LearnerError::torch("it publishes weights as files, not by broadcast; remove --fabric"));
+        }
+        let (config, name) = (&connection.session.config, String::from_utf8_lossy(id));
+        let run_dir = Path::new(connection.session.reply.learner.as_ref().map_or("", |start| &start.run_dir));
+        if !run_dir.is_dir() {
+            return Err(LearnerError::torch(format!(
+                "the run directory {} is not on this machine; mount it at that path",
+                run_dir.display()
+            )));
+        }
+        if place.rank == 0 {
+            super::files::sweep(run_dir, |left| left.starts_with(MEETING) && left != name);
+        }
+        let (threads, step_seconds, meeting) = (options.threads(config), config.step_seconds(), run_dir.join(&*name));
+        let patience = Patience { deadline: seconds(step_seconds), interrupt: connection.interrupt() };
+        let notice = if place.world > 1 { NOTICE * config.cluster.heartbeat_seconds } else { 0.0 };
+        let python = Python::start(&options.device, threads, patience, seconds(notice + 1.0))?;
+        let group = json!({
+            "rank": place.rank,
+            "world": place.world,
+            "file": meeting.to_string_lossy(),
+            "seconds": options.group_seconds,
+            "step_seconds": step_seconds,
+            "insecure": options.member.insecure,
+            "threads": threads,
+        });
+        python.call::<()>("connect", group)?;
+        Ok(Self { python: python.into(), place, meeting })
+    }
+}
+
+impl Drop for Ranks {
+    fn drop(&mut self) {
+        self.python.kill();
+        let _ = std::fs::remove_file(&self.meeting);
+    }
+}
+
+fn by_fsdp(operation: &'static str) -> Result<(), CollectiveError> {
+    Err(CollectiveError::Arguments { operation, reason: "FSDP moves the tensors of the torch backend".into() })
+}
+
+impl Collective for Ranks {
+    fn transport(&self) -> &'static str {
+        Self::TRANSPORT
+    }
+
+    fn rank(&self) -> usize {
+        self.place.rank as usize
+    }
+
+    fn world(&self) -> usize {
+        self.place.world as usize
+    }
+
+    fn reduce_scatter(&mut self, _: &[f32], _: &[Range<usize>], _: &mut [f32]) -> Result<(), CollectiveError> {
+        by_fsdp("reduce_scatter")
+    }
+
+    fn all_gather(&mut self, _: &mut [f32], _: &[Range<usize>]) -> Result<(), CollectiveError> {
+        by_fsdp("all_gather")
+    }
+
+    fn all_to_all(&mut self, _: &[&[f32]], _: &mut [&mut [f32]]) -> Result<(), CollectiveError> {
+        by_fsdp("all_to_all")
+    }
+
+    fn all_gather_bytes(&mut self, mine: &[u8]) -> Result<Vec<Vec<u8>>, CollectiveError> {
+        let start = Instant::now();
+        let (lengths, all): (Vec<usize>, _) = self
+            .python
+            .exchange("gather", &json!({}), mine)
+            .map_err(|e| CollectiveError::failed("gather", start, e))?;
+        let mut bytes = all.into_iter();
+        Ok(lengths.into_iter().map(|n| bytes.by_ref().take(n).collect()).collect())
+    }
+
+    fn barrier(&mut self, _: &str) -> Result<(), CollectiveError> {
+        self.all_gather_bytes(&[]).map(drop)
+    }
+
+    fn abort(&mut self, _: &str) {
+        self.python.kill();
+    }
+
+    fn can_form_again(&self) -> bool {
+        true
+    }
+}

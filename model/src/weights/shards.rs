@@ -1,0 +1,50 @@
+//! How weights are cut into files that ranks write and hash side by side. Digests in ledgers and checkpoints of format 2 depend on it.
+
+use crate::layout::{Entry, Layout};
+use quorum_core::config::Precision;
+use quorum_core::digest::{combined, policy_digest};
+use quorum_core::parallel::each;
+use std::ops::Range;
+
+/// A file of consecutive tensors.
+#[derive(Debug, Clone)]
+pub struct Shard<'a> {
+    /// Such as `model-00002-of-00064.safetensors`.
+    pub file: String,
+    pub tensors: &'a [Entry],
+    /// Its elements in the slab.
+    pub range: Range<usize>,
+}
+
+/// The files `STEM-…` of a layout, whatever the precision and the number of ranks: about 64, and fewer for a tiny model.
+pub fn shards<'a>(stem: &str, layout: &'a Layout) -> Vec<Shard<'a>> {
+    let size = layout.total().div_ceil(64).max(1 << 18);
+    let runs: Vec<&[Entry]> = layout.entries().chunk_by(|a, b| a.range.start / size == b.range.start / size).collect();
+    let shard = |(i, tensors): (usize, &&'a [Entry])| Shard {
+        file: format!("{stem}-{:05}-of-{:05}.safetensors", i + 1, runs.len()),
+        tensors,
+        range: tensors[0].range.start..tensors[tensors.len() - 1].range.end,
+    };
+    runs.iter().enumerate().map(shard).collect()
+}
+
+/// The digest that a slab has when it is published as shards.
+pub fn sharded_digest(layout: &Layout, slab: &[f32], precision: Precision) -> String {
+    let of = |shard: &Shard| policy_digest(slab.get(shard.range.clone()).unwrap_or_default(), precision);
+    combined(&each(&shards("", layout), of, String::new))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cuts_are_those_that_stored_runs_rely_on() {
+        let of = |sizes: &[usize]| Layout::new(sizes.iter().enumerate().map(|(i, n)| (i.to_string(), vec![*n])));
+        let small = of(&[200_000, 100_000, 600_000, 10, 10]);
+        let cut = shards("model", &small);
+        assert!(cut.iter().map(|s| s.range.clone()).eq([0..300_000, 300_000..900_000, 900_000..900_020]));
+        assert_eq!(cut[2].file, "model-00003-of-00003.safetensors");
+        assert_eq!(shards("model", &of(&[1 << 24; 640])).iter().map(|s| s.tensors.len()).collect::<Vec<_>>(), [10; 64]);
+    }
+}

@@ -1,0 +1,109 @@
+"""The torch backend against the native learner. Our own engine samples for both, so they get the same batches."""
+
+import json
+import re
+import tomllib
+
+import pytest
+from runs import ROOT, TORCH, Run, cosine
+from safetensors.torch import load_file
+
+LORA = ["train.lora.rank=4", "train.lora.alpha=12", "optim.learning_rate=1e-3"]
+METHODS = {
+    "grpo": ["objective.beta=0.5", "rollout.temperature=0.9"],
+    "self-training": ["objective.kind=imitation", "teacher.samples=4", "view.count=1"],
+    "dpo": ["objective.kind=dpo", "objective.beta=0.1", "view.count=1"],
+}
+# For models whose answers mean nothing.
+RANDOM = ["rollout.reward=random", "vote.extract.whole=true", "view.count=1", "rollout.max_new_tokens=6"]
+
+
+def compare(tmp_path, settings, ranks, tolerance=1e-3, flags=()):
+    native = Run(tmp_path / "native", "run.steps=2", *settings).finish()
+    model = tomllib.loads((native.dir / "config.resolved.toml").read_text())["model"]["path"]
+    start = {name: tensor.float().numpy() for name, tensor in load_file(f"{model}/model.safetensors").items()}
+    for n in ranks:
+        run = Run(tmp_path / f"torch{n}", "run.steps=2", *settings, TORCH, f"learner.ranks={n}", flags=flags).finish()
+        assert "starting it again" not in run.output.read_text(), run.logs()
+        steps = list(zip(run.metrics(), native.metrics(), strict=True))
+        for ours, theirs in steps:
+            assert list(ours) == list(theirs)
+            assert (ours["tokens"], ours["reward_mean"]) == (theirs["tokens"], theirs["reward_mean"])
+            assert ours["entropy"] == pytest.approx(theirs["entropy"], abs=tolerance)
+        loss = max(abs(a["loss"] - b["loss"]) for a, b in steps)
+        norm = max(abs(a["grad_norm"] / b["grad_norm"] - 1) for a, b in steps)
+        alike = cosine(start, run.weights(), native.weights())
+        print(f"\n{tmp_path.name}, {n} ranks: loss {loss:.1e}, gradient norm {norm:.1e}, cosine {alike:.6f}")
+        assert loss < tolerance and norm < tolerance and alike > 1 - 10 * tolerance
+    return run
+
+
+@pytest.mark.parametrize(
+    ("method", "adapters"),
+    [
+        pytest.param(method, adapters, marks=[pytest.mark.quick] if (method, adapters) == ("grpo", False) else [])
+        for method in METHODS
+        for adapters in (False, True)
+    ],
+)
+def test_methods(tmp_path, method, adapters):
+    compare(tmp_path, METHODS[method] + (LORA if adapters else []), ranks=[1, 2])
+
+
+@pytest.mark.parametrize("adapters", [False, True])
+def test_smolvlm(tmp_path, adapters):
+    model = ["model.path=HuggingFaceTB/SmolVLM-256M-Instruct", "data.tiles=false", "learner.lanes=1"]
+    small = ["rollout.prompts_per_step=2", "optim.gradient_batches=1", "optim.learning_rate=1e-6"]
+    compare(tmp_path, model + RANDOM + small + (LORA if adapters else []), ranks=[1, 2])
+
+
+def questions(tmp_path, images):
+    """A data set whose rows have these numbers of images."""
+    files = [str(ROOT / "tests/fixtures/images/img_84x56.png")]
+    rows = [{"question": f"What is {i}?" * (1 + i % 3), "images": files * n} for i, n in enumerate(images)]
+    path = tmp_path / "questions.jsonl"
+    path.write_text("".join(json.dumps(row) + "\n" for row in rows))
+    return [f"data.train={path}", "data.test=", f"rollout.prompts_per_step={len(images)}"]
+
+
+@pytest.mark.parametrize(
+    "family", ["qwen2_vl", pytest.param("qwen3_vl", marks=pytest.mark.quick), "qwen2_5_vl", "smolvlm"]
+)
+def test_ranks_without_images_or_packs_stay_in_step(tmp_path, family):
+    uneven = ["optim.gradient_batches=3", "train.micro_batch_tokens=24", "train.checkpointing=true"]
+    settings = [f"model.path=tests/fixtures/{family}", *RANDOM, *questions(tmp_path, [2, 0, 0, 1, 0]), *uneven]
+    run = compare(tmp_path, settings, ranks=[2], flags=["--log=warn,quorum_learner=debug"])
+    logs = run.log("learner-0") + run.log("learner-1")
+    assert re.search(r"passes=[1-9] needed=0", logs) and "images=false tower=true" in logs
+
+
+@pytest.mark.parametrize("family", ["qwen2_text", "qwen3_text", "llama_text"])
+def test_text_models(tmp_path, family):
+    compare(tmp_path, [f"model.path=tests/fixtures/{family}", *RANDOM, *questions(tmp_path, [0] * 4)], ranks=[1])
+
+
+@pytest.mark.quick
+def test_optimiser_settings_and_frozen_parts(tmp_path):
+    # With so large an epsilon, the size of a step depends on the clipping.
+    optimiser = ["beta1=0.5", "beta2=0.6", "epsilon=1e-3", "weight_decay=1", "grad_clip=0.2", "learning_rate=1e-3"]
+    compare(tmp_path, ['train.freeze=["vision", "embeddings"]', *(f"optim.{key}" for key in optimiser)], ranks=[1])
+
+
+@pytest.mark.parametrize(
+    "teacher",
+    [
+        ["recipe=distillation", "objective.teacher_rate=0.5"],
+        ["teacher.samples=4", "teacher.every=1", "teacher.rate=0.1", "optim.learning_rate=1e-3"],
+    ],
+)
+def test_ema_teachers(tmp_path, teacher):
+    compare(tmp_path, teacher, ranks=[2])
+
+
+@pytest.mark.parametrize("adapters", [False, True])
+def test_bf16(tmp_path, adapters):
+    # The native learner rounds only the weights. The responses come from the start model, so rounding cannot change them.
+    settings = [*METHODS["self-training"], "train.precision=bf16", *(LORA if adapters else [])]
+    run = compare(tmp_path, settings, ranks=[2], tolerance=3e-2)
+    masters = load_file(next(run.dir.glob("checkpoints/*/model-00001-*")))
+    assert any((weight != weight.bfloat16().float()).any() for weight in masters.values())
