@@ -168,6 +168,10 @@ impl Connection {
             let missing = || reply.missing.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
             match reply.state() {
                 v1::GroupState::Ready => return Ok(reply),
+                // The coordinator has the deadline of that.
+                v1::GroupState::Pending if reply.missing.is_empty() => {
+                    tracing::info!("waiting for the servers to sleep")
+                }
                 v1::GroupState::Pending if start.elapsed() > self.patience => {
                     return Err(LearnerError::Missing { seconds: start.elapsed().as_secs_f64(), missing: missing() });
                 }

@@ -46,6 +46,9 @@ impl Group {
         if place.world != config.learner.ranks {
             return Err(LearnerError::World { asked: place.world, ranks: config.learner.ranks });
         }
+        if let Some(reason) = config.uncolocated(true, options.device.is_cuda()) {
+            return Err(LearnerError::Start { what: "this learner", source: std::io::Error::other(reason) });
+        }
         let meet = |transport: &str, id: &dyn Fn() -> Result<Vec<u8>, LearnerError>| {
             let reply = connection.form_group(&v1::FormGroupRequest {
                 caller: Some(connection.session.caller("")),
@@ -68,6 +71,8 @@ impl Group {
                 "the run has learner.backend = \"native\"; remove --backend, or start a run with --set learner.backend=torch",
             ));
         } else if place.world == 1 {
+            // With colocation, meeting also waits for the servers to sleep.
+            config.cluster.colocate.then(|| meet("one", &|| Ok(Vec::new()))).transpose()?;
             Self::alone(&config)
         } else {
             let transport = options.way()?;

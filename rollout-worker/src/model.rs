@@ -51,6 +51,10 @@ impl Model {
         options: &Options,
         shelf: &Shelf,
     ) -> Result<Vec<Sampler>, WorkerError> {
+        let vllm = !options.engine_url.is_empty() && options.server_kind() == ServerKind::Vllm;
+        if let Some(reason) = session.config.uncolocated(vllm && options.engine_nccl.is_none(), false) {
+            return Err(WorkerError::Unserved(reason));
+        }
         if options.engine_url.is_empty() {
             let engines = self.engines(session, &options.device, options.threads(), shelf).await?;
             return Ok(engines.into_iter().map(Sampler::from).collect());
@@ -88,6 +92,7 @@ impl Model {
             pixels: [data.min_pixels, data.max_pixels],
             untiled: self.checkpoint.processor.image_processor().and_then(|images| images.splits()) == Some(false),
             nccl: options.engine_nccl.is_some(),
+            colocated: session.config.cluster.colocate,
         };
         let unable = |source| WorkerError::Start { what: "the engine's server", source };
         let mut samplers = Vec::new();
@@ -99,7 +104,7 @@ impl Model {
             let key = program.as_ref().map(|program| program.key().to_owned()).or_else(Program::given_key);
             let server = Server::new(kind, url, key.as_deref(), adapters);
             let server = Served::new(server, program, way.clone(), model.clone(), parts.clone());
-            let server = Arc::new(server.with_files(frozen.clone(), versions.clone()));
+            let server = Arc::new(server.with_files(frozen.clone(), versions.clone()).colocated(needs.colocated));
             samplers.extend((0..BATCHES).map(|_| Sampler::Served(server.clone())));
         }
         Ok(samplers)

@@ -13,7 +13,7 @@ use crate::sampler::Served;
 use crate::submit::submit;
 use crate::weights::{Author, WeightStore};
 use crate::worker::{End, PAUSE, Stop};
-use futures::future::OptionFuture;
+use futures::future::{OptionFuture, join_all, try_join_all};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryFutureExt};
 use quorum_cluster::logging::about_step;
@@ -21,7 +21,7 @@ use quorum_cluster::member::{ClientError, Heartbeat, Pulse, Session, Vitals, set
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::{Purpose, metric};
 use quorum_proto::{SUBMISSIONS, v1, wire};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -43,6 +43,8 @@ pub(crate) struct Serving {
     /// Those that are idle together share their leases; none waits for another.
     engines: Vec<EngineHandle>,
     servers: Vec<Arc<Served>>,
+    /// They were put to sleep, and no lease has come since.
+    asleep: AtomicBool,
     heartbeat: Heartbeat,
     pub vitals: Arc<Vitals>,
     weights: Mutex<WeightStore>,
@@ -71,6 +73,7 @@ impl Serving {
             weights: Mutex::new(WeightStore::new(trainable, shelf.clone()).following(&session, options)),
             engines: handles,
             servers: engines.servers(),
+            asleep: AtomicBool::new(false),
             session,
             patience: options.member.reconnect_patience(),
             heartbeat,
@@ -93,6 +96,9 @@ impl Serving {
             }
         };
         set_ready(false);
+        if matches!(ended, Ok(End::Over(_))) {
+            join_all(self.servers.iter().map(|server| server.leave_awake())).await;
+        }
         let farewell = match &ended {
             Ok(End::Drained) => Some("drained".to_owned()),
             Ok(End::Over(reason)) => Some(reason.clone()),
@@ -111,8 +117,12 @@ impl Serving {
         let mut idle: Vec<&EngineHandle> = self.engines.iter().collect();
         let closing = stop.drain.child_token();
         let (mut busy, mut asks, mut end) = (FuturesUnordered::new(), None, None);
+        let mut must_sleep = false;
         while end.is_none() || !busy.is_empty() {
-            if end.is_none() && asks.is_none() && !idle.is_empty() {
+            if busy.is_empty() && std::mem::take(&mut must_sleep) {
+                self.sleep().await?;
+            }
+            if end.is_none() && !must_sleep && asks.is_none() && !idle.is_empty() {
                 asks = Some(Box::pin(self.lease(self.capacity().saturating_mul(idle.len() as u32), None, false)));
             }
             tokio::select! {
@@ -129,10 +139,12 @@ impl Serving {
                 },
                 Some(leased) = OptionFuture::from(asks.as_mut()) => {
                     asks = None;
-                    let v1::LeaseReply { leases, run_complete } = leased?;
+                    let v1::LeaseReply { leases, run_complete, sleep } = leased?;
+                    must_sleep = sleep;
+                    self.asleep.fetch_and(leases.is_empty(), Ordering::Relaxed);
                     if run_complete {
                         end = Some(Ok(End::Over("complete".into())));
-                    } else if leases.is_empty() && busy.is_empty() {
+                    } else if leases.is_empty() && busy.is_empty() && !sleep {
                         tracing::info!("no prompt to answer now; `coordinator status` says what the run waits for");
                     }
                     // All that are idle by now share them.
@@ -148,6 +160,17 @@ impl Serving {
         end.unwrap_or(Ok(End::Drained))
     }
 
+    /// Gives the GPUs to the learner.
+    async fn sleep(&self) -> Result<(), WorkerError> {
+        let start = Instant::now();
+        try_join_all(self.servers.iter().map(|server| server.sleep()))
+            .await
+            .map_err(|e| WorkerError::Lost(e.to_string()))?;
+        self.asleep.store(true, Ordering::Relaxed);
+        tracing::info!(seconds = start.elapsed().as_secs_f64(), "servers asleep");
+        Ok(())
+    }
+
     /// Prompts that an idle engine takes.
     fn capacity(&self) -> u32 {
         self.session.config.cluster.prompts_per_lease
@@ -155,12 +178,18 @@ impl Serving {
 
     /// Up to `capacity` prompts. A top-up is of the version given unless it is `partial`, and is not waited for.
     async fn lease(&self, capacity: u32, top_up: Option<u64>, partial: bool) -> Result<v1::LeaseReply, ClientError> {
-        let session = &self.session;
+        let (session, asleep) = (&self.session, self.asleep.load(Ordering::Relaxed));
         let wait_seconds = if top_up.is_some() { 0.0 } else { POLL.as_secs_f64() };
         session
             .retry("Lease", self.patience, || async move {
-                let request =
-                    v1::LeaseRequest { caller: Some(session.caller("")), capacity, wait_seconds, top_up, partial };
+                let request = v1::LeaseRequest {
+                    caller: Some(session.caller("")),
+                    capacity,
+                    wait_seconds,
+                    top_up,
+                    partial,
+                    asleep,
+                };
                 session.link.call("Lease", POLL + GRACE, session.link.rollout().lease(request)).await
             })
             .await

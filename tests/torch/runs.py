@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 import sqlite3
 import subprocess
 import time
@@ -16,6 +17,8 @@ ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("QUORUM_BIN", ROOT / "target/release"))
 TORCH = "learner.backend=torch"
 PATIENCE = 900
+# For models whose answers mean nothing.
+RANDOM = ["rollout.reward=random", "vote.extract.whole=true", "view.count=1", "rollout.max_new_tokens=6"]
 
 
 def coordinator(*args, check=True, **options):
@@ -27,6 +30,20 @@ def coordinator(*args, check=True, **options):
 
 def sets(*settings):
     return [f"--set={setting}" for setting in settings]
+
+
+def questions(tmp_path, images):
+    """A data set whose rows have these numbers of images."""
+    files = [str(ROOT / "tests/fixtures/images/img_84x56.png")]
+    rows = [{"question": f"What is {i}?" * (1 + i % 3), "images": files * n} for i, n in enumerate(images)]
+    path = tmp_path / "questions.jsonl"
+    path.write_text("".join(json.dumps(row) + "\n" for row in rows))
+    return [f"data.train={path}", "data.test=", f"rollout.prompts_per_step={len(images)}"]
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
 
 
 class Run:
@@ -85,6 +102,16 @@ class Run:
     def ledger(self, query):
         with closing(sqlite3.connect(f"file:{self.dir}/ledger.db?mode=ro", uri=True)) as ledger:
             return ledger.execute(query).fetchall()
+
+    def check_steps(self, steps):
+        """No step or group is lost or counted twice, by the ledger and by the optimiser."""
+        metrics = self.metrics()
+        assert [row["step"] for row in metrics] == list(range(1, steps + 1))
+        groups = self.ledger("SELECT COUNT(*) FROM groups GROUP BY step")
+        assert len(groups) == steps and len(set(groups)) == 1
+        state = json.loads((self.dir / f"checkpoints/step-{steps:06}/state.json").read_text())
+        assert state["adam_steps"] == 2 * steps
+        assert not [*self.dir.glob("checkpoints/.tmp*"), *self.dir.glob("weights/.tmp*"), *self.dir.glob(".ranks*")]
 
     def weights(self):
         """The exported model."""

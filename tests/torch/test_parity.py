@@ -1,11 +1,10 @@
 """The torch backend against the native learner. Our own engine samples for both, so they get the same batches."""
 
-import json
 import re
 import tomllib
 
 import pytest
-from runs import ROOT, TORCH, Run, cosine
+from runs import RANDOM, TORCH, Run, cosine, questions
 from safetensors.torch import load_file
 
 LORA = ["train.lora.rank=4", "train.lora.alpha=12", "optim.learning_rate=1e-3"]
@@ -14,8 +13,6 @@ METHODS = {
     "self-training": ["objective.kind=imitation", "teacher.samples=4", "view.count=1"],
     "dpo": ["objective.kind=dpo", "objective.beta=0.1", "view.count=1"],
 }
-# For models whose answers mean nothing.
-RANDOM = ["rollout.reward=random", "vote.extract.whole=true", "view.count=1", "rollout.max_new_tokens=6"]
 
 
 def compare(tmp_path, settings, ranks, tolerance=1e-3, flags=()):
@@ -55,15 +52,6 @@ def test_smolvlm(tmp_path, adapters):
     model = ["model.path=HuggingFaceTB/SmolVLM-256M-Instruct", "data.tiles=false", "learner.lanes=1"]
     small = ["rollout.prompts_per_step=2", "optim.gradient_batches=1", "optim.learning_rate=1e-6"]
     compare(tmp_path, model + RANDOM + small + (LORA if adapters else []), ranks=[1, 2])
-
-
-def questions(tmp_path, images):
-    """A data set whose rows have these numbers of images."""
-    files = [str(ROOT / "tests/fixtures/images/img_84x56.png")]
-    rows = [{"question": f"What is {i}?" * (1 + i % 3), "images": files * n} for i, n in enumerate(images)]
-    path = tmp_path / "questions.jsonl"
-    path.write_text("".join(json.dumps(row) + "\n" for row in rows))
-    return [f"data.train={path}", "data.test=", f"rollout.prompts_per_step={len(images)}"]
 
 
 @pytest.mark.parametrize(

@@ -64,6 +64,9 @@ pub struct RunOptions {
     /// Separate devices for the learner. Default: those of --device.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub learner_device: Vec<String>,
+    /// Sample and train on the same GPUs in turn: vLLM sleeps while the learner trains (cluster.colocate).
+    #[arg(long)]
+    pub colocate: bool,
     /// vLLM or SGLang servers to sample from, as http://HOST:PORT, at least one per worker. Put their API key in
     /// QUORUM_ENGINE_KEY.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
@@ -171,6 +174,12 @@ impl RunOptions {
         if let Some(reason) = config.unserved().filter(|_| engines > 0) {
             bail!(reason);
         }
+        let launches_sglang = self.engine_launch.as_ref().is_some_and(|command| command.contains("sglang"));
+        let vllm = engines > 0 && self.engine.as_ref().map_or(!launches_sglang, |kind| kind == "vllm");
+        let on_gpu = self.devices().learner.iter().any(|device| device.starts_with("cuda"));
+        if let Some(reason) = config.uncolocated(workers == 0 || vllm && self.engine_nccl.is_none(), on_gpu) {
+            bail!(reason);
+        }
         Ok(())
     }
 
@@ -230,6 +239,7 @@ impl RunOptions {
         }
         set.extend(self.set.iter().cloned());
         set.extend(self.ranks.map(|ranks| format!("learner.ranks={ranks}")));
+        set.extend(self.colocate.then(|| "cluster.colocate=true".to_owned()));
         if self.answers_only {
             set.extend(
                 ["teacher.every=0", "teacher.rate=1", "teacher.final_rate=0", "eval.enabled=false"].map(str::to_owned),

@@ -100,7 +100,7 @@ pub fn terms_of(material: &Material) -> Terms {
 pub(crate) fn state_of(material: &Material, recovered: Recovered) -> RunState {
     match material.sample_only {
         Some(kind) => RunState::sample_only(terms_of(material), recovered, kind.purposes()),
-        None => RunState::new(terms_of(material), recovered),
+        None => RunState::new(terms_of(material), recovered).colocated(material.config.cluster.colocate),
     }
 }
 
@@ -224,6 +224,7 @@ impl Actor {
                     self.wake();
                 }
             }
+            Command::MustSleep { caller, asleep, reply } => drop(reply.send(self.must_sleep(&caller, asleep))),
             Command::WorkOf { caller, lease, reply } => {
                 drop(reply.send(self.known(&caller).map(|()| self.state.task_of(lease))));
             }

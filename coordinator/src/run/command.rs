@@ -89,6 +89,7 @@ pub(super) enum Command {
     Heartbeat { request: v1::HeartbeatRequest, reply: Reply<Beat> },
     Leave { caller: v1::Caller, reply: Reply<()> },
     Lease { caller: v1::Caller, capacity: u32, top_up: Option<TopUp>, reply: Reply<(Vec<Grant>, bool)> },
+    MustSleep { caller: v1::Caller, asleep: bool, reply: Reply<bool> },
     WorkOf { caller: v1::Caller, lease: u64, reply: Reply<Option<Task>> },
     Hold { caller: v1::Caller, lease: u64, reply: Reply<bool> },
     Submit { caller: v1::Caller, lease: u64, fence: u64, answer: Delivery, reply: Reply<v1::SubmitReply> },
@@ -169,6 +170,11 @@ impl Handle {
         let (grants, complete) = self.ask(|reply| Command::Lease { caller, capacity, top_up, reply }).await?;
         self.leased.remember(&grants);
         Ok((grants, complete))
+    }
+
+    /// Notes whether a worker's servers are asleep, and says whether they must go to sleep now.
+    pub async fn must_sleep(&self, caller: v1::Caller, asleep: bool) -> Result<bool, Status> {
+        self.ask(|reply| Command::MustSleep { caller, asleep, reply }).await
     }
 
     /// What a lease is for; it may have ended since.

@@ -46,6 +46,14 @@ impl Actor {
         Ok(beat)
     }
 
+    pub(super) fn must_sleep(&mut self, caller: &v1::Caller, asleep: bool) -> Result<bool, Refusal> {
+        self.known(caller)?;
+        if asleep && self.state.sleeps(&caller.caller_id) {
+            self.wake();
+        }
+        Ok(!asleep && self.state.is_learners_turn())
+    }
+
     /// A member says goodbye, of a run that has failed, too.
     pub(super) fn leave(&mut self, caller: &v1::Caller) -> Result<(), Refusal> {
         self.epoch.admit(caller)?;

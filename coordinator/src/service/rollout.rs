@@ -163,12 +163,15 @@ impl Rollout for RolloutService {
         let caller = entry::caller(r.caller);
         let (capacity, top_up) = (r.capacity, r.top_up.map(|version| TopUp { version, partial: r.partial }));
         let mut wait = Wait::new(&self.shared.run, r.wait_seconds);
-        let (mut grants, mut run_complete) = self.shared.run.lease(caller.clone(), capacity, top_up).await?;
-        while grants.is_empty() && !run_complete && wait.again().await? {
-            (grants, run_complete) = self.shared.run.lease(caller.clone(), capacity, top_up).await?;
+        let (run, colocated) = (&self.shared.run, self.shared.material.config.cluster.colocate);
+        loop {
+            let sleep = colocated && run.must_sleep(caller.clone(), r.asleep).await?;
+            let (grants, run_complete) = run.lease(caller.clone(), if sleep { 0 } else { capacity }, top_up).await?;
+            if sleep || run_complete || !grants.is_empty() || !wait.again().await? {
+                let leases = grants.into_iter().map(|g| self.grant(g)).collect::<Result<_, _>>()?;
+                return Ok(Response::new(v1::LeaseReply { leases, run_complete, sleep }));
+            }
         }
-        let leases = grants.into_iter().map(|g| self.grant(g)).collect::<Result<_, _>>()?;
-        Ok(Response::new(v1::LeaseReply { leases, run_complete }))
     }
 
     async fn submit(&self, request: Request<v1::SubmitRequest>) -> Result<Response<v1::SubmitReply>, Status> {

@@ -67,7 +67,7 @@ impl RunState {
         if member.role != Role::RolloutWorker {
             return Err(Refusal::Forbidden(format!("`{id}` is not a rollout worker")));
         }
-        Ok(capacity > 0 && member.unfit.is_none())
+        Ok(capacity > 0 && member.unfit.is_none() && !self.is_learners_turn())
     }
 
     fn hand_out(&mut self, now: Seconds, id: &str, tasks: &[usize], together: usize) -> Vec<Grant> {
@@ -76,6 +76,7 @@ impl RunState {
             member.speed.free = now + takes;
             member.speed.batch = member.speed.batch.max(together);
         }
+        self.turns.iter_mut().filter(|_| !tasks.is_empty()).for_each(|turns| turns.wakes(id));
         self.board.grant(now, id, tasks, together, self.terms.lease_seconds)
     }
 

@@ -64,6 +64,9 @@ impl RunState {
         if !std::mem::replace(&mut self.group.formed, true) {
             self.progress_at = self.progress_at.max(now);
         }
+        if !self.learner_may_compute(now) {
+            return Ok(Formation::Pending { missing });
+        }
         let members = self.group.asked.values().cloned().collect();
         Ok(Formation::Ready { collective_id: self.group.collective_id.clone(), members })
     }
@@ -107,6 +110,7 @@ impl RunState {
 
     /// A learner joined.
     pub(super) fn rank_joined(&mut self) {
+        self.turns.iter_mut().for_each(|turns| turns.loaded = false);
         self.group.generation += 1;
     }
 

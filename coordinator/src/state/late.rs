@@ -75,7 +75,7 @@ impl RunState {
         if self.needs_learner() && !self.group_formed() {
             return self.late_ranks(now, launched);
         }
-        if self.group_formed() && (!served || matches!(self.phase, Phase::Train { .. })) {
+        if self.group_formed() && (!served || self.is_learners_turn() || matches!(self.phase, Phase::Train { .. })) {
             let limit = self.terms.step_seconds;
             return (now - self.progress_at > limit).then(|| {
                 let who = self.slowest().join(", ");

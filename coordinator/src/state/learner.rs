@@ -75,6 +75,7 @@ impl RunState {
         while self.stored.len() > self.terms.versions() {
             self.stored.pop_first();
         }
+        self.turns.iter_mut().for_each(|turns| turns.loaded |= version >= self.committed);
         self.offered = Some((version, digest.to_owned()));
     }
 

@@ -29,6 +29,7 @@ mod sample_only;
 #[cfg(test)]
 mod seconds;
 mod speed;
+mod turns;
 mod unusable;
 #[cfg(test)]
 mod verdicts;

@@ -7,6 +7,7 @@ use super::meeting::Group;
 use super::members::{Beat, Member, Members, Refusal};
 use super::phase::{MISSED_HEARTBEATS, Phase, Recovered, Terms};
 use super::speed::Cost;
+use super::turns::Turns;
 use quorum_proto::v1::Role;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -67,6 +68,8 @@ pub struct RunState {
     pub(super) queued: Vec<Task>,
     /// Leases that ended without an answer, and why; until they are asked for.
     pub(super) ended: Vec<(u64, &'static str)>,
+    /// With colocation.
+    pub(super) turns: Option<Turns>,
 }
 
 impl RunState {
@@ -92,6 +95,7 @@ impl RunState {
             spoilt: HashMap::new(),
             queued: Vec::new(),
             ended: Vec::new(),
+            turns: None,
             terms,
         };
         state.advance(0.0);
@@ -207,6 +211,8 @@ impl RunState {
         self.members.insert(id, member);
         if learner {
             self.rank_joined();
+        } else if let Some(turns) = &mut self.turns {
+            turns.wakes(id);
         }
         self.steer();
         Ok(())
@@ -230,6 +236,7 @@ impl RunState {
     /// A member says goodbye, or its process is known to be dead. Returns the number of leases taken back.
     pub fn remove(&mut self, now: Seconds, id: &str) -> u64 {
         let Some(member) = self.members.remove(id) else { return 0 };
+        self.turns.iter_mut().for_each(|turns| turns.gone(now, id));
         match member.role {
             Role::Learner => self.rank_gone(now, member.rank),
             _ if member.unfit.is_none() && self.members.count(Role::RolloutWorker) == 0 => self.workers_gone_at = now,

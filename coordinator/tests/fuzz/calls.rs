@@ -189,7 +189,7 @@ fn calls_of_a_worker() {
         input("ReportWeights", &v1::ReportWeightsRequest { bytes: 64, seconds: 0.5, failed, ..Default::default() }),
         input(
             "Lease",
-            &v1::LeaseRequest { capacity: 2, wait_seconds: 1e-4, top_up: Some(0), partial: true, caller: None },
+            &v1::LeaseRequest { capacity: 2, wait_seconds: 1e-4, top_up: Some(0), partial: true, ..Default::default() },
         ),
     ];
     let Member { mut submissions, caller, .. } = Member::join("worker");

@@ -110,6 +110,21 @@ impl RunConfig {
         )
     }
 
+    /// Why `cluster.colocate` cannot work, if it is set: workers must sample on vLLM with weights from files, and a learner on GPUs must be able to leave them.
+    pub fn uncolocated(&self, on_vllm: bool, learner_on_gpu: bool) -> Option<&'static str> {
+        let reasons = [
+            (
+                !on_vllm,
+                "--colocate needs vLLM servers (--engine-url, without --engine-nccl), because no other engine sleeps; or use --set cluster.colocate=false",
+            ),
+            (
+                learner_on_gpu && !self.learner.uses_torch(),
+                "--colocate on GPUs needs --set learner.backend=torch, because the native learner keeps its GPU memory",
+            ),
+        ];
+        reasons.into_iter().find_map(|(holds, reason)| (holds && self.cluster.colocate).then_some(reason))
+    }
+
     /// Whether questions of this purpose that have choices are scored instead of sampled.
     pub fn scores(&self, purpose: Purpose) -> bool {
         if purpose.grades() { self.eval.scores } else { purpose == Purpose::Teach && self.teacher.scores }

@@ -104,6 +104,10 @@ fn lag(c: &RunConfig, need: &mut Need) {
     let lag = c.rollout.max_lag;
     need(lag <= MOST_LAG, &format!("rollout.max_lag must be at most {MOST_LAG}: older samples are too far off-policy"));
     need(lag > 0 || !c.rollout.partial, "rollout.partial needs asynchronous rollouts: set rollout.max_lag to 1");
+    need(
+        lag == 0 || !c.cluster.colocate,
+        "--colocate (cluster.colocate) never samples while it trains: set rollout.max_lag to 0",
+    );
     let without = |ok: bool, other: &str| {
         (lag > 0 && !ok)
             .then(|| format!("rollout.max_lag is {lag}, which conflicts with {other}: set one of them to 0"))

@@ -87,6 +87,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("eval.scores", "false")],
     &[("pool.prior", "0.0"), ("pool.neighbours", "0"), ("pool.keep", "1.0")],
     &[("learner.backend", "'native'")],
+    &[("cluster.colocate", "false")],
 ];
 
 /// What runs did before the key existed.

@@ -446,6 +446,9 @@ pub struct LeaseRequest {
     /// With top_up: the engine takes new weights in the middle of responses, so prompts of steps may be of any version.
     #[prost(bool, tag = "5")]
     pub partial: bool,
+    /// With cluster.colocate: the worker's servers hold no GPU memory, and wake only for a lease.
+    #[prost(bool, tag = "6")]
+    pub asleep: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaseReply {
@@ -453,6 +456,9 @@ pub struct LeaseReply {
     pub leases: ::prost::alloc::vec::Vec<LeaseGrant>,
     #[prost(bool, tag = "2")]
     pub run_complete: bool,
+    /// The learner waits for the GPUs: put the servers to sleep, then ask again.
+    #[prost(bool, tag = "3")]
+    pub sleep: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CompletionMsg {
@@ -557,7 +563,7 @@ pub struct FormGroupRequest {
     /// From rank 0 of an NCCL group: what the others connect with.
     #[prost(bytes = "bytes", tag = "4")]
     pub collective_id: ::prost::bytes::Bytes,
-    /// "one", "mpi" or "nccl"; the same for all ranks.
+    /// "one", "mpi", "nccl" or "torch"; the same for all ranks.
     #[prost(string, tag = "5")]
     pub transport: ::prost::alloc::string::String,
     #[prost(double, tag = "6")]
@@ -870,7 +876,7 @@ impl SubmitOutcome {
 #[repr(i32)]
 pub enum GroupState {
     Unspecified = 0,
-    /// Ranks are missing: ask again.
+    /// Ranks are missing, or colocated servers are awake: ask again.
     Pending = 1,
     Ready = 2,
     /// This rank cannot take part; reason says why.

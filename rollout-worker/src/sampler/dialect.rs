@@ -154,6 +154,11 @@ pub(super) enum Source {
 }
 
 impl Wrong {
+    pub fn reason(self) -> String {
+        let (Self::Prompt(reason) | Self::Server(reason) | Self::Spoilt(reason) | Self::Passing(reason)) = self;
+        reason
+    }
+
     /// Of a call to `path`. `missing`: what to do where there is no such route.
     pub fn of(error: CallError, path: &str, missing: &str) -> Self {
         match error {

@@ -56,6 +56,8 @@ pub struct Needs {
     pub untiled: bool,
     /// Whole models come by NCCL.
     pub nccl: bool,
+    /// It shares its GPUs with the learner: it must be able to sleep, and is not started before it is needed.
+    pub colocated: bool,
 }
 
 impl Needs {
@@ -70,8 +72,12 @@ impl Needs {
 }
 
 impl Running {
-    fn new(child: Child, starts: u32) -> Self {
-        Self { child: Some(child), since: Instant::now(), answered: false, starts, given_up: None }
+    fn new(child: Option<Child>, starts: u32) -> Self {
+        Self { child, since: Instant::now(), answered: false, starts, given_up: None }
+    }
+
+    fn starting(&self) -> Option<Duration> {
+        (!self.answered).then(|| START.saturating_sub(self.since.elapsed()))
     }
 }
 
@@ -92,7 +98,7 @@ impl Program {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         let key = Self::given_key().map_or_else(random_key, Ok)?;
-        let running = Running::new(spawn(&command, &key)?, 1);
+        let running = Running::new((!needs.colocated).then(|| spawn(&command, &key)).transpose()?, 1);
         Ok(Self { command, key, running: Mutex::new(running) })
     }
 
@@ -127,21 +133,35 @@ impl Program {
         }
     }
 
-    /// How much longer its server may be silent, if it is still starting. One that has ended is started again.
+    /// How much longer its server may be silent, if it is still starting. One that does not run is started.
     ///
     /// # Errors
     /// It ended before it had answered, or again and again: so it would once more.
     pub fn tend(&self) -> Result<Option<Duration>, String> {
         let mut running = self.running();
+        if running.child.is_none() && running.given_up.is_none() {
+            let child =
+                spawn(&self.command, &self.key).map_err(|e| format!("`{}` cannot be started: {e}", self.command))?;
+            *running = Running::new(Some(child), 1);
+        }
         if let Some(status) = running.child.as_mut().and_then(ended) {
             running.child = None;
             match self.again(&running, status) {
-                Ok(child) => *running = Running::new(child, running.starts + 1),
+                Ok(child) => *running = Running::new(Some(child), running.starts + 1),
                 Err(reason) => running.given_up = Some(reason),
             }
         }
-        let left = (!running.answered).then(|| START.saturating_sub(running.since.elapsed()));
-        running.given_up.clone().map_or(Ok(left), Err)
+        running.given_up.clone().map_or(Ok(running.starting()), Err)
+    }
+
+    /// Whether it runs now. Nothing is started.
+    pub(super) fn runs(&self) -> bool {
+        self.running().child.as_ref().is_some_and(|child| !is_over(child.id()))
+    }
+
+    /// Whether it may still be silent because it is starting.
+    pub(super) fn is_starting(&self) -> bool {
+        self.running().starting().is_some_and(|left| !left.is_zero())
     }
 
     fn again(&self, running: &Running, status: ExitStatus) -> Result<Child, String> {
@@ -168,20 +188,22 @@ impl Drop for Program {
     }
 }
 
-/// Whether it has ended; whoever it left behind is killed first, as nobody could be told apart afterwards.
 fn ended(child: &mut Child) -> Option<ExitStatus> {
-    let pid = child.id();
+    is_over(child.id()).then(|| child.wait().ok())?
+}
+
+/// Whether it has ended; whoever it left behind is killed first, as nobody could be told apart afterwards.
+fn is_over(pid: u32) -> bool {
     // SAFETY: an all-zero record is valid, and the pointer is valid for the call; the child is left to be waited for.
     let over = unsafe {
         let mut info: libc::siginfo_t = std::mem::zeroed();
         let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
         libc::waitid(libc::P_PID, pid, &mut info, options) == 0 && info.si_pid() != 0
     };
-    if !over {
-        return None;
+    if over {
+        kill_group(pid);
     }
-    kill_group(pid);
-    child.wait().ok()
+    over
 }
 
 fn random_key() -> std::io::Result<String> {
@@ -212,7 +234,11 @@ fn completed(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs
     // Flags are written with dashes or underscores, with or without an equals sign.
     let said = command.replace('_', "-");
     let said: Vec<&str> = said.split_whitespace().map(|word| word.split('=').next().unwrap_or(word)).collect();
-    for (flag, value) in address.into_iter().chain(kind.dialect().flags(needs)) {
+    // vLLM refuses this flag on CPUs, where it sleeps without it.
+    let on_cpu =
+        command.contains("VLLM_TARGET_DEVICE=cpu") || std::env::var("VLLM_TARGET_DEVICE").is_ok_and(|d| d == "cpu");
+    let sleep = (needs.colocated && !on_cpu).then(|| ("--enable-sleep-mode", String::new()));
+    for (flag, value) in address.into_iter().chain(kind.dialect().flags(needs)).chain(sleep) {
         if !said.contains(&flag) {
             command.extend([" ", flag, " ", &value]);
         }
@@ -226,7 +252,7 @@ mod tests {
 
     #[test]
     fn what_vllm_needs_is_added_unless_it_is_said() {
-        let needs = Needs { lora_rank: Some(12), pixels: [0, 50176], untiled: false, nccl: true };
+        let needs = Needs { lora_rank: Some(12), pixels: [0, 50176], untiled: false, nccl: true, colocated: false };
         let full = completed(
             ServerKind::Vllm,
             "CUDA_VISIBLE_DEVICES={n} vllm serve dir --port=9",

@@ -1,5 +1,7 @@
 //! An engine that is a server of its own: it gets each version of the weights, and is asked for samples.
 
+mod sleep;
+
 use super::authors::{Authors, Handed};
 use super::copies::{Copies, Copy};
 use super::dialect::{Source, Version, Wrong};
@@ -53,6 +55,8 @@ pub struct Served {
     handed: Handed,
     /// Something went wrong since they were handed over: a server that was started again has others.
     doubted: AtomicBool,
+    /// It may be asleep.
+    asleep: AtomicBool,
     /// Taken while `held` is waited for: who queues to write behind one that brings the same version would wait for all its responses.
     turn: tokio::sync::Mutex<()>,
 }
@@ -120,6 +124,7 @@ impl Served {
             stranded,
             handed,
             doubted,
+            asleep: AtomicBool::new(false),
             turn,
         }
     }
@@ -127,6 +132,11 @@ impl Served {
     /// Also loads the run's frozen weights into the server, at first and whenever it may have been restarted.
     pub(crate) fn with_files(self, frozen: Option<FrozenFiles>, versions: Option<Arc<VersionFiles>>) -> Self {
         Self { frozen, versions, ..self }
+    }
+
+    /// Of a colocated run: an earlier worker may have left it asleep.
+    pub(crate) fn colocated(self, on: bool) -> Self {
+        Self { asleep: on.into(), ..self }
     }
 
     /// Whether responses that are under way can go on by new weights.
@@ -263,7 +273,7 @@ impl Served {
         let _turn = self.turn.lock().await;
         let mut held = self.held.clone().read_owned().await;
         let known = held.as_ref().filter(|_| !self.doubted.load(Ordering::Relaxed));
-        if !known.is_some_and(|known| wanted.takes(known)) {
+        if self.asleep.load(Ordering::Relaxed) || !known.is_some_and(|known| wanted.takes(known)) {
             let midway = wanted.newest.is_some() && known.is_some_and(|known| known.version < wanted.weights.version);
             drop(held);
             let changing = self.held.clone().write_owned().await;
@@ -308,7 +318,11 @@ impl Served {
             versions.push(Version { label: label.clone(), before, fresh, midway, source });
         }
         let (server, program) = (self.server.clone(), self.program.clone());
+        let asleep = self.asleep.load(Ordering::Relaxed);
         let load = async move {
+            if asleep {
+                super::vllm::wake(&server.http).await?;
+            }
             server.load(&versions).await?;
             program.iter().for_each(|program| program.answered());
             *held = Some(Known { version, digest: label, policy });
@@ -316,6 +330,7 @@ impl Served {
         };
         let ended = |_| Wrong::Server("handing weights over ended abnormally".into());
         let held = tokio::spawn(load).await.map_err(ended)??;
+        self.asleep.store(false, Ordering::Relaxed);
         let seconds = began.elapsed().as_secs_f64();
         tracing::info!(engine = self.server.url(), version, midway, seconds, "weights handed over");
         Ok(held)

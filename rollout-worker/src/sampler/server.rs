@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// One server.
 pub struct Server {
-    http: Http,
+    pub(super) http: Http,
     dialect: &'static dyn Dialect,
     adapters: bool,
     /// Tokens that a prompt and its response may have together; 0 = not known yet.

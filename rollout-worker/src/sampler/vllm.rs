@@ -122,6 +122,22 @@ impl Dialect for Vllm {
     }
 }
 
+/// Frees its GPU memory. Its weights go to host memory, or with `discard` nowhere.
+pub(super) async fn sleep(http: &Http, discard: bool) -> Result<(), Wrong> {
+    // Without sleep mode it would say yes and free nothing.
+    let info = http.get("/server_info?config_format=json", SHORT).await.unwrap_or_default();
+    let config = &info["vllm_config"];
+    if config["model_config"]["enable_sleep_mode"] == false && config["device_config"]["device_type"] != "cpu" {
+        return Err(Wrong::Server("it cannot free its GPU memory: start it with --enable-sleep-mode".into()));
+    }
+    post(http, if discard { "/sleep?level=2" } else { "/sleep?level=1" }, json!({}), LONG, DEV).await.map(drop)
+}
+
+/// Waking a server that is awake changes nothing.
+pub(super) async fn wake(http: &Http) -> Result<(), Wrong> {
+    post(http, "/wake_up", json!({}), LONG, DEV).await.map(drop).map_err(Wrong::midway)
+}
+
 async fn load(http: &Http, Version { label, before, midway, source, .. }: &Version) -> Result<(), Wrong> {
     // Responses that are under way rest, or come to their end first.
     post(http, if *midway { "/pause?mode=keep" } else { "/pause?mode=wait" }, json!({}), LONG, DEV).await?;

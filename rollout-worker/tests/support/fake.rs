@@ -295,7 +295,7 @@ impl Rollout for Fake {
                 inside.topped_up += request.top_up.map_or(0, |_| n);
                 let leases: Vec<_> = inside.leases.drain(..n).collect();
                 if !leases.is_empty() || inside.complete {
-                    return Ok(Response::new(v1::LeaseReply { run_complete: leases.is_empty(), leases }));
+                    return Ok(Response::new(v1::LeaseReply { run_complete: leases.is_empty(), leases, sleep: false }));
                 }
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -3,7 +3,7 @@
 const INPUTS: &str = "model data test question short-answers choices";
 const SETTINGS: &str = "recipe preset config set";
 const SAMPLING: &str = "workers device";
-const LEARNER: &str = "learner-device ranks group-seconds";
+const LEARNER: &str = "learner-device ranks group-seconds colocate";
 const SERVERS: &str = "engine-url engine engine-launch engine-dir engine-nccl";
 const LIFETIME: &str = "stay answers-only insecure";
 const MONITORING: &str = "progress trace otlp exec-on-step";

@@ -55,6 +55,8 @@ pub struct ClusterSection {
     pub weight_delta: bool,
     /// Timeout for forming a weight broadcast group, excluding the transfer. After it, weights are streamed instead.
     pub broadcast_seconds: f64,
+    /// vLLM and the learner take turns on the same GPUs, and each frees its memory for the other (`--colocate`).
+    pub colocate: bool,
 }
 
 impl Default for ClusterSection {
@@ -84,6 +86,7 @@ impl Default for ClusterSection {
             relay_seconds: 5.0,
             weight_delta: false,
             broadcast_seconds: 20.0,
+            colocate: false,
         }
     }
 }

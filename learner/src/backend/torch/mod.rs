@@ -191,6 +191,11 @@ impl Backend for Torch {
     }
 
     fn publish(&mut self, cx: Context<'_>, digest: &str) -> Result<(), LearnerError> {
+        if cx.config.cluster.colocate {
+            // The servers wake for this version. The next call that needs the shards brings them back.
+            let state_bytes: u64 = cx.group.all_did("freeing the GPUs", self.python.call("offload", json!({})))?;
+            tracing::info!(version = cx.step, state_bytes, "model and optimiser moved to the host");
+        }
         let (c, teacher) = (cx.connection, self.sealed.1.as_deref().map(|digest| (Whose::Teacher, digest)));
         let mut versions = teacher.into_iter().chain([(Whose::Policy, digest)]).filter(|_| cx.group.leads());
         versions.try_for_each(|(whose, digest)| c.wait(announce(&c.session, whose, cx.step, digest)))

@@ -1,0 +1,40 @@
+//! A vLLM server that shares its GPUs with the learner. It wakes when it is handed the weights of its next lease.
+
+use super::{PATIENCE, PAUSE, Served};
+use crate::sampler::dialect::Wrong;
+use crate::sampler::{SampleError, vllm};
+use std::sync::atomic::Ordering;
+use tokio::time::Instant;
+
+impl Served {
+    /// Returns once the server holds no GPU memory.
+    pub(crate) async fn sleep(&self) -> Result<(), SampleError> {
+        let _nobody_samples = self.held.write().await;
+        self.asleep.store(true, Ordering::Relaxed);
+        // Another's server outlives the run, so it keeps its weights even if the next version replaces them all.
+        let discard = self.program.is_some() && self.parts.frozen.total() == 0;
+        let mut since = Instant::now();
+        while self.program.as_ref().is_none_or(|program| program.runs()) {
+            match vllm::sleep(&self.server.http, discard).await {
+                Ok(()) => break,
+                Err(Wrong::Passing(_)) if self.program.as_ref().is_some_and(|p| p.is_starting()) => {
+                    since = Instant::now()
+                }
+                Err(Wrong::Passing(reason)) if since.elapsed() < PATIENCE => {
+                    tracing::warn!(engine = self.server.url(), reason, "asking it again to sleep")
+                }
+                Err(wrong) => return Err(self.useless(format!("it does not go to sleep: {}", wrong.reason()))),
+            }
+            self.doubted.store(true, Ordering::Relaxed);
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Leaves a server that outlives the run ready for others.
+    pub(crate) async fn leave_awake(&self) {
+        if self.program.is_none() && self.asleep.load(Ordering::Relaxed) {
+            let _ = tokio::time::timeout(PAUSE, vllm::wake(&self.server.http)).await;
+        }
+    }
+}
