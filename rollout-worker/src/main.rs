@@ -6,8 +6,10 @@
 use clap::Parser;
 use quorum_cluster::member::{RUN_FAILED, shutdown_signal};
 use quorum_cluster::{listen, logging};
+use quorum_rollout_worker::sampler::try_server;
 use quorum_rollout_worker::worker::{Stop, run};
 use quorum_rollout_worker::{Options, WorkerError};
+use std::io::Write;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -39,6 +41,10 @@ fn start(options: Options) -> anyhow::Result<()> {
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    if options.check_engine {
+        let worked = runtime.block_on(try_server(&options)).map_err(anyhow::Error::msg)?;
+        return Ok(writeln!(std::io::stdout(), "{worked}")?);
+    }
     let result = runtime.block_on(async {
         let stop = Stop::default();
         let asked = stop.clone();

@@ -41,6 +41,9 @@ pub struct Options {
     /// Only say whether this executable can compute on --device here: asked by the coordinator before a run begins.
     #[arg(long, hide = true)]
     pub check_device: bool,
+    /// Only try the server of --engine-url: asked by `coordinator doctor`.
+    #[arg(long, hide = true)]
+    pub check_engine: bool,
     /// Total threads of all engines; 0 = one per core. Never affects results.
     #[arg(long, default_value_t = 0)]
     pub threads: usize,

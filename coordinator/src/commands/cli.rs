@@ -7,6 +7,7 @@ use super::certs::CertsOptions;
 use super::chaos::ChaosOptions;
 use super::compare::CompareOptions;
 use super::data::DataCommand;
+use super::doctor::DoctorOptions;
 use super::eval::EvalOptions;
 use super::extend::ExtendOptions;
 use super::help::{self, Ignored};
@@ -216,6 +217,8 @@ pub enum Command {
         /// Shell to complete in.
         shell: clap_complete::Shell,
     },
+    /// Test this machine's GPUs, libraries and inference servers (exit status 1 on a failure).
+    Doctor(DoctorOptions),
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ mod cli;
 mod compare;
 mod config;
 mod data;
+mod doctor;
 mod eval;
 mod export;
 mod extend;
@@ -99,6 +100,7 @@ fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Chaos(options)) => chaos::chaos(&cli.run, &options),
         Some(Command::Certs(options)) => certs::certs(&options).map(done),
         Some(Command::Data(command)) => data::data(&cli.run, &command).map(done),
+        Some(Command::Doctor(options)) => doctor::doctor(&cli.run, &options),
         Some(Command::Plan(options)) => plan::run(&cli.run, &options),
         Some(Command::View { run_dirs, http, data }) => view::view(&run_dirs, &http, data.as_deref()).map(done),
         Some(Command::Report { run_dir, to, data }) => {

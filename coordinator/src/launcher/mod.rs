@@ -12,7 +12,8 @@ mod tests;
 
 pub use launch::{Launch, LaunchError};
 pub use plan::{Devices, Wanted, check, plan};
-pub(crate) use plan::{check_run, check_workers, plan_workers};
+pub(crate) use plan::{check_run, check_workers, executable, plan_workers};
+pub(crate) use probe::CHECK;
 
 use child::Child;
 use std::collections::BTreeMap;

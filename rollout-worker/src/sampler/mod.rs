@@ -12,6 +12,7 @@ mod server;
 mod sglang;
 #[cfg(feature = "nccl")]
 mod transfer;
+mod trial;
 mod versions;
 mod vllm;
 
@@ -22,6 +23,7 @@ pub use program::{Needs, Program};
 pub(crate) use served::Wanted;
 pub use served::{Served, Way};
 pub use server::Server;
+pub use trial::try_server;
 pub(crate) use versions::VersionFiles;
 
 use image::RgbImage;

@@ -104,7 +104,7 @@ impl Server {
     }
 
     /// What it tells of itself at `path`; null if it has no such route.
-    async fn about(&self, path: &str) -> Result<serde_json::Value, Wrong> {
+    pub(super) async fn about(&self, path: &str) -> Result<serde_json::Value, Wrong> {
         match self.http.get(path, SHORT).await {
             Err(CallError::Failed(reason)) => Err(Wrong::Passing(reason)),
             Err(error @ CallError::Refused { status: 401, .. }) => Err(Wrong::of(error, path, "")),
@@ -130,15 +130,22 @@ impl Server {
         }
     }
 
+    /// Log-probs of the likeliest tokens after a trivial prompt, descending.
+    pub(super) async fn likeliest(&self, temperature: f32, label: &str) -> Result<Vec<f32>, Wrong> {
+        let sampling = Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: 1 };
+        // Three: the sampled token may be among them, whatever its rank.
+        let ask = Ask { likeliest: 3, ..trivial(1, sampling, PolicyDist::unmasked()) };
+        let mut top = self.generate(&ask, label).await?.pop().unwrap_or_default().likeliest;
+        top.sort_by(|a, b| b.total_cmp(a));
+        top.truncate(2);
+        Ok(top)
+    }
+
     /// Log-probs must be those of the distribution that is sampled from: colder, the two likeliest tokens are further apart.
     async fn check_log_probs(&self, label: &str) -> Result<(), Wrong> {
         let mut gaps = Vec::new();
         for temperature in [0.5, 2.0] {
-            let sampling = Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: 1 };
-            // Three: the sampled token may be among them, whatever its rank.
-            let ask = Ask { likeliest: 3, ..trivial(1, sampling, PolicyDist::unmasked()) };
-            let mut top = self.generate(&ask, label).await?.pop().unwrap_or_default().likeliest;
-            top.sort_by(|a, b| b.total_cmp(a));
+            let top = self.likeliest(temperature, label).await?;
             gaps.push(top.first().zip(top.get(1)).map_or(0.0, |(first, second)| first - second));
         }
         match gaps.as_slice() {

@@ -140,5 +140,11 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     ("view", &["data"], &[], "view runs/mine runs/other"),
     ("report", &["data"], &[], "report runs/mine --to report.html"),
     ("config", &[INPUTS, SETTINGS], &["ranks resume answers-only insecure"], "config --explain rollout.group_size"),
+    (
+        "doctor",
+        &["config set device learner-device ranks engine-url engine engine-launch engine-dir"],
+        &[INPUTS, SETTINGS, "workers colocate"],
+        "doctor --set learner.backend=torch",
+    ),
     ("completions", &[], &[], "completions bash > coordinator.bash"),
 ];

@@ -1,0 +1,108 @@
+//! Real training steps of the bundled model, on one device and on all together, against the same step on our CPU kernels.
+
+use super::{Check, Deadline, Finding, together};
+use serde_json::Value;
+use std::path::Path;
+use std::process::Command;
+
+/// Of the loss, and relative of the gradient's norm.
+const TOLERANCE: f64 = 1e-3;
+/// The worker samples on the CPU, so every learner gets the same batch. The loss of the second gradient batch shows the direction of the first.
+const STEP: [&str; 10] = [
+    "run.steps=1",
+    "rollout.prompts_per_step=16",
+    "view.count=1",
+    "vote.band_low=0",
+    "optim.gradient_batches=2",
+    "optim.warmup_steps=0",
+    "eval.enabled=false",
+    "data.test=",
+    "cluster.listen=127.0.0.1:0",
+    "cluster.http=127.0.0.1:0",
+];
+
+pub(super) struct Trial<'a> {
+    pub backend: &'static str,
+    pub devices: &'a [String],
+    /// Those that the user asked for.
+    pub ranks: u32,
+    pub dir: &'a Path,
+    pub deadline: Deadline,
+}
+
+impl Trial<'_> {
+    pub fn checks(&self) -> Vec<Check> {
+        let backend = self.backend;
+        let [gradient, all_reduce] = ["gradient", "all-reduce"].map(|name| format!("{backend} {name}"));
+        let ranks = match self.devices[0].starts_with("cuda") {
+            _ if self.ranks > 1 => self.ranks as usize,
+            true => self.devices.len(),
+            // Native ranks need MPI there, which few builds have.
+            false => 1 + usize::from(backend == "torch"),
+        };
+        let devices = self.devices.join(",");
+        let runs = [("cpu", "native", "cpu", 1), ("one", backend, &devices, 1), ("all", backend, &devices, ranks)];
+        let steps = together(&runs[..2 + usize::from(ranks > 1)], |run| self.step(*run));
+        let against_cpu = |step: &Result<[f64; 2], String>| compare(steps[0].clone()?, step.clone()?);
+        let alone = Check::of(&gradient, against_cpu(&steps[1]));
+        let hint = "on GPUs, repeat with NCCL_P2P_DISABLE=1, and give a container at least 1 GB of /dev/shm";
+        let all = match steps.get(2).map(against_cpu) {
+            None => Check::skipped(&all_reduce, "there is one rank"),
+            Some(_) if alone.failed() => Check::skipped(&all_reduce, "one rank fails already"),
+            Some(found) => {
+                Check::of(&all_reduce, found.map(|s| format!("{ranks} ranks: {s}")).map_err(|e| format!("{e}; {hint}")))
+            }
+        };
+        vec![alone, all]
+    }
+
+    /// The loss and the gradient's norm.
+    fn step(&self, (name, backend, devices, ranks): (&str, &str, &str, usize)) -> Result<[f64; 2], String> {
+        let dir = self.dir.join(format!("{}-{name}", self.backend));
+        let own = [
+            format!("run.dir={}", dir.display()),
+            format!("learner.backend={backend}"),
+            format!("learner.lanes={ranks}"),
+        ];
+        let mut command = Command::new(std::env::current_exe().map_err(|e| e.to_string())?);
+        command.args([
+            "--preset=digits-grpo",
+            "--workers=1",
+            "--progress=plain",
+            "--learner-device",
+            devices,
+            "--ranks",
+            &ranks.to_string(),
+        ]);
+        command.args(STEP.into_iter().chain(own.iter().map(String::as_str)).flat_map(|setting| ["--set", setting]));
+        self.deadline.ask(command.env_remove("QUORUM_SET")).map_err(|said| {
+            // The logs go with the scratch directory, and the learner knows best.
+            let log = std::fs::read_to_string(dir.join("logs/learner-0.log")).unwrap_or_default();
+            log.lines().find_map(|line| line.strip_prefix("error: ")).map_or(said, str::to_owned)
+        })?;
+        let step: Value = super::super::scratch::read_json(&dir.join("metrics.jsonl")).map_err(|e| format!("{e:#}"))?;
+        Ok(["loss", "grad_norm"].map(|name| step[name].as_f64().unwrap_or(f64::NAN)))
+    }
+}
+
+fn compare([loss, norm]: [f64; 2], found: [f64; 2]) -> Finding {
+    let apart = [(found[0] - loss).abs(), (found[1] / norm - 1.0).abs()];
+    let told = format!("loss and gradient norm differ from the CPU's by {:.0e} and {:.0e}", apart[0], apart[1]);
+    match apart.iter().all(|x| *x <= TOLERANCE) {
+        true => Ok(told),
+        false => Err(format!(
+            "{told}, more than {TOLERANCE}; unset NVIDIA_TF32_OVERRIDE, then try another device or the other learner.backend"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_or_missing_gradient_fails() {
+        assert!(compare([0.1, 2.0], [0.1005, 2.001]).is_ok());
+        assert!([[0.102, 2.0], [0.1, 1.0], [0.1, f64::NAN]].iter().all(|found| compare([0.1, 2.0], *found).is_err()));
+    }
+}

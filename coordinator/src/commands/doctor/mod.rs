@@ -1,0 +1,166 @@
+//! `coordinator doctor`: tries what a run will need of this machine, and names the fix for each failure.
+
+mod driver;
+mod gradient;
+
+use super::options::RunOptions;
+use super::scratch::Scratch;
+use crate::launcher::{CHECK, executable};
+use crate::show::say;
+use clap::Args;
+use gradient::Trial;
+use quorum_cluster::process::ask;
+use quorum_core::words::count;
+use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant};
+
+#[derive(Debug, Clone, Args)]
+pub struct DoctorOptions {
+    /// Time for all checks together.
+    #[arg(long, default_value_t = 115, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    pub seconds: u32,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// What was found, or what is wrong and its fix.
+type Finding = Result<String, String>;
+
+#[derive(serde::Serialize)]
+struct Check {
+    name: String,
+    /// "ok", "failed" or "skipped".
+    status: &'static str,
+    detail: String,
+}
+
+impl Check {
+    fn of(name: &str, finding: Finding) -> Self {
+        let status = if finding.is_ok() { "ok" } else { "failed" };
+        Self { name: name.to_owned(), status, detail: finding.unwrap_or_else(|wrong| wrong).trim().to_owned() }
+    }
+
+    fn skipped(name: &str, why: &str) -> Self {
+        Self { name: name.to_owned(), status: "skipped", detail: why.to_owned() }
+    }
+
+    fn failed(&self) -> bool {
+        self.status == "failed"
+    }
+}
+
+/// Runs programs until a common deadline.
+#[derive(Clone, Copy)]
+struct Deadline(Instant);
+
+impl Deadline {
+    fn ask(self, command: &mut Command) -> Finding {
+        let late = |said| {
+            if Instant::now() < self.0 {
+                said
+            } else {
+                "it did not finish in time; allow more with --seconds".to_owned()
+            }
+        };
+        ask(command, self.0.saturating_duration_since(Instant::now())).map_err(late)
+    }
+
+    /// Whether the learner can compute on `device`.
+    fn computes(self, backend: &str, device: &str) -> Finding {
+        self.ask(Command::new(executable("learner").map_err(|e| e.to_string())?).args(CHECK).args([
+            device,
+            "--backend",
+            backend,
+        ]))
+    }
+}
+
+pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<ExitCode> {
+    let deadline = Deadline(Instant::now() + Duration::from_secs(options.seconds.into()));
+    let config = crate::prepare::configuration(&run.request())?;
+    RunOptions { workers: 1, ..run.clone() }.check_engines(&config)?;
+    let mut checks = Vec::new();
+    let mut tell = |found: Vec<Check>| {
+        for Check { name, status, detail } in found.iter().filter(|_| !options.json) {
+            say(&format!("{status:<8} {name:<22} {detail}"));
+        }
+        checks.extend(found);
+    };
+    let (driver, devices) = driver::check(run.devices().learner, deadline);
+    tell(vec![driver]);
+    let (libraries, backends) = libraries(config.learner.uses_torch(), &devices[0], deadline);
+    tell(libraries);
+    let scratch = Scratch::new("doctor");
+    for backend in backends {
+        let kernels = together(&devices, |device| {
+            let found = deadline.computes(backend, device);
+            Check::of(&format!("{backend} on {device}"), found.map(|_| "a kernel ran".into()))
+        });
+        let sound = !kernels.iter().any(Check::failed);
+        tell(kernels.into_iter().filter(|check| devices[0] != "cpu" || check.failed()).collect());
+        if sound {
+            tell(Trial { backend, devices: &devices, ranks: config.learner.ranks, dir: &scratch.0, deadline }.checks());
+        }
+    }
+    // Last and alone, because a server that starts measures the free GPU memory.
+    tell(engines(run, deadline));
+    if options.json {
+        say(&serde_json::to_string_pretty(&serde_json::json!({"checks": checks}))?);
+    }
+    let failed = checks.iter().filter(|check| check.failed()).count();
+    anyhow::ensure!(failed == 0, "{} failed", count(failed as u64, "check"));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// With the backends that are there. One that is not installed is a failure only if it was asked for, or if there is no other.
+fn libraries(wants_torch: bool, device: &str, deadline: Deadline) -> (Vec<Check>, Vec<&'static str>) {
+    let (native, torch) = (deadline.computes("native", device), deadline.computes("torch", "cpu"));
+    let absent = |found: &Finding| {
+        found
+            .as_ref()
+            .is_err_and(|e| ["built without", "lacks the package", "not on PATH"].iter().any(|words| e.contains(words)))
+    };
+    let optional = [wants_torch || absent(&native) && torch.is_ok(), !wants_torch && absent(&torch) && native.is_ok()];
+    let mut there = Vec::new();
+    let check = |((backend, found), optional): ((&'static str, Finding), bool)| {
+        there.extend((found.is_ok() && !optional).then_some(backend));
+        match (format!("{backend} libraries"), found) {
+            (name, Err(why)) if optional => Check::skipped(&name, &why),
+            (name, found) => Check::of(&name, found),
+        }
+    };
+    ([("native", native), ("torch", torch)].into_iter().zip(optional).map(check).collect(), there)
+}
+
+fn engines(run: &RunOptions, deadline: Deadline) -> Vec<Check> {
+    if run.engine_url.is_empty() {
+        return vec![Check::skipped(
+            "engine",
+            "give --engine-url, and --engine-launch to start it, to try reload, sleep and wake",
+        )];
+    }
+    together(&Vec::from_iter(run.engine_url.iter().enumerate()), |(n, url)| {
+        let found = executable("rollout-worker").map_err(|e| e.to_string()).and_then(|worker| {
+            let launch = run
+                .engine_launch
+                .iter()
+                .map(|launch| format!("--engine-launch={}", launch.replace("{n}", &n.to_string())));
+            // The coordinator is never dialled.
+            let flags = ["--check-engine", "--coordinator", "http://127.0.0.1:1", "--engine-url", url];
+            deadline.ask(Command::new(worker).args(flags).args(launch).args(run.engine_flags()))
+        });
+        Check::of(&format!("engine {n}"), found)
+    })
+}
+
+/// `one` of each item, all at once.
+fn together<T: Sync, R: Send>(items: &[T], one: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = items.iter().map(|item| scope.spawn(|| one(item))).collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
