@@ -4,6 +4,7 @@
 use super::memory::Demand;
 use super::remedies::Remedy;
 use super::shapes::{Blocks, Shapes};
+use super::torch::{self, Turn};
 use crate::launcher::Devices;
 use quorum_core::footprint;
 use serde::Serialize;
@@ -14,7 +15,7 @@ const LARGE: u64 = footprint::GPU_LARGE_SLAB as u64;
 const ROOM: u64 = footprint::GPU_TOKENS as u64;
 const STAGE: u64 = footprint::GPU_STRETCH as u64;
 /// Context of the driver, handles and workspaces of the libraries.
-const DRIVER: u64 = 1 << 30;
+pub(super) const DRIVER: u64 = 1 << 30;
 /// Bytes of an f32.
 const F32: u64 = 4;
 
@@ -70,13 +71,15 @@ pub struct OnGpu {
     pub activations: u64,
     /// What the driver and its libraries take.
     pub driver: u64,
+    /// Adam's moments, where they are not on the host.
+    pub optimizer: u64,
 }
 
 impl OnGpu {
     /// All of it.
     pub fn total(&self) -> u64 {
-        let Self { weights, gradients, kv, activations, driver } = *self;
-        weights + gradients + kv + activations + driver
+        let Self { weights, gradients, kv, activations, driver, optimizer } = *self;
+        weights + gradients + kv + activations + driver + optimizer
     }
 }
 
@@ -101,6 +104,8 @@ pub struct GpuPlan {
     pub room: Option<u64>,
     /// What would make it fit.
     pub remedy: Option<Remedy>,
+    /// Of a colocated run.
+    pub phases: Vec<Turn>,
 }
 
 impl GpuPlan {
@@ -114,11 +119,16 @@ impl GpuPlan {
             gpus: Vec::new(),
             room: places.room,
             remedy: None,
+            phases: Vec::new(),
         };
+        if d.colocate {
+            plan.phases = torch::turns(s, d, plan.learner.total(), places.room).into();
+        }
+        let peak = plan.phases.iter().map(|turn| turn.server + turn.learner).max().unwrap_or(plan.learner.total());
         let ranks = places.learner.len();
         for (rank, device) in places.learner.iter().enumerate() {
             let who = if ranks > 1 { format!("learner rank {rank}") } else { "learner".to_owned() };
-            plan.put(device, &who, plan.learner.total());
+            plan.put(device, &if d.colocate { format!("{who} and vLLM in turn") } else { who }, peak);
         }
         for (i, devices) in places.workers.iter().enumerate() {
             devices.iter().for_each(|device| plan.put(device, &format!("worker {i}"), plan.worker.total()));
@@ -200,10 +210,10 @@ fn tower(b: &Blocks, n: u64, trained: bool, d: &Demand) -> u64 {
     n * ((held + kept(b)) * d.panel_bytes + passing(b) * F32)
 }
 
-/// Bytes of both towers and of the head on a batch whose largest pack has `rows` rows.
-fn pass(s: &Shapes, d: &Demand, rows: u64, trained: bool) -> u64 {
-    let n = rows.max(ROWS);
-    let images = (ROWS / d.prompt.usual_tokens.max(1)).max(1) * d.prompt.usual_patches;
+/// Bytes of both towers and of the head on a batch whose largest pack has `rows` rows, where small packs go together up to `limit`.
+pub(super) fn pass(s: &Shapes, d: &Demand, rows: u64, limit: u64, trained: bool) -> u64 {
+    let n = rows.max(limit);
+    let images = (limit / d.prompt.usual_tokens.max(1)).max(1) * d.prompt.usual_patches;
     let patches = d.prompt.longest_patches.max(images);
     let vision = s
         .vision
@@ -215,14 +225,18 @@ fn pass(s: &Shapes, d: &Demand, rows: u64, trained: bool) -> u64 {
 }
 
 fn of_learner(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
+    if d.torch {
+        return torch::on_device(s, d);
+    }
     OnGpu {
         weights: weights(s, d, joined),
         // While one is added to its sum, both and the new sum are there.
         gradients: (share(s, d.trainable, joined) + 2 * s.largest.min(d.trainable)) * F32,
         kv: 0,
-        activations: pass(s, d, d.prompt.longest_tokens + d.branch_rows(), true)
+        activations: pass(s, d, d.prompt.longest_tokens + d.branch_rows(), ROWS, true)
             + if d.ranks > 1 { d.ranks * STAGE * F32 } else { 0 },
         driver: DRIVER,
+        optimizer: 0,
     }
 }
 
@@ -238,8 +252,9 @@ fn of_worker(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
         weights: weights(s, d, joined),
         gradients: 0,
         kv: d.prompts_per_lease * token * (prefixes + sampled.max(evaluated)),
-        activations: pass(s, d, d.prompt.longest_tokens + d.weighed_rows(), false),
+        activations: pass(s, d, d.prompt.longest_tokens + d.weighed_rows(), ROWS, false),
         driver: DRIVER,
+        optimizer: 0,
     }
 }
 

@@ -96,6 +96,12 @@ pub struct Demand {
     pub max_lag: u64,
     /// A worker fetches a version while it still samples by the one before.
     pub partial: bool,
+    /// The learner computes with PyTorch.
+    pub torch: bool,
+    /// It takes turns with the servers on its GPUs.
+    pub colocate: bool,
+    /// Workers hand versions to their servers as files, without holding them.
+    pub in_files: bool,
 }
 
 /// Bytes of one process by purpose.
@@ -141,7 +147,7 @@ impl Demand {
     /// Bytes of the run directory that published versions take while it runs.
     pub fn spilled_bytes(&self) -> u64 {
         match self.max_lag {
-            0 if self.wire_bytes() <= SPILLED => 0,
+            0 if self.wire_bytes() <= SPILLED && !self.torch => 0,
             0 => (VERSIONS + 1 + u64::from(self.average)) * self.wire_bytes(),
             lag => (2 * lag + 2 + u64::from(self.average)) * self.wire_bytes(),
         }
@@ -304,12 +310,16 @@ fn beside_gpu(f: Footprint) -> Footprint {
 /// One rollout worker.
 pub fn worker(s: &Shapes, d: &Demand) -> Footprint {
     let here = worker_here(s, d);
+    let here = if d.in_files { Footprint { weights: 0, ..here } } else { here };
     if d.worker_elsewhere { beside_gpu(here) } else { here }
 }
 
 /// The learner.
 pub fn learner(s: &Shapes, d: &Demand) -> Footprint {
     let here = learner_here(s, d);
+    if d.torch {
+        return super::torch::on_host(s, d, here);
+    }
     if d.learner_elsewhere { beside_gpu(here) } else { here }
 }
 

@@ -12,6 +12,7 @@ mod shapes;
 #[cfg(test)]
 mod tests;
 mod text;
+mod torch;
 mod training;
 
 pub use batch::{Amounts, batch};
@@ -208,15 +209,24 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
         plan.mistakes.push(LaunchError::Devices { ranks, devices }.to_string());
     }
     let places = Places::new(setting.devices, setting.workers, ranks, setting.room);
+    let served = setting.served || found.config.cluster.colocate;
+    plan.mistakes.extend(found.config.uncolocated(true, on_gpu(&places.learner)).map(str::to_owned));
     let demand = Demand {
-        worker_elsewhere: setting.served || places.workers.first().is_some_and(|devices| on_gpu(devices)),
+        in_files: served && train.lora.rank == 0 && !found.config.cluster.weight_delta,
+        worker_elsewhere: served || places.workers.first().is_some_and(|devices| on_gpu(devices)),
         learner_elsewhere: on_gpu(&places.learner),
         ..training.apply(&demand(plan, found, machine.cores, setting.workers))
     };
-    let places = if setting.served { Places { workers: Vec::new(), ..places } } else { places };
+    let places = if served { Places { workers: Vec::new(), ..places } } else { places };
     plan.gpus = GpuPlan::of(shapes, &demand, &places);
     if let Some(gpus) = plan.gpus.as_mut().filter(|gpus| !gpus.fits()) {
         gpus.remedy = remedies::on_gpus(model, train, &demand, &places);
+    }
+    if demand.colocate && demand.learner_elsewhere {
+        let (share, model) = (torch::SERVER_SHARE, text::bytes(shapes.elements * demand.panel_bytes));
+        plan.notes.push(format!(
+            "start vLLM with --gpu-memory-utilization {share}. Its own RAM is not counted here: with frozen weights or without --engine-launch, each sleeping server keeps {model} there"
+        ));
     }
     plan.memory = Some(memory_plan(model, train, &demand, setting.workers, machine));
     if let Some(batch) = &plan.batch {
@@ -323,6 +333,8 @@ fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
         data_bytes: images,
         max_lag: if sampled { r.max_lag.into() } else { 0 },
         partial: sampled && r.partial,
+        torch: c.learner.uses_torch(),
+        colocate: c.cluster.colocate,
         ..Demand::default()
     }
 }

@@ -54,7 +54,7 @@ pub(super) fn remedies(
         let change = format!("train.micro_batch_tokens={}", demand.max_new_tokens);
         try_it(&change, Some(Demand { micro_batch_tokens: demand.max_new_tokens, ..demand.clone() }), workers);
     }
-    if demand.lanes > 1 {
+    if demand.lanes > 1 && !demand.torch {
         try_it("learner.lanes=1", Some(Demand { lanes: 1, ..demand.clone() }), workers);
     }
     if train.precision == Precision::F32 {

@@ -186,3 +186,20 @@ fn a_gpu_holds_what_computes_on_it() {
     assert!(joined.gpus.len() == 2 && joined.learner.gradients < 3 * elements + 8 * s.largest);
     assert_eq!(GpuPlan::of(s, &d, &places("cpu", "cpu", 2)), None);
 }
+
+#[test]
+fn the_papers_run_fits_eight_colocated_ranks_but_not_one() {
+    let m = model("qwen2.5-vl-7b");
+    let planned = |ranks: u32| {
+        let d = Demand { torch: true, colocate: true, ranks: ranks.into(), ..paper(&m).1 };
+        let devices = Devices { workers: Vec::new(), learner: (0..ranks).map(|i| format!("cuda:{i}")).collect() };
+        let places = Places::new(&devices, 1, ranks, Some(80 << 30));
+        (GpuPlan::of(&m.shapes, &d, &places).unwrap(), learner(&m.shapes, &d).total())
+    };
+    let (plan, host) = planned(8);
+    assert!(plan.fits() && plan.gpus.len() == 8 && !planned(1).0.fits());
+    // Two f32 moments over eight ranks, and no rank holds what a native one does.
+    assert!(plan.learner.optimizer == m.shapes.elements && host < 5 * m.shapes.elements);
+    let text = super::text(&Plan { gpus: Some(plan), ..Plan::default() }, 100);
+    assert!(text.contains("while sampling") && text.contains("vLLM 64.0 GiB"), "{text}");
+}

@@ -26,9 +26,10 @@ const PURPOSES: [Purpose; 11] = [
     ("total", Footprint::total),
 ];
 
-const ON_GPU: [OfGpu; 6] = [
+const ON_GPU: [OfGpu; 7] = [
     ("weights", |f| f.weights),
     ("gradients", |f| f.gradients),
+    ("optimiser", |f| f.optimizer),
     ("KV cache", |f| f.kv),
     ("activations", |f| f.activations),
     ("driver and libraries", |f| f.driver),
@@ -227,6 +228,10 @@ fn gpu_text(out: &mut Sheet, plan: &GpuPlan) {
         if w + l > 0 {
             let _ = writeln!(out, "  {name:<NAME$} {:>12} {:>12}", cell(w), cell(l));
         }
+    }
+    for turn in &plan.phases {
+        let [all, server, learner] = [turn.server + turn.learner, turn.server, turn.learner].map(bytes);
+        line(out, &format!("while {}", turn.phase), format!("{all}: vLLM {server}, learner {learner}"));
     }
     for gpu in &plan.gpus {
         let room = plan.room.map(|room| format!(" of {}", bytes(room))).unwrap_or_default();

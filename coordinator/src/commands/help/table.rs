@@ -67,7 +67,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     (
         "plan",
         &[INPUTS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
-        &["resume answers-only insecure"],
+        &["resume answers-only insecure engine-launch"],
         "plan --model my-model --data questions.jsonl --device 8xH100-80GB",
     ),
     (

@@ -1,0 +1,80 @@
+//! Memory of the torch backend and of the vLLM servers beside it, by phase. From what FSDP2 and vLLM allocate, not from measurements.
+
+use super::gpus::{DRIVER, OnGpu, pass};
+use super::memory::{Demand, Footprint};
+use super::shapes::Shapes;
+use quorum_core::footprint;
+use serde::Serialize;
+
+const F32: u64 = 4;
+/// Python with torch and transformers loaded, on the CPU and with CUDA's libraries.
+const PYTHON: [u64; 2] = [1 << 30, 4 << 30];
+/// What a rank keeps on its GPU throughout: CUDA's context and NCCL's buffers.
+const IDLE_RANK: u64 = 2 * DRIVER;
+/// The same of a sleeping server, with its CUDA graphs.
+const IDLE_SERVER: u64 = 3 * DRIVER;
+/// The `--gpu-memory-utilization` that colocated servers are planned with.
+pub(super) const SERVER_SHARE: f64 = 0.8;
+
+/// Bytes on each GPU of a colocated run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Turn {
+    /// "sampling" or "training".
+    pub phase: &'static str,
+    pub server: u64,
+    pub learner: u64,
+}
+
+/// Both phases, for a rank that trains in `learner` bytes on a GPU of `room`.
+pub(super) fn turns(s: &Shapes, d: &Demand, learner: u64, room: Option<u64>) -> [Turn; 2] {
+    // vLLM fills its share with KV cache, and needs room for at least one sequence.
+    let token = 2 * s.text.count * s.text.kv_heads * s.text.head_dim;
+    let longest = d.prompt.longest_tokens + d.max_new_tokens.max(d.eval_tokens);
+    let least = (s.elements + token * longest) * d.panel_bytes + IDLE_SERVER;
+    let server = least.max((room.unwrap_or(0) as f64 * SERVER_SHARE) as u64);
+    [Turn { phase: "sampling", server, learner: IDLE_RANK }, Turn { phase: "training", server: IDLE_SERVER, learner }]
+}
+
+/// Bytes of a rank's shard of the trainable weights in f32, and of the frozen ones.
+fn shards(s: &Shapes, d: &Demand) -> (u64, u64) {
+    let ranks = d.ranks.max(1);
+    ((d.trainable * F32).div_ceil(ranks), (s.elements.saturating_sub(d.trainable) * d.panel_bytes).div_ceil(ranks))
+}
+
+/// One rank on its device while it trains.
+pub(super) fn on_device(s: &Shapes, d: &Demand) -> OnGpu {
+    let (masters, frozen) = shards(s, d);
+    // Embeddings and head stay gathered throughout a pass, beside the present layer and the next.
+    let gathered = s.parts.embedding + s.parts.head + 2 * s.parts.decoder / s.text.count.max(1);
+    let usual = if d.learner_elsewhere { footprint::GPU_ROWS } else { footprint::TORCH_ROWS } as u64;
+    let limit = if d.micro_batch_tokens > 0 { d.micro_batch_tokens } else { usual };
+    OnGpu {
+        // As they arrive, and as tensors.
+        weights: masters + frozen + 2 * gathered * d.panel_bytes,
+        // As they are computed, and in f32 for their reduction.
+        gradients: masters + gathered.min(d.trainable) * (d.panel_bytes + F32),
+        optimizer: 2 * masters,
+        kv: 0,
+        activations: pass(s, d, d.prompt.longest_tokens + d.branch_rows(), limit, true),
+        driver: IDLE_RANK,
+    }
+}
+
+/// One rank in host memory, from what the `native` learner would take.
+pub(super) fn on_host(s: &Shapes, d: &Demand, native: Footprint) -> Footprint {
+    let (masters, frozen) = shards(s, d);
+    let device = if d.learner_elsewhere { OnGpu::default() } else { on_device(s, d) };
+    // One copy for a checkpoint that is being written, and one while the servers have the GPUs.
+    let offloaded = u64::from(d.colocate && d.learner_elsewhere);
+    Footprint {
+        weights: device.weights + (1 + offloaded) * masters,
+        frozen: offloaded * frozen,
+        gradients: device.gradients,
+        optimizer: device.optimizer + (1 + offloaded) * 2 * masters,
+        reference: native.reference / d.ranks.max(1),
+        activations: device.activations,
+        data: native.data,
+        base: native.base + PYTHON[usize::from(d.learner_elsewhere)],
+        ..Footprint::default()
+    }
+}
