@@ -39,7 +39,7 @@ class Engine:
                 return {"data": [{"owned_by": "vllm", "max_model_len": 4096, "root": args.model}]}
             case "/server_info":
                 model = {"enable_sleep_mode": args.enable_sleep_mode}
-                return {"vllm_config": {"model_config": model, "device_config": {"device_type": "cuda"}}}
+                return {"vllm_config": {"model_config": model, "device_config": {"device": "cuda"}}}
             case "/is_sleeping":
                 return {"is_sleeping": self.asleep}
             case "/sleep" if not self.asleep:

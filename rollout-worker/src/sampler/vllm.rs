@@ -127,7 +127,7 @@ pub(super) async fn sleep(http: &Http, discard: bool) -> Result<(), Wrong> {
     // Without sleep mode it would say yes and free nothing.
     let info = http.get("/server_info?config_format=json", SHORT).await.unwrap_or_default();
     let config = &info["vllm_config"];
-    if config["model_config"]["enable_sleep_mode"] == false && config["device_config"]["device_type"] != "cpu" {
+    if config["model_config"]["enable_sleep_mode"] == false && config["device_config"]["device"] != "cpu" {
         return Err(Wrong::Server("it cannot free its GPU memory: start it with --enable-sleep-mode".into()));
     }
     post(http, if discard { "/sleep?level=2" } else { "/sleep?level=1" }, json!({}), LONG, DEV).await.map(drop)
