@@ -1,5 +1,6 @@
 """`python3 -m quorum_torch check|serve PROTOCOL DEVICE`, as the learner calls it."""
 
+import gc
 import sys
 
 from . import SetupError, environment
@@ -19,8 +20,12 @@ def main() -> None:
     from .channel import Channel
 
     requests, checkpoints = Channel.inherited()
+    # The imports make a million lasting objects, which the collector would visit again and again.
+    gc.disable()
     from .serve import serve
 
+    gc.freeze()
+    gc.enable()
     serve(requests, checkpoints, device)
 
 
