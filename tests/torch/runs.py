@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import socket
 import sqlite3
 import subprocess
@@ -34,7 +35,7 @@ def sets(*settings):
 
 def questions(tmp_path, images):
     """A data set whose rows have these numbers of images."""
-    files = [str(ROOT / "tests/fixtures/images/img_84x56.png")]
+    files = [shutil.copy(ROOT / "tests/fixtures/images/img_84x56.png", tmp_path)]
     rows = [{"question": f"What is {i}?" * (1 + i % 3), "images": files * n} for i, n in enumerate(images)]
     path = tmp_path / "questions.jsonl"
     path.write_text("".join(json.dumps(row) + "\n" for row in rows))
@@ -52,6 +53,13 @@ class Run:
         self.output = directory.with_suffix(".log")
         own = sets(f"run.dir={directory}", "eval.enabled=false", "cluster.heartbeat_seconds=1", *settings)
         self.start("--config", "tests/configs/small.toml", *own)
+
+    @classmethod
+    def at(cls, directory):
+        """A run that exists already."""
+        run = cls.__new__(cls)
+        run.dir, run.flags, run.output = directory, [], directory.with_suffix(".log")
+        return run
 
     def start(self, *args):
         command = [BIN / "coordinator", *map(str, args), "--workers=1", "--progress=plain", *self.flags]

@@ -2,6 +2,7 @@
 
 import re
 import tomllib
+from pathlib import Path
 
 import pytest
 from runs import RANDOM, TORCH, Run, cosine, questions
@@ -18,7 +19,8 @@ METHODS = {
 def compare(tmp_path, settings, ranks, tolerance=1e-3, flags=()):
     native = Run(tmp_path / "native", "run.steps=2", *settings).finish()
     model = tomllib.loads((native.dir / "config.resolved.toml").read_text())["model"]["path"]
-    start = {name: tensor.float().numpy() for name, tensor in load_file(f"{model}/model.safetensors").items()}
+    files = Path(model).glob("model*.safetensors")
+    start = {name: tensor.float().numpy() for file in files for name, tensor in load_file(file).items()}
     for n in ranks:
         run = Run(tmp_path / f"torch{n}", "run.steps=2", *settings, TORCH, f"learner.ranks={n}", flags=flags).finish()
         assert "starting it again" not in run.output.read_text(), run.logs()
@@ -60,7 +62,8 @@ def test_smolvlm(tmp_path, adapters):
 def test_ranks_without_images_or_packs_stay_in_step(tmp_path, family):
     uneven = ["optim.gradient_batches=3", "train.micro_batch_tokens=24", "train.checkpointing=true"]
     settings = [f"model.path=tests/fixtures/{family}", *RANDOM, *questions(tmp_path, [2, 0, 0, 1, 0]), *uneven]
-    run = compare(tmp_path, settings, ranks=[2], flags=["--log=warn,quorum_learner=debug"])
+    # Version 0 samples both steps. With random weights, the rounding of an update is enough to change a token.
+    run = compare(tmp_path, [*settings, "rollout.max_lag=1"], ranks=[2], flags=["--log=warn,quorum_learner=debug"])
     logs = run.log("learner-0") + run.log("learner-1")
     assert re.search(r"passes=[1-9] needed=0", logs) and "images=false tower=true" in logs
 

@@ -1,0 +1,85 @@
+"""Kills, and checkpoints on other numbers of ranks."""
+
+import json
+import random
+import shutil
+import time
+
+import numpy as np
+import pytest
+from runs import ROOT, TORCH, Run, coordinator, cosine
+from safetensors.torch import load_file
+
+# Words of the commands of a rank, its Python process and the coordinator.
+VICTIMS = ["--backend", "quorum_torch serve", "--workers"]
+STEPS = 20
+SETTINGS = [TORCH, "learner.ranks=2", f"run.steps={STEPS}", "rollout.prompts_per_step=4"]
+
+
+@pytest.fixture(scope="module")
+def undisturbed(tmp_path_factory):
+    return Run(tmp_path_factory.mktemp("undisturbed") / "run", *SETTINGS).finish()
+
+
+def kill(run, victim, in_checkpoint, rng):
+    """After the present ranks have committed a step."""
+    seen = len(run.wait("the learner", lambda: (run.dir / "logs/learner-0.log").exists() and run.log("learner-0")))
+    run.wait("a step", lambda: "step committed" in run.log("learner-0")[seen:].partition("learner ready")[2])
+    process = rng.choice(run.processes(victim))
+    if in_checkpoint:
+        run.wait("a checkpoint to begin", lambda: list(run.dir.glob("checkpoints/.tmp*")))
+    time.sleep(rng.uniform(0, 0.1 if in_checkpoint else 1))
+    process.kill()
+    writing = bool(list(run.dir.glob("checkpoints/.tmp*")))
+    if victim == "--workers":
+        run.finish(status=-9).resume()
+    return writing
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_five_kills(tmp_path, undisturbed, seed):
+    run, rng = Run(tmp_path / "run", *SETTINGS), random.Random(seed)
+    writing = [kill(run, VICTIMS[n % 3], n % 2 == 0, rng) for n in range(5 * seed, 5 * seed + 5)]
+    run.finish().check_steps(STEPS)
+    print(f"\n{sum(writing)} of 5 kills during a checkpoint")
+    assert any(writing) and "returning to the" in run.output.read_text()
+    # On one CPU, PyTorch repeats its bits.
+    np.testing.assert_equal(run.weights(), undisturbed.weights())
+    assert run.metrics() == undisturbed.metrics()
+
+
+@pytest.mark.parametrize("ranks", [1, 3])
+def test_a_checkpoint_of_two_ranks_resumes_on_others(tmp_path, undisturbed, ranks):
+    run = Run.at(shutil.copytree(undisturbed.dir, tmp_path / "run"))
+    coordinator("rewind", run.dir, "--older")
+    start = run.weights()
+    run.resume("--ranks", ranks).finish().check_steps(STEPS)
+    assert len(list(run.dir.glob(f"checkpoints/step-{STEPS:06}/*.distcp"))) == ranks
+    # Without Adam's moments, the updates would point elsewhere.
+    assert cosine(start, run.weights(), undisturbed.weights()) > 0.9999
+
+
+def test_export_and_eval(tmp_path, undisturbed):
+    stored = load_file(next(undisturbed.dir.glob(f"checkpoints/step-{STEPS:06}/model-*")))
+    np.testing.assert_equal(undisturbed.weights(), {name: tensor.numpy() for name, tensor in stored.items()})
+
+    def answers(*args):
+        coordinator("eval", *args, "--set=eval.questions=60", "--workers=1", "--to", to := tmp_path / "answers.jsonl")
+        rows = [json.loads(line) for line in to.read_text().splitlines()]
+        to.unlink()
+        return rows
+
+    small = ["--config", "tests/configs/small.toml", "--model"]
+    exported = answers(*small, undisturbed.dir.with_suffix(f".step{STEPS}"))
+    assert answers(undisturbed.dir) == exported != answers(*small, ROOT / "assets/model")
+
+
+@pytest.mark.parametrize("setting", ["rollout.max_lag=1", "train.lora.rank=4", "recipe=distillation"])
+def test_a_kill_with_other_state_to_restore(tmp_path, setting):
+    run = Run(tmp_path / "run", TORCH, "run.steps=8", setting)
+    run.wait("a checkpoint", lambda: len(run.metrics()) >= 4)
+    run.process.kill()
+    run.finish(status=-9).resume().finish().check_steps(8)
+    if "max_lag" not in setting:
+        native = Run(tmp_path / "native", "run.steps=8", setting).finish()
+        assert run.metrics()[-1]["grad_norm"] == pytest.approx(native.metrics()[-1]["grad_norm"], rel=1e-2)
