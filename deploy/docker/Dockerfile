@@ -1,6 +1,7 @@
 # Images of Quorum's three executables, with the bundled model, data and recipes.
 #   docker build -f deploy/docker/Dockerfile --target cpu  -t quorum:cpu  .
 #   docker build -f deploy/docker/Dockerfile --target cuda -t quorum:cuda .
+#   docker build -f deploy/docker/Dockerfile --target torch -t quorum:torch .
 # Executables that are built already are packed without compiling by deploy/docker/pack.sh.
 # BUILDER needs Rust 1.95 and a C compiler (cuda: also python3-venv); BASE a glibc at least as new as BUILDER's.
 ARG BUILDER=rust:1.95-bookworm
@@ -42,6 +43,16 @@ FROM runtime AS cuda
 ENV NVIDIA_VISIBLE_DEVICES=all NVIDIA_DRIVER_CAPABILITIES=compute,utility LD_LIBRARY_PATH=/usr/local/lib/quorum-cuda
 COPY --from=executables-cuda /out/lib/ /usr/local/lib/quorum-cuda/
 COPY --from=executables-cuda /out/bin/ /usr/local/bin/
+
+FROM runtime AS torch
+# PyTorch's wheels bring CUDA's libraries.
+ENV NVIDIA_VISIBLE_DEVICES=all NVIDIA_DRIVER_CAPABILITIES=compute,utility PATH=/opt/venv/bin:$PATH
+USER 0
+COPY learner/python /opt/quorum/learner/python
+RUN apt-get update -q && apt-get install -y -q --no-install-recommends python3-venv && rm -rf /var/lib/apt/lists/* \
+ && python3 -m venv /opt/venv && pip install --no-cache-dir ./learner/python
+USER 10001:10001
+COPY --from=executables-cpu /out/bin/ /usr/local/bin/
 
 # Last, so that it is what is built when no target is named.
 FROM runtime AS cpu

@@ -21,7 +21,7 @@ for program in coordinator learner rollout-worker; do
     install -m 755 "$from/$program" "$stage/$name/bin/"
     strip --strip-unneeded "$stage/$name/bin/$program" 2>/dev/null || true
 done
-git archive HEAD README.md ARCHITECTURE.md CONTRIBUTING.md LICENSE NOTICE CHANGELOG.md docs configs assets deploy | tar -x -C "$stage/$name"
+git archive HEAD README.md ARCHITECTURE.md CONTRIBUTING.md LICENSE NOTICE CHANGELOG.md docs configs assets deploy learner/python | tar -x -C "$stage/$name"
 # The same commit gives the same archive.
 tar --sort=name --mtime="@$(git log -1 --format=%ct)" --owner=0 --group=0 --numeric-owner -C "$stage" -c "$name" | gzip -n9 > "target/dist/$name.tar.gz"
 if [ -n "${BASE:-}" ]; then

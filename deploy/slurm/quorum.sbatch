@@ -37,6 +37,13 @@ tasks() {
 learners() {
   local mpi=()
   [ "$ranks" -le 1 ] || mpi=(--mpi="${QUORUM_MPI:-pmix}")
+  # PyTorch brings its own CUDA and connects its own ranks.
+  if [[ $ranks -gt 1 || -n ${QUORUM_DEVICE:-} ]] &&
+    grep -qx 'backend = "torch"' <({ cat "$QUORUM_RUN_DIR/config.resolved.toml" || coordinator config "$@"; } 2>/dev/null); then
+    mpi=(--mpi=none)
+    member+=(--backend torch)
+    [[ " $* " != *" --insecure "* ]] || member+=(--insecure)
+  fi
   until tasks 1 "${mpi[@]}" --kill-on-bad-exit=1 \
     learner "${member[@]}" --id "learner-$start" --log "${QUORUM_LOG:-info}"; do
     say "learner ended by itself; starting it again"
@@ -48,7 +55,7 @@ workers() {
   tasks 2 --kill-on-bad-exit=0 \
     bash -c "$served"'; until "$@"; do sleep 2; done' worker rollout-worker "${member[@]}" --log "${QUORUM_LOG:-info}"
 }
-learners & learners=$!
+learners "$@" & learners=$!
 workers & workers=$!
 
 # The coordinator runs here, in the batch step, and is started again when something kills it.

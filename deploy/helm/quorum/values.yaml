@@ -5,7 +5,7 @@ fullnameOverride: ""
 
 image:
   repository: quorum
-  # Empty = cpu, or cuda where GPUs are asked for.
+  # Empty = cpu, or cuda where GPUs are asked for; torch for a learner with that backend.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
@@ -34,7 +34,9 @@ coordinator:
   tolerations: []
 
 learner:
-  # More than one rank needs GPUs: NCCL is what connects pods.
+  # native, or torch for PyTorch's FSDP2. Only the NetworkPolicy protects the traffic between ranks.
+  backend: native
+  # More than one native rank needs GPUs: NCCL is what connects pods.
   ranks: 1
   # GPUs of each rank: 0 = the processor, else 1.
   gpus: 0

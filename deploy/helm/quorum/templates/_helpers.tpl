@@ -19,10 +19,15 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 
-{{/* Image of a process with that many GPUs: (dict "root" $ "gpus" n) */}}
+{{/* Image of a process with that many GPUs: (dict "root" $ "gpus" n), and "tag" for another default */}}
 {{- define "quorum.image" -}}
-{{- $tag := .root.Values.image.tag | default (ternary "cuda" "cpu" (gt (int .gpus) 0)) -}}
+{{- $tag := .root.Values.image.tag | default .tag | default (ternary "cuda" "cpu" (gt (int .gpus) 0)) -}}
 {{ .root.Values.image.repository }}:{{ $tag }}
+{{- end -}}
+
+{{/* "torch" if the values or the run's settings name that backend, else empty. */}}
+{{- define "quorum.torch" -}}
+{{- if has "torch" (list .Values.learner.backend (get (.Values.run.settings | default dict) "learner.backend")) }}torch{{ end -}}
 {{- end -}}
 
 {{- define "quorum.scheme" -}}
@@ -136,8 +141,8 @@ livenessProbe:
 
 {{/* What cannot work is said before anything is made. */}}
 {{- define "quorum.check" -}}
-{{- if and (gt (int .Values.learner.ranks) 1) (eq (int .Values.learner.gpus) 0) -}}
-{{- fail "learner.ranks > 1 needs learner.gpus: 1: between pods, ranks are connected by NCCL (MPI clusters: deploy/slurm)" -}}
+{{- if and (gt (int .Values.learner.ranks) 1) (eq (int .Values.learner.gpus) 0) (not (include "quorum.torch" .)) -}}
+{{- fail "learner.ranks > 1 needs learner.backend: torch or learner.gpus: 1: between pods, native ranks are connected by NCCL (MPI clusters: deploy/slurm)" -}}
 {{- end -}}
 {{- if and .Values.workers.engine.image (or (not .Values.workers.engine.model) (eq (int .Values.workers.gpus) 0)) -}}
 {{- fail "workers.engine.image needs workers.engine.model, what vLLM loads, and workers.gpus, which it computes on" -}}

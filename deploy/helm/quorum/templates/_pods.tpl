@@ -41,6 +41,9 @@ spec:
         {{- end }}
         - --set=run.dir=/var/lib/quorum/{{ .Values.run.name }}
         - --set=learner.ranks={{ .Values.learner.ranks }}
+        {{- if include "quorum.torch" . }}
+        - --set=learner.backend=torch
+        {{- end }}
         - --set=cluster.listen=0.0.0.0:7070
         - --set=cluster.http=0.0.0.0:7071
         {{- if eq .Values.tls.source "none" }}
@@ -80,6 +83,7 @@ spec:
 {{/* Pod of a learner rank: (dict "root" $ "rank" fieldPath) */}}
 {{- define "quorum.learnerPod" -}}
 {{- $root := .root -}}
+{{- $torch := include "quorum.torch" .root -}}
 {{- with .root -}}
 metadata:
   labels:
@@ -109,7 +113,7 @@ spec:
   {{- end }}
   containers:
     - name: learner
-      image: {{ include "quorum.image" (dict "root" . "gpus" .Values.learner.gpus) }}
+      image: {{ include "quorum.image" (dict "root" . "gpus" .Values.learner.gpus "tag" $torch) }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       command: [learner]
       args:
@@ -118,7 +122,9 @@ spec:
         {{- if gt (int .Values.learner.gpus) 0 }}
         - --device=cuda:0
         {{- end }}
-        {{- if gt (int .Values.learner.ranks) 1 }}
+        {{- if $torch }}
+        - --backend=torch
+        {{- else if gt (int .Values.learner.ranks) 1 }}
         - --transport=nccl
         {{- end }}
         - --metrics=0.0.0.0:7072
@@ -129,8 +135,15 @@ spec:
         {{- end }}
         {{- if eq .Values.tls.source "none" }}
         - --insecure
+        {{- else if and $torch (gt (int .Values.learner.ranks) 1) }}
+        # For PyTorch's own ports. All others keep TLS and the token.
+        - --insecure
         {{- end }}
       env:
+        {{- if $torch }}
+        # Python's libraries keep caches there, and the image is read-only.
+        - { name: HOME, value: /tmp }
+        {{- end }}
         - name: RANK
           valueFrom: { fieldRef: { fieldPath: {{ $.rank | quote }} } }
         {{- include "quorum.memberEnv" . | nindent 8 }}
