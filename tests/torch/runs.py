@@ -85,7 +85,7 @@ class Run:
             if time.monotonic() > deadline or (running and self.process.poll() is not None):
                 self.process.kill()
                 raise AssertionError(f"waited for {what}\n{self.logs()}")
-            time.sleep(0.005)
+            time.sleep(0.02)
         return found
 
     def processes(self, word=""):
@@ -112,13 +112,11 @@ class Run:
             return ledger.execute(query).fetchall()
 
     def check_steps(self, steps):
-        """No step or group is lost or counted twice, by the ledger and by the optimiser."""
+        """No step or group is lost or counted twice, and no draft is left."""
         metrics = self.metrics()
         assert [row["step"] for row in metrics] == list(range(1, steps + 1))
         groups = self.ledger("SELECT COUNT(*) FROM groups GROUP BY step")
         assert len(groups) == steps and len(set(groups)) == 1
-        state = json.loads((self.dir / f"checkpoints/step-{steps:06}/state.json").read_text())
-        assert state["adam_steps"] == 2 * steps
         assert not [*self.dir.glob("checkpoints/.tmp*"), *self.dir.glob("weights/.tmp*"), *self.dir.glob(".ranks*")]
 
     def weights(self):

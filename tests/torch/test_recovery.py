@@ -22,13 +22,15 @@ def undisturbed(tmp_path_factory):
 
 
 def kill(run, victim, in_checkpoint, rng):
-    """After the present ranks have committed a step."""
-    seen = len(run.wait("the learner", lambda: (run.dir / "logs/learner-0.log").exists() and run.log("learner-0")))
-    run.wait("a step", lambda: "step committed" in run.log("learner-0")[seen:].partition("learner ready")[2])
+    """After one more checkpoint is durable, so that each kill returns to another."""
+    run.wait("a step", run.metrics)
+    newest = "SELECT MAX(checkpoint) FROM steps"
+    before = run.ledger(newest)
+    run.wait("a checkpoint", lambda: run.ledger(newest) != before)
     process = rng.choice(run.processes(victim))
     if in_checkpoint:
-        run.wait("a checkpoint to begin", lambda: list(run.dir.glob("checkpoints/.tmp*")))
-    time.sleep(rng.uniform(0, 0.1 if in_checkpoint else 1))
+        run.wait("the files of a checkpoint", lambda: list(run.dir.glob("checkpoints/.tmp*/*")))
+    time.sleep(rng.uniform(0, 0.02 if in_checkpoint else 1))
     process.kill()
     writing = bool(list(run.dir.glob("checkpoints/.tmp*")))
     if victim == "--workers":
@@ -42,7 +44,7 @@ def test_five_kills(tmp_path, undisturbed, seed):
     writing = [kill(run, VICTIMS[n % 3], n % 2 == 0, rng) for n in range(5 * seed, 5 * seed + 5)]
     run.finish().check_steps(STEPS)
     print(f"\n{sum(writing)} of 5 kills during a checkpoint")
-    assert any(writing) and "returning to the" in run.output.read_text()
+    assert any(writing) and "returning to the checkpoint" in run.output.read_text()
     # On one CPU, PyTorch repeats its bits.
     np.testing.assert_equal(run.weights(), undisturbed.weights())
     assert run.metrics() == undisturbed.metrics()

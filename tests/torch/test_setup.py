@@ -6,7 +6,7 @@ import sys
 import venv
 
 import pytest
-from runs import TORCH, coordinator, free_port, sets
+from runs import TORCH, Run, coordinator, free_port, sets
 from test_colocate import server
 
 
@@ -46,6 +46,14 @@ def test_missing_python_package_or_version(tmp_path):
 )
 def test_unsupported_settings(tmp_path, flag, named):
     assert named in refusal(tmp_path, flag)
+
+
+@pytest.mark.quick
+def test_launched_ranks_get_the_group_deadline(tmp_path):
+    run = Run(tmp_path / "run", TORCH, "learner.ranks=2", flags=["--group-seconds=1234"])
+    run.wait("both ranks", lambda: len(run.processes("--group-seconds 1234")) == 2, seconds=60)
+    run.process.terminate()
+    run.finish(status=143)
 
 
 @pytest.mark.quick
