@@ -62,8 +62,9 @@ def test_a_checkpoint_of_two_ranks_resumes_on_others(tmp_path, undisturbed, rank
 
 
 def test_export_and_eval(tmp_path, undisturbed):
-    stored = load_file(next(undisturbed.dir.glob(f"checkpoints/step-{STEPS:06}/model-*")))
-    np.testing.assert_equal(undisturbed.weights(), {name: tensor.numpy() for name, tensor in stored.items()})
+    shards = undisturbed.dir.glob(f"checkpoints/step-{STEPS:06}/model-*")
+    stored = {name: tensor.numpy() for shard in shards for name, tensor in load_file(shard).items()}
+    np.testing.assert_equal(undisturbed.weights(), stored)
 
     def answers(*args):
         coordinator("eval", *args, "--set=eval.questions=60", "--workers=1", "--to", to := tmp_path / "answers.jsonl")
