@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// Arguments of `train` and `decode`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// T (text), V (vision-language), L (larger text), S135 (SmolLM2-135M) or Q05 (Qwen2.5-0.5B): a folder of bench/configs.
+    /// T (text), V (vision-language), L (larger text), S135 (SmolLM2-135M), Q05 (Qwen2.5-0.5B) or Q35 (four layers of Qwen3.5-0.8B): a folder of bench/configs.
     #[arg(long)]
     config: String,
     /// Repeats after one warm-up; the median and the best are printed.
@@ -39,6 +39,9 @@ pub struct Args {
     /// Compute with weights that are kept as bf16, as `train.precision = "bf16"` does.
     #[arg(long)]
     bf16: bool,
+    /// Train only: one sequence of this many tokens, in place of the usual batch.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(2..))]
+    length: Option<u16>,
 }
 
 impl Args {
@@ -68,6 +71,7 @@ struct Line<'a> {
 }
 
 /// Sequences, tokens a sequence of the training step; prompt and new tokens of decoding.
+#[derive(Clone, Copy)]
 struct Shape {
     sequences: usize,
     length: usize,
@@ -87,6 +91,7 @@ fn shape(name: &str) -> Shape {
 pub fn train(args: &Args) -> anyhow::Result<()> {
     let (config, engine, mut weights) = open(&args.config, args.threads, args.precision())?;
     let shape = shape(&args.config);
+    let shape = args.length.map_or(shape, |n| Shape { sequences: 1, length: n.into(), ..shape });
     // The peers' loss covers all but the first token; with an image the text follows it.
     let (first, rest) = if config.vision.is_some() { (0, shape.length) } else { (1, shape.length - 1) };
     let prompts: Vec<_> = (0..shape.sequences).map(|i| prompt(&config, first, i)).collect();
@@ -215,7 +220,7 @@ pub(crate) fn open(
 pub(crate) fn model_config(name: &str) -> anyhow::Result<ModelConfig> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("configs").join(name).join("config.json");
     let json = std::fs::read(&path)
-        .with_context(|| format!("no configuration {}; there are T, V, L, S135 and Q05", path.display()))?;
+        .with_context(|| format!("no configuration {}; there are T, V, L, S135, Q05 and Q35", path.display()))?;
     Ok(ModelConfig::from_json(json)?)
 }
 

@@ -20,7 +20,7 @@ use crate::schedule::packs_within;
 use crate::types::{GenRequest, Pack, PackScores, PolicyDist, Sample};
 use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
-use quorum_model::{FeatureCache, Layout, ModelConfig, Partition, RawTensor};
+use quorum_model::{Arithmetic, FeatureCache, Layout, ModelConfig, Partition, RawTensor};
 use std::sync::Arc;
 
 /// A model's arithmetic without its weights. Cheap to clone; clones share caches.
@@ -257,6 +257,13 @@ impl Loader {
         bf16: bool,
         threads: usize,
     ) -> Result<Self, EngineError> {
+        let needed = if devices.first() == Device::Cpu { Arithmetic::Cpu } else { Arithmetic::Everywhere };
+        if config.family.arithmetic < needed {
+            return Err(EngineError::Shape(format!(
+                "Quorum's own engine cannot compute {} on {devices}; train with learner.backend=torch and sample with --engine-url",
+                config.family.model_type
+            )));
+        }
         devices.check()?;
         let (plan, threads) = (Plan::new(config, &parts)?, threads.max(1));
         let filler = match devices.first() {

@@ -14,8 +14,8 @@ fn logprobs(samples: &[Vec<Sample>]) -> Vec<Vec<u32>> {
     bits(samples.iter().flatten().map(|s| &s.logprobs))
 }
 
-/// Every shape of block: biases, qk-norm, LayerNorm towers, windows, deepstack.
-const SHAPES: [&str; 4] = ["qwen2_5_vl", "qwen3_text", "qwen2_vl", "qwen3_vl"];
+/// Every shape of block: biases, qk-norm, LayerNorm towers, windows, deepstack, DeltaNet.
+const SHAPES: [&str; 5] = ["qwen2_5_vl", "qwen3_text", "qwen2_vl", "qwen3_vl", "qwen3_5"];
 
 #[test]
 fn rollout_logprobs_are_the_training_forwards_bit_for_bit() {
@@ -140,7 +140,7 @@ fn responses_that_begin_alike_are_scored_as_they_are_alone() {
 
 #[test]
 fn responses_that_begin_alike_are_sampled_as_they_are_alone() {
-    for (m, threads) in SHAPES.map(model_of).iter().zip([1, 2, 3, 2]) {
+    for (m, threads) in SHAPES.map(model_of).iter().zip([1, 2, 3, 2, 2]) {
         // Two tokens to choose from: each step parts about half of those that were alike. The same prompt twice is two prompts.
         let mut groups = [m.request(0, 40, 12), m.request(0, 9, 12)];
         groups.iter_mut().for_each(|g| g.sampling.top_k = 2);

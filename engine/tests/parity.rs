@@ -45,6 +45,11 @@ fn smolvlm_agrees_with_transformers() {
 }
 
 #[test]
+fn qwen3_5_agrees_with_transformers() {
+    all_ok("qwen3_5", 100);
+}
+
+#[test]
 fn llama_text_agrees_with_transformers() {
     all_ok("llama_text", 45);
 }

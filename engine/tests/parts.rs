@@ -47,7 +47,7 @@ fn norm(x: &[f32]) -> f64 {
 
 #[test]
 fn fresh_adapters_change_no_bit_of_the_policy() {
-    for family in ["qwen2_5_vl", "qwen3_text"] {
+    for family in ["qwen2_5_vl", "qwen3_text", "qwen3_5"] {
         let m = model_of(family);
         let e = engine(&m, &m.weights, &lora(4, &ADAPTED), false, 2);
         let slab = e.partition().fresh_adapters(1);
@@ -197,7 +197,7 @@ fn half(x: f32) -> f32 {
 
 #[test]
 fn checkpointing_changes_no_bit() {
-    ["qwen2_5_vl", "qwen3_vl", "llama_rope"].iter().for_each(|name| checkpointing(&model_of(name)));
+    ["qwen2_5_vl", "qwen3_vl", "llama_rope", "qwen3_5"].iter().for_each(|name| checkpointing(&model_of(name)));
 }
 
 fn checkpointing(m: &Model) {

@@ -120,7 +120,7 @@ fn logits_that_are_computed_again_in_chunks_give_the_gradient_of_those_that_are_
 
 #[test]
 fn tokens_that_responses_begin_with_alike_get_the_gradient_of_all() {
-    for name in ["qwen2_5_vl", "qwen3_text"] {
+    for name in ["qwen2_5_vl", "qwen3_text", "qwen3_5"] {
         let m = model_of(name);
         let responses = common::forking();
         let completions = responses.iter().map(Vec::as_slice).collect();

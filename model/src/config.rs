@@ -68,18 +68,42 @@ pub struct TextConfig {
     pub o_bias: bool,
     /// `q_norm.weight` and `k_norm.weight` `[head_dim]` exist: RMSNorm over each head (eps `rms_norm_eps`) before rope.
     pub qk_norm: bool,
+    /// The share of a head that rope turns.
+    pub rotary_share: f64,
+    /// Of a hybrid decoder.
+    pub delta: Option<DeltaConfig>,
+}
+
+/// Shapes of the Gated DeltaNet layers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeltaConfig {
+    /// The layers that have it in place of attention.
+    pub layers: Vec<usize>,
+    pub key_heads: usize,
+    pub value_heads: usize,
+    pub key_dim: usize,
+    pub value_dim: usize,
+    /// Tokens that the convolution sees.
+    pub kernel: usize,
 }
 
 impl TextConfig {
-    /// Axis (0 temporal, 1 height, 2 width) whose position turns each rotary pair: `head_dim / 2` entries.
-    pub fn rope_axes(&self) -> Vec<u8> {
-        rope::axes(self.head_dim / 2, &self.mrope_section, self.mrope_interleaved)
+    /// Elements at the start of a head that rope turns.
+    pub fn rotary_dim(&self) -> usize {
+        (self.head_dim as f64 * self.rotary_share) as usize
     }
 
-    /// Radians per position of each rotary pair, scaling included: `head_dim / 2` entries.
+    /// Axis (0 temporal, 1 height, 2 width) whose position turns each rotary pair: `rotary_dim / 2` entries.
+    pub fn rope_axes(&self) -> Vec<u8> {
+        rope::axes(self.rotary_dim() / 2, &self.mrope_section, self.mrope_interleaved)
+    }
+
+    /// Radians per position of each rotary pair, scaling included: `rotary_dim / 2` entries.
     /// cos and sin are multiplied by [`RopeScaling::amplitude`].
     pub fn rope_frequencies(&self) -> Vec<f64> {
-        (0..self.head_dim / 2).map(|pair| self.rope_scaling.frequency(pair, self.head_dim, self.rope_theta)).collect()
+        (0..self.rotary_dim() / 2)
+            .map(|pair| self.rope_scaling.frequency(pair, self.rotary_dim(), self.rope_theta))
+            .collect()
     }
 }
 

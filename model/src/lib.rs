@@ -29,7 +29,7 @@ pub use adapter::{merged, save_adapter};
 pub use checkpoint::{Checkpoint, SaveOptions};
 pub use config::{ModelConfig, RopeScaling, TextConfig, VisionConfig};
 pub use error::ModelError;
-pub use families::{Activation, Family, Tower, TowerMlp};
+pub use families::{Activation, Arithmetic, Family, Tower, TowerMlp};
 pub use feature_cache::FeatureCache;
 pub use frozen::{FrozenError, FrozenSink, FrozenSource};
 pub use json::parse_json;

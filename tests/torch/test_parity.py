@@ -57,7 +57,7 @@ def test_smolvlm(tmp_path, adapters):
 
 
 @pytest.mark.parametrize(
-    "family", ["qwen2_vl", pytest.param("qwen3_vl", marks=pytest.mark.quick), "qwen2_5_vl", "smolvlm"]
+    "family", ["qwen2_vl", pytest.param("qwen3_vl", marks=pytest.mark.quick), "qwen2_5_vl", "smolvlm", "qwen3_5"]
 )
 def test_ranks_without_images_or_packs_stay_in_step(tmp_path, family):
     uneven = ["optim.gradient_batches=3", "train.micro_batch_tokens=24", "train.checkpointing=true"]

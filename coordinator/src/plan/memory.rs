@@ -201,7 +201,7 @@ fn versions(elements: u64) -> u64 {
 /// One block's own results on `n` rows: `block::Activations` without its input and middle.
 fn passing(b: &Blocks, n: u64) -> u64 {
     let raw = if b.qk_norm { n * (b.heads + b.kv_heads) * (b.head_dim + 1) } else { 0 };
-    4 * n + n * b.qkv() + raw + 2 * b.heads * n + n * b.attended() + n * b.up
+    4 * n + n * b.qkv() + raw + 2 * b.heads * n + n * (b.attended() + b.gated + b.up)
 }
 
 /// Kept for the backward pass of a tower on `n` rows (`tape::Tape`): all of every block, or only its input, or nothing.
@@ -286,7 +286,8 @@ fn kv(s: &Shapes, d: &Demand) -> u64 {
     let prefix = padded(d.prompt.longest_tokens) * b.head_dim + padded(b.head_dim) * d.prompt.longest_tokens;
     let own = |tokens: u64| padded(tokens.saturating_sub(1).max(1)) * (b.head_dim + padded(b.head_dim));
     let answered = (d.answers * own(d.max_new_tokens)).max(d.eval_samples * own(d.eval_tokens));
-    F32 * b.count * b.kv_heads * d.prompts_per_lease * (d.asked_views.max(1) * prefix + answered)
+    let attention = (b.count - b.recurrent) * b.kv_heads * (d.asked_views.max(1) * prefix + answered);
+    F32 * d.prompts_per_lease * (attention + b.memory * (d.asked_views.max(1) + d.answers.max(d.eval_samples)))
 }
 
 /// What every process needs before it has a model.

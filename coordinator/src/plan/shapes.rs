@@ -1,7 +1,7 @@
 //! A model's shapes as far as memory depends on them, taken from the description of its parts.
 
 use quorum_core::footprint::PANEL;
-use quorum_model::spec::{ImageLayout, Layer, ModelSpec, Step};
+use quorum_model::spec::{Attention, ImageLayout, Layer, Mixer, ModelSpec, Step};
 use quorum_model::{Entry, Layout, ModelConfig};
 use serde::Serialize;
 
@@ -24,12 +24,27 @@ pub struct Blocks {
     pub ffn: u64,
     /// q and k are normed head by head.
     pub qk_norm: bool,
+    /// How many of the blocks are Gated DeltaNet, and what they together remember of one sequence.
+    pub recurrent: u64,
+    pub memory: u64,
+    /// Columns that a gated mixer keeps besides those of plain attention, at most.
+    pub gated: u64,
 }
 
 impl Blocks {
-    /// The layers of a tower are all alike.
+    /// The attention layers of a tower are all alike.
     fn of(layers: &[Layer]) -> Self {
-        layers.first().map_or_else(Self::default, |Layer { attention, mlp, .. }| Self {
+        let mixers = || layers.iter().map(|layer| &layer.attention);
+        let memory = |a: &Attention| match &a.mixer {
+            Mixer::Delta(d) => Some((a.out.n_in() * d.key_dim + d.conv.shape.iter().product::<usize>()) as u64),
+            Mixer::Softmax | Mixer::Gated => None,
+        };
+        let gated = mixers().filter(|a| a.mixer != Mixer::Softmax).map(|a| a.qkv.n_out() + a.out.n_in()).max();
+        let first = layers.iter().find(|layer| memory(&layer.attention).is_none()).or(layers.first());
+        first.map_or_else(Self::default, |Layer { attention, mlp, .. }| Self {
+            recurrent: mixers().filter_map(memory).count() as u64,
+            memory: mixers().filter_map(memory).sum(),
+            gated: gated.unwrap_or(0) as u64,
             count: layers.len() as u64,
             width: attention.qkv.n_in() as u64,
             heads: attention.heads as u64,

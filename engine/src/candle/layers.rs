@@ -79,7 +79,7 @@ impl Weights<'_> {
     /// norm(x): x `[n, width]`.
     pub fn norm(&self, norm: &Norm, x: &Tensor) -> Result<Tensor> {
         Ok(match norm {
-            Norm::Rms { weight, eps } => ops::rms_norm(x, self.get(weight)?, *eps)?,
+            Norm::Rms { weight, eps, .. } => ops::rms_norm(x, self.get(weight)?, *eps)?,
             Norm::Layer { weight, bias, eps } => ops::layer_norm(x, self.get(weight)?, self.get(bias)?, *eps)?,
         })
     }
@@ -87,7 +87,7 @@ impl Weights<'_> {
     /// dx from dy; gradients of trained weights are added.
     pub fn norm_backward(&self, norm: &Norm, x: &Tensor, dy: &Tensor, grads: &mut Grads) -> Result<Tensor> {
         match norm {
-            Norm::Rms { weight, eps } => {
+            Norm::Rms { weight, eps, .. } => {
                 let (dx, dw) = ops::rms_norm_backward(x, self.get(weight)?, *eps, dy)?;
                 grads.add(weight, || Ok(dw))?;
                 Ok(dx)

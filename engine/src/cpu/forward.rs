@@ -3,6 +3,7 @@
 
 use crate::cpu::block::{BlockScratch, Rows};
 use crate::cpu::head::{HeadBuffers, Policy};
+use crate::cpu::mixer::Mixed;
 use crate::cpu::projector::{add_rows, put_rows, take_rows};
 use crate::cpu::tape::{Keep, Tape};
 use crate::cpu::vision::VisionBuffers;
@@ -72,7 +73,7 @@ impl Plan {
         Reach { from: if below { 0 } else { lowest }, vision, keep, ends_only: false }
     }
 
-    /// Runs the batch up to the last block, keeping what `reach` says. `after_block` sees (layer, q|k|v rows).
+    /// Runs the batch up to the last block, keeping what `reach` says. `after_block` sees each layer's keys, values and memories.
     /// Returns the geometry of the vision rows, if images went through a tower that is trained.
     pub fn forward(
         &self,
@@ -80,19 +81,19 @@ impl Plan {
         batch: &TokenBatch,
         ws: &mut Workspace,
         reach: Reach,
-        after_block: &mut dyn FnMut(usize, &[f32]),
+        after_block: &mut dyn FnMut(usize, &Mixed),
     ) -> Result<Option<VisionRows>, EngineError> {
         let (n, d) = (batch.len(), self.hidden());
         let vision = self.embed(w, batch, ws, reach.tower())?;
         let rows = Rows { n, packs: &batch.packs, cos: &batch.cos, sin: &batch.sin };
         for (i, block) in self.blocks.iter().enumerate() {
             let x = &mut ws.x[..n * d];
-            let qkv = if reach.ends_only && i + 1 == self.blocks.len() {
+            let mixed = if reach.ends_only && i + 1 == self.blocks.len() {
                 ws.tape.forward_ends(block, w, rows, x, &mut ws.scratch)
             } else {
                 ws.tape.forward(i, block, w, rows, x, reach.block(i), &mut ws.scratch)
             };
-            after_block(i, qkv);
+            after_block(i, mixed);
             if let Some(deep) = ws.vision.deep.get(i) {
                 add_rows(&deep.out, &batch.image_rows, d, x);
             }

@@ -8,6 +8,7 @@ use crate::cpu::pool::{Panels, lock};
 use crate::cpu::step::{Living, Prefix, Step};
 use crate::engine::Engine;
 use crate::error::EngineError;
+use crate::kernels::attention::Heads;
 use crate::kernels::threads::with_threads;
 use crate::plan::batch::TokenBatch;
 use crate::plan::rope_table::RopeTable;
@@ -145,13 +146,19 @@ impl<'a> Decoder<'a> {
         }
         let runs: Vec<_> = batch.packs.iter().filter_map(|p| p.prefix).collect();
         let mut kv: Vec<PrefixKv> = runs.iter().map(|_| PrefixKv::default()).collect();
-        plan.forward(&weights, &batch, ws, Reach::PREFILL, &mut |layer, qkv| {
+        plan.forward(&weights, &batch, ws, Reach::PREFILL, &mut |layer, mixed| {
             let block = &plan.blocks[layer];
-            for (kv, run) in kv.iter_mut().zip(&runs) {
-                kv.push(block.heads, run.len, &qkv[run.start * block.qkv.n_out..], block.qkv.n_out);
+            let ld = block.geometry().ld();
+            for (i, (kv, run)) in kv.iter_mut().zip(&runs).enumerate() {
+                match block.delta() {
+                    Some(_) => kv.memories.push(mixed.memories[i].clone()),
+                    None => kv.push(block.heads, run.len, &mixed.qkv[run.start * ld..], ld),
+                }
             }
         })?;
         let (d, mut scratch) = (plan.hidden(), DrawScratch::default());
+        let text = &plan.config.text;
+        let heads = Heads { heads: text.num_heads, kv_heads: text.num_kv_heads, hd: text.head_dim };
         let mut rollouts = Vec::with_capacity(requests.len());
         let shared: Vec<Arc<PrefixKv>> = kv.into_iter().map(Arc::new).collect();
         let mut kv = packs.iter().map(|&pack| shared[pack].clone());
@@ -171,7 +178,7 @@ impl<'a> Decoder<'a> {
                 let begin = |key| {
                     let mut row = Row::new(group, key);
                     prefix.draw(&mut row, first, &mut scratch);
-                    (row, plan.blocks.first().map(|block| OwnKv::new(block.heads, plan.blocks.len(), limit)))
+                    (row, Some(prefix.kv.fork(heads, limit)))
                 };
                 let rows = request.samples.iter().map(begin).collect();
                 rollouts.push(Rollout { prefix: Some(prefix), rows });

@@ -1,5 +1,6 @@
 //! Keys and values of decoding: one prefix a group, shared by its rows, and each row's own continuation.
 
+use crate::cpu::delta::Memory;
 use crate::kernels::attention::{Heads, Segment};
 use crate::kernels::buffer::Buffer;
 use crate::kernels::gemm::{NR, Panels, padded};
@@ -48,6 +49,8 @@ impl Drop for KvCount {
 pub struct PrefixKv {
     pub len: usize,
     layers: Vec<Buffer>,
+    /// Of the DeltaNet layers, which `layers` leaves out.
+    pub memories: Vec<Memory>,
 }
 
 fn prefix_sizes(h: Heads, len: usize) -> (usize, usize) {
@@ -66,6 +69,11 @@ impl PrefixKv {
             pack_rows(len, h.hd, &qkv[(h.heads + h.kv_heads + g) * h.hd..], ld, v);
         }
         self.layers.push(layer);
+    }
+
+    /// The start of a response of up to `limit` tokens.
+    pub fn fork(&self, heads: Heads, limit: usize) -> OwnKv {
+        OwnKv { memories: self.memories.clone(), ..OwnKv::new(heads, self.layers.len(), limit) }
     }
 
     /// The segment of one layer and kv head.
@@ -91,12 +99,23 @@ pub struct OwnKv {
     /// Keys, then values, of each kv head of each layer.
     store: Buffer,
     count: KvCount,
+    /// Of the DeltaNet layers; at first the prompt's.
+    pub memories: Vec<Memory>,
 }
 
 impl OwnKv {
     /// For up to `limit` tokens. Nothing is allocated yet.
     pub fn new(heads: Heads, layers: usize, limit: usize) -> Self {
-        Self { heads, layers, len: 0, capacity: 0, limit, store: Buffer::default(), count: KvCount::new(limit) }
+        Self {
+            heads,
+            layers,
+            len: 0,
+            capacity: 0,
+            limit,
+            store: Buffer::default(),
+            count: KvCount::new(limit),
+            memories: Vec::new(),
+        }
     }
 
     /// Makes room for one more token, which [`Self::set`] stores layer by layer.

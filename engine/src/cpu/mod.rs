@@ -3,11 +3,13 @@
 #[cfg(test)]
 mod attention_tests;
 pub mod block;
+mod delta;
 pub mod forward;
 pub mod generate;
 pub mod head;
 pub mod kv;
 pub mod linear;
+mod mixer;
 pub mod mlp;
 pub mod norm;
 pub mod optim;
@@ -17,5 +19,6 @@ mod qk_norm;
 pub mod step;
 pub mod store;
 pub mod tape;
+mod tree;
 pub mod vision;
 pub mod weights;

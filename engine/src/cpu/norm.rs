@@ -29,7 +29,9 @@ impl Norm {
         out.reserve(x.len());
         stats.reserve(n);
         match self {
-            Self::Rms { weight, eps } => rms_norm(x, w.vector(weight), *eps, &mut stats[..n], out),
+            Self::Rms { weight, zero_centred, eps } => {
+                rms_norm(x, &w.gain(weight, *zero_centred), *eps, &mut stats[..n], out)
+            }
             Self::Layer { weight, bias, eps } => {
                 layer_norm(x, w.vector(weight), w.vector(bias), *eps, &mut stats[..n], out);
             }
@@ -41,7 +43,7 @@ impl Norm {
         let x = &x[..rows * self.width()];
         out.reserve(x.len());
         match self {
-            Self::Rms { weight, .. } => rms_norm_again(x, w.vector(weight), stats, out),
+            Self::Rms { weight, zero_centred, .. } => rms_norm_again(x, &w.gain(weight, *zero_centred), stats, out),
             Self::Layer { weight, bias, .. } => layer_norm_again(x, w.vector(weight), w.vector(bias), stats, out),
         }
     }
@@ -60,7 +62,9 @@ impl Norm {
         let n = rows * self.width();
         let (x, dy) = (&x[..n], &dy[..n]);
         match self {
-            Self::Rms { weight, .. } => rms_norm_backward(x, w.vector(weight), stats, dy, dx, grads.of(weight)),
+            Self::Rms { weight, zero_centred, .. } => {
+                rms_norm_backward(x, &w.gain(weight, *zero_centred), stats, dy, dx, grads.of(weight))
+            }
             Self::Layer { weight, bias, .. } => {
                 if let Some(dw) = grads.of(weight) {
                     layer_norm_backward_weight(x, stats, dy, dw);

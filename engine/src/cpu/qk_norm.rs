@@ -42,7 +42,7 @@ impl QkNorm {
         let mut stats = &mut stats[..];
         for (weight, at, heads) in self.parts(h) {
             let (own, rest) = stats.split_at_mut(rows * heads);
-            head_norm(&mut qkv[at..], ld, heads, w.vector(weight), self.eps, own);
+            head_norm(&mut qkv[at..], ld, heads, &w.gain(weight, self.zero_centred), self.eps, own);
             stats = rest;
         }
     }
@@ -69,7 +69,15 @@ impl QkNorm {
             if let Some(dw) = grads.of(weight) {
                 head_norm_backward_weight(&raw[at..], width, heads, own, &d[at..], ld, dw);
             }
-            head_norm_backward_input(&raw[at..], width, heads, w.vector(weight), own, &mut d[at..], ld);
+            head_norm_backward_input(
+                &raw[at..],
+                width,
+                heads,
+                &w.gain(weight, self.zero_centred),
+                own,
+                &mut d[at..],
+                ld,
+            );
             stats = rest;
         }
     }

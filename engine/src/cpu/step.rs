@@ -1,14 +1,15 @@
 //! One step of decoding: the next token of each of some rows, whatever their prompts and however far each has come.
 
-use crate::cpu::block::{BlockScratch, Hidden, Projected};
+use crate::cpu::block::{BlockScratch, Hidden, Rows};
 use crate::cpu::head::{Distribution, HeadBuffers, Policy};
 use crate::cpu::kv::{OwnKv, PrefixKv};
+use crate::cpu::mixer::Mixed;
 use crate::cpu::weights::Weights;
 use crate::error::EngineError;
 use crate::kernels::attention::attend_step;
 use crate::kernels::buffer::Buffer;
 use crate::plan::rope_table::RopeTable;
-use crate::plan::{Block, Plan};
+use crate::plan::{Block, DeltaNet, Plan};
 use crate::response::Row;
 use crate::sampling::{DrawRow, DrawScratch, draw};
 use quorum_core::types::Sampling;
@@ -59,8 +60,7 @@ type Twins<'r, 'a> = &'r mut [Living<'a>];
 pub struct Step {
     x: Buffer,
     h: Buffer,
-    projected: Projected,
-    att: Buffer,
+    mixed: Mixed,
     hidden: Hidden,
     block: BlockScratch,
     scores: Buffer,
@@ -105,17 +105,35 @@ impl Step {
             let position = prefix.next_position + row.tokens.len() as i32 - 1;
             prefix.rope.extend([position; 3], &mut self.cos, &mut self.sin);
         }
+        let mut recurrent = 0;
         for (layer, block) in plan.blocks.iter().enumerate() {
-            block.project(w, n, &self.cos, &self.sin, &self.x, &mut self.projected, &mut self.h, false);
-            self.attend(block, layer, rows);
-            block.finish(w, n, &self.att, &mut self.x[..n * d], &mut self.hidden, &mut self.block, |_| {});
+            let tokens = Rows { n, packs: &[], cos: &self.cos, sin: &self.sin };
+            block.project(w, tokens, &self.x, &mut self.mixed, &mut self.h, false);
+            match block.delta() {
+                Some(delta) => self.recur(w, delta, recurrent, rows),
+                None => self.attend(block, layer - recurrent, rows),
+            }
+            recurrent += usize::from(block.delta().is_some());
+            block.gate(w, n, &mut self.mixed);
+            block.finish(w, n, &self.mixed.out, &mut self.x[..n * d], &mut self.hidden, &mut self.block, |_| {});
         }
     }
 
-    /// Stores the keys and values of `self.projected`, and attends with its queries, into `self.att`.
+    /// Advances the memories of DeltaNet number `layer`. Twins share one and all let go of it, so it is copied only after they part.
+    fn recur(&mut self, w: &Weights, delta: &DeltaNet, layer: usize, rows: &mut [Twins]) {
+        let take = |living: &mut Living| std::mem::take(&mut living.kv.memories[layer]);
+        let mut memories: Vec<_> =
+            rows.iter_mut().filter_map(|twins| twins.iter_mut().map(take).reduce(|first, _| first)).collect();
+        delta.step(w, &self.mixed.projected, &mut memories, &mut self.mixed.out);
+        for (twins, memory) in rows.iter_mut().zip(memories) {
+            twins.iter_mut().for_each(|living| living.kv.memories[layer] = memory.clone());
+        }
+    }
+
+    /// Stores the keys and values of attention number `layer`, and attends with its queries.
     fn attend(&mut self, block: &Block, layer: usize, rows: &mut [Twins]) {
-        let (ld, ldo) = (block.qkv.n_out, block.out.n_in);
-        let (qkv, att) = (&self.projected.qkv, self.att.room(rows.len() * ldo));
+        let (ld, ldo) = (block.geometry().ld(), block.out.n_in);
+        let (qkv, att) = (&self.mixed.qkv, self.mixed.out.room(rows.len() * ldo));
         let mut at = 0;
         while let Some(prefix) = rows.get(at).map(|first| first[0].prefix) {
             let n = rows[at..].iter().take_while(|twins| std::ptr::eq(twins[0].prefix, prefix)).count();

@@ -2,6 +2,7 @@
 //! the forward pass is done again on the way back, bit for bit), or nothing.
 
 use crate::cpu::block::{Activations, BlockScratch, Rows, keep};
+use crate::cpu::mixer::Mixed;
 use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::buffer::Buffer;
 use crate::plan::Block;
@@ -28,7 +29,7 @@ pub struct Tape {
 }
 
 impl Tape {
-    /// Runs block `i` on `x`. Returns its rotated q|k|v rows.
+    /// Runs block `i` on `x`.
     pub fn forward(
         &mut self,
         i: usize,
@@ -38,7 +39,7 @@ impl Tape {
         x: &mut [f32],
         what: Keep,
         s: &mut BlockScratch,
-    ) -> &[f32] {
+    ) -> &Mixed {
         if self.blocks.len() <= i {
             self.blocks.resize_with(i + 1, Default::default);
         }
@@ -49,10 +50,10 @@ impl Tape {
         }
         let a = if what == Keep::All { own } else { &mut self.passing };
         block.forward(w, rows, x, a, what == Keep::All, s);
-        &a.attention.qkv
+        &a.mixed
     }
 
-    /// Runs the last block of a prefill, see [`Block::forward_ends`]. Returns its rotated q|k|v rows.
+    /// Runs the last block of a prefill, see [`Block::forward_ends`].
     pub fn forward_ends(
         &mut self,
         block: &Block,
@@ -60,9 +61,9 @@ impl Tape {
         rows: Rows,
         x: &mut [f32],
         s: &mut BlockScratch,
-    ) -> &[f32] {
+    ) -> &Mixed {
         block.forward_ends(w, rows, x, &mut self.passing, s);
-        &self.passing.attention.qkv
+        &self.passing.mixed
     }
 
     /// Backward pass of block `i`, which must have been run with [`Keep::All`] or [`Keep::Input`].

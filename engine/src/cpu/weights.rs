@@ -4,6 +4,7 @@ use crate::cpu::store::{Frozen, Table};
 use crate::kernels::numbers::{Numbers, through_bf16};
 use crate::plan::Param;
 use quorum_model::Part;
+use std::borrow::Cow;
 
 /// One version of the weights, as the kernels read it.
 #[derive(Clone, Copy)]
@@ -25,6 +26,11 @@ impl<'a> Weights<'a> {
             (Part::Trainable, Some(rounded)) => rounded.get(&p.range),
             (Part::Trainable, None) => &self.slab[p.range.clone()],
         }
+    }
+
+    /// What an RMSNorm multiplies by.
+    pub fn gain(&self, p: &Param, zero_centred: bool) -> Cow<'a, [f32]> {
+        if zero_centred { self.vector(p).iter().map(|w| 1.0 + w).collect() } else { self.vector(p).into() }
     }
 
     /// Row `row` of a matrix with `out.len()` columns (an embedding).

@@ -55,6 +55,27 @@ simd! {
     }
 }
 
+simd! {
+    /// x ← x · σ(z), or x · SiLU(z).
+    pub fn output_gate(silu: bool, z: &[f32], x: &mut [f32]) {
+        for (x, &z) in x.iter_mut().zip(z) {
+            *x *= sigmoid(z) * if silu { z } else { 1.0 };
+        }
+    }
+}
+
+simd! {
+    /// Turns `d` from the gradient of the gated x into that of x, and writes that of z.
+    pub fn output_gate_backward(silu: bool, z: &[f32], x: &[f32], d: &mut [f32], dz: &mut [f32]) {
+        for (((d, dz), &z), x) in d.iter_mut().zip(dz).zip(z).zip(x) {
+            let s = sigmoid(z);
+            let (gate, direct) = if silu { (s * z, s) } else { (s, 0.0) };
+            *dz = *d * x * (direct + gate * (1.0 - s));
+            *d *= gate;
+        }
+    }
+}
+
 /// erf by W. J. Cody's rational approximations (Math. Comp. 23, 1969), absolute error below 1e-12.
 fn erf(x: f64) -> f64 {
     let ax = x.abs();

@@ -3,6 +3,7 @@
 pub mod act;
 pub mod attention;
 pub mod buffer;
+pub mod delta;
 pub mod exp;
 pub mod gemm;
 pub mod head_norm;

@@ -1,4 +1,4 @@
-//! Rotary positions on q and k in place, half-split form, from tables of cos and sin with `head_dim / 2` entries a row.
+//! Rotary positions on q and k in place, half-split form, from tables of cos and sin.
 
 use super::isa::simd;
 
@@ -18,12 +18,13 @@ fn turn<const N: usize>(a: &mut [f32], b: &mut [f32], cos: &[f32], sin: &[f32], 
 
 simd! {
     /// Rotates `heads` heads of `hd` at the start of each row of `x` (rows `ld` apart), the first `scaled` heads times `scale`.
-    /// `sign` −1 rotates back (the gradient). cos and sin: \[rows, hd / 2\].
+    /// `sign` −1 rotates back (the gradient). cos and sin: \[rows, pairs\]; what a head has beyond those pairs is only scaled.
     pub fn rotate(x: &mut [f32], ld: usize, heads: usize, hd: usize, cos: &[f32], sin: &[f32], sign: f32, scaled: usize, scale: f32) {
-        let half = hd / 2;
+        let Some(half) = cos.len().checked_div(x.len() / ld) else { return };
         for ((row, cos), sin) in x.chunks_exact_mut(ld).zip(cos.chunks_exact(half)).zip(sin.chunks_exact(half)) {
             for (h, head) in row[..heads * hd].chunks_exact_mut(hd).enumerate() {
                 let f = if h < scaled { scale } else { 1.0 };
+                head[2 * half..].iter_mut().for_each(|x| *x *= f);
                 let (a, b) = head.split_at_mut(half);
                 // Left to itself, the compiler takes vectors only for more elements than half a head has.
                 let whole = half / FEW * FEW;

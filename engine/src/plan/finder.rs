@@ -2,7 +2,7 @@
 
 use crate::error::EngineError;
 use crate::kernels::attention::Heads;
-use crate::plan::{Act, Adapter, Block, Linear, Matrix, Mlp, Norm, Param, Projector, QkNorm, Step};
+use crate::plan::{Act, Adapter, Block, DeltaNet, Linear, Matrix, Mixer, Mlp, Norm, Param, Projector, QkNorm, Step};
 use quorum_model::spec::{self, Tensor};
 use quorum_model::{Entry, Part, Partition};
 
@@ -79,7 +79,7 @@ impl<'a> Finder<'a> {
     pub fn norm(&self, norm: &spec::Norm) -> Result<Norm, EngineError> {
         let (weight, eps) = (self.tensor(&norm.weight)?, norm.eps);
         Ok(match &norm.bias {
-            None => Norm::Rms { weight, eps },
+            None => Norm::Rms { weight, eps, zero_centred: norm.zero_centred },
             Some(bias) => Norm::Layer { weight, bias: self.tensor(bias)?, eps },
         })
     }
@@ -90,8 +90,27 @@ impl<'a> Finder<'a> {
 
     fn block(&mut self, spec::Layer { norms, attention, mlp }: &spec::Layer) -> Result<Block, EngineError> {
         let qk_norm = match &attention.qk_norm {
-            Some([q, k]) => Some(QkNorm { q: self.tensor(&q.weight)?, k: self.tensor(&k.weight)?, eps: q.eps }),
+            Some([q, k]) => Some(QkNorm {
+                q: self.tensor(&q.weight)?,
+                k: self.tensor(&k.weight)?,
+                eps: q.eps,
+                zero_centred: q.zero_centred,
+            }),
             None => None,
+        };
+        let heads = Heads { heads: attention.heads, kv_heads: attention.kv_heads, hd: attention.head_dim };
+        let mixer = match &attention.mixer {
+            spec::Mixer::Softmax => Mixer::Softmax,
+            spec::Mixer::Gated => Mixer::Gated,
+            spec::Mixer::Delta(d) => Mixer::Delta(DeltaNet {
+                heads,
+                key_dim: d.key_dim,
+                conv: self.tensor(&d.conv)?,
+                a_log: self.tensor(&d.a_log)?,
+                dt_bias: self.tensor(&d.dt_bias)?,
+                norm: self.tensor(&d.norm.weight)?,
+                eps: d.norm.eps,
+            }),
         };
         let act = mlp.activation.map_or(Act::SwiGlu, Act::from);
         Ok(Block {
@@ -101,7 +120,8 @@ impl<'a> Finder<'a> {
             out: self.linear(&attention.out)?,
             norm2: self.norm(&norms[1])?,
             mlp: Mlp { up: self.linear(&mlp.up)?, act, down: self.linear(&mlp.down)? },
-            heads: Heads { heads: attention.heads, kv_heads: attention.kv_heads, hd: attention.head_dim },
+            heads,
+            mixer,
             causal: attention.causal,
         })
     }

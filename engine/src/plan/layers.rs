@@ -108,7 +108,7 @@ pub struct Mlp {
 /// A norm over rows as wide as its weight.
 #[derive(Debug, Clone)]
 pub enum Norm {
-    Rms { weight: Param, eps: f32 },
+    Rms { weight: Param, eps: f32, zero_centred: bool },
     Layer { weight: Param, bias: Param, eps: f32 },
 }
 
@@ -131,13 +131,34 @@ pub struct QkNorm {
     pub q: Param,
     pub k: Param,
     pub eps: f32,
+    pub zero_centred: bool,
+}
+
+/// As [`quorum_model::spec::Mixer`].
+#[derive(Debug, Clone)]
+pub enum Mixer {
+    Softmax,
+    Gated,
+    Delta(DeltaNet),
+}
+
+/// As [`quorum_model::spec::DeltaNet`].
+#[derive(Debug, Clone)]
+pub struct DeltaNet {
+    pub heads: Heads,
+    pub key_dim: usize,
+    pub conv: Param,
+    pub a_log: Param,
+    pub dt_bias: Param,
+    pub norm: Param,
+    pub eps: f32,
 }
 
 /// Where a block's tensors lie, and its shapes.
 #[derive(Debug, Clone)]
 pub struct Block {
     pub norm1: Norm,
-    /// q|k|v.
+    /// q|k|v, and the gates of its mixer.
     pub qkv: Linear,
     /// Norms of q's and k's heads before rope.
     pub qk_norm: Option<QkNorm>,
@@ -146,6 +167,7 @@ pub struct Block {
     pub mlp: Mlp,
     pub heads: Heads,
     pub causal: bool,
+    pub mixer: Mixer,
 }
 
 impl Block {

@@ -10,5 +10,7 @@ mod tower;
 pub mod vision_rows;
 mod whole;
 
-pub use layers::{Act, Adapter, Block, Linear, Matrix, Mlp, Norm, Param, Projector, QkNorm, Step, VisionPlan};
+pub use layers::{
+    Act, Adapter, Block, DeltaNet, Linear, Matrix, Mixer, Mlp, Norm, Param, Projector, QkNorm, Step, VisionPlan,
+};
 pub use whole::Plan;

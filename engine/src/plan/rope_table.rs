@@ -3,7 +3,7 @@
 use crate::kernels::rope::cos_sin;
 use quorum_model::TextConfig;
 
-/// Rotary table of the decoder: `head_dim / 2` frequencies a position.
+/// Rotary table of the decoder: `rotary_dim / 2` frequencies a position.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RopeTable {
     half: usize,
@@ -16,7 +16,7 @@ pub struct RopeTable {
 impl RopeTable {
     /// Positions `0..positions`.
     pub fn new(config: &TextConfig, positions: usize) -> Self {
-        let half = config.head_dim / 2;
+        let half = config.rotary_dim() / 2;
         // Rounded to f32 as the reference does.
         let frequencies: Vec<f32> = config.rope_frequencies().into_iter().map(|f| f as f32).collect();
         let amplitude = config.rope_scaling.amplitude() as f32;

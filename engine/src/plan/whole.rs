@@ -59,7 +59,8 @@ fn check_text(t: &TextConfig) -> Result<(), EngineError> {
         )));
     }
     let sections: usize = t.mrope_section.iter().sum();
-    if !t.mrope_section.is_empty() && (t.mrope_section.len() != 3 || sections != t.head_dim / 2) {
+    if !t.mrope_section.is_empty() && (t.mrope_section.len() != 3 || (t.delta.is_none() && sections != t.head_dim / 2))
+    {
         return Err(EngineError::Shape(format!(
             "mrope_section {:?} must have three parts that add up to head_dim / 2 = {}",
             t.mrope_section,

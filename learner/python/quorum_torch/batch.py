@@ -8,6 +8,7 @@ import torch
 from torch import Tensor
 
 from .attention import Rows
+from .delta import Forks
 
 
 class Pack(TypedDict):
@@ -64,8 +65,11 @@ def collate(packs: list[Pack], pixels: Tensor, vision: Vision | None, tower: boo
     predictors: list[int] = []
     targets: list[int] = []
     rows: list[list[int]] = []
+    prompts: list[range] = []
+    branches: list[tuple[int, range]] = []
     for pack in packs or [_filler([0], [])]:
-        prompt = list(range(len(ids), len(ids) + len(pack["ids"])))
+        prompt = range(len(ids), len(ids) + len(pack["ids"]))
+        prompts.append(prompt)
         ids += pack["ids"]
         for axis, given in zip(positions, pack["positions"], strict=True):
             axis += given
@@ -78,8 +82,9 @@ def collate(packs: list[Pack], pixels: Tensor, vision: Vision | None, tower: boo
             predictors += [prompt[-1], *own]
             targets += response
             rows.append([*prompt, *own])
+            branches.append((len(prompts) - 1, own))
         if not responses:
-            rows.append(prompt)
+            rows.append([*prompt])
 
     def tensor(numbers: object) -> Tensor:
         return torch.tensor(numbers, dtype=torch.long, device=device)
@@ -88,6 +93,7 @@ def collate(packs: list[Pack], pixels: Tensor, vision: Vision | None, tower: boo
         "input_ids": tensor([ids]),
         "position_ids": tensor(positions).unsqueeze(1) if vision and not vision.tile else tensor(positions[:1]),
         "packed_rows": Rows(rows, len(ids), causal=True, device=device),
+        "packed_forks": Forks(prompts, branches, device),
     }
     if vision and pixels.numel():
         inputs |= vision.inputs(pixels.to(device), [grid for pack in packs for grid in pack["grids"]])

@@ -1,6 +1,7 @@
 """A transformers model, sharded by FSDP2, that gives the log-probs of responses."""
 
 from dataclasses import dataclass
+from types import MethodType
 from typing import Any
 
 import torch
@@ -11,7 +12,7 @@ from torch.utils.checkpoint import checkpoint
 from transformers import AutoConfig, AutoModelForCausalLM, AutoModelForImageTextToText
 from transformers.modeling_layers import GradientCheckpointingLayer
 
-from . import SetupError, attention
+from . import SetupError, attention, delta
 from .batch import MicroBatch, Vision
 from .group import Group
 
@@ -93,6 +94,9 @@ def _empty_model(settings: Settings, vision: Vision | None) -> Any:
     # The padding token would otherwise get no gradient.
     model.get_input_embeddings().padding_idx = None
     model.get_decoder().config._attn_implementation = attention.DECODER
+    for layer in model.get_decoder().layers:
+        if hasattr(layer, "linear_attn"):
+            layer.linear_attn.forward = MethodType(delta.forward, layer.linear_attn)
     if vision and not vision.tile:
         model.model.visual.config._attn_implementation = attention.TOWER
     if settings.lora_rank:

@@ -1,5 +1,6 @@
 //! Reads and checks `config.json`: flat (hub), nested with `rope_scaling` (transformers 4.5x) and nested with `rope_parameters` (5.x).
 
+mod delta;
 mod quantized;
 mod rope;
 mod text;

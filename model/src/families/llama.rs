@@ -1,6 +1,6 @@
 //! Llama-style text (SmolLM2, TinyLlama, Llama 3): no biases unless `attention_bias` asks for them. Frequencies of rope may be scaled.
 
-use super::{Bias, Decoder, DecoderDefaults, Family, Gguf, HeadDim};
+use super::{Arithmetic, Bias, Decoder, DecoderDefaults, Family, Gguf, HeadDim};
 
 pub(super) static FAMILY: Family = Family {
     model_type: "llama",
@@ -12,6 +12,7 @@ pub(super) static FAMILY: Family = Family {
         sliding_windows: false,
         interleaved_rope: false,
         refused: &["mlp_bias"],
+        hybrid: false,
         defaults: DecoderDefaults {
             vocab_size: 32_000,
             intermediate_size: 11_008,
@@ -28,4 +29,5 @@ pub(super) static FAMILY: Family = Family {
         says_head_dim: true,
     }),
     forbids_special_tokens: true,
+    arithmetic: Arithmetic::Everywhere,
 };

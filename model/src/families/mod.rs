@@ -1,5 +1,5 @@
 //! Families of checkpoints, a file each: how their `config.json` is read and becomes a description of their parts ([`crate::spec`]), and what GGUF
-//! calls them. The arithmetic is common to all families.
+//! calls them.
 
 mod decoder;
 mod llama;
@@ -7,6 +7,7 @@ mod qwen2;
 mod qwen2_5_vl;
 mod qwen2_vl;
 mod qwen3;
+mod qwen3_5;
 mod qwen3_vl;
 mod qwen_vision;
 mod smolvlm;
@@ -15,7 +16,7 @@ mod vision;
 pub use vision::VisionDesign;
 
 /// Every family that can be read; an unknown `model_type` is answered with this list.
-pub static FAMILIES: [&Family; 8] = [
+pub static FAMILIES: [&Family; 9] = [
     &qwen2_5_vl::FAMILY,
     &qwen2_vl::FAMILY,
     &qwen3_vl::FAMILY,
@@ -24,6 +25,7 @@ pub static FAMILIES: [&Family; 8] = [
     &llama::FAMILY,
     &smolvlm::IDEFICS3,
     &smolvlm::SMOLVLM,
+    &qwen3_5::FAMILY,
 ];
 
 /// What sets the checkpoints of one `model_type` apart.
@@ -38,6 +40,18 @@ pub struct Family {
     pub gguf: Option<Gguf>,
     /// Every special token of the tokenizer is kept out of answers, not only those that all families know.
     pub forbids_special_tokens: bool,
+    pub arithmetic: Arithmetic,
+}
+
+/// What can compute a family. Each level includes those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Arithmetic {
+    /// The torch learner and inference servers.
+    Library,
+    /// Also our CPU engine.
+    Cpu,
+    /// Also our CUDA backend.
+    Everywhere,
 }
 
 impl Family {
@@ -74,6 +88,8 @@ pub struct Decoder {
     pub interleaved_rope: bool,
     /// Switches that would change the arithmetic and that the engine does not have: they must be off.
     pub refused: &'static [&'static str],
+    /// As in Qwen3.5: Gated DeltaNet in most layers, gated attention with partial rope in the others, and norms that scale by 1 + w.
+    pub hybrid: bool,
     pub defaults: DecoderDefaults,
 }
 

@@ -1,6 +1,6 @@
 //! Qwen2 and Qwen2.5 text: biases on q, k and v.
 
-use super::{Bias, Decoder, DecoderDefaults, Family, Gguf, HeadDim};
+use super::{Arithmetic, Bias, Decoder, DecoderDefaults, Family, Gguf, HeadDim};
 
 pub(super) static FAMILY: Family = Family {
     model_type: "qwen2",
@@ -12,6 +12,7 @@ pub(super) static FAMILY: Family = Family {
         sliding_windows: true,
         interleaved_rope: false,
         refused: &[],
+        hybrid: false,
         defaults: DecoderDefaults::WIDE,
     },
     tower: None,
@@ -22,4 +23,5 @@ pub(super) static FAMILY: Family = Family {
         says_head_dim: false,
     }),
     forbids_special_tokens: false,
+    arithmetic: Arithmetic::Everywhere,
 };

@@ -1,7 +1,7 @@
 //! Qwen2.5-VL: a ViT with RMSNorm and SwiGLU whose blocks attend inside windows, except a few that see the whole frame; 2-D rope, one merger.
 //! The decoder is Qwen2-VL's.
 
-use super::{Activation, Family, Tower, TowerDefaults, TowerMlp, qwen_vision, qwen2_vl};
+use super::{Activation, Arithmetic, Family, Tower, TowerDefaults, TowerMlp, qwen_vision, qwen2_vl};
 
 pub(super) static FAMILY: Family = Family {
     model_type: "qwen2_5_vl",
@@ -22,4 +22,5 @@ pub(super) static FAMILY: Family = Family {
     }),
     gguf: None,
     forbids_special_tokens: false,
+    arithmetic: Arithmetic::Everywhere,
 };

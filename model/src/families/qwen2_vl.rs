@@ -1,7 +1,10 @@
 //! Qwen2-VL: a ViT with LayerNorm, a two-layer MLP with the quick GELU and full attention inside a frame, 2-D rope, one merger.
 //! The decoder is Qwen2's with three axes of positions.
 
-use super::{Activation, Bias, Decoder, DecoderDefaults, Family, HeadDim, Tower, TowerDefaults, TowerMlp, qwen_vision};
+use super::{
+    Activation, Arithmetic, Bias, Decoder, DecoderDefaults, Family, HeadDim, Tower, TowerDefaults, TowerMlp,
+    qwen_vision,
+};
 
 /// Qwen2.5-VL's, too.
 pub(super) const DECODER: Decoder = Decoder {
@@ -12,6 +15,7 @@ pub(super) const DECODER: Decoder = Decoder {
     sliding_windows: true,
     interleaved_rope: false,
     refused: &[],
+    hybrid: false,
     defaults: DecoderDefaults {
         vocab_size: 152_064,
         hidden_size: 8192,
@@ -46,4 +50,5 @@ pub(super) static FAMILY: Family = Family {
     }),
     gguf: None,
     forbids_special_tokens: false,
+    arithmetic: Arithmetic::Everywhere,
 };

@@ -1,6 +1,6 @@
 //! Qwen3 text, dense: every head of q and k is normed before rope, and the heads together need not be as wide as the residual stream.
 
-use super::{Bias, Decoder, DecoderDefaults, Family, Gguf, HeadDim};
+use super::{Arithmetic, Bias, Decoder, DecoderDefaults, Family, Gguf, HeadDim};
 
 pub(super) static FAMILY: Family = Family {
     model_type: "qwen3",
@@ -12,6 +12,7 @@ pub(super) static FAMILY: Family = Family {
         sliding_windows: true,
         interleaved_rope: false,
         refused: &[],
+        hybrid: false,
         defaults: DecoderDefaults::WIDE,
     },
     tower: None,
@@ -22,4 +23,5 @@ pub(super) static FAMILY: Family = Family {
         says_head_dim: true,
     }),
     forbids_special_tokens: false,
+    arithmetic: Arithmetic::Everywhere,
 };

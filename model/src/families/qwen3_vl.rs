@@ -2,7 +2,10 @@
 //! and further mergers ("deepstack") whose outputs are added to the image tokens' states behind the decoder's first layers.
 //! The decoder is Qwen3's with three axes of positions that take turns.
 
-use super::{Activation, Bias, Decoder, DecoderDefaults, Family, HeadDim, Tower, TowerDefaults, TowerMlp, qwen_vision};
+use super::{
+    Activation, Arithmetic, Bias, Decoder, DecoderDefaults, Family, HeadDim, Tower, TowerDefaults, TowerMlp,
+    qwen_vision,
+};
 
 pub(super) static FAMILY: Family = Family {
     model_type: "qwen3_vl",
@@ -14,6 +17,7 @@ pub(super) static FAMILY: Family = Family {
         sliding_windows: false,
         interleaved_rope: true,
         refused: &[],
+        hybrid: false,
         defaults: DecoderDefaults {
             max_positions: 128_000,
             rope_theta: 500_000.0,
@@ -21,26 +25,29 @@ pub(super) static FAMILY: Family = Family {
             ..DecoderDefaults::WIDE
         },
     },
-    tower: Some(Tower {
-        design: qwen_vision::DESIGN,
-        prefix: "model.visual.",
-        layer_norm: true,
-        mlp: TowerMlp::Layers(["mlp.linear_fc1", "mlp.linear_fc2"]),
-        merger: ("norm", ["linear_fc1", "linear_fc2"]),
-        patch_bias: true,
-        windows: false,
-        learned_positions: true,
-        deepstack: true,
-        embed_dim: false,
-        activation: Activation::GeluTanh,
-        defaults: TowerDefaults {
-            depth: 27,
-            width: 1152,
-            intermediate_size: 4304,
-            patch_size: 16,
-            ..TowerDefaults::QWEN2_VL
-        },
-    }),
+    tower: Some(TOWER),
     gguf: None,
     forbids_special_tokens: false,
+    arithmetic: Arithmetic::Everywhere,
+};
+
+pub(super) const TOWER: Tower = Tower {
+    design: qwen_vision::DESIGN,
+    prefix: "model.visual.",
+    layer_norm: true,
+    mlp: TowerMlp::Layers(["mlp.linear_fc1", "mlp.linear_fc2"]),
+    merger: ("norm", ["linear_fc1", "linear_fc2"]),
+    patch_bias: true,
+    windows: false,
+    learned_positions: true,
+    deepstack: true,
+    embed_dim: false,
+    activation: Activation::GeluTanh,
+    defaults: TowerDefaults {
+        depth: 27,
+        width: 1152,
+        intermediate_size: 4304,
+        patch_size: 16,
+        ..TowerDefaults::QWEN2_VL
+    },
 };

@@ -2,7 +2,7 @@
 //! sequential positions.
 
 use super::vision::{MAX_MERGE, MAX_PATCH, activation};
-use super::{Activation, Decoder, Family, Tower, TowerDefaults, TowerMlp, VisionDesign, llama};
+use super::{Activation, Arithmetic, Decoder, Family, Tower, TowerDefaults, TowerMlp, VisionDesign, llama};
 use crate::config::{MAX_LAYERS, MAX_WIDTH, TextConfig, VisionConfig};
 use crate::error::ModelError;
 use crate::json::Object;
@@ -44,6 +44,7 @@ const fn family(model_type: &'static str) -> Family {
         }),
         gguf: None,
         forbids_special_tokens: true,
+        arithmetic: Arithmetic::Everywhere,
     }
 }
 

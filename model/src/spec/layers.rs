@@ -68,11 +68,13 @@ pub struct Norm {
     pub weight: Tensor,
     pub bias: Option<Tensor>,
     pub eps: f32,
+    /// An RMSNorm that scales by 1 + weight.
+    pub zero_centred: bool,
 }
 
 impl Norm {
     pub(crate) fn rms(module: &str, width: usize, eps: f32) -> Self {
-        Self { weight: Tensor::weight(module, &[width]), bias: None, eps }
+        Self { weight: Tensor::weight(module, &[width]), bias: None, eps, zero_centred: false }
     }
 
     pub(crate) fn layer(module: &str, width: usize, eps: f32) -> Self {
@@ -84,7 +86,31 @@ impl Norm {
     }
 }
 
-/// Grouped-query attention.
+/// What mixes tokens between the two projections of an [`Attention`].
+#[derive(Debug, Clone, PartialEq)]
+pub enum Mixer {
+    /// Grouped-query attention on q|k|v.
+    Softmax,
+    /// The same, times a sigmoid gate. Each head of q is followed by its gate.
+    Gated,
+    /// On q|k|v|z|b|a. `heads` and `head_dim` are those of v, and `kv_heads` counts those of q and of k.
+    Delta(Box<DeltaNet>),
+}
+
+/// Gated DeltaNet (arXiv 2412.06464).
+#[derive(Debug, Clone, PartialEq)]
+pub struct DeltaNet {
+    pub key_dim: usize,
+    /// The causal convolution of q|k|v, `[channels, 1, kernel]`.
+    pub conv: Tensor,
+    /// A head's state decays by exp(−exp(a_log) · softplus(a + dt_bias)).
+    pub a_log: Tensor,
+    pub dt_bias: Tensor,
+    /// Of each head's output, before SiLU(z) gates it.
+    pub norm: Norm,
+}
+
+/// Softmax or linear attention.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Attention {
     pub qkv: Linear,
@@ -95,13 +121,14 @@ pub struct Attention {
     pub kv_heads: usize,
     pub head_dim: usize,
     pub causal: bool,
+    pub mixer: Mixer,
 }
 
 impl Attention {
     /// That of a vision encoder: every patch sees the others, and each head has its own keys.
     pub(crate) fn bidirectional(qkv: Linear, out: Linear, heads: usize) -> Self {
         let head_dim = out.n_in() / heads.max(1);
-        Self { qkv, qk_norm: None, out, heads, kv_heads: heads, head_dim, causal: false }
+        Self { qkv, qk_norm: None, out, heads, kv_heads: heads, head_dim, causal: false, mixer: Mixer::Softmax }
     }
 }
 
@@ -134,8 +161,16 @@ pub struct Layer {
 
 impl Layer {
     pub(super) fn tensors(&self) -> impl Iterator<Item = &Tensor> {
-        let Self { norms: [first, second], attention: Attention { qkv, qk_norm, out, .. }, mlp } = self;
+        let Self { norms: [first, second], attention: Attention { qkv, qk_norm, out, mixer, .. }, mlp } = self;
         let attention = qkv.tensors().chain(qk_norm.iter().flatten().flat_map(Norm::tensors)).chain(out.tensors());
-        first.tensors().chain(attention).chain(second.tensors()).chain(mlp.up.tensors()).chain(mlp.down.tensors())
+        let delta =
+            if let Mixer::Delta(d) = mixer { vec![&d.conv, &d.a_log, &d.dt_bias, &d.norm.weight] } else { Vec::new() };
+        first
+            .tensors()
+            .chain(attention)
+            .chain(delta)
+            .chain(second.tensors())
+            .chain(mlp.up.tensors())
+            .chain(mlp.down.tensors())
     }
 }

@@ -3,7 +3,7 @@
 
 mod layers;
 
-pub use layers::{Attention, Layer, Linear, Mlp, Norm, Tensor};
+pub use layers::{Attention, DeltaNet, Layer, Linear, Mixer, Mlp, Norm, Tensor};
 
 use crate::families::Activation;
 use std::collections::HashSet;

@@ -72,10 +72,11 @@ fn vision(f: &Fixture, prompt: &EncodedPrompt, name: &str, report: &mut Report) 
 fn logits(f: &Fixture, prompt: &EncodedPrompt, name: &str, report: &mut Report) -> Result<()> {
     let v = f.checkpoint.config.text.vocab_size;
     let ours = f.engine.logits(&f.weights, prompt)?;
+    let tolerance = f.json["logits_tolerance"].as_f64().unwrap_or(1e-3);
     for (what, rows) in [("logits", prompt.ids.len()), ("logits_tail24", 24), ("last_logits", 1)] {
         if let Some((_, want)) = f.tensors.f32(&format!("{name}.{what}")) {
             let from = ours.len().saturating_sub(rows * v);
-            report.check(&format!("{name}.{what}"), max_diff(&ours[from..], &want), 1e-3);
+            report.check(&format!("{name}.{what}"), max_diff(&ours[from..], &want), tolerance);
         }
     }
     if let Some((_, want)) = f.tensors.f32(&format!("{name}.token_logps")) {

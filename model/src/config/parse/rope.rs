@@ -10,6 +10,7 @@ pub(super) struct Rope {
     pub section: Vec<usize>,
     pub interleaved: bool,
     pub scaling: RopeScaling,
+    pub share: f64,
 }
 
 impl Rope {
@@ -20,6 +21,7 @@ impl Rope {
             Some(s) => Some(s),
             None => c.object("rope_parameters", "rope_parameters.")?,
         };
+        let share = share(c, place.as_ref(), decoder, head_dim)?;
         let defaults = &decoder.defaults;
         let theta = theta(c, place.as_ref(), defaults.rope_theta)?;
         let scaling = match &place {
@@ -30,13 +32,34 @@ impl Rope {
             ([], _) => Vec::new(),
             (default, place) => section(place.as_ref().unwrap_or(c), default, decoder, head_dim)?,
         };
-        Ok(Self { theta, section, interleaved: decoder.interleaved_rope, scaling })
+        Ok(Self { theta, section, interleaved: decoder.interleaved_rope, scaling, share })
     }
+}
+
+/// The share of a head that turns. The rope's own parameters win over the decoder's.
+fn share(c: &Object, parameters: Option<&Object>, decoder: &Decoder, head_dim: usize) -> Result<f64, ModelError> {
+    const KEY: &str = "partial_rotary_factor";
+    let place = parameters.filter(|p| p.get(KEY).is_some()).unwrap_or(c);
+    let share = place.number(KEY)?.unwrap_or(if decoder.hybrid { 0.25 } else { 1.0 });
+    if share != 1.0 && !decoder.hybrid {
+        return Err(place.error(KEY, format!("is {share}; only heads that turn as a whole are supported")));
+    }
+    let turned = (head_dim as f64 * share) as usize;
+    if !(2..=head_dim).contains(&turned) || !turned.is_multiple_of(2) {
+        return Err(
+            place.error(KEY, format!("is {share}; it must give an even number of a head's {head_dim} elements"))
+        );
+    }
+    Ok(share)
 }
 
 /// The three mrope sections, checked against the head size.
 fn section(s: &Object, default: &[usize], decoder: &Decoder, head_dim: usize) -> Result<Vec<usize>, ModelError> {
     let section = s.list("mrope_section")?.unwrap_or_else(|| default.to_vec());
+    // Its sections only bound the turns of each axis, however few pairs there are.
+    if decoder.hybrid && section.len() == 3 {
+        return Ok(section);
+    }
     let pairs = head_dim / 2;
     if section.len() != 3 || section.iter().sum::<usize>() != pairs {
         return Err(s.error(
@@ -65,11 +88,6 @@ fn theta(c: &Object, parameters: Option<&Object>, default: f64) -> Result<f64, M
 
 /// The kind of scaling and its numbers.
 fn scaling(s: &Object, max_positions: usize) -> Result<RopeScaling, ModelError> {
-    if let Some(part) = s.number("partial_rotary_factor")?.filter(|&x| x != 1.0) {
-        return Err(
-            s.error("partial_rotary_factor", format!("is {part}; only heads that turn as a whole are supported"))
-        );
-    }
     let key = if s.get("rope_type").is_some() { "rope_type" } else { "type" };
     let at_least_one = |key: &str| match s.positive(key)? {
         x if x >= 1.0 => Ok(x),

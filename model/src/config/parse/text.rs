@@ -1,7 +1,7 @@
 //! The decoder's part of config.json.
 
 use super::rope::Rope;
-use super::{MAX_LAYERS, MAX_WIDTH, windows};
+use super::{MAX_LAYERS, MAX_WIDTH, delta, windows};
 use crate::config::TextConfig;
 use crate::error::ModelError;
 use crate::families::{Bias, Decoder, HeadDim};
@@ -45,6 +45,8 @@ pub(super) fn read(c: &Object, decoder: &Decoder) -> Result<TextConfig, ModelErr
         qkv_bias: attention_bias || decoder.bias == Bias::Qkv,
         o_bias: attention_bias,
         qk_norm: decoder.qk_norm,
+        rotary_share: rope.share,
+        delta: decoder.hybrid.then(|| delta::read(c, num_layers)).transpose()?,
     })
 }
 
@@ -64,11 +66,6 @@ fn refuse_variants(c: &Object, decoder: &Decoder) -> Result<(), ModelError> {
             "is_causal",
             "is false: tokens would see those behind them; only models that write from left to right are supported",
         ));
-    }
-    if let Some(part) = c.number("partial_rotary_factor")?.filter(|&x| x != 1.0) {
-        return Err(
-            c.error("partial_rotary_factor", format!("is {part}; only heads that turn as a whole are supported"))
-        );
     }
     Ok(())
 }

@@ -1,0 +1,66 @@
+//! The rows of packs as a forest, for a recurrence: a row goes on from its parent's state, which is copied where responses part.
+
+use crate::kernels::norm::add_assign;
+use crate::kernels::packs::{PackRows, Run};
+
+pub struct Tree {
+    /// A parent comes before its children.
+    parents: Vec<Option<usize>>,
+    /// Which state a row works on. An only child keeps its parent's.
+    slots: Vec<usize>,
+    states: usize,
+}
+
+impl Tree {
+    pub fn new(packs: &[PackRows], n: usize) -> Self {
+        let mut parents: Vec<_> = (0..n).map(|row| row.checked_sub(1)).collect();
+        let last = |run: &Run| run.start + run.len - 1;
+        for pack in packs {
+            pack.prefix.iter().for_each(|run| parents[run.start] = None);
+            pack.branches.iter().for_each(|run| parents[run.start] = pack.prefix.as_ref().map(last));
+            for [stem, own] in pack.forks.iter().filter_map(|path| path.last_chunk()) {
+                parents[own.start] = Some(last(stem));
+            }
+        }
+        let (mut children, mut slots, mut states) = (vec![0; n], vec![0; n], 0);
+        parents.iter().flatten().for_each(|&parent| children[parent] += 1);
+        for (row, parent) in parents.iter().enumerate() {
+            slots[row] = parent.filter(|&p| children[p] == 1).map_or(states, |p| slots[p]);
+            states = states.max(slots[row] + 1);
+        }
+        Self { parents, slots, states }
+    }
+
+    /// The row, its parent, and so on.
+    pub fn lineage(&self, row: usize) -> impl Iterator<Item = usize> {
+        std::iter::successors(Some(row), |&row| self.parents[row])
+    }
+
+    /// The slot that a row's state is copied from.
+    fn fork(&self, row: usize) -> Option<usize> {
+        self.parents[row].map(|parent| self.slots[parent]).filter(|&slot| slot != self.slots[row])
+    }
+
+    /// Gives each row the state of `size` elements that its parent left, or zeros.
+    pub fn forward(&self, size: usize, mut step: impl FnMut(usize, &mut [f32])) {
+        let mut states = vec![0.0; self.states * size];
+        for (row, slot) in self.slots.iter().enumerate() {
+            if let Some(from) = self.fork(row) {
+                states.copy_within(from * size..(from + 1) * size, slot * size);
+            }
+            step(row, &mut states[slot * size..][..size]);
+        }
+    }
+
+    /// Gives each row, last first, the sum of what its children left.
+    pub fn backward(&self, size: usize, mut step: impl FnMut(usize, &mut [f32])) {
+        let mut states = vec![0.0; self.states * size];
+        for (row, slot) in self.slots.iter().enumerate().rev() {
+            let (earlier, own) = states.split_at_mut(slot * size);
+            step(row, &mut own[..size]);
+            if let Some(to) = self.fork(row) {
+                add_assign(&mut earlier[to * size..][..size], &own[..size]);
+            }
+        }
+    }
+}
