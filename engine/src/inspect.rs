@@ -86,7 +86,7 @@ impl Engine {
         let panels = self.pool.panels(&self.plan, weights, self.threads)?;
         let rows = VisionRows::new(vision, images)?;
         let d = vision.config.hidden_size;
-        let mut trace = VisionTrace { patch_embed: vec![0.0; rows.n * d], ..VisionTrace::default() };
+        let mut trace = VisionTrace { patch_embed: vec![0.0; rows.source.len() * d], ..VisionTrace::default() };
         self.pool.with_workspace(|ws| {
             vision.forward(
                 &panels.weights(weights),

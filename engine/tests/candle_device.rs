@@ -66,7 +66,11 @@ fn compare(what: &str, m: &Model, train: &TrainSection, checkpointing: bool) -> 
 fn assert_every_tensor_learns(what: &str, layout: &Layout, gradient: &[f32]) {
     for e in layout.entries() {
         let norm: f64 = gradient[e.range.clone()].iter().map(|&x| f64::from(x).powi(2)).sum::<f64>().sqrt();
-        assert!(norm > 1e-7 && norm.is_finite(), "{what}: {} has gradient norm {norm}", e.name);
+        assert!(
+            (norm > 1e-7 || common::has_no_effect(&e.name)) && norm.is_finite(),
+            "{what}: {} has gradient norm {norm}",
+            e.name
+        );
     }
 }
 

@@ -50,6 +50,11 @@ fn qwen3_5_agrees_with_transformers() {
 }
 
 #[test]
+fn internvl_agrees_with_transformers() {
+    all_ok("internvl", 85);
+}
+
+#[test]
 fn llama_text_agrees_with_transformers() {
     all_ok("llama_text", 45);
 }

@@ -46,7 +46,11 @@ fn every_tensor_receives_a_gradient() {
         let g = gradient(&m, &m.packs(&groups, &samples), 2, 2);
         for e in m.checkpoint.layout.entries() {
             let norm: f64 = g[e.range.clone()].iter().map(|&x| f64::from(x).powi(2)).sum::<f64>().sqrt();
-            assert!(norm > 1e-7 && norm.is_finite(), "{name}: {} has gradient norm {norm}", e.name);
+            assert!(
+                (norm > 1e-7 || common::has_no_effect(&e.name)) && norm.is_finite(),
+                "{name}: {} has gradient norm {norm}",
+                e.name
+            );
         }
     }
 }

@@ -87,10 +87,12 @@ impl Model {
             _ => Way::Files(copies),
         };
         let data = &session.config.data;
+        let untiled_settings = model.processor.image_processor().and_then(|images| images.untiled_settings());
         let needs = Needs {
             lora_rank: adapters.then_some(session.config.train.lora.rank),
             pixels: [data.min_pixels, data.max_pixels],
-            untiled: self.checkpoint.processor.image_processor().and_then(|images| images.splits()) == Some(false),
+            untiled: untiled_settings.is_some(),
+            untiled_settings,
             nccl: options.engine_nccl.is_some(),
             colocated: session.config.cluster.colocate,
         };

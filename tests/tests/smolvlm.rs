@@ -1,4 +1,4 @@
-//! Whole runs of the tiny SmolVLM fixture: tiles, the cache of its frozen tower, kills, and the export.
+//! Whole runs of tiny fixtures, mostly SmolVLM: tiles, the cache of a frozen tower, kills, and the export.
 
 use quorum_tests::{Cluster, coordinator};
 use serde_json::Value;
@@ -54,6 +54,20 @@ fn a_killed_run_with_a_cache_ends_as_one_without() {
     export("adapter", &["--adapter"]);
     assert!(text(&at("adapter/adapter_config.json")).contains("text_model"));
     assert!(text(&at("adapter/processor_config.json")).contains(r#""do_image_splitting": false"#));
+}
+
+#[test]
+fn killed_runs_of_qwen3_5_and_internvl_end_as_undisturbed_ones() {
+    for family in ["qwen3_5", "internvl"] {
+        let (scratch, model) = (tempfile::tempdir().unwrap(), format!("model.path=tests/fixtures/{family}"));
+        let sets = [&RUN[1..], &[&model]].concat();
+        let whole = digest(&Cluster::fresh(&scratch.path().join("whole"), 1, &sets).finish(LIMIT));
+        assert_eq!(
+            digest(&Cluster::killed_three_ways(&scratch.path().join("killed"), &sets, LIMIT)),
+            whole,
+            "{family}"
+        );
+    }
 }
 
 #[test]

@@ -21,6 +21,7 @@ def compare(tmp_path, settings, ranks, tolerance=1e-3, flags=()):
     model = tomllib.loads((native.dir / "config.resolved.toml").read_text())["model"]["path"]
     files = Path(model).glob("model*.safetensors")
     start = {name: tensor.float().numpy() for file in files for name, tensor in load_file(file).items()}
+    start = {name.replace("language_model.lm_head", "lm_head"): tensor for name, tensor in start.items()}
     for n in ranks:
         run = Run(tmp_path / f"torch{n}", "run.steps=2", *settings, TORCH, f"learner.ranks={n}", flags=flags).finish()
         assert "starting it again" not in run.output.read_text(), run.logs()
@@ -57,7 +58,8 @@ def test_smolvlm(tmp_path, adapters):
 
 
 @pytest.mark.parametrize(
-    "family", ["qwen2_vl", pytest.param("qwen3_vl", marks=pytest.mark.quick), "qwen2_5_vl", "smolvlm", "qwen3_5"]
+    "family",
+    ["qwen2_vl", pytest.param("qwen3_vl", marks=pytest.mark.quick), "qwen2_5_vl", "smolvlm", "qwen3_5", "internvl"],
 )
 def test_ranks_without_images_or_packs_stay_in_step(tmp_path, family):
     uneven = ["optim.gradient_batches=3", "train.micro_batch_tokens=24", "train.checkpointing=true"]

@@ -1,6 +1,6 @@
 //! One transformer block of the plan on device tensors, forward and explicit backward.
 
-use super::layers::heads;
+use super::layers::{activate, heads};
 use super::ops;
 use super::rows::Rows;
 use super::store::{Grads, Weights};
@@ -87,10 +87,15 @@ impl Weights<'_> {
 
     /// (x behind attention, hidden rows of the MLP, x behind the block) from the mixed values `[n, heads, hd]`.
     pub fn finish(&self, b: &Block, x: &Tensor, mixed: &Tensor) -> Result<(Tensor, Tensor, Tensor)> {
-        let x_mid = (x + self.linear_sum(&b.out, &mixed.flatten_from(1)?)?)?;
+        let x_mid = (x + self.scaled(b, 0, &self.linear_sum(&b.out, &mixed.flatten_from(1)?)?)?)?;
         let (y, hidden) = self.mlp(&b.mlp, &self.norm(&b.norm2, &x_mid)?)?;
-        let out = (&x_mid + y)?;
+        let out = (&x_mid + self.scaled(b, 1, &y)?)?;
         Ok((x_mid, hidden, out))
+    }
+
+    /// y times the layer scale, if any, of the attention (0) or of the MLP (1).
+    fn scaled(&self, b: &Block, i: usize, y: &Tensor) -> Result<Tensor> {
+        b.scales.get(i).map_or_else(|| Ok(y.clone()), |scale| Ok(y.broadcast_mul(self.get(scale)?)?))
     }
 
     /// Rows behind the block, and everything its backward pass reads.
@@ -111,8 +116,15 @@ impl Weights<'_> {
             }
         };
         let normed = self.norm(&b.norm2, &kept.x_mid)?;
-        let d_normed = self.mlp_backward(&b.mlp, &normed, &kept.hidden, dy, grads)?;
+        let d_normed = self.mlp_backward(&b.mlp, &normed, &kept.hidden, &self.scaled(b, 1, dy)?, grads)?;
         let dx = (dy + self.norm_backward(&b.norm2, &kept.x_mid, &d_normed, grads)?)?;
+        if let [first, second] = &b.scales[..] {
+            let attended = self.linear_sum(&b.out, &kept.mixed.flatten_from(1)?)?;
+            let fed = self.linear_sum(&b.mlp.down, &activate(b.mlp.act, &kept.hidden)?)?;
+            for (scale, y, d) in [(first, &attended, &dx), (second, &fed, dy)] {
+                grads.add(scale, || (ops::wide(y)? * ops::wide(d)?)?.sum(0))?;
+            }
+        }
         self.attention_backward(b, rows, &kept, &dx, grads)
     }
 
@@ -124,9 +136,9 @@ impl Weights<'_> {
         dx: &Tensor,
         grads: &mut Grads,
     ) -> Result<Tensor> {
-        let p = &kept.projected;
-        self.linear_weights(&b.out, &kept.mixed.flatten_from(1)?, dx, grads)?;
-        let d_mixed = heads(&self.linear_input(&b.out, dx)?, b.heads.heads)?;
+        let (p, dy) = (&kept.projected, self.scaled(b, 0, dx)?);
+        self.linear_weights(&b.out, &kept.mixed.flatten_from(1)?, &dy, grads)?;
+        let d_mixed = heads(&self.linear_input(&b.out, &dy)?, b.heads.heads)?;
         let (dq, dk, dv) = ops::attend_backward(&p.q, &p.k, &p.v, &d_mixed, &rows.index, f64::from(b.scale()))?;
         let mut dq = ops::rotate(&dq, &rows.cos, &rows.sin, -1.0)?;
         let mut dk = ops::rotate(&dk, &rows.cos, &rows.sin, -1.0)?;

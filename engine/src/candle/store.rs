@@ -126,7 +126,7 @@ pub fn params(plan: &Plan) -> Vec<(&Param, Vec<usize>)> {
     plan.blocks.iter().for_each(|b| block_norms(b, &mut all));
     if let Some(v) = &plan.vision {
         let width = v.config.hidden_size;
-        all.extend(v.positions.as_ref().map(|p| (p, vec![p.len() / width, width])));
+        all.extend(v.positions.iter().chain(&v.class_token).map(|p| (p, vec![p.len() / width, width])));
         v.blocks.iter().for_each(|b| block_norms(b, &mut all));
         for step in v.steps() {
             if let Step::Norm(n) = step {
@@ -155,7 +155,7 @@ fn norm<'a>(n: &'a Norm, all: &mut Vec<(&'a Param, Vec<usize>)>) {
 fn block_norms<'a>(b: &'a Block, all: &mut Vec<(&'a Param, Vec<usize>)>) {
     norm(&b.norm1, all);
     norm(&b.norm2, all);
-    all.extend(b.qk_norm.iter().flat_map(|n| [&n.q, &n.k]).map(|p| (p, vec![p.len()])));
+    all.extend(b.qk_norm.iter().flat_map(|n| [&n.q, &n.k]).chain(&b.scales).map(|p| (p, vec![p.len()])));
 }
 
 /// A shard's part of the trainable tensors of a slab, in the compute type; rounded through bf16 where the policy computes with bf16 weights.

@@ -26,6 +26,28 @@ pub struct Seen {
     pub deep: Vec<Merged>,
     /// Rows of the learned table `[n · 4]` and their weights `[n, 4, 1]`.
     taps: Option<(Tensor, Tensor)>,
+    class: Option<ClassRows>,
+}
+
+/// Indices for a tower with a class token.
+struct ClassRows {
+    patches: Tensor,
+    tokens: Tensor,
+    /// For each row its patch, or the number of patches for a class token.
+    sources: Tensor,
+}
+
+impl ClassRows {
+    fn new(r: &VisionRows, device: &Device) -> Result<Self> {
+        let mut sources = vec![r.patch_rows.len(); r.n];
+        r.patch_rows.iter().enumerate().for_each(|(patch, &row)| sources[row] = patch);
+        let index = |rows: &[usize]| Tensor::from_iter(rows.iter().map(|&row| row as u32), device);
+        Ok(Self { patches: index(&r.patch_rows)?, tokens: index(&r.class_rows)?, sources: index(&sources)? })
+    }
+
+    fn insert(&self, patches: &Tensor, token: &Tensor) -> Result<Tensor> {
+        Ok(Tensor::cat(&[patches, token], 0)?.index_select(&self.sources, 0)?)
+    }
 }
 
 impl Seen {
@@ -72,6 +94,10 @@ impl Weights<'_> {
         let patches = gather(&r, images, v.patch.n_in, device)?.to_dtype(dtype)?;
         let mut x = self.linear(&v.patch, &patches)?;
         watch(Stage::Patches, &x)?;
+        let class = v.class_token.as_ref().map(|_| ClassRows::new(&r, device)).transpose()?;
+        if let (Some(token), Some(class)) = (&v.class_token, &class) {
+            x = class.insert(&x, self.get(token)?)?;
+        }
         let taps = taps(&r, device)?;
         if let (Some(table), Some((at, weight))) = (&v.positions, &taps) {
             let picked = self.get(table)?.index_select(at, 0)?.reshape((r.n, 4, v.config.hidden_size))?;
@@ -88,8 +114,11 @@ impl Weights<'_> {
                 deep.push(self.merge(projector, &x, &order)?);
             }
         }
+        if let Some(class) = &class {
+            x = x.index_select(&class.patches, 0)?;
+        }
         let main = self.merge(&v.projector, &x, &order)?;
-        Ok(Seen { windows, full, order, patches, tape, main, deep, taps })
+        Ok(Seen { windows, full, order, patches, tape, main, deep, taps, class })
     }
 
     /// Adds the tower's gradients from those of its merged tokens (`deep` in the order of the projectors).
@@ -103,6 +132,9 @@ impl Weights<'_> {
     ) -> Result<()> {
         let width = v.config.hidden_size;
         let mut dx = self.merge_backward(&v.projector, &seen.main, d_main, width, &seen.order, grads)?;
+        if let Some(class) = &seen.class {
+            dx = class.insert(&dx, &Tensor::zeros((1, width), dx.dtype(), dx.device())?)?;
+        }
         for (i, (block, tape)) in v.blocks.iter().zip(seen.tape).enumerate().rev() {
             let deep = v.deepstack.iter().zip(&seen.deep).zip(d_deep);
             for (((_, projector), kept), d) in deep.filter(|(((at, _), _), _)| *at == i) {
@@ -115,6 +147,10 @@ impl Weights<'_> {
             let n = dx.dim(0)?;
             let shares = dx.to_dtype(DType::F32)?.unsqueeze(1)?.broadcast_mul(weight)?.reshape((n * 4, width))?;
             grads.add_rows(table, (table.len() / width, width), at, &shares)?;
+        }
+        if let (Some(token), Some(class)) = (&v.class_token, &seen.class) {
+            grads.add(token, || dx.index_select(&class.tokens, 0)?.to_dtype(DType::F32)?.sum(0))?;
+            dx = dx.index_select(&class.patches, 0)?;
         }
         self.linear_weights(&v.patch, &seen.patches, &dx, grads)
     }
@@ -132,9 +168,9 @@ fn order(r: &VisionRows, device: &Device) -> Result<Order> {
 
 /// Patches of all images in the order of the tower's rows: `[n, dim]`.
 fn gather(r: &VisionRows, images: &[&EncodedImage], dim: usize, device: &Device) -> Result<Tensor> {
-    let mut values = vec![0.0; r.n * dim];
+    let mut values = vec![0.0; r.source.len() * dim];
     r.gather(images, dim, &mut values);
-    Ok(Tensor::from_vec(values, (r.n, dim), device)?)
+    Ok(Tensor::from_vec(values, (r.source.len(), dim), device)?)
 }
 
 fn taps(r: &VisionRows, device: &Device) -> Result<Option<(Tensor, Tensor)>> {

@@ -6,8 +6,10 @@ use crate::cpu::mlp::MlpScratch;
 use crate::cpu::projector::{put_rows, take_rows};
 use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::buffer::Buffer;
+use crate::kernels::delta::add_products;
 use crate::kernels::packs::{AttentionScratch, PackRows};
 use crate::plan::Block;
+use std::borrow::Cow;
 
 /// Rows a block runs on.
 #[derive(Clone, Copy)]
@@ -40,6 +42,8 @@ pub struct Activations {
 pub struct Hidden {
     stats: Buffer,
     hidden: Buffer,
+    /// The outputs of the two branches before their layer scale.
+    unscaled: [Buffer; 2],
 }
 
 /// Buffers that live for one block only.
@@ -62,6 +66,7 @@ impl Block {
             || self.out.trained(grads)
             || self.norm2.trained(grads)
             || self.mlp.trained(grads)
+            || self.scales.iter().any(|p| grads.wants(p))
     }
 
     /// Everything behind attention: x += out(att); x += mlp(norm(x)). `mid` sees x between the two.
@@ -76,11 +81,37 @@ impl Block {
         mid: impl FnOnce(&[f32]),
     ) {
         let d = self.norm1.width();
-        self.out.forward_add(w, att, rows, x);
+        self.add_branch(0, w, att, rows, x, a);
         mid(&x[..rows * d]);
         self.norm2.forward(w, x, rows, &mut a.stats, &mut s.h);
         self.mlp.inner(w, &s.h, rows, &mut a.hidden, &mut s.mlp.act);
-        self.mlp.down.forward_add(w, &s.mlp.act, rows, x);
+        self.add_branch(1, w, &s.mlp.act, rows, x, a);
+    }
+
+    /// x += the last projection of the attention (0) or of the MLP (1).
+    fn add_branch(&self, i: usize, w: &Weights, input: &[f32], rows: usize, x: &mut [f32], a: &mut Hidden) {
+        let (linear, d) = ([&self.out, &self.mlp.down][i], self.norm1.width());
+        let Some(scale) = self.scales.get(i) else { return linear.forward_add(w, input, rows, x) };
+        let y = a.unscaled[i].room(rows * d);
+        linear.forward(w, input, rows, y);
+        y.chunks_exact(d).zip(x.chunks_exact_mut(d)).for_each(|(y, x)| add_products(w.vector(scale), y, x));
+    }
+
+    /// The gradient of that projection's output.
+    fn branch_backward<'a>(
+        &self,
+        i: usize,
+        w: &Weights,
+        a: &Hidden,
+        dx: &'a [f32],
+        grads: &mut Grads,
+    ) -> Cow<'a, [f32]> {
+        let Some(scale) = self.scales.get(i) else { return dx.into() };
+        if let Some(sum) = grads.of(scale) {
+            let d = sum.len();
+            dx.chunks_exact(d).zip(a.unscaled[i].chunks_exact(d)).for_each(|(dx, y)| add_products(dx, y, sum));
+        }
+        dx.iter().zip(w.vector(scale).iter().cycle()).map(|(d, scale)| d * scale).collect()
     }
 
     /// x\[n, width\] ← block(x). With `save`, `a` receives what [`Block::backward`] needs.
@@ -133,10 +164,12 @@ impl Block {
         let n = rows.n;
         s.dh.reserve(n * self.norm2.width());
         self.norm2.again(w, &a.x_mid, n, &a.mlp.stats, &mut s.h);
-        self.mlp.backward(w, &s.h, &a.mlp.hidden, dx, n, &mut s.dh, grads, &mut s.mlp, &mut s.gemm);
+        let dy = self.branch_backward(1, w, &a.mlp, dx, grads);
+        self.mlp.backward(w, &s.h, &a.mlp.hidden, &dy, n, &mut s.dh, grads, &mut s.mlp, &mut s.gemm);
         self.norm2.backward(w, &a.x_mid, n, &a.mlp.stats, &s.dh, dx, grads);
-        self.out.backward_weights(w, &a.mixed.out, dx, n, grads, &mut s.gemm);
-        self.out.backward_input(w, dx, n, s.mlp.d_act.room(n * self.out.n_in));
+        let dy = self.branch_backward(0, w, &a.mlp, dx, grads);
+        self.out.backward_weights(w, &a.mixed.out, &dy, n, grads, &mut s.gemm);
+        self.out.backward_input(w, &dy, n, s.mlp.d_act.room(n * self.out.n_in));
         self.mix_backward(w, rows, &a.mixed, grads, &mut s.mlp, &mut s.attention);
         self.norm1.again(w, &a.x_in, n, &a.mixed.norm_stats, &mut s.h);
         self.qkv.backward_weights(w, &s.h, &s.mlp.d_wide, n, grads, &mut s.gemm);

@@ -7,6 +7,7 @@ use crate::cpu::tape::{Keep, Tape};
 use crate::cpu::weights::{Grads, Weights};
 use crate::error::EngineError;
 use crate::kernels::buffer::Buffer;
+use crate::kernels::norm::add_assign;
 use crate::plan::vision_rows::VisionRows;
 use crate::plan::{Plan, VisionPlan};
 use quorum_model::EncodedImage;
@@ -57,6 +58,25 @@ impl Plan {
     }
 }
 
+impl VisionRows {
+    /// (patch, its row) wherever a class token has moved it.
+    fn moved(&self) -> impl DoubleEndedIterator<Item = (usize, usize)> {
+        self.patch_rows.iter().copied().enumerate().filter(|(patch, row)| patch != row)
+    }
+
+    /// Spreads the patches at the start of `x` to their rows, and writes `token` into the others.
+    fn insert_class(&self, token: &[f32], x: &mut [f32]) {
+        let d = token.len();
+        self.moved().rev().for_each(|(patch, row)| x.copy_within(patch * d..(patch + 1) * d, row * d));
+        self.class_rows.iter().for_each(|row| x[row * d..][..d].copy_from_slice(token));
+    }
+
+    /// The reverse.
+    fn drop_class(&self, d: usize, x: &mut [f32]) {
+        self.moved().for_each(|(patch, row)| x.copy_within(row * d..(row + 1) * d, patch * d));
+    }
+}
+
 /// Stages of the tower, for whoever watches a forward pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
@@ -70,7 +90,7 @@ impl VisionPlan {
     /// Whether any of its tensors is trained.
     pub fn trained(&self, grads: &Grads) -> bool {
         self.patch.trained(grads)
-            || self.positions.as_ref().is_some_and(|p| grads.wants(p))
+            || self.positions.iter().chain(&self.class_token).any(|p| grads.wants(p))
             || self.blocks.iter().any(|b| b.trained(grads))
             || self.steps().any(|step| step.trained(grads))
     }
@@ -92,10 +112,14 @@ impl VisionPlan {
         watch: &mut dyn FnMut(Stage, &[f32]),
     ) {
         let (d, dim) = (self.config.hidden_size, self.patch.n_in);
-        r.gather(images, dim, b.patches.room(r.n * dim));
+        let patches = r.source.len();
+        r.gather(images, dim, b.patches.room(patches * dim));
         b.x.reserve(r.n * d);
-        self.patch.forward(w, &b.patches[..r.n * dim], r.n, &mut b.x);
-        watch(Stage::Patches, &b.x[..r.n * d]);
+        self.patch.forward(w, &b.patches[..patches * dim], patches, &mut b.x);
+        watch(Stage::Patches, &b.x[..patches * d]);
+        if let Some(token) = &self.class_token {
+            r.insert_class(w.vector(token), &mut b.x);
+        }
         self.add_positions(w, r, b);
         b.deep.resize_with(self.deepstack.len(), ProjectorBuffers::default);
         for (i, block) in self.blocks.iter().enumerate() {
@@ -107,7 +131,8 @@ impl VisionPlan {
                 }
             }
         }
-        self.projector.forward(w, &b.x[..r.n * d], &r.unit, &mut b.main);
+        r.drop_class(d, &mut b.x);
+        self.projector.forward(w, &b.x[..patches * d], &r.unit, &mut b.main);
     }
 
     /// x += Σ weight · table row over each patch's taps, the sum taken first.
@@ -139,6 +164,7 @@ impl VisionPlan {
         let dx = b.dx.room(r.n * d);
         dx.fill(0.0);
         self.projector.backward(w, &r.unit, &b.main, dx, grads, s);
+        r.insert_class(&vec![0.0; d], dx);
         for (i, block) in self.blocks.iter().enumerate().rev() {
             for ((at, projector), deep) in self.deepstack.iter().zip(&mut b.deep) {
                 if *at == i {
@@ -154,6 +180,10 @@ impl VisionPlan {
                 }
             }
         }
-        self.patch.backward_weights(w, &b.patches, dx, r.n, grads, &mut s.gemm);
+        if let Some(sum) = self.class_token.as_ref().and_then(|p| grads.of(p)) {
+            r.class_rows.iter().for_each(|row| add_assign(sum, &dx[row * d..][..d]));
+        }
+        r.drop_class(d, dx);
+        self.patch.backward_weights(w, &b.patches, dx, r.source.len(), grads, &mut s.gemm);
     }
 }

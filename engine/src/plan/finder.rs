@@ -88,7 +88,7 @@ impl<'a> Finder<'a> {
         layers.iter().map(|layer| self.block(layer)).collect()
     }
 
-    fn block(&mut self, spec::Layer { norms, attention, mlp }: &spec::Layer) -> Result<Block, EngineError> {
+    fn block(&mut self, spec::Layer { norms, attention, mlp, scales }: &spec::Layer) -> Result<Block, EngineError> {
         let qk_norm = match &attention.qk_norm {
             Some([q, k]) => Some(QkNorm {
                 q: self.tensor(&q.weight)?,
@@ -123,6 +123,7 @@ impl<'a> Finder<'a> {
             heads,
             mixer,
             causal: attention.causal,
+            scales: scales.iter().flatten().map(|scale| self.tensor(scale)).collect::<Result<_, _>>()?,
         })
     }
 

@@ -168,6 +168,8 @@ pub struct Block {
     pub heads: Heads,
     pub causal: bool,
     pub mixer: Mixer,
+    /// Layer scale of the two branches, or none.
+    pub scales: Vec<Param>,
 }
 
 impl Block {
@@ -197,6 +199,7 @@ pub struct VisionPlan {
     pub config: VisionConfig,
     /// The patch convolution as a matrix on flattened patches.
     pub patch: Linear,
+    pub class_token: Option<Param>,
     /// Learned positions \[grid², hidden\], interpolated to each image's grid.
     pub positions: Option<Param>,
     /// Base of the 2-D rotary positions, if it has them.

@@ -14,6 +14,7 @@ pub fn tower(f: &mut Finder, c: &ModelConfig) -> Result<Option<VisionPlan>, Engi
     Ok(Some(VisionPlan {
         config: v.clone(),
         patch: f.linear(&encoder.patch)?,
+        class_token: encoder.class_token.map(|row| f.tensor(&row)).transpose()?,
         positions: encoder.positions.map(|table| f.tensor(&table)).transpose()?,
         rope_theta: encoder.rope_theta,
         blocks: f.blocks(&encoder.layers)?,

@@ -12,9 +12,12 @@ use quorum_model::EncodedImage;
 /// Rows of all images of a batch; the patches of a merge unit lie together.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct VisionRows {
-    /// Patches.
+    /// Patches and class tokens.
     pub n: usize,
-    /// Row → patch in input order (images one after another).
+    /// Which rows are which.
+    pub patch_rows: Vec<usize>,
+    pub class_rows: Vec<usize>,
+    /// Patch in the order of the rows → patch in input order (images one after another).
     pub source: Vec<usize>,
     /// Merge unit in the order of the rows → merge unit in raster order.
     pub unit: Vec<usize>,
@@ -43,7 +46,7 @@ impl VisionRows {
         self.unit.len()
     }
 
-    /// Writes the patches of the images that these rows are of, in the order of the rows: `[n, dim]`.
+    /// Writes the patches of the images that these rows are of, in the order of the rows: `[patches, dim]`.
     pub fn gather(&self, images: &[&EncodedImage], dim: usize, out: &mut [f32]) {
         let (mut rows, mut first) = (self.source.iter().zip(out.chunks_exact_mut(dim)), 0);
         for image in images {
@@ -64,11 +67,19 @@ impl VisionRows {
             )));
         }
         let (uh, uw, per_unit) = (h / merge, w / merge, merge * merge);
-        let (first_row, first_unit) = (self.n, self.unit.len());
+        let (first_row, first_unit) = (self.source.len(), self.unit.len());
         let windows = windows(config, uh, uw);
         let table = RopeAxis::new(tower, h.max(w));
         for frame in 0..t {
             let frame_start = self.n;
+            if tower.class_token.is_some() {
+                self.class_rows.push(self.n);
+                table.extend([0, 0], &mut self.cos, &mut self.sin);
+                self.taps.push([(0, 1.0), (0, 0.0), (0, 0.0), (0, 0.0)]);
+                self.windows.push(run(self.n, self.n + 1));
+                self.n += 1;
+            }
+            let skipped = self.n - frame_start;
             for window in &windows {
                 let start = self.n;
                 for &(i, j) in window {
@@ -78,7 +89,9 @@ impl VisionRows {
                         let (row, column) = (i * merge + p / merge, j * merge + p % merge);
                         self.source.push(first_row + unit * per_unit + p);
                         table.extend([row, column], &mut self.cos, &mut self.sin);
-                        self.taps.extend(learned(config, [row, column], [h, w]));
+                        let taps = learned(config, [row, column], [h, w]);
+                        self.taps.extend(taps.map(|taps| taps.map(|(at, weight)| (skipped + at, weight))));
+                        self.patch_rows.push(self.n + p);
                     }
                     self.n += per_unit;
                 }

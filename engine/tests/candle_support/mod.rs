@@ -148,7 +148,7 @@ pub fn max_abs_diff(a: &[f32], b: &[f32]) -> f32 {
 pub fn worst_tensor(layout: &Layout, a: &[f32], b: &[f32]) -> (f64, String) {
     let mut worst = (0.0, "any tensor".to_owned());
     // Without rope, the bias of the keys shifts all scores of a row alike: its gradient is rounding noise.
-    let noise = |name: &str| name.contains("vision_model.") && name.ends_with("k_proj.bias");
+    let noise = |name: &str| name.contains("vision_") && name.ends_with("k_proj.bias");
     for entry in layout.entries().iter().filter(|entry| !noise(&entry.name)) {
         let (a, b) = (&a[entry.range.clone()], &b[entry.range.clone()]);
         let difference: Vec<f32> = a.iter().zip(b).map(|(a, b)| a - b).collect();

@@ -19,9 +19,23 @@ pub fn fixture(name: &str) -> PathBuf {
     PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures")).join(name)
 }
 
-/// The fixtures of all families.
-pub const FAMILIES: [&str; 8] =
-    ["qwen2_5_vl", "qwen2_text", "qwen2_vl", "qwen3_text", "qwen3_vl", "llama_text", "llama_rope", "smolvlm"];
+/// The fixtures of the families that every backend computes.
+pub const FAMILIES: [&str; 9] = [
+    "qwen2_5_vl",
+    "qwen2_text",
+    "qwen2_vl",
+    "qwen3_text",
+    "qwen3_vl",
+    "llama_text",
+    "llama_rope",
+    "smolvlm",
+    "internvl",
+];
+
+/// The bias of keys without rope shifts all scores of a row alike.
+pub fn has_no_effect(tensor: &str) -> bool {
+    tensor.contains("vision_") && tensor.ends_with("k_proj.bias")
+}
 
 /// The Qwen2.5-VL fixture with prompts of different images and lengths.
 pub fn model() -> Model {

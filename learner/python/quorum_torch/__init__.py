@@ -1,7 +1,7 @@
 """One rank of Quorum's learner on FSDP2. The Rust learner starts it, and owns batches, objectives and commits."""
 
 # Must equal PROTOCOL in learner/src/backend/torch/process.rs.
-PROTOCOL = 1
+PROTOCOL = 2
 
 
 class SetupError(Exception):

@@ -31,6 +31,8 @@ class Vision:
     patch_numbers: int
     merge: int
     tile: int
+    # Whether the tiles have a dimension for the batch before their own.
+    nested: bool
 
     def inputs(self, pixels: Tensor, grids: list[list[int]]) -> dict[str, Tensor]:
         if not self.tile:
@@ -39,7 +41,8 @@ class Vision:
         # Patches arrive in the order of merge windows.
         windows, side = self.tile // self.merge, self.tile * self.patch
         tiles = pixels.view(-1, windows, windows, self.merge, self.merge, 3, self.patch, self.patch)
-        return {"pixel_values": tiles.permute(0, 5, 1, 3, 6, 2, 4, 7).reshape(1, -1, 3, side, side)}
+        tiles = tiles.permute(0, 5, 1, 3, 6, 2, 4, 7).reshape(-1, 3, side, side)
+        return {"pixel_values": tiles.unsqueeze(0) if self.nested else tiles}
 
 
 class MicroBatch(NamedTuple):

@@ -122,7 +122,11 @@ def _paths(model: nn.Module, names: list[str]) -> dict[str, str]:
     known = {path.replace(".base_layer.", ".").replace(".default.", "."): path for path, _ in model.named_parameters()}
     paths = {}
     for name in names:
-        spellings = (name, f"model.{name}", name.replace("model.", "model.language_model.", 1))
+        spellings = (
+            name,
+            f"model.{name}".replace("language_model.model.", "language_model."),
+            name.replace("model.", "model.language_model.", 1),
+        )
         path = next((known[spelling] for spelling in spellings if spelling in known), None)
         if path is None:
             raise SetupError(f"transformers' model lacks the tensor {name}; {_NATIVE}")

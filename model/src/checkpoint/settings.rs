@@ -3,7 +3,7 @@
 use super::Checkpoint;
 use crate::error::ModelError;
 use crate::json::{parse_object, to_text};
-use crate::pixels::{ImageProcessor, SPLITTING};
+use crate::pixels::ImageProcessor;
 use crate::processor::image_settings;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -72,8 +72,8 @@ fn edit(files: &mut Files, name: &str, change: impl FnOnce(&mut Map<String, Valu
 }
 
 fn set_sizes(map: &mut Map<String, Value>, images: &ImageProcessor) {
-    if let Some(splits) = images.splits() {
-        map.insert(SPLITTING.into(), splits.into());
+    if let Some(Value::Object(settings)) = images.untiled_settings() {
+        map.extend(settings);
         return;
     }
     // Which spelling wins depends on the version of transformers.

@@ -34,6 +34,7 @@ fn layer(config: &ModelConfig, i: usize) -> Layer {
             None => attention(config, &module("self_attn")),
         },
         mlp: Mlp::swiglu(&module("mlp"), text.hidden_size, text.intermediate_size, false),
+        scales: None,
     }
 }
 

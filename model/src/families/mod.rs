@@ -2,6 +2,7 @@
 //! calls them.
 
 mod decoder;
+mod internvl;
 mod llama;
 mod qwen2;
 mod qwen2_5_vl;
@@ -16,7 +17,7 @@ mod vision;
 pub use vision::VisionDesign;
 
 /// Every family that can be read; an unknown `model_type` is answered with this list.
-pub static FAMILIES: [&Family; 9] = [
+pub static FAMILIES: [&Family; 10] = [
     &qwen2_5_vl::FAMILY,
     &qwen2_vl::FAMILY,
     &qwen3_vl::FAMILY,
@@ -26,6 +27,7 @@ pub static FAMILIES: [&Family; 9] = [
     &smolvlm::IDEFICS3,
     &smolvlm::SMOLVLM,
     &qwen3_5::FAMILY,
+    &internvl::FAMILY,
 ];
 
 /// What sets the checkpoints of one `model_type` apart.

@@ -31,6 +31,7 @@ fn describe(v: &VisionConfig) -> VisionSpec {
             v.num_heads,
         ),
         mlp: v.mlp(&at),
+        scales: None,
     };
     let kernel = [width, v.in_channels, v.temporal_patch_size, v.patch_size, v.patch_size];
     let deep = |(j, &block)| (block, merger(v, &format!("deepstack_merger_list.{j}"), false));
@@ -38,6 +39,7 @@ fn describe(v: &VisionConfig) -> VisionSpec {
         images: ImageLayout::Dynamic,
         encoder: Encoder {
             patch: Linear::new(&v.module("patch_embed.proj"), &kernel, v.tower.patch_bias),
+            class_token: None,
             positions: (rows > 0).then(|| Tensor::weight(&v.module("pos_embed"), &[rows, width])),
             rope_theta: Some(v.rope_theta),
             layers: (0..v.depth).map(|i| layer(format!("blocks.{i}"))).collect(),

@@ -57,6 +57,7 @@ fn describe(v: &VisionConfig) -> VisionSpec {
             norms: ["layer_norm1", "layer_norm2"].map(|name| v.norm(&format!("{at}.{name}"), width)),
             attention: Attention::bidirectional(qkv, linear("out_proj"), v.num_heads),
             mlp: v.mlp(&at),
+            scales: None,
         }
     };
     let kernel = [width, v.in_channels, v.patch_size, v.patch_size];
@@ -64,9 +65,10 @@ fn describe(v: &VisionConfig) -> VisionSpec {
     let projection =
         Linear::new("model.connector.modality_projection.proj", &[v.out_hidden_size, v.merged_size()], false);
     VisionSpec {
-        images: ImageLayout::Tiled { markup },
+        images: ImageLayout::Tiled { markup, by_aspect: false },
         encoder: Encoder {
             patch: Linear::new(&v.module("embeddings.patch_embedding"), &kernel, v.tower.patch_bias),
+            class_token: None,
             positions: Some(positions),
             rope_theta: None,
             layers: (0..v.depth).map(|i| layer(format!("encoder.layers.{i}"))).collect(),

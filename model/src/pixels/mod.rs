@@ -12,4 +12,4 @@ pub use geometry::smart_resize;
 pub use patches::{EncodedImage, Patches};
 pub use processor::{Crops, ImageProcessor};
 pub use resize::resize_bicubic;
-pub(crate) use tiled::{MAX_EDGE, SPLITTING};
+pub(crate) use tiled::MAX_EDGE;

@@ -13,6 +13,10 @@ use std::sync::Arc;
 const MAX_PIXELS: usize = 1 << 40;
 const MAX_MIN_PIXELS: usize = 1 << 24;
 
+/// The usual mean and deviation of each channel.
+const CLIP: ([f32; 3], [f32; 3]) =
+    ([0.481_454_66, 0.457_827_5, 0.408_210_73], [0.268_629_54, 0.261_302_6, 0.275_777_1]);
+
 /// What the vision tower gets of one image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Crops {
@@ -62,20 +66,22 @@ impl ImageProcessor {
         }
         match vision.spec().images {
             ImageLayout::Dynamic => Self::dynamic(&c, vision),
-            ImageLayout::Tiled { .. } => Self::tiled(&c, vision),
+            ImageLayout::Tiled { by_aspect, .. } => Self::tiled(&c, vision, by_aspect),
         }
     }
 
-    fn tiled(c: &Object, vision: &VisionConfig) -> Result<Self, ModelError> {
-        resample(c, 1, "Lanczos")?;
-        let tiling = Tiling::read(c, vision)?;
+    fn tiled(c: &Object, vision: &VisionConfig, by_aspect: bool) -> Result<Self, ModelError> {
+        let (tiling, (mean, std)) = match by_aspect {
+            true => (resample(c, 3, "bicubic").and(Tiling::read_by_aspect(c, vision))?, CLIP),
+            false => (resample(c, 1, "Lanczos").and(Tiling::read(c, vision))?, ([0.5; 3], [0.5; 3])),
+        };
         Ok(Self {
             min_pixels: tiling.seen.pow(2),
             max_pixels: tiling.seen.pow(2),
             patch_size: vision.patch_size,
             temporal_patch_size: vision.temporal_patch_size,
             merge_size: vision.spatial_merge_size,
-            levels: Arc::new(levels(c, [0.5; 3], [0.5; 3])?),
+            levels: Arc::new(levels(c, mean, std)?),
             tiling: Some(tiling),
         })
     }
@@ -91,7 +97,7 @@ impl ImageProcessor {
             let Some(s) = &size else { return Ok(default) };
             Ok(s.size_opt(new, MAX_PIXELS)?.or(s.size_opt(old, MAX_PIXELS)?).unwrap_or(default))
         };
-        let (mean, std) = ([0.481_454_66, 0.457_827_5, 0.408_210_73], [0.268_629_54, 0.261_302_6, 0.275_777_1]);
+        let (mean, std) = CLIP;
         let this = Self {
             min_pixels: bound("min_pixels", "shortest_edge", 56 * 56)?,
             max_pixels: bound("max_pixels", "longest_edge", 28 * 28 * 1280)?,
@@ -154,6 +160,11 @@ impl ImageProcessor {
     /// Whether it splits images into tiles; `None` for a model that has no tiles.
     pub fn splits(&self) -> Option<bool> {
         self.tiling.map(|tiling| tiling.split)
+    }
+
+    /// If it could split images and does not: the settings that make transformers' processor do the same.
+    pub fn untiled_settings(&self) -> Option<serde_json::Value> {
+        self.tiling.filter(|tiling| !tiling.split).map(|tiling| tiling.off())
     }
 
     /// Image-pad tokens an image of that grid takes in the text.

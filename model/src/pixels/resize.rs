@@ -16,21 +16,21 @@ const CHANNELS: usize = 3;
 const BAND: usize = 16;
 
 /// A kernel, and how many source pixels it reaches at scale 1.
-type Filter = (fn(f64) -> f64, f64);
-const BICUBIC: Filter = (cubic, 2.0);
-const LANCZOS: Filter = (lanczos, 3.0);
+pub(super) type Filter = (fn(f64) -> f64, f64);
+pub(super) const BICUBIC: Filter = (cubic, 2.0);
+pub(super) const LANCZOS: Filter = (lanczos, 3.0);
 
 /// Resizes to `width` × `height` (both > 0). The horizontal pass comes first, as in Pillow ≤ 12.
 pub fn resize_bicubic(image: &RgbImage, width: usize, height: usize) -> RgbImage {
     resize(image, width, height, BICUBIC)
 }
 
-/// The same with a Lanczos filter. As in Pillow 13, the vertical pass comes first where the height shrinks over twice as much as the width.
-pub(super) fn resize_lanczos(image: &RgbImage, width: usize, height: usize) -> RgbImage {
+/// The same with any filter. As in Pillow 13, the vertical pass comes first where the height shrinks over twice as much as the width.
+pub(super) fn resize_with(image: &RgbImage, width: usize, height: usize, filter: Filter) -> RgbImage {
     let (in_w, in_h) = (image.width() as usize, image.height() as usize);
     match in_h.saturating_sub(height) > 2 * in_w.saturating_sub(width) {
-        true => resize(&resize(image, in_w, height, LANCZOS), width, height, LANCZOS),
-        false => resize(image, width, height, LANCZOS),
+        true => resize(&resize(image, in_w, height, filter), width, height, filter),
+        false => resize(image, width, height, filter),
     }
 }
 

@@ -1,22 +1,29 @@
-//! An image as square tiles and a view of the whole, with the sizes and roundings of transformers' Idefics3 image processor.
+//! An image as square tiles and a view of the whole, with the sizes and roundings of transformers' image processors.
 
-use super::resize::resize_lanczos;
+use super::resize::{BICUBIC, LANCZOS, resize_with};
 use crate::config::VisionConfig;
 use crate::error::ModelError;
 use crate::json::Object;
 use image::RgbImage;
 use image::imageops::crop_imm;
+use serde_json::{Value, json};
 
 /// The longest edge, in pixels, that the reference resizes an image to.
 pub(crate) const MAX_EDGE: usize = 4096;
-/// The key of the processor's settings that turns tiles on.
-pub(crate) const SPLITTING: &str = "do_image_splitting";
+
+/// How the grid of tiles is chosen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Rule {
+    /// Idefics3: it covers the image, which is first resized to this longest edge, also upwards.
+    Cover(usize),
+    /// InternVL: it is nearest to the image's aspect ratio among those of so many tiles, at least and at most.
+    Aspect(usize, usize),
+}
 
 /// Sizes are in pixels, and pairs are (height, width).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Tiling {
-    /// Every image is first resized to this longest edge, also upwards.
-    longest_edge: usize,
+    rule: Rule,
     tile: usize,
     /// The part of a tile's edge that whole patches cover. The encoder does not see the rest.
     pub seen: usize,
@@ -39,35 +46,75 @@ impl Tiling {
             let problem = format!("is {tile}, but the vision tower takes tiles of {seen} pixels; set it to that");
             return Err(c.error("max_image_size.longest_edge", problem));
         }
-        let split = c.boolean(SPLITTING)?.unwrap_or(true);
-        Ok(Self { longest_edge: edge("size", "size.", 4 * 364)?, tile, seen, split })
+        let split = c.boolean("do_image_splitting")?.unwrap_or(true);
+        Ok(Self { rule: Rule::Cover(edge("size", "size.", 4 * 364)?), tile, seen, split })
+    }
+
+    /// The same for InternVL. Its processor overrides the file's `crop_to_patches`.
+    pub fn read_by_aspect(c: &Object, vision: &VisionConfig) -> Result<Self, ModelError> {
+        let tile = vision.position_grid() * vision.patch_size;
+        if !c.get("size").is_some_and(|size| size["height"] == tile && size["width"] == tile) {
+            return Err(c.error("size", format!("must have the height and width {tile} of the vision tower's tiles")));
+        }
+        let most = c.size_or("max_patches", 256, 12)?;
+        Ok(Self { rule: Rule::Aspect(c.size_or("min_patches", most, 1)?, most), tile, seen: tile, split: most > 1 })
+    }
+
+    /// The settings of transformers' processor that turn tiles off.
+    pub fn off(&self) -> Value {
+        match self.rule {
+            Rule::Cover(_) => json!({"do_image_splitting": false}),
+            Rule::Aspect(..) => json!({"min_patches": 1, "max_patches": 1}),
+        }
     }
 
     /// Rows and columns of tiles for an image that is not empty; `[0, 0]` if it is only seen as a whole.
     pub fn tiles(&self, size: [usize; 2]) -> [usize; 2] {
-        let stretched = scaled(self.first_size(size), self.longest_edge.next_multiple_of(self.tile), |side| side);
-        Some(stretched.map(|side| side.div_ceil(self.tile))).filter(|&n| self.split && n != [1, 1]).unwrap_or([0, 0])
+        let grid = match self.rule {
+            Rule::Cover(edge) => scaled(first_size(size, edge), edge.next_multiple_of(self.tile), |side| side)
+                .map(|side| side.div_ceil(self.tile)),
+            Rule::Aspect(least, most) => self.nearest(size, least, most),
+        };
+        if self.split && grid != [1, 1] { grid } else { [0, 0] }
     }
 
-    fn first_size(&self, size: [usize; 2]) -> [usize; 2] {
-        scaled(size, self.longest_edge, |side| side.next_multiple_of(2))
+    /// Of two grids that are as near, the larger wins if the image has over half its pixels.
+    fn nearest(&self, [height, width]: [usize; 2], least: usize, most: usize) -> [usize; 2] {
+        let off = |[rows, columns]: [usize; 2]| (width as f64 / height as f64 - columns as f64 / rows as f64).abs();
+        let filled = |[rows, columns]: [usize; 2]| 2 * height * width > self.tile.pow(2) * rows * columns;
+        let grids = (least..=most).flat_map(|n| (1..=n).filter(move |&c| n.is_multiple_of(c)).map(move |c| [n / c, c]));
+        let better =
+            |best, grid| if off(grid) < off(best) || (off(grid) == off(best) && filled(grid)) { grid } else { best };
+        grids.reduce(better).unwrap_or([1, 1])
     }
 
     /// The tiles in raster order, then the whole image.
     pub fn crops(&self, image: &RgbImage) -> Vec<RgbImage> {
         let size = [image.height() as usize, image.width() as usize];
-        let ([height, width], [rows, columns], tile) = (self.first_size(size), self.tiles(size), self.tile);
-        let mut image = resize_lanczos(image, width, height);
-        if rows > 0 {
-            image = resize_lanczos(&image, columns * tile, rows * tile);
-        }
-        let seen = self.seen as u32;
+        let ([rows, columns], tile, seen) = (self.tiles(size), self.tile, self.seen as u32);
+        let (canvas, whole) = match self.rule {
+            Rule::Cover(edge) => {
+                let [height, width] = first_size(size, edge);
+                let mut canvas = resize_with(image, width, height, LANCZOS);
+                if rows > 0 {
+                    canvas = resize_with(&canvas, columns * tile, rows * tile, LANCZOS);
+                }
+                let whole = resize_with(&canvas, tile, tile, LANCZOS);
+                (canvas, whole)
+            }
+            Rule::Aspect(..) => {
+                (resize_with(image, columns * tile, rows * tile, BICUBIC), resize_with(image, tile, tile, BICUBIC))
+            }
+        };
         let crop = |of: &RgbImage, row, column| {
             crop_imm(of, (column * tile) as u32, (row * tile) as u32, seen, seen).to_image()
         };
-        let tiles = (0..rows * columns).map(|i| crop(&image, i / columns, i % columns));
-        tiles.chain([crop(&resize_lanczos(&image, tile, tile), 0, 0)]).collect()
+        (0..rows * columns).map(|i| crop(&canvas, i / columns, i % columns)).chain([crop(&whole, 0, 0)]).collect()
     }
+}
+
+fn first_size(size: [usize; 2], edge: usize) -> [usize; 2] {
+    scaled(size, edge, |side| side.next_multiple_of(2))
 }
 
 /// The size whose longer side is `edge`. The shorter one is truncated, then rounded by `round`.

@@ -37,7 +37,7 @@ impl Processor {
         let pads = self.images.as_ref().ok_or_else(blind)?.tokens(crops.grid);
         let frame = match self.layout {
             ImageLayout::Dynamic => Vec::from_iter(self.image_token),
-            ImageLayout::Tiled { markup } => self.tokenizer.encode(&markup(crops.tiles))?,
+            ImageLayout::Tiled { markup, .. } => self.tokenizer.encode(&markup(crops.tiles))?,
         };
         let repeated = |id| std::iter::repeat_n(id, if Some(id) == self.image_token { pads } else { 1 });
         Ok(frame.into_iter().flat_map(repeated).collect())
@@ -47,12 +47,13 @@ impl Processor {
     pub fn unexpanded_ids(&self, prompt: &EncodedPrompt) -> Vec<u32> {
         let (mut out, mut rest) = (Vec::new(), &prompt.ids[..]);
         for image in &prompt.images {
-            // With or without tiles, an image ends with the ids of its whole view and begins with the first of them.
+            // With or without tiles, an image begins with the first id of its whole view and ends with the others.
             let whole = self.image_ids(&Crops { grid: image.grid, tiles: [0, 0] }).unwrap_or_default();
             let Some(start) = rest.iter().position(|id| Some(id) == whole.first()) else { break };
-            let Some(last) = rest.windows(whole.len()).position(|ids| ids == whole) else { break };
+            let end = &whole[usize::from(matches!(self.layout, ImageLayout::Tiled { .. }))..];
+            let Some(last) = rest.windows(end.len()).position(|ids| ids == end) else { break };
             out.extend(rest[..start].iter().chain(&self.image_token));
-            rest = &rest[last + whole.len()..];
+            rest = &rest[last + end.len()..];
         }
         [&out, rest].concat()
     }

@@ -157,11 +157,13 @@ pub struct Layer {
     pub norms: [Norm; 2],
     pub attention: Attention,
     pub mlp: Mlp,
+    /// Layer scale: factors on the attention's and the MLP's output.
+    pub scales: Option<[Tensor; 2]>,
 }
 
 impl Layer {
     pub(super) fn tensors(&self) -> impl Iterator<Item = &Tensor> {
-        let Self { norms: [first, second], attention: Attention { qkv, qk_norm, out, mixer, .. }, mlp } = self;
+        let Self { norms: [first, second], attention: Attention { qkv, qk_norm, out, mixer, .. }, mlp, scales } = self;
         let attention = qkv.tensors().chain(qk_norm.iter().flatten().flat_map(Norm::tensors)).chain(out.tensors());
         let delta =
             if let Mixer::Delta(d) = mixer { vec![&d.conv, &d.a_log, &d.dt_bias, &d.norm.weight] } else { Vec::new() };
@@ -172,5 +174,6 @@ impl Layer {
             .chain(second.tensors())
             .chain(mlp.up.tensors())
             .chain(mlp.down.tensors())
+            .chain(scales.iter().flatten())
     }
 }

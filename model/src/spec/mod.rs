@@ -68,9 +68,14 @@ impl VisionSpec {
     }
 
     fn tensors(&self) -> impl Iterator<Item = &Tensor> {
-        let Encoder { patch, positions, layers, .. } = &self.encoder;
+        let Encoder { patch, class_token, positions, layers, .. } = &self.encoder;
         let projectors = self.projectors().flatten().flat_map(Step::tensors);
-        patch.tensors().chain(positions).chain(layers.iter().flat_map(Layer::tensors)).chain(projectors)
+        patch
+            .tensors()
+            .chain(class_token)
+            .chain(positions)
+            .chain(layers.iter().flat_map(Layer::tensors))
+            .chain(projectors)
     }
 }
 
@@ -80,8 +85,8 @@ pub enum ImageLayout {
     /// One grid of patches, as close to the image's own size as the pixel bounds allow.
     Dynamic,
     /// Square tiles and a view of the whole image, each a pass of the encoder. `markup` writes the text of an image of so many rows and columns
-    /// of tiles, with one image token for each pass.
-    Tiled { markup: fn([usize; 2]) -> String },
+    /// of tiles, with one image token for each pass. `by_aspect`: the grid is the one nearest to the image's aspect ratio, not the one that covers it.
+    Tiled { markup: fn([usize; 2]) -> String, by_aspect: bool },
 }
 
 /// A vision transformer.
@@ -89,6 +94,8 @@ pub enum ImageLayout {
 pub struct Encoder {
     /// The patch convolution, as a matrix on flattened patches.
     pub patch: Linear,
+    /// A learned row before the patches of each image. It has the first position, and no projector sees it.
+    pub class_token: Option<Tensor>,
     /// Learned positions `[side², hidden]`, interpolated to each grid.
     pub positions: Option<Tensor>,
     /// Base of the 2-D rotary positions, if it has them.

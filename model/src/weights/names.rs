@@ -9,9 +9,10 @@ pub(super) enum Meaning {
     Buffer,
 }
 
-/// Prefixes of the decoder and of the vision tower: of the hub's two namings first, then of other writers.
-const TEXT: [&str; 4] = ["model.language_model.", "model.", "language_model.model.", ""];
+/// Prefixes of the decoder and of the vision tower: of the hub's namings first, then of other writers.
+const TEXT: [&str; 5] = ["model.language_model.", "model.", "language_model.model.", "language_model.", ""];
 const VISION: [&str; 2] = ["model.visual.", "visual."];
+const LLAVA: [&str; 2] = ["vision_tower.", "multi_modal_projector."];
 const HEAD: [&str; 4] = ["lm_head.", "model.lm_head.", "language_model.lm_head.", "model.language_model.lm_head."];
 /// What decoder tensors go on with after their prefix.
 const TEXT_PARTS: [&str; 3] = ["layers.", "embed_tokens.", "norm."];
@@ -28,9 +29,12 @@ pub(super) fn meaning(name: &str) -> Meaning {
     if let Some(rest) = VISION.iter().find_map(|p| name.strip_prefix(p)) {
         return with(&VISION, rest);
     }
+    if let Some(rest) = name.strip_prefix("model.").filter(|rest| LLAVA.iter().any(|p| rest.starts_with(p))) {
+        return with(&["model.", ""], rest);
+    }
     let text = TEXT.iter().filter_map(|p| name.strip_prefix(p));
     match text.into_iter().find(|rest| TEXT_PARTS.iter().any(|part| rest.starts_with(part))) {
-        Some(rest) => with(&TEXT[..2], rest),
+        Some(rest) => with(&TEXT[..3], rest),
         None => Meaning::Weight(vec![name.to_owned()]),
     }
 }

@@ -10,6 +10,7 @@ mod exported;
 mod families;
 mod gguf;
 mod images;
+mod internvl;
 mod prompts;
 mod saved;
 mod smolvlm;

@@ -54,6 +54,8 @@ pub struct Needs {
     pub pixels: [u64; 2],
     /// The model could split images into tiles, and must not.
     pub untiled: bool,
+    /// How its processor is told so; SmolVLM's way if not given.
+    pub untiled_settings: Option<Value>,
     /// Whole models come by NCCL.
     pub nccl: bool,
     /// It shares its GPUs with the learner: it must be able to sleep, and is not started before it is needed.
@@ -64,7 +66,7 @@ impl Needs {
     /// `untiled`, or those of `pixels` that are set, as image processors take them.
     pub(super) fn image_sizes(&self) -> Option<Value> {
         if self.untiled {
-            return Some(serde_json::json!({"do_image_splitting": false}));
+            return self.untiled_settings.clone().or_else(|| Some(serde_json::json!({"do_image_splitting": false})));
         }
         let set = ["min_pixels", "max_pixels"].into_iter().zip(self.pixels).filter(|(_, pixels)| *pixels > 0);
         (self.pixels != [0; 2]).then(|| set.collect())
@@ -252,7 +254,7 @@ mod tests {
 
     #[test]
     fn what_vllm_needs_is_added_unless_it_is_said() {
-        let needs = Needs { lora_rank: Some(12), pixels: [0, 50176], untiled: false, nccl: true, colocated: false };
+        let needs = Needs { lora_rank: Some(12), pixels: [0, 50176], nccl: true, ..Needs::default() };
         let full = completed(
             ServerKind::Vllm,
             "CUDA_VISIBLE_DEVICES={n} vllm serve dir --port=9",

@@ -16,7 +16,13 @@ pub fn check(f: &Fixture, report: &mut Report) -> Result<()> {
     let gradient = trainer.gradient();
     for entry in f.checkpoint.layout.entries() {
         let name = format!("gradient.{}", entry.name);
-        let (_, want) = f.tensors.f32(&name).ok_or_else(|| format!("expected.safetensors has no {name}"))?;
+        // Where the hub's name is not the Python model's.
+        let in_python = format!("gradient.model.{}", entry.name.replace("language_model.model.", "language_model."));
+        let (_, want) = f
+            .tensors
+            .f32(&name)
+            .or_else(|| f.tensors.f32(&in_python))
+            .ok_or_else(|| format!("expected.safetensors has no {name}"))?;
         // The floor is for the bias of keys without rope, whose gradient is zero but for rounding.
         let scale = want.iter().fold(1e-2f32, |largest, x| largest.max(x.abs()));
         report.check(&name, max_diff(&gradient[entry.range.clone()], &want) / f64::from(scale), 1e-3);

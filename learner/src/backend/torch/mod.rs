@@ -96,13 +96,15 @@ impl Torch {
 
 fn vision(model: &ModelConfig) -> Option<Value> {
     let v = model.vision.as_ref()?;
-    let tile = if matches!(model.spec().vision?.images, ImageLayout::Tiled { .. }) { v.position_grid() } else { 0 };
+    let images = v.spec().images;
+    let tile = if matches!(images, ImageLayout::Tiled { .. }) { v.position_grid() } else { 0 };
     Some(json!({
         "token": model.image_token_id,
         "patch": v.patch_size,
         "patch_numbers": v.patch_dim(),
         "merge": v.spatial_merge_size,
         "tile": tile,
+        "nested": matches!(images, ImageLayout::Tiled { by_aspect: false, .. }),
     }))
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Must equal `PROTOCOL` of the package.
-const PROTOCOL: &str = "1";
+const PROTOCOL: &str = "2";
 const INSTALL: &str = "in Quorum's source directory, run: python3 -m pip install ./learner/python";
 /// Importing torch from a network file system and opening a GPU take their time.
 const CHECK: Duration = Duration::from_secs(240);
