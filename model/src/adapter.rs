@@ -82,19 +82,25 @@ pub fn peft_format(model: &Checkpoint, parts: &Partition, base: &str) -> Result<
     Ok((layout, config(model, lora, base)))
 }
 
+/// Where the decoder of a vision-language model is in the Python model.
+fn decoder_module(model: &Checkpoint) -> Option<&'static str> {
+    let described = model.config.vision.as_ref().map(|vision| vision.tower.design.decoder_module);
+    described.or(model.config.sees().then_some("model.language_model."))
+}
+
 /// The name a module has inside the Python model, which for a vision-language model may differ from that in its files.
 fn module(model: &Checkpoint, name: &str) -> String {
-    match (&model.config.vision, name.strip_prefix(model.config.family.decoder.prefix)) {
-        (Some(vision), Some(rest)) => format!("{}{rest}", vision.tower.design.decoder_module),
+    match (decoder_module(model), name.strip_prefix(model.config.family.decoder.prefix)) {
+        (Some(decoder), Some(rest)) => format!("{decoder}{rest}"),
         _ => name.to_owned(),
     }
 }
 
 fn config(model: &Checkpoint, lora: &Lora, base: &str) -> Value {
     // The vision tower has layers of the same names, which carry no adapter.
-    let targets = match &model.config.vision {
-        Some(vision) => {
-            let decoder = vision.tower.design.decoder_module.replace('.', r"\.");
+    let targets = match decoder_module(model) {
+        Some(decoder) => {
+            let decoder = decoder.replace('.', r"\.");
             Value::from(format!(r"{decoder}layers\.\d+\.(self_attn|mlp)\.({})", lora.targets.join("|")))
         }
         None => Value::from(lora.targets.clone()),

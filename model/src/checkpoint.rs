@@ -5,11 +5,12 @@ mod settings;
 use crate::config::ModelConfig;
 use crate::durable::{write_directory, write_file};
 use crate::error::ModelError;
+use crate::families::Arithmetic;
 use crate::hints;
 use crate::json::{parse_object, to_text};
 use crate::layout::Layout;
 use crate::processor::{Processor, TemplateOptions};
-use crate::weights::{SaveDtype, ShardLimit, StoredWeights, write_model};
+use crate::weights::{SaveDtype, ShardLimit, StoredWeights, list_tensors, write_model};
 use quorum_core::config::RunConfig;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const CONFIG: &str = "config.json";
+/// [`ModelConfig::listed`] among the side files, for workers. It is made when a directory is opened, and never exported.
+const LISTED: &str = "quorum_tensors.json";
 const TIED: &str = "tie_word_embeddings";
 /// Files that travel with the weights. A fixed list, because directories also hold things that are no part of a model.
 const SIDE_FILES: [&str; 15] = [
@@ -97,6 +100,13 @@ impl Checkpoint {
             let remedy = hints::without_config(dir);
             return Err(ModelError::MissingFile { place, file: CONFIG.to_owned(), remedy });
         }
+        let family = ModelConfig::from_json(&files[CONFIG]).map_err(|e| e.in_place(&place))?.family;
+        if family.arithmetic == Arithmetic::Library {
+            files.extend(
+                list_tensors(dir, family)
+                    .map(|listed| (LISTED.to_owned(), Value::from_iter(listed).to_string().into())),
+            );
+        }
         let mut this = Self::build(files).map_err(|e| e.in_place(&place))?;
         if this.config.tie_word_embeddings && StoredWeights::heads_differ(dir, &this.layout) {
             this = this.untied().map_err(|e| e.in_place(&place))?;
@@ -135,12 +145,14 @@ impl Checkpoint {
             file: CONFIG.to_owned(),
             remedy: "give a model directory in Hugging Face's layout".to_owned(),
         })?;
-        let config = ModelConfig::from_json(json)?;
+        let listed = side_files.get(LISTED).map(|bytes| serde_json::from_slice(bytes)).transpose();
+        let listed = listed.map_err(|e| ModelError::Json { file: LISTED.to_owned(), problem: e.to_string() })?;
+        let config = ModelConfig { listed, ..ModelConfig::from_json(json)? };
         let processor = Processor::from_files(&side_files, &config)?;
         let layout = Arc::new(Layout::of(&config));
         let mut notes = processor.tokenizer().notes().to_vec();
         let templates = ["chat_template.json", "chat_template.jinja"];
-        if config.vision.is_some() && templates.iter().all(|name| side_files.contains_key(*name)) {
+        if config.sees() && templates.iter().all(|name| side_files.contains_key(*name)) {
             notes.push(
                 "of chat_template.json and chat_template.jinja the former is used, as in transformers".to_owned(),
             );

@@ -7,6 +7,7 @@ pub(crate) use parse::{MAX_LAYERS, MAX_WIDTH};
 pub use rope::RopeScaling;
 
 use crate::families::{Activation, Family, Tower};
+use std::collections::BTreeMap;
 
 /// Shapes of one model. Units: elements.
 #[derive(Debug, Clone, PartialEq)]
@@ -19,9 +20,21 @@ pub struct ModelConfig {
     pub vision_start_token_id: Option<u32>,
     pub vision_end_token_id: Option<u32>,
     pub tie_word_embeddings: bool,
+    /// The names and shapes in the checkpoint's files, for a family that we do not compute.
+    pub listed: Option<BTreeMap<String, Vec<usize>>>,
 }
 
 impl ModelConfig {
+    /// Whether it takes images.
+    pub fn sees(&self) -> bool {
+        self.vision.is_some() || self.family.has_own_processor()
+    }
+
+    /// Whether a tensor belongs to an encoder or its projector.
+    pub fn is_vision(&self, name: &str) -> bool {
+        self.sees() && !name.starts_with(self.family.decoder.prefix) && name != self.head_name()
+    }
+
     /// Hub name of a decoder tensor, e.g. `layers.0.mlp.up_proj.weight` → `model.layers.0.mlp.up_proj.weight`.
     pub fn text_name(&self, rest: &str) -> String {
         format!("{}{rest}", self.family.decoder.prefix)

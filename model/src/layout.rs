@@ -15,6 +15,13 @@ pub struct Entry {
     pub range: Range<usize>,
 }
 
+impl Entry {
+    /// A scalar is a bound on activations, as in Gemma 4, and may be infinite.
+    pub(crate) fn must_be_finite(&self) -> bool {
+        !self.shape.is_empty()
+    }
+}
+
 /// All tensors of a model, in slab order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Layout {
@@ -28,6 +35,11 @@ impl Layout {
     ///
     /// Neighbours are chosen so that fused GEMM views are contiguous: q, k, v weights (then their biases), gate and up.
     pub fn of(config: &ModelConfig) -> Self {
+        if let Some(listed) = &config.listed {
+            return Self::new(
+                listed.clone().into_iter().filter(|(name, _)| name != "lm_head.weight" || !config.tie_word_embeddings),
+            );
+        }
         Self::new(config.spec().tensors().map(|tensor| (tensor.name.clone(), tensor.shape.clone())))
     }
 

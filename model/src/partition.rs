@@ -6,7 +6,6 @@ use crate::error::ModelError;
 use crate::layout::{Entry, Layout};
 use quorum_core::config::{Precision, TrainSection};
 use quorum_core::seed::Stream;
-use std::collections::HashSet;
 use std::sync::Arc;
 
 /// One of the two slabs.
@@ -61,9 +60,7 @@ impl Partition {
         if train.freeze.is_empty() {
             return Ok(Self { precision: train.precision, ..Self::full(layout.clone()) });
         }
-        let spec = config.spec();
-        let vision = spec.vision_names();
-        let frozen = |e: &&Entry| train.freeze.iter().any(|p| p == part_of(config, &vision, &e.name));
+        let frozen = |e: &&Entry| train.freeze.iter().any(|p| p == part_of(config, &e.name));
         let trainable = layout_of(layout.entries().iter().filter(|e| !frozen(e)));
         if trainable.total() == 0 {
             let problem = format!("train.freeze = {:?} leaves nothing of this model to learn", train.freeze);
@@ -77,7 +74,8 @@ impl Partition {
         let rank = train.lora.rank as usize;
         let layers = config.text_name("layers.");
         let mut tensors = Vec::new();
-        for e in layout.entries() {
+        // Experts are no linear layers of their own in PEFT or in the servers.
+        for e in layout.entries().iter().filter(|e| !e.name.contains("expert")) {
             let Some(module) = e.name.strip_prefix(&layers).and(e.name.strip_suffix(".weight")) else { continue };
             let last = module.rsplit('.').next().unwrap_or_default();
             if let (true, [rows, columns]) = (train.lora.targets.iter().any(|t| t == last), e.shape.as_slice()) {
@@ -125,10 +123,10 @@ impl Partition {
 }
 
 /// The part of the model a tensor belongs to, as `train.freeze` names it.
-fn part_of(config: &ModelConfig, vision: &HashSet<&str>, name: &str) -> &'static str {
-    if vision.contains(name) {
+fn part_of(config: &ModelConfig, name: &str) -> &'static str {
+    if config.is_vision(name) {
         "vision"
-    } else if name == config.embedding_name() || name == config.head_name() {
+    } else if name.starts_with(&config.text_name("embed_tokens")) || name == config.head_name() {
         "embeddings"
     } else {
         "language"

@@ -4,6 +4,7 @@ mod bounds;
 mod image_tokens;
 mod length;
 mod options;
+mod own;
 
 pub use length::PromptLength;
 pub use options::TemplateOptions;
@@ -44,6 +45,8 @@ pub struct Processor {
     template: ChatTemplate,
     options: TemplateOptions,
     images: Option<ImageProcessor>,
+    /// Where images are left to the checkpoint's own processor: the most tokens that it makes of one.
+    own_tokens: Option<usize>,
     image_token: Option<u32>,
     video_token: Option<u32>,
     layout: ImageLayout,
@@ -60,7 +63,7 @@ impl Processor {
     /// Names the file that is missing or broken.
     pub(crate) fn from_files(files: &BTreeMap<String, Vec<u8>>, config: &ModelConfig) -> Result<Self, ModelError> {
         let tokenizer = TextTokenizer::from_files(files, config)?;
-        let template = ChatTemplate::parse(&template_source(files, config.vision.is_some())?)?;
+        let template = ChatTemplate::parse(&template_source(files, config.sees())?)?;
         let images = match &config.vision {
             None => None,
             Some(vision) => {
@@ -76,6 +79,7 @@ impl Processor {
             template,
             options,
             images,
+            own_tokens: config.family.has_own_processor().then(|| own::most_tokens(files)).transpose()?,
             image_token,
             video_token,
             layout: spec.vision.map_or(ImageLayout::Dynamic, |vision| vision.images),
@@ -148,7 +152,7 @@ impl Processor {
             );
             return Err(ModelError::Prompt(problem));
         }
-        if images > 0 && self.images.is_none() {
+        if images > 0 && self.images.is_none() && self.own_tokens.is_none() {
             return Err(blind());
         }
         let content = if marks == 0 { self.plain(text) } else { interleave(text) };
@@ -166,6 +170,9 @@ impl Processor {
     /// The template refuses it, the images do not match its image parts, an image cannot be encoded, or the prompt is too long.
     pub fn encode_messages(&self, messages: &Value, images: &[RgbImage]) -> Result<EncodedPrompt, ModelError> {
         let ids = self.conversation_ids(messages)?;
+        if let Some(tokens) = self.own_tokens {
+            return self.unexpanded(ids, images, tokens);
+        }
         let ids = self.expand(&ids, &self.crops(images.iter().map(RgbImage::dimensions))?)?;
         let images = self.encode_images(images)?;
         let grids: Vec<[usize; 3]> = images.iter().map(|i| i.grid).collect();

@@ -23,8 +23,9 @@ def group():
 def one_pass(group, checkpointing=False, logits=1 << 30):
     """The shapes that are saved for the backward pass, the gradient, and the size of the vocabulary."""
     weights = load_file(MODEL / "model.safetensors")
+    shapes = {name: list(weight.shape) for name, weight in weights.items()}
     tied = "lm_head.weight" not in weights
-    settings = Settings(str(MODEL), tied, list(weights), [], 0, 0, "float32", checkpointing, 1, [], logits)
+    settings = Settings(str(MODEL), tied, shapes, {}, 0, 0, "float32", checkpointing, 1, [], logits)
     policy, saved = Policy(settings, None, group), []
     for shard, weight in zip(local(policy.tensors.values()), weights.values(), strict=True):
         shard.copy_(weight)

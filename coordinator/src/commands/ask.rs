@@ -5,7 +5,6 @@ use super::options::RunOptions;
 use super::scratch::{Scratch, written};
 use super::subject::Subject;
 use super::subrun::Subruns;
-use crate::hub::{self, Part};
 use crate::rundir::LEDGER;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
@@ -45,7 +44,7 @@ pub(super) fn ask(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
     );
     let place = Scratch::new("ask");
     config.data = one_row(&config.data, question, &options.image, &place.0)?;
-    let (_, config) = subject.with_weights(hub::fetched(config, Part::Whole)?, &place.0)?;
+    let (_, config) = subject.with_weights(run.fetched(config, false)?, &place.0)?;
     let row = rows_of(&Subruns::new(run, options.workers), &config, 0, &place.0)?.pop().unwrap_or_default();
     let response = row.response.with_context(|| format!("no answer: {}", row.error.unwrap_or_default()))?;
     if row.finish_reason.as_deref() == Some("length") {

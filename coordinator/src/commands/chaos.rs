@@ -3,7 +3,6 @@
 use super::options::RunOptions;
 use super::scratch::{Scratch, cluster, unless_stopped};
 use super::subrun::{Subruns, run_quietly};
-use crate::hub::{self, Part};
 use crate::prepare::{RunRequest, configuration, fit::lacking};
 use crate::questions::program::last_line;
 use crate::rundir::{CONFIG, REPORT};
@@ -69,7 +68,7 @@ pub(super) fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<
     if let Some(line) = lacking(&config) {
         bail!(line);
     }
-    config = hub::fetched(config, Part::Whole)?;
+    config = run.fetched(config, true)?;
     let scratch = Scratch::new("chaos");
     let dir = options.to.clone().unwrap_or_else(|| scratch.0.clone());
     let dir = std::path::absolute(dir)?;

@@ -180,7 +180,7 @@ fn facts(
         adapter: false,
         update_kept: None,
         row_system: meta("row_system"),
-        images: checkpoint.config.vision.is_some(),
+        images: checkpoint.config.sees(),
         dtype: dtype.torch_name().to_owned(),
         quorum_version: match meta("quorum_version") {
             version if version.is_empty() => env!("CARGO_PKG_VERSION").to_owned(),

@@ -1,5 +1,6 @@
 //! The flags of a run, which other sub-commands take, too.
 
+use crate::hub::{self, Backends, HubError, Part};
 use crate::launcher::Devices;
 use crate::prepare::RunRequest;
 use crate::show::Style;
@@ -181,6 +182,15 @@ impl RunOptions {
             bail!(reason);
         }
         Ok(())
+    }
+
+    /// The configuration with its model and data on this machine, unless the command's backends cannot compute the model.
+    pub(super) fn fetched(&self, config: RunConfig, trains: bool) -> Result<RunConfig, HubError> {
+        let devices = self.devices();
+        let learner = (trains && !config.learner.uses_torch()).then_some(&devices.learner[..]);
+        // Workers that are started elsewhere may have servers.
+        let sampler = (self.engine_url.is_empty() && (self.workers > 0 || !trains)).then_some(&devices.workers[..]);
+        hub::fetched(config, Part::For(Backends::on(learner, sampler)))
     }
 
     /// Devices of the processes that are started here.

@@ -4,7 +4,6 @@
 use super::options::RunOptions;
 use super::run::HALTED;
 use super::subrun::{Reported, Subruns, run_visibly};
-use crate::hub::{self, Part};
 use crate::prepare::fit::{fit, lacking};
 use crate::prepare::{configuration, usable_training_data};
 use crate::rundir::LEDGER;
@@ -38,7 +37,7 @@ pub(super) fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<
     check(&config)?;
     let mut second = config.clone();
     second.model.path.clone_from(&options.with);
-    let (config, second) = (hub::fetched(config, Part::Whole)?, hub::fetched(second, Part::Whole)?);
+    let (config, second) = (run.fetched(config, true)?, run.fetched(second, true)?);
     let mut models = [PathBuf::from(&config.model.path), std::path::absolute(&second.model.path)?];
     let questions = common_questions(&config, &second)?;
     let (config, _) = fit(config, questions);

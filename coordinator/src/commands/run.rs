@@ -2,7 +2,6 @@
 
 use super::options::RunOptions;
 use super::running::{FAREWELL, begin};
-use crate::hub::{self, Part};
 use crate::launcher;
 use crate::ledger::Ledger;
 use crate::ledger::supervised_per_step;
@@ -77,7 +76,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     }
     check_flags(options, &config)?;
     let place = mirror::wanted(&config.run.mirror).context("run.mirror")?;
-    let config = hub::fetched(config, Part::Whole)?;
+    let config = options.fetched(config, true)?;
     let sockets = bind(&config.cluster)?;
     let mut prepared = prepare(&request, config).await?;
     if !options.engine_url.is_empty() {

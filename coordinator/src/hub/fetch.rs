@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 /// Configuration, tokenizer, processor and chat template.
 const SIDE_FILES: [&str; 4] = [".json", ".jinja", ".txt", ".model"];
+const CONFIG: &str = "config.json";
 const CARD: &str = "README.md";
 const WEIGHTS: &str = "model.safetensors";
 const INDEX: &str = "model.safetensors.index.json";
@@ -164,11 +165,19 @@ impl Hub {
 
 /// Fetches the side files and one set of weights: the single file, or else the shards that the index names.
 async fn model(snapshot: Snapshot<RepoTypeModel>, part: Part) -> Result<PathBuf, HFError> {
-    let (dir, whole) = (snapshot.dir(), part == Part::Whole);
+    let dir = snapshot.dir();
     // Sub-folders hold the same weights in other formats.
     let is_side = |file: &str| {
         !file.contains('/') && !file.ends_with(".index.json") && SIDE_FILES.iter().any(|end| file.ends_with(end))
     };
+    let mut whole = part != Part::Shapes;
+    if let Part::For(backends) = part {
+        snapshot.fetch(|file| file == CONFIG).await?;
+        // Opening the model will say what is wrong with its configuration.
+        let unknown =
+            std::fs::read(dir.join(CONFIG)).is_ok_and(|json| quorum_model::ModelConfig::from_json(json).is_err());
+        whole = !unknown && backends.refusal(&dir, "").is_none();
+    }
     snapshot.fetch(|file| is_side(file) || whole && file == WEIGHTS).await?;
     if whole && !holds_weights(&dir) {
         snapshot.fetch(|file| file == INDEX).await?;

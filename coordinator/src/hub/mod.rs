@@ -7,8 +7,11 @@ mod fetch;
 mod progress;
 #[cfg(feature = "hub")]
 mod snapshot;
+mod support;
 #[cfg(all(test, feature = "hub"))]
 mod tests;
+
+pub use support::Backends;
 
 use quorum_core::config::RunConfig;
 use std::path::{Path, PathBuf};
@@ -21,6 +24,8 @@ pub enum Part {
     Whole,
     /// All but the weights: enough for a plan.
     Shapes,
+    /// The whole if these can compute it. Otherwise it is refused, from the hub or not.
+    For(Backends),
 }
 
 /// Why something of the hub is not here.
@@ -82,6 +87,7 @@ pub(crate) fn is_asked(config: &mut RunConfig) -> bool {
 /// By key: a name that is none, a repository that is not there or not for everybody, a hub that is not reached or falls silent.
 pub fn fetched(config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
     let mut config = crate::bundled::located(config);
+    let name = config.model.path.clone();
     for (key, place) in places(&mut config).into_iter().filter(|(key, place)| is_remote(key, place)) {
         let found = parse(place, key != "model.path").and_then(|name| {
             let directory = directory(&name, part)?;
@@ -90,6 +96,11 @@ pub fn fetched(config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
         let local =
             if is_name(place) { "" } else { "there is no such local directory, so it was tried as a hub name: " };
         *place = found.map_err(|reason| HubError { key, place: place.clone(), reason: format!("{local}{reason}") })?;
+    }
+    if let Part::For(backends) = part
+        && let Some(reason) = backends.refusal(config.model.path.as_ref(), &name)
+    {
+        return Err(HubError { key: "model.path", place: name, reason });
     }
     Ok(config)
 }

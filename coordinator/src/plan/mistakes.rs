@@ -1,7 +1,7 @@
 //! All that keeps a run from starting, each found on its own so that one mistake does not hide another.
 
 use super::{Found, Model, Plan, Setting};
-use crate::hub::{self, Part};
+use crate::hub::{self, Backends, Part};
 use crate::prepare::fit::{fit_positions, lacking, unevaluated};
 use crate::prepare::unusual::of_data;
 use crate::prepare::{self, RunRequest};
@@ -10,7 +10,7 @@ use crate::{launcher, mirror};
 use quorum_cluster::certificate::Revoked;
 use quorum_cluster::token::Token;
 use quorum_core::config::{self, Examined, RunConfig};
-use quorum_model::{Checkpoint, ModelConfig};
+use quorum_model::{Arithmetic, Checkpoint, ModelConfig};
 use std::path::Path;
 
 /// Bytes of the weights that are looked at for values that are not finite. A run reads them all.
@@ -23,7 +23,7 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> F
     plan.notes.extend(recipe.map(config::said_of));
     let config = prepare::placed(config, request);
     let absent = lacking(&config);
-    let of_hub = hub::is_model_name(&config.model.path);
+    let name = config.model.path.clone();
     let (config, reached) = match hub::fetched(config.clone(), Part::Shapes) {
         Ok(config) => (config, true),
         Err(e) => {
@@ -40,7 +40,18 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> F
         None => plan.notes.extend(unevaluated(&found.config)),
     }
     if reached && !found.config.model.path.is_empty() {
-        model(&mut found, of_hub, plan);
+        model(&mut found, hub::is_model_name(&name), plan);
+        let (c, devices) = (&found.config, setting.devices);
+        let learner = (!c.learner.uses_torch()).then_some(&devices.learner[..]);
+        let sampler = (!setting.served && !c.cluster.colocate).then_some(&devices.workers[..]);
+        plan.mistakes.extend(Backends::on(learner, sampler).refusal(c.model.path.as_ref(), &name));
+        if found
+            .model
+            .take_if(|m| m.config.family.arithmetic == Arithmetic::Library && m.config.listed.is_none())
+            .is_some()
+        {
+            plan.notes.push("model.path: memory is not estimated, because this family's sizes are read from its weights; download them first".to_owned());
+        }
     }
     if reached && !found.config.data.train.is_empty() {
         data(&mut found, plan);

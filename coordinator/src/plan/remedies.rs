@@ -64,7 +64,7 @@ pub(super) fn remedies(
     let lora = LoraSection { rank: train.lora.rank.max(RANK), ..train.lora.clone() };
     if train.lora.rank == 0 {
         if train.freeze.is_empty() {
-            let parts = if model.config.vision.is_some() { &["vision", "embeddings"][..] } else { &["embeddings"] };
+            let parts = if model.config.sees() { &["vision", "embeddings"][..] } else { &["embeddings"] };
             let t = TrainSection { freeze: parts.iter().map(|p| (*p).to_owned()).collect(), ..train.clone() };
             try_it(&format!("train.freeze={parts:?}"), trained(demand, &t), workers);
         }

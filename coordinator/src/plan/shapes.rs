@@ -137,12 +137,12 @@ impl Shapes {
             projected: tower.projectors().map(|steps| projected(steps, v.merged_size())).sum(),
             tile: matches!(tower.images, ImageLayout::Tiled { .. }).then_some(v.num_position_embeddings as u64),
         });
-        let (visual, head) = (spec.vision_names(), config.head_name());
+        let head = config.head_name();
         let mut parts = Parts::default();
         for e in layout.entries() {
             let n = e.range.len() as u64;
             match e.name.as_str() {
-                name if visual.contains(name) => parts.vision += n,
+                name if config.is_vision(name) => parts.vision += n,
                 name if name == spec.embedding.name => parts.embedding += n,
                 name if name == head => parts.head += n,
                 _ => parts.decoder += n,

@@ -19,6 +19,8 @@ class Pack(TypedDict):
     positions: list[list[int]]
     next_position: int
     grids: list[list[int]]
+    # Widths and heights of the images, if they are left to the checkpoint's processor.
+    sizes: list[list[int]]
     responses: list[list[int]]
 
 
@@ -50,6 +52,8 @@ class MicroBatch(NamedTuple):
     # For each response token: the index of the token that predicts it, and its id.
     predictors: Tensor
     targets: Tensor
+    # If rows share images: the tower's inputs, and which image each place in the rows shows.
+    images: tuple[dict[str, Tensor], list[int]] | None = None
 
 
 def collate(packs: list[Pack], pixels: Tensor, vision: Vision | None, tower: bool, device: torch.device) -> MicroBatch:
@@ -104,4 +108,4 @@ def collate(packs: list[Pack], pixels: Tensor, vision: Vision | None, tower: boo
 
 
 def _filler(ids: list[int], grids: list[list[int]]) -> Pack:
-    return Pack(ids=ids, positions=[[0] * len(ids)] * 3, next_position=0, grids=grids, responses=[])
+    return Pack(ids=ids, positions=[[0] * len(ids)] * 3, next_position=0, grids=grids, sizes=[], responses=[])

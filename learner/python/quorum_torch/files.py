@@ -8,7 +8,7 @@ import math
 import os
 import struct
 from pathlib import Path
-from typing import Any, NamedTuple, TypedDict
+from typing import NamedTuple, TypedDict
 
 import torch
 import torch.distributed as dist
@@ -16,7 +16,7 @@ from torch import Tensor
 
 from . import SetupError
 from .group import Group
-from .state import local
+from .stored import Stored
 
 # Bytes that are hashed and written while they are in the CPU's cache.
 PIECE = 1 << 20
@@ -28,7 +28,6 @@ class Place(TypedDict):
     file: str | None
     offset: int
     dtype: str
-    shape: list[int]
 
 
 class Shard(TypedDict):
@@ -39,14 +38,12 @@ class Shard(TypedDict):
     rank: int
 
 
-def read(name: str, tensor: Any, place: Place, given: bytes, group: Group) -> None:
-    """Reads this rank's rows of a tensor, and no others."""
-    if list(tensor.shape) != place["shape"]:
-        raise SetupError(f"{name} has the shape {place['shape']}, but transformers expects {list(tensor.shape)}")
-    [shard] = local([tensor])
+def read(name: str, tensor: Stored, place: Place, given: bytes) -> None:
+    """Reads this rank's part of a tensor, and no other."""
+    shard = tensor.part()
     stored = torch.empty(shard.shape, dtype=getattr(torch, place["dtype"]))
     with open(place["file"], "rb") if place["file"] else io.BytesIO(given) as file:
-        file.seek(place["offset"] + group.rank * _share(place["shape"], group) * stored.itemsize)
+        file.seek(place["offset"] + tensor.start * stored.itemsize)
         if stored.numel() and file.readinto(_bytes(stored)) != stored.nbytes:
             raise SetupError(f"{place['file']} ends inside {name}; copy it again")
     shard.copy_(stored)
@@ -59,26 +56,22 @@ class Gathered(NamedTuple):
     pieces: list[Tensor]
 
 
-def gather(tensors: dict[str, Any], shard: Shard, dtype: torch.dtype, group: Group) -> Gathered | None:
+def gather(tensors: dict[str, Stored], shard: Shard, dtype: torch.dtype, group: Group) -> Gathered | None:
     """A copy of a file's tensors in the host memory of the rank that writes it. All ranks must take part."""
-    shapes = {name: list(tensors[name].shape) for name in shard["tensors"]}
-    sizes = [_share(shape, group) for shape in shapes.values()]
-    mine = torch.empty(sum(sizes), dtype=dtype, device=group.device)
-    for room, rows in zip(mine.split(sizes), local(tensors[name] for name in shapes), strict=True):
-        room[: rows.numel()] = rows.flatten()
+    wanted = {name: tensors[name] for name in shard["tensors"]}
+    sizes = [[tensor.counts[rank] for tensor in wanted.values()] for rank in range(group.world)]
+    mine = torch.empty(max(map(sum, sizes)), dtype=dtype, device=group.device)
+    for room, tensor in zip(_split(mine, sizes[group.rank]), wanted.values(), strict=True):
+        room.copy_(tensor.part().flatten()[: len(room)])
     writes, everyone = shard["rank"] == group.rank, [mine]
     if group.world > 1:
         everyone = [torch.empty_like(mine) for _ in range(group.world if writes else 0)]
         dist.gather(mine, everyone if writes else None, dst=shard["rank"])
     if not writes:
         return None
-    by_rank = [sent.cpu().split(sizes) for sent in everyone]
-    pieces = [
-        sent[i][: max(0, math.prod(shape) - rank * sizes[i])]
-        for i, shape in enumerate(shapes.values())
-        for rank, sent in enumerate(by_rank)
-    ]
-    return Gathered(shapes, pieces)
+    by_rank = [_split(sent.cpu(), own) for sent, own in zip(everyone, sizes, strict=True)]
+    pieces = [piece for parts in zip(*by_rank, strict=True) for piece in parts]
+    return Gathered({name: tensor.shape for name, tensor in wanted.items()}, pieces)
 
 
 def write(path: Path, tensors: Gathered, durable: bool) -> str:
@@ -109,9 +102,8 @@ def failure(error: BaseException) -> dict[str, object]:
     return {"Err": {"reason": str(error).strip().splitlines()[-1], "full": full}}
 
 
-def _share(shape: list[int], group: Group) -> int:
-    """The elements of a tensor that FSDP gives a rank. The last ranks may get fewer."""
-    return math.ceil(shape[0] / group.world) * math.prod(shape[1:])
+def _split(padded: Tensor, sizes: list[int]) -> list[Tensor]:
+    return list(padded[: sum(sizes)].split(sizes))
 
 
 def _bytes(tensor: Tensor) -> memoryview:

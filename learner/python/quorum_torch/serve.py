@@ -17,7 +17,9 @@ from .batch import Pack, Vision, collate
 from .channel import Channel
 from .group import Group
 from .policy import Policy, Settings
+from .processor import Processor
 from .state import AdamW, State
+from .stored import Stored
 
 # Files that a rank hashes and writes at once.
 WRITERS = 4
@@ -40,6 +42,7 @@ class Rank:
     def build(self, settings: dict[str, Any], vision: dict[str, int] | None, optimizer: dict[str, Any]) -> int:
         self._vision = Vision(**vision) if vision else None
         self._policy: Any = Policy(Settings(**settings), self._vision, self._group)
+        self._processor = Processor(settings["model_dir"]) if settings["own_processor"] else None
         self._held = State(self._policy.tensors, AdamW(**optimizer), self._group.device)
         return self._held.device_bytes()
 
@@ -50,10 +53,16 @@ class Rank:
         self._policy.reshard()
         return self._held
 
+    @property
+    def _stored(self) -> dict[str, Stored]:
+        """The same as files have them."""
+        self._state.restore()
+        return dict(self._policy.stored)
+
     def read(self, places: dict[str, files.Place], data: bytes = b"") -> None:
-        tensors, given = self._state.tensors, bytes(data)
+        tensors, given = self._stored, bytes(data)
         for name, place in places.items():
-            files.read(name, tensors[name], place, given, self._group)
+            files.read(name, tensors[name], place, given)
 
     def load_moments(self, directory: str | None) -> None:
         checkpoint.load_moments(directory, self._state, self._group)
@@ -71,7 +80,10 @@ class Rank:
         """The log-probs of all response tokens, then their entropies."""
         self._held.restore()
         with torch.set_grad_enabled(train):
-            batch = collate(packs, _floats(data), self._vision, tower, self._group.device)
+            if self._processor:
+                batch = self._processor.collate(packs, data, tower, self._group.device)
+            else:
+                batch = collate(packs, _floats(data), self._vision, tower, self._group.device)
             self._logprobs, entropy = self._policy(batch)
         return None, torch.cat([self._logprobs.detach(), entropy]).cpu().numpy().tobytes()
 
@@ -95,7 +107,7 @@ class Rank:
 
     def publish(self, directory: str, shards: list[files.Shard], durable: bool) -> dict[str, object]:
         """Writes this rank's files of the policy, and returns their digests."""
-        tensors, dtype = self._state.trainable, getattr(torch, self._policy.settings.precision)
+        tensors, dtype = self._stored, getattr(torch, self._policy.settings.precision)
         digests: dict[str, Future[str]] = {}
         queued: deque[Future[str]] = deque()
         with ThreadPoolExecutor(WRITERS) as writers:
@@ -113,7 +125,7 @@ class Rank:
     def stage(self, shards: list[files.Shard]) -> None:
         """Copies f32 weights for the next `save`."""
         for shard in shards:
-            if whole := files.gather(self._state.trainable, shard, torch.float32, self._group):
+            if whole := files.gather(self._stored, shard, torch.float32, self._group):
                 self._weights[shard["file"]] = whole
 
     def save(self, directory: str) -> None:

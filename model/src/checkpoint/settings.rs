@@ -20,6 +20,7 @@ impl Checkpoint {
     /// A file that has to change is not a JSON object.
     pub fn configured_files(&self) -> Result<BTreeMap<String, Vec<u8>>, ModelError> {
         let mut files = self.side_files.clone();
+        files.remove(super::LISTED);
         if let Some((images, vision)) = self.processor.image_processor().zip(self.config.vision.as_ref()) {
             let (file, bytes) = image_settings(&self.side_files)?;
             if *images != ImageProcessor::from_json(file, bytes, vision)? {

@@ -50,7 +50,10 @@ impl ModelConfig {
         };
         // transformers 4.5x writes it into text_config alone.
         let says = |c: &Object| Ok::<_, ModelError>(c.boolean("tie_word_embeddings")?.unwrap_or(false));
-        let tied = says(&root)? || says(&body)?;
+        let tied = match family.has_own_processor() {
+            true => root.boolean("tie_word_embeddings")?.unwrap_or(true),
+            false => says(&root)? || says(&body)?,
+        };
         let config = Self {
             family,
             image_token_id: token(IMAGE_TOKEN)?,
@@ -58,6 +61,7 @@ impl ModelConfig {
             vision_start_token_id: token("vision_start_token_id")?,
             vision_end_token_id: token("vision_end_token_id")?,
             tie_word_embeddings: tied,
+            listed: None,
             text,
             vision,
         };

@@ -3,6 +3,7 @@
 
 mod decoder;
 mod internvl;
+mod library;
 mod llama;
 mod qwen2;
 mod qwen2_5_vl;
@@ -17,7 +18,7 @@ mod vision;
 pub use vision::VisionDesign;
 
 /// Every family that can be read; an unknown `model_type` is answered with this list.
-pub static FAMILIES: [&Family; 10] = [
+pub static FAMILIES: [&Family; 14] = [
     &qwen2_5_vl::FAMILY,
     &qwen2_vl::FAMILY,
     &qwen3_vl::FAMILY,
@@ -28,6 +29,10 @@ pub static FAMILIES: [&Family; 10] = [
     &smolvlm::SMOLVLM,
     &qwen3_5::FAMILY,
     &internvl::FAMILY,
+    &library::QWEN3_VL_MOE,
+    &library::QWEN3_5_MOE,
+    &library::GEMMA3,
+    &library::GEMMA4,
 ];
 
 /// What sets the checkpoints of one `model_type` apart.
@@ -36,7 +41,7 @@ pub struct Family {
     /// `model_type` of config.json.
     pub model_type: &'static str,
     pub decoder: Decoder,
-    /// `None` for families of text alone.
+    /// `None` for families of text alone, and for those with their [own processor](Self::has_own_processor).
     pub tower: Option<Tower>,
     /// `None` where llama.cpp has no files that map one to one.
     pub gguf: Option<Gguf>,
@@ -60,6 +65,11 @@ impl Family {
     /// The family of that `model_type`.
     pub fn of(model_type: &str) -> Option<&'static Self> {
         FAMILIES.into_iter().find(|family| family.model_type == model_type)
+    }
+
+    /// Whether images go as they are to the checkpoint's processor, in the server and in the torch learner. Our prompts then have one token an image.
+    pub fn has_own_processor(&self) -> bool {
+        self.arithmetic == Arithmetic::Library && self.tower.is_none()
     }
 
     /// All `model_type`s, for messages.

@@ -14,12 +14,23 @@ pub struct EncodedImage {
 }
 
 impl EncodedImage {
+    /// An image that the checkpoint's own processor will turn into at most `tokens` tokens.
+    pub(crate) fn for_processor(image: RgbImage, tokens: usize) -> Self {
+        Self { grid: [1, 1, tokens], patches: Patches(Held::Unprocessed(image)) }
+    }
+
+    /// The image, if it is left to the checkpoint's own processor. `grid` then counts tokens.
+    pub fn unprocessed(&self) -> Option<&RgbImage> {
+        if let Held::Unprocessed(image) = &self.patches.0 { Some(image) } else { None }
+    }
+
     /// Its key in the cache of the tower whose hash is `tower`. It covers the resized pixels and how they are normalised and cut.
     pub fn key(&self, tower: &Key) -> Key {
         let bytes = |numbers: &[f32]| Vec::from_iter(numbers.iter().flat_map(|x| x.to_le_bytes()));
         let mut hasher = blake3::Hasher::new_keyed(tower.as_bytes());
         match &self.patches.0 {
             Held::Numbers(numbers) => hasher.update(format!("{:?}", self.grid).as_bytes()).update(&bytes(numbers)),
+            Held::Unprocessed(image) => hasher.update(&image.width().to_le_bytes()).update(image),
             Held::Pixels(image, by) => {
                 let sizes = (self.grid, image.dimensions(), by.patch_size, by.temporal_patch_size, by.merge_size);
                 hasher.update(format!("{sizes:?}").as_bytes()).update(&bytes(by.levels.as_flattened())).update(image)
@@ -37,6 +48,8 @@ pub struct Patches(Held);
 enum Held {
     Numbers(Vec<f32>),
     Pixels(RgbImage, ImageProcessor),
+    /// For the checkpoint's own processor. It has no patches.
+    Unprocessed(RgbImage),
 }
 
 impl From<Vec<f32>> for Patches {
@@ -54,6 +67,7 @@ impl Patches {
     pub fn numbers(&self) -> usize {
         match &self.0 {
             Held::Numbers(numbers) => numbers.len(),
+            Held::Unprocessed(_) => 0,
             Held::Pixels(image, by) => image.as_raw().len() * by.temporal_patch_size,
         }
     }
@@ -66,6 +80,7 @@ impl Patches {
         match &self.0 {
             Held::Numbers(all) => rows.for_each(|(i, row)| row.copy_from_slice(&all[i * row.len()..][..row.len()])),
             Held::Pixels(image, by) => by.cut(image, rows),
+            Held::Unprocessed(_) => {}
         }
     }
 
@@ -73,6 +88,7 @@ impl Patches {
     pub fn to_vec(&self) -> Vec<f32> {
         match &self.0 {
             Held::Numbers(numbers) => numbers.clone(),
+            Held::Unprocessed(_) => Vec::new(),
             Held::Pixels(_, by) => {
                 let mut all = vec![0.0; self.numbers()];
                 self.write(all.chunks_mut(3 * by.temporal_patch_size * by.patch_size.pow(2)).enumerate());

@@ -11,6 +11,10 @@ impl Processor {
     /// # Errors
     /// The lower bound is above the upper one, of which one may be the checkpoint's; or bounds are set for a model that sees tiles.
     pub fn with_bounds(mut self, section: &DataSection) -> Result<Self, ModelError> {
+        if self.own_tokens.is_some() && (section.min_pixels > 0 || section.max_pixels > 0) {
+            let problem = "data.min_pixels and data.max_pixels do not apply to this model, whose own processor sizes its images; set both to 0";
+            return Err(ModelError::Image(problem.to_owned()));
+        }
         let Some(images) = &mut self.images else { return Ok(self) };
         if let Some(tiling) = &mut images.tiling {
             if section.min_pixels > 0 || section.max_pixels > 0 {

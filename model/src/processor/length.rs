@@ -35,6 +35,13 @@ impl Processor {
         images: &[(u32, u32)],
     ) -> Result<PromptLength, ModelError> {
         let messages = self.conversation(system, text, images.len())?;
+        if let Some(image_tokens) = self.own_tokens.map(|tokens| tokens * images.len()) {
+            return Ok(PromptLength {
+                tokens: self.conversation_ids(&messages)?.len() + image_tokens,
+                image_tokens,
+                patches: 0,
+            });
+        }
         let crops = self.crops(images.iter().copied())?;
         let ids = self.expand(&self.conversation_ids(&messages)?, &crops)?;
         let image_tokens = ids.iter().filter(|&&id| Some(id) == self.image_token).count();

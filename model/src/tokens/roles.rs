@@ -11,6 +11,9 @@ use tokenizers::Tokenizer;
 const NEVER_SAMPLED: [&str; 6] =
     ["<|im_start|>", "<|vision_start|>", "<|vision_end|>", "<|vision_pad|>", "<|image_pad|>", "<|video_pad|>"];
 
+/// The marks that a checkpoint's own processor takes from tokenizer_config.json.
+const MEDIA: [&str; 6] = ["image_token", "boi_token", "eoi_token", "audio_token", "boa_token", "eoa_token"];
+
 /// The `*_token` entries of tokenizer_config.json, else of special_tokens_map.json, each a string or `{"content": …}`.
 pub(super) fn named_tokens(files: &BTreeMap<String, Vec<u8>>) -> Result<Map<String, Value>, ModelError> {
     let mut named = Map::new();
@@ -77,13 +80,15 @@ pub(super) fn forbidden_tokens(
     stop: &[u32],
 ) -> Vec<u32> {
     let mut never: BTreeSet<u32> = NEVER_SAMPLED.iter().filter_map(|t| tokenizer.token_to_id(t)).collect();
-    let roles = ["bos_token", "pad_token", "unk_token"].iter().filter_map(|key| named.get(*key)?.as_str());
+    let media = MEDIA.iter().filter(|_| config.family.has_own_processor());
+    let roles = ["bos_token", "pad_token", "unk_token"].iter().chain(media).filter_map(|key| named.get(*key)?.as_str());
     never.extend(roles.filter_map(|t| tokenizer.token_to_id(t)));
     never.extend(
         [config.image_token_id, config.video_token_id, config.vision_start_token_id, config.vision_end_token_id]
             .into_iter()
             .flatten(),
     );
+    never.extend(tokenizer.token_to_id("<|video|>").filter(|_| config.family.has_own_processor()));
     if config.family.forbids_special_tokens {
         never.extend(tokenizer.get_added_tokens_decoder().into_iter().filter(|(_, t)| t.special).map(|(id, _)| id));
     }

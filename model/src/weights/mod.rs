@@ -2,6 +2,7 @@
 
 mod files;
 mod init;
+mod listing;
 mod names;
 mod raw;
 mod read;
@@ -11,6 +12,7 @@ mod stored;
 mod write;
 
 pub use init::random_weights;
+pub(crate) use listing::list_tensors;
 pub use raw::RawTensor;
 pub use read::{load_model, load_safetensors, load_slabs};
 pub use shards::{Shard, sharded_digest, shards};

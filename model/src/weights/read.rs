@@ -163,7 +163,7 @@ impl StoredWeights {
                     sink(path, piece.bytes());
                     finite &= piece.is_finite();
                 });
-                if !finite && bad.is_none_or(|b| entry.range.start < b.range.start) {
+                if !finite && entry.must_be_finite() && bad.is_none_or(|b| entry.range.start < b.range.start) {
                     bad = Some(entry);
                 }
                 done = found.bytes.end;
@@ -191,7 +191,7 @@ impl StoredWeights {
                 let piece = if taken == 1 { 0 } else { k * (pieces - 1) / (taken - 1) };
                 let elements = piece * SAMPLE..((piece + 1) * SAMPLE).min(raw.len());
                 let part = raw.part(elements.clone());
-                if !part.is_finite() {
+                if entry.must_be_finite() && !part.is_finite() {
                     return Err(self.not_finite("", entry));
                 }
                 seen += part.bytes().len() as u64;
@@ -253,6 +253,10 @@ impl StoredWeights {
             let Some(raw) = self.tensor(&format!("{prefix}{}", entry.name)) else { continue };
             let (mine, others) = rest.split_at_mut(entry.range.len());
             rest = others;
+            if !entry.must_be_finite() {
+                raw.read(0, mine);
+                continue;
+            }
             pieces.extend(mine.chunks_mut(PIECE).enumerate().map(|(k, out)| Piece { at, raw, from: k * PIECE, out }));
         }
         match widen(pieces).and_then(|at| layout.entries().get(at)) {

@@ -217,7 +217,10 @@ fn write_tensors(path: &Path, tensors: &[Tensor], dtype: SaveDtype) -> Result<()
         let mut bytes = Vec::new();
         for t in tensors {
             t.values.visit(&mut |piece| {
-                dtype.encode(&t.name, piece, &mut bytes)?;
+                // See `Entry::must_be_finite`.
+                dtype
+                    .encode(&t.name, piece, &mut bytes)
+                    .or_else(|e| if t.shape.is_empty() { Ok(()) } else { Err(e) })?;
                 Ok(out.write_all(&bytes)?)
             })?;
         }

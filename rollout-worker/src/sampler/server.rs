@@ -177,7 +177,9 @@ impl Server {
         if responses.iter().any(|r| r.finish.as_deref() == Some("abort")) {
             return Err(Wrong::Passing("it gave a response up".into()));
         }
-        if let Some(other) = responses.iter().find(|r| r.prompt != *ids) {
+        let unexpanded = request.prompt.images.iter().any(|image| image.unprocessed().is_some());
+        let differs = |its: &Vec<u32>| if unexpanded { its.len() <= ids.len() } else { its != ids };
+        if let Some(other) = responses.iter().find(|r| differs(&r.prompt)) {
             return Err(Wrong::Server(otherwise(ids, &other.prompt, self.dialect.words().pixels)));
         }
         if responses.len() != samples {

@@ -8,7 +8,6 @@ use super::options::RunOptions;
 use super::scratch::without_steps;
 use super::subject::Subject;
 use super::subrun::{Subruns, run_forwarding_signals};
-use crate::hub::{self, Part};
 use crate::questions::sample_only::SampleOnly;
 use crate::rundir::LEDGER;
 use crate::show::say;
@@ -56,7 +55,7 @@ pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Resul
     // Answers have a column of questions, so they would look like another split of the folder.
     let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
     let output = AnswerFile::new(&options.to, &subject.inputs(&config).data(folder))?;
-    let config = hub::fetched(config, Part::Whole)?;
+    let config = run.fetched(config, false)?;
     let work = options.to.with_added_extension("work");
     let lock = claim(&work)?;
     let rows = subject

@@ -9,7 +9,6 @@ use crate::commands::scratch::{without_steps, written};
 use crate::commands::subject::Subject;
 use crate::commands::subrun::Subruns;
 use crate::commands::{at_rest, export};
-use crate::hub::{self, Part};
 use crate::ledger::History;
 use crate::prepare::training_data;
 use crate::questions::material::{Material, Model};
@@ -64,7 +63,7 @@ impl Sides {
             ensure!(!test.is_empty(), "give questions that the run did not train on: --data FILE, or --data FOLDER");
             config.data.train = test;
         }
-        let config = hub::fetched(config, Part::Whole)?;
+        let config = run.fetched(config, false)?;
         let data = questions(&config, &history, &candidate, options.by_labels)?;
         let mut records = data.records().to_vec();
         let mut trained_on = HashSet::new();

@@ -11,7 +11,6 @@ use super::output::Output;
 use super::scratch::{Scratch, without_steps};
 use super::subject::Subject;
 use super::subrun::{Subruns, run_forwarding_signals};
-use crate::hub::{self, Part};
 use crate::ledger::{Ledger, recover};
 use crate::prepare::test_data;
 use crate::questions::sample_only::SampleOnly;
@@ -67,7 +66,7 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
         "give a model: coordinator eval --model DIR --test PATH, or coordinator eval RUN_DIR"
     );
     ensure!(!asked.data.test.is_empty(), "give labelled questions: --test PATH");
-    let asked = hub::fetched(asked, Part::Whole)?;
+    let asked = run.fetched(asked, false)?;
     // What can be wrong is found out before anything is sampled.
     let inputs = subject.inputs(&asked).data(&train).files(&options.against);
     let output = options.to.as_deref().map(|path| Output::new(path, &inputs)).transpose().context("--to")?;

@@ -8,7 +8,6 @@ mod text;
 use super::options::RunOptions;
 use super::scratch::Scratch;
 use super::subrun::{Subruns, run_forwarding_signals};
-use crate::hub::{self, Part};
 use crate::prepare::{RunRequest, configuration, fit::lacking};
 use crate::questions::sample_only::SampleOnly;
 use crate::show::columns;
@@ -52,7 +51,7 @@ pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<
         "rollout.reward = \"{}\" uses no vote, and probe only examines votes: try --set rollout.reward=majority",
         reward.name
     );
-    let config = hub::fetched(config, Part::Whole)?;
+    let config = run.fetched(config, false)?;
     let place = Scratch::new("probe");
     let rehearsal = Rehearsal::of(&config, options.prompts, &place.0)?;
     run_forwarding_signals(&mut Subruns::new(run, options.workers).sample(&rehearsal.config, SampleOnly::Probe)?)?;

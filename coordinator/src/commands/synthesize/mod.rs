@@ -10,7 +10,6 @@ pub(super) mod summary;
 
 use super::options::RunOptions;
 use super::output::{Inputs, Output};
-use crate::hub::{self, Part};
 use crate::prepare::unusual::of_data;
 use crate::prepare::{RunRequest, configuration, training_data};
 use crate::show::say;
@@ -93,7 +92,7 @@ pub(super) fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyho
         anyhow::bail!(line);
     }
     ensure!(options.to.extension().is_some_and(|e| e == "parquet"), "--to must name a .parquet file");
-    let config = hub::fetched(config, Part::Whole)?;
+    let config = run.fetched(config, false)?;
     let inputs = Inputs::of(&config).files(&run.config);
     let files = [
         Output::fresh(&options.to, &inputs).context("--to")?,

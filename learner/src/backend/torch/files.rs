@@ -55,13 +55,17 @@ pub(super) fn assigned(stem: &str, cx: &Context<'_>) -> Value {
     shards.iter().zip(ranks).map(one).collect()
 }
 
-pub(super) fn names(tensors: &[Entry]) -> Vec<&str> {
+pub(super) fn shapes(layout: &Layout) -> Value {
+    layout.entries().iter().map(|entry| (&*entry.name, &*entry.shape)).collect()
+}
+
+fn names(tensors: &[Entry]) -> Vec<&str> {
     tensors.iter().map(|entry| entry.name.as_str()).collect()
 }
 
 fn place(entry: &Entry, file: Option<&Path>, offset: usize, dtype: SaveDtype) -> (String, Value) {
     let file = file.map(Path::to_string_lossy);
-    (entry.name.clone(), json!({"file": file, "offset": offset, "dtype": dtype.torch_name(), "shape": entry.shape}))
+    (entry.name.clone(), json!({"file": file, "offset": offset, "dtype": dtype.torch_name()}))
 }
 
 impl Torch {

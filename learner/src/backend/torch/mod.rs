@@ -20,7 +20,7 @@ use crate::objective::LogProbs;
 use crate::options::Options;
 use crate::publish::{Whose, announce};
 use crate::reference::{self, Reader};
-use files::{WriteFailure, assigned, names};
+use files::{WriteFailure, assigned, shapes};
 use quorum_core::config::{Precision, RunConfig};
 use quorum_core::footprint;
 use quorum_engine::{AdamW, EngineError, Objective, Pack, PackScores, StepStats};
@@ -51,8 +51,8 @@ impl Torch {
             "settings": {
                 "model_dir": cx.model_dir.to_string_lossy(),
                 "tied": cx.model.config.tie_word_embeddings,
-                "trainable": names(cx.parts.trainable.entries()),
-                "frozen": names(cx.parts.frozen.entries()),
+                "trainable": shapes(&cx.parts.trainable),
+                "frozen": shapes(&cx.parts.frozen),
                 "lora_rank": train.lora.rank,
                 "lora_alpha": train.lora.alpha,
                 "precision": if train.precision == Precision::Bf16 { "bfloat16" } else { "float32" },
@@ -60,6 +60,7 @@ impl Torch {
                 "temperature": if cx.policy.temperature > 0.0 { cx.policy.temperature } else { 1.0 },
                 "forbidden": cx.policy.forbidden,
                 "logits": logits,
+                "own_processor": cx.model.config.family.has_own_processor(),
             },
             "vision": vision(&cx.model.config),
             "optimizer": {

@@ -11,8 +11,13 @@ use serde_json::{Value, json};
 /// Patches that cost a vision tower about what a token costs the decoder.
 const PATCHES: usize = 4;
 
-fn size(pack: &Pack) -> usize {
+/// With the model's `own_processor`, each response has a row of its own, padded to the longest.
+fn size(pack: &Pack, own_processor: bool) -> usize {
     let patches: usize = pack.prompt.images.iter().map(|image| image.grid.iter().product::<usize>()).sum();
+    if own_processor {
+        let longest = pack.completions.iter().map(|c| c.len()).max().unwrap_or(0);
+        return pack.completions.len().max(1) * (pack.prompt.ids.len() + patches + longest);
+    }
     pack.prompt.ids.len() + pack.completions.iter().map(|c| c.len()).sum::<usize>() + patches / PATCHES
 }
 
@@ -38,7 +43,8 @@ impl Torch {
         packs: &[Pack],
         objective: Option<&Objective>,
     ) -> Result<Vec<Option<PackScores>>, LearnerError> {
-        let sizes: Vec<usize> = packs.iter().map(size).collect();
+        let sizes: Vec<usize> =
+            packs.iter().map(|pack| size(pack, cx.model.config.family.has_own_processor())).collect();
         let own = (needed(&sizes, self.micro_batch_tokens), packs.iter().any(|pack| !pack.prompt.images.is_empty()));
         let all = cx.group.gather("the number of micro-batches", Ok(own))?;
         let (count, tower) = all.into_iter().fold(own, |a, b| (a.0.max(b.0), a.1 || b.1));
@@ -71,16 +77,19 @@ impl Torch {
 
     fn forward(&self, packs: &[&Pack], tower: bool, train: bool) -> Result<Vec<PackScores>, LearnerError> {
         let mut pixels = Vec::new();
-        packs
-            .iter()
-            .flat_map(|pack| &pack.prompt.images)
-            .for_each(|image| pixels.extend(f32_to_le(&image.patches.to_vec())));
+        for image in packs.iter().flat_map(|pack| &pack.prompt.images) {
+            match image.unprocessed() {
+                Some(rgb) => pixels.extend_from_slice(rgb),
+                None => pixels.extend(f32_to_le(&image.patches.to_vec())),
+            }
+        }
         let described = |Pack { prompt, completions }: &Pack| {
             json!({
                 "ids": prompt.ids,
                 "positions": prompt.positions,
                 "next_position": prompt.next_position,
                 "grids": prompt.images.iter().map(|image| image.grid).collect::<Vec<_>>(),
+                "sizes": Vec::from_iter(prompt.images.iter().filter_map(|image| Some(image.unprocessed()?.dimensions()))),
                 "responses": completions,
             })
         };
