@@ -24,6 +24,13 @@ impl EncodedImage {
         if let Held::Unprocessed(image) = &self.patches.0 { Some(image) } else { None }
     }
 
+    /// The resized image, if a processor with the same settings would leave it as it is.
+    pub fn resized(&self) -> Option<&RgbImage> {
+        let Held::Pixels(image, by) = &self.patches.0 else { return None };
+        let size = (image.height() as usize, image.width() as usize);
+        (by.tiling.is_none() && by.target_size(size.0, size.1).ok()? == size).then_some(image)
+    }
+
     /// Its key in the cache of the tower whose hash is `tower`. It covers the resized pixels and how they are normalised and cut.
     pub fn key(&self, tower: &Key) -> Key {
         let bytes = |numbers: &[f32]| Vec::from_iter(numbers.iter().flat_map(|x| x.to_le_bytes()));

@@ -168,7 +168,14 @@ impl Server {
         let (request, ids, label) = (&asked.request, &asked.request.prompt.ids, authors.label);
         let (samples, sampling) = (request.samples.len(), request.sampling);
         self.check_length(ids.len(), sampling.max_new_tokens as usize)?;
-        let images = asked.images.iter().map(data_url).collect::<Result<_, _>>()?;
+        // Its own resizing would round differently from the learner's.
+        let resized = |i: usize| request.prompt.images.get(i)?.resized();
+        let images = asked
+            .images
+            .iter()
+            .enumerate()
+            .map(|(i, image)| data_url(resized(i).unwrap_or(image)))
+            .collect::<Result<_, _>>()?;
         let ask = Ask { ids: marked, images, samples, sampling, policy: request.policy.clone(), likeliest: 0 };
         let responses = match self.generate(&ask, label).await {
             Err(Wrong::Prompt(reason)) => return Err(self.blame(ask, reason, label).await),
