@@ -36,8 +36,8 @@ def sets(*settings):
 
 def questions(tmp_path, images):
     """A data set whose rows have these numbers of images."""
-    files = [shutil.copy(ROOT / "tests/fixtures/images/img_84x56.png", tmp_path)]
-    rows = [{"question": f"What is {i}?" * (1 + i % 3), "images": files * n} for i, n in enumerate(images)]
+    files = [shutil.copy(ROOT / f"tests/fixtures/images/img_{size}.png", tmp_path) for size in ("84x56", "100x75")]
+    rows = [{"question": f"What is {i}?" * (1 + i % 3), "images": files[2 - n :]} for i, n in enumerate(images)]
     path = tmp_path / "questions.jsonl"
     path.write_text("".join(json.dumps(row) + "\n" for row in rows))
     return [f"data.train={path}", "data.test=", f"rollout.prompts_per_step={len(images)}"]

@@ -1,24 +1,33 @@
-"""A stand-in for vLLM 0.32 on a GPU that samples a text model with transformers: server.py serve MODEL --port N …
+"""A stand-in for vLLM 0.32 on a GPU that samples with transformers: server.py serve MODEL --port N …
 
 It sleeps as vLLM's source has it: only with --enable-sleep-mode is memory freed, and level 2 loses the weights. Where
 vLLM would hang or crash on a request while asleep, it refuses and notes a violation. Events go to --events.
 """
 
 import argparse
+import copy
+import io
 import json
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from urllib.request import urlopen
 
 import torch
+from PIL import Image, ImageOps
 from safetensors.torch import load_file
-from transformers import AutoModelForCausalLM
+from transformers import (
+    AutoModelForCausalLM,
+    AutoModelForImageTextToText,
+    AutoProcessor,
+)
 
 parser = argparse.ArgumentParser()
 for argument in ("verb", "model", "--port", "--events"):
     parser.add_argument(argument)
 parser.add_argument("--enable-sleep-mode", action="store_true")
+parser.add_argument("--swap-after", type=int, default=1 << 30, help="images after which it sees other ones")
 args, _ = parser.parse_known_args()
 
 
@@ -30,7 +39,10 @@ def note(event, **details):
 class Engine:
     def __init__(self):
         note("start")
-        self.model = AutoModelForCausalLM.from_pretrained(args.model, dtype=torch.float32).requires_grad_(False)
+        sees = Path(args.model, "processor_config.json").exists()
+        self.processor, self.seen = AutoProcessor.from_pretrained(args.model) if sees else None, 0
+        auto = AutoModelForImageTextToText if sees else AutoModelForCausalLM
+        self.model = auto.from_pretrained(args.model, dtype=torch.float32).requires_grad_(False)
         self.asleep, self.label = False, "default"
 
     def answer(self, path, query, body):
@@ -55,6 +67,16 @@ class Engine:
             case _ if self.asleep:
                 note("violation", path=path)
                 return None
+            case "/v1/load_lora_adapter":
+                config = json.loads(Path(body["lora_path"], "adapter_config.json").read_text())
+                tensors = load_file(Path(body["lora_path"], "adapter_model.safetensors"))
+                self.model = copy.deepcopy(self.base)
+                for name in (name for name in tensors if ".lora_A" in name):
+                    weight = self.model.get_parameter(name.removeprefix("base_model.model.").replace(".lora_A", ""))
+                    weight += tensors[name.replace("_A", "_B")] @ tensors[name] * config["lora_alpha"] / config["r"]
+            case "/collective_rpc" if self.processor:
+                loaded = type(self.model).from_pretrained(body["kwargs"]["weights_path"], dtype=torch.float32)
+                self.model = self.base = loaded.requires_grad_(False)
             case "/collective_rpc":
                 files = sorted(Path(body["kwargs"]["weights_path"]).glob("*.safetensors"))
                 tensors = {name: tensor for file in files for name, tensor in load_file(file).items()}
@@ -64,15 +86,27 @@ class Engine:
             case "/update_weight_version":
                 self.label = body["new_version"]
             case "/inference/v1/generate":
-                wanted = body["sampling_params"]
-                choices = [self.sample(body["token_ids"], wanted) | {"index": i} for i in range(wanted["n"])]
-                return {"choices": choices, "prompt_token_ids": body["token_ids"]}
+                wanted, inputs = body["sampling_params"], self.inputs(body)
+                choices = [self.sample(inputs, wanted) | {"index": i} for i in range(wanted["n"])]
+                return {"choices": choices, "prompt_token_ids": inputs["input_ids"][0].tolist()}
         return {}
 
-    def sample(self, prompt, wanted):
+    def inputs(self, body):
+        images = [Image.open(io.BytesIO(urlopen(part["url"]).read())) for part in body["content_parts"]]
+        if not images:
+            return {"input_ids": torch.tensor([body["token_ids"]])}
+        self.seen += len(images)
+        images = [ImageOps.invert(image) if self.seen > args.swap_after else image for image in images]
+        text = self.processor.decode(body["token_ids"])
+        return self.processor(text=[text], images=[images], return_tensors="pt", return_attention_mask=False)
+
+    def sample(self, inputs, wanted):
         tokens, content = [], []
         while len(tokens) < wanted["max_tokens"] and not set(tokens) & set(wanted["stop_token_ids"]):
-            logits = self.model(torch.tensor([prompt + tokens])).logits[0, -1]
+            new = torch.tensor([tokens], dtype=torch.long)
+            more = {"input_ids": new, "token_type_ids": new * 0, "mm_token_type_ids": new * 0}
+            whole = {key: torch.cat([x, more[key]], 1) if key in more else x for key, x in inputs.items()}
+            logits = self.model(**whole, use_cache=False).logits[0, -1]
             logits[[int(token) for token in wanted["logit_bias"]]] -= 100
             logprobs = (logits / (wanted["temperature"] or 1)).log_softmax(0)
             tokens.append(int(logprobs.exp().multinomial(1) if wanted["temperature"] else logprobs.argmax()))

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::fetch::Hub;
-use super::{Name, Part, parse};
+use super::{Backends, Name, Part, parse};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";
 const FILES: [(&str, &str); 11] = [
-    ("config.json", "{}"),
+    ("config.json", r#"{"model_type": "gemma3"}"#),
     ("tokenizer.json", "{\"version\": 1}"),
     ("model.safetensors", "weights"),
     ("model.fp16.safetensors", "a variant"),
@@ -97,6 +97,24 @@ fn names(dir: &Path) -> Vec<String> {
         std::fs::read_dir(dir).unwrap().flatten().map(|e| e.file_name().into_string().unwrap()).collect();
     names.sort();
     names
+}
+
+#[test]
+fn weights_are_fetched_only_for_backends_that_can_compute_them() {
+    let tmp = tempfile::tempdir().unwrap();
+    let hub = at(&hub(false).0, tmp.path());
+    let cpu = Some(&[][..]);
+    for (learner, sampler, fix) in
+        [(cpu, None, Some("backend=torch")), (None, cpu, Some("'vllm serve a/model'")), (None, None, None)]
+    {
+        let backends = Backends::on(learner, sampler);
+        let dir = hub.snapshot(&name("a/model", false), Part::For(backends)).unwrap();
+        assert_eq!(dir.join("model.safetensors").exists(), fix.is_none());
+        assert!(backends.refusal(&dir, "hf://a/model").unwrap_or_default().ends_with(fix.unwrap_or_default()));
+    }
+    let qwen = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/qwen3_5"));
+    assert_eq!(Backends::on(cpu, cpu).refusal(qwen, "m"), None);
+    assert!(Backends::on(Some(&["cuda:0".into()]), cpu).refusal(qwen, "m").unwrap().contains("on GPUs"));
 }
 
 #[test]

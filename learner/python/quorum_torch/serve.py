@@ -39,7 +39,7 @@ class Rank:
         everyone = self._group.gather(bytes(data))
         return [len(told) for told in everyone], b"".join(everyone)
 
-    def build(self, settings: dict[str, Any], vision: dict[str, int] | None, optimizer: dict[str, Any]) -> int:
+    def build(self, settings: dict[str, Any], vision: dict[str, Any] | None, optimizer: dict[str, Any]) -> int:
         self._vision = Vision(**vision) if vision else None
         self._policy: Any = Policy(Settings(**settings), self._vision, self._group)
         self._processor = Processor(settings["model_dir"]) if settings["own_processor"] else None
