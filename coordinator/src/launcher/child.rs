@@ -22,8 +22,8 @@ const MEMORY: Duration = Duration::from_secs(4 * 3600);
 const SOON: Duration = Duration::from_secs(1800);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// Last lines of stderr kept for messages.
-const LINES: usize = 20;
+/// Last lines of stderr kept for messages. An inference server writes dozens after its worker's error.
+const LINES: usize = 200;
 const LONGEST_LINE: usize = 2000;
 /// How long the last words of a child that has ended are waited for.
 const LAST_WORDS: Duration = Duration::from_millis(500);

@@ -305,6 +305,9 @@ impl Served {
             policy = Arc::downgrade(weights);
         }
         let unable = |e| Wrong::Server(format!("cannot hand weights over: {e:#}"));
+        if fresh && self.checkpoint.layout.entries().iter().any(|entry| entry.name.contains(".experts.")) {
+            self.server.check_experts().await?;
+        }
         let mut versions = Vec::new();
         if let Some(frozen) = self.frozen.as_ref().filter(|_| fresh) {
             if self.parts.trainable.total() == 0 {

@@ -103,6 +103,12 @@ impl Server {
         Ok(info["vllm_config"].as_str().is_some_and(|config| config.contains("device_config=cpu")).then_some(root))
     }
 
+    /// On CPUs, vLLM also packs the weights of experts only when it starts, and misreads all that are loaded later.
+    pub(super) async fn check_experts(&self) -> Result<(), Wrong> {
+        let reason = "on a CPU it computes a mixture of experts wrongly after loading weights; run it on a GPU";
+        self.keeps_head_of().await?.map_or(Ok(()), |_| Err(Wrong::Server(reason.into())))
+    }
+
     /// What it tells of itself at `path`; null if it has no such route.
     pub(super) async fn about(&self, path: &str) -> Result<serde_json::Value, Wrong> {
         match self.http.get(path, SHORT).await {
