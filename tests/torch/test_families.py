@@ -8,10 +8,12 @@ import sys
 import pytest
 import torch
 from runs import RANDOM, ROOT, TORCH, Run, coordinator, free_port, questions, sets
+from safetensors.torch import load_file
 from test_vllm import vllm
 from transformers import AutoModelForImageTextToText, AutoProcessor
 
 write_model = runpy.run_path(ROOT / "tests/fixtures/make_family.py")["write_model"]
+needs_vllm = pytest.mark.skipif("VLLM_PYTHON" not in os.environ, reason="VLLM_PYTHON is not set")
 FAMILIES = ["gemma3", "gemma4", "qwen3_vl_moe", "qwen3_5_moe"]
 LORA = ["train.lora.rank=8", "train.checkpointing=true"]
 
@@ -34,24 +36,49 @@ def train(tmp_path, model, *settings, flags=()):
     return mismatch
 
 
+def served(tmp_path, model):
+    server = f"{sys.executable} tests/torch/server.py serve {model} --events {tmp_path}/events --swap-after 6"
+    return [f"--engine-url=http://127.0.0.1:{free_port()}", f"--engine-launch={server}"]
+
+
 @pytest.mark.parametrize("family", FAMILIES)
 @pytest.mark.parametrize("tuning", ["full", "lora"])
 def test_with_transformers(tmp_path, family, tuning):
     write_model(family, model := tmp_path / "model", tied=tuning == "lora")
-    server = f"{sys.executable} tests/torch/server.py serve {model} --events {tmp_path}/events --swap-after 6"
-    flags = [f"--engine-url=http://127.0.0.1:{free_port()}", f"--engine-launch={server}"]
     settings = LORA if tuning == "lora" else ["learner.ranks=2"]
-    *same, swapped = train(tmp_path, model, TORCH, "run.steps=3", *settings, flags=flags)
+    *same, swapped = train(tmp_path, model, TORCH, "run.steps=3", *settings, flags=served(tmp_path, model))
     assert max(same) < 1e-3 < swapped
 
 
-@pytest.mark.skipif("VLLM_PYTHON" not in os.environ, reason="VLLM_PYTHON is not set")
-@pytest.mark.parametrize("family", FAMILIES)
-def test_with_vllm(tmp_path, family):
-    write_model(family, model := tmp_path / "model")
-    # On a CPU, vLLM has Gated DeltaNet only in bf16.
-    dtype, tolerance = ("bfloat16", 1) if family == "qwen3_5_moe" else ("float32", 1e-3)
-    assert max(train(tmp_path, model, TORCH, flags=vllm(model, dtype))) < tolerance
+@pytest.mark.parametrize(("precision", "tolerance"), [("f32", 1e-3), ("bf16", 3)])
+def test_gemma4_with_experts_and_an_audio_tower(tmp_path, precision, tolerance):
+    experts = {"enable_moe_block": True, "num_experts": 3, "top_k_experts": 3, "moe_intermediate_size": 16}
+    audio = {"hidden_size": 16, "num_hidden_layers": 1, "num_attention_heads": 2, "output_proj_dims": 16}
+    text = experts | {"use_bidirectional_attention": "vision"}
+    write_model("gemma4", model := tmp_path / "model", more_text=text, audio_config=audio)
+    settings = [TORCH, "learner.ranks=2", f"train.precision={precision}", "optim.weight_decay=1"]
+    assert max(train(tmp_path, model, *settings, flags=served(tmp_path, model))) < tolerance
+    before, after = (load_file(folder / "model.safetensors") for folder in (model, tmp_path / "export"))
+    assert {bool((after[name] == before[name]).all()) for name in before if "audio" in name} == {True}
+
+
+# On a CPU, vLLM lets no token of a Gemma 3 image see later ones.
+@needs_vllm
+@pytest.mark.parametrize(
+    ("family", "settings", "tolerance"), [("gemma3", [], 0.5), ("gemma4", [], 1e-3), ("gemma4", LORA, 1e-3)]
+)
+def test_with_vllm(tmp_path, family, settings, tolerance):
+    write_model(family, model := tmp_path / "model", tied=bool(settings))
+    assert max(train(tmp_path, model, TORCH, *settings, flags=vllm(model))) < tolerance
+
+
+@needs_vllm
+def test_experts_with_vllm_are_refused_on_a_cpu(tmp_path):
+    write_model("qwen3_vl_moe", model := tmp_path / "model")
+    run = Run(tmp_path / "run", f"model.path={model}", *questions(tmp_path, [1]), TORCH, flags=vllm(model))
+    run.wait("the worker's end", lambda: "died" in run.output.read_text())
+    run.process.terminate()
+    assert "mixture of experts" in run.output.read_text() and not run.metrics(), run.logs()
 
 
 @pytest.mark.quick

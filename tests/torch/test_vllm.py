@@ -13,10 +13,10 @@ from test_setup import doctor
 pytestmark = pytest.mark.skipif("VLLM_PYTHON" not in os.environ, reason="VLLM_PYTHON is not set")
 
 
-def vllm(model, dtype="float32"):
+def vllm(model):
     cpu = "VLLM_TARGET_DEVICE=cpu VLLM_CPU_KVCACHE_SPACE=1 VLLM_CPU_OMP_THREADS_BIND=nobind OMP_NUM_THREADS=1"
     serve = f"TORCH_COMPILE_DISABLE=1 VLLM_NO_USAGE_STATS=1 {os.environ['VLLM_PYTHON']} -m vllm.entrypoints.cli.main serve {model}"
-    options = f"--dtype {dtype} --max-model-len 512 --enforce-eager --limit-mm-per-prompt.image 2 --skip-mm-profiling"
+    options = "--dtype float32 --max-model-len 512 --enforce-eager --limit-mm-per-prompt.image 2 --skip-mm-profiling"
     options += " --limit-mm-per-prompt.video 0 --limit-mm-per-prompt.audio 0 --max-num-seqs 16"
     return [f"--engine-url=http://127.0.0.1:{free_port()}", f"--engine-launch={cpu} {serve} {options}"]
 

@@ -121,7 +121,7 @@ def _empty_model(settings: Settings, vision: Vision | None) -> Any:
     config.tie_word_embeddings = config.get_text_config().tie_word_embeddings = settings.tied
     auto: Any = AutoModelForImageTextToText if vision or settings.own_processor else AutoModelForCausalLM
     with init_empty_weights(include_buffers=False):
-        model = auto.from_config(config, dtype=torch.float32, attn_implementation="sdpa", trust_remote_code=False)
+        model = auto.from_config(config, dtype=torch.float32, trust_remote_code=False)
     if settings.tied:
         model.lm_head.weight = model.get_input_embeddings().weight
     # The padding token would otherwise get no gradient.
