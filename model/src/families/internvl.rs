@@ -1,8 +1,8 @@
 //! InternVL3 as transformers has it (`-hf`): a ViT with a class token and layer scale on square tiles, a pixel shuffle and an MLP, then a Qwen2 decoder.
 
-use super::vision::{MAX_PATCH, activation};
+use super::vision::{MAX_PATCH, read_tiled};
 use super::{Activation, Arithmetic, Decoder, Family, Tower, TowerDefaults, TowerMlp, VisionDesign, qwen2};
-use crate::config::{MAX_LAYERS, MAX_WIDTH, TextConfig, VisionConfig};
+use crate::config::{TextConfig, VisionConfig};
 use crate::error::ModelError;
 use crate::json::Object;
 use crate::pixels::MAX_EDGE;
@@ -111,29 +111,10 @@ fn read(root: &Object, c: &Object, tower: &'static Tower, text: &TextConfig) -> 
         }
     }
     let d = &tower.defaults;
-    let depth = c.size_or("num_hidden_layers", MAX_LAYERS, d.depth)?;
     let (patch_size, tile) = (side(c, "patch_size", MAX_PATCH, d.patch_size)?, side(c, "image_size", MAX_EDGE, 448)?);
     if !tile.is_multiple_of(2 * patch_size) {
         return Err(c.error("image_size", format!("is {tile}; it must be an even multiple of patch_size {patch_size}")));
     }
-    let vision = VisionConfig {
-        tower: if c.boolean("attention_bias")? == Some(true) { tower } else { &UNBIASED },
-        activation: activation(c, tower)?,
-        depth,
-        hidden_size: c.size_or("hidden_size", MAX_WIDTH, d.width)?,
-        intermediate_size: c.size_or("intermediate_size", MAX_WIDTH, d.intermediate_size)?,
-        num_heads: c.size_or("num_attention_heads", MAX_WIDTH, d.num_heads)?,
-        in_channels: c.size_or("num_channels", 16, d.in_channels)?,
-        out_hidden_size: text.hidden_size,
-        patch_size,
-        temporal_patch_size: 1,
-        spatial_merge_size: 2,
-        window_size: 0,
-        full_attention_blocks: (0..depth).collect(),
-        deepstack_blocks: Vec::new(),
-        num_position_embeddings: (tile / patch_size).pow(2),
-        norm_eps: if c.has("layer_norm_eps") { c.positive("layer_norm_eps")? as f32 } else { 1e-6 },
-        rope_theta: 0.0,
-    };
-    vision.check_encoder(c, "num_attention_heads", "num_channels").map(|()| vision)
+    let tower = if c.boolean("attention_bias")? == Some(true) { tower } else { &UNBIASED };
+    read_tiled(c, tower, text, tile, patch_size, 2)
 }

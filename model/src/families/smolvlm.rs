@@ -1,9 +1,9 @@
 //! SmolVLM and Idefics3, for still images: a SigLIP encoder on square tiles, a pixel shuffle and one linear layer, then a Llama decoder with
 //! sequential positions.
 
-use super::vision::{MAX_MERGE, MAX_PATCH, activation};
+use super::vision::{MAX_MERGE, MAX_PATCH, read_tiled};
 use super::{Activation, Arithmetic, Decoder, Family, Tower, TowerDefaults, TowerMlp, VisionDesign, llama};
-use crate::config::{MAX_LAYERS, MAX_WIDTH, TextConfig, VisionConfig};
+use crate::config::{TextConfig, VisionConfig};
 use crate::error::ModelError;
 use crate::json::Object;
 use crate::pixels::MAX_EDGE;
@@ -97,28 +97,9 @@ fn read(root: &Object, c: &Object, tower: &'static Tower, text: &TextConfig) -> 
         );
     }
     let d = &tower.defaults;
-    let depth = c.size_or("num_hidden_layers", MAX_LAYERS, d.depth)?;
     let patch_size = c.size_or("patch_size", MAX_PATCH, d.patch_size)?;
-    let vision = VisionConfig {
-        tower,
-        activation: activation(c, tower)?,
-        depth,
-        hidden_size: c.size_or("hidden_size", MAX_WIDTH, d.width)?,
-        intermediate_size: c.size_or("intermediate_size", MAX_WIDTH, d.intermediate_size)?,
-        num_heads: c.size_or("num_attention_heads", MAX_WIDTH, d.num_heads)?,
-        in_channels: c.size_or("num_channels", 16, d.in_channels)?,
-        out_hidden_size: text.hidden_size,
-        patch_size,
-        temporal_patch_size: 1,
-        spatial_merge_size: root.size_or("scale_factor", MAX_MERGE, d.spatial_merge_size)?,
-        window_size: 0,
-        full_attention_blocks: (0..depth).collect(),
-        deepstack_blocks: Vec::new(),
-        num_position_embeddings: (c.size_or("image_size", MAX_EDGE, 224)? / patch_size).pow(2),
-        norm_eps: if c.has("layer_norm_eps") { c.positive("layer_norm_eps")? as f32 } else { 1e-6 },
-        rope_theta: 0.0,
-    };
-    vision.check_encoder(c, "num_attention_heads", "num_channels")?;
+    let merge = root.size_or("scale_factor", MAX_MERGE, d.spatial_merge_size)?;
+    let vision = read_tiled(c, tower, text, c.size_or("image_size", MAX_EDGE, 224)?, patch_size, merge)?;
     let (side, factor) = (vision.position_grid(), vision.spatial_merge_size);
     if side == 0 || !side.is_multiple_of(factor) {
         let problem = format!("gives {side} patches a side; that must be a positive multiple of scale_factor {factor}");

@@ -1,7 +1,7 @@
 //! What a vision-language family provides besides its decoder, and the pieces that families have in common.
 
 use super::{Activation, Tower, TowerMlp};
-use crate::config::{TextConfig, VisionConfig};
+use crate::config::{MAX_LAYERS, MAX_WIDTH, TextConfig, VisionConfig};
 use crate::error::ModelError;
 use crate::json::Object;
 use crate::spec::{Linear, Mlp, Norm, VisionSpec};
@@ -89,6 +89,40 @@ impl VisionConfig {
             },
         }
     }
+}
+
+/// A ViT with learned positions on square tiles of `tile` pixels, under transformers' usual keys.
+pub(super) fn read_tiled(
+    c: &Object,
+    tower: &'static Tower,
+    text: &TextConfig,
+    tile: usize,
+    patch_size: usize,
+    merge: usize,
+) -> Result<VisionConfig, ModelError> {
+    let d = &tower.defaults;
+    let depth = c.size_or("num_hidden_layers", MAX_LAYERS, d.depth)?;
+    let vision = VisionConfig {
+        tower,
+        activation: activation(c, tower)?,
+        depth,
+        hidden_size: c.size_or("hidden_size", MAX_WIDTH, d.width)?,
+        intermediate_size: c.size_or("intermediate_size", MAX_WIDTH, d.intermediate_size)?,
+        num_heads: c.size_or("num_attention_heads", MAX_WIDTH, d.num_heads)?,
+        in_channels: c.size_or("num_channels", 16, d.in_channels)?,
+        out_hidden_size: text.hidden_size,
+        patch_size,
+        temporal_patch_size: 1,
+        spatial_merge_size: merge,
+        window_size: 0,
+        full_attention_blocks: (0..depth).collect(),
+        deepstack_blocks: Vec::new(),
+        num_position_embeddings: (tile / patch_size).pow(2),
+        norm_eps: if c.has("layer_norm_eps") { c.positive("layer_norm_eps")? as f32 } else { 1e-6 },
+        rope_theta: 0.0,
+    };
+    vision.check_encoder(c, "num_attention_heads", "num_channels")?;
+    Ok(vision)
 }
 
 /// `hidden_act` of `vision_config`.
