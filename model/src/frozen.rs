@@ -185,10 +185,12 @@ impl FrozenSink {
             let size = e.range.len() * dtype.size();
             let (mine, rest) = bytes.split_at(bytes.len().min(size - self.part.len()));
             bytes = rest;
+            self.part.reserve_exact(size - self.part.len());
             self.part.extend_from_slice(mine);
             if self.part.len() == size {
                 put(&e.name, RawTensor::new(dtype, &self.part)).map_err(FrozenError::Put)?;
-                self.part.clear();
+                // Not kept for the next: a table of embeddings can be half of a model.
+                self.part = Vec::new();
                 self.next += 1;
             }
         }
