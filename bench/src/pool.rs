@@ -38,7 +38,10 @@ fn rows(count: usize, width: usize) -> Vec<Row> {
 
 /// Prints one JSON line a size. `per_row_ratio` is the CPU time of a row against the first size's: 1 if time grows linearly.
 pub fn run(args: &Args) -> anyhow::Result<()> {
-    let (rule, threads) = (PoolSection { prior: 1.0, neighbours: 5, keep: 0.7 }, std::thread::available_parallelism()?);
+    let (rule, threads) = (
+        PoolSection { prior: 1.0, neighbours: 5, keep: 0.7, ..PoolSection::default() },
+        std::thread::available_parallelism()?,
+    );
     let mut first = None;
     for &count in &args.rows {
         let rows = rows(count, args.width);

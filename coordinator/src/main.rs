@@ -5,7 +5,7 @@
 
 use clap::Parser;
 use quorum_cluster::{listen, logging};
-use quorum_coordinator::commands::{Cli, dispatch, settings};
+use quorum_coordinator::commands::{Cli, dispatch, values_of};
 use quorum_coordinator::record::one_line;
 use std::process::ExitCode;
 
@@ -15,7 +15,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let mut cli = Cli::parse();
-    cli.run.set = settings(std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
+    let all = |flag| values_of(flag, std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
+    [cli.run.set, cli.run.voter, cli.run.voter_weight] = ["--set", "--voter", "--voter-weight"].map(all);
     logging::init(&cli.run.log, "coordinator", "warn");
     listen::raise_file_limit();
     if std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty()) {

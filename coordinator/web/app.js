@@ -115,6 +115,14 @@
     $('foot').textContent = 'Quorum ' + run.quorum_version + ' · configuration ' + run.config_digest + ' · weights ' + (run.weights_sha256 || 'not published yet') + (run.extended_from && run.extended_from.length ? ' · extended after step ' + run.extended_from.join(', ') : '');
   }
 
+  // Voters are weighed before the first step, so there is nothing new to ask for after it.
+  let asked = false;
+  async function voters() {
+    const stepped = Q.columns.step.length > 0;
+    await Q.voters();
+    asked = stepped;
+  }
+
   // One request at a time; news that comes meanwhile is fetched by the next round.
   let busy = false, rewinds = 0;
   async function catchUp() {
@@ -129,6 +137,7 @@
       if (fresh) Q.add(await Q.api('steps?from=' + (Q.columns.step.length + 1) + '&keys=' + Q.keys.join(',')));
       const moved = JSON.stringify(Q.runs[0].evaluations) !== JSON.stringify(run.evaluations || {});
       Q.runs[0].evaluations = run.evaluations || {};
+      if (fresh && Q.columns.step.length && !asked) await voters();
       if (fresh || moved) { Q.curves(); tiles(); }
       if (fresh && stream && (!$('list').children.length || $('list').scrollTop === 0)) Q.list();
     } finally { busy = false; }
@@ -174,6 +183,7 @@
     await others();
     Q.curves();
     performance.mark('drawn');
+    await voters();
     if (embedded) embeddedCsv();
     const named = Q.restore();
     await Q.list();

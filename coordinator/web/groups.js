@@ -77,7 +77,8 @@
   // A pseudo-label that was scored or chosen by the pool, with the evidence behind it.
   const pseudoLabel = (t) => h('div', { id: 'pseudo-label' }, h('h3', null, 'Pseudo-label'),
     h('p', null, h('strong', null, t.answer === null ? 'no answer' : t.answer), ' ', judged(t.right), ' ' + t.reason),
-    t.candidates ? table(['Answer', t.scores ? 'Score' : 'Votes', 'Share of pool', 'After prior', 'With neighbours'], t.candidates.map((c) => [c.answer, c.own, c.share, c.corrected, c.confidence]))
+    t.voters.length ? h('p', { class: 'quiet' }, t.voters.map((answer, i) => 'voter ' + (i + 1) + ': ' + (answer === null ? 'no answer' : answer)).join(' · ')) : null,
+    t.candidates ? table(['Answer', t.voters.length ? 'Fused vote' : t.scores ? 'Score' : 'Votes', 'Share of pool', 'After prior', 'With neighbours'], t.candidates.map((c) => [c.answer, c.own, c.share, c.corrected, c.confidence]))
       : t.scores ? table(['Answer', 'Score'], t.scores.answers) : null,
     t.neighbours.length ? h('p', { class: 'quiet' }, 'The most similar images, each with the teacher’s own answer:') : null,
     t.neighbours.length ? h('div', { class: 'images neighbours' }, ...t.neighbours.map(neighbour)) : null);

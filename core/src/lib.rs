@@ -10,6 +10,7 @@ pub mod config;
 mod correction;
 pub mod digest;
 pub mod footprint;
+pub mod fusion;
 pub mod group;
 pub mod judge;
 pub mod list_text;

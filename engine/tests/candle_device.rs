@@ -7,7 +7,7 @@ mod candle_support;
 mod common;
 
 use candle_support::{device, max_abs_diff, worst_tensor};
-use common::{ADAPTED, FAMILIES, Model, fixture, loaded, lora, model_of, objective};
+use common::{ADAPTED, FAMILIES, Model, fixture, loaded, lora, model_of, objective, with_projector};
 use quorum_core::config::{Precision, TrainSection};
 use quorum_engine::{AdamW, Device, Engine, GenRequest, Pack, PackScores, Sample, Trainer, VisionTrace};
 use quorum_model::{Checkpoint, Layout};
@@ -97,7 +97,7 @@ fn adapters_frozen_parts_and_rounded_weights_agree() {
     for family in ["qwen2_5_vl", "qwen3_text"] {
         let m = model_of(family);
         compare("some adapters", &m, &lora(3, &["q_proj", "v_proj", "down_proj"]), false);
-        compare("all adapters", &m, &lora(3, &ADAPTED), true);
+        compare("all adapters", &m, &with_projector(lora(3, &ADAPTED)), true);
         compare("bf16", &m, &TrainSection { precision: Precision::Bf16, ..TrainSection::default() }, false);
         compare("no embeddings", &m, &freeze(&["embeddings"]), false);
     }

@@ -6,7 +6,7 @@ mod candle_support;
 mod common;
 
 use candle_support::{max_abs_diff, worst_tensor};
-use common::{ADAPTED, FAMILIES, Model, loaded, lora, model_of, objective};
+use common::{ADAPTED, FAMILIES, Model, loaded, lora, model_of, objective, with_projector};
 use quorum_core::config::TrainSection;
 use quorum_engine::{AdamW, Devices, Engine, EngineError, GenRequest, PackScores, Trainer};
 
@@ -79,7 +79,7 @@ fn two_and_four_devices_give_the_numbers_of_one() {
 fn adapters_and_frozen_weights_are_shared_out() {
     for name in ["qwen2_5_vl", "qwen3_text"] {
         let m = model_of(name);
-        compare(&format!("{name}, adapters"), &m, &lora(3, &ADAPTED), 2, true);
+        compare(&format!("{name}, adapters"), &m, &with_projector(lora(3, &ADAPTED)), 2, true);
         let some = TrainSection { freeze: vec!["embeddings".into()], ..TrainSection::default() };
         compare(&format!("{name}, frozen embeddings"), &m, &some, 2, true);
     }

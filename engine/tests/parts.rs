@@ -4,9 +4,10 @@
 
 mod common;
 
-use common::{ADAPTED, Model, adapters, bits, loaded, lora, model_of, objective};
+use common::{ADAPTED, Model, adapters, bits, frozen, loaded, lora, model_of, objective, with_projector};
 use quorum_core::config::{Precision, TrainSection};
 use quorum_engine::{AdamW, Device, Engine, Pack, PackScores, Trainer};
+use quorum_model::adapter::merged_but_projector;
 use quorum_model::{Layout, Part, Partition, RawTensor, SaveDtype};
 
 /// An engine of `train` with the frozen weights of `slab`, and the partition.
@@ -238,5 +239,48 @@ fn fresh_adapters_leave_every_family_as_it_is() {
         let frozen = common::loaded(quorum_engine::Device::Cpu, &m.checkpoint, &m.weights, &train, false, 1).unwrap();
         let logits = frozen.logits(&frozen.partition().fresh_adapters(1), &m.prompts[3]).unwrap();
         assert!(logits == m.engine(1).logits(&m.weights, &m.prompts[3]).unwrap(), "{family}");
+    }
+}
+
+/// The model that an export writes, and the gradient by finite differences, with an adapter on the projector.
+#[test]
+fn the_projectors_adapter_is_the_merged_model_and_gets_its_gradient() {
+    for family in ["smolvlm", "qwen2_vl", "qwen2_5_vl", "qwen3_vl", "qwen3_5", "internvl"] {
+        let m = model_of(family);
+        let e = engine(&m, &m.weights, &with_projector(lora(2, &["v_proj"])), false, 2);
+        let (slab, parts) = (adapters(&e), e.partition().clone());
+        let (a, b, scale) = parts.projector_adapter().unwrap();
+        assert_eq!((a.shape[0], scale), (3, 4.0));
+        let logits = |e: &Engine, slab: &[f32]| e.logits(slab, &m.prompts[3]).unwrap();
+        let off = |a: &[f32], b: &[f32]| a.iter().zip(b).map(|(x, y)| (x - y).abs()).fold(0.0, f32::max);
+        let ours = logits(&e, &slab);
+        let whole = quorum_model::merged(&m.checkpoint, &parts, &slab).unwrap();
+        assert!(off(&ours, &logits(&m.engine(1), &whole)) < 3e-4, "{family}");
+        assert!(off(&ours, &logits(&m.engine(1), &merged(&m, &e, &slab))) > 0.01, "{family}: it does something");
+        for on in [Device::Cpu, Device::CandleCpu].into_iter().filter(|&on| on == Device::Cpu || family != "qwen3_5") {
+            let (beside, values) = merged_but_projector(m.checkpoint.clone(), &parts, &slab).unwrap();
+            let frozen = frozen(on, &beside, &values, None);
+            assert!(off(&ours, &logits(&frozen, &[])) < 3e-4, "{family} on {on}");
+        }
+
+        let (groups, samples) = sampled(&m);
+        let packs = m.packs(&groups, &samples);
+        let loss = |slab: &[f32]| {
+            let scores = e.score(slab, &packs, &m.policy()).unwrap();
+            let terms = scores.iter().enumerate().map(|(i, s)| (objective(i, s).concat(), s.logprobs.concat()));
+            terms.flat_map(|(g, l)| g.into_iter().zip(l)).map(|(g, l)| f64::from(g * l)).sum::<f64>()
+        };
+        let found = gradient(e.clone(), &slab, &m, &packs).0;
+        for matrix in [a, b] {
+            let (range, step) = (matrix.range.clone(), 1e-3);
+            let size = norm(&found[range.clone()]);
+            let moved = |by: f64| {
+                let mut slab = slab.clone();
+                range.clone().for_each(|i| slab[i] += (by * f64::from(found[i]) / size) as f32);
+                loss(&slab)
+            };
+            let slope = (moved(step) - moved(-step)) / (2.0 * step);
+            assert!(size > 0.1 && (slope / size - 1.0).abs() < 0.03, "{family} {}: {slope}, {size}", matrix.name);
+        }
     }
 }

@@ -3,22 +3,18 @@
 
 mod common;
 
-use common::{Model, bits, lora, model_of, objective};
+use common::{Model, bits, filled, lora, model_of, objective, with_projector};
 use quorum_core::config::TrainSection;
 use quorum_engine::{AdamW, Device, Engine, Sample, Trainer};
-use quorum_model::{Checkpoint, FeatureCache, Partition, RawTensor, SaveDtype};
+use quorum_model::{Checkpoint, FeatureCache, Partition};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 fn engine(m: &Model, on: Device, train: &TrainSection, cache: Option<FeatureCache>) -> Engine {
     let Checkpoint { config, layout, .. } = &m.checkpoint;
     let parts = Partition::of(config, layout, train).unwrap();
-    let mut loader = Engine::loader_on(on, config, parts, false, 1).unwrap().with_cache(cache);
-    for e in layout.entries() {
-        let bytes: Vec<u8> = m.weights[e.range.clone()].iter().flat_map(|x| x.to_le_bytes()).collect();
-        loader.put(&e.name, &RawTensor::new(SaveDtype::F32, &bytes)).unwrap();
-    }
-    loader.finish().unwrap()
+    filled(Engine::loader_on(on, config, parts, false, 1).unwrap().with_cache(cache), &m.checkpoint, &m.weights)
+        .unwrap()
 }
 
 fn roomy(dir: &Path) -> Option<FeatureCache> {
@@ -41,7 +37,7 @@ fn entries(dir: &Path) -> Vec<PathBuf> {
 #[test]
 fn results_are_the_same_cold_warm_damaged_full_and_unwritable() {
     for (family, on) in ["smolvlm", "qwen3_vl"].into_iter().flat_map(|f| [(f, Device::Cpu), (f, Device::CandleCpu)]) {
-        let (m, train, dir) = (model_of(family), lora(2, &["v_proj"]), tempfile::tempdir().unwrap());
+        let (m, train, dir) = (model_of(family), with_projector(lora(2, &["v_proj"])), tempfile::tempdir().unwrap());
         let (uncached, dir) = (engine(&m, on, &train, None), dir.path());
         let expected = step(&m, &uncached);
         let passes = |cache| {

@@ -1,10 +1,12 @@
 //! What a run learned as a whole model, or as an adapter in the format of the PEFT package.
 
 use crate::checkpoint::Checkpoint;
+use crate::config::PROJECTOR_RANK;
 use crate::durable::{write_directory, write_file};
 use crate::error::ModelError;
-use crate::layout::Layout;
+use crate::layout::{Entry, Layout};
 use crate::partition::{Lora, Partition};
+use crate::projection::Projection;
 use crate::weights::save_safetensors;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -14,6 +16,30 @@ use std::path::Path;
 /// # Errors
 /// As for [`Checkpoint::load_weights`], or a slab of another length.
 pub fn merged(model: &Checkpoint, parts: &Partition, trainable: &[f32]) -> Result<Vec<f32>, ModelError> {
+    let mut slab = merged_layers(model, parts, trainable)?;
+    for (entry, values) in trained_projection(model, parts, trainable)? {
+        slab[entry.range.clone()].copy_from_slice(&values);
+    }
+    Ok(slab)
+}
+
+/// The same for Quorum's own engine alone: the projector's adapter stays beside the tower, whose cached outputs thus still serve.
+///
+/// # Errors
+/// As for [`merged`].
+pub fn merged_but_projector(
+    model: Checkpoint,
+    parts: &Partition,
+    trainable: &[f32],
+) -> Result<(Checkpoint, Vec<f32>), ModelError> {
+    let mut slab = merged_layers(&model, parts, trainable)?;
+    let Some((a, b, scale)) = parts.projector_adapter() else { return Ok((model, slab)) };
+    slab.extend(&trainable[a.range.clone()]);
+    slab.extend(trainable[b.range.clone()].iter().map(|b| b * scale));
+    Ok((model.with_config(PROJECTOR_RANK, a.shape[0].into())?, slab))
+}
+
+fn merged_layers(model: &Checkpoint, parts: &Partition, trainable: &[f32]) -> Result<Vec<f32>, ModelError> {
     check_length(parts, trainable)?;
     if parts.frozen.total() == 0 {
         return Ok(trainable.to_vec());
@@ -28,6 +54,24 @@ pub fn merged(model: &Checkpoint, parts: &Partition, trainable: &[f32]) -> Resul
         }
     }
     Ok(slab)
+}
+
+/// The tensors of the projector's last module with its adapter merged in; none without such an adapter.
+fn trained_projection<'a>(
+    model: &'a Checkpoint,
+    parts: &Partition,
+    trainable: &[f32],
+) -> Result<Vec<(&'a Entry, Vec<f32>)>, ModelError> {
+    let Some((a, b, scale)) = parts.projector_adapter() else { return Ok(Vec::new()) };
+    let (projection, stored) = (Projection::of(&model.config, &model.layout)?, model.stored()?);
+    let inside = format!("{}.", projection.module());
+    let trained = |entry: &'a Entry| {
+        let mut values = stored.load(&Layout::new([(entry.name.clone(), entry.shape.clone())]))?;
+        let adapter = (&trainable[a.range.clone()], &trainable[b.range.clone()]);
+        projection.merge(entry, &mut values, adapter, a.shape[0], scale);
+        Ok((entry, values))
+    };
+    model.layout.entries().iter().filter(|entry| entry.name.starts_with(&inside)).map(trained).collect()
 }
 
 /// W += scale · B·A, each sum in f64.
@@ -57,18 +101,27 @@ pub fn save_adapter(
     extra: &[(&str, String)],
 ) -> Result<(), ModelError> {
     check_length(parts, trainable)?;
-    let (layout, config) = peft_format(model, parts, base)?;
+    let (layout, mut config) = peft_format(model, parts, base)?;
+    let mut tensors = Vec::from_iter(layout.entries().iter().map(|e| (e.name.clone(), e.shape.clone())));
+    let mut values = trainable[..layout.total()].to_vec();
+    // The whole module, because PEFT's LoRA layers can change neither a bias nor Gemma 3's bare matrix.
+    let in_python = |name: &str| format!("model.{}", name.trim_start_matches("model."));
+    for (entry, trained) in trained_projection(model, parts, trainable)? {
+        config["modules_to_save"] = json!([in_python(Projection::of(&model.config, &model.layout)?.module())]);
+        tensors.push((format!("base_model.model.{}", in_python(&entry.name)), entry.shape.clone()));
+        values.extend(trained);
+    }
     write_directory(dir, |temporary| {
         let config = format!("{config:#}\n");
         write_file(&temporary.join("adapter_config.json"), |out| Ok(out.write_all(config.as_bytes())?))?;
         for (name, text) in extra {
             write_file(&temporary.join(name), |out| Ok(out.write_all(text.as_bytes())?))?;
         }
-        save_safetensors(&temporary.join("adapter_model.safetensors"), &layout, trainable)
+        save_safetensors(&temporary.join("adapter_model.safetensors"), &Layout::new(tensors), &values)
     })
 }
 
-/// The adapters under PEFT's names, and their `adapter_config.json`.
+/// The language model's adapters, with which the trainable slab begins, under PEFT's names, and their `adapter_config.json`.
 ///
 /// # Errors
 /// A run without adapters.
@@ -77,7 +130,9 @@ pub fn peft_format(model: &Checkpoint, parts: &Partition, base: &str) -> Result<
         let problem = "is 0: this run trained no adapters; export the model instead (without --adapter)";
         return Err(ModelError::key("configuration", "train.lora.rank", problem));
     };
-    let names = parts.trainable.entries().iter().map(|e| (format!("base_model.model.{}", module(model, &e.name)), e));
+    let of_decoder =
+        parts.trainable.entries().iter().filter(|e| e.name.starts_with(model.config.family.decoder.prefix));
+    let names = of_decoder.map(|e| (format!("base_model.model.{}", module(model, &e.name)), e));
     let layout = Layout::new(names.map(|(name, e)| (name, e.shape.clone())));
     Ok((layout, config(model, lora, base)))
 }
@@ -143,7 +198,7 @@ mod tests {
 
     fn parts(model: &Checkpoint, rank: u32, freeze: &[&str]) -> Partition {
         let targets = vec!["v_proj".to_owned(), "down_proj".to_owned()];
-        let lora = LoraSection { rank, alpha: 5.0, targets };
+        let lora = LoraSection { rank, alpha: 5.0, targets, ..LoraSection::default() };
         let freeze = freeze.iter().map(|s| s.to_string()).collect();
         Partition::of(&model.config, &model.layout, &TrainSection { freeze, lora, ..TrainSection::default() }).unwrap()
     }

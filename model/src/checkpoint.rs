@@ -109,7 +109,7 @@ impl Checkpoint {
         }
         let mut this = Self::build(files).map_err(|e| e.in_place(&place))?;
         if this.config.tie_word_embeddings && StoredWeights::heads_differ(dir, &this.layout) {
-            this = this.untied().map_err(|e| e.in_place(&place))?;
+            this = this.with_config(TIED, false.into()).map_err(|e| e.in_place(&place))?;
             this.notes.push(format!(
                 "{place}: config.json ties lm_head.weight to the embedding, but the files hold two different matrices: both are kept, as in \
                  transformers 5 (version 4 drops lm_head.weight)"
@@ -119,13 +119,13 @@ impl Checkpoint {
         Ok(this)
     }
 
-    /// The same model with an output matrix of its own, in config.json too, so that whoever gets the side files or an export has the same.
-    fn untied(self) -> Result<Self, ModelError> {
+    /// The same model with another value of a key in config.json, so that whoever gets the side files or an export has the same.
+    pub(crate) fn with_config(self, key: &str, value: Value) -> Result<Self, ModelError> {
         let mut files = self.side_files;
         let mut map = parse_object(CONFIG, files.get(CONFIG).map(Vec::as_slice).unwrap_or_default())?;
-        map.insert(TIED.to_owned(), Value::from(false));
-        if let Some(tied) = map.get_mut("text_config").and_then(|t| t.get_mut(TIED)) {
-            *tied = Value::from(false);
+        map.insert(key.to_owned(), value.clone());
+        if let Some(nested) = map.get_mut("text_config").and_then(|t| t.get_mut(key)) {
+            *nested = value;
         }
         files.insert(CONFIG.to_owned(), to_text(&map).into_bytes());
         Self::build(files)

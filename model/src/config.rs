@@ -9,6 +9,9 @@ pub use rope::RopeScaling;
 use crate::families::{Activation, Family, Tower};
 use std::collections::BTreeMap;
 
+/// The key of config.json for [`ModelConfig::projector_rank`].
+pub(crate) const PROJECTOR_RANK: &str = "quorum_projector_rank";
+
 /// Shapes of one model. Units: elements.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ModelConfig {
@@ -22,6 +25,8 @@ pub struct ModelConfig {
     pub tie_word_embeddings: bool,
     /// The names and shapes in the checkpoint's files, for a family that we do not compute.
     pub listed: Option<BTreeMap<String, Vec<usize>>>,
+    /// Rank of an adapter on the projector that the files hold unmerged; see [`crate::adapter::merged_but_projector`].
+    pub projector_rank: Option<usize>,
 }
 
 impl ModelConfig {

@@ -1,6 +1,7 @@
 //! Name → range table of the flat f32 slabs (parameters, gradients, optimiser moments).
 
 use crate::config::ModelConfig;
+use crate::partition::projector_tensors;
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -40,7 +41,9 @@ impl Layout {
                 listed.clone().into_iter().filter(|(name, _)| name != "lm_head.weight" || !config.tie_word_embeddings),
             );
         }
-        Self::new(config.spec().tensors().map(|tensor| (tensor.name.clone(), tensor.shape.clone())))
+        let adapter =
+            config.projector_rank.into_iter().flat_map(|rank| projector_tensors(rank, config.text.hidden_size));
+        Self::new(config.spec().tensors().map(|tensor| (tensor.name.clone(), tensor.shape.clone())).chain(adapter))
     }
 
     /// Lays out `(name, shape)` pairs one after another.

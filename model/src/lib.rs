@@ -19,6 +19,7 @@ pub mod partition;
 pub mod pixels;
 pub mod positions;
 pub mod processor;
+mod projection;
 pub mod rounding;
 pub mod spec;
 pub mod template;
@@ -37,6 +38,7 @@ pub use layout::{Entry, Layout};
 pub use partition::{Lora, Part, Partition};
 pub use pixels::{AlphaMode, EncodedImage, ImageProcessor, Patches, resize_bicubic, smart_resize, to_rgb};
 pub use processor::{EncodedPrompt, Processor, PromptLength, TemplateOptions};
+pub use projection::Projection;
 pub use template::ChatTemplate;
 pub use tokens::TextTokenizer;
 pub use weights::{

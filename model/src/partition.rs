@@ -22,6 +22,8 @@ pub struct Lora {
     pub alpha: f32,
     /// Last parts of the modules' names, e.g. `q_proj`.
     pub targets: Vec<String>,
+    /// alpha / rank of the projector's adapter, if there is one.
+    pub projector_scale: f32,
 }
 
 impl Lora {
@@ -42,6 +44,13 @@ pub struct Partition {
 
 const A: &str = ".lora_A.weight";
 const B: &str = ".lora_B.weight";
+/// What the projector's adapter is called. It turns the projector's output x into x + scale · B·A·x, so it needs nothing but the cached x.
+const PROJECTOR: &str = "projector";
+
+/// Names and shapes of its A and B.
+pub(crate) fn projector_tensors(rank: usize, width: usize) -> [(String, Vec<usize>); 2] {
+    [(format!("{PROJECTOR}{A}"), vec![rank, width]), (format!("{PROJECTOR}{B}"), vec![width, rank])]
+}
 
 impl Partition {
     /// Everything learns, in f32.
@@ -87,10 +96,15 @@ impl Partition {
             let problem = format!("names no layer of this model: {:?}", train.lora.targets);
             return Err(ModelError::key("configuration", "train.lora.targets", problem));
         }
+        let (projector_rank, width) = (train.lora.projector_rank as usize, config.text.hidden_size);
+        if projector_rank > 0 && config.sees() {
+            tensors.extend(projector_tensors(projector_rank, width));
+        }
+        let projector_scale = train.lora.projector_alpha / projector_rank.max(1) as f32;
         Ok(Self {
             frozen: layout.clone(),
             trainable: Arc::new(Layout::new(tensors)),
-            lora: Some(Lora { rank, alpha: train.lora.alpha, targets: train.lora.targets.clone() }),
+            lora: Some(Lora { rank, alpha: train.lora.alpha, targets: train.lora.targets.clone(), projector_scale }),
             precision: train.precision,
         })
     }
@@ -105,6 +119,13 @@ impl Partition {
     pub fn adapter(&self, name: &str) -> Option<(&Entry, &Entry)> {
         let module = name.strip_suffix(".weight").filter(|_| self.lora.is_some())?;
         Some((self.trainable.get(&format!("{module}{A}"))?, self.trainable.get(&format!("{module}{B}"))?))
+    }
+
+    /// The adapter (A, B) of the projector's output, and its scale. It is frozen where the model's files hold it.
+    pub fn projector_adapter(&self) -> Option<(&Entry, &Entry, f32)> {
+        let [a, b] = [A, B].map(|matrix| self.get(&format!("{PROJECTOR}{matrix}")));
+        let ((part, a), (_, b)) = a.zip(b)?;
+        Some((a, b, self.lora.as_ref().filter(|_| part == Part::Trainable).map_or(1.0, |lora| lora.projector_scale)))
     }
 
     /// Fresh adapters: A uniform in ±1/√in (Kaiming-uniform with a = √5, as PEFT's), B zero, so that the policy starts as the model is.

@@ -1,6 +1,7 @@
 //! Text and images → model input: chat template, tokenizer, image patches, image-token expansion and positions together.
 
 mod bounds;
+mod contrastive;
 mod image_tokens;
 mod length;
 mod options;
@@ -17,6 +18,7 @@ use crate::positions::{Positions, rope_positions};
 use crate::spec::{ImageLayout, PositionKind};
 use crate::template::{ChatTemplate, template_source};
 use crate::tokens::TextTokenizer;
+use contrastive::Captions;
 use image::RgbImage;
 use quorum_core::words::count;
 use serde_json::{Value, json};
@@ -54,6 +56,8 @@ pub struct Processor {
     content_as_parts: bool,
     positions: PositionKind,
     max_positions: usize,
+    /// Of a contrastive model.
+    captions: Option<Captions>,
 }
 
 impl Processor {
@@ -63,7 +67,9 @@ impl Processor {
     /// Names the file that is missing or broken.
     pub(crate) fn from_files(files: &BTreeMap<String, Vec<u8>>, config: &ModelConfig) -> Result<Self, ModelError> {
         let tokenizer = TextTokenizer::from_files(files, config)?;
-        let template = ChatTemplate::parse(&template_source(files, config.sees())?)?;
+        let source =
+            if config.family.is_contrastive() { String::new() } else { template_source(files, config.sees())? };
+        let template = ChatTemplate::parse(&source)?;
         let images = match &config.vision {
             None => None,
             Some(vision) => {
@@ -74,7 +80,9 @@ impl Processor {
         let (image_token, video_token, max_positions) =
             (config.image_token_id, config.video_token_id, config.text.max_positions);
         let (options, spec) = (TemplateOptions::default(), config.spec());
+        let causal = spec.layers.iter().all(|layer| layer.attention.causal);
         Ok(Self {
+            captions: spec.contrast.map(|_| if causal { Captions::AsLongAsTheyAre } else { Captions::Padded }),
             tokenizer,
             template,
             options,
@@ -112,6 +120,9 @@ impl Processor {
         text: &str,
         images: &[RgbImage],
     ) -> Result<EncodedPrompt, ModelError> {
+        if self.is_contrastive() {
+            return self.image_alone(images);
+        }
         let messages = self.conversation(system, text, images.len())?;
         self.encode_messages(&messages, images)
     }

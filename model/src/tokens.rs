@@ -59,8 +59,11 @@ impl TextTokenizer {
         }
         let named = roles::named_tokens(files)?;
         let eos = named.get("eos_token").and_then(Value::as_str).and_then(|t| inner.token_to_id(t));
-        let stop = roles::stop_tokens(files, eos.filter(|&id| (id as usize) < vocab_size), vocab_size)?;
-        let forbidden = roles::forbidden_tokens(config, &inner, &named, &stop);
+        let (mut stop, mut forbidden) = (Vec::new(), Vec::new());
+        if !config.family.is_contrastive() {
+            stop = roles::stop_tokens(files, eos.filter(|&id| (id as usize) < vocab_size), vocab_size)?;
+            forbidden = roles::forbidden_tokens(config, &inner, &named, &stop);
+        }
         let mut specials: Vec<(u32, AddedToken)> =
             inner.get_added_tokens_decoder().into_iter().filter(|(_, t)| t.special).collect();
         specials.sort_by_key(|(id, _)| *id);
@@ -93,7 +96,12 @@ impl TextTokenizer {
     /// # Errors
     /// The tokenizer cannot represent the text.
     pub fn encode(&self, text: &str) -> Result<Vec<u32>, ModelError> {
-        let encoding = self.inner.encode(text, false).map_err(|e| ModelError::Tokenizer(e.to_string()))?;
+        self.encode_with(text, false)
+    }
+
+    /// The same, `framed` by the tokens that the tokenizer puts around every text, or not.
+    pub(crate) fn encode_with(&self, text: &str, framed: bool) -> Result<Vec<u32>, ModelError> {
+        let encoding = self.inner.encode(text, framed).map_err(|e| ModelError::Tokenizer(e.to_string()))?;
         self.checked(encoding.get_ids().to_vec())
     }
 

@@ -64,8 +64,9 @@ impl Generator {
         std::thread::scope(|scope| {
             let (mut next, mut batch) = (None, Vec::new());
             while let Some(job) = next.take().or_else(|| inbox.blocking_recv()) {
-                let scored = job.tasks.iter().any(|task| !task.leased.grant.candidates.is_empty());
-                match (if scored { Batching::Whole } else { self.batching() }, &self.sampler) {
+                let mut grants = job.tasks.iter().map(|task| &task.leased.grant);
+                let annotated = grants.any(|grant| grant.features || !grant.candidates.is_empty());
+                match (if annotated { Batching::Whole } else { self.batching() }, &self.sampler) {
                     (Batching::Whole, _) => self.whole(&job.weights, job.tasks),
                     (_, Sampler::Own(engine)) => next = self.decode(engine, job, &mut batch, &mut inbox),
                     // The server batches; the worker's room bounds these threads.

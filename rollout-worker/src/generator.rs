@@ -1,5 +1,6 @@
 //! From leased prompts to groups: decode images → views → encode → one engine batch → answers → vote. Synchronous and without I/O.
 
+use crate::contrastive::Captions;
 use crate::error::PromptError;
 use crate::metrics;
 use crate::sampler::{Answer, Asked, SampleError, Sampler};
@@ -94,6 +95,8 @@ pub struct Generator {
     pub(crate) config: Arc<RunConfig>,
     pub(crate) forbidden: Vec<u32>,
     pub(crate) stop: Vec<u32>,
+    /// Of a contrastive model.
+    pub(crate) captions: Captions,
 }
 
 impl Generator {
@@ -101,7 +104,7 @@ impl Generator {
     pub fn new(checkpoint: Arc<Checkpoint>, config: Arc<RunConfig>, sampler: impl Into<Sampler>) -> Self {
         let sampler = sampler.into();
         let (forbidden, stop) = (checkpoint.processor.forbidden_tokens(), checkpoint.processor.stop_tokens().to_vec());
-        Self { sampler, checkpoint, config, forbidden, stop }
+        Self { sampler, checkpoint, config, forbidden, stop, captions: Captions::default() }
     }
 
     /// One answer a lease, in order. A prompt that breaks the batch is found by running the prompts one by one.
@@ -111,6 +114,9 @@ impl Generator {
         work: &[LeasedPrompt],
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Vec<Generated> {
+        if let (Sampler::Own(engine), true) = (&self.sampler, self.checkpoint.processor.is_contrastive()) {
+            return self.compare(engine, work);
+        }
         let prepared = self.prepare_all(work);
         let good: Vec<&Prepared> = prepared.iter().filter_map(|p| p.as_ref().ok()).collect();
         let mut results = match self.generate(weights, work, &prepared, cancel) {

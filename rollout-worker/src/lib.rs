@@ -6,6 +6,7 @@
 pub mod arrivals;
 mod batching;
 mod certainty;
+mod contrastive;
 pub mod engine_actor;
 pub mod engines;
 pub mod error;

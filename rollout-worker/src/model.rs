@@ -9,7 +9,7 @@ use crate::sampler::{
 use bytes::Bytes;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::{Both, ContentError, Sink, Stream, fetch_blob, fetch_frozen, report_frozen};
-use quorum_engine::{Devices, Engine, EngineError, Loader};
+use quorum_engine::{Device, Devices, Engine, EngineError, Loader};
 use quorum_model::{Checkpoint, FeatureCache, FrozenSink, Layout, Partition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,6 +51,11 @@ impl Model {
         options: &Options,
         shelf: &Shelf,
     ) -> Result<Vec<Sampler>, WorkerError> {
+        if self.checkpoint.processor.is_contrastive() {
+            // Neither servers nor the CUDA backend compute these.
+            let engines = self.engines(session, &[Device::Cpu.into()], options.threads(), shelf).await?;
+            return Ok(engines.into_iter().map(Sampler::from).collect());
+        }
         let vllm = !options.engine_url.is_empty() && options.server_kind() == ServerKind::Vllm;
         if let Some(reason) = session.config.uncolocated(vllm && options.engine_nccl.is_none(), false) {
             return Err(WorkerError::Unserved(reason));

@@ -16,6 +16,8 @@ use tokio_util::sync::CancellationToken;
 pub(crate) const PAUSE: Duration = Duration::from_millis(300);
 /// Between the end of a run and looking for the next, with `--stay`.
 const NEXT_RUN: Duration = Duration::from_secs(30);
+/// Between the end of a voter's run and joining the one that follows: time for its coordinator to go.
+const NEXT_VOTER: Duration = Duration::from_secs(1);
 /// Transfers that may be given up, with nothing sampled between them, before the worker ends.
 const CUT_OFF: u32 = 3;
 
@@ -78,9 +80,10 @@ pub async fn run_on(
             joined = Session::join(&join) => joined,
             () = stop.drain.cancelled() => return Ok(()),
         };
+        let followed = session.as_ref().is_ok_and(|session| session.reply.followed);
         let end = match session {
             Ok(session) => {
-                joined(&session, &mut join);
+                joined(&session, &mut join, &options);
                 join.patience = options.member.reconnect_patience();
                 relay.serve(&session)?;
                 serve(session, &options, &relay.shelf, &mut engines, &stop, &mut cut_off).await
@@ -92,6 +95,10 @@ pub async fn run_on(
             Ok(End::Rejoin(reason)) => {
                 tracing::info!(reason, "joining again");
                 tokio::time::sleep(PAUSE).await;
+                continue;
+            }
+            Ok(End::Over(_)) if followed => {
+                tokio::time::sleep(NEXT_VOTER).await;
                 continue;
             }
             Ok(End::Over(reason)) => tracing::info!(reason, "the run is over for this worker"),
@@ -110,9 +117,13 @@ pub async fn run_on(
     }
 }
 
-/// Notes what was joined, so that the next join is to the same.
-fn joined(session: &Session, join: &mut JoinOptions) {
+/// Notes what was joined, so that the next join is to the same, or to whichever follows a voter's run.
+fn joined(session: &Session, join: &mut JoinOptions, options: &Options) {
     tracing::info!(run = session.reply.run_id, epoch = session.reply.epoch, coordinator = session.link.url(), "joined");
+    if session.reply.followed {
+        (join.run_id, join.config_digest) = (options.member.run.clone(), String::new());
+        return;
+    }
     join.run_id.clone_from(&session.reply.run_id);
     join.config_digest.clone_from(&session.reply.config_digest);
 }

@@ -1,5 +1,7 @@
 //! Harness: real executables in scratch directories. Every wait has a deadline and says what it waited for.
 
+pub mod chat;
+
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};

@@ -1,6 +1,11 @@
 //! Scored choices, the pool stage and `--recipe adapt`, in whole runs of the tiny SmolVLM fixture and of the bundled model.
 #![allow(clippy::unwrap_used)]
 
+#[path = "adapt/endpoint.rs"]
+mod endpoint;
+#[path = "adapt/voters.rs"]
+mod voters;
+
 use quorum_coordinator::ledger::{Browser, Ledger};
 use quorum_coordinator::questions::lesson::Lesson;
 use quorum_core::vote::VoteRecord;
@@ -25,6 +30,9 @@ impl Desk {
     fn new() -> Self {
         let desk = Self(tempfile::tempdir().unwrap());
         std::os::unix::fs::symlink(repository().join("tests/fixtures/smolvlm"), desk.at("model")).unwrap();
+        for (name, fixture) in [("siglip", "siglip"), ("clip", "clip"), ("other", "internvl")] {
+            std::os::unix::fs::symlink(repository().join("tests/fixtures").join(fixture), desk.at(name)).unwrap();
+        }
         fs::write(desk.at("choices.txt"), "red, pink\ngreen\nblue\n").unwrap();
         for i in 0..ROWS {
             let colour = std::array::from_fn(|channel| if channel == i % 3 { 250 } else { 2 * i as u8 });
@@ -50,6 +58,7 @@ impl Desk {
     fn command(&self, line: &str) -> Command {
         let mut command = coordinator(&Vec::from_iter(line.split_whitespace()));
         command.current_dir(self.0.path()).env("QUORUM_SET", SETTINGS).env("QUORUM_CACHE_DIR", self.at("cache"));
+        command.env("QUORUM_VOTER_KEY", "secret");
         command
     }
 
@@ -75,6 +84,14 @@ impl Desk {
 
     fn lines(&self, name: &str) -> Vec<Value> {
         self.read(name).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    /// All that a command says, which must succeed.
+    fn said(&self, line: &str) -> String {
+        let out = self.command(line).output().unwrap();
+        let said = String::from_utf8_lossy(&[out.stderr, out.stdout].concat()).into_owned();
+        assert!(out.status.success(), "{line}: {said}");
+        said
     }
 
     fn refuses(&self, line: &str, words: &str) {
@@ -126,7 +143,9 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
 #[test]
 fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
     let desk = Desk::new();
-    let (whole, again) = (desk.train("whole", ADAPT), format!("{ADAPT} --set teacher.run=whole"));
+    // The correction does not help this model, so only the first rules apply it.
+    let adapt = format!("{ADAPT} --set pool.rules=1");
+    let (whole, again) = (desk.train("whole", &adapt), format!("{adapt} --set teacher.run=whole"));
     assert_eq!(desk.train("again", &again), whole, "scores and features are taken over");
     let mut of_answer: BTreeMap<String, (usize, usize)> = BTreeMap::new();
     for lesson in lessons(&desk.at("whole"), "pool").values() {
@@ -134,13 +153,20 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
         (*all, *kept) = (*all + 1, *kept + usize::from(lesson.pays()));
     }
     assert!(of_answer.values().all(|&(all, kept)| kept == (7 * all).div_ceil(10)), "{of_answer:?}");
-    for (name, set) in [("keep", "pool.keep=0.3"), ("prior", "pool.prior=0"), ("neighbours", "pool.neighbours=1")] {
+    for (name, set) in [
+        ("keep", "pool.keep=0.3"),
+        ("prior", "pool.prior=0"),
+        ("rules", "pool.rules=2"),
+        ("neighbours", "pool.neighbours=1"),
+    ] {
         assert_ne!(desk.train(name, &format!("{again} --set {set}")), whole, "{set}");
         let (was, now) = (taught(&desk.at("whole")), taught(&desk.at(name)));
         let rescored = &desk.json(&format!("ledger whole rescore --json --set {set}"))["pseudo_labels"];
         assert_eq!(rescored["changed"], was.iter().zip(&now).filter(|(a, b)| a != b).count(), "{set}");
         assert_eq!(rescored["would"]["kept"], now.iter().flatten().count(), "{set}");
     }
+    assert!(desk.read("rules.log").contains("the prior correction is off for 24 rows"));
+    assert_eq!(taught(&desk.at("rules")), taught(&desk.at("prior")));
 }
 
 #[test]

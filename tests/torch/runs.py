@@ -123,6 +123,11 @@ class Run:
         assert len(groups) == steps and len(set(groups)) == 1
         assert not [*self.dir.glob("checkpoints/.tmp*"), *self.dir.glob("weights/.tmp*"), *self.dir.glob(".ranks*")]
 
+    def adapters(self):
+        """As the newest checkpoint has them."""
+        files = max(self.dir.glob("checkpoints/step-*")).glob("**/*.safetensors")
+        return {name: x for file in files if "optim" not in file.name for name, x in load_file(file).items()}
+
     def weights(self):
         """The exported model."""
         to = self.dir.with_suffix(f".step{len(self.metrics())}")

@@ -1,5 +1,6 @@
 """Families that only PyTorch and a server compute, on tiny checkpoints; and exports in transformers."""
 
+import copy
 import os
 import runpy
 import shlex
@@ -7,8 +8,10 @@ import sys
 
 import pytest
 import torch
+from peft import PeftModel
 from runs import RANDOM, ROOT, TORCH, Run, coordinator, free_port, questions, sets
 from safetensors.torch import load_file
+from test_parity import PROJECTOR
 from test_vllm import vllm
 from transformers import AutoModelForImageTextToText, AutoProcessor
 
@@ -85,6 +88,33 @@ def test_experts_with_vllm_are_refused_on_a_cpu(tmp_path):
 @pytest.mark.parametrize("family", ["qwen3_5", "internvl"])
 def test_native_exports(tmp_path, family):
     assert not any(train(tmp_path, ROOT / "tests/fixtures" / family))
+
+
+@pytest.mark.parametrize("family", ["smolvlm", "qwen2_5_vl", "qwen3_vl", "internvl", "gemma3", "gemma4", "qwen3_vl_moe"])
+def test_the_projector_is_trained_and_exported(tmp_path, family):
+    """The merged model and the PEFT adapter are one model, whose image tokens are x + scale * B A x."""
+    model, flags = ROOT / "tests/fixtures" / family, []
+    if family in FAMILIES:
+        write_model(family, model := tmp_path / "model")
+        flags = served(tmp_path, model)[:1] + [served(tmp_path, model)[1].removesuffix(" --swap-after 6")]
+    taught = ["objective.kind=imitation", "teacher.samples=2", "vote.min_votes=1", "vote.extract.whole=true"]
+    own = [f"model.path={model}", *questions(tmp_path, [2, 0, 1]), *PROJECTOR, "run.steps=2", "objective.beta=0"]
+    labels = tmp_path / "labels.jsonl"
+    labels.write_text("".join(f'{{"row": {row}, "label": "a"}}\n' for row in range(3)))
+    voter = [f"--voter={labels}", "--voter-weight=start=0", "--recipe=lmsi"]
+    run = Run(tmp_path / "run", *own, *taught, TORCH, "learner.ranks=2", flags=[*flags, *voter]).finish()
+    coordinator("export", run.dir, "--to", merged := tmp_path / "merged", "--dtype=f32")
+    coordinator("export", run.dir, "--to", adapter := tmp_path / "adapter", "--adapter")
+    before, after = (AutoModelForImageTextToText.from_pretrained(path, dtype=torch.float32) for path in (model, merged))
+    start, trained = copy.deepcopy(before).state_dict(), after.state_dict()
+    adapted = PeftModel.from_pretrained(before, adapter).merge_and_unload().state_dict()
+    assert all(torch.allclose(adapted[name], trained[name], atol=1e-6) for name in trained)
+    a, b = (torch.tensor(run.adapters()[f"projector.lora_{matrix}.weight"]) for matrix in "AB")
+    changed = [name for name in trained if "layers" not in name and not torch.equal(start[name], trained[name])]
+    assert 1 <= len(changed) <= 2, changed
+    for name in changed:
+        old, new = (tensor.T if family == "gemma3" else tensor for tensor in (start[name], trained[name]))
+        assert torch.allclose(new, old + 4 * b @ (a @ old), atol=1e-6), name
 
 
 @pytest.mark.quick

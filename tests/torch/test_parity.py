@@ -9,6 +9,7 @@ from runs import RANDOM, TORCH, Run, cosine, questions
 from safetensors.torch import load_file
 
 LORA = ["train.lora.rank=4", "train.lora.alpha=12", "optim.learning_rate=1e-3"]
+PROJECTOR = [*LORA, "train.lora.projector_rank=3", "train.lora.projector_alpha=12"]
 METHODS = {
     "grpo": ["objective.beta=0.5", "rollout.temperature=0.9"],
     "self-training": ["objective.kind=imitation", "teacher.samples=4", "view.count=1"],
@@ -48,6 +49,13 @@ def compare(tmp_path, settings, ranks, tolerance=1e-3, flags=()):
 )
 def test_methods(tmp_path, method, adapters):
     compare(tmp_path, METHODS[method] + (LORA if adapters else []), ranks=[1, 2])
+
+
+@pytest.mark.parametrize("family", ["smolvlm", "qwen3_vl", "internvl"])
+def test_projector(tmp_path, family):
+    model = [f"model.path=tests/fixtures/{family}", *questions(tmp_path, [2, 0, 1])]
+    run = compare(tmp_path, model + RANDOM + PROJECTOR, ranks=[1, 2])
+    assert abs(run.adapters()["projector.lora_B.weight"]).max() > 1e-4
 
 
 @pytest.mark.parametrize("adapters", [False, True])

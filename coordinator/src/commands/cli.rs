@@ -11,6 +11,7 @@ use super::doctor::DoctorOptions;
 use super::eval::EvalOptions;
 use super::extend::ExtendOptions;
 use super::help::{self, Ignored};
+use super::label::LabelOptions;
 use super::ledger::LedgerOptions;
 use super::options::RunOptions;
 use super::peers::PeersOptions;
@@ -117,9 +118,16 @@ pub enum Command {
     Ask(AskOptions),
     /// Write a model's answer to every row of a data set.
     Answer(AnswerOptions),
+    /// Label a data set by the weighted vote of models, without training.
+    Label(LabelOptions),
     /// The child process of commands that sample without training.
     #[command(hide = true)]
-    SampleOnly { kind: SampleOnly },
+    SampleOnly {
+        kind: SampleOnly,
+        /// The directory of the run that this voter's is a part of.
+        #[arg(long, value_name = "DIR")]
+        within: Option<PathBuf>,
+    },
     /// Measure a model's accuracy on labelled data.
     Eval(EvalOptions),
     /// Measure whether a run improved its model, without labels.

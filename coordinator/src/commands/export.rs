@@ -18,14 +18,24 @@ use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions, StoredWeights}
 use std::path::{Path, PathBuf};
 
 pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
-    say(&write(options, true)?);
+    say(&write(options, Audience::User)?);
     Ok(())
 }
 
-/// Writes the model directory; what was done, in one line. With `as_trained` its files have the run's image, prompt and generation
-/// settings; otherwise they are the base model's, so that `--set` can still change those.
-pub(super) fn write(options: &ExportOptions, as_trained: bool) -> anyhow::Result<String> {
-    let run = &options.run_dir;
+/// Who loads a model directory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    /// Its files have the run's image, prompt and generation settings.
+    User,
+    /// They have the base model's, so that `--set` can still change those.
+    Server,
+    /// The same, and the vision tower stays as it was, so that its cache serves.
+    OwnEngine,
+}
+
+/// Writes the model directory; what was done, in one line.
+pub(super) fn write(options: &ExportOptions, audience: Audience) -> anyhow::Result<String> {
+    let (run, as_trained) = (&options.run_dir, audience == Audience::User);
     let (history, config) = super::at_rest::opened(run)?;
     let (row, dir) = choose(run, &history.checkpoints(), options.step)?;
     let to = super::output::directory(&options.to).context("--to")?;
@@ -47,7 +57,10 @@ pub(super) fn write(options: &ExportOptions, as_trained: bool) -> anyhow::Result
         let extra: Vec<_> = texts.chain([("README.md", card(&config, &facts))]).collect();
         quorum_model::save_adapter(&to, &checkpoint, &parts, &weights, &config.model.path, &extra)?;
     } else {
-        let whole = quorum_model::merged(&checkpoint, &parts, &weights)?;
+        let (checkpoint, whole) = match audience {
+            Audience::OwnEngine => quorum_model::adapter::merged_but_projector(checkpoint, &parts, &weights)?,
+            _ => quorum_model::merged(&checkpoint, &parts, &weights).map(|whole| (checkpoint, whole))?,
+        };
         facts.update_kept = (dtype == SaveDtype::Bf16).then(|| kept_in_bf16(&checkpoint, &whole)).transpose()?;
         let extra = vec![("README.md", card(&config, &facts))];
         checkpoint.save_with(&to, &whole, &SaveOptions { dtype, shard_bytes: options.max_shard_size, extra })?;
@@ -177,6 +190,7 @@ fn facts(
         after: figures(row.steps),
         gain,
         compared: Comparisons::shown(run).of_weights(promised(history, row)),
+        fusion: history.fusion(),
         adapter: false,
         update_kept: None,
         row_system: meta("row_system"),

@@ -55,6 +55,12 @@ async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     // Places and addresses may have changed since.
     let shown = config::from_toml(&text, &file.display().to_string())?;
     let half_done = counts.run.steps == steps && shown.run.steps < steps;
+    let rows = meta.get("train_rows").and_then(|rows| rows.parse::<u64>().ok()).unwrap_or(0);
+    ensure!(
+        !counts.teacher.has_voters() || counts.run.steps * u64::from(counts.rollout.prompts_per_step) >= rows,
+        "the voters of {0} answered only the rows of its steps; start a longer run, with --set teacher.run={0} to reuse their answers",
+        shell::path(dir)
+    );
     let longer = if half_done { counts.clone() } else { checked(&counts, steps, dir)? };
     let mut shown = shown;
     (shown.run.steps, shown.run.extended_from) = (longer.run.steps, longer.run.extended_from.clone());

@@ -6,6 +6,7 @@ mod asking;
 mod at_rest;
 mod certs;
 mod chaos;
+mod chat;
 mod cli;
 mod compare;
 mod config;
@@ -17,6 +18,7 @@ mod extend;
 mod grade;
 mod help;
 mod import;
+mod label;
 mod ledger;
 mod lines;
 mod options;
@@ -38,10 +40,11 @@ mod synthesize;
 mod table;
 mod view;
 mod vote;
+mod voters;
 mod watch;
 
 pub use cli::{Cli, Command};
-pub use options::settings;
+pub use options::{settings, values_of};
 
 use clap::CommandFactory;
 
@@ -61,7 +64,11 @@ fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote:
 ///
 /// # Errors
 /// One line for the user.
-pub fn dispatch(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
+pub fn dispatch(mut cli: Cli) -> anyhow::Result<std::process::ExitCode> {
+    if cli.ignored.has("voter") {
+        // They would imply a recipe.
+        (cli.run.voter, cli.run.voter_weight) = Default::default();
+    }
     cli.ignored.warnings().iter().for_each(|warning| quorum_cluster::logging::tell(&format!("warning: {warning}")));
     execute(cli).or_else(|error| error.downcast().map(|subrun::Reported(status)| status.into()))
 }
@@ -109,7 +116,8 @@ fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Ledger(options)) => ledger::ledger(&cli.run, &options).map(done),
         Some(Command::Ask(options)) => ask::ask(&cli.run, &options).map(done),
         Some(Command::Answer(options)) => answer::answer(&cli.run, &options).map(done),
-        Some(Command::SampleOnly { kind }) => sample::sample(&cli.run, kind).map(done),
+        Some(Command::SampleOnly { kind, within }) => sample::sample(&cli.run, kind, within).map(done),
+        Some(Command::Label(options)) => label::label(&cli.run, &options).map(done),
         Some(Command::Eval(options)) => eval::eval(&cli.run, &options).map(done),
         Some(Command::Compare(options)) => compare::compare(&cli.run, &options).map(done),
         Some(Command::Synthesize(options)) => synthesize::synthesize(&cli.run, &options).map(done),

@@ -35,12 +35,21 @@ pub struct RunOptions {
     /// sampled: by the teacher in training, and as the only answers of ask, answer and eval. Implies --short-answers.
     #[arg(long, value_name = "FILE", value_parser = ChoiceFile::read)]
     pub choices: Option<ChoiceFile>,
+    /// Let another model vote on the labels: a contrastive model or VLM (hub name or folder), an OpenAI-compatible endpoint as
+    /// URL#MODEL (key: QUORUM_VOTER_KEY), a file of answers, or an earlier run. Repeatable (teacher.voters). Implies --recipe
+    /// ensemble unless another is named.
+    #[arg(long, value_name = "VOTER")]
+    pub voter: Vec<String>,
+    /// Set a voter's share of the vote, from 0 to 1, instead of estimating it. NAME is `start` for --model, or a part of a voter's
+    /// name. Repeatable (teacher.weights).
+    #[arg(long, value_name = "NAME=SHARE")]
+    pub voter_weight: Vec<String>,
     /// Bundled model, data and settings, e.g. digits, the default when no model, data or file is given. Not tuned for other
     /// models.
     #[arg(long, value_name = "NAME")]
     pub preset: Option<String>,
-    /// Training method: mm_upt, mm_upt_lora, adapt, grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer or
-    /// distillation. Overrides --config.
+    /// Training method: mm_upt, mm_upt_lora, adapt, ensemble, grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic,
+    /// genixer or distillation. Overrides --config.
     #[arg(long, value_name = "NAME")]
     pub recipe: Option<String>,
     /// TOML configuration file.
@@ -139,10 +148,15 @@ fn question(text: &str) -> Result<String, &'static str> {
 
 /// Every `--set` of a command line, in order. The parser keeps of a flag that may stand before and behind a sub-command only what stands behind it.
 pub fn settings(line: impl IntoIterator<Item = String>) -> Vec<String> {
+    values_of("--set", line)
+}
+
+/// The same for any repeatable flag.
+pub fn values_of(flag: &str, line: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut line = line.into_iter();
     let mut found = Vec::new();
     while let Some(word) = line.next() {
-        match word.strip_prefix("--set") {
+        match word.strip_prefix(flag) {
             Some("") => found.extend(line.next()),
             Some(rest) => found.extend(rest.strip_prefix('=').map(str::to_owned)),
             None => {}
@@ -246,6 +260,9 @@ impl RunOptions {
         set.extend(self.question.iter().map(|question| text("data.template", &Template::literal(question))));
         if let Some(choices) = &self.choices {
             set.extend([format!("data.choices={}", toml::Value::from(choices.lists.clone())), format!("{key}=true")]);
+        }
+        for (key, values) in [("teacher.voters", &self.voter), ("teacher.weights", &self.voter_weight)] {
+            set.extend((!values.is_empty()).then(|| format!("{key}={}", toml::Value::from(values.clone()))));
         }
         set.extend(self.set.iter().cloned());
         set.extend(self.ranks.map(|ranks| format!("learner.ranks={ranks}")));

@@ -2,6 +2,7 @@
 
 use super::options::RunOptions;
 use super::running::{FAREWELL, begin};
+use super::voters::{self, Panel};
 use crate::launcher;
 use crate::ledger::Ledger;
 use crate::ledger::supervised_per_step;
@@ -77,8 +78,26 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     check_flags(options, &config)?;
     let place = mirror::wanted(&config.run.mirror).context("run.mirror")?;
     let config = options.fetched(config, true)?;
-    let sockets = bind(&config.cluster)?;
+    let mut sockets = bind(&config.cluster)?;
+    // A voter that cannot be used is no reason to begin a run.
+    let is_new = config.teacher.has_voters() && request.resume.is_none();
+    let panel = is_new.then(|| Panel::of(&config, options)).transpose()?;
     let mut prepared = prepare(&request, config).await?;
+    if !voters::train::unanswered(&prepared).is_empty() {
+        // Each voter's run listens at the same addresses.
+        drop(sockets);
+        let (dir, mut stop) = (prepared.dir.clone(), StopSignals::watch()?);
+        let cut_short = |end, signal| cut_short(end, signal, &dir, &resuming(&dir, options));
+        prepared = tokio::select! {
+            biased;
+            number = stop.next() => return cut_short(RunEnd::Stopped, number),
+            _ = give_back.recv() => return cut_short(RunEnd::Preempted, 0),
+            consulted = voters::train::consulted(prepared, panel, options) => consulted.inspect_err(|_| {
+                logging::tell(&format!("the answers so far are kept; resume with: {}", resuming(&dir, options)));
+            })?,
+        };
+        sockets = bind(&prepared.material.config.cluster)?;
+    }
     if !options.engine_url.is_empty() {
         prepared.notes.push(crate::run::SERVED.to_owned());
     }

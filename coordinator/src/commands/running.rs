@@ -11,7 +11,7 @@ use crate::questions::reader::Reader;
 use crate::record::hook::Hook;
 use crate::record::{Event, Observer};
 use crate::run::{Handle, Parts, RunEnd, start};
-use crate::rundir::{ENDPOINTS, REPORT, RunDir};
+use crate::rundir::{ENDPOINTS, REPORT, RunDir, replace};
 use crate::service::{Server, Shared, Sockets, serve};
 use crate::show::{Progress, Start};
 use crate::trace::{self, Trace};
@@ -37,6 +37,8 @@ pub(super) struct Running {
     launcher: Option<Launcher>,
     trace: Option<Arc<Trace>>,
     hook: Option<Arc<Hook>>,
+    /// Whether workers stay for another run, so that those started here do not end by themselves.
+    followed: bool,
 }
 
 /// Starts everything.
@@ -93,8 +95,8 @@ pub(super) fn begin(
         true => None,
         false => Some(Launcher::start(launches, dir.logs(), children, inbox, reporter(handle.clone(), observer))?),
     };
-    announce(&dir, &material.config.cluster, grpc, http)?;
-    Ok((ledger, Running { handle, server, launcher, trace, hook }))
+    announce(&dir, &material, grpc, http)?;
+    Ok((ledger, Running { handle, server, launcher, trace, hook, followed: material.within.is_some() }))
 }
 
 fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: SocketAddr) {
@@ -119,7 +121,8 @@ fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: 
 }
 
 /// Processes of other machines find the run by this file: it is there once nothing else can fail.
-fn announce(dir: &RunDir, cluster: &ClusterSection, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
+fn announce(dir: &RunDir, material: &Material, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
+    let cluster = &material.config.cluster;
     let endpoints = serde_json::json!({
         "grpc": grpc.to_string(),
         "http": http.to_string(),
@@ -128,6 +131,7 @@ fn announce(dir: &RunDir, cluster: &ClusterSection, grpc: SocketAddr, http: Sock
     });
     // Of a run that goes on although its sentinel had ended it.
     dir.remove(REPORT);
+    material.within.iter().try_for_each(|whole| replace(whole, ENDPOINTS, &format!("{endpoints}\n")))?;
     Ok(dir.write(ENDPOINTS, &format!("{endpoints}\n"))?)
 }
 
@@ -142,6 +146,7 @@ impl Running {
         }
         if let Some(launcher) = self.launcher {
             let left = deadline.saturating_duration_since(tokio::time::Instant::now());
+            let left = if self.followed { Duration::ZERO } else { left };
             if let Err(e) = tokio::task::spawn_blocking(move || launcher.finish(left)).await {
                 tracing::error!("{e}");
             }

@@ -12,7 +12,7 @@ use crate::rundir::ENDPOINTS;
 use crate::service::bind;
 use crate::show::{Progress, Style};
 use crate::{launcher, trace};
-use anyhow::bail;
+use anyhow::{Context, bail};
 use quorum_cluster::foreign;
 use quorum_cluster::member::StopSignals;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// Least default deadline of a lease. The usual one counts generated tokens, but the time of a short answer goes into its images.
 const LEASE_SECONDS: f64 = 3600.0;
 
-pub(super) fn sample(options: &RunOptions, kind: SampleOnly) -> anyhow::Result<()> {
+pub(super) fn sample(options: &RunOptions, kind: SampleOnly, within: Option<PathBuf>) -> anyhow::Result<()> {
     let mut request = options.request();
     request.resume = begun(&request)?;
     let mut config = configuration(&request)?;
@@ -32,13 +32,14 @@ pub(super) fn sample(options: &RunOptions, kind: SampleOnly) -> anyhow::Result<(
     launcher::check_workers(options.workers, &options.devices())?;
     block_on(async {
         let mut prepared = prepare_as(Some(kind), &request, config).await?;
+        Arc::get_mut(&mut prepared.material).context("the run is in use before it began")?.within = within;
         let (material, dir) = (prepared.material.clone(), prepared.dir.clone());
         let done = prepared.recovery.recovered.done.len() / kind.purposes().len().max(1);
         prepared.notes.extend((done > 0).then(|| format!("resuming: {done} already answered")));
         if !complete(&prepared) {
             drive(options, prepared).await?;
         }
-        if kind.keeps_responses() {
+        if kind.keeps_responses() && !kind.votes() {
             super::answer::rows::save(&material, &Ledger::inspect(&dir.ledger())?, &dir)?;
         }
         Ok(())
@@ -63,6 +64,8 @@ async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
     let end = running.handle.ended().await;
     running.end(&end).await;
     dir.remove(ENDPOINTS);
+    // Whoever looks there waits for the next address.
+    let _ = material.within.as_ref().map(|whole| std::fs::remove_file(whole.join(ENDPOINTS)));
     progress.close();
     match end {
         RunEnd::Complete => Ok(()),

@@ -1,6 +1,7 @@
 //! The model that `eval`, `ask` and `answer` query: that of `--model`, or a checkpoint of a run with the run's settings.
 
 use super::cli::{Dtype, ExportOptions};
+use super::export::Audience;
 use super::options::RunOptions;
 use super::output::Inputs;
 use super::scratch::unless_stopped;
@@ -17,6 +18,7 @@ pub(super) struct Subject {
     run_dir: Option<PathBuf>,
     /// Of the run's checkpoint; the newest by default.
     step: Option<u64>,
+    audience: Audience,
 }
 
 impl Subject {
@@ -30,6 +32,7 @@ impl Subject {
         );
         ensure!(step.is_none() || run_dir.is_some(), "--step chooses a checkpoint of a run: give its RUN_DIR");
         Ok(Self {
+            audience: if options.engine_url.is_empty() { Audience::OwnEngine } else { Audience::Server },
             request: options.request_scoring("eval.scores"),
             choices: options.choices.map(|file| file.path),
             run_dir,
@@ -80,7 +83,8 @@ impl Subject {
             max_shard_size: 5_000_000_000,
         };
         config.model.path = std::path::absolute(&export.to)?.display().to_string();
-        unless_stopped(move || super::export::write(&export, false))?;
+        let audience = self.audience;
+        unless_stopped(move || super::export::write(&export, audience))?;
         // Adapters are merged, and bf16 would round away what they learned.
         if config.train.lora.rank > 0 && !self.sets("train.precision=") {
             config.train.precision = Precision::F32;

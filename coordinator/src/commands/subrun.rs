@@ -36,7 +36,11 @@ pub(super) struct Subruns {
 impl Subruns {
     /// With `workers`, or else those of `options`; at least one.
     pub fn new(options: &RunOptions, workers: Option<u32>) -> Self {
-        let workers = workers.unwrap_or(options.workers).max(1);
+        Self::with_workers(options, workers.unwrap_or(options.workers).max(1))
+    }
+
+    /// With none, workers must be started elsewhere.
+    pub fn with_workers(options: &RunOptions, workers: u32) -> Self {
         let mut flags = vec![format!("--workers={workers}"), format!("--log={}", options.log)];
         flags.extend(options.places());
         Self { flags, progress: options.progress }

@@ -12,6 +12,7 @@ mod support;
 mod tests;
 
 pub use support::Backends;
+pub(crate) use support::ONLY_VOTES;
 
 use quorum_core::config::RunConfig;
 use std::path::{Path, PathBuf};
@@ -103,6 +104,17 @@ pub fn fetched(config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
         return Err(HubError { key: "model.path", place: name, reason });
     }
     Ok(config)
+}
+
+/// The directory of a voter's model, which is fetched if it is on the hub.
+pub(crate) fn voter(source: &str, part: Part) -> Result<PathBuf, HubError> {
+    if !is_model_name(source) {
+        return Ok(source.into());
+    }
+    let local =
+        if is_name(source) { "" } else { "there is no such file or directory, so it was tried as a hub name: " };
+    let found = parse(source, false).and_then(|name| directory(&name, part));
+    found.map_err(|reason| HubError { key: "--voter", place: source.into(), reason: format!("{local}{reason}") })
 }
 
 /// A run that has begun (`then`) keeps the directories that its names of the hub led to, whatever the hub has there by now.

@@ -3,6 +3,9 @@
 use quorum_model::{Arithmetic, ModelConfig};
 use std::path::Path;
 
+/// What is said of a contrastive model in the place of a VLM.
+pub(crate) const ONLY_VOTES: &str = "this is a contrastive model, which writes no answers; give it as --voter to `coordinator label` or `coordinator train`";
+
 /// What a family must have for each of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backends {
@@ -24,6 +27,9 @@ impl Backends {
     /// Why they cannot compute the model in `dir`, which the user calls `name`, with the command that works.
     pub(crate) fn refusal(self, dir: &Path, name: &str) -> Option<String> {
         let family = ModelConfig::from_json(std::fs::read(dir.join("config.json")).ok()?).ok()?.family;
+        if family.is_contrastive() {
+            return Some(ONLY_VOTES.into());
+        }
         let [torch, server] = [self.learner, self.sampler].map(|needed| needed > family.arithmetic);
         let mut words = vec!["coordinator".to_owned()];
         let mut given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());

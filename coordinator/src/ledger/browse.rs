@@ -55,6 +55,14 @@ impl Browser {
         self.rows(&sql, params![int(from), int(limit as u64)], step_row)
     }
 
+    /// What the ledger holds under a meta key.
+    ///
+    /// # Errors
+    /// As for `steps`.
+    pub fn meta(&self, key: &str) -> Result<Option<String>, LedgerError> {
+        Ok(self.rows("SELECT value FROM meta WHERE key = ?1", params![key], |row| row.get(0))?.pop())
+    }
+
     /// Groups of the steps `from..until`, newest step first, without their tokens.
     ///
     /// # Errors

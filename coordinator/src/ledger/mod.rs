@@ -22,7 +22,7 @@ pub(crate) use mend::mended;
 pub(crate) use read::halted_after;
 pub use read::{CheckpointRow, EvalRow, History, QuarantineRow, StepRow};
 pub use recover::{Contradiction, Recovery, recover, supervised_per_step};
-pub(crate) use recover::{POOLED, SAMPLE_ONLY, SAMPLING_SECONDS, since};
+pub(crate) use recover::{FUSION, POOLED, SAMPLE_ONLY, SAMPLING_SECONDS, since};
 pub use seal::Damaged;
 pub use thread::Ledger;
 pub use write::Write;

@@ -2,6 +2,7 @@
 
 use crate::ledger::{CheckpointRow, EvalRow, History};
 use crate::questions::evaluate::{Evaluation, Graded};
+use crate::questions::fusion::Fusion;
 use crate::questions::lesson::{Lesson, Response};
 use crate::state::{Recovered, Task};
 use quorum_core::config::{MOST_LAG, RunConfig};
@@ -17,7 +18,15 @@ pub(crate) const SAMPLING_SECONDS: &str = "sampling_seconds";
 /// In place of a purpose, in the rows of `evals` that hold a generation's lessons after the pool stage. One transaction writes them all.
 pub(crate) const POOLED: &str = "pool";
 
+/// Meta key of how the voters were weighed, which that transaction writes, too.
+pub(crate) const FUSION: &str = "fusion";
+
 impl History {
+    /// How the voters were weighed, once they have been.
+    pub(crate) fn fusion(&self) -> Option<Fusion> {
+        serde_json::from_str(self.meta.get(FUSION)?).ok()
+    }
+
     /// The rows of the lessons that are trained on: the pool stage's where it ran, else the teacher's own.
     pub(crate) fn lessons(&self) -> impl Iterator<Item = &EvalRow> {
         let pooled: BTreeSet<u64> = self.evals.iter().filter(|e| e.purpose == POOLED).map(|e| e.version).collect();

@@ -2,6 +2,7 @@
 
 use super::error::PrepareError;
 use crate::questions::material::Material;
+use crate::questions::sample_only::SampleOnly;
 use quorum_data::Dataset;
 
 /// Room for what a model writes around a name, and its stop token.
@@ -11,11 +12,17 @@ const FRAME_TOKENS: usize = 4;
 /// A question has no choices and cannot be sampled either, or a choice is longer than a response may be.
 pub(super) fn check(material: &Material) -> Result<(), PrepareError> {
     let (c, unfit) = (&material.config, |why: String| Err(PrepareError::Unfit(why)));
+    if material.sample_only.is_some_and(SampleOnly::votes) {
+        return Ok(());
+    }
     let without = |data: &Dataset| {
         let record = data.records().iter().find(|record| material.choices(record).is_empty())?;
         Some(data.told(record.row, "no options to score"))
     };
-    if let Some(row) = (c.teacher.scores && c.teacher.samples == 0).then(|| without(material.train())).flatten() {
+    if let Some(row) = (c.teacher.scores && c.teacher.samples == 0 && !c.teacher.has_voters())
+        .then(|| without(material.train()))
+        .flatten()
+    {
         return unfit(format!("data.train {row}; give --choices FILE, or set teacher.samples to vote on such rows"));
     }
     if let Some(row) = material.test().filter(|_| c.eval.scores).and_then(without) {

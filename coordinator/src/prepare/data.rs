@@ -7,7 +7,8 @@ use crate::questions::sample_only::SampleOnly;
 use quorum_core::config::{DataSection, RunConfig};
 use quorum_data::{DataError, Dataset, OpenOptions};
 use quorum_model::Checkpoint;
-use std::path::Path;
+use std::collections::HashSet;
+use std::path::{Path, PathBuf};
 
 /// Opens a data set and leaves its images on disk.
 fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
@@ -43,6 +44,7 @@ pub(super) fn usable_datasets(
     let (train, mut test, key) = match sample_only {
         Some(SampleOnly::Evaluation) => (none(), Some(test_data(config)?), "data.test"),
         Some(SampleOnly::Greedy | SampleOnly::Vote) => (none(), Some(unlabelled_data(config)?), QUESTIONS),
+        Some(SampleOnly::Ballots | SampleOnly::SampledBallots) => (none(), Some(asked_of_voter(config)?), QUESTIONS),
         Some(SampleOnly::Rollouts | SampleOnly::Probe) | None => {
             let (mut train, test) = datasets(config)?;
             usable("data.train", ruler, &mut train, Followed::of_training(config))?;
@@ -58,7 +60,20 @@ pub(super) fn usable_datasets(
 /// What errors call the input of `ask` and `answer`.
 const QUESTIONS: &str = "input";
 
-fn unlabelled_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
+/// The file beside a voter's run that lists the rows to ask, as JSON.
+pub(crate) fn rows_file(config: &RunConfig) -> PathBuf {
+    Path::new(&config.run.dir).with_added_extension("rows")
+}
+
+fn asked_of_voter(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    let (mut data, file) = (unlabelled_data(config)?, rows_file(config));
+    let rows = std::fs::read(&file).and_then(|json| Ok(serde_json::from_slice::<HashSet<u64>>(&json)?));
+    let rows = rows.map_err(|e| PrepareError::Unfit(format!("cannot read {}: {e}", file.display())))?;
+    data.retain(|record| rows.contains(&record.row));
+    Ok(data)
+}
+
+pub(crate) fn unlabelled_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     let questions = DataSection { answer_column: "none".into(), response_column: "none".into(), ..config.data.clone() };
     open(&config.data.train, &questions).map_err(|e| PrepareError::data(QUESTIONS, e))
 }

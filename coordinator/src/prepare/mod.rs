@@ -12,7 +12,7 @@ mod thought;
 pub(crate) mod tiles;
 pub mod unusual;
 
-pub(crate) use data::{test_data, training_data, usable_training_data};
+pub(crate) use data::{rows_file, test_data, training_data, unlabelled_data, usable_training_data};
 pub use error::PrepareError;
 pub use model::Hashes;
 pub(crate) use model::hash_model;
@@ -31,6 +31,7 @@ use crate::record::aside;
 use crate::rundir::{CONFIG, RunDir};
 use crate::{bundled, hub};
 use quorum_core::config::{self, DataSection, RunConfig};
+use quorum_core::fusion::voter::endpoint;
 use quorum_data::{Dataset, ImageCheck, OpenOptions};
 use quorum_model::Checkpoint;
 use std::path::{Path, PathBuf};
@@ -66,6 +67,20 @@ pub struct Prepared {
     pub epoch: u64,
     /// What a new run was given and what was filled in, one line each.
     pub notes: Vec<String>,
+}
+
+impl Prepared {
+    /// The same run in a new epoch, after something was written to its ledger.
+    ///
+    /// # Errors
+    /// The ledger cannot be read.
+    pub(crate) fn reopened(self) -> Result<Self, PrepareError> {
+        let Self { material, ledger, dir, run_id, notes, .. } = self;
+        drop(ledger);
+        let (ledger, history) = Ledger::open(&dir.ledger())?;
+        let recovery = recover(&history, supervised_per_step(&material.config))?;
+        Ok(Self { material, ledger, dir, recovery, epoch: history.epoch, history, run_id, notes })
+    }
 }
 
 /// The configuration asked for: that of the run to resume, or defaults and file, then `--set`.
@@ -109,12 +124,19 @@ pub(crate) fn placed(config: RunConfig, request: &RunRequest) -> RunConfig {
     let data = &mut config.data;
     let paths = [&mut data.train, &mut data.train_labels, &mut data.test, &mut data.image_root];
     let model = Some(&mut config.model.path).filter(|path| !hub::is_model_name(path));
-    for path in paths.into_iter().chain(model).chain([&mut config.teacher.run]) {
+    let is_here = |voter: &&mut String| endpoint(voter).is_none() && !hub::is_model_name(file_of(voter));
+    let voters = config.teacher.voters.iter_mut().filter(is_here);
+    for path in paths.into_iter().chain(model).chain([&mut config.teacher.run]).chain(voters) {
         if !path.is_empty() && !hub::is_name(path) {
             *path = std::path::absolute(&*path).map_or_else(|_| path.clone(), |p| p.display().to_string());
         }
     }
     config
+}
+
+/// A voter without the `#COLUMN` that may follow a file's name.
+pub(crate) fn file_of(voter: &str) -> &str {
+    voter.rsplit_once('#').filter(|_| !Path::new(voter).exists()).map_or(voter, |(file, _)| file)
 }
 
 /// Opens model, data, run directory and ledger.
@@ -209,14 +231,15 @@ fn notes(request: &RunRequest, config: &RunConfig, fitted: Vec<String>, unusual:
     said.chain(fitted).chain(unevaluated(config)).chain(unusual).collect()
 }
 
-/// What `--recipe adapt` has set besides its method, as far as that stands.
+/// What `--recipe adapt` or `ensemble` has set besides its method, as far as that stands.
 fn implied(request: &RunRequest, config: &RunConfig) -> Option<String> {
     let short = config.vote.extract.whole && config.data.suffix.is_empty();
     let both =
         [(short, "--short-answers"), (!config.data.tiles, "no tiles (--set data.tiles=true sees more detail, slowly)")];
     let implied: Vec<&str> = both.into_iter().filter_map(|(stands, what)| stands.then_some(what)).collect();
-    let adapts = config::examine(request.config.as_deref(), &request.set).method == Some("adapt");
-    (adapts && !implied.is_empty()).then(|| format!("recipe adapt implies {}", implied.join(" and ")))
+    let method = config::examine(request.config.as_deref(), &request.set).method;
+    let method = method.filter(|method| ["adapt", "ensemble"].contains(method) && !implied.is_empty())?;
+    Some(format!("recipe {method} implies {}", implied.join(" and ")))
 }
 
 /// Model and data of a run.
@@ -232,6 +255,9 @@ struct Opened {
 /// Opens them. A run that has begun keeps its configuration.
 fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> Result<Opened, PrepareError> {
     let checkpoint = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?;
+    if checkpoint.processor.is_contrastive() && !sample_only.is_some_and(SampleOnly::votes) {
+        return Err(PrepareError::Unfit(format!("model.path: {}", hub::ONLY_VOTES)));
+    }
     let (slab_bytes, frozen, mut hashes) = weights(&config, &checkpoint, sample_only.is_none())?;
     let positions = checkpoint.processor.max_positions();
     let (config, mut fitted) = if begun { (config, Vec::new()) } else { fit_positions(config, positions) };
@@ -250,7 +276,7 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
         None | Some(SampleOnly::Evaluation) => of_data(Some(&train), test.as_ref()),
         Some(SampleOnly::Greedy | SampleOnly::Vote) => of_data(test.as_ref(), None),
         // These read a file that their command wrote, and it has printed the notes on the user's data.
-        Some(SampleOnly::Probe | SampleOnly::Rollouts) => Vec::new(),
+        Some(SampleOnly::Probe | SampleOnly::Rollouts | SampleOnly::Ballots | SampleOnly::SampledBallots) => Vec::new(),
     });
     let row_system = test.iter().chain([&train]).flat_map(Dataset::records).find_map(|record| record.system.clone());
     let (parameters, processor) = (checkpoint.layout.total() as u64, &checkpoint.processor);

@@ -106,6 +106,7 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     // A run also keeps the rules that it began with, and what it took from its chat template.
     now.data.rules = now.data.rules.min(then.data.rules);
     now.vote.rules = now.vote.rules.min(then.vote.rules);
+    now.pool.rules = now.pool.rules.min(then.pool.rules);
     now.vote.open_thought = then.vote.open_thought;
     if stored.is_sample_only() {
         then.train.lora.clone_from(&now.train.lora);

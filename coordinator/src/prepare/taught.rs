@@ -8,6 +8,7 @@ use crate::questions::pay::{Due, answers, blanks, pay_teacher};
 use crate::questions::scores::{KEPT, Scores};
 use crate::rundir::{LEDGER, RunDir};
 use crate::state::Task;
+use quorum_core::config;
 use quorum_core::purpose::Purpose;
 use quorum_core::vote;
 use std::collections::HashMap;
@@ -34,6 +35,17 @@ pub(super) fn taken_over(material: &Material) -> Result<(Vec<Write>, Option<Stri
             "its questions are not those of this run; both need the same data.train, with the same records skipped"
                 .into(),
         ));
+    }
+    let then = history.meta.get("config").and_then(|text| config::from_toml(text, "its ledger").ok());
+    match (then.is_some_and(|then| then.teacher.has_voters()), config.teacher.has_voters()) {
+        // Their ballots are taken over when each voter's turn comes.
+        (true, true) => return Ok((Vec::new(), None)),
+        (false, false) => {}
+        _ => {
+            return Err(unfit(
+                "only one of the two runs has voters; to let its pseudo-labels vote, give it as --voter".into(),
+            ));
+        }
     }
     let answered = newest(&history).map_err(|e| unfit(format!("its answers cannot be read: {e}")))?;
     let questions = material.lessons().get(&0).copied().unwrap_or(0);

@@ -165,6 +165,10 @@ pub fn scored(
         let vote = scores.vote(scores.draw(0.0, 0.0), &config.vote, &material.grader(Some(record)));
         return Ok(Checked::Taught(Lesson { scores: Some(scores), ..Lesson::of(vote) }, 0));
     }
+    if material.sample_only.is_some_and(SampleOnly::votes) {
+        let scores = (task.purpose == Purpose::EvalGreedy).then(|| scores.without_negligible());
+        return Ok(Checked::Eval(Graded { scores, tokens: 1, ..Graded::failed(0) }));
+    }
     let mut stream = Stream::named("choices", &[config.run.seed, task.purpose.key().into(), task.step, record.row]);
     let mut answers = Vec::new();
     group.completions.clear();

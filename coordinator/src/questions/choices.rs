@@ -32,7 +32,7 @@ fn own(record: &Record) -> Choices {
 }
 
 impl Scoring {
-    pub(super) fn new(config: &RunConfig, train: &Dataset, test: Option<&Dataset>) -> Self {
+    pub(super) fn new(config: &RunConfig, train: &Dataset, test: Option<&Dataset>, model: Option<&Processor>) -> Self {
         let listed = Choices::of_synonyms(&config.data.choices);
         let scored = |held_out: bool, data: Option<&Dataset>| {
             let records = data.map_or(&[][..], Dataset::records).iter().enumerate();
@@ -44,7 +44,11 @@ impl Scoring {
         if all.is_empty() {
             all = scored(true, test.filter(|_| config.eval.scores));
         }
-        let count = SPELLED.min(all.len());
+        if config.teacher.has_voters() && config.imitates() {
+            // Any of the voters' answers may have to be spelled.
+            all = (0..train.len()).map(|i| (false, i)).collect();
+        }
+        let count = if model.is_some_and(Processor::is_contrastive) { 0 } else { SPELLED.min(all.len()) };
         let spelled = (0..count).map(|i| all[i * all.len() / count]).collect();
         let (responses, speller, candidates) = Default::default();
         Self { listed, spelled, responses, speller, candidates }
@@ -101,11 +105,15 @@ impl Material {
         if !self.config.scores(task.purpose) {
             return Ok(None);
         }
+        let own = own(self.record(task)?);
         let of = |lists: &[Vec<String>]| {
             let (speller, processor) = self.speller()?;
-            speller.candidates(lists, processor).map(Arc::new).map_err(NoSuchTask::new)
+            let made = match processor.is_contrastive() {
+                true => Candidates::of_captions(lists, !own.is_empty(), &self.config.teacher.caption, processor),
+                false => speller.candidates(lists, processor),
+            };
+            made.map(Arc::new).map_err(NoSuchTask::new)
         };
-        let own = own(self.record(task)?);
         match self.scoring.candidates.get() {
             _ if !own.is_empty() => of(&own.synonyms()).map(Some),
             _ if self.scoring.listed.is_empty() => Ok(None),

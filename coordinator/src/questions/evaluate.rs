@@ -35,6 +35,9 @@ pub struct Graded {
     /// The probabilities of the choices, where they were scored for `answer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scores: Option<super::scores::Scores>,
+    /// The image's features as base64 of bf16, in a voter's run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub features: Option<String>,
 }
 
 impl Graded {
@@ -59,6 +62,7 @@ impl Graded {
             answers,
             tail: None,
             scores: None,
+            features: None,
         }
     }
 
@@ -88,6 +92,7 @@ impl Graded {
             tokens: 0,
             tail: None,
             scores: None,
+            features: None,
         }
     }
 }
@@ -166,6 +171,8 @@ pub struct Gains {
 impl Evaluation {
     /// Adds one graded lease.
     pub fn add(&mut self, slot: u32, row: u64, purpose: Purpose, outcome: Graded) {
+        // They are read from the ledger alone, and would be most of the memory of a large run.
+        let outcome = Graded { scores: None, features: None, ..outcome };
         self.figures.take();
         let q = self.questions.entry(slot).or_default();
         q.row = row;
@@ -289,6 +296,7 @@ mod tests {
         Graded {
             tail: None,
             scores: None,
+            features: None,
             correct: correct.to_vec(),
             answers: vec![None; correct.len()],
             vote: None,

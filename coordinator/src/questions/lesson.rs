@@ -1,5 +1,6 @@
 //! What is kept of a teacher's answers to a question: their vote, and the response that stands for it. Pure.
 
+use super::ballot::Ballot;
 use super::scores::Scores;
 use quorum_core::pool::{PseudoLabel, Unpooled};
 use quorum_core::types::{Completion, Finish};
@@ -21,6 +22,9 @@ pub struct Lesson {
     /// The image's features as base64 of bf16, until the pool stage has used them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub features: Option<String>,
+    /// What each voter said, in a run with voters. After the pool stage, only each one's likeliest answer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ballots: Vec<Ballot>,
     /// Set by the pool stage, after which the vote's majority is the pseudo-label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<Pooled>,
@@ -54,12 +58,17 @@ pub struct Response {
 impl Lesson {
     /// A vote alone.
     pub fn of(vote: VoteRecord) -> Self {
-        Self { vote, response: None, scores: None, features: None, pool: None }
+        Self { vote, response: None, scores: None, features: None, ballots: Vec::new(), pool: None }
     }
 
     /// The evidence, if the pool chose its answer.
     pub fn pseudo_label(&self) -> Option<&PseudoLabel<String>> {
         if let Some(Pooled::Label(label)) = &self.pool { Some(label) } else { None }
+    }
+
+    /// How sure the answer that it teaches is, from 0 to 1.
+    pub fn confidence(&self) -> f32 {
+        self.pseudo_label().and_then(|label| label.candidates.first()).map_or(self.vote.agreement, |c| c.confidence)
     }
 
     /// The answer that it teaches, or would if it were kept.

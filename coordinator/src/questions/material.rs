@@ -1,23 +1,19 @@
 //! What a run is about: questions, images, labels and the model's side files. Which row stands in a slot is decided here, as a pure function of configuration and data.
 
 use crate::questions::choices::Scoring;
-use crate::questions::lesson::{Lesson, Response};
 use crate::questions::sample_only::SampleOnly;
 use crate::questions::teacher::Votes;
 use crate::questions::vocabulary::Vocabulary;
 use crate::state::Task;
 use quorum_core::anchor::Anchors;
 use quorum_core::config::RunConfig;
-use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
-use quorum_core::types::{Completion, Finish};
-use quorum_core::vote;
 use quorum_data::{DataError, Dataset, ImageBytes, Limits, Record, SetAside};
-use quorum_model::{FrozenSource, ModelError, Processor};
+use quorum_model::{FrozenSource, Processor};
 use quorum_proto::v1;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Steps whose order is kept, so that a lease does not shuffle the data set again.
@@ -53,6 +49,8 @@ pub struct Material {
     pub config_digest: String,
     /// None in a run that trains.
     pub sample_only: Option<SampleOnly>,
+    /// Of a voter's run that another run follows: the directory of the whole, where members look for the coordinator's address.
+    pub within: Option<PathBuf>,
     train: Dataset,
     test: Option<Dataset>,
     model: Model,
@@ -75,13 +73,6 @@ pub struct Material {
 /// The further prompts of a step are found in so many steps after it: they are a step of prompts at most, and as many can be passed over because they are the
 /// step's own, or because they came already.
 const AHEAD: u64 = 3;
-
-/// The tokens of a response that came to its end.
-fn ended(processor: &Processor, text: &str) -> Result<Vec<u32>, ModelError> {
-    let mut tokens = processor.encode_text(text)?;
-    tokens.extend(processor.stop_tokens().first());
-    Ok(tokens)
-}
 
 /// Further prompts that a step can have in place of groups that pay nobody.
 fn refill(config: &RunConfig, train: usize) -> usize {
@@ -151,11 +142,12 @@ impl Material {
         };
         let (orders, teacher, greys) = Default::default();
         Self {
-            scoring: Scoring::new(&config, &train, test.as_ref()),
+            scoring: Scoring::new(&config, &train, test.as_ref(), model.processor.as_ref()),
             config,
             config_toml,
             config_digest,
             sample_only: None,
+            within: None,
             train,
             test,
             model,
@@ -379,81 +371,5 @@ impl Material {
     /// Whether batches need no rollouts: the responses are the data's or the teacher's.
     pub fn supervised(&self) -> bool {
         !self.config.objective.kind.samples()
-    }
-
-    /// Views take turns over slots and steps, so that a record is seen as it is and augmented.
-    fn supervised_view(&self, task: Task) -> u32 {
-        let count = u64::from(self.config.view.count.max(1));
-        ((task.step + u64::from(task.slot)) % count) as u32
-    }
-
-    /// The group that supervised training puts in a slot: one response to imitate, paid 1.
-    ///
-    /// # Errors
-    /// The slot, its response or the tokenizer is missing.
-    pub fn supervised_group(&self, task: Task) -> Result<Group, NoSuchTask> {
-        let record = self.record(task)?;
-        if self.config.imitates() {
-            return Ok(self.imitated_group(task, record.row));
-        }
-        let missing = |what: &str| NoSuchTask(format!("data.train, row {}: {what}", record.row));
-        let text = record.response.clone().ok_or_else(|| missing("no response"))?;
-        let processor = self.model.processor.as_ref().ok_or_else(|| missing("no tokenizer to encode its response"))?;
-        let tokens = ended(processor, &text).map_err(|e| missing(&e.to_string()))?;
-        let answers = [self.config.vote.answer(&text)];
-        Ok(Group {
-            step: task.step,
-            slot: task.slot,
-            prompt: record.row,
-            version: task.step,
-            completions: vec![Completion {
-                sample: 0,
-                view: self.supervised_view(task),
-                logprobs: vec![0.0; tokens.len()],
-                tokens,
-                finish: Finish::Stop,
-                text,
-                judged: None,
-                spans: Vec::new(),
-            }],
-            vote: vote::vote(&answers, &self.config.vote),
-            rewards: vec![1.0],
-        })
-    }
-
-    /// The tokens of a response that another model may have given: its own where they say the same here.
-    pub fn own_tokens(&self, response: &Response) -> Option<Vec<u32>> {
-        let processor = self.model.processor.as_ref()?;
-        if processor.decode(&response.tokens, true).is_ok_and(|text| text == response.text) {
-            return Some(response.tokens.clone());
-        }
-        ended(processor, &response.text).ok()
-    }
-
-    /// The same from the teacher: its vote, and the response to imitate, if any is paid. Empty where it has no answer.
-    fn imitated_group(&self, task: Task, row: u64) -> Group {
-        let (version, lesson) = self.teacher.newest(task.step, row).unzip();
-        let lesson = lesson.map_or_else(|| Lesson::of(vote::vote(&[], &self.config.vote)), |lesson| (*lesson).clone());
-        let completion = |response: Response| Completion {
-            sample: response.sample,
-            view: self.supervised_view(task),
-            logprobs: vec![0.0; response.tokens.len()],
-            tokens: response.tokens,
-            finish: if response.cut { Finish::Length } else { Finish::Stop },
-            text: response.text,
-            judged: None,
-            spans: Vec::new(),
-        };
-        let paid = lesson.response.as_ref().is_some_and(|response| response.paid);
-        let completions: Vec<Completion> = lesson.response.map(completion).into_iter().collect();
-        Group {
-            step: task.step,
-            slot: task.slot,
-            prompt: row,
-            version: version.unwrap_or(task.step),
-            completions,
-            vote: lesson.vote,
-            rewards: vec![1.0; usize::from(paid)],
-        }
     }
 }

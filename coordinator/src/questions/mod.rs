@@ -1,10 +1,12 @@
 //! The questions of a run: what they are asked with, checks of the groups that come back, grades of held-out answers.
 
 mod aliases;
+pub mod ballot;
 pub mod check;
 mod choices;
 pub mod comparison;
 pub mod evaluate;
+pub mod fusion;
 mod grading;
 pub(crate) mod inquiry;
 pub(crate) mod interval;
@@ -21,5 +23,6 @@ pub mod reader;
 pub mod sample_only;
 pub mod scores;
 pub mod speller;
+mod supervised;
 pub mod teacher;
 pub mod vocabulary;

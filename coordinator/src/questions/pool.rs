@@ -1,5 +1,7 @@
 //! From the teacher's answers to all questions to the lessons that are trained on, by way of [`quorum_core::pool`]. Pure.
 
+use super::ballot::{Ballot, question};
+use super::fusion::{Fusion, fused};
 use super::lesson::{Lesson, Pooled, Response};
 use super::material::{Material, NoSuchTask};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -20,7 +22,16 @@ pub fn encoded(features: &[f32]) -> Option<String> {
     Features::new(features).map(|features| BASE64_STANDARD.encode(features.to_bytes()))
 }
 
-fn number<K: Hash + Eq>(numbers: &mut HashMap<K, usize>, key: K) -> usize {
+pub(super) fn decoded(features: &Option<String>) -> Option<Features> {
+    Features::from_bytes(&BASE64_STANDARD.decode(features.as_ref()?).ok()?)
+}
+
+pub(super) fn training_record(material: &Material, row: u64) -> Result<&Record, NoSuchTask> {
+    let missing = || NoSuchTask::new(format!("the training data has no row {row}; give its path with --data"));
+    material.training_record(row).ok_or_else(missing)
+}
+
+pub(super) fn number<K: Hash + Eq>(numbers: &mut HashMap<K, usize>, key: K) -> usize {
     let next = numbers.len();
     *numbers.entry(key).or_insert(next)
 }
@@ -44,13 +55,45 @@ pub fn pooled(
     config: &RunConfig,
     answered: &[(u64, impl Borrow<Lesson>)],
 ) -> Result<Vec<(u64, Lesson)>, NoSuchTask> {
+    pooled_and_fused(material, config, answered).map(|pooled| pooled.lessons)
+}
+
+/// What the stage makes of one generation.
+pub struct Labelled {
+    pub lessons: Vec<(u64, Lesson)>,
+    /// In a run with voters.
+    pub fusion: Option<Fusion>,
+}
+
+/// As [`pooled`], with how the voters were weighed.
+///
+/// # Errors
+/// As for [`pooled`].
+pub fn pooled_and_fused(
+    material: &Material,
+    config: &RunConfig,
+    answered: &[(u64, impl Borrow<Lesson>)],
+) -> Result<Labelled, NoSuchTask> {
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    if !config.teacher.has_voters() {
+        return Ok(Labelled { lessons: of_pool(material, config, answered, threads)?, fusion: None });
+    }
+    let (lessons, fusion) = fused(material, config, answered, threads)?;
+    Ok(Labelled { lessons: of_pool(material, config, &lessons, threads)?, fusion: Some(fusion) })
+}
+
+fn of_pool(
+    material: &Material,
+    config: &RunConfig,
+    answered: &[(u64, impl Borrow<Lesson>)],
+    threads: usize,
+) -> Result<Vec<(u64, Lesson)>, NoSuchTask> {
     let (mut questions, mut numbers, mut answers) = (HashMap::new(), HashMap::new(), Vec::<Answer>::new());
     let (mut rows, mut own) = (Vec::new(), Vec::new());
     for (row, lesson) in answered {
         let lesson: &Lesson = lesson.borrow();
-        let missing = || NoSuchTask::new(format!("the training data has no row {row}; give its path with --data"));
-        let record = material.training_record(*row).ok_or_else(missing)?;
-        let question = number(&mut questions, (&record.system, &record.question, &record.choices));
+        let record = training_record(material, *row)?;
+        let question = number(&mut questions, question(record));
         let mut said = Vec::new();
         for (key, name, cluster, p) in said_by(lesson) {
             let at = number(&mut numbers, (question, key));
@@ -66,12 +109,10 @@ pub fn pooled(
         };
         // The pool can break a tie, but does not overrule the filters of `[vote]`.
         let eligible = vote.outcome.pays() || vote.outcome == Outcome::Tie && vote.agreement >= config.vote.band_low;
-        let features =
-            lesson.features.as_ref().and_then(|text| Features::from_bytes(&BASE64_STANDARD.decode(text).ok()?));
+        let features = decoded(&lesson.features);
         rows.push(Row { question, answers: said, voted: lesson.scores.is_none(), eligible, features });
         own.push((*row, record, lesson, vote));
     }
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let labels = match config.pool.is_on() {
         true => pseudo_labels(&rows, &config.pool, threads).into_iter().map(Some).collect(),
         false => vec![None; rows.len()],
@@ -145,6 +186,10 @@ fn taught(
     let response = match (&lesson.scores, vote.winner()) {
         _ if !config.imitates() => None,
         (Some(_), _) => match vote.clusters.first().filter(|_| material.processor().is_some()) {
+            Some(one) if !lesson.ballots.is_empty() => {
+                let response = voters_response(material, (record, &lesson.ballots), &one.example)?;
+                Some(Response { paid: response.paid && vote.outcome.pays(), ..response })
+            }
             Some(one) => Some(Response { paid: vote.outcome.pays(), ..material.spelled_response(&one.example)? }),
             None => None,
         },
@@ -161,12 +206,31 @@ fn taught(
     };
     let mut scores = lesson.scores.clone();
     scores.iter_mut().for_each(|scores| scores.answers.truncate(SHOWN));
-    Ok(Lesson { response, scores, ..Lesson::of(vote) })
+    let ballots = lesson.ballots.iter().map(|ballot| Ballot { response: None, ..ballot.clone() }).collect();
+    Ok(Lesson { response, scores, ballots, ..Lesson::of(vote) })
+}
+
+/// The response that teaches a fused label: the label as the model spells it, or, where responses reason, the first voter's that ends in it.
+/// It is not paid if it is too long, or if no voter reasoned its way to the label.
+fn voters_response(
+    material: &Material,
+    (record, ballots): (&Record, &[Ballot]),
+    label: &str,
+) -> Result<Response, NoSuchTask> {
+    let (config, grader) = (&material.config, material.grader(Some(record)));
+    let gives = |text: &&String| config.vote.answer(text).is_some_and(|answer| grader.same(&answer, label));
+    let reasoned = ballots.iter().filter_map(|ballot| ballot.response.as_ref()).find(gives).and_then(|text| {
+        Some(Response { sample: 0, tokens: material.tokens_of(text)?, text: text.clone(), paid: true, cut: false })
+    });
+    let response = reasoned.map_or_else(|| material.spelled_response(label), Ok)?;
+    let paid = (config.vote.extract.whole || gives(&&response.text))
+        && response.tokens.len() <= config.rollout.max_new_tokens as usize;
+    Ok(Response { paid, ..response })
 }
 
 /// With names for answers, and rows of the data for neighbours.
 fn named(label: PseudoLabel, answers: &[Answer], row: impl Fn(u64) -> u64) -> PseudoLabel<String> {
-    let PseudoLabel { candidates, neighbours, alone, rank, of, kept } = label;
+    let PseudoLabel { candidates, neighbours, alone, uncorrected, rank, of, kept } = label;
     let name = |Candidate { answer, own, share, corrected, confidence }: Candidate<usize>| Candidate {
         answer: answers[answer].name.to_owned(),
         own,
@@ -175,5 +239,13 @@ fn named(label: PseudoLabel, answers: &[Answer], row: impl Fn(u64) -> u64) -> Ps
         confidence,
     };
     let neighbours = neighbours.into_iter().map(|(at, cosine)| (row(at), cosine)).collect();
-    PseudoLabel { candidates: candidates.into_iter().map(name).collect(), neighbours, alone, rank, of, kept }
+    PseudoLabel {
+        candidates: candidates.into_iter().map(name).collect(),
+        neighbours,
+        alone,
+        uncorrected,
+        rank,
+        of,
+        kept,
+    }
 }

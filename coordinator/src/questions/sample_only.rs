@@ -15,6 +15,10 @@ pub enum SampleOnly {
     Greedy,
     /// The same, and `eval.samples` sampled responses.
     Vote,
+    /// A voter's scores or greedy response to each question of `data.train`, with the features of its images.
+    Ballots,
+    /// The same, and `eval.samples` sampled responses.
+    SampledBallots,
 }
 
 impl SampleOnly {
@@ -23,13 +27,18 @@ impl SampleOnly {
         match self {
             Self::Evaluation => &Purpose::EVALUATION,
             Self::Rollouts | Self::Probe => &[],
-            Self::Greedy => &[Purpose::EvalGreedy],
-            Self::Vote => &[Purpose::EvalGreedy, Purpose::EvalSampled],
+            Self::Greedy | Self::Ballots => &[Purpose::EvalGreedy],
+            Self::Vote | Self::SampledBallots => &[Purpose::EvalGreedy, Purpose::EvalSampled],
         }
     }
 
     /// Whether the result is a table of responses, which needs no labels.
     pub fn keeps_responses(self) -> bool {
-        matches!(self, Self::Greedy | Self::Vote)
+        matches!(self, Self::Greedy | Self::Vote) || self.votes()
+    }
+
+    /// Whether it is a voter's run.
+    pub fn votes(self) -> bool {
+        matches!(self, Self::Ballots | Self::SampledBallots)
     }
 }

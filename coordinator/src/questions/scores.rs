@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 /// Choices that are kept of a longer list, so that a row of the ledger stays small.
 pub(crate) const KEPT: usize = 64;
 
+/// A voter's ballot leaves out what is less likely, and all but so many choices: a run holds one for each voter and row.
+const NEGLIGIBLE: f32 = 1e-4;
+const ON_BALLOT: usize = 16;
+
 /// One question, scored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Scores {
@@ -26,13 +30,20 @@ impl Scores {
         let most = f64::from(logprobs.iter().copied().reduce(f32::max)?);
         let mut sums = vec![0.0; candidates.names.len()];
         for ((_, choice), &logprob) in candidates.prefixes.iter().zip(logprobs) {
-            sums[*choice] += (f64::from(logprob) - most).exp();
+            let (sum, p): (f64, _) = (sums[*choice], (f64::from(logprob) - most).exp());
+            sums[*choice] = if candidates.captions { sum.max(p) } else { sum + p };
         }
         let total: f64 = sums.iter().sum();
         let mut answers = Vec::from_iter(candidates.names.iter().cloned().zip(sums.iter().map(|p| (p / total) as f32)));
         answers.sort_by(|a, b| b.1.total_cmp(&a.1));
         answers.truncate(KEPT);
         Some(Self { answers, coverage: (total * most.exp()).min(1.0) as f32 })
+    }
+
+    /// As a voter's ballot has them.
+    pub fn without_negligible(mut self) -> Self {
+        self.answers.truncate(self.answers.partition_point(|(_, p)| *p >= NEGLIGIBLE).clamp(1, ON_BALLOT));
+        self
     }
 
     /// The choice that `uniform`, in [0, 1), draws at a temperature; the likeliest at 0.
@@ -78,7 +89,7 @@ mod tests {
 
     fn scores(logprobs: &[f32]) -> Option<Scores> {
         let prefixes = vec![(vec![1], 0), (vec![2], 1), (vec![3], 1)];
-        Scores::of(&Candidates { names: vec!["cat".into(), "dog".into()], prefixes }, logprobs)
+        Scores::of(&Candidates { names: vec!["cat".into(), "dog".into()], prefixes, captions: false }, logprobs)
     }
 
     #[test]

@@ -21,6 +21,30 @@ pub struct Candidates {
     pub names: Vec<String>,
     /// The distinguishing tokens of each spelling, and its choice.
     pub prefixes: Vec<(Vec<u32>, usize)>,
+    /// Whether they are a contrastive model's captions, of which a choice's best one counts. The probabilities of spellings add up.
+    pub captions: bool,
+}
+
+impl Candidates {
+    /// A caption for each name of each choice; `template` has `{}` where the name goes.
+    ///
+    /// # Errors
+    /// A caption is too long for the model.
+    pub fn of_captions(
+        lists: &[Vec<String>],
+        lettered: bool,
+        template: &str,
+        processor: &Processor,
+    ) -> Result<Self, ModelError> {
+        let mut prefixes = Vec::new();
+        for (choice, names) in lists.iter().enumerate() {
+            // An option's letter describes no image.
+            for name in &names[usize::from(lettered && names.len() > 1)..] {
+                prefixes.push((processor.encode_caption(&template.replace("{}", name))?, choice));
+            }
+        }
+        Ok(Self { names: lists.iter().map(|names| names[0].clone()).collect(), prefixes, captions: true })
+    }
 }
 
 impl Speller {
@@ -62,7 +86,7 @@ impl Speller {
         spellings.sort_by_key(|(precedence, ..)| *precedence);
         let tokens = spellings.iter().map(|(_, text, choice)| Ok((self.tokens(text, processor)?, *choice)));
         let prefixes = distinguishing(tokens.collect::<Result<Vec<_>, ModelError>>()?);
-        Ok(Candidates { names: lists.iter().map(|names| names[0].clone()).collect(), prefixes })
+        Ok(Candidates { names: lists.iter().map(|names| names[0].clone()).collect(), prefixes, captions: false })
     }
 
     fn tokens(&self, text: &str, processor: &Processor) -> Result<Vec<u32>, ModelError> {

@@ -46,6 +46,13 @@ impl Votes {
         open.map(|(version, votes)| (*version, Vec::from_iter(BTreeMap::from_iter(votes.clone())))).collect()
     }
 
+    /// The lessons of a generation that are `wanted`, by row.
+    pub fn those(&self, version: u64, wanted: impl Fn(&Lesson) -> bool) -> Generation {
+        let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
+        let lessons = generations.get(&version).into_iter().flatten().filter(|(_, lesson)| wanted(lesson));
+        Vec::from_iter(BTreeMap::from_iter(lessons.map(|(row, lesson)| (*row, lesson.clone()))))
+    }
+
     /// Drops the generations of later versions.
     pub fn forget_after(&self, version: u64) {
         self.generations.write().unwrap_or_else(PoisonError::into_inner).retain(|answered, _| *answered <= version);

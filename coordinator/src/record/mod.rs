@@ -8,6 +8,7 @@ pub(crate) mod images;
 pub(crate) mod lines;
 pub mod step_metrics;
 pub mod tensorboard;
+pub(crate) mod voters;
 mod waiting;
 pub(crate) mod words;
 

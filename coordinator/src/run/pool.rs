@@ -2,10 +2,11 @@
 
 use super::actor::Actor;
 use super::error::RunError;
-use crate::ledger::{POOLED, Write};
+use crate::ledger::{FUSION, POOLED, Write};
 use crate::questions::lesson::{Lesson, Pooled};
 use crate::questions::material::NoSuchTask;
-use crate::questions::pool::pooled;
+use crate::questions::pool::{Labelled, pooled_and_fused};
+use crate::record::voters;
 use crate::state::Phase;
 use quorum_core::pool::{Alone, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_core::words::count;
@@ -26,15 +27,18 @@ impl Actor {
                 continue;
             }
             let material = self.material.clone();
-            let lessons = tokio::task::spawn_blocking(move || pooled(&material, &material.config, &answered));
-            let lessons =
+            let lessons = tokio::task::spawn_blocking(move || pooled_and_fused(&material, &material.config, &answered));
+            let Labelled { lessons, fusion } =
                 lessons.await.map_err(|e| NoSuchTask::new(format!("the pool stage ended abnormally: {e}")))??;
             let write = |(slot, (row, lesson)): (u32, &(u64, Lesson))| {
                 Ok(Write::Eval { version, purpose: POOLED, slot, row: *row, outcome: serde_json::to_string(lesson)? })
             };
-            self.ledger.commit((0..).zip(&lessons).map(write).collect::<Result<_, RunError>>()?).await?;
+            let weighed =
+                fusion.iter().map(|fusion| Ok(Write::Meta { key: FUSION, value: serde_json::to_string(fusion)? }));
+            self.ledger.commit((0..).zip(&lessons).map(write).chain(weighed).collect::<Result<_, RunError>>()?).await?;
             self.forgive_stall();
-            notes(version, &lessons).into_iter().for_each(|note| self.observed.note(note));
+            let told = fusion.iter().flat_map(voters::lines).chain(notes(version, &lessons));
+            told.for_each(|note| self.observed.note(note));
             lessons.into_iter().for_each(|(row, lesson)| self.material.teacher.add(version, row, lesson));
         }
         Ok(())
@@ -56,6 +60,11 @@ fn notes(version: u64, lessons: &[(u64, Lesson)]) -> Vec<String> {
     let off = [
         (skipped(Unpooled::RareQuestion), all, format!("fewer than {MIN_ROWS} rows have their question{own}")),
         (skipped(Unpooled::RareAnswers), all, format!("their answers do not recur{own}")),
+        (
+            labelled(&|l| l.uncorrected),
+            "the prior correction is",
+            "it would not make alike rows agree more, as when listed answers do not occur".into(),
+        ),
         (
             labelled(&|l| l.alone == Some(Alone::Unrelated)),
             "neighbours are",

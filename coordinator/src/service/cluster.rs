@@ -74,6 +74,9 @@ impl ClusterService {
             ));
         }
         match Role::try_from(request.role) {
+            Ok(Role::Learner) if material.within.is_some() => {
+                Err(Status::unavailable("the voters are still answering; raise --join-seconds to wait for them"))
+            }
             Ok(Role::Learner) if material.sample_only.is_some() => {
                 refuse("this run only samples and takes no learner".into())
             }
@@ -121,6 +124,7 @@ impl Cluster for ClusterService {
             frozen_digest: material.frozen().map(|f| f.digest.clone()).unwrap_or_default(),
             frozen_bf16: material.frozen().is_some_and(|f| f.source.bf16()),
             sample_only: material.sample_only.is_some(),
+            followed: material.within.is_some(),
         }))
     }
 

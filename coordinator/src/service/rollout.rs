@@ -4,7 +4,10 @@ use super::names::Names;
 use super::poll::Wait;
 use super::{Shared, entry};
 use crate::questions::check::{self, Checked};
+use crate::questions::evaluate::Graded;
+use crate::questions::lesson::Lesson;
 use crate::questions::pool;
+use crate::questions::sample_only::SampleOnly;
 use crate::run::{Delivery, RunEnd, group_row, status_of};
 use crate::state::{Grant, Refusal, Task, TopUp};
 use futures::future::join_all;
@@ -67,7 +70,9 @@ impl RolloutService {
     }
 
     fn wants_features(&self, purpose: Purpose) -> bool {
-        purpose == Purpose::Teach && self.shared.material.config.pool.neighbours > 0
+        let material = &self.shared.material;
+        purpose == Purpose::Teach && material.config.pool.neighbours > 0
+            || purpose == Purpose::EvalGreedy && material.sample_only.is_some_and(SampleOnly::votes)
     }
 
     /// A sampled group, checked and paid.
@@ -104,13 +109,13 @@ impl RolloutService {
             Some(candidates) => check::scored(material, task, &candidates, group, &scores).map_err(Unfit::group)?,
             None => self.sampled(caller, task, submission.lease_id, group).await?,
         };
-        if let Checked::Taught(lesson, _) = &mut checked
+        if let Checked::Taught(Lesson { features: kept, .. }, _) | Checked::Eval(Graded { features: kept, .. }) =
+            &mut checked
             && self.wants_features(task.purpose)
             && !features.is_empty()
         {
             let usable = pool::encoded(&features).filter(|_| features.len() <= MOST_FEATURES);
-            lesson.features =
-                Some(usable.ok_or_else(|| Unfit::group("its image features are too many, or not finite"))?);
+            *kept = Some(usable.ok_or_else(|| Unfit::group("its image features are too many, or not finite"))?);
         }
         let row = match &checked {
             Checked::Train(group) => {

@@ -1,11 +1,15 @@
 //! The model card of an exported model: what it is, what it was made from and how, what it reached and how much of that is what.
 
+mod method;
 mod usage;
+mod voters;
 
 use crate::questions::evaluate::{Figures, Gains};
+use crate::questions::fusion::Fusion;
 use crate::questions::outcome::{Level, Outcome};
 use crate::record::escape::{fenced, markdown};
 use crate::show::{MEASURES, cell};
+use method::method;
 use quorum_core::config::{ObjectiveKind, Precision, RunConfig};
 use quorum_core::verdict::rollback::Rollback;
 use quorum_core::words::count;
@@ -39,6 +43,8 @@ pub struct Facts {
     pub gain: Option<Gains>,
     /// What `coordinator compare` found of these weights, the newest last.
     pub compared: Vec<Outcome>,
+    /// How the voters were weighed, in a run that had any.
+    pub fusion: Option<Fusion>,
     /// Whether the model takes images.
     pub images: bool,
     /// The directory holds low-rank adapters instead of a whole model.
@@ -83,6 +89,7 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     );
     usage(&mut out, config, facts);
     data(&mut out, config, facts);
+    facts.fusion.iter().for_each(|fusion| voters::section(&mut out, fusion));
     results(&mut out, config, facts);
     recipe(&mut out, config, facts);
     provenance(&mut out, config, facts);
@@ -117,6 +124,7 @@ fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts)
     let tags: &[&str] = match kind {
         ObjectiveKind::Sft => &["sft"],
         ObjectiveKind::Imitation if reward.needs_labels => &["sft"],
+        ObjectiveKind::Imitation if config.teacher.has_voters() => &["sft", "model-labelled", "label-free"],
         ObjectiveKind::Imitation => &["sft", "self-training", "label-free"],
         ObjectiveKind::Distillation => &["on-policy-distillation", "label-free"],
         ObjectiveKind::Dpo => &["dpo", "label-free"],
@@ -131,72 +139,6 @@ fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts)
 /// A YAML or Python string.
 fn quoted(text: &str) -> String {
     quorum_cluster::foreign::inert(&serde_json::Value::from(text).to_string())
-}
-
-/// What was done, in one paragraph.
-fn method(config: &RunConfig) -> String {
-    if config.objective.kind.needs_responses() {
-        return "Supervised fine-tuning on worked responses.".into();
-    }
-    if config.pools() {
-        return pseudo_labelled(config);
-    }
-    if config.imitates() {
-        return format!(
-            "Self-training: the model answered each question {} times, and was fine-tuned to give the best of these responses, judged {}.",
-            config.teacher.samples,
-            config.rollout.reward.rule().paid
-        );
-    }
-    if config.objective.distils() {
-        return format!(
-            "On-policy self-distillation: the model gave {} responses to each question from augmented images, and was trained to match the \
-             token probabilities of {} on the original images.",
-            config.rollout.group_size,
-            match config.objective.teacher_rate {
-                0.0 => "the start model",
-                1.0 => "the model itself",
-                _ => "a moving average of the model",
-            }
-        );
-    }
-    if config.objective.kind == ObjectiveKind::Dpo {
-        return format!(
-            "Direct preference optimisation (DPO): of {} sampled responses to each question the best and the worst were compared, rewarded {}.",
-            config.rollout.group_size,
-            config.rollout.reward.rule().paid
-        );
-    }
-    format!(
-        "Group-relative policy optimisation (GRPO) after MM-UPT (arXiv 2505.22453): {} sampled responses to each question, rewarded {}.",
-        config.rollout.group_size,
-        config.rollout.reward.rule().paid
-    )
-}
-
-/// The same where pseudo-labels were scored or pooled.
-fn pseudo_labelled(config: &RunConfig) -> String {
-    let (pool, samples, choices) = (&config.pool, config.teacher.samples, config.data.choices.len());
-    let source = match config.teacher.scores {
-        true if choices > 0 => format!("its probabilities of {choices} given answers"),
-        true if samples == 0 => "its probabilities of each question's options".to_owned(),
-        true => {
-            format!("its probabilities of a question's options if it has any, or else a vote of {samples} responses")
-        }
-        false => format!("a vote of {samples} of its responses"),
-    };
-    let steps = [
-        (pool.prior > 0.0).then(|| "corrected for each answer's share of the data".to_owned()),
-        (pool.neighbours > 0).then(|| format!("averaged over the {} most similar images", pool.neighbours)),
-        (pool.keep < 1.0).then(|| format!("limited to the most confident {:.0} % of each answer", 100.0 * pool.keep)),
-    ];
-    let steps = Vec::from_iter(steps.into_iter().flatten()).join(", then ");
-    let pooled =
-        if steps.is_empty() { steps } else { format!(" Where questions and answers recur, they were {steps}.") };
-    let how = if config.imitates() { "fine-tuned on" } else { "rewarded for giving" };
-    format!(
-        "Self-training: the model was {how} pseudo-labels from {source}: **no label of the training data was used**.{pooled}"
-    )
 }
 
 fn data(out: &mut String, config: &RunConfig, facts: &Facts) {
@@ -293,6 +235,7 @@ fn recipe(out: &mut String, config: &RunConfig, facts: &Facts) {
     ] {
         *path = last(path);
     }
+    shown.teacher.voters.iter_mut().for_each(|voter| *voter = quorum_core::fusion::voter::name(voter));
     let mut table = quorum_core::config::to_table(&shown).unwrap_or_default();
     table.remove("cluster");
     let text = toml::to_string_pretty(&table).unwrap_or_default();
@@ -335,7 +278,13 @@ fn provenance(out: &mut String, config: &RunConfig, facts: &Facts) {
 
 fn limits(out: &mut String, config: &RunConfig) {
     let _ = writeln!(out, "## Limits\n");
-    if config.objective.kind.is_paid() && config.rollout.reward.rule().by_vote {
+    if config.teacher.has_voters() {
+        let _ = writeln!(
+            out,
+            "The training signal was the voters' answers, not correctness: the model learns their errors, too, and their licences and terms of \
+             use may apply to it. Check it on questions of your own before use."
+        );
+    } else if config.objective.kind.is_paid() && config.rollout.reward.rule().by_vote {
         let _ = writeln!(
             out,
             "The training signal was agreement, not correctness: where the base model's majority is wrong, training reinforces the error, \

@@ -265,7 +265,9 @@ fn drawn(shown: &Shown, width: usize) -> String {
 fn pace(shown: &Shown) -> Vec<String> {
     let (done, all) = shown.tasks;
     let left = shown.each.map(|each| format!("{} left", duration(each * all.saturating_sub(done) as f64)));
-    let estimates = left.into_iter().flat_map(|left| [left, tok(rate(shown))]);
+    // Scoring generates no tokens.
+    let estimates =
+        left.into_iter().flat_map(|left| [Some(left), (rate(shown) >= 0.5).then(|| tok(rate(shown)))]).flatten();
     std::iter::once(format!("{} of {}", done / shown.unit, all / shown.unit)).chain(estimates).collect()
 }
 

@@ -2,6 +2,7 @@
 
 use super::groups::{self, Filter};
 use super::source::{ApiError, LISTENERS, Source};
+use super::voters::{Page, weighed};
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{OriginalUri, Path, Query, State};
@@ -77,6 +78,11 @@ pub(super) async fn detail(State(source): State<Arc<Source>>, at: Result<Path<(u
 pub(super) async fn prompt(State(source): State<Arc<Source>>, row: Result<Path<u64>, PathRejection>) -> Served {
     let Path(row) = row.map_err(misplaced)?;
     source.read(move |source| groups::history(source, row)).await.map(|visits| Json(json!({ "visits": visits })))
+}
+
+pub(super) async fn voters(State(source): State<Arc<Source>>, query: Result<Query<Page>, QueryRejection>) -> Served {
+    let Query(page) = query.map_err(bad)?;
+    source.read(move |source| weighed(source, &page)).await.map(Json)
 }
 
 /// An image by content hash, with the type that its first bytes tell.

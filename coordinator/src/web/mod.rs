@@ -14,6 +14,7 @@ mod teacher;
 #[cfg(test)]
 mod tests;
 mod visits;
+mod voters;
 
 pub(crate) use api::image_type;
 pub use door::{Caller, Plain, Secure, welcoming};
@@ -61,6 +62,7 @@ pub fn router(source: Arc<Source>, further: Vec<Arc<Source>>) -> Router {
         .route("/app.css", file!("app.css", "text/css; charset=utf-8"))
         .route("/app.js", file!("app.js", "text/javascript; charset=utf-8"))
         .route("/groups.js", file!("groups.js", "text/javascript; charset=utf-8"))
+        .route("/voters.js", file!("voters.js", "text/javascript; charset=utf-8"))
         .route("/charts.js", file!("charts.js", "text/javascript; charset=utf-8"))
         .route("/uplot.js", file!("vendor/uPlot.iife.min.js", "text/javascript; charset=utf-8"))
         .route("/uplot.css", file!("vendor/uPlot.min.css", "text/css; charset=utf-8"))
@@ -75,6 +77,7 @@ fn routes(source: Arc<Source>) -> Router {
         .route("/steps.csv", get(api::csv))
         .route("/groups", get(api::list))
         .route("/groups/{step}/{slot}", get(api::detail))
+        .route("/voters", get(api::voters))
         .route("/prompts/{row}", get(api::prompt));
     let figures = if source.is_live() { source.snapshots.share(figures) } else { figures };
     figures.route("/images/{hash}", get(api::image)).route("/events", get(api::events)).with_state(source)

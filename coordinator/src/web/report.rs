@@ -35,8 +35,10 @@ fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
     let (list, details) = samples(source)?;
     let mut images = Map::new();
     let mut room = IMAGES;
-    let hashes: BTreeSet<&str> =
-        details.iter().filter_map(|(_, g)| g.get("images")?.as_array()).flatten().filter_map(Value::as_str).collect();
+    let voters = super::voters::weighed(source, &Default::default())?;
+    let of_groups = details.iter().filter_map(|(_, g)| g.get("images")?.as_array()).flatten();
+    let of_voters = voters["rows"].as_array().into_iter().flatten().map(|row| &row["image"]);
+    let hashes: BTreeSet<&str> = of_groups.chain(of_voters).filter_map(Value::as_str).collect();
     for hash in hashes {
         let Some(bytes) = source.material.blob(hash) else { continue };
         let Some(kind) = image_type(&bytes).filter(|_| bytes.len() <= room) else { continue };
@@ -47,6 +49,7 @@ fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
     answers.insert("run".into(), overview);
     answers.insert("steps".into(), steps);
     answers.insert("groups".into(), list);
+    answers.insert("voters?offset=0".into(), voters);
     answers.extend(details);
     Ok(page(&json!({ "answers": answers, "images": images })))
 }
@@ -98,6 +101,7 @@ fn page(data: &Value) -> String {
         ("uplot.js", include_str!("../../web/vendor/uPlot.iife.min.js")),
         ("charts.js", include_str!("../../web/charts.js")),
         ("groups.js", include_str!("../../web/groups.js")),
+        ("voters.js", include_str!("../../web/voters.js")),
         ("app.js", include_str!("../../web/app.js")),
     ];
     for (name, text) in files {

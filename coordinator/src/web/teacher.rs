@@ -27,6 +27,7 @@ pub(super) fn taught_by(source: &Source, step: u64, row: u64, lesson: &Lesson) -
         "right": material.training_label(row).zip(answer).map(|(truth, answer)| truth.accepts_answer(&answer)),
         "reason": lesson.reason(),
         "scores": lesson.scores,
+        "voters": Vec::from_iter(lesson.ballots.iter().map(|ballot| ballot.answer())),
         "candidates": label.map(|label| &label.candidates),
         "neighbours": Vec::from_iter(label.iter().flat_map(|label| &label.neighbours).map(neighbour)),
     })

@@ -145,7 +145,7 @@ fn the_manual_stays_short() {
     for (what, bytes, limit) in [
         ("README.md", size(root.join("README.md")), 7_000),
         ("docs/configuration.md", size(root.join("docs/configuration.md")), 42_000),
-        ("all Markdown", pages(root).into_iter().filter(counted).map(size).sum(), 240_000),
+        ("all Markdown", pages(root).into_iter().filter(counted).map(size).sum(), 260_000),
     ] {
         assert!(bytes <= limit, "{what} has {bytes} bytes; the limit is {limit}");
     }

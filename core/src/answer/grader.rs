@@ -52,6 +52,11 @@ impl Grader {
         self.read_alone(self.choices.resolve(answer, self).as_deref().unwrap_or(answer)).0
     }
 
+    /// The name of the one choice that an answer stands for, if there is one.
+    pub fn choice(&self, answer: &str) -> Option<String> {
+        self.choices.resolve(answer, self)
+    }
+
     /// Whether both are the same answer. An empty answer equals nothing.
     pub fn same(&self, a: &str, b: &str) -> bool {
         self.read(a).zip(self.read(b)).is_some_and(|(a, b)| a.matches(&b))

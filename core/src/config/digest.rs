@@ -1,6 +1,9 @@
 //! The digest of what determines a run's result, and younger keys that leave it as it was.
 
-use super::{CacheSection, CheckpointSection, ClusterSection, Reduction, RolloutSection, RunConfig, SentinelSection};
+use super::{
+    CacheSection, CheckpointSection, ClusterSection, Reduction, RolloutSection, RunConfig, SentinelSection,
+    TeacherSection,
+};
 use crate::objective::Correction;
 
 /// BLAKE3 of what determines the result of a run: everything but directories, addresses, deadlines, thread counts and what programs of the user's are called.
@@ -17,6 +20,7 @@ pub fn digest(config: &RunConfig) -> String {
     c.data.answer_lists = false;
     // Its answers are in the ledger.
     c.teacher.run = String::new();
+    c.teacher.requests = TeacherSection::default().requests;
     // The deadlines as they were when the first digests were made.
     c.cluster = ClusterSection { lease_seconds: 120.0, step_seconds: 1800.0, ..ClusterSection::default() };
     c.checkpoint = CheckpointSection::default();
@@ -24,6 +28,10 @@ pub fn digest(config: &RunConfig) -> String {
     c.sentinel = SentinelSection::default();
     c.cache = CacheSection::default();
     c.learner.threads = 0;
+    if c.pool.prior == 0.0 {
+        // They differ in the prior correction alone.
+        c.pool.rules = 1;
+    }
     if c.rollout.max_lag == 0 {
         // Where log-probs agree there is nothing to correct, and elsewhere no bits are promised.
         (c.objective.correction, c.objective.correction_cap, c.objective.correction_floor) =

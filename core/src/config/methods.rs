@@ -13,10 +13,11 @@ macro_rules! methods {
     };
 }
 
-const METHODS: [Method; 15] = methods![
+const METHODS: [Method; 16] = methods![
     "mm_upt" on "digits-grpo",
     "mm_upt_lora" on "digits-grpo",
     "adapt" on "digits",
+    "ensemble" on "digits",
     "grpo" on "digits-grpo",
     "sft" on "digits",
     "lmsi" on "digits",
@@ -38,12 +39,15 @@ pub fn methods() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// Puts the settings of the method that was asked for last (`recipe = NAME`) before those of the source that asked, which are stronger. Its name, and the preset that fits it.
+/// Voters imply `ensemble`, which is then weaker than every source.
 pub(super) fn apply(overlays: &mut Vec<Overlay>) -> Result<Option<(&'static str, &'static str)>, ConfigError> {
     let mut asked = None;
     for (at, overlay) in overlays.iter_mut().enumerate() {
         asked = overlay.table.remove("recipe").map(|name| (at, name)).or(asked);
     }
-    let Some((at, name)) = asked else { return Ok(None) };
+    let voters = overlays.iter().rev().find_map(|overlay| overlay.table.get("teacher")?.get("voters")?.as_array());
+    let implied = voters.is_some_and(|voters| !voters.is_empty()).then(|| (0, Value::from("ensemble")));
+    let Some((at, name)) = asked.or(implied) else { return Ok(None) };
     let name = if let Value::String(name) = name { name } else { name.to_string() };
     let Some((name, preset, text)) = METHODS.into_iter().find(|(known, ..)| *known == name) else {
         let names: Vec<&str> = METHODS.iter().map(|(name, ..)| *name).collect();

@@ -105,6 +105,13 @@ impl RunConfig {
         if self.eval.scores || (self.teacher.scores && !self.data.choices.is_empty()) {
             return Some(UNSCORED);
         }
+        let evaluates = self.eval.enabled && !self.data.test.is_empty();
+        let relabels = self.teacher.votes() && self.teacher.every > 0 || self.rollout.anchor_share > 0.0;
+        if self.train.lora.projector_rank > 0 && (self.objective.kind.samples() || evaluates || relabels) {
+            return Some(
+                "this run samples from the trained model, and no server takes an adapter on the projector: remove --engine-url, or --set train.lora.projector_rank=0",
+            );
+        }
         (self.rollout.reward == RewardSource::SelfCertainty).then_some(
             "rollout.reward = \"self_certainty\" needs the probabilities of all tokens, which no server gives: remove --engine-url, or choose another reward",
         )
@@ -132,7 +139,7 @@ impl RunConfig {
 
     /// Whether the teacher's answers go through the pool stage before they are trained on.
     pub fn pools(&self) -> bool {
-        self.teacher.scores || self.pool.is_on()
+        self.teacher.scores || self.teacher.has_voters() || self.pool.is_on()
     }
 
     /// Whether responses of this purpose may go on by newer weights than those they were leased for, up to the ones that their step trains.

@@ -48,11 +48,17 @@ pub struct LoraSection {
     pub alpha: f32,
     /// Linear layers of the language model.
     pub targets: Vec<String>,
+    /// Rank of an adapter on the last layer of the projector between vision tower and language model; 0 = none. It reads the
+    /// tower's cached output, so it costs little time. Needs `train.lora.rank`.
+    pub projector_rank: u32,
+    /// Its update is scaled by projector_alpha / projector_rank.
+    pub projector_alpha: f32,
 }
 
 impl Default for LoraSection {
     fn default() -> Self {
-        Self { rank: 0, alpha: 32.0, targets: LORA_TARGETS.map(str::to_owned).to_vec() }
+        let targets = LORA_TARGETS.map(str::to_owned).to_vec();
+        Self { rank: 0, alpha: 32.0, targets, projector_rank: 0, projector_alpha: 256.0 }
     }
 }
 
@@ -76,6 +82,15 @@ pub(super) fn mistakes(t: &TrainSection) -> Vec<String> {
         if t.lora.targets.is_empty() {
             wrong.push(format!("train.lora.targets must name a layer; layers are {}", LORA_TARGETS.join(", ")));
         }
+    }
+    if t.lora.projector_rank > 0 && t.lora.rank == 0 {
+        wrong.push("train.lora.projector_rank needs train.lora.rank above 0; without adapters, set it to 0".into());
+    }
+    if t.lora.projector_rank > MAX_RANK {
+        wrong.push(format!("train.lora.projector_rank must be at most {MAX_RANK}"));
+    }
+    if !(t.lora.projector_alpha > 0.0 && t.lora.projector_alpha.is_finite()) {
+        wrong.push("train.lora.projector_alpha must be above 0".into());
     }
     for target in t.lora.targets.iter().filter(|x| !LORA_TARGETS.contains(&x.as_str())) {
         wrong.push(format!("train.lora.targets: there is no layer `{target}`; layers are {}", LORA_TARGETS.join(", ")));

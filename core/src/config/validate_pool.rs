@@ -1,7 +1,8 @@
-//! What scored choices and the pool stage need of a configuration.
+//! What scored choices, voters and the pool stage need of a configuration.
 
 use super::RunConfig;
 use super::validate::Need;
+use crate::fusion::voter::Voter;
 use crate::reward::RewardSource;
 use std::collections::HashMap;
 
@@ -12,6 +13,7 @@ pub(super) fn pool(c: &RunConfig, need: &mut Need) {
     let pool = &c.pool;
     need(pool.keep > 0.0 && pool.keep <= 1.0, "pool.keep must be above 0 and at most 1; 1 = keep all pseudo-labels");
     need((0.0..=2.0).contains(&pool.prior), "pool.prior must be between 0 and 2; 0 = off, 1 = the full correction");
+    need(matches!(pool.rules, 1 | 2), "pool.rules must be 1 or 2");
     need(pool.neighbours <= MOST_NEIGHBOURS, &format!("pool.neighbours must be at most {MOST_NEIGHBOURS}; 0 = off"));
     need(
         !pool.is_on() || c.teacher.votes(),
@@ -19,7 +21,7 @@ pub(super) fn pool(c: &RunConfig, need: &mut Need) {
     );
     need(
         !c.pools() || c.rollout.reward == RewardSource::Majority,
-        "scored choices and [pool] yield one pseudo-label a question, which only rollout.reward = \"majority\" uses: choose that \
+        "scored choices, voters and [pool] yield one pseudo-label a question, which only rollout.reward = \"majority\" uses: choose that \
          reward, or set teacher.scores=false, pool.prior=0, pool.neighbours=0 and pool.keep=1",
     );
     need(
@@ -30,6 +32,24 @@ pub(super) fn pool(c: &RunConfig, need: &mut Need) {
         !(c.teacher.scores || c.eval.scores) || !c.vote.open_thought,
         "choices are scored at the start of a response, where this model begins to think: set template.thinking=off",
     );
+    voters(c, need);
+}
+
+fn voters(c: &RunConfig, need: &mut Need) {
+    let t = &c.teacher;
+    need(t.caption.contains("{}"), "teacher.caption needs {} where the answer goes, as in \"a photo of a {}.\"");
+    need((1..=256).contains(&t.requests), "teacher.requests must be from 1 to 256");
+    need(t.has_voters() || t.weights.is_empty(), "teacher.weights (--voter-weight) needs voters: give --voter");
+    if !t.has_voters() {
+        return;
+    }
+    if let Err(mistake) = Voter::all(c) {
+        need(false, &mistake);
+    }
+    need(t.every == 0, "voters answer once, before the first step: set teacher.every=0");
+    need(t.views == 1, "voters see each image as it is: set teacher.views=1");
+    need(c.vote.rules >= 2, "teacher.voters (--voter) needs vote.rules = 2");
+    need(!c.vote.by_program(), "vote.extract_command cannot read the responses of voters: remove it, or --voter");
 }
 
 pub(super) fn choices(c: &RunConfig, need: &mut Need) {

@@ -88,6 +88,14 @@ const YOUNGER: &[&[Younger]] = &[
     &[("pool.prior", "0.0"), ("pool.neighbours", "0"), ("pool.keep", "1.0")],
     &[("learner.backend", "'native'")],
     &[("cluster.colocate", "false")],
+    &[("train.lora.projector_rank", "0"), ("train.lora.projector_alpha", "256.0")],
+    &[
+        ("teacher.voters", "[]"),
+        ("teacher.weights", "[]"),
+        ("teacher.caption", "'a photo of a {}.'"),
+        ("teacher.requests", "4"),
+    ],
+    &[("pool.rules", "1")],
 ];
 
 /// What runs did before the key existed.

@@ -1,16 +1,15 @@
 //! Pseudo-labels from the whole pool: prior correction, averaging over similar images, and selection within each answer. A pure function of the
 //! teacher's answers, whose result does not depend on the machine or the number of threads.
-//!
-//! The prior follows DebiasPL (arXiv 2201.01490) and batch calibration (arXiv 2309.17249).
 
 mod neighbours;
+mod prior;
 #[cfg(test)]
 mod tests;
 
 pub use neighbours::{BLOCK, Features};
+pub(crate) use neighbours::{Nearest, nearest};
 
 use crate::config::PoolSection;
-use neighbours::Nearest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -19,12 +18,9 @@ pub const MIN_ROWS: usize = 20;
 /// Answers recur if at most this share of a question's rows has an answer that no other row has.
 const MAX_UNIQUE: f64 = 0.2;
 /// Neighbours are used if rows agree with their nearest one by this much more than chance (Cohen's kappa).
-const MIN_KAPPA: f64 = 0.1;
+pub(crate) const MIN_KAPPA: f64 = 0.1;
 /// A row counts as much as all its neighbours together: in a small pool, most neighbours of a rare answer's image show something else.
 const OWN_WEIGHT: f64 = 0.5;
-/// Added to an answer's share, so that one stray vote, or a negligible probability, cannot outweigh all else.
-const VOTE_FLOOR: f64 = 0.01;
-const SCORE_FLOOR: f64 = 1e-4;
 /// Answers that a pseudo-label lists as its evidence.
 const CANDIDATES: usize = 4;
 
@@ -86,6 +82,9 @@ pub struct PseudoLabel<A = usize> {
     /// Rows and their cosine similarity, the nearest first.
     pub neighbours: Vec<(u64, f32)>,
     pub alone: Option<Alone>,
+    /// Whether the prior correction turned itself off for the row's question.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uncorrected: bool,
     /// Place by confidence, from 1, among the `of` eligible rows with this pseudo-label; 0 if it is not eligible.
     pub rank: u32,
     pub of: u32,
@@ -128,7 +127,7 @@ fn of_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<Vec<
     }
     let all = rows.iter().flat_map(|row| &row.answers);
     let shares = summed(all.map(|&(answer, p)| (answer, f64::from(p) / rows.len() as f64)));
-    let corrected: Vec<Distribution> = rows.iter().map(|row| correct(row, &leads, &shares, rule.prior)).collect();
+    let (corrected, uncorrected) = prior::corrected(rows, &leads, &shares, rule, threads);
     let (nearest, alone) = similar(rows, &leads, rule.neighbours as usize, threads);
     let label = |(i, neighbours): (usize, Nearest)| {
         let own = if neighbours.is_empty() { 1.0 } else { OWN_WEIGHT };
@@ -147,6 +146,7 @@ fn of_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<Vec<
             candidates: averaged.iter().take(CANDIDATES).map(candidate).collect(),
             alone: alone.filter(|_| neighbours.is_empty()),
             neighbours: neighbours.into_iter().map(|(j, cosine)| (j as u64, cosine)).collect(),
+            uncorrected,
             rank: 0,
             of: 0,
             kept: false,
@@ -158,7 +158,7 @@ fn of_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<Vec<
 }
 
 /// Sums by answer, each in the order given.
-fn summed(terms: impl Iterator<Item = (usize, f64)>) -> BTreeMap<usize, f64> {
+pub(crate) fn summed(terms: impl Iterator<Item = (usize, f64)>) -> BTreeMap<usize, f64> {
     let mut sums = BTreeMap::new();
     terms.for_each(|(answer, term)| *sums.entry(answer).or_default() += term);
     sums
@@ -168,15 +168,11 @@ fn of<P: Copy + Default>(distribution: &[(usize, P)], answer: usize) -> P {
     distribution.iter().find(|(a, _)| *a == answer).map(|&(_, p)| p).unwrap_or_default()
 }
 
-/// Divides by the prior and keeps the total, so that a row with many stray votes stays unsure. A vote for an answer that leads in no row is stray.
-fn correct(row: &Row, leads: &BTreeMap<usize, f64>, shares: &BTreeMap<usize, f64>, power: f32) -> Distribution {
-    let floor = if row.voted { VOTE_FLOOR } else { SCORE_FLOOR };
-    let counted = || row.answers.iter().filter(|(answer, _)| !row.voted || leads.contains_key(answer));
-    let divided = |&(answer, p): &(usize, f32)| (answer, f64::from(p) / (shares[&answer] + floor).powf(power.into()));
-    let weights: Distribution = counted().map(divided).collect();
-    let (before, after) =
-        (counted().map(|&(_, p)| f64::from(p)).sum::<f64>(), weights.iter().map(|w| w.1).sum::<f64>());
-    weights.into_iter().map(|(answer, weight)| (answer, weight * before / after.max(f64::MIN_POSITIVE))).collect()
+/// The chance that two of the answers are the same: 1 if there is only one.
+pub(crate) fn sameness(answers: impl Iterator<Item = usize>) -> f64 {
+    let counts = summed(answers.map(|answer| (answer, 1.0)));
+    let (all, squares) = (counts.values().sum::<f64>(), counts.values().map(|n| n * n).sum::<f64>());
+    if all < 2.0 { 1.0 } else { (squares - all) / (all * (all - 1.0)) }
 }
 
 /// The neighbours of each row, and why those without any have none.

@@ -40,10 +40,10 @@ impl Features {
 }
 
 /// Rows and their cosines, the nearest first.
-pub(super) type Nearest = Vec<(usize, f32)>;
+pub(crate) type Nearest = Vec<(usize, f32)>;
 
 /// Up to `k` other rows for each; of equally near ones, the earlier. Rows without features of the first one's width neither have nor are any.
-pub(super) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) -> Vec<Nearest> {
+pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) -> Vec<Nearest> {
     let mut found = vec![Vec::new(); features.len()];
     let Some(width) = features.iter().flatten().next().map(|first| first.0.len()) else { return found };
     let usable = features.iter().enumerate().filter_map(|(i, f)| Some((i, f.filter(|f| f.0.len() == width)?)));

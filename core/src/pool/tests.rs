@@ -6,7 +6,7 @@ fn row(answers: &[(usize, f32)], features: &[f32]) -> Row {
 }
 
 fn labelled(rows: &[Row], prior: f32, neighbours: u32, keep: f32) -> Vec<PseudoLabel> {
-    pseudo_labels(rows, &PoolSection { prior, neighbours, keep }, 2).into_iter().map(Result::unwrap).collect()
+    pseudo_labels(rows, &PoolSection { prior, neighbours, keep, rules: 2 }, 2).into_iter().map(Result::unwrap).collect()
 }
 
 fn answers(labels: &[PseudoLabel]) -> Vec<usize> {
@@ -29,7 +29,11 @@ fn the_most_confident_share_of_each_answer_is_kept() {
 }
 
 #[test]
-fn the_prior_takes_a_bias_out() {
+fn the_first_prior_always_divides_by_the_share() {
+    let labelled = |rows: &[Row], prior, neighbours, keep| {
+        let rule = PoolSection { prior, neighbours, keep, rules: 1 };
+        Vec::from_iter(pseudo_labels(rows, &rule, 2).into_iter().map(Result::unwrap))
+    };
     let biased = |i| if i % 2 == 0 { row(&[(0, 0.9), (1, 0.1)], &[]) } else { row(&[(0, 0.6), (1, 0.4)], &[]) };
     let rows: Vec<Row> = (0..20).map(biased).collect();
     assert_eq!(answers(&labelled(&rows, 0.0, 0, 1.0)), [0; 20]);
@@ -38,6 +42,46 @@ fn the_prior_takes_a_bias_out() {
         let Candidate { answer, own, share, corrected, .. } = labelled(&rows, power, 0, 1.0)[1].candidates[0];
         assert_eq!((answer, own, share), (1, 0.4, 0.25));
         assert!((corrected - want).abs() < 1e-3, "{corrected} against {want}");
+    }
+}
+
+/// Scores of 300 rows, of which row `i` shows answer `i % occurring`. `bias` is added to the logit of each listed answer.
+fn scored(occurring: usize, bias: &[f32], signal: f32) -> Vec<Row> {
+    let mut stream = Stream::named("scores", &[]);
+    let of = |i: usize| {
+        let mut noise = |a: usize| stream.below(1000, (i * bias.len() + a) as u64) as f32 / 500.0;
+        let odds = Vec::from_iter(
+            (0..bias.len()).map(|a| (bias[a] + noise(a) + if a == i % occurring { signal } else { 0.0 }).exp()),
+        );
+        let mut answers = Vec::from_iter(odds.iter().map(|one| one / odds.iter().sum::<f32>()).enumerate());
+        answers.sort_by(|a, b| b.1.total_cmp(&a.1));
+        row(&answers, &[])
+    };
+    (0..300).map(of).collect()
+}
+
+/// Rows that are right without the prior, under the first rules and under the second, and whether the second turned it off.
+fn right(rows: &[Row], occurring: usize) -> ([usize; 3], bool) {
+    let under = |prior, rules| pseudo_labels(rows, &PoolSection { prior, rules, ..PoolSection::default() }, 2);
+    let all = [under(0.0, 2), under(1.0, 1), under(1.0, 2)].map(|labels| Vec::from_iter(labels.into_iter().flatten()));
+    let right =
+        |labels: &Vec<PseudoLabel>| answers(labels).iter().enumerate().filter(|&(i, &a)| a == i % occurring).count();
+    assert!(all[..2].iter().flatten().all(|label| !label.uncorrected));
+    (all.each_ref().map(right), all[2][0].uncorrected)
+}
+
+#[test]
+fn the_prior_takes_a_bias_out() {
+    let ([none, _, second], off) = right(&scored(4, &[2.5, 0.0, 0.0, 0.0], 3.0), 4);
+    assert!(none < 240 && second > 285 && !off, "{none} and {second} of 300");
+}
+
+#[test]
+fn the_prior_teaches_no_listed_answer_that_does_not_occur() {
+    // A third of the list; one of two questions that share a list; a pool without a single defect.
+    for (occurring, listed) in [(3, 9), (2, 12), (1, 2)] {
+        let ([none, first, second], off) = right(&scored(occurring, &vec![0.0; listed], 2.0), occurring);
+        assert!(first + 30 < none && second == none && off, "{occurring} of {listed}: {none}, {first}, {second}");
     }
 }
 
@@ -74,7 +118,7 @@ fn similar_images_outvote_a_wrong_answer() {
 
 #[test]
 fn steps_turn_themselves_off_where_nothing_recurs() {
-    let rule = PoolSection { prior: 1.0, neighbours: 3, keep: 0.5 };
+    let rule = PoolSection { prior: 1.0, neighbours: 3, keep: 0.5, rules: 2 };
     let mut rows = clusters();
     rows.extend((0..19).map(|_| Row { question: 1, ..row(&[(0, 1.0)], &[24.0, 0.0]) }));
     rows.extend((0..20).map(|i| Row { question: 2, ..row(&[(i.min(5), 1.0)], &[]) }));

@@ -12,6 +12,7 @@ mod choice_list;
 mod choices;
 mod columns;
 mod digest;
+mod fields;
 mod folder;
 mod formats;
 mod images;
@@ -37,6 +38,7 @@ mod splits;
 mod stored;
 
 pub use choice_list::read_choices;
+pub use fields::{Field, Fields, read_fields};
 pub(crate) use implied::SHOWN_CHOICES;
 pub use options::{ImageCheck, OpenOptions};
 pub use select::select_files;
@@ -137,6 +139,12 @@ impl Dataset {
         self.set_aside.sort_by_key(|s| s.row);
         self.skipped.sort_by_key(|s| s.row);
         before - self.records.len()
+    }
+
+    /// Leaves out the records that are not `wanted`, without counting them as bad.
+    pub fn retain(&mut self, wanted: impl FnMut(&Record) -> bool) {
+        self.digests.take();
+        self.records.retain(wanted);
     }
 
     /// What a user should know of it before a run.

@@ -3,7 +3,7 @@
 use super::ops;
 use super::store::{Grads, Weights};
 use crate::error::EngineError;
-use crate::plan::{Act, Linear, Mlp, Norm};
+use crate::plan::{Act, Adapter, Linear, Mlp, Norm};
 use candle_core::{D, Tensor};
 
 type Result<T> = std::result::Result<T, EngineError>;
@@ -36,17 +36,30 @@ impl Weights<'_> {
         let none = |width: usize| Tensor::zeros((x.dim(0)?, width), y.dtype(), y.device());
         let (mut deltas, mut at) = (Vec::new(), 0);
         for a in &l.adapters {
-            let reduced = (x.matmul(&self.get(&a.down.param)?.t()?)? * f64::from(a.scale))?;
             if a.first > at {
                 deltas.push(none(a.first - at)?);
             }
-            deltas.push(reduced.matmul(&self.get(&a.up.param)?.t()?)?);
+            deltas.push(self.adapter(a, x)?);
             at = a.first + a.up.n_out;
         }
         if at < l.n_out {
             deltas.push(none(l.n_out - at)?);
         }
         Ok((y + Tensor::cat(&deltas, 1)?)?)
+    }
+
+    /// scale · x·Aᵀ·Bᵀ.
+    pub fn adapter(&self, a: &Adapter, x: &Tensor) -> Result<Tensor> {
+        let reduced = (x.matmul(&self.get(&a.down.param)?.t()?)? * f64::from(a.scale))?;
+        Ok(reduced.matmul(&self.get(&a.up.param)?.t()?)?)
+    }
+
+    /// Gradients of A and B from the adapter's input and the gradient of its output.
+    pub fn adapter_weights(&self, a: &Adapter, x: &Tensor, dy: &Tensor, grads: &mut Grads) -> Result<()> {
+        let returned = (dy.matmul(self.get(&a.up.param)?)? * f64::from(a.scale))?;
+        let reduced = (x.matmul(&self.get(&a.down.param)?.t()?)? * f64::from(a.scale))?;
+        grads.add(&a.down.param, || returned.t()?.matmul(x))?;
+        grads.add(&a.up.param, || dy.t()?.matmul(&reduced))
     }
 
     /// Gradients of the layer's weights from its input and dy.
@@ -56,11 +69,7 @@ impl Weights<'_> {
             grads.add(b, || ops::wide(dy)?.sum(0))?;
         }
         for a in &l.adapters {
-            let part = dy.narrow(1, a.first, a.up.n_out)?.contiguous()?;
-            let returned = (part.matmul(self.get(&a.up.param)?)? * f64::from(a.scale))?;
-            let reduced = (x.matmul(&self.get(&a.down.param)?.t()?)? * f64::from(a.scale))?;
-            grads.add(&a.down.param, || returned.t()?.matmul(x))?;
-            grads.add(&a.up.param, || part.t()?.matmul(&reduced))?;
+            self.adapter_weights(a, x, &dy.narrow(1, a.first, a.up.n_out)?.contiguous()?, grads)?;
         }
         Ok(())
     }

@@ -34,7 +34,8 @@ impl Reach {
         let vision = !batch.images.is_empty() && plan.vision.as_ref().is_some_and(|v| v.trained(&nothing));
         let lowest = plan.blocks.iter().position(|b| b.trained(&nothing)).unwrap_or(plan.blocks.len());
         let keep = if checkpointing { Keeping::Input } else { Keeping::All };
-        Self { from: if vision || plan.embed.trained() { 0 } else { lowest }, vision, keep }
+        let below = vision || plan.embed.trained() || plan.adapter_of(batch).is_some();
+        Self { from: if below { 0 } else { lowest }, vision, keep }
     }
 
     fn block(&self, i: usize) -> Keeping {
@@ -49,6 +50,8 @@ pub struct Passed {
     rows: Rows,
     tape: Vec<Tape>,
     seen: Option<Seen>,
+    /// The image tokens before the projector's adapter.
+    projected: Option<Tensor>,
     image_rows: Tensor,
 }
 
@@ -93,7 +96,12 @@ impl OnDevice<'_> {
         let rows = Rows::new(&batch.packs, &batch.cos, &batch.sin, batch.len(), heads, true, self.device)?;
         let image_rows = self.ids(batch.image_rows.iter().map(|&r| r as u32).collect())?;
         let (tokens, seen) = self.see(&batch.images, if reach.vision { reach.keep } else { Keeping::Nothing })?;
-        let mut x = self.embed(batch, tokens.first())?;
+        let projected = tokens.first().cloned();
+        let adapted = match (plan.adapter_of(batch), &projected) {
+            (Some(adapter), Some(x)) => Some((x + self.weights.adapter(adapter, x)?)?),
+            _ => projected.clone(),
+        };
+        let mut x = self.embed(batch, adapted.as_ref())?;
         let mut tape = Vec::with_capacity(plan.blocks.len());
         for (i, block) in plan.blocks.iter().enumerate() {
             let (y, kept) = self.weights.block(block, &x, &rows)?;
@@ -104,7 +112,7 @@ impl OnDevice<'_> {
                 x = x.index_add(&image_rows, deep, 0)?;
             }
         }
-        Ok(Passed { x, rows, tape, seen, image_rows })
+        Ok(Passed { x, rows, tape, seen, projected, image_rows })
     }
 
     /// Token embeddings with the image rows replaced.
@@ -138,6 +146,9 @@ impl OnDevice<'_> {
         }
         if reach.from == 0 {
             self.embed_backward(batch, &dx, grads)?;
+        }
+        if let (Some(adapter), Some(x)) = (self.plan.adapter_of(batch), &passed.projected) {
+            self.weights.adapter_weights(adapter, x, &dx.index_select(&passed.image_rows, 0)?, grads)?;
         }
         if let (true, Some(v), Some(seen)) = (reach.vision, &self.plan.vision, passed.seen) {
             let d_main = dx.index_select(&passed.image_rows, 0)?;

@@ -4,7 +4,7 @@
 use super::group::Peer;
 use super::slices::Slices;
 use crate::error::EngineError;
-use crate::plan::{Block, Linear, Norm, Param, Plan, Step};
+use crate::plan::{Block, Norm, Param, Plan, Step};
 use candle_core::{DType, Device, Tensor};
 use quorum_model::{Entry, Part, Partition};
 use std::collections::{BTreeMap, HashMap};
@@ -121,7 +121,8 @@ pub fn params(plan: &Plan) -> Vec<(&Param, Vec<usize>)> {
     let mut all = Vec::new();
     let t = &plan.config.text;
     all.push((&plan.embed, vec![t.vocab_size, t.hidden_size]));
-    plan.linears().for_each(|l| linear(l, &mut all));
+    all.extend(plan.matrices().map(|m| (&m.param, vec![m.n_out, m.n_in])));
+    all.extend(plan.linears().filter_map(|l| Some((l.bias.as_ref()?, vec![l.n_out]))));
     norm(&plan.norm, &mut all);
     plan.blocks.iter().for_each(|b| block_norms(b, &mut all));
     if let Some(v) = &plan.vision {
@@ -137,12 +138,6 @@ pub fn params(plan: &Plan) -> Vec<(&Param, Vec<usize>)> {
     let mut seen = std::collections::HashSet::new();
     all.retain(|(p, _)| seen.insert((p.part, p.range.start)));
     all
-}
-
-fn linear<'a>(l: &'a Linear, all: &mut Vec<(&'a Param, Vec<usize>)>) {
-    let matrices = std::iter::once(&l.weight).chain(l.adapters.iter().flat_map(|a| [&a.down, &a.up]));
-    all.extend(matrices.map(|m| (&m.param, vec![m.n_out, m.n_in])));
-    all.extend(l.bias.as_ref().map(|b| (b, vec![l.n_out])));
 }
 
 fn norm<'a>(n: &'a Norm, all: &mut Vec<(&'a Param, Vec<usize>)>) {

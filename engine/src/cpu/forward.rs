@@ -11,9 +11,9 @@ use crate::cpu::weights::{Grads, Weights};
 use crate::error::EngineError;
 use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
-use crate::plan::Plan;
 use crate::plan::batch::TokenBatch;
 use crate::plan::vision_rows::VisionRows;
+use crate::plan::{Adapter, Plan};
 use crate::types::PackScores;
 
 /// dL/dlogp of a pack of the batch from its scores, in the shape of the log-probs.
@@ -29,6 +29,8 @@ pub struct Workspace {
     /// Residual stream \[rows, hidden\]; after the forward pass, the last block's output.
     pub x: Buffer,
     dx: Buffer,
+    /// The image tokens after the projector's adapter; on the way back, their gradient.
+    adapted: Buffer,
 }
 
 /// How far down a gradient goes, and what is kept for it on the way up.
@@ -64,10 +66,15 @@ impl Plan {
         self.head.n_in
     }
 
+    /// The projector's adapter, if the batch has images for it.
+    pub fn adapter_of(&self, batch: &TokenBatch) -> Option<&Adapter> {
+        self.projector_adapter.as_ref().filter(|_| !batch.image_rows.is_empty())
+    }
+
     /// How far down the gradient of `batch` must go. With `checkpointing` only the blocks' inputs are kept.
     fn reach(&self, batch: &TokenBatch, grads: &Grads, checkpointing: bool) -> Reach {
         let vision = !batch.images.is_empty() && self.vision.as_ref().is_some_and(|v| v.trained(grads));
-        let below = vision || grads.wants(&self.embed);
+        let below = vision || grads.wants(&self.embed) || self.adapter_of(batch).is_some();
         let lowest = self.blocks.iter().position(|b| b.trained(grads)).unwrap_or(self.blocks.len());
         let keep = if checkpointing { Keep::Input } else { Keep::All };
         Reach { from: if below { 0 } else { lowest }, vision, keep, ends_only: false }
@@ -112,7 +119,13 @@ impl Plan {
         ws.x.reserve(batch.len() * d);
         self.embed_tokens(w, &batch.ids, &mut ws.x);
         let rows = self.see(w, &batch.images, &mut ws.vision, keep, &mut ws.scratch)?;
-        put_rows(&ws.vision.main.out, &batch.image_rows, d, &mut ws.x);
+        let (mut tokens, n) = (&ws.vision.main.out, batch.image_rows.len());
+        if let Some(adapter) = self.adapter_of(batch) {
+            ws.adapted.room(n * d).copy_from_slice(&tokens[..n * d]);
+            adapter.forward(w, tokens, n, &mut ws.adapted, d);
+            tokens = &ws.adapted;
+        }
+        put_rows(tokens, &batch.image_rows, d, &mut ws.x);
         Ok(rows)
     }
 
@@ -166,6 +179,11 @@ impl Plan {
             ws.tape.backward(i, block, w, rows, dx, grads, &mut ws.scratch);
         }
         self.embed_backward(batch, grads, &ws.dx);
+        if let Some(adapter) = self.adapter_of(batch) {
+            take_rows(&ws.dx, &batch.image_rows, d, &mut ws.adapted);
+            let (tokens, n) = (&ws.vision.main.out, batch.image_rows.len());
+            adapter.backward(w, tokens, &ws.adapted, d, n, grads, &mut ws.scratch.gemm);
+        }
         if let (true, Some(v), Some(rows)) = (reach.vision, &self.vision, &vision) {
             take_rows(&ws.dx, &batch.image_rows, d, &mut ws.vision.main.out);
             v.backward(w, rows, &mut ws.vision, grads, &mut ws.scratch);
@@ -216,7 +234,7 @@ mod tests {
             freeze: parts.iter().map(|p| p.to_string()).collect(),
             ..TrainSection::default()
         };
-        let q = LoraSection { rank: 2, alpha: 4.0, targets: vec!["q_proj".into()] };
+        let q = LoraSection { rank: 2, alpha: 4.0, targets: vec!["q_proj".into()], ..LoraSection::default() };
         let lora = TrainSection { lora: q, ..TrainSection::default() };
         assert_eq!(reach("qwen3_vl", &freeze(&[]), true), (0, true));
         assert_eq!(reach("qwen3_vl", &freeze(&[]), false), (0, false));

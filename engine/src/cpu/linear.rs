@@ -55,6 +55,34 @@ impl Adapter {
         scale(&mut t, self.scale);
         t
     }
+
+    /// y += scale · x·Aᵀ·Bᵀ, y's rows `ld` apart.
+    pub fn forward(&self, w: &Weights, x: &[f32], rows: usize, y: &mut [f32], ld: usize) {
+        let t = self.reduced(w, x, rows);
+        self.up.apply(w, &t, rows, &mut y[self.first..], ld, Init::Keep);
+    }
+
+    /// Adds the gradients of A and B, dy's rows `ld` apart.
+    pub fn backward(
+        &self,
+        w: &Weights,
+        x: &[f32],
+        dy: &[f32],
+        ld: usize,
+        rows: usize,
+        grads: &mut Grads,
+        s: &mut Buffer,
+    ) {
+        let (rank, ni) = (self.down.n_out, self.down.n_in);
+        if let Some(da) = grads.of(&self.down.param) {
+            let t = self.returned(w, dy, ld, rows);
+            accumulate_transposed(rank, ni, rows, &t, rank, x, ni, da, ni, s);
+        }
+        if let Some(db) = grads.of(&self.up.param) {
+            let t = self.reduced(w, x, rows);
+            accumulate_transposed(self.up.n_out, rank, rows, &dy[self.first..], ld, &t, rank, db, rank, s);
+        }
+    }
 }
 
 impl Linear {
@@ -85,8 +113,7 @@ impl Linear {
 
     fn adapt(&self, w: &Weights, x: &[f32], rows: usize, y: &mut [f32]) {
         for a in self.adapters.iter().filter(|_| rows > 0) {
-            let t = a.reduced(w, x, rows);
-            a.up.apply(w, &t, rows, &mut y[a.first..], self.n_out, Init::Keep);
+            a.forward(w, x, rows, y, self.n_out);
         }
     }
 
@@ -109,15 +136,7 @@ impl Linear {
             add_columns(&dy[..rows * no], db);
         }
         for a in self.adapters.iter().filter(|_| rows > 0) {
-            let rank = a.down.n_out;
-            if let Some(da) = grads.of(&a.down.param) {
-                let t = a.returned(w, dy, no, rows);
-                accumulate_transposed(rank, ni, rows, &t, rank, x, ni, da, ni, s);
-            }
-            if let Some(db) = grads.of(&a.up.param) {
-                let t = a.reduced(w, x, rows);
-                accumulate_transposed(a.up.n_out, rank, rows, &dy[a.first..], no, &t, rank, db, rank, s);
-            }
+            a.backward(w, x, dy, no, rows, grads, s);
         }
     }
 }

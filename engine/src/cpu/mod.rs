@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod attention_tests;
 pub mod block;
+mod contrast;
 mod delta;
 pub mod forward;
 pub mod generate;

@@ -53,7 +53,7 @@ pub fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Pool {
     /// Empty caches of a model.
     pub fn new(plan: &Plan, parts: &Partition, frozen: Frozen) -> Self {
-        let matrices: Vec<&Matrix> = plan.linears().flat_map(|l| l.trained_matrices()).collect();
+        let matrices: Vec<&Matrix> = plan.trained_matrices().collect();
         let inside = |r: &Range<usize>| {
             matrices.iter().any(|m| m.param.range.contains(&r.start))
                 || (plan.embed.trained() && plan.embed.range == *r)
@@ -115,7 +115,7 @@ impl Pool {
     }
 
     fn pack(&self, plan: &Plan, slab: &[f32], mut panels: Numbers, threads: usize) -> Panels {
-        let mut matrices: Vec<&Matrix> = plan.linears().flat_map(|l| l.trained_matrices()).collect();
+        let mut matrices: Vec<&Matrix> = plan.trained_matrices().collect();
         matrices.sort_by_key(|m| m.at);
         match &mut panels {
             Numbers::F32(v) => fill(&matrices, slab, v, threads),

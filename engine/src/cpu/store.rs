@@ -126,8 +126,7 @@ pub struct Filler {
 impl Filler {
     /// Room for everything frozen; matrices are held as bf16 if asked for.
     pub fn new(plan: &Plan, partition: &Partition, bf16: bool, threads: usize) -> Self {
-        let mut linears: Vec<Matrix> =
-            plan.linears().map(|l| &l.weight).filter(|m| m.param.part == Part::Frozen).cloned().collect();
+        let mut linears: Vec<Matrix> = plan.matrices().filter(|m| m.param.part == Part::Frozen).cloned().collect();
         linears.sort_by_key(|m| m.param.range.start);
         let embedding = if plan.embed.trained() { 0..0 } else { plan.embed.range.clone() };
         let within = |e: &Entry| linears.iter().any(|m| m.param.range.contains(&e.range.start));

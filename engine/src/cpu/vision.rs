@@ -18,7 +18,7 @@ pub struct VisionBuffers {
     patches: Buffer,
     tape: Tape,
     /// States in the order of the rows; after the forward pass, the last block's output.
-    x: Buffer,
+    pub x: Buffer,
     position: Buffer,
     pub main: ProjectorBuffers,
     /// One for each deepstack projector.
@@ -95,7 +95,7 @@ impl VisionPlan {
             || self.steps().any(|step| step.trained(grads))
     }
 
-    fn rows<'a>(&self, r: &'a VisionRows, block: usize) -> Rows<'a> {
+    pub fn rows<'a>(&self, r: &'a VisionRows, block: usize) -> Rows<'a> {
         let packs = if self.config.full_attention_blocks.contains(&block) { &r.full } else { &r.windows };
         Rows { n: r.n, packs, cos: &r.cos, sin: &r.sin }
     }
@@ -111,16 +111,8 @@ impl VisionPlan {
         s: &mut BlockScratch,
         watch: &mut dyn FnMut(Stage, &[f32]),
     ) {
-        let (d, dim) = (self.config.hidden_size, self.patch.n_in);
-        let patches = r.source.len();
-        r.gather(images, dim, b.patches.room(patches * dim));
-        b.x.reserve(r.n * d);
-        self.patch.forward(w, &b.patches[..patches * dim], patches, &mut b.x);
-        watch(Stage::Patches, &b.x[..patches * d]);
-        if let Some(token) = &self.class_token {
-            r.insert_class(w.vector(token), &mut b.x);
-        }
-        self.add_positions(w, r, b);
+        let (d, patches) = (self.config.hidden_size, r.source.len());
+        self.embed(w, r, images, b, watch);
         b.deep.resize_with(self.deepstack.len(), ProjectorBuffers::default);
         for (i, block) in self.blocks.iter().enumerate() {
             b.tape.forward(i, block, w, self.rows(r, i), &mut b.x, keep, s);
@@ -133,6 +125,26 @@ impl VisionPlan {
         }
         r.drop_class(d, &mut b.x);
         self.projector.forward(w, &b.x[..patches * d], &r.unit, &mut b.main);
+    }
+
+    /// `b.x` ← the input of the first block.
+    pub fn embed(
+        &self,
+        w: &Weights,
+        r: &VisionRows,
+        images: &[&EncodedImage],
+        b: &mut VisionBuffers,
+        watch: &mut dyn FnMut(Stage, &[f32]),
+    ) {
+        let (d, dim, patches) = (self.config.hidden_size, self.patch.n_in, r.source.len());
+        r.gather(images, dim, b.patches.room(patches * dim));
+        b.x.reserve(r.n * d);
+        self.patch.forward(w, &b.patches[..patches * dim], patches, &mut b.x);
+        watch(Stage::Patches, &b.x[..patches * d]);
+        if let Some(token) = &self.class_token {
+            r.insert_class(w.vector(token), &mut b.x);
+        }
+        self.add_positions(w, r, b);
     }
 
     /// x += Σ weight · table row over each patch's taps, the sum taken first.

@@ -112,19 +112,23 @@ impl<'a> Finder<'a> {
                 eps: d.norm.eps,
             }),
         };
-        let act = mlp.activation.map_or(Act::SwiGlu, Act::from);
         Ok(Block {
             norm1: self.norm(&norms[0])?,
             qkv: self.linear(&attention.qkv)?,
             qk_norm,
             out: self.linear(&attention.out)?,
             norm2: self.norm(&norms[1])?,
-            mlp: Mlp { up: self.linear(&mlp.up)?, act, down: self.linear(&mlp.down)? },
+            mlp: self.mlp(mlp)?,
             heads,
             mixer,
             causal: attention.causal,
             scales: scales.iter().flatten().map(|scale| self.tensor(scale)).collect::<Result<_, _>>()?,
         })
+    }
+
+    pub fn mlp(&mut self, mlp: &spec::Mlp) -> Result<Mlp, EngineError> {
+        let act = mlp.activation.map_or(Act::SwiGlu, Act::from);
+        Ok(Mlp { up: self.linear(&mlp.up)?, act, down: self.linear(&mlp.down)? })
     }
 
     pub fn projector(&mut self, described: &[spec::Step]) -> Result<Projector, EngineError> {
@@ -149,9 +153,18 @@ impl<'a> Finder<'a> {
                 return Err(EngineError::Tensor { name, expected: shape.to_vec(), found });
             }
         }
-        let param = |e: &Entry| Param { part: Part::Trainable, range: e.range.clone() };
-        let (a, b, rank, scale) = (param(a), param(b), lora.rank, lora.scale());
-        Ok(Some(Adapter { first, down: self.matrix(a, rank, n_in), up: self.matrix(b, rows, rank), scale }))
+        Ok(Some(self.bound_adapter(a, b, first, lora.scale())))
+    }
+
+    /// The adapter on the projector's output, if the run has one.
+    pub fn projector_adapter(&mut self) -> Option<Adapter> {
+        self.parts.projector_adapter().map(|(a, b, scale)| self.bound_adapter(a, b, 0, scale))
+    }
+
+    fn bound_adapter(&mut self, a: &Entry, b: &Entry, first: usize, scale: f32) -> Adapter {
+        let part = if self.parts.trainable.get(&a.name).is_some() { Part::Trainable } else { Part::Frozen };
+        let [down, up] = [a, b].map(|e| self.matrix(Param { part, range: e.range.clone() }, e.shape[0], e.shape[1]));
+        Adapter { first, down, up, scale }
     }
 
     fn matrix(&mut self, param: Param, n_out: usize, n_in: usize) -> Matrix {

@@ -50,6 +50,25 @@ impl FrozenTower {
         Ok(outputs)
     }
 
+    /// The embedding of each image by a contrastive model. `run` computes those that are not cached.
+    pub fn embeddings(
+        &self,
+        images: &[&EncodedImage],
+        run: impl FnOnce(&[&EncodedImage]) -> Result<Vec<Vec<f32>>, EngineError>,
+    ) -> Result<Vec<Vec<f32>>, EngineError> {
+        let entry = |image: &&EncodedImage| self.cache.as_ref().map(|(cache, tower)| (cache, image.key(tower)));
+        let entries = Vec::from_iter(images.iter().map(entry));
+        let width = self.config.out_hidden_size;
+        let mut all = Vec::from_iter(entries.iter().map(|entry| entry.and_then(|(cache, key)| cache.get(&key, width))));
+        let missing = Vec::from_iter((0..all.len()).filter(|&i| all[i].is_none()));
+        for (&i, values) in missing.iter().zip(run(&Vec::from_iter(missing.iter().map(|&i| images[i])))?) {
+            self.passes.fetch_add(1, Ordering::Relaxed);
+            entries[i].inspect(|(cache, key)| cache.put(key, &values));
+            all[i] = Some(values);
+        }
+        Ok(all.into_iter().flatten().collect())
+    }
+
     /// Images and tiles that it has computed.
     pub fn passes(&self) -> u64 {
         self.passes.load(Ordering::Relaxed)

@@ -64,14 +64,6 @@ pub struct Linear {
     pub adapters: Vec<Adapter>,
 }
 
-impl Linear {
-    /// Every matrix of the trainable slab.
-    pub fn trained_matrices(&self) -> impl Iterator<Item = &Matrix> {
-        let all = std::iter::once(&self.weight).chain(self.adapters.iter().flat_map(|a| [&a.down, &a.up]));
-        all.filter(|m| m.param.trained())
-    }
-}
-
 /// What stands between the two layers.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Act {

@@ -1,6 +1,7 @@
 //! A model as layers in the slabs, and the rows that run through it. Every backend follows the same plan.
 
 pub mod batch;
+pub mod contrast;
 pub mod finder;
 pub mod frozen_tower;
 mod layers;

@@ -9,7 +9,7 @@ use quorum_model::{ModelConfig, VisionConfig};
 /// The vision tower, if the model has one.
 pub fn tower(f: &mut Finder, c: &ModelConfig) -> Result<Option<VisionPlan>, EngineError> {
     let Some(v) = &c.vision else { return Ok(None) };
-    check(v, c.text.hidden_size)?;
+    check(v, if c.family.is_contrastive() { v.out_hidden_size } else { c.text.hidden_size })?;
     let VisionSpec { encoder, projector, deepstack, .. } = v.spec();
     Ok(Some(VisionPlan {
         config: v.clone(),

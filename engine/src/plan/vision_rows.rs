@@ -123,6 +123,7 @@ impl RopeAxis {
     }
 }
 
-fn run(start: usize, end: usize) -> PackRows {
+/// Rows that attend to each other.
+pub fn run(start: usize, end: usize) -> PackRows {
     PackRows { prefix: Some(Run { start, len: end - start }), ..PackRows::default() }
 }

@@ -2,9 +2,10 @@
 
 use super::tower;
 use crate::error::EngineError;
+use crate::plan::contrast::Contrast;
 use crate::plan::finder::{Finder, Sizes};
 use crate::plan::frozen_tower::FrozenTower;
-use crate::plan::{Block, Linear, Norm, Param, VisionPlan};
+use crate::plan::{Adapter, Block, Linear, Matrix, Norm, Param, VisionPlan};
 use quorum_model::{ModelConfig, Partition, TextConfig};
 use std::sync::Arc;
 
@@ -15,12 +16,16 @@ pub struct Plan {
     pub vision: Option<VisionPlan>,
     /// Set, once the weights are loaded, if nothing of the tower is trained.
     pub frozen_tower: Option<Arc<FrozenTower>>,
+    /// Adds scale · B·A·x to each image token x, after the tower and its cache.
+    pub projector_adapter: Option<Adapter>,
     /// Token embedding \[vocab, hidden\].
     pub embed: Param,
     pub blocks: Vec<Block>,
     pub norm: Norm,
     /// The embedding itself when it is tied.
     pub head: Linear,
+    /// Of a contrastive model.
+    pub contrast: Option<Contrast>,
     pub sizes: Sizes,
 }
 
@@ -37,13 +42,31 @@ impl Plan {
         let spec = config.spec();
         let (embed, blocks) = (f.tensor(&spec.embedding)?, f.blocks(&spec.layers)?);
         let (norm, head) = (f.norm(&spec.norm)?, f.linear(&spec.head)?);
-        Ok(Self { config: config.clone(), vision, frozen_tower: None, embed, blocks, norm, head, sizes: f.sizes() })
+        let projector_adapter = f.projector_adapter();
+        let contrast = spec.contrast.map(|described| Contrast::new(&mut f, &described)).transpose()?;
+        if contrast.is_some() && parts.trainable.total() > 0 {
+            return Err(EngineError::Shape("a contrastive model cannot be trained; give it as --voter".into()));
+        }
+        let (config, sizes) = (config.clone(), f.sizes());
+        Ok(Self { config, vision, frozen_tower: None, projector_adapter, embed, blocks, norm, head, contrast, sizes })
     }
 
     /// Every linear layer.
     pub fn linears(&self) -> impl Iterator<Item = &Linear> {
         let vision = self.vision.iter().flat_map(VisionPlan::linears);
-        vision.chain(self.blocks.iter().flat_map(Block::linears)).chain([&self.head])
+        let contrast = self.contrast.iter().flat_map(Contrast::linears);
+        vision.chain(self.blocks.iter().flat_map(Block::linears)).chain([&self.head]).chain(contrast)
+    }
+
+    /// Their weights, and the matrices of all adapters.
+    pub fn matrices(&self) -> impl Iterator<Item = &Matrix> {
+        let adapters = self.linears().flat_map(|linear| &linear.adapters).chain(&self.projector_adapter);
+        self.linears().map(|linear| &linear.weight).chain(adapters.flat_map(|a| [&a.down, &a.up]))
+    }
+
+    /// Those of the trainable slab.
+    pub fn trained_matrices(&self) -> impl Iterator<Item = &Matrix> {
+        self.matrices().filter(|matrix| matrix.param.trained())
     }
 }
 

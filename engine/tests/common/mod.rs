@@ -5,8 +5,10 @@ use quorum_core::config::{LoraSection, TrainSection};
 use quorum_core::purpose::Purpose;
 use quorum_core::seed::SampleKey;
 use quorum_core::types::Sampling;
-use quorum_engine::{Devices, Engine, EngineError, GenRequest, Pack, PackScores, PolicyDist, Sample};
-use quorum_model::{AlphaMode, Checkpoint, EncodedPrompt, Partition, RawTensor, SaveDtype, to_rgb};
+use quorum_engine::{Device, Devices, Engine, EngineError, GenRequest, Loader, Pack, PackScores, PolicyDist, Sample};
+use quorum_model::{
+    AlphaMode, Checkpoint, EncodedPrompt, FeatureCache, Layout, Partition, RawTensor, SaveDtype, to_rgb,
+};
 use std::path::PathBuf;
 
 pub struct Model {
@@ -129,7 +131,24 @@ pub const ADAPTED: [&str; 7] = ["q_proj", "k_proj", "v_proj", "o_proj", "gate_pr
 /// Training of adapters on these matrices.
 pub fn lora(rank: u32, targets: &[&str]) -> TrainSection {
     let targets = targets.iter().map(|t| t.to_string()).collect();
-    TrainSection { lora: LoraSection { rank, alpha: 6.0, targets }, ..TrainSection::default() }
+    TrainSection {
+        lora: LoraSection { rank, alpha: 6.0, targets, ..LoraSection::default() },
+        ..TrainSection::default()
+    }
+}
+
+/// The same with an adapter on the projector.
+pub fn with_projector(mut train: TrainSection) -> TrainSection {
+    (train.lora.projector_rank, train.lora.projector_alpha) = (3, 12.0);
+    train
+}
+
+/// An engine in which nothing learns, as that of a sample-only run.
+pub fn frozen(on: Device, checkpoint: &Checkpoint, weights: &[f32], cache: Option<FeatureCache>) -> Engine {
+    let nothing = Partition::full(Layout::new([]).into());
+    let parts = Partition { frozen: checkpoint.layout.clone(), ..nothing };
+    filled(Engine::loader_on(on, &checkpoint.config, parts, false, 2).unwrap().with_cache(cache), checkpoint, weights)
+        .unwrap()
 }
 
 /// An engine for `train` with the frozen ones of `weights`, a slab of the whole checkpoint.
@@ -142,7 +161,10 @@ pub fn loaded(
     threads: usize,
 ) -> Result<Engine, EngineError> {
     let parts = Partition::of(&checkpoint.config, &checkpoint.layout, train).unwrap();
-    let mut loader = Engine::loader_on(on, &checkpoint.config, parts, bf16, threads)?;
+    filled(Engine::loader_on(on, &checkpoint.config, parts, bf16, threads)?, checkpoint, weights)
+}
+
+pub fn filled(mut loader: Loader, checkpoint: &Checkpoint, weights: &[f32]) -> Result<Engine, EngineError> {
     for e in checkpoint.layout.entries() {
         let bytes: Vec<u8> = weights[e.range.clone()].iter().flat_map(|x| x.to_le_bytes()).collect();
         loader.put(&e.name, &RawTensor::new(SaveDtype::F32, &bytes)).unwrap();

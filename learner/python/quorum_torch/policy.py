@@ -34,6 +34,21 @@ class Settings:
     # How many logits may exist at once.
     logits: int
     own_processor: bool = False
+    # If the projector has an adapter: the name of its last `weight`, and the adapter's `scale`.
+    projector: dict[str, Any] | None = None
+
+
+class ProjectorAdapter(nn.Module):
+    """A forward hook that turns the projector's output x into x + scale * B A x."""
+
+    def __init__(self, rank: int, width: int, scale: float) -> None:
+        super().__init__()
+        self.lora_A = nn.Linear(width, rank, bias=False, device="meta")
+        self.lora_B = nn.Linear(rank, width, bias=False, device="meta")
+        self.scale = scale
+
+    def hook(self, _module: nn.Module, _inputs: Any, x: Tensor) -> Any:
+        return x + self.lora_B(self.lora_A(x) * self.scale)
 
 
 class Policy(nn.Module):
@@ -140,6 +155,12 @@ def _empty_model(settings: Settings, vision: Vision | None) -> Any:
         targets = [path.removesuffix(".weight") for path in stored.paths(model, adapted).values()]
         lora = LoraConfig(r=settings.lora_rank, lora_alpha=settings.lora_alpha, target_modules=targets)
         inject_adapter_in_model(lora, model, low_cpu_mem_usage=True)
+    if settings.projector:
+        weight = settings.projector["weight"]
+        rank, width = settings.trainable["projector.lora_A.weight"]
+        model.projector = ProjectorAdapter(rank, width, settings.projector["scale"])
+        last = model.get_submodule(stored.paths(model, [weight])[weight].rpartition(".")[0])
+        last.register_forward_hook(model.projector.hook)
     # Without dropout: the log-probs must be the sampler's.
     model.eval()
     if settings.checkpointing:

@@ -8,7 +8,7 @@ mod windows;
 
 use super::ModelConfig;
 use crate::error::ModelError;
-use crate::families::Family;
+use crate::families::{Family, contrastive};
 use crate::json::{Object, parse_object};
 use serde_json::Map;
 
@@ -33,7 +33,10 @@ impl ModelConfig {
         let nested = root.object("text_config", "text_config.")?;
         let body = nested.unwrap_or(root);
         quantized::refuse(&body)?;
-        let text = text::read(&body, &family.decoder)?;
+        let text = match family.tower.as_ref().filter(|_| family.is_contrastive()) {
+            Some(tower) => contrastive::read_text(&body, tower)?,
+            None => text::read(&body, &family.decoder)?,
+        };
         let empty = Map::new();
         let vision = match &family.tower {
             None => None,
@@ -52,7 +55,7 @@ impl ModelConfig {
         let says = |c: &Object| Ok::<_, ModelError>(c.boolean("tie_word_embeddings")?.unwrap_or(false));
         let tied = match family.has_own_processor() {
             true => root.boolean("tie_word_embeddings")?.unwrap_or(true),
-            false => says(&root)? || says(&body)?,
+            false => !family.is_contrastive() && (says(&root)? || says(&body)?),
         };
         let config = Self {
             family,
@@ -62,6 +65,7 @@ impl ModelConfig {
             vision_end_token_id: token("vision_end_token_id")?,
             tie_word_embeddings: tied,
             listed: None,
+            projector_rank: root.size_opt(super::PROJECTOR_RANK, MAX_WIDTH)?,
             text,
             vision,
         };
@@ -97,6 +101,10 @@ fn token(root: &Object, (key, default): (&str, u32), vocab_size: usize) -> Resul
 
 fn family(root: &Object) -> Result<&'static Family, ModelError> {
     let given = root.string("model_type")?.ok_or_else(|| root.missing("model_type"))?;
+    if given == "siglip2" {
+        let problem = "is \"siglip2\", the NaFlex variant, which is not supported; use one of a fixed size, such as google/siglip2-base-patch16-224";
+        return Err(root.error("model_type", problem));
+    }
     Family::of(given).ok_or_else(|| {
         let problem = format!("is {given:?}, which is not supported; use a checkpoint of one of {}", Family::names());
         root.error("model_type", problem)

@@ -6,6 +6,9 @@ use crate::spec::{Attention, DeltaNet, Layer, Linear, Mixer, Mlp, ModelSpec, Nor
 impl ModelConfig {
     /// The model's parts, with the name and shape of every tensor.
     pub fn spec(&self) -> ModelSpec {
+        if let Some(vision) = self.vision.as_ref().filter(|_| self.family.is_contrastive()) {
+            return super::contrastive::spec(self, vision);
+        }
         let text = &self.text;
         let table = |name| Tensor { name, shape: vec![text.vocab_size, text.hidden_size] };
         ModelSpec {
@@ -15,6 +18,7 @@ impl ModelConfig {
             norm: norm(self, &self.text_name("norm"), text.hidden_size),
             head: Linear { weights: vec![table(self.head_name())], biases: Vec::new() },
             positions: if text.mrope_section.is_empty() { PositionKind::Sequential } else { PositionKind::MRope },
+            contrast: None,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Families of checkpoints, a file each: how their `config.json` is read and becomes a description of their parts ([`crate::spec`]), and what GGUF
 //! calls them.
 
+pub(crate) mod contrastive;
 mod decoder;
 mod internvl;
 mod library;
@@ -15,6 +16,7 @@ mod qwen_vision;
 mod smolvlm;
 mod vision;
 
+pub use contrastive::CONTRASTIVE;
 pub use vision::VisionDesign;
 
 /// Every family that can be read; an unknown `model_type` is answered with this list.
@@ -64,7 +66,12 @@ pub enum Arithmetic {
 impl Family {
     /// The family of that `model_type`.
     pub fn of(model_type: &str) -> Option<&'static Self> {
-        FAMILIES.into_iter().find(|family| family.model_type == model_type)
+        FAMILIES.into_iter().chain(CONTRASTIVE).find(|family| family.model_type == model_type)
+    }
+
+    /// Whether it compares embeddings of images and texts, and generates nothing.
+    pub fn is_contrastive(&self) -> bool {
+        CONTRASTIVE.iter().any(|family| family.model_type == self.model_type)
     }
 
     /// Whether images go as they are to the checkpoint's processor, in the server and in the torch learner. Our prompts then have one token an image.

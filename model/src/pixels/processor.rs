@@ -4,6 +4,7 @@ use super::tiled::Tiling;
 use super::{EncodedImage, Patches, resize_bicubic, smart_resize};
 use crate::config::VisionConfig;
 use crate::error::ModelError;
+use crate::families::{Family, contrastive};
 use crate::json::{Object, parse_object};
 use crate::spec::ImageLayout;
 use image::RgbImage;
@@ -72,6 +73,10 @@ impl ImageProcessor {
 
     fn tiled(c: &Object, vision: &VisionConfig, by_aspect: bool) -> Result<Self, ModelError> {
         let (tiling, (mean, std)) = match by_aspect {
+            _ if contrastive::is_clip(vision.tower) => (Tiling::read_square(c, vision, true)?, CLIP),
+            _ if Family::of(vision.tower.design.name).is_some_and(Family::is_contrastive) => {
+                (Tiling::read_square(c, vision, false)?, ([0.5; 3], [0.5; 3]))
+            }
             true => (resample(c, 3, "bicubic").and(Tiling::read_by_aspect(c, vision))?, CLIP),
             false => (resample(c, 1, "Lanczos").and(Tiling::read(c, vision))?, ([0.5; 3], [0.5; 3])),
         };

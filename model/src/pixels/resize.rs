@@ -1,4 +1,4 @@
-//! Bicubic and Lanczos resize with antialiasing, bit for bit as Pillow does it for 8-bit images: one pass, rounding to u8, the other pass.
+//! Bilinear, bicubic and Lanczos resize with antialiasing, bit for bit as Pillow does it for 8-bit images: one pass, rounding to u8, the other pass.
 
 #[cfg_attr(not(target_arch = "x86_64"), path = "resize/no_wide.rs")]
 mod wide;
@@ -17,6 +17,7 @@ const BAND: usize = 16;
 
 /// A kernel, and how many source pixels it reaches at scale 1.
 pub(super) type Filter = (fn(f64) -> f64, f64);
+pub(super) const BILINEAR: Filter = (|x| (1.0 - x.abs()).max(0.0), 1.0);
 pub(super) const BICUBIC: Filter = (cubic, 2.0);
 pub(super) const LANCZOS: Filter = (lanczos, 3.0);
 

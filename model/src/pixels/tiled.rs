@@ -1,6 +1,6 @@
 //! An image as square tiles and a view of the whole, with the sizes and roundings of transformers' image processors.
 
-use super::resize::{BICUBIC, LANCZOS, resize_with};
+use super::resize::{BICUBIC, BILINEAR, LANCZOS, resize_with};
 use crate::config::VisionConfig;
 use crate::error::ModelError;
 use crate::json::Object;
@@ -18,6 +18,8 @@ enum Rule {
     Cover(usize),
     /// InternVL: it is nearest to the image's aspect ratio among those of so many tiles, at least and at most.
     Aspect(usize, usize),
+    /// Contrastive models see no tiles. The image is stretched to the square, or its shorter side is resized to `shortest` and its middle cut out.
+    Square { shortest: Option<usize>, bilinear: bool },
 }
 
 /// Sizes are in pixels, and pairs are (height, width).
@@ -60,11 +62,40 @@ impl Tiling {
         Ok(Self { rule: Rule::Aspect(c.size_or("min_patches", most, 1)?, most), tile, seen: tile, split: most > 1 })
     }
 
+    /// The same for SigLIP, and for CLIP, which `crops` unless its settings say otherwise.
+    pub fn read_square(c: &Object, vision: &VisionConfig, crops: bool) -> Result<Self, ModelError> {
+        let edge = |key: &str, of: &str| match c.object(key, "")? {
+            None => Ok(224),
+            Some(size) => size.size_opt(of, MAX_EDGE)?.ok_or_else(|| c.error(key, format!("must hold {of}"))),
+        };
+        // Older files give a bare number.
+        let edge = |key, of| {
+            if c.get(key).is_some_and(Value::is_number) { c.size_or(key, MAX_EDGE, 0) } else { edge(key, of) }
+        };
+        let crops = c.boolean("do_center_crop")?.unwrap_or(crops);
+        let key = if crops { "crop_size" } else { "size" };
+        let (tile, seen) = (edge(key, "height")?, vision.position_grid() * vision.patch_size);
+        let shortest = crops.then(|| edge("size", "shortest_edge")).transpose()?;
+        if tile / vision.patch_size != vision.position_grid()
+            || edge(key, "width")? != tile
+            || shortest.is_some_and(|s| s < tile)
+        {
+            return Err(c.error(key, format!("must be the square of {seen} pixels that the image encoder takes")));
+        }
+        let bilinear = match c.number("resample")? {
+            None | Some(3.0) => false,
+            Some(2.0) => true,
+            Some(_) => return Err(c.error("resample", "must be 2 (bilinear) or 3 (bicubic)")),
+        };
+        Ok(Self { rule: Rule::Square { shortest, bilinear }, tile, seen, split: false })
+    }
+
     /// The settings of transformers' processor that turn tiles off.
     pub fn off(&self) -> Value {
         match self.rule {
             Rule::Cover(_) => json!({"do_image_splitting": false}),
             Rule::Aspect(..) => json!({"min_patches": 1, "max_patches": 1}),
+            Rule::Square { .. } => json!({}),
         }
     }
 
@@ -74,6 +105,7 @@ impl Tiling {
             Rule::Cover(edge) => scaled(first_size(size, edge), edge.next_multiple_of(self.tile), |side| side)
                 .map(|side| side.div_ceil(self.tile)),
             Rule::Aspect(least, most) => self.nearest(size, least, most),
+            Rule::Square { .. } => [1, 1],
         };
         if self.split && grid != [1, 1] { grid } else { [0, 0] }
     }
@@ -104,6 +136,12 @@ impl Tiling {
             }
             Rule::Aspect(..) => {
                 (resize_with(image, columns * tile, rows * tile, BICUBIC), resize_with(image, tile, tile, BICUBIC))
+            }
+            Rule::Square { shortest, bilinear } => {
+                let [height, width] = size.map(|side| shortest.map_or(tile, |edge| edge * side / size[0].min(size[1])));
+                let resized = resize_with(image, width, height, if bilinear { BILINEAR } else { BICUBIC });
+                let [top, left] = [height, width].map(|side| ((side - tile) / 2) as u32);
+                return vec![crop_imm(&resized, left, top, seen, seen).to_image()];
             }
         };
         let crop = |of: &RgbImage, row, column| {

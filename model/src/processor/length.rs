@@ -34,6 +34,9 @@ impl Processor {
         text: &str,
         images: &[(u32, u32)],
     ) -> Result<PromptLength, ModelError> {
+        if self.is_contrastive() {
+            return self.length_of_image_alone(images);
+        }
         let messages = self.conversation(system, text, images.len())?;
         if let Some(image_tokens) = self.own_tokens.map(|tokens| tokens * images.len()) {
             return Ok(PromptLength {

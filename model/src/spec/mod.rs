@@ -1,8 +1,10 @@
 //! A model described by its parts. A family writes the description; the parameter layout, the engine's plan and the memory estimate are read
 //! from it, so a tensor's name and shape stand in one place.
 
+mod contrast;
 mod layers;
 
+pub use contrast::{AttentionPool, Contrast};
 pub use layers::{Attention, DeltaNet, Layer, Linear, Mixer, Mlp, Norm, Tensor};
 
 use crate::families::Activation;
@@ -19,6 +21,8 @@ pub struct ModelSpec {
     /// Its weight is the embedding where the two are tied.
     pub head: Linear,
     pub positions: PositionKind,
+    /// Of a contrastive model, whose `layers` encode text and whose `head` gives a text's embedding.
+    pub contrast: Option<Contrast>,
 }
 
 impl ModelSpec {
@@ -26,12 +30,18 @@ impl ModelSpec {
     pub fn tensors(&self) -> impl Iterator<Item = &Tensor> {
         let decoder = self.layers.iter().flat_map(Layer::tensors).chain(self.norm.tensors());
         let head = self.head.tensors().filter(|tensor| **tensor != self.embedding);
-        self.vision.iter().flat_map(VisionSpec::tensors).chain([&self.embedding]).chain(decoder).chain(head)
+        let contrast = self.contrast.iter().flat_map(Contrast::other_tensors);
+        self.vision_tensors().chain([&self.embedding]).chain(decoder).chain(head).chain(contrast)
+    }
+
+    fn vision_tensors(&self) -> impl Iterator<Item = &Tensor> {
+        let contrast = self.contrast.iter().flat_map(Contrast::vision_tensors);
+        self.vision.iter().flat_map(VisionSpec::tensors).chain(contrast)
     }
 
     /// Names of the tensors of the vision tower: its encoder and projectors.
     pub fn vision_names(&self) -> HashSet<&str> {
-        self.vision.iter().flat_map(VisionSpec::tensors).map(|tensor| tensor.name.as_str()).collect()
+        self.vision_tensors().map(|tensor| tensor.name.as_str()).collect()
     }
 
     /// Whether rows of this tensor are looked up: the token embedding, or learned positions.

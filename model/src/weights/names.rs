@@ -19,7 +19,7 @@ const TEXT_PARTS: [&str; 3] = ["layers.", "embed_tokens.", "norm."];
 
 /// What `name` is, whoever wrote it.
 pub(super) fn meaning(name: &str) -> Meaning {
-    if name.ends_with(".inv_freq") {
+    if name.ends_with(".inv_freq") || name.ends_with(".position_ids") {
         return Meaning::Buffer;
     }
     let with = |prefixes: &[&str], rest: &str| Meaning::Weight(prefixes.iter().map(|p| format!("{p}{rest}")).collect());

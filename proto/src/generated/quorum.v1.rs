@@ -86,6 +86,9 @@ pub struct JoinReply {
     /// The run has no learner: all weights are frozen, whatever the configuration says, and leases name version 0, which is empty and is not fetched.
     #[prost(bool, tag = "12")]
     pub sample_only: bool,
+    /// The run is that of one voter, and another follows at the same address: when it is complete, workers join again.
+    #[prost(bool, tag = "13")]
+    pub followed: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LearnerStart {

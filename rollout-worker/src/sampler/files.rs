@@ -35,7 +35,7 @@ pub(super) fn write(
         let needed = fused.iter().copied().filter(|group| group.iter().any(is_target)).flatten();
         let mut targets = lora.targets.clone();
         targets.extend(needed.filter(|name| !is_target(name)).map(|name| (*name).to_owned()));
-        let lora = LoraSection { rank: lora.rank as u32, alpha: lora.alpha, targets };
+        let lora = LoraSection { rank: lora.rank as u32, alpha: lora.alpha, targets, ..LoraSection::default() };
         return write_adapters(dir, model, parts, slab, lora);
     }
     begin(dir, model)?;

@@ -1,10 +1,10 @@
 //! `coordinator answer`: a model's response to every row of a data set. The sample-only run stays beside the output until that is complete, so the
 //! same command resumes.
 
-mod output;
 pub(super) mod rows;
 
 use super::options::RunOptions;
+use super::output::table::TableFile;
 use super::scratch::without_steps;
 use super::subject::Subject;
 use super::subrun::{Subruns, run_forwarding_signals};
@@ -13,7 +13,6 @@ use crate::rundir::LEDGER;
 use crate::show::say;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use output::AnswerFile;
 use quorum_cluster::logging;
 use quorum_core::RunConfig;
 use quorum_core::words::count;
@@ -21,9 +20,8 @@ use rows::Row;
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
-/// In the work directory: the run, and the file that marks the directory as ours.
+/// In the work directory.
 const RUN: &str = "run";
-const LOCK: &str = "answer.lock";
 
 #[derive(Debug, Clone, Args)]
 pub struct AnswerOptions {
@@ -54,14 +52,14 @@ pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Resul
     config.data.test.clear();
     // Answers have a column of questions, so they would look like another split of the folder.
     let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
-    let output = AnswerFile::new(&options.to, &subject.inputs(&config).data(folder))?;
+    let output = TableFile::new(&options.to, &subject.inputs(&config).data(folder))?;
     let config = run.fetched(config, false)?;
     let work = options.to.with_added_extension("work");
-    let lock = claim(&work)?;
+    let lock = claim(&work, "answer")?;
     let rows = subject
         .with_weights(config, &work)
         .and_then(|(_, config)| rows_of(&Subruns::new(run, options.workers), &config, options.samples, &work))
-        .and_then(|rows| output.write(&rows, options.samples > 0).map(|()| rows));
+        .and_then(|rows| output.write(&rows, &rows::columns(&rows, options.samples > 0)).map(|()| rows));
     drop(lock);
     if rows.is_err() && work.join(RUN).join(LEDGER).exists() {
         logging::tell(&format!(
@@ -84,14 +82,15 @@ pub(super) fn rows_of(subruns: &Subruns, given: &RunConfig, samples: u32, work: 
     rows::load(&dir)
 }
 
-/// Makes and locks the work directory. It is removed in the end, so it must not hold anything of the user's.
-fn claim(work: &Path) -> anyhow::Result<File> {
-    let foreign = !work.join(LOCK).exists() && fs::read_dir(work).is_ok_and(|mut entries| entries.next().is_some());
+/// Makes and locks the work directory of a `command`. It is removed in the end, so it must not hold anything of the user's.
+pub(super) fn claim(work: &Path, command: &str) -> anyhow::Result<File> {
+    let mark = work.join(format!("{command}.lock"));
+    let foreign = !mark.exists() && fs::read_dir(work).is_ok_and(|mut entries| entries.next().is_some());
     ensure!(!foreign, "{} is needed for unfinished work but holds other files; choose another --to", work.display());
-    let lock = fs::create_dir_all(work).and_then(|()| File::create(work.join(LOCK)));
+    let lock = fs::create_dir_all(work).and_then(|()| File::create(mark));
     let lock = lock.with_context(|| format!("cannot write to {}", work.display()))?;
     if let Err(TryLockError::WouldBlock) = lock.try_lock() {
-        bail!("another `coordinator answer` is using {}; wait for it, or choose another --to", work.display());
+        bail!("another `coordinator {command}` is using {}; wait for it, or choose another --to", work.display());
     }
     Ok(lock)
 }

@@ -1,5 +1,6 @@
 //! One result for each input row. The run that holds the data joins it with the ledger, and leaves the rows in its directory for the command.
 
+use crate::commands::output::table::Column;
 use crate::commands::scratch::read_json;
 use crate::ledger::History;
 use crate::questions::evaluate::Graded;
@@ -39,6 +40,43 @@ pub(crate) struct Row {
     pub error: Option<String>,
 }
 
+/// The columns that say which row of the input a result is about.
+pub(crate) fn input_columns<R: AsRef<Row>>() -> Vec<(&'static str, Column<'static, R>)> {
+    vec![
+        ("row", Column::Whole(|r| r.as_ref().row)),
+        ("id", Column::text(|r: &R| r.as_ref().id.clone())),
+        ("image", Column::text(|r: &R| r.as_ref().image.clone())),
+        ("question", Column::text(|r: &R| r.as_ref().question.clone())),
+    ]
+}
+
+impl AsRef<Self> for Row {
+    fn as_ref(&self) -> &Self {
+        self
+    }
+}
+
+/// Those of the file that `answer` writes.
+pub(super) fn columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Column<'static, Row>)> {
+    let text = |of: fn(&Row) -> &Option<String>| Column::text(move |row| of(row).clone());
+    let mut columns = input_columns();
+    columns.extend([("response", text(|r| &r.response)), ("answer", text(|r| &r.answer))]);
+    if rows.iter().any(|row| row.probability.is_some()) {
+        columns.push(("probability", Column::Real(|r| r.probability)));
+        columns.push(("probabilities", Column::Json(|r| r.probabilities.clone())));
+    }
+    if votes {
+        columns.extend([("vote", text(|r| &r.vote)), ("agreement", Column::Real(|r| r.agreement))]);
+    }
+    columns.extend([("finish_reason", text(|r| &r.finish_reason)), ("error", text(|r| &r.error))]);
+    columns
+}
+
+/// By way of the text, so that no digits are made up.
+pub(crate) fn wide(p: f32) -> Option<f64> {
+    p.to_string().parse().ok()
+}
+
 /// Writes the rows of a complete run.
 pub(crate) fn save(material: &Material, history: &History, dir: &RunDir) -> anyhow::Result<()> {
     let mut rows = material.test().map(inputs).unwrap_or_default();
@@ -55,8 +93,6 @@ pub(crate) fn save(material: &Material, history: &History, dir: &RunDir) -> anyh
         if answered.purpose == Purpose::EvalGreedy.name() {
             row.finish_reason = Some(if graded.truncated > 0 { "length" } else { "stop" }.into());
             row.response = graded.tail.map(|text| text.trim().to_owned());
-            // By way of the text, so that no digits are made up.
-            let wide = |p: f32| p.to_string().parse::<f64>().ok();
             row.probability = graded.scores.as_ref().and_then(|scores| wide(scores.answers.first()?.1));
             row.probabilities = graded.scores.map(|s| s.answers.into_iter().map(|(name, p)| (name, wide(p))).collect());
             row.answer = graded.answers.into_iter().next().flatten();
@@ -75,7 +111,7 @@ pub(super) fn load(run_dir: &Path) -> anyhow::Result<Vec<Row>> {
 }
 
 /// All rows of the data, usable or not.
-fn inputs(data: &Dataset) -> BTreeMap<u64, Row> {
+pub(crate) fn inputs(data: &Dataset) -> BTreeMap<u64, Row> {
     let input = |row: u64, id: &Option<String>, images: &[String], question: Option<&str>| {
         let image = joined(images.iter().map(|name| relative(name, data.path())));
         let question = question.map(|text| text.trim_start_matches(IMAGE_PLACEHOLDER).trim().to_owned());

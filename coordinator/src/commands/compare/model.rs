@@ -2,7 +2,8 @@
 
 use super::pairs::Pair;
 use super::sample::Sample;
-use crate::commands::eval::judge::{Judge, RETRIES, UNDECIDED, Undecided, prompt};
+use crate::commands::chat::RETRIES;
+use crate::commands::eval::judge::{Judge, UNDECIDED, Undecided, prompt};
 use crate::commands::scratch::unless_stopped;
 use crate::questions::comparison::Judgement;
 use anyhow::{Context, anyhow, ensure};

@@ -2,6 +2,7 @@
 //! that "B" and "12 cm" are one answer.
 
 use super::figures::Answered;
+use crate::commands::chat::{Chat, RETRIES, Unanswered};
 use crate::commands::scratch::unless_stopped;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
@@ -11,15 +12,9 @@ use quorum_data::record::Record;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime};
 
 /// Holds the bearer token, if the endpoint wants one. Not `OPENAI_API_KEY`, which would go to whatever address is given.
 const KEY: &str = "QUORUM_JUDGE_KEY";
-const CALL: Duration = Duration::from_secs(120);
-/// Tries after the first, with pauses that double from a second on: they outlast a limit by the minute.
-pub(in crate::commands) const RETRIES: u32 = 6;
-/// The longest `Retry-After` that is waited for.
-const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 /// One response in so many may stay without a verdict.
 pub(in crate::commands) const UNDECIDED: usize = 10;
 
@@ -72,34 +67,9 @@ fn verdict(reply: &str) -> Option<bool> {
 pub(in crate::commands) struct Undecided(pub String);
 
 pub(in crate::commands) struct Judge {
-    agent: ureq::Agent,
-    url: String,
+    chat: Chat,
     pub model: String,
     pub calls: usize,
-    /// Whether it accepts `temperature: 0`. Reasoning models do not.
-    greedy: AtomicBool,
-}
-
-/// An HTTP response.
-struct Reply {
-    status: u16,
-    body: String,
-    retry_after: Option<Duration>,
-}
-
-/// The pause that a `Retry-After` header asks for, in seconds or as a date.
-fn retry_after(header: &str, now: SystemTime) -> Option<Duration> {
-    match header.trim().parse() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => httpdate::parse_http_date(header).ok()?.duration_since(now).ok(),
-    }
-}
-
-/// The text of a message's `content`: a string, or a list of parts, of which thoughts are left out.
-fn text(content: &Value) -> Option<String> {
-    let Some(parts) = content.as_array() else { return content.as_str().map(str::to_owned) };
-    let said = parts.iter().filter(|part| matches!(part["type"].as_str(), None | Some("text" | "output_text")));
-    Some(said.filter_map(|part| part["text"].as_str().or(part.as_str())).collect())
 }
 
 impl Judge {
@@ -115,10 +85,7 @@ impl Judge {
             url.starts_with("http://") || url.starts_with("https://"),
             "--judge-url {url}: give it as http://HOST:PORT/v1, or with https"
         );
-        quorum_cluster::tls::choose_provider();
-        let agent = ureq::Agent::config_builder().timeout_global(Some(CALL)).http_status_as_error(false).build().into();
-        let url = format!("{}/chat/completions", url.trim_end_matches('/').trim_end_matches("/chat/completions"));
-        let judge = Self { agent, url, model, calls: calls.into(), greedy: true.into() };
+        let judge = Self { chat: Chat::new(url, &model, std::env::var(KEY).ok()), model, calls: calls.into() };
         for (tail, right) in [("So there are five.", true), ("So there are six.", false)] {
             let said =
                 judge.ask(&prompt("What is 2 + 3?", "5", tail).into(), 1)?.map_err(|Undecided(why)| anyhow!(why))?;
@@ -169,49 +136,19 @@ impl Judge {
 
     /// Yes or no to a message whose content is `prompt`: text, or a list of parts.
     pub fn ask(&self, prompt: &Value, retries: u32) -> anyhow::Result<Result<bool, Undecided>> {
-        let (url, mut answer) = (&self.url, self.post(prompt));
-        for retry in 0..retries {
-            let asked = match &answer {
-                Ok(Reply { status: 408 | 429 | 500.., retry_after, .. }) => retry_after.unwrap_or_default(),
-                Ok(_) => break,
-                Err(_) => Duration::ZERO,
-            };
-            ensure!(asked <= LONGEST_PAUSE, "judge at {url} asks to wait {} s; try again then", asked.as_secs());
-            std::thread::sleep(asked.max(Duration::from_secs(1 << retry)));
-            answer = self.post(prompt);
-        }
-        let Reply { status, body, .. } =
-            answer.map_err(|error| anyhow!("judge at {url} does not answer ({error}); check --judge-url"))?;
-        let reply = serde_json::from_str::<Value>(&body).unwrap_or_default();
-        let reply = text(&reply["choices"][0]["message"]["content"]);
+        let (url, request) = (&self.chat.url, json!({"messages": [{"role": "user", "content": prompt}]}));
+        let answer = self.chat.ask(&request, retries).map_err(|why| match why {
+            Unanswered::Busy(_) => anyhow!("judge at {url} {why}"),
+            Unanswered::Silent(_) => anyhow!("judge at {url} {why}; check --judge-url"),
+        })?;
+        let (status, reply) = (answer.status, answer.text());
         let reply = reply.as_deref();
-        let said = format!("judge at {url} answers {status} `{}`", printable(reply.unwrap_or(&body), 300));
+        let said = format!("judge at {url} answers {status} `{}`", printable(reply.unwrap_or(&answer.body), 300));
         match status {
             200 | 400 => Ok(reply.and_then(verdict).ok_or_else(|| Undecided(format!("{said}, neither Yes nor No")))),
             401 | 403 => bail!("{said}; check {KEY}"),
             _ => bail!("{said}; check --judge-url and --judge-model"),
         }
-    }
-
-    fn post(&self, prompt: &Value) -> Result<Reply, ureq::Error> {
-        let mut request = self.agent.post(&self.url).content_type("application/json");
-        if let Ok(key) = std::env::var(KEY) {
-            request = request.header("authorization", format!("Bearer {}", key.trim()));
-        }
-        let mut body = json!({ "model": self.model, "messages": [{ "role": "user", "content": prompt }] });
-        let greedy = self.greedy.load(Ordering::Relaxed);
-        if greedy {
-            body["temperature"] = 0.into();
-        }
-        let mut answer = request.send(body.to_string())?;
-        let (status, body) = (answer.status().as_u16(), answer.body_mut().read_to_string()?);
-        if greedy && matches!(status, 400 | 422) && body.to_lowercase().contains("temperature") {
-            self.greedy.store(false, Ordering::Relaxed);
-            quorum_cluster::logging::tell(&format!("{} refuses temperature 0, so its verdicts may vary", self.model));
-            return self.post(prompt);
-        }
-        let header = answer.headers().get("retry-after").and_then(|value| value.to_str().ok());
-        Ok(Reply { status, body, retry_after: header.and_then(|header| retry_after(header, SystemTime::now())) })
     }
 }
 
@@ -230,13 +167,6 @@ mod tests {
             ["No.", "", "No doubt", "Yesterday", "It says yes"].map(verdict),
             [Some(false), None, None, None, None]
         );
-    }
-
-    #[test]
-    fn retry_after_is_seconds_or_a_date() {
-        let headers = ["20", "Thu, 01 Jan 1970 00:01:00 GMT", "-1", "soon"];
-        let seconds = headers.map(|header| Some(retry_after(header, SystemTime::UNIX_EPOCH)?.as_secs()));
-        assert_eq!(seconds, [Some(20), Some(60), None, None]);
     }
 
     #[test]

@@ -66,6 +66,11 @@ impl Ignored {
     pub fn warnings(&self) -> &[String] {
         &self.0
     }
+
+    /// Whether this long option is among them.
+    pub fn has(&self, option: &str) -> bool {
+        self.0.iter().any(|warning| warning.starts_with(&format!("--{option} ")))
+    }
 }
 
 impl FromArgMatches for Ignored {

@@ -1,6 +1,7 @@
 //! Which shared options each sub-command uses, and its example. Lists are long option names separated by spaces.
 
 const INPUTS: &str = "model data test question short-answers choices";
+const VOTERS: &str = "voter voter-weight";
 const SETTINGS: &str = "recipe preset config set";
 const SAMPLING: &str = "workers device";
 const LEARNER: &str = "learner-device ranks group-seconds colocate";
@@ -12,7 +13,7 @@ const ALWAYS: &str = "log";
 
 /// The headings of the help, in order, with their options.
 pub const GROUPS: [(&str, &[&str]); 6] = [
-    ("Model and data", &[INPUTS]),
+    ("Model and data", &[INPUTS, VOTERS]),
     ("Configuration", &[SETTINGS]),
     ("Hardware", &[SAMPLING, LEARNER]),
     ("Inference servers", &[SERVERS]),
@@ -52,14 +53,14 @@ pub fn names(lists: &'static [&'static str]) -> impl Iterator<Item = &'static st
 const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     (
         "train",
-        &[INPUTS, SETTINGS, SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING, "continue"],
+        &[INPUTS, VOTERS, SETTINGS, SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING, "continue"],
         &["resume run-dir"],
         "train --model my-model --data questions.jsonl --set run.dir=runs/mine",
     ),
     (
         "resume",
         &["set run-dir", SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING],
-        &[INPUTS, SETTINGS, "resume"],
+        &[INPUTS, VOTERS, SETTINGS, "resume"],
         "resume runs/mine",
     ),
     ("data", &[INPUTS, SETTINGS], &[], "data show --model my-model --data questions.jsonl"),
@@ -67,7 +68,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     (
         "plan",
         &[INPUTS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
-        &["resume answers-only insecure engine-launch"],
+        &[VOTERS, "resume answers-only insecure engine-launch"],
         "plan --model my-model --data questions.jsonl --device 8xH100-80GB",
     ),
     (
@@ -87,6 +88,12 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
         &["model data question short-answers choices progress", SETTINGS, SAMPLING, SERVERS],
         &["test"],
         "answer runs/mine --data questions.jsonl --to answers.csv",
+    ),
+    (
+        "label",
+        &["model data question short-answers choices insecure progress", VOTERS, SETTINGS, SAMPLING, SERVERS],
+        &["test"],
+        "label --voter google/siglip2-base-patch16-224 --data photos --choices choices.txt --to labels.csv",
     ),
     (
         "eval",
@@ -133,13 +140,18 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     (
         "chaos",
         &[INPUTS, SETTINGS, SAMPLING, LEARNER],
-        &["resume answers-only engine-url"],
+        &[VOTERS, "resume answers-only engine-url"],
         "chaos --workers 2 --set run.steps=20 --kills 10",
     ),
     ("certs", &[], &[], "certs certs --host coordinator.example"),
     ("view", &["data"], &[], "view runs/mine runs/other"),
     ("report", &["data"], &[], "report runs/mine --to report.html"),
-    ("config", &[INPUTS, SETTINGS], &["ranks resume answers-only insecure"], "config --explain rollout.group_size"),
+    (
+        "config",
+        &[INPUTS, VOTERS, SETTINGS],
+        &["ranks resume answers-only insecure"],
+        "config --explain rollout.group_size",
+    ),
     (
         "doctor",
         &["config set device learner-device ranks engine-url engine engine-launch engine-dir"],

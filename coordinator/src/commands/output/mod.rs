@@ -1,6 +1,7 @@
 //! The files that commands write: checked before any work is done, never one of the inputs, and complete or absent.
 
 mod inputs;
+pub(super) mod table;
 #[cfg(test)]
 mod tests;
 

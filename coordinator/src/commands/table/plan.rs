@@ -114,6 +114,8 @@ fn reading(wanted: &Wanted, data: &Data, key: &str) -> Vec<String> {
 
 /// What [`Wanted::first_rules`] adds to the arguments.
 pub(super) const FIRST_RULES: [&str; 2] = ["--set=data.rules=1", "--set=vote.rules=1"];
+/// And what [`Wanted::first_prior`] adds.
+pub(super) const FIRST_PRIOR: &str = "--set=pool.rules=1";
 
 /// Arguments that all parts have. Without a model and settings of one's own they are those of the bundled run.
 fn shared(wanted: &Wanted, preset: &str) -> Vec<String> {
@@ -126,6 +128,7 @@ fn shared(wanted: &Wanted, preset: &str) -> Vec<String> {
         }
     }
     arguments.extend(FIRST_RULES.into_iter().filter(|_| wanted.first_rules).map(str::to_owned));
+    arguments.extend(wanted.first_prior.then(|| FIRST_PRIOR.to_owned()));
     arguments.extend(sets(&wanted.set));
     // Another run may have the usual ports.
     arguments.extend(["cluster.listen", "cluster.http"].map(|key| format!("--set={key}=127.0.0.1:0")));

@@ -3,14 +3,14 @@
 
 use super::cells::{Cost, Finished};
 use super::inputs::Inputs;
-use super::plan::{Cell, FIRST_RULES, Part, evaluation, model_of, set, settings, suffixed};
+use super::plan::{Cell, FIRST_PRIOR, FIRST_RULES, Part, evaluation, model_of, set, settings, suffixed};
 use super::wanted::{Data, Wanted};
 use crate::commands::eval::figures::{self, Answered};
 use crate::commands::output::Output;
 use crate::commands::scratch::read_json;
 use crate::commands::subrun::{Subruns, run_quietly};
 use crate::commands::synthesize::summary::Summary;
-use crate::rundir::REPORT;
+use crate::rundir::{CONFIG, REPORT};
 use anyhow::{Context, ensure};
 use quorum_core::config;
 use std::path::{Path, PathBuf};
@@ -112,11 +112,21 @@ impl Program<'_> {
 fn resolved(wanted: &Wanted, arguments: &[String]) -> anyhow::Result<Vec<String>> {
     let digest = config::digest(&settings(wanted, arguments)?);
     let own = arguments.iter().filter(|argument| !(wanted.first_rules && FIRST_RULES.contains(&argument.as_str())));
+    let own = own.filter(|argument| !(wanted.first_prior && *argument == FIRST_PRIOR));
     Ok(own.cloned().chain([format!("configuration {digest:.16}")]).collect())
 }
 
-/// The table with the data and answer rules by which its start model was evaluated.
-pub(super) fn with_stored_rules(wanted: Wanted) -> Wanted {
+/// Whether the run in `dir` has the first prior correction without having asked for it.
+fn has_first_prior(dir: &Path) -> bool {
+    let pool = config::load_resolved(&dir.join(CONFIG), &[]).map(|config| config.pool);
+    pool.is_ok_and(|pool| pool.prior > 0.0 && pool.rules == 1)
+        && std::fs::read_to_string(suffixed(dir, ".args")).is_ok_and(|arguments| !arguments.contains("pool.rules"))
+}
+
+/// The table with the data and answer rules by which its start model was evaluated, and with the prior correction of its runs.
+pub(super) fn with_stored_rules(mut wanted: Wanted) -> Wanted {
+    wanted.first_prior =
+        std::fs::read_dir(&wanted.out).into_iter().flatten().flatten().any(|run| has_first_prior(&run.path()));
     let first = Wanted { first_rules: true, ..wanted.clone() };
     let begun = first.evaluated().any(|test| {
         let stored = std::fs::read_to_string(first.out.join(format!("start-{}.jsonl.args", test.name)));

@@ -35,6 +35,9 @@ pub(super) struct Wanted {
     /// Whether `out` was begun under version 1 of the data and answer rules, which it keeps.
     #[serde(skip)]
     pub first_rules: bool,
+    /// The same for `pool.rules`.
+    #[serde(skip)]
+    pub first_prior: bool,
 }
 
 fn one() -> u64 {

@@ -14,17 +14,20 @@ pub struct PoolSection {
     pub neighbours: u32,
     /// Share of the rows of each answer to train on, the most confident first; 1 = all.
     pub keep: f32,
+    /// Version of the prior correction. 2 corrects scores only if alike rows then agree more; 1 always does, and so teaches listed
+    /// answers that do not occur. Stored runs keep theirs.
+    pub rules: u32,
 }
 
 impl Default for PoolSection {
     fn default() -> Self {
-        Self { prior: 0.0, neighbours: 0, keep: 1.0 }
+        Self { prior: 0.0, neighbours: 0, keep: 1.0, rules: 2 }
     }
 }
 
 impl PoolSection {
     /// Whether any step is on.
     pub fn is_on(&self) -> bool {
-        *self != Self::default()
+        *self != Self { rules: self.rules, ..Self::default() }
     }
 }

@@ -15,6 +15,16 @@ pub struct TeacherSection {
     /// Start from the pseudo-labels of this other run, which must have the same training data. The policy labels any missing
     /// questions, and takes over after `teacher.every` steps.
     pub run: String,
+    /// Other models that vote beside the start model (`--voter`): hub names or folders of contrastive models and VLMs, URL#MODEL of
+    /// OpenAI-compatible endpoints, files of answers, or earlier runs (docs/voters.md).
+    pub voters: Vec<String>,
+    /// Shares of the vote that are set by hand, as "NAME=SHARE" (`--voter-weight`). NAME is `start` or a part of a voter's name. The
+    /// other voters divide the rest as the evidence says.
+    pub weights: Vec<String>,
+    /// What a contrastive voter compares an image with; {} stands for each answer.
+    pub caption: String,
+    /// Requests that an endpoint among the voters gets at once.
+    pub requests: u32,
     /// Steps between relabelling by the current policy or its moving average; 0 = the initial model labels everything.
     pub every: u64,
     /// How far the teacher moves towards the policy after each step. Below 1, it is an exponential moving average.
@@ -35,6 +45,10 @@ impl Default for TeacherSection {
             samples: 0,
             scores: false,
             run: String::new(),
+            voters: Vec::new(),
+            weights: Vec::new(),
+            caption: "a photo of a {}.".into(),
+            requests: 4,
             every: 0,
             rate: 1.0,
             final_rate: 0.0,
@@ -48,7 +62,12 @@ impl Default for TeacherSection {
 impl TeacherSection {
     /// Whether there is one.
     pub fn votes(&self) -> bool {
-        self.samples > 0 || self.scores
+        self.samples > 0 || self.scores || self.has_voters()
+    }
+
+    /// Whether other models vote.
+    pub fn has_voters(&self) -> bool {
+        !self.voters.is_empty()
     }
 
     /// Whether it has weights of its own: a moving average of the policy's.

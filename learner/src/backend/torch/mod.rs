@@ -24,6 +24,7 @@ use files::{WriteFailure, assigned, shapes};
 use quorum_core::config::{Precision, RunConfig};
 use quorum_core::footprint;
 use quorum_engine::{AdamW, EngineError, Objective, Pack, PackScores, StepStats};
+use quorum_model::Projection;
 use quorum_model::spec::ImageLayout;
 use quorum_model::{ModelConfig, StoredWeights};
 use quorum_proto::v1;
@@ -47,6 +48,11 @@ impl Torch {
             true => (footprint::GPU_ROWS, footprint::GPU_LOGITS),
             false => (footprint::TORCH_ROWS, footprint::LOGITS),
         };
+        let projector = |(_, _, scale)| {
+            let last = Projection::of(&cx.model.config, &cx.model.layout);
+            last.map(|last| json!({"weight": last.weight.name, "scale": scale}))
+        };
+        let projector = cx.parts.projector_adapter().map(projector).transpose()?;
         let request = json!({
             "settings": {
                 "model_dir": cx.model_dir.to_string_lossy(),
@@ -55,6 +61,7 @@ impl Torch {
                 "frozen": shapes(&cx.parts.frozen),
                 "lora_rank": train.lora.rank,
                 "lora_alpha": train.lora.alpha,
+                "projector": projector,
                 "precision": if train.precision == Precision::Bf16 { "bfloat16" } else { "float32" },
                 "checkpointing": train.checkpointing,
                 "temperature": if cx.policy.temperature > 0.0 { cx.policy.temperature } else { 1.0 },

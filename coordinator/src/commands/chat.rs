@@ -1,0 +1,140 @@
+//! A client of OpenAI-compatible chat completions, with the retries that the API's documentation asks for.
+
+use quorum_cluster::logging;
+use serde_json::{Value, json};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime};
+
+const CALL: Duration = Duration::from_secs(120);
+/// Tries after the first, with pauses that double from a second on: they outlast a limit by the minute.
+pub(super) const RETRIES: u32 = 6;
+/// The longest `Retry-After` that is waited for.
+const LONGEST_PAUSE: Duration = Duration::from_secs(300);
+
+/// One model at one endpoint.
+pub(super) struct Chat {
+    agent: ureq::Agent,
+    pub url: String,
+    model: String,
+    key: Option<String>,
+    /// Whether it accepts `temperature: 0`. Reasoning models do not.
+    greedy: AtomicBool,
+}
+
+/// An HTTP response.
+pub(super) struct Reply {
+    pub status: u16,
+    /// Without the key, should the endpoint quote it.
+    pub body: String,
+    /// The body, if it is JSON.
+    pub json: Value,
+    retry_after: Option<Duration>,
+}
+
+/// Why there is no reply.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unanswered {
+    #[error("asks to wait {} s; try again then", .0.as_secs())]
+    Busy(Duration),
+    #[error("does not answer ({0})")]
+    Silent(#[from] ureq::Error),
+}
+
+impl Reply {
+    /// The text of the first message: a string, or a list of parts, of which thoughts are left out.
+    pub fn text(&self) -> Option<String> {
+        let content = &self.json["choices"][0]["message"]["content"];
+        let Some(parts) = content.as_array() else { return content.as_str().map(str::to_owned) };
+        let said = parts.iter().filter(|part| matches!(part["type"].as_str(), None | Some("text" | "output_text")));
+        Some(said.filter_map(|part| part["text"].as_str().or(part.as_str())).collect())
+    }
+
+    /// Whether the account has used up its quota, which has the status of a rate limit but does not pass.
+    pub fn is_out_of_quota(&self) -> bool {
+        ["code", "type"].iter().any(|field| self.json["error"][field] == "insufficient_quota")
+    }
+
+    fn is_transient(&self) -> bool {
+        matches!(self.status, 408 | 409 | 429 | 500..) && !self.is_out_of_quota()
+    }
+}
+
+/// The pause that a `Retry-After` header asks for, in seconds or as a date.
+fn retry_after(header: &str, now: SystemTime) -> Option<Duration> {
+    match header.trim().parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => httpdate::parse_http_date(header).ok()?.duration_since(now).ok(),
+    }
+}
+
+impl Chat {
+    /// `url` may end in `/chat/completions`. Redirects are not followed: what is sent goes to this host alone.
+    pub fn new(url: &str, model: &str, key: Option<String>) -> Self {
+        quorum_cluster::tls::choose_provider();
+        let config =
+            ureq::Agent::config_builder().timeout_global(Some(CALL)).http_status_as_error(false).max_redirects(0);
+        let url = format!("{}/chat/completions", url.trim_end_matches('/').trim_end_matches("/chat/completions"));
+        let key = key.map(|key| key.trim().to_owned()).filter(|key| !key.is_empty());
+        Self { agent: config.build().into(), url, model: model.to_owned(), key, greedy: true.into() }
+    }
+
+    /// The last reply to a request with these `fields`, after up to so many `retries` of what may pass.
+    pub fn ask(&self, fields: &Value, retries: u32) -> Result<Reply, Unanswered> {
+        let mut answer = self.post(fields);
+        for retry in 0..retries {
+            let asked = match &answer {
+                Ok(reply) if reply.is_transient() => reply.retry_after.unwrap_or_default(),
+                Ok(_) => break,
+                Err(_) => Duration::ZERO,
+            };
+            if asked > LONGEST_PAUSE {
+                return Err(Unanswered::Busy(asked));
+            }
+            // So that requests which were turned away together do not return together.
+            let jitter = Duration::from_millis(RandomState::new().hash_one(retry) % 250);
+            std::thread::sleep(asked.max(Duration::from_secs(1 << retry)) + jitter);
+            answer = self.post(fields);
+        }
+        Ok(answer?)
+    }
+
+    fn post(&self, fields: &Value) -> Result<Reply, ureq::Error> {
+        let mut request = self.agent.post(&self.url).content_type("application/json");
+        if let Some(key) = &self.key {
+            request = request.header("authorization", format!("Bearer {key}"));
+        }
+        let (mut body, greedy) = (fields.clone(), self.greedy.load(Ordering::Relaxed));
+        body["model"] = json!(self.model);
+        if greedy {
+            body["temperature"] = 0.into();
+        }
+        let mut answer = request.send(body.to_string())?;
+        let (status, mut body) = (answer.status().as_u16(), answer.body_mut().read_to_string()?);
+        if greedy && matches!(status, 400 | 422) && body.to_lowercase().contains("temperature") {
+            if self.greedy.swap(false, Ordering::Relaxed) {
+                logging::tell(&format!("{} refuses temperature 0, so its answers may vary", self.model));
+            }
+            return self.post(fields);
+        }
+        // A short key is a placeholder, and may be part of any word.
+        if let Some(key) = self.key.as_ref().filter(|key| key.len() >= 8) {
+            body = body.replace(key, "(the key)");
+        }
+        let header = |name| retry_after(answer.headers().get(name)?.to_str().ok()?, SystemTime::now());
+        let retry_after = header("retry-after-ms").map(|pause| pause / 1000).or_else(|| header("retry-after"));
+        Ok(Reply { status, json: serde_json::from_str(&body).unwrap_or_default(), body, retry_after })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let headers = ["20", "Thu, 01 Jan 1970 00:01:00 GMT", "-1", "soon"];
+        let seconds = headers.map(|header| Some(retry_after(header, SystemTime::UNIX_EPOCH)?.as_secs()));
+        assert_eq!(seconds, [Some(20), Some(60), None, None]);
+    }
+}

@@ -1,0 +1,143 @@
+//! `coordinator label`: the voters' fused label for every row of a data set. Nothing is trained. The voters' runs stay beside the output until that is
+//! complete, so the same command resumes.
+
+use super::answer::claim;
+use super::answer::rows::{Row, input_columns, inputs, wide};
+use super::options::RunOptions;
+use super::output::Inputs;
+use super::output::table::{Column, TableFile};
+use super::scratch::{self, unless_stopped};
+use super::voters::{Panel, Place};
+use crate::prepare::{configuration, file_of, unlabelled_data};
+use crate::questions::fusion::Fusion;
+use crate::questions::lesson::Lesson;
+use crate::questions::material::{Material, Model};
+use crate::questions::pool::{Labelled, pooled_and_fused};
+use crate::record::voters;
+use crate::show::say;
+use anyhow::{Context, ensure};
+use clap::Args;
+use quorum_cluster::logging::tell;
+use quorum_core::RunConfig;
+use quorum_core::config::ClusterSection;
+use quorum_core::words::count;
+use std::path::PathBuf;
+
+#[derive(Debug, Clone, Args)]
+pub struct LabelOptions {
+    /// New .jsonl, .csv or .parquet file. If interrupted, the same command resumes from FILE.work.
+    #[arg(long, value_name = "FILE")]
+    pub to: PathBuf,
+    /// Rollout workers to start on this machine. With 0, it waits at cluster.listen for workers that you start yourself.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    pub workers: u32,
+}
+
+/// A row of the input with its pseudo-label, unless it cannot be read.
+struct Labelling(Row, Option<Lesson>);
+
+impl AsRef<Row> for Labelling {
+    fn as_ref(&self) -> &Row {
+        &self.0
+    }
+}
+
+impl Labelling {
+    fn label(&self) -> Option<&str> {
+        self.1.as_ref()?.answer()
+    }
+}
+
+pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()> {
+    let workers = options.workers;
+    let config = settings(run, workers)?;
+    let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
+    let read = Inputs::of(&config).files(&run.config).files(run.choices.as_ref().map(|file| &file.path));
+    let output =
+        TableFile::new(&options.to, &read.files(config.teacher.voters.iter().map(|v| file_of(v))).data(folder))?;
+    let config = RunOptions { workers, ..run.clone() }.fetched(config, false)?;
+    let panel = Panel::of(&config, run)?;
+    let data = unlabelled_data(&config)?;
+    data.notes().iter().for_each(|note| tell(note));
+    let material = Material::new(config, String::new(), data, None, Model::default());
+    let work = std::path::absolute(options.to.with_added_extension("work"))?;
+    let lock = claim(&work, "label")?;
+    let (run, place) = (run.clone(), Place { work: work.clone(), within: work.clone(), trains: false, workers });
+    let written = unless_stopped(move || labelled(&material, &panel, &run, &place))
+        .and_then(|(rows, fusion)| write(&output, &rows, &fusion).map(|()| (rows, fusion)));
+    drop(lock);
+    let begun = std::fs::read_dir(&work).is_ok_and(|mut all| all.any(|entry| entry.is_ok_and(|e| e.path().is_dir())));
+    if written.is_err() && begun {
+        tell(&format!("the answers so far are kept in {}; the command that started them resumes", work.display()));
+    } else if let Err(error) = std::fs::remove_dir_all(&work) {
+        tracing::warn!("cannot remove {}: {error}", work.display());
+    }
+    let (rows, fusion) = written?;
+    voters::lines(&fusion).iter().for_each(|line| say(line));
+    let missing = rows.iter().filter(|row| row.label().is_none()).count();
+    say(&format!("wrote {} to {}, {}", count(rows.len() as u64, "row"), options.to.display(), fusion.credit()));
+    if missing > 0 {
+        tell(&format!("{} got no label (see the column `error`)", count(missing as u64, "row")));
+    }
+    Ok(())
+}
+
+fn settings(run: &RunOptions, workers: u32) -> anyhow::Result<RunConfig> {
+    ensure!(run.test.is_none(), "label reads --data; remove --test");
+    let mut request = RunOptions { resume: None, ..run.clone() }.request();
+    if request.config.is_none() && run.preset.is_none() {
+        // No bundled model and data by default.
+        request.set.insert(0, "data.train=".to_owned());
+    }
+    let mut config = configuration(&request)?;
+    ensure!(config.teacher.has_voters(), "give at least one --voter, such as --voter google/siglip2-base-patch16-224");
+    ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
+    config.data.test.clear();
+    // Every row gets its label, and the confidence is there to select by.
+    config.pool.keep = 1.0;
+    let (cluster, usual) = (&config.cluster, ClusterSection::default());
+    if workers > 0 && (&cluster.listen, &cluster.http) == (&usual.listen, &usual.http) {
+        // So that it can run beside a training run.
+        config.cluster = ClusterSection { insecure: cluster.insecure, ..scratch::cluster(cluster) };
+    }
+    Ok(config)
+}
+
+fn labelled(
+    material: &Material,
+    panel: &Panel,
+    run: &RunOptions,
+    place: &Place,
+) -> anyhow::Result<(Vec<Labelling>, Fusion)> {
+    let records = Vec::from_iter(material.train().records());
+    let lessons = panel.consult(material, &records, run, place)?;
+    let answered = Vec::from_iter(records.iter().map(|record| record.row).zip(lessons));
+    let Labelled { lessons, fusion } = pooled_and_fused(material, &material.config, &answered)?;
+    drop(answered);
+    let mut lessons = lessons.into_iter().peekable();
+    let row = |(number, row)| Labelling(row, lessons.next_if(|(of, _)| *of == number).map(|(_, lesson)| lesson));
+    Ok((inputs(material.train()).into_iter().map(row).collect(), fusion.context("there are no voters")?))
+}
+
+fn write(output: &TableFile, rows: &[Labelling], fusion: &Fusion) -> anyhow::Result<()> {
+    // Parquet takes only plain names, and the number keeps them apart.
+    let plain = |(v, name): (usize, &String)| {
+        format!("voter{}_{}", v + 1, name.replace(|c: char| !c.is_ascii_alphanumeric(), "_"))
+    };
+    let (names, credit) = (Vec::from_iter(fusion.voters.iter().enumerate().map(plain)), fusion.credit());
+    let mut columns = input_columns();
+    columns.push(("label", Column::text(|row: &Labelling| row.label().map(str::to_owned))));
+    columns.push(("confidence", Column::Real(|row| row.label().and(wide(row.1.as_ref()?.confidence())))));
+    for (v, name) in names.iter().enumerate() {
+        columns
+            .push((name, Column::text(move |row: &Labelling| Some(row.1.as_ref()?.ballots[v].answer()?.to_owned()))));
+    }
+    columns.push(("source", Column::text(|row: &Labelling| row.label().map(|_| credit.clone()))));
+    let why = |row: &Labelling| {
+        let ballots = row.1.iter().flat_map(|lesson| lesson.ballots.iter().zip(&fusion.voters));
+        let errors = ballots.filter_map(|(ballot, name)| Some(format!("{name}: {}", ballot.error.as_ref()?)));
+        row.0.error.clone().into_iter().chain(errors).reduce(|all, error| all + "; " + &error)
+    };
+    columns.push(("error", Column::text(why)));
+    output.write(rows, &columns)
+}

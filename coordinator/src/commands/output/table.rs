@@ -1,0 +1,102 @@
+//! A table of one result a row, as JSON lines, CSV or parquet: the same columns in each format.
+
+use super::{Inputs, Output};
+use crate::record::escape::write_csv;
+use anyhow::{Context, bail};
+use quorum_data::table::{Cells, Table};
+use serde_json::Value;
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::path::Path;
+
+const ROW_GROUP: usize = 4096;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Format {
+    Jsonl,
+    Csv,
+    Parquet,
+}
+
+type TextOf<'a, R> = Box<dyn Fn(&R) -> Option<String> + 'a>;
+
+/// How a column's cell is found for a row.
+pub enum Column<'a, R> {
+    Whole(fn(&R) -> u64),
+    Real(fn(&R) -> Option<f64>),
+    Text(TextOf<'a, R>),
+    /// An object in JSON lines, and its text elsewhere.
+    Json(fn(&R) -> Option<Value>),
+}
+
+impl<'a, R> Column<'a, R> {
+    pub fn text(of: impl Fn(&R) -> Option<String> + 'a) -> Self {
+        Self::Text(Box::new(of))
+    }
+
+    fn value(&self, row: &R) -> Value {
+        match self {
+            Self::Whole(of) => of(row).into(),
+            Self::Real(of) => of(row).into(),
+            Self::Text(of) => of(row).into(),
+            Self::Json(of) => of(row).into(),
+        }
+    }
+
+    fn cells(&self, rows: &[R]) -> Cells {
+        match self {
+            Self::Whole(of) => Cells::Whole(rows.iter().map(|row| i64::try_from(of(row)).ok()).collect()),
+            Self::Real(of) => Cells::Real(rows.iter().map(of).collect()),
+            Self::Text(of) => Cells::Text(rows.iter().map(of).collect()),
+            Self::Json(of) => Cells::Text(rows.iter().map(|row| Some(of(row)?.to_string())).collect()),
+        }
+    }
+}
+
+pub struct TableFile {
+    output: Output,
+    format: Format,
+}
+
+impl TableFile {
+    pub fn new(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
+        let format = match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
+            Some("jsonl") => Format::Jsonl,
+            Some("csv") => Format::Csv,
+            Some("parquet") => Format::Parquet,
+            _ => bail!("--to {}: the name must end in .jsonl, .csv or .parquet", path.display()),
+        };
+        Ok(Self { output: Output::fresh(path, inputs).context("--to")?, format })
+    }
+
+    pub fn write<R>(&self, rows: &[R], columns: &[(&str, Column<R>)]) -> anyhow::Result<()> {
+        let cells = |rows: &[R]| Vec::from_iter(columns.iter().map(|(name, column)| (*name, column.cells(rows))));
+        self.output.write_with(|draft| match self.format {
+            Format::Parquet => {
+                let mut table = Table::create(draft, &cells(&[]))?;
+                rows.chunks(ROW_GROUP).try_for_each(|rows| table.write(&cells(rows)))?;
+                Ok(table.close()?)
+            }
+            Format::Csv => {
+                let names = columns.iter().map(|(name, _)| (*name).to_owned()).collect();
+                let rows =
+                    rows.iter().map(|row| columns.iter().map(|(_, column)| text_of(column.value(row))).collect());
+                Ok(write_csv(File::create(draft)?, std::iter::once(names).chain(rows))?)
+            }
+            Format::Jsonl => {
+                let mut out = BufWriter::new(File::create(draft)?);
+                let line = |row| Value::from_iter(columns.iter().map(|(name, column)| (*name, column.value(row))));
+                rows.iter().try_for_each(|row| writeln!(out, "{}", line(row)))?;
+                Ok(out.flush()?)
+            }
+        })
+    }
+}
+
+fn text_of(value: Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text,
+        number => number.to_string(),
+    }
+}

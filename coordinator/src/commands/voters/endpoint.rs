@@ -1,0 +1,215 @@
+//! A voter behind an OpenAI-compatible chat endpoint. It is asked by the coordinator, so that its key and its rate limit are in one place.
+
+use super::stored::{Replies, Said};
+use crate::commands::chat::{Chat, RETRIES, Reply, Unanswered};
+use crate::questions::ballot::{Ballot, Ballots};
+use crate::questions::material::Material;
+use anyhow::{Context, anyhow, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use image::codecs::jpeg::JpegEncoder;
+use quorum_cluster::foreign::printable;
+use quorum_cluster::logging::tell;
+use quorum_core::RunConfig;
+use quorum_core::fusion::voter::{endpoint, host};
+use quorum_core::parallel::parallel;
+use quorum_core::words::count;
+use quorum_data::{IMAGE_PLACEHOLDER, ImageBytes, Limits, Record};
+use serde_json::{Value, json};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+/// Holds the bearer token. Not `OPENAI_API_KEY`, which would go to whatever address is given.
+const KEY: &str = "QUORUM_VOTER_KEY";
+/// Endpoints scale larger images down themselves, or refuse them.
+const LONGEST_EDGE: u32 = 2048;
+const JPEG_QUALITY: u8 = 95;
+/// Room for a reasoning model's thoughts, which count as output.
+const LEAST_TOKENS: u32 = 2048;
+/// If so many requests fail before any succeeds, the fault is not that of their rows.
+const FIRST_FAILURES: usize = 5;
+
+pub(super) struct Endpoint {
+    chat: Chat,
+    model: String,
+    /// The variable that holds its key.
+    key: String,
+}
+
+fn is_loopback(url: &str) -> bool {
+    let name =
+        url.parse::<ureq::http::Uri>().ok().and_then(|uri| Some(uri.host()?.trim_matches(['[', ']']).to_owned()));
+    name.is_some_and(|name| name == "localhost" || name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback()))
+}
+
+impl Endpoint {
+    pub fn new(url: &str, model: &str, config: &RunConfig) -> anyhow::Result<Self> {
+        ensure!(url.parse::<ureq::http::Uri>().is_ok(), "--voter {url}: this is no URL; give https://HOST/v1#MODEL");
+        ensure!(
+            url.starts_with("https://") || is_loopback(url) || config.cluster.insecure,
+            "--voter {url}: images and key would travel unencrypted; use https, or give --insecure"
+        );
+        let all = Vec::from_iter(config.teacher.voters.iter().map(|voter| endpoint(voter)));
+        let numbered = format!("{KEY}_{}", all.iter().position(|&other| other == Some((url, model))).unwrap_or(0) + 1);
+        let is_set = |name: &str| std::env::var_os(name).is_some();
+        let one_host = all.iter().flatten().all(|(other, _)| host(other) == host(url));
+        ensure!(
+            one_host || !is_set(KEY),
+            "the voters are at several hosts, and {KEY} would go to all of them: unset it, and put this one's key in {numbered}"
+        );
+        let key = if is_set(&numbered) || !one_host { numbered } else { KEY.to_owned() };
+        Ok(Self { chat: Chat::new(url, model, std::env::var(&key).ok()), model: model.to_owned(), key })
+    }
+
+    /// Asks what is not stored in the cache, or without one in `work`.
+    pub fn ballots(&self, material: &Material, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
+        let dir = material.config.cache.root().unwrap_or_else(|| work.to_owned()).join("answers");
+        let replies = Replies::open(&dir, &self.chat.url, &self.model)?;
+        let hash = |record: &&Record| {
+            let request = request(material, record, |image| Ok(image.hash()))?;
+            Ok(blake3::hash(request.to_string().as_bytes()).to_hex().to_string())
+        };
+        let hashes = records.iter().map(hash).collect::<anyhow::Result<Vec<_>>>()?;
+        let mut seen = HashSet::new();
+        let new = hashes.iter().zip(records).filter(|(hash, _)| replies.get(hash).is_none() && seen.insert(*hash));
+        let new = Vec::from_iter(new.map(|(hash, record)| (hash.as_str(), *record)));
+        let images = BTreeSet::from_iter(new.iter().flat_map(|(_, record)| &record.images).map(ImageBytes::hash));
+        let (images, to) = (count(images.len() as u64, "image"), host(&self.chat.url));
+        let go = if is_loopback(&self.chat.url) {
+            "will be sent, on this machine, to"
+        } else {
+            "will leave this machine for"
+        };
+        let (requests, stored) = (count(new.len() as u64, "request"), replies.path.display());
+        tell(&format!("{images} {go} {to}, in {requests}; answers are stored in {stored} and never asked for again"));
+        let replies = Mutex::new(replies);
+        let failures = self.ask_all(material, &new, &replies)?;
+        let replies = replies.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let ballot = |(hash, record): (&String, &&Record)| {
+            let ballot = match replies.get(hash) {
+                Some(Said::Response(text)) => Ballot::of_response(material, record, text),
+                Some(Said::Refusal(why)) => Ballot::abstention(why),
+                None => Ballot::abstention(failures.get(hash.as_str()).cloned().unwrap_or_default()),
+            };
+            (record.row, ballot)
+        };
+        Ok(hashes.iter().zip(records).map(ballot).collect())
+    }
+
+    /// Stores each reply as it comes. Returns why some requests got none; those are asked again by a later command.
+    fn ask_all<'a>(
+        &self,
+        material: &Material,
+        new: &[(&'a str, &Record)],
+        replies: &Mutex<Replies>,
+    ) -> anyhow::Result<HashMap<&'a str, String>> {
+        let (stopped, [done, failed]) = (AtomicBool::new(false), [0; 2].map(AtomicUsize::new));
+        let one = |&(hash, record): &(&'a str, &Record)| match self.ask(material, record)? {
+            Ok(said) => {
+                replies.lock().unwrap_or_else(PoisonError::into_inner).put(hash, said)?;
+                let done = done.fetch_add(1, Ordering::Relaxed) + 1;
+                if done.is_multiple_of((new.len() / 10).max(50)) {
+                    tell(&format!("{}: {done} of {} requests answered", self.model, new.len()));
+                }
+                Ok(None)
+            }
+            Err(why) => {
+                let hopeless =
+                    failed.fetch_add(1, Ordering::Relaxed) + 1 >= FIRST_FAILURES && done.load(Ordering::Relaxed) == 0;
+                ensure!(!hopeless || new.len() <= FIRST_FAILURES, "{why}; does its model take images?");
+                Ok(Some((hash, why)))
+            }
+        };
+        let unless_stopped = |i: usize| match stopped.load(Ordering::Relaxed) {
+            true => Ok(None),
+            false => one(&new[i]).inspect_err(|_: &anyhow::Error| stopped.store(true, Ordering::Relaxed)),
+        };
+        let all =
+            parallel(material.config.teacher.requests as usize, new.len(), |panic| anyhow!(panic), unless_stopped)?;
+        Ok(all.into_iter().flatten().collect())
+    }
+
+    /// The inner error is about this row alone.
+    fn ask(&self, material: &Material, record: &Record) -> anyhow::Result<Result<Said, String>> {
+        let limits = Limits::from(&material.config.data);
+        let request = match request(material, record, |image| data_url(image, &limits)) {
+            Ok(request) => request,
+            Err(error) => return Ok(Err(format!("{error:#}"))),
+        };
+        let reply = self.chat.ask(&request, RETRIES).map_err(|why| match why {
+            Unanswered::Busy(_) => anyhow!("it {why}"),
+            Unanswered::Silent(_) => anyhow!("it {why}; check the URL, and repeat the command"),
+        })?;
+        let message = reply.json["error"]["message"].as_str().unwrap_or(&reply.body);
+        let said = format!("it answers {} `{}`", reply.status, printable(message, 300));
+        match reply.status {
+            _ if let Some(why) = refusal(&reply) => {
+                Ok(Ok(Said::Refusal(format!("it refused: {}", printable(why, 200)))))
+            }
+            200 if reply.json["choices"][0]["finish_reason"] == "length" => {
+                Ok(Ok(Said::Refusal("its response reached the token limit (rollout.max_new_tokens)".into())))
+            }
+            200 if let Some(text) = reply.text() => {
+                Ok(Ok(Said::Response(text.rsplit("</think>").next().unwrap_or_default().into())))
+            }
+            200 | 400 | 413 | 422 => Ok(Err(said)),
+            401 | 403 => bail!("{said}; put its key in {}", self.key),
+            429 if reply.is_out_of_quota() => bail!("{said}; raise the quota, and repeat the command"),
+            429 => bail!("{said}; repeat the command with a lower teacher.requests"),
+            500.. => bail!("{said}; repeat the command once it works again"),
+            _ => bail!("{said}; check the URL and the model's name"),
+        }
+    }
+}
+
+/// Why the model or a content filter will not answer, if so.
+fn refusal(reply: &Reply) -> Option<&str> {
+    let (choice, code) = (&reply.json["choices"][0], reply.json["error"]["code"].as_str());
+    let filtered = code
+        .or(choice["finish_reason"].as_str())
+        .filter(|why| ["content_filter", "content_policy_violation"].contains(why));
+    choice["message"]["refusal"].as_str().filter(|why| !why.is_empty()).or(filtered)
+}
+
+/// The fields of the request about a record, with each image as `shown`. A list of answers follows the question; a row's own options are in it.
+fn request(
+    material: &Material,
+    record: &Record,
+    shown: impl Fn(&ImageBytes) -> anyhow::Result<String>,
+) -> anyhow::Result<Value> {
+    let config = &material.config;
+    let mut text = quorum_data::prompt(&record.question, &config.data.suffix);
+    if !config.data.choices.is_empty() && material.choices(record).synonyms() == config.data.choices {
+        let names = Vec::from_iter(config.data.choices.iter().map(|names| names.join(" / "))).join("\n");
+        text += &format!("\nThe answer is one of these names:\n{names}");
+    }
+    let (mut parts, mut images) = (Vec::new(), record.images.iter());
+    for piece in text.split(IMAGE_PLACEHOLDER) {
+        parts.extend((!piece.trim().is_empty()).then(|| json!({"type": "text", "text": piece})));
+        if let Some(image) = images.next() {
+            parts.push(json!({"type": "image_url", "image_url": {"url": shown(image)?}}));
+        }
+    }
+    let system = record.system.as_ref().or(Some(&config.template.system)).filter(|system| !system.is_empty());
+    let system = system.map(|system| json!({"role": "system", "content": system}));
+    let messages = Vec::from_iter(system.into_iter().chain([json!({"role": "user", "content": parts})]));
+    Ok(json!({"messages": messages, "max_completion_tokens": config.rollout.max_new_tokens.max(LEAST_TOKENS)}))
+}
+
+/// The pixels that Quorum's own models see, encoded anew: the file's metadata, such as where it was taken, stays here.
+fn data_url(image: &ImageBytes, limits: &Limits) -> anyhow::Result<String> {
+    let mut pixels = quorum_data::decode(&image.load()?, limits)?;
+    let longest = pixels.width().max(pixels.height());
+    if longest > LONGEST_EDGE {
+        let [width, height] = [pixels.width(), pixels.height()]
+            .map(|side| (side as usize * LONGEST_EDGE as usize).div_ceil(longest as usize));
+        pixels = quorum_model::resize_bicubic(&pixels, width, height);
+    }
+    let mut jpeg = Vec::new();
+    JpegEncoder::new_with_quality(&mut jpeg, JPEG_QUALITY)
+        .encode_image(&pixels)
+        .context("its image cannot be encoded")?;
+    Ok(format!("data:image/jpeg;base64,{}", BASE64_STANDARD.encode(jpeg)))
+}

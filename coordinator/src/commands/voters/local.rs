@@ -1,0 +1,212 @@
+//! A voter on Quorum's own workers: a sample-only run of its own, whose ledger holds the ballots.
+
+use super::Place;
+use super::recorded::Earlier;
+use crate::commands::options::RunOptions;
+use crate::commands::scratch::without_steps;
+use crate::commands::subrun::{Subruns, run_visibly};
+use crate::hub::{self, Part};
+use crate::ledger::Ledger;
+use crate::prepare::rows_file;
+use crate::questions::ballot::{Ballot, Ballots, Proposals};
+use crate::questions::evaluate::Graded;
+use crate::questions::material::Material;
+use crate::questions::sample_only::SampleOnly;
+use crate::rundir::LEDGER;
+use anyhow::{Context, ensure};
+use quorum_cluster::logging::tell;
+use quorum_core::config::digest;
+use quorum_core::fusion::voter::Voter;
+use quorum_core::words::count;
+use quorum_core::{Purpose, RunConfig};
+use quorum_data::Record;
+use quorum_model::{Arithmetic, Checkpoint, Processor};
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+/// Images of a contrastive voter's lease. They are quick, so with fewer the cores would wait for the next one.
+const IMAGES_A_LEASE: u32 = 64;
+
+/// A model that is on this machine. Its weights are read only by its own run.
+pub(super) struct Local {
+    voter: Voter,
+    dir: PathBuf,
+    /// Whether it has a size of its own for images.
+    fixed_size: bool,
+    /// Whether the CUDA backend computes it.
+    on_gpus: bool,
+    /// Of a contrastive model.
+    captions: Option<Processor>,
+}
+
+impl Local {
+    pub fn open(voter: &Voter, config: &RunConfig, options: &RunOptions) -> anyhow::Result<Self> {
+        let dir = hub::voter(&voter.source, Part::Shapes)?;
+        let about = || format!("--voter {}", voter.source);
+        ensure!(dir.is_dir(), "{}: there is no such file or directory", about());
+        let Checkpoint { config: model, processor, .. } = Checkpoint::open(&dir).with_context(about)?;
+        ensure!(
+            voter.is_start || model.family.arithmetic > Arithmetic::Library,
+            "{}: Quorum's own engine does not compute {} models; serve it with vLLM, and give --voter http://HOST:PORT/v1#MODEL",
+            about(),
+            model.family.model_type
+        );
+        let captions = processor.is_contrastive().then(|| processor.clone());
+        for name in config.data.choices.iter().flatten().filter(|_| captions.is_some()) {
+            processor.encode_caption(&config.teacher.caption.replace("{}", name)).with_context(about)?;
+        }
+        Ok(Self {
+            voter: voter.clone(),
+            dir: std::path::absolute(hub::voter(&voter.source, Part::Whole)?)?,
+            fixed_size: processor.image_processor().is_some_and(|images| images.splits().is_some()),
+            on_gpus: model.family.arithmetic == Arithmetic::Everywhere || options.device.is_empty(),
+            captions,
+        })
+    }
+
+    pub fn is_contrastive(&self) -> bool {
+        self.captions.is_some()
+    }
+
+    /// What it answered in an earlier run that asked in the same way.
+    pub fn reused(&self, material: &Material, earlier: &mut Earlier) -> Ballots {
+        let asked = |config: &RunConfig| {
+            (
+                digest(&self.config(config, Path::new(""))),
+                config.teacher.samples,
+                config.imitates() && !config.vote.extract.whole,
+            )
+        };
+        let mut ballots = earlier.take(&self.voter.source);
+        if !ballots.is_empty() && asked(&earlier.config) != asked(&material.config) {
+            tell(&format!("{} answers again, as teacher.run asked it with other settings", self.voter.name));
+            return Ballots::new();
+        }
+        // Without choices, a contrastive model's answer depends on what the others propose.
+        let is_listed =
+            |row: &u64| material.training_record(*row).is_some_and(|record| !material.choices(record).is_empty());
+        ballots.retain(|row, _| !self.is_contrastive() || is_listed(row));
+        ballots
+    }
+
+    /// `others` has the ballots of the voters that were asked before it. `turn` is its place, its number, and whether another run follows.
+    pub fn ballots(
+        &self,
+        material: &Material,
+        records: &[&Record],
+        others: &[Ballots],
+        options: &RunOptions,
+        turn: (&Place, usize, bool),
+    ) -> anyhow::Result<Ballots> {
+        let mut config = self.config(&material.config, &turn.0.work.join(format!("voter-{}", turn.1 + 1)));
+        let is_open = |record: &Record| material.choices(record).is_empty();
+        let Some(captions) = &self.captions else {
+            let samples =
+                material.config.teacher.samples > 0 && records.iter().any(|r| !config.eval.scores || is_open(r));
+            let kind = if samples { SampleOnly::SampledBallots } else { SampleOnly::Ballots };
+            return self.run(material, records, (&config, kind), options, turn);
+        };
+        let said = |record: &Record| Vec::from_iter(others.iter().filter_map(|ballots| ballots.get(&record.row)));
+        let open = records.iter().filter(|record| is_open(record));
+        let mut proposals =
+            Proposals::of(material, open.flat_map(|&record| said(record).into_iter().map(move |b| (record, b))));
+        proposals.retain(|name| captions.encode_caption(&config.teacher.caption.replace("{}", name)).is_ok());
+        let proposed = Some(proposals.lists()).filter(|lists| lists.len() > 1).unwrap_or_default();
+        // Where a row's own answers are not among them, it could only choose those of other rows.
+        let is_covered =
+            |record: &Record| said(record).iter().filter_map(|b| b.answer()).any(|a| proposals.has(record, a));
+        let asked =
+            Vec::from_iter(records.iter().copied().filter(|r| !is_open(r) || !proposed.is_empty() && is_covered(r)));
+        if !proposed.is_empty() {
+            tell(&format!(
+                "{} chooses among the {} that the others proposed",
+                self.voter.name,
+                count(proposed.len() as u64, "answer")
+            ));
+            config.data.choices = proposed;
+        }
+        if asked.is_empty() {
+            tell(&format!(
+                "{} does not vote: the others proposed fewer than two answers; give --choices FILE",
+                self.voter.name
+            ));
+            return Ok(Ballots::new());
+        }
+        let mut ballots = self.run(material, &asked, (&config, SampleOnly::Ballots), options, turn)?;
+        for record in asked.into_iter().filter(|record| is_open(record)) {
+            ballots
+                .entry(record.row)
+                .and_modify(|ballot| *ballot = proposals.restricted(record, std::mem::take(ballot)));
+        }
+        Ok(ballots)
+    }
+
+    /// The configuration of its run in `dir`. It listens where the whole run does, so that the same workers and scrapers find it.
+    fn config(&self, given: &RunConfig, dir: &Path) -> RunConfig {
+        let (mut c, teacher) = (without_steps(given, dir), &given.teacher);
+        c.cluster = given.cluster.clone();
+        c.cluster.colocate = false;
+        c.model.path = self.dir.display().to_string();
+        c.data.test.clear();
+        (c.eval.questions, c.eval.samples, c.eval.temperature) = (0, teacher.samples.max(1), teacher.temperature);
+        (c.eval.scores, c.eval.max_new_tokens) = (teacher.scores || self.is_contrastive(), 0);
+        // So that runs of several seeds can share the ballots.
+        c.run.seed = RunConfig::default().run.seed;
+        if self.fixed_size {
+            (c.data.min_pixels, c.data.max_pixels) = (0, 0);
+        }
+        if self.is_contrastive() {
+            c.teacher.caption.clone_from(&teacher.caption);
+            (c.rollout.max_new_tokens, c.vote.open_thought) = (1, false);
+            c.cluster.prompts_per_lease = c.cluster.prompts_per_lease.max(IMAGES_A_LEASE);
+        }
+        c
+    }
+
+    fn run(
+        &self,
+        material: &Material,
+        records: &[&Record],
+        (config, kind): (&RunConfig, SampleOnly),
+        options: &RunOptions,
+        (place, _, followed): (&Place, usize, bool),
+    ) -> anyhow::Result<Ballots> {
+        let mut own = options.clone();
+        if !self.voter.is_start {
+            // The servers hold the start model.
+            (own.engine_url, own.engine_launch) = (Vec::new(), None);
+            (own.engine, own.engine_nccl, own.engine_dir) = (None, None, None);
+            own.device.retain(|_| self.on_gpus);
+        }
+        own.learner_device.clear();
+        let mut command = Subruns::with_workers(&own, place.workers).sample(config, kind)?;
+        if followed {
+            command.arg("--within").arg(&place.within);
+        }
+        let (file, rows) = (rows_file(config), Vec::from_iter(records.iter().map(|record| record.row)));
+        std::fs::write(&file, serde_json::to_vec(&rows)?)
+            .with_context(|| format!("cannot write {}", file.display()))?;
+        tell(&format!("{} votes", self.voter.name));
+        run_visibly(&mut command)?;
+        read(material, records, Path::new(&config.run.dir))
+    }
+}
+
+/// The ballots in a finished run's ledger.
+fn read(material: &Material, records: &[&Record], dir: &Path) -> anyhow::Result<Ballots> {
+    let history = Ledger::inspect(&dir.join(LEDGER))?;
+    let of = |purpose: Purpose| history.evals.iter().filter(move |e| e.purpose == purpose.name()).map(|e| (e.row, e));
+    let [greedy, sampled] =
+        [Purpose::EvalGreedy, Purpose::EvalSampled].map(|purpose| HashMap::<_, _>::from_iter(of(purpose)));
+    let ballot = |record: &&Record| {
+        let graded = |answers: &HashMap<u64, &crate::ledger::EvalRow>| {
+            answers.get(&record.row).map(|e| e.read::<Graded>()).transpose()
+        };
+        let ballot = match graded(&greedy)?.filter(|graded| graded.tokens > 0) {
+            Some(greedy) => Ballot::of_run(material, record, greedy, graded(&sampled)?),
+            None => Ballot::abstention("it cannot take this row's images or prompt"),
+        };
+        Ok((record.row, ballot))
+    };
+    records.iter().map(ballot).collect()
+}

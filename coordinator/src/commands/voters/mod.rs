@@ -1,0 +1,142 @@
+//! Asks the voters, one after another, for their ballots on some rows. What a voter has answered is kept, so the same command resumes.
+
+mod endpoint;
+mod local;
+mod recorded;
+mod stored;
+pub(super) mod train;
+
+use super::options::RunOptions;
+use crate::ledger::Ledger;
+use crate::prepare::file_of;
+use crate::questions::ballot::{Ballot, Ballots};
+use crate::questions::lesson::Lesson;
+use crate::questions::material::Material;
+use crate::record::words::duration;
+use crate::rundir::LEDGER;
+use anyhow::{Context, ensure};
+use endpoint::Endpoint;
+use local::Local;
+use quorum_cluster::logging::tell;
+use quorum_core::fusion::voter::{self, Voter};
+use quorum_core::words::count;
+use quorum_core::{RunConfig, vote};
+use quorum_data::Record;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+/// In the order in which they are asked: what is quick or likely to fail first, and contrastive models last, which need the others' answers.
+enum Kind {
+    File,
+    Run,
+    Endpoint(Endpoint),
+    Local(Box<Local>),
+}
+
+impl Kind {
+    fn turn(&self) -> usize {
+        match self {
+            Self::File | Self::Run => 0,
+            Self::Endpoint(_) => 1,
+            Self::Local(model) => 2 + usize::from(model.is_contrastive()),
+        }
+    }
+}
+
+/// Voters that were found, fetched and checked.
+pub(super) struct Panel {
+    voters: Vec<(Voter, Kind)>,
+}
+
+/// Where the voters' runs are, and what follows them.
+pub(super) struct Place {
+    /// Holds what is not finished.
+    pub work: PathBuf,
+    /// The directory of the whole, where members look for the coordinator's address.
+    pub within: PathBuf,
+    /// Whether the workers are needed after the last voter.
+    pub trains: bool,
+    pub workers: u32,
+}
+
+impl Panel {
+    /// Fails now if any voter cannot be used, and not after the others have answered.
+    pub fn of(config: &RunConfig, options: &RunOptions) -> anyhow::Result<Self> {
+        let voters = Voter::all(config).map_err(anyhow::Error::msg)?;
+        let kind = |voter: &Voter| {
+            let path = Path::new(file_of(&voter.source));
+            Ok::<_, anyhow::Error>(match voter::endpoint(&voter.source) {
+                Some((url, model)) => Kind::Endpoint(Endpoint::new(url, model, config)?),
+                None if path.is_file() => Kind::File,
+                None if path.join(LEDGER).is_file() && Ledger::begun(&path.join(LEDGER))? => Kind::Run,
+                None => Kind::Local(Box::new(Local::open(voter, config, options)?)),
+            })
+        };
+        let kinds = voters.iter().map(kind).collect::<Result<Vec<_>, _>>()?;
+        Ok(Self { voters: voters.into_iter().zip(kinds).collect() })
+    }
+
+    /// One lesson with all ballots for each of `records`.
+    pub fn consult(
+        &self,
+        material: &Material,
+        records: &[&Record],
+        options: &RunOptions,
+        place: &Place,
+    ) -> anyhow::Result<Vec<Lesson>> {
+        let mut turns = Vec::from_iter(0..self.voters.len());
+        turns.sort_by_key(|&v| self.voters[v].1.turn());
+        let proposes =
+            self.voters.iter().any(|(_, kind)| !matches!(kind, Kind::Local(model) if model.is_contrastive()));
+        ensure!(
+            proposes || records.iter().any(|record| !material.choices(record).is_empty()),
+            "a contrastive model only chooses among answers: give --choices FILE, or a VLM as another --voter to propose them"
+        );
+        let mut all = vec![Ballots::new(); self.voters.len()];
+        let mut earlier = recorded::Earlier::of(material).context("teacher.run")?;
+        for &v in &turns {
+            let ((voter, kind), began) = (&self.voters[v], Instant::now());
+            let followed = place.trains || turns.last() != Some(&v);
+            let ballots = match kind {
+                Kind::File => recorded::of_file(&voter.source, material),
+                Kind::Run => recorded::of_run(Path::new(&voter.source), material),
+                Kind::Endpoint(endpoint) => endpoint.ballots(material, records, &place.work),
+                Kind::Local(model) => {
+                    let known = earlier.as_mut().map(|earlier| model.reused(material, earlier)).unwrap_or_default();
+                    let rest =
+                        Vec::from_iter(records.iter().copied().filter(|record| !known.contains_key(&record.row)));
+                    let new =
+                        (!rest.is_empty()).then(|| model.ballots(material, &rest, &all, options, (place, v, followed)));
+                    new.transpose().map(|new| known.into_iter().chain(new.into_iter().flatten()).collect())
+                }
+            };
+            all[v] = ballots.with_context(|| format!("voter {}", voter.name))?;
+            tell(&format!(
+                "{} {}",
+                voter.name,
+                answered(&all[v], records, began).with_context(|| format!("voter {}", voter.name))?
+            ));
+        }
+        let lesson = |record: &&Record| Lesson {
+            ballots: all.iter_mut().map(|ballots| ballots.remove(&record.row).unwrap_or_else(unasked)).collect(),
+            ..Lesson::of(vote::vote(&[], &material.config.vote))
+        };
+        Ok(records.iter().map(lesson).collect())
+    }
+}
+
+fn unasked() -> Ballot {
+    Ballot::abstention("it has no answer for this row")
+}
+
+/// What a voter did. One that was asked and answered nothing is a mistake.
+fn answered(ballots: &Ballots, records: &[&Record], began: Instant) -> anyhow::Result<String> {
+    let of = |record: &Record| ballots.get(&record.row);
+    let missing = Vec::from_iter(records.iter().filter(|record| of(record).and_then(Ballot::answer).is_none()));
+    let (all, took) = (records.len(), duration(began.elapsed().as_secs_f64()));
+    let said = format!("answered {} of {} in {took}", all - missing.len(), count(all as u64, "row"));
+    let Some(first) = missing.first() else { return Ok(said) };
+    let why = of(first).and_then(|ballot| ballot.error.clone()).or(unasked().error).unwrap_or_default();
+    ensure!(missing.len() < all || ballots.is_empty(), "it answered none of the rows; row {}: {why}", first.row);
+    Ok(format!("{said}; not row {}, as {why}", first.row))
+}

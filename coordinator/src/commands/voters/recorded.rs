@@ -1,0 +1,196 @@
+//! Voters that have answered already: a file of answers from any tool, or an earlier run.
+
+use crate::ledger::Ledger;
+use crate::prepare::file_of;
+use crate::questions::ballot::{Ballot, Ballots};
+use crate::questions::lesson::Lesson;
+use crate::questions::material::Material;
+use crate::record::images::{joined, names};
+use crate::rundir::LEDGER;
+use anyhow::{Context, bail, ensure};
+use quorum_cluster::logging::tell;
+use quorum_core::fusion::voter::Voter;
+use quorum_core::{Purpose, RunConfig, config, shell};
+use quorum_data::dataset::{Field, read_fields};
+use quorum_data::{IMAGE_PLACEHOLDER, Record};
+use std::collections::HashMap;
+use std::path::Path;
+
+/// The columns that may hold the answer, the likeliest to be a model's first.
+const ANSWER: [&str; 4] = ["prediction", "label", "answer", "response"];
+
+/// The pseudo-labels of a run on the same data.
+pub(super) fn of_run(dir: &Path, material: &Material) -> anyhow::Result<Ballots> {
+    let history = Ledger::inspect(&dir.join(LEDGER))?;
+    let instead = format!(
+        "let its model answer with `coordinator answer {} --data … --to FILE`, and give that file",
+        shell::path(dir)
+    );
+    ensure!(
+        history.meta.get("data_shown") == Some(&material.shown_digest()),
+        "that run had other questions; {instead}"
+    );
+    let mut ballots = Ballots::new();
+    // Later generations come later.
+    for row in history.lessons() {
+        let (lesson, Some(record)) = (row.read::<Lesson>()?, material.training_record(row.row)) else { continue };
+        let said = match lesson.pseudo_label() {
+            Some(label) => label.candidates.iter().map(|c| (c.answer.clone(), c.confidence)).collect(),
+            None => Vec::from_iter(lesson.answer().map(|answer| (answer.to_owned(), lesson.confidence()))),
+        };
+        ballots.insert(row.row, Ballot::of(material, record, said));
+    }
+    ensure!(!ballots.is_empty(), "that run has no pseudo-labels; {instead}");
+    Ok(ballots)
+}
+
+/// The run of `teacher.run`: its settings, and each of its voters' ballots.
+pub(super) struct Earlier {
+    pub config: RunConfig,
+    ballots: Vec<(Voter, Ballots)>,
+}
+
+impl Earlier {
+    /// `None` without `teacher.run`.
+    pub fn of(material: &Material) -> anyhow::Result<Option<Self>> {
+        let dir = Path::new(&material.config.teacher.run);
+        if dir.as_os_str().is_empty() {
+            return Ok(None);
+        }
+        let history = Ledger::inspect(&dir.join(LEDGER))?;
+        let config = config::from_toml(history.meta.get("config").context("it holds no run")?, "its ledger")?;
+        ensure!(config.teacher.has_voters(), "it had no voters; to let its pseudo-labels vote, give it as --voter");
+        ensure!(
+            history.meta.get("data_shown") == Some(&material.shown_digest()),
+            "its questions are not those of --data"
+        );
+        let voters = Voter::all(&config).map_err(anyhow::Error::msg)?;
+        let mut ballots = Vec::from_iter(voters.into_iter().map(|voter| (voter, Ballots::new())));
+        for row in history.evals.iter().filter(|row| row.purpose == Purpose::Teach.name()) {
+            for ((_, all), ballot) in ballots.iter_mut().zip(row.read::<Lesson>()?.ballots) {
+                all.insert(row.row, ballot);
+            }
+        }
+        Ok(Some(Self { config, ballots }))
+    }
+
+    /// Those of the voter with this source, if it had one.
+    pub fn take(&mut self, source: &str) -> Ballots {
+        let found = self.ballots.iter_mut().find(|(voter, _)| voter.source == source);
+        found.map(|(_, ballots)| std::mem::take(ballots)).unwrap_or_default()
+    }
+}
+
+/// One line of a file.
+type Line = [Field; 7];
+const ID: usize = 0;
+const IMAGE: usize = 1;
+const QUESTION: usize = 2;
+const ROW: usize = 3;
+/// From here on: the answer, its confidence, and the probabilities of all answers.
+const SAID: usize = 4;
+
+/// The answers of `FILE` or `FILE#COLUMN`.
+pub(super) fn of_file(source: &str, material: &Material) -> anyhow::Result<Ballots> {
+    let file = file_of(source);
+    let named = source.strip_prefix(file).and_then(|rest| rest.strip_prefix('#'));
+    let answer = named.as_ref().map_or(&ANSWER[..], std::slice::from_ref);
+    let image = ["image", "file_name", "filename", "file", "path", "image_path"];
+    let wanted =
+        [&["id"][..], &image, &["question"], &["row"], answer, &["confidence", "probability"], &["probabilities"]];
+    let table = read_fields(Path::new(file), wanted)?;
+    let has = table.columns.join(", ");
+    let [.., Some(column), _, _] = &table.found else {
+        bail!("it has no column {}, only {has}; name the one with the answers as FILE#COLUMN", answer.join(" or "));
+    };
+    let (by, lines) = matched(&table.rows, material)?;
+    tell(&format!("{}: the column `{column}` votes, matched by {by}", shell::path(Path::new(file))));
+    let ballot = |(record, line): (&Record, &Line)| {
+        let [.., answer, confidence, probabilities] = line;
+        let share = |text: &str| {
+            let share = text.replace(',', ".").parse::<f32>().ok().filter(|p| (0.0..=1.0).contains(p));
+            share.with_context(|| format!("the answer to row {} has the probability `{text}`; give 0 to 1", record.row))
+        };
+        // They belong to the usual column.
+        let (confidence, all) =
+            if named.is_some() { (None, &[][..]) } else { (confidence.text.as_deref(), &probabilities.entries[..]) };
+        let said = all.iter().map(|(name, p)| Ok((name.clone(), share(p)?))).collect::<anyhow::Result<Vec<_>>>()?;
+        let ballot = match &answer.text {
+            Some(text) if column.eq_ignore_ascii_case("response") => Ballot::of_response(material, record, text),
+            Some(text) if said.is_empty() => {
+                Ballot::of(material, record, [(text.clone(), confidence.map_or(Ok(1.0), share)?)])
+            }
+            _ => Ballot::of(material, record, said),
+        };
+        Ok((record.row, ballot))
+    };
+    lines.into_iter().map(ballot).collect()
+}
+
+fn base_name(path: &str) -> String {
+    path.rsplit(['/', '\\']).next().unwrap_or(path).to_owned()
+}
+
+fn plain(question: &str) -> String {
+    question.replace(IMAGE_PLACEHOLDER, "").trim().to_owned()
+}
+
+/// Each record with its line, by the first key that tells rows apart on both sides.
+fn matched<'a>(
+    lines: &'a [Line],
+    material: &'a Material,
+) -> anyhow::Result<(&'static str, Vec<(&'a Record, &'a Line)>)> {
+    let data = material.train();
+    let image = |record: &Record| joined(names(record, data.path()).into_iter().flatten());
+    let text = |line: &Line, column: usize| line[column].text.clone();
+    let with = |image: Option<String>, question: Option<String>| {
+        Some(format!("{}\n{}", image.unwrap_or_default(), plain(&question?)))
+    };
+    type Key<'k> = (&'static str, &'k dyn Fn(&Record) -> Option<String>, &'k dyn Fn(&Line) -> Option<String>);
+    let keys: [Key; 5] = [
+        ("image", &image, &|line| Some(text(line, IMAGE)?.replace('\\', "/"))),
+        ("id", &|record| record.id.clone(), &|line| text(line, ID)),
+        ("image and question", &|r| with(image(r), Some(r.question.clone())), &|line| {
+            with(text(line, IMAGE), text(line, QUESTION))
+        }),
+        ("the image's file name", &|record| Some(base_name(&image(record)?)), &|line| {
+            Some(base_name(&text(line, IMAGE)?))
+        }),
+        ("row", &|record| Some(record.row.to_string()), &|line| text(line, ROW)),
+    ];
+    let mut refusal = None;
+    for (name, of_record, of_line) in keys {
+        let mut by_key: HashMap<String, Vec<&Line>> = HashMap::new();
+        for (key, line) in lines.iter().filter_map(|line| Some((of_line(line)?, line))) {
+            by_key.entry(key).or_default().push(line);
+        }
+        let found =
+            Vec::from_iter(data.records().iter().filter_map(|record| Some((record, by_key.get(&of_record(record)?)?))));
+        let mut keys = HashMap::new();
+        // Rows that are the same in the data may share a line, and lines that say the same may share a row.
+        let ambiguous = found.iter().find(|(record, same)| {
+            let first = *keys.entry(of_record(record)).or_insert(*record);
+            (&first.question, &first.images) != (&record.question, &record.images)
+                || same.iter().any(|line| line[SAID..] != same[0][SAID..])
+        });
+        let contradicted = found.iter().find(|(record, same)| {
+            let both = image(record).zip(text(same[0], IMAGE));
+            both.is_some_and(|(ours, theirs)| base_name(&ours) != base_name(&theirs))
+        });
+        match (ambiguous, contradicted) {
+            (None, None) if !found.is_empty() => {
+                return Ok((name, found.into_iter().map(|(record, same)| (record, same[0])).collect()));
+            }
+            (Some((record, _)), _) => {
+                refusal = refusal
+                    .or(Some(format!("by {name}, its answer to row {} is ambiguous; give each row an id", record.row)))
+            }
+            (_, Some((record, _))) => {
+                refusal =
+                    refusal.or(Some(format!("by {name}, its answer to row {} is about another image", record.row)))
+            }
+            (None, None) => {}
+        }
+    }
+    bail!(refusal.unwrap_or_else(|| "none of its lines is about a row of the data; it needs a column `image`, `id` or `row` with the data's values".into()))
+}

@@ -1,0 +1,59 @@
+//! The replies of an endpoint, kept so that no question is paid for twice: one JSON line each, synced before the next is asked.
+
+use anyhow::{Context, bail};
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::fs::{DirBuilder, File, TryLockError};
+use std::io::{Read, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+/// What an endpoint made of a question.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Said {
+    Response(String),
+    /// Why it will not answer.
+    Refusal(String),
+}
+
+/// The file of one model at one endpoint, locked while it is open.
+pub(super) struct Replies {
+    pub path: PathBuf,
+    file: File,
+    /// By the hash of the request.
+    known: HashMap<String, Said>,
+}
+
+impl Replies {
+    pub fn open(dir: &Path, url: &str, model: &str) -> anyhow::Result<Self> {
+        let path = dir.join(format!("{}.jsonl", &blake3::hash(format!("{url}#{model}").as_bytes()).to_hex()[..16]));
+        let unusable = || format!("cannot keep its answers in {}; set cache.dir", path.display());
+        // They tell what the user's images show.
+        DirBuilder::new().recursive(true).mode(0o700).create(dir).with_context(unusable)?;
+        let mut file = File::options().read(true).append(true).create(true).open(&path).with_context(unusable)?;
+        if let Err(TryLockError::WouldBlock) = file.try_lock() {
+            bail!("another command is asking it and holds {}; wait for that one", path.display());
+        }
+        let mut text = Vec::new();
+        file.read_to_end(&mut text).with_context(unusable)?;
+        // A kill may have torn the last line, which must not run into the next.
+        if text.last().is_some_and(|&byte| byte != b'\n') {
+            file.write_all(b"\n").with_context(unusable)?;
+        }
+        let known = text.split(|&byte| byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect();
+        Ok(Self { path, file, known })
+    }
+
+    pub fn get(&self, request: &str) -> Option<&Said> {
+        self.known.get(request)
+    }
+
+    pub fn put(&mut self, request: &str, said: Said) -> anyhow::Result<()> {
+        let line = serde_json::to_string(&(request, &said))? + "\n";
+        let written = self.file.write_all(line.as_bytes()).and_then(|()| self.file.sync_data());
+        written.with_context(|| format!("cannot write {}", self.path.display()))?;
+        self.known.insert(request.to_owned(), said);
+        Ok(())
+    }
+}

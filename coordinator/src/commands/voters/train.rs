@@ -1,0 +1,52 @@
+//! The voters of a training run. Their ballots enter its ledger, in one transaction, as the teacher's answers.
+
+use super::{Panel, Place};
+use crate::commands::options::RunOptions;
+use crate::ledger::Write;
+use crate::prepare::Prepared;
+use crate::state::Task;
+use quorum_core::Purpose;
+use std::time::Instant;
+
+/// In the run directory, until the ledger has the ballots.
+const WORK: &str = "voters";
+
+/// The questions that the voters have still to answer.
+pub(in crate::commands) fn unanswered(prepared: &Prepared) -> Vec<Task> {
+    let material = &prepared.material;
+    let questions = material.lessons().get(&0).copied().filter(|_| material.config.teacher.has_voters());
+    let tasks = (0..questions.unwrap_or(0)).map(|slot| Task { purpose: Purpose::Teach, step: 0, slot });
+    tasks.filter(|task| !prepared.recovery.recovered.done.contains(task)).collect()
+}
+
+/// The same run once they have. `panel` is there if it was opened before the run was.
+pub(in crate::commands) async fn consulted(
+    mut prepared: Prepared,
+    panel: Option<Panel>,
+    options: &RunOptions,
+) -> anyhow::Result<Prepared> {
+    let (material, options, tasks) = (prepared.material.clone(), options.clone(), unanswered(&prepared));
+    let (within, began) = (std::path::absolute(prepared.dir.path())?, Instant::now());
+    let work = within.join(WORK);
+    let place = Place { work: work.clone(), within, trains: true, workers: options.workers };
+    // What is said of the settings is of no use after the longest part of the run.
+    prepared.notes.drain(..).for_each(|note| quorum_cluster::logging::tell(&note));
+    let ask = move || {
+        let panel = panel.map_or_else(|| Panel::of(&material.config, &options), Ok)?;
+        let records = tasks.iter().map(|&task| material.record(task)).collect::<Result<Vec<_>, _>>()?;
+        let lessons = panel.consult(&material, &records, &options, &place)?;
+        let write = |((task, record), lesson): ((&Task, &&quorum_data::Record), _)| {
+            let outcome = serde_json::to_string(&lesson)?;
+            Ok(Write::Eval { version: 0, purpose: task.purpose.name(), slot: task.slot, row: record.row, outcome })
+        };
+        tasks.iter().zip(&records).zip(lessons).map(write).collect::<anyhow::Result<Vec<_>>>()
+    };
+    let mut writes = tokio::task::spawn_blocking(ask).await??;
+    writes.push(Write::Seconds { epoch: prepared.epoch, seconds: began.elapsed().as_secs_f64() });
+    prepared.ledger.commit(writes).await?;
+    if let Err(error) = std::fs::remove_dir_all(&work).or_else(|error| if work.exists() { Err(error) } else { Ok(()) })
+    {
+        tracing::warn!("cannot remove {}: {error}", work.display());
+    }
+    Ok(prepared.reopened()?)
+}

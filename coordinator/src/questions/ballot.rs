@@ -1,0 +1,156 @@
+//! What one voter says of one row, whatever kind of voter it is, and the answers that voters propose where there is no list. Pure.
+
+use super::evaluate::Graded;
+use super::material::Material;
+use quorum_core::answer::Grader;
+use quorum_data::Record;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashMap};
+
+/// Proposed answers that a contrastive voter chooses among. Each costs it a third of an image.
+const PROPOSED: usize = 256;
+/// An answer that is no voter's first is proposed if its probabilities add up to this much over the rows.
+const SUPPORT: f32 = 0.25;
+
+/// One voter on one row.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Ballot {
+    /// Answers with their probabilities, the likeliest first. Empty if the voter gave none.
+    pub answers: Vec<(String, f32)>,
+    /// The image's features as base64 of bf16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub features: Option<String>,
+    /// The whole response, where a student imitates reasoning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub response: Option<String>,
+    /// Why there is no answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+impl Ballot {
+    pub fn abstention(why: impl Into<String>) -> Self {
+        Self { error: Some(why.into()), ..Self::default() }
+    }
+
+    /// The voter's own answer.
+    pub fn answer(&self) -> Option<&str> {
+        self.answers.first().map(|(answer, _)| answer.as_str())
+    }
+
+    /// From answers as a voter wrote them. Spellings of one answer add up, and with choices, only those count.
+    pub fn of(material: &Material, record: &Record, said: impl IntoIterator<Item = (String, f32)>) -> Self {
+        let (grader, listed) = (material.grader(Some(record)), !material.choices(record).is_empty());
+        let (mut answers, mut keys, mut unlisted) = (Vec::<(String, f32)>::new(), Vec::new(), None);
+        for (text, p) in said {
+            let text = text.trim().trim_end_matches('.').trim_end().to_owned();
+            let name = if listed { grader.choice(&text) } else { Some(text.clone()) };
+            let Some((key, name)) = name.and_then(|name| Some((grader.read(&name)?.key, name))) else {
+                unlisted = unlisted.or((listed && !text.is_empty()).then_some(text));
+                continue;
+            };
+            match keys.iter().position(|known| *known == key) {
+                Some(at) => answers[at].1 += p,
+                None => {
+                    keys.push(key);
+                    answers.push((name, p));
+                }
+            }
+        }
+        answers.sort_by(|a, b| b.1.total_cmp(&a.1));
+        match unlisted {
+            _ if !answers.is_empty() => Self { answers, ..Self::default() },
+            Some(text) => {
+                Self::abstention(format!("`{}` is none of the choices", quorum_cluster::foreign::printable(&text, 80)))
+            }
+            None => Self::abstention("it gave no answer"),
+        }
+    }
+
+    /// From one whole response.
+    pub fn of_response(material: &Material, record: &Record, text: &str) -> Self {
+        let answer = material.config.vote.answer(text).map(|answer| (answer, 1.0));
+        Self::of(material, record, answer).with_response(material, Some(text.to_owned()))
+    }
+
+    /// From a voter's own run: its scores, or else the shares of its greedy and sampled answers.
+    pub fn of_run(material: &Material, record: &Record, greedy: Graded, sampled: Option<Graded>) -> Self {
+        let Graded { answers, scores, features, tail, truncated, .. } = greedy;
+        let all = Vec::from_iter(answers.into_iter().chain(sampled.into_iter().flat_map(|sampled| sampled.answers)));
+        let share = 1.0 / all.len() as f32;
+        let said =
+            scores.map_or_else(|| all.into_iter().flatten().map(|answer| (answer, share)).collect(), |s| s.answers);
+        Self { features, ..Self::of(material, record, said) }.with_response(material, tail.filter(|_| truncated == 0))
+    }
+
+    fn with_response(self, material: &Material, text: Option<String>) -> Self {
+        let reasons = material.config.imitates() && !material.config.vote.extract.whole;
+        Self { response: text.filter(|_| reasons), ..self }
+    }
+}
+
+/// Rows with the same key are one pool.
+pub(super) type Question<'a> = (&'a Option<String>, &'a String, &'a Vec<String>);
+
+pub(super) fn question(record: &Record) -> Question<'_> {
+    (&record.system, &record.question, &record.choices)
+}
+
+/// The answers that the other voters gave to questions without choices, for a contrastive voter to choose among.
+pub struct Proposals<'a> {
+    grader: Grader,
+    /// By key: the spelling that came first, and the questions that it was proposed for.
+    answers: BTreeMap<String, (String, Vec<Question<'a>>)>,
+}
+
+impl<'a> Proposals<'a> {
+    /// From the ballots of rows that have no choices. Of too many, those with the most support stay.
+    pub fn of(material: &Material, ballots: impl Iterator<Item = (&'a Record, &'a Ballot)>) -> Self {
+        let grader = material.grader(None);
+        let mut found: BTreeMap<(String, Question), (&str, f32, bool)> = BTreeMap::new();
+        for (record, ballot) in ballots {
+            for (place, (name, p)) in ballot.answers.iter().enumerate() {
+                let Some(read) = grader.read(name) else { continue };
+                let (_, support, leads) = found.entry((read.key, question(record))).or_insert((name, 0.0, false));
+                (*support, *leads) = (*support + p, *leads || place == 0);
+            }
+        }
+        let mut found =
+            Vec::from_iter(found.into_iter().filter(|(_, (_, support, leads))| *leads || *support >= SUPPORT));
+        found.sort_by(|a, b| b.1.1.total_cmp(&a.1.1));
+        let mut answers: BTreeMap<String, (String, Vec<Question>)> = BTreeMap::new();
+        for ((key, question), (name, ..)) in found {
+            if answers.len() < PROPOSED || answers.contains_key(&key) {
+                answers.entry(key).or_insert_with(|| (name.to_owned(), Vec::new())).1.push(question);
+            }
+        }
+        Self { grader, answers }
+    }
+
+    /// Leaves out the answers that a voter cannot take.
+    pub fn retain(&mut self, fits: impl Fn(&str) -> bool) {
+        self.answers.retain(|_, (name, _)| fits(name));
+    }
+
+    /// As `data.choices`.
+    pub fn lists(&self) -> Vec<Vec<String>> {
+        self.answers.values().map(|(name, _)| vec![name.clone()]).collect()
+    }
+
+    /// Whether this answer was proposed for the record's question.
+    pub fn has(&self, record: &Record, answer: &str) -> bool {
+        let known = self.grader.read(answer).and_then(|read| self.answers.get(&read.key));
+        known.is_some_and(|(_, questions)| questions.contains(&question(record)))
+    }
+
+    /// The same ballot without the answers that were proposed for other questions alone.
+    pub fn restricted(&self, record: &Record, mut ballot: Ballot) -> Ballot {
+        ballot.answers.retain(|(answer, _)| self.has(record, answer));
+        let sum: f32 = ballot.answers.iter().map(|(_, p)| p).sum();
+        ballot.answers.iter_mut().for_each(|(_, p)| *p /= sum);
+        ballot
+    }
+}
+
+/// A voter's ballots by row.
+pub type Ballots = HashMap<u64, Ballot>;

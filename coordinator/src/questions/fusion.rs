@@ -1,0 +1,211 @@
+//! From the voters' ballots to one scored lesson a row, by way of [`quorum_core::fusion`], and what is told of it. Pure.
+
+use super::ballot::{Ballot, question};
+use super::lesson::Lesson;
+use super::material::{Material, NoSuchTask};
+use super::pool::{decoded, number, training_record};
+use super::scores::Scores;
+use quorum_core::RunConfig;
+use quorum_core::fusion::voter::Voter;
+use quorum_core::fusion::{self, Doubt, Evidence, Weighing};
+use quorum_core::pool::MIN_ROWS;
+use quorum_core::words::count;
+use quorum_data::{IMAGE_PLACEHOLDER, Record};
+use serde::{Deserialize, Serialize};
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, HashMap};
+
+/// Rows on which the voters differ that a summary names, for each question.
+const EXAMPLES: usize = 3;
+
+/// Who voted and how they were weighed. The ledger holds it beside the pseudo-labels.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Fusion {
+    /// Their names, in the order of the ballots.
+    pub voters: Vec<String>,
+    /// Whether each one's weight was set by hand.
+    pub by_hand: Vec<bool>,
+    /// The most frequent first.
+    pub questions: Vec<Weighed>,
+}
+
+/// The voters on the rows of one question, or on all those whose questions do not recur.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Weighed {
+    pub question: Option<String>,
+    pub rows: usize,
+    #[serde(flatten)]
+    pub weighing: Weighing,
+    /// The first rows on which they differ, with each one's answer.
+    pub examples: Vec<(u64, Vec<Option<String>>)>,
+}
+
+/// One lesson for each of `answered`, which is in the order of the rows.
+///
+/// # Errors
+/// A row is not in the data, or its ballots are not those of the configured voters.
+pub(super) fn fused(
+    material: &Material,
+    config: &RunConfig,
+    answered: &[(u64, impl Borrow<Lesson>)],
+    threads: usize,
+) -> Result<(Vec<(u64, Lesson)>, Fusion), NoSuchTask> {
+    let voters = Voter::all(config).map_err(NoSuchTask::new)?;
+    let (mut questions, mut members, mut rows) = (HashMap::new(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    for (row, lesson) in answered {
+        let (record, ballots) = (training_record(material, *row)?, &lesson.borrow().ballots[..]);
+        if ballots.len() != voters.len() {
+            return Err(NoSuchTask::new(format!("row {row} was answered by other voters than teacher.voters names")));
+        }
+        members.entry(number(&mut questions, question(record))).or_default().push(rows.len());
+        rows.push((record, ballots));
+    }
+    let (mut pools, rare): (Vec<_>, Vec<_>) = members.into_values().partition(|rows| rows.len() >= MIN_ROWS);
+    pools.sort_by_key(|rows| std::cmp::Reverse(rows.len()));
+    let recurring = pools.len();
+    pools.extend((!rare.is_empty()).then(|| rare.concat()));
+    let (mut lessons, mut questions) = (Vec::new(), Vec::new());
+    for (i, pool) in pools.iter().enumerate() {
+        let rows = Vec::from_iter(pool.iter().map(|&at| rows[at]));
+        questions.push(of_pool(material, &voters, &rows, i < recurring, threads, &mut lessons));
+    }
+    lessons.sort_by_key(|(row, _)| *row);
+    let by_hand = voters.iter().map(|voter| voter.weight.is_some()).collect();
+    Ok((lessons, Fusion { voters: voters.into_iter().map(|voter| voter.name).collect(), by_hand, questions }))
+}
+
+/// Adds the lessons of rows that share their weights.
+fn of_pool(
+    material: &Material,
+    voters: &[Voter],
+    rows: &[(&Record, &[Ballot])],
+    one_question: bool,
+    threads: usize,
+    lessons: &mut Vec<(u64, Lesson)>,
+) -> Weighed {
+    let (numbered, names) = numbered(material, rows);
+    let fixed = Vec::from_iter(voters.iter().map(|voter| voter.weight));
+    let weighing = fusion::weigh(&Vec::from_iter(numbered.iter().map(Vec::as_slice)), &fixed, one_question, threads);
+    let mut trusted = Vec::from_iter(0..voters.len());
+    trusted.sort_by(|&a, &b| weighing.weights[b].total_cmp(&weighing.weights[a]));
+    // The pool compares features of one kind only.
+    let seeing = trusted.iter().copied().find(|&v| rows.iter().any(|(_, ballots)| ballots[v].features.is_some()));
+    let mut examples = Vec::new();
+    for ((record, ballots), numbered) in rows.iter().zip(numbered) {
+        let named = |(answer, p): (usize, f32)| (names[answer].to_owned(), p);
+        let answers = Vec::from_iter(fusion::fuse(&numbered, &weighing.weights).into_iter().map(named));
+        let brief = |(ballot, numbered): (&Ballot, &fusion::Ballot)| Ballot {
+            answers: numbered.answers.first().copied().map(named).into_iter().collect(),
+            features: None,
+            response: ballot.response.clone(),
+            error: ballot.error.clone(),
+        };
+        let lesson = Lesson {
+            scores: (!answers.is_empty()).then_some(Scores { answers, coverage: 1.0 }),
+            features: seeing.and_then(|v| ballots[v].features.clone()),
+            ballots: ballots.iter().zip(&numbered).map(brief).collect(),
+            ..Lesson::of(quorum_core::vote::vote(&[], &material.config.vote))
+        };
+        if examples.len() < EXAMPLES && fusion::differ(&numbered) {
+            examples.push((record.row, lesson.ballots.iter().map(|b| b.answer().map(str::to_owned)).collect()));
+        }
+        lessons.push((record.row, lesson));
+    }
+    let question = one_question.then(|| rows[0].0.question.replace(IMAGE_PLACEHOLDER, "").trim().to_owned());
+    Weighed { question, rows: rows.len(), weighing, examples }
+}
+
+/// The ballots with numbers for answers, and for each number the spelling that has the most support.
+fn numbered<'a>(material: &Material, rows: &[(&Record, &'a [Ballot])]) -> (Vec<Vec<fusion::Ballot>>, Vec<&'a str>) {
+    let grader = material.grader(None);
+    let (mut keys, mut spellings) = (HashMap::new(), BTreeMap::<&str, (usize, f64)>::new());
+    let mut ballot = |ballot: &'a Ballot| {
+        let answer = |(name, p): &'a (String, f32)| {
+            let key = || grader.read(name).map_or_else(|| name.clone(), |read| read.key);
+            let (answer, support) = spellings.entry(name).or_insert_with(|| (number(&mut keys, key()), 0.0));
+            *support += f64::from(*p);
+            (*answer, *p)
+        };
+        fusion::Ballot { answers: ballot.answers.iter().map(answer).collect(), features: decoded(&ballot.features) }
+    };
+    let numbered = rows.iter().map(|(_, ballots)| ballots.iter().map(&mut ballot).collect()).collect();
+    let mut names = vec![("", -1.0); keys.len()];
+    for (name, (answer, support)) in spellings {
+        names[answer] = if support > names[answer].1 { (name, support) } else { names[answer] };
+    }
+    (numbered, names.into_iter().map(|(name, _)| name).collect())
+}
+
+impl Fusion {
+    /// Who made the labels, for whatever holds them.
+    pub fn credit(&self) -> String {
+        format!("model-labelled by {}", self.voters.join(", "))
+    }
+
+    /// The head and the rows of a table of the voters on one question.
+    pub fn table(&self, weighed: &Weighed) -> Vec<Vec<String>> {
+        let (w, voters) = (&weighed.weighing, 0..self.voters.len());
+        let head = ["voter", "weight", "consistency", "answered"].map(str::to_owned);
+        let head = head.into_iter().chain(voters.clone().map(|v| format!("agrees with {}", v + 1)));
+        let row = |v: usize| {
+            let own = [
+                format!("{} {}", v + 1, self.voters[v]),
+                format!("{:.2}{}", w.weights[v], if self.by_hand[v] { " (by hand)" } else { "" }),
+                w.consistency.as_ref().map_or("–".into(), |all| format!("{:.2}", all[v])),
+                w.answered[v].to_string(),
+            ];
+            let agrees = |other: usize| w.agreement[v][other].filter(|_| other != v);
+            let agrees = voters
+                .clone()
+                .map(|other| agrees(other).map_or("–".into(), |share| format!("{:.0} %", 100.0 * share)));
+            own.into_iter().chain(agrees).collect()
+        };
+        std::iter::once(head.collect()).chain(voters.clone().map(row)).collect()
+    }
+
+    /// Why the evidence cannot tell whom to trust, and what to do; `None` if it can.
+    pub fn doubt(&self, weighed: &Weighed) -> Option<String> {
+        let w = &weighed.weighing;
+        let scores = w.consistency.as_ref().unwrap_or(&w.weights);
+        let leader = &self.voters[(0..scores.len()).rev().max_by(|&a, &b| scores[a].total_cmp(&scores[b]))?];
+        let why = match w.doubt? {
+            Doubt::FewRows => format!("fewer than {MIN_ROWS} rows were answered, so the votes count equally"),
+            Doubt::NoEvidence => {
+                "similar images do not show who is consistent, and agreement needs three voters".into()
+            }
+            Doubt::Unconfirmed => {
+                format!("{leader} is the most consistent, but no other voter agrees with it beyond chance")
+            }
+            Doubt::Close => format!("{leader} is not clearly more consistent than another voter"),
+            Doubt::OwnFeatures => format!("{leader} is the most consistent only by its own image features"),
+        };
+        Some(format!(
+            "cannot tell which voter to trust: {why}. Look at rows where they differ, and set --voter-weight NAME=SHARE"
+        ))
+    }
+}
+
+impl Weighed {
+    /// Which rows these are, and what their weights rest on.
+    pub fn heading(&self) -> String {
+        let rows = count(self.rows as u64, "row");
+        let of = self.question.as_ref().map_or("whose questions do not recur".into(), |q| format!("that ask “{q}”"));
+        let by = match self.weighing.evidence {
+            Evidence::Consistency => ", weighed by their consistency on similar images",
+            Evidence::Agreement => ", weighed by their agreement",
+            Evidence::None => "",
+        };
+        format!("voters on {rows} {of}{by}")
+    }
+
+    /// How often the voters differ, and where.
+    pub fn differences(&self) -> String {
+        let example = |(row, answers): &(u64, Vec<Option<String>>)| {
+            let answers = Vec::from_iter(answers.iter().map(|answer| answer.as_deref().unwrap_or("–")));
+            format!("row {row} ({})", answers.join(" / "))
+        };
+        let such = Vec::from_iter(self.examples.iter().map(example)).join(", ");
+        let such = if such.is_empty() { such } else { format!(", such as {such}") };
+        format!("they differ on {}{such}", count(self.weighing.differing as u64, "row"))
+    }
+}

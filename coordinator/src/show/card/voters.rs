@@ -1,0 +1,20 @@
+//! The card's section on who made the labels, and how each was weighed.
+
+use crate::questions::fusion::Fusion;
+use crate::record::escape::markdown;
+use std::fmt::Write;
+
+pub(super) fn section(out: &mut String, fusion: &Fusion) {
+    let _ = writeln!(out, "## Voters\n\nThe training data was {}.\n", markdown(&fusion.credit()));
+    for weighed in &fusion.questions {
+        let _ = writeln!(out, "The {}; {}.\n", markdown(&weighed.heading()), markdown(&weighed.differences()));
+        for (i, row) in fusion.table(weighed).iter().enumerate() {
+            let _ = writeln!(out, "| {} |", Vec::from_iter(row.iter().map(|cell| markdown(cell))).join(" | "));
+            if i == 0 {
+                let _ = writeln!(out, "|{}", "---|".repeat(row.len()));
+            }
+        }
+        let doubt = fusion.doubt(weighed).map(|doubt| format!("\n**Warning:** the run {}.\n", markdown(&doubt)));
+        let _ = writeln!(out, "{}", doubt.unwrap_or_default());
+    }
+}

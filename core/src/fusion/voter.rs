@@ -1,0 +1,118 @@
+//! Who votes in a run: the start model and those of `teacher.voters`, with their names and the weights that were set by hand.
+
+use crate::RunConfig;
+
+/// Stands for the start model in `teacher.weights`.
+const START: &str = "start";
+/// More would be a mistake: each voter's answers are kept with every row.
+const MOST: usize = 16;
+
+/// One of them.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Voter {
+    /// As the configuration gives it.
+    pub source: String,
+    /// Without directories, for outputs and model cards. No two voters have the same.
+    pub name: String,
+    /// Whether it is the model that the run starts from.
+    pub is_start: bool,
+    /// Its share of the vote, if that is set by hand.
+    pub weight: Option<f32>,
+}
+
+/// The URL and the model of an endpoint; `None` for another kind of voter.
+pub fn endpoint(source: &str) -> Option<(&str, &str)> {
+    let is_url = source.starts_with("http://") || source.starts_with("https://");
+    is_url.then(|| source.split_once('#').unwrap_or((source, "")))
+}
+
+/// The host and port of a URL.
+pub fn host(url: &str) -> &str {
+    url.split('/').nth(2).unwrap_or_default()
+}
+
+/// What a voter is called.
+pub fn name(source: &str) -> String {
+    if let Some((url, model)) = endpoint(source) {
+        return format!("{model} at {}", host(url));
+    }
+    let path = source.trim_start_matches("hf://").trim_end_matches('/');
+    let cached = path.rsplit_once("/snapshots/").and_then(|(folder, _)| folder.rsplit_once("/models--"));
+    match cached {
+        Some((_, repository)) => repository.replace("--", "/"),
+        None if path.starts_with(['/', '.']) => path.rsplit('/').next().unwrap_or(path).to_owned(),
+        None => path.to_owned(),
+    }
+}
+
+impl Voter {
+    /// In the order of their ballots: the start model, if there is one, then `teacher.voters`.
+    ///
+    /// # Errors
+    /// What is wrong with `teacher.voters` or `teacher.weights`.
+    pub fn all(config: &RunConfig) -> Result<Vec<Self>, String> {
+        let start = Some(&config.model.path).filter(|path| !path.is_empty());
+        let mut all: Vec<Self> = Vec::new();
+        for (source, is_start) in
+            start.map(|s| (s, true)).into_iter().chain(config.teacher.voters.iter().map(|s| (s, false)))
+        {
+            check(source)?;
+            let mut name = name(source);
+            if all.iter().any(|other| other.source == *source) {
+                return Err(format!(
+                    "--voter {name} would vote twice; give each voter once, and leave the start model out"
+                ));
+            }
+            if all.iter().any(|other| other.name == name) {
+                name = format!("{name} ({})", all.len() + 1);
+            }
+            all.push(Self { source: source.clone(), name, is_start, weight: None });
+        }
+        if all.len() > MOST {
+            return Err(format!("there are {} voters; give at most {MOST}", all.len()));
+        }
+        config.teacher.weights.iter().try_for_each(|setting| set_weight(&mut all, setting))?;
+        let sum: f32 = all.iter().filter_map(|voter| voter.weight).sum();
+        match all.iter().all(|voter| voter.weight.is_some()) {
+            true if sum > 0.0 => Ok(all),
+            true => Err("--voter-weight gives every voter the share 0; raise one".into()),
+            false if sum <= 1.0 + 1e-6 => Ok(all),
+            false => Err(format!("the shares of --voter-weight add up to {sum}; lower them to 1 at most")),
+        }
+    }
+}
+
+fn check(source: &str) -> Result<(), String> {
+    match endpoint(source) {
+        _ if source.trim().is_empty() => Err("--voter is empty; give a model, a URL or a file".into()),
+        // Not quoted: it may hold a key.
+        Some((url, _)) if url.contains(['@', '?']) => Err(
+            "--voter: the URL has a user name or a query, which would be stored with the run; remove it, and put the key in QUORUM_VOTER_KEY".into(),
+        ),
+        Some((url, model)) if model.is_empty() || host(url).is_empty() => {
+            Err(format!("--voter {source}: give the endpoint and its model as https://HOST/v1#MODEL"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn set_weight(all: &mut [Voter], setting: &str) -> Result<(), String> {
+    let share = |(name, share): (&str, &str)| {
+        Some((name.trim().to_owned(), share.trim().parse::<f32>().ok().filter(|share| (0.0..=1.0).contains(share))?))
+    };
+    let (part, share) = setting.rsplit_once('=').and_then(share).ok_or_else(|| {
+        format!("--voter-weight {setting}: give NAME=SHARE with a share from 0 to 1, such as {START}=0.2")
+    })?;
+    let those = |fits: &dyn Fn(&Voter) -> bool| Vec::from_iter((0..all.len()).filter(|&i| fits(&all[i])));
+    let mut found = those(&|voter| voter.name == part || voter.name == name(&part) || voter.is_start && part == START);
+    if found.is_empty() {
+        found =
+            those(&|voter| voter.name.to_lowercase().contains(&part.to_lowercase()) || voter.source.ends_with(&part));
+    }
+    let [one] = found[..] else {
+        let names = Vec::from_iter(all.iter().map(|voter| voter.name.as_str())).join(", ");
+        return Err(format!("--voter-weight {setting}: `{part}` must name exactly one of {names}"));
+    };
+    all[one].weight = Some(share);
+    Ok(())
+}

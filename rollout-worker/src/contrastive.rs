@@ -1,0 +1,58 @@
+//! Leases on a contrastive model: each image is compared with the captions that its lease lists as candidates.
+
+use crate::error::PromptError;
+use crate::generator::{Generated, Generator, LeasedPrompt, Prepared, told};
+use crate::sampler::SampleError;
+use quorum_engine::{Engine, EngineError};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Mutex, PoisonError};
+
+/// Embeddings of captions that are kept from batch to batch. Rows with options of their own would add more without end.
+const KEPT: usize = 4096;
+
+/// Embeddings by tokens.
+pub(crate) type Captions = Mutex<HashMap<Vec<u32>, Vec<f32>>>;
+
+impl Generator {
+    /// One answer a lease: the candidates' logits less the largest, and the image's embedding as its features.
+    pub(crate) fn compare(&self, engine: &Engine, work: &[LeasedPrompt]) -> Vec<Generated> {
+        let prepared = self.prepare_all(work);
+        let failed = |error: EngineError| Generated::from(&PromptError::from(SampleError::from(error)));
+        let mut captions = self.captions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut images = match embed(engine, work, &prepared, &mut captions) {
+            Ok(images) => images.into_iter(),
+            Err(error) => return vec![failed(error); work.len()],
+        };
+        let answer = |(LeasedPrompt { grant, .. }, prepared): (&LeasedPrompt, &Result<Prepared, PromptError>)| {
+            let purpose = prepared.as_ref().map_err(|error| Box::new(Generated::from(error)))?.purpose;
+            let image = images.next().unwrap_or_default();
+            let texts = grant.candidates.iter().filter_map(|c| captions.get(&c.tokens)).map(Vec::as_slice);
+            let logits = engine.contrastive_logits(&image, texts).map_err(|error| Box::new(failed(error)))?;
+            let group = self.group(grant, (purpose, grant.version), Vec::new());
+            let mut answer = group.map_or_else(|error| Generated::from(&error), told);
+            if let Generated::Group(group) = &mut answer {
+                let most = logits.iter().copied().fold(f32::MIN, f32::max);
+                (group.scores, group.features) = (logits.iter().map(|logit| logit - most).collect(), image);
+            }
+            Ok::<_, Box<Generated>>(answer)
+        };
+        work.iter().zip(&prepared).map(answer).map(|answer| answer.unwrap_or_else(|other| *other)).collect()
+    }
+}
+
+/// The embeddings of the usable prompts' images. Those of their captions are added to `captions`.
+fn embed(
+    engine: &Engine,
+    work: &[LeasedPrompt],
+    prepared: &[Result<Prepared, PromptError>],
+    captions: &mut HashMap<Vec<u32>, Vec<f32>>,
+) -> Result<Vec<Vec<f32>>, EngineError> {
+    let asked = BTreeSet::from_iter(work.iter().flat_map(|w| &w.grant.candidates).map(|c| &c.tokens[..]));
+    if captions.len() > KEPT {
+        captions.retain(|tokens, _| asked.contains(&tokens[..]));
+    }
+    let new = Vec::from_iter(asked.into_iter().filter(|&tokens| !captions.contains_key(tokens)));
+    captions.extend(new.iter().map(|tokens| tokens.to_vec()).zip(engine.embed_texts(&new)?));
+    let views = prepared.iter().flatten().filter_map(|prepared| prepared.views.get(&0));
+    engine.embed_images(&Vec::from_iter(views.flat_map(|view| &view.prompt.images)))
+}

@@ -1,0 +1,237 @@
+//! `--voter` and `coordinator label` with local models, files and earlier runs.
+
+use super::{Desk, LIMIT, ROWS, lessons, taught};
+use quorum_coordinator::ledger::Browser;
+use quorum_core::vote::VoteRecord;
+use quorum_tests::{executable, stdout};
+use serde_json::{Value, json};
+use std::fs;
+use std::process::Command;
+
+pub const COLOURS: [&str; 3] = ["red", "green", "blue"];
+const DATA: &str = "--data rows.jsonl --choices choices.txt";
+const TRAIN: &str = "train --model model --data rows.jsonl --choices choices.txt --set run.epochs=1";
+
+impl Desk {
+    /// `truth.csv`, whose answers are the images' colours.
+    fn truth(&self) {
+        let lines = (0..ROWS).rev().map(|i| format!("photos/{i}.png,{}.\n", COLOURS[i % 3].to_uppercase()));
+        fs::write(self.at("truth.csv"), format!("File_Name,prediction\n{}", String::from_iter(lines))).unwrap();
+    }
+
+    pub fn column(&self, file: &str, name: &str) -> Vec<Value> {
+        self.lines(file).into_iter().map(|mut row| row[name].take()).collect()
+    }
+}
+
+pub fn colours() -> Vec<&'static str> {
+    (0..ROWS).map(|i| COLOURS[i % 3]).collect()
+}
+
+#[test]
+fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
+    let (desk, train) = (Desk::new(), format!("{TRAIN} --voter siglip --voter other"));
+    let whole = desk.train("whole", &train);
+    let log = desk.read("whole.log");
+    for words in ["recipe ensemble implies", "siglip answered 24 of 24 rows", "agrees with 3", "they differ on"] {
+        assert!(log.contains(words), "{words}: {log}");
+    }
+    fs::remove_dir_all(desk.at("cache")).unwrap();
+    // The start model, the other VLM, the contrastive model, and the run itself.
+    for (part, purpose) in
+        [("voters/voter-1", "greedy"), ("voters/voter-3", "greedy"), ("voters/voter-2", "greedy"), ("", "pool")]
+    {
+        let run = desk.start("killed", &format!("{train} --workers 2"));
+        let reached = |dir: &std::path::Path| !lessons(dir, "pool").is_empty() || answered(&dir.join(part), purpose);
+        run.wait_for(part, LIMIT, |dir| reached(dir).then_some(()));
+        run.kill();
+    }
+    desk.said("resume killed");
+    assert_eq!(quorum_tests::report(&desk.at("killed"))["weights_sha256"], whole);
+    assert_eq!(lessons(&desk.at("killed"), "pool"), lessons(&desk.at("whole"), "pool"));
+    assert!(!desk.at("killed/voters").exists());
+    desk.refuses(&format!("{TRAIN} --voter siglip --continue --set run.dir=whole"), "teacher.voters");
+
+    // Every setting reaches the weights, and nobody is asked again unless it has to.
+    let again = format!("{train} --set teacher.run=whole");
+    assert_eq!(desk.train("again", &again), whole);
+    assert!(!desk.read("again.log").contains(" votes"));
+    let weighted = format!("{again} --voter-weight siglip=1 --set pool.prior=0 --set pool.neighbours=0");
+    let by_siglip = desk.train("weight", &weighted);
+    let own = lessons(&desk.at("whole"), "teach").into_values().map(|l| l.ballots[1].answer().map(str::to_owned));
+    assert_eq!(taught(&desk.at("weight")), Vec::from_iter(own));
+    for (name, set) in [("rank", "train.lora.projector_rank=0"), ("alpha", "train.lora.projector_alpha=7")] {
+        assert_ne!(desk.train(name, &format!("{weighted} --set {set}")), by_siglip, "{set}");
+    }
+    desk.said(&format!("{again} --set teacher.caption={{}}? --answers-only --set run.dir=caption"));
+    let ballots = |run: &str, voter: usize| {
+        Vec::from_iter(lessons(&desk.at(run), "teach").into_values().map(|l| l.ballots[voter].clone()))
+    };
+    assert!(ballots("caption", 1) != ballots("whole", 1) && ballots("caption", 2) == ballots("whole", 2));
+    assert!(desk.said("ledger whole rescore").contains("every reward matches"));
+}
+
+fn answered(run: &std::path::Path, purpose: &str) -> bool {
+    let history = quorum_coordinator::ledger::Ledger::inspect(&run.join("ledger.db"));
+    history.is_ok_and(|history| history.evals.iter().any(|row| row.purpose.contains(purpose)))
+}
+
+#[test]
+fn the_student_learns_a_trusted_files_labels_and_the_card_names_the_voters() {
+    let desk = Desk::new();
+    desk.truth();
+    let train = format!("{TRAIN} --voter truth.csv --voter-weight truth=0.9");
+    desk.train("run", &format!("{train} --set run.epochs=30 --set optim.learning_rate=2e-3"));
+    assert_eq!(Vec::from_iter(taught(&desk.at("run")).into_iter().flatten()), colours());
+    desk.said("export run --to trained --dtype f32");
+    let card = desk.read("trained/README.md");
+    for words in ["model-labelled by model, truth.csv", "| 0.90 (by hand) |", "they differ on", "projector_rank = 64"] {
+        assert!(card.replace('\\', "").contains(words), "{words}: {card}");
+    }
+    assert!(!card.contains(desk.0.path().to_str().unwrap()), "{card}");
+    // The run's own checkpoint is asked through the tower's cache, and its export is the same model.
+    let entries = || fs::read_dir(desk.at("cache/vision")).unwrap().count();
+    let before = entries();
+    desk.said(&format!("answer run {DATA} --to run.jsonl"));
+    assert_eq!(entries(), before);
+    desk.said(&format!("answer --model trained {DATA} --to trained.jsonl"));
+    assert_eq!(desk.column("run.jsonl", "answer"), colours());
+    for (a, b) in desk.column("run.jsonl", "probability").iter().zip(desk.column("trained.jsonl", "probability")) {
+        assert!((a.as_f64().unwrap() - b.as_f64().unwrap()).abs() < 1e-3, "{a} against {b}");
+    }
+    desk.said("report run --to report.html");
+    assert!(desk.read("report.html").contains(r#""source":"model-labelled by model, truth.csv""#));
+
+    desk.said(&format!("label {DATA} --voter run --to of-run.jsonl"));
+    assert_eq!(desk.column("of-run.jsonl", "label"), colours());
+
+    desk.train(
+        "grpo",
+        &format!("{train} --recipe mm_upt_lora --set data.tiles=false --set rollout.prompts_per_step=24"),
+    );
+    let groups = Browser::new(&desk.at("grpo/ledger.db")).whole_groups(0).unwrap();
+    assert_eq!(groups.len(), ROWS);
+    for group in groups {
+        let vote: VoteRecord = serde_json::from_str(&group.vote).unwrap();
+        let right = |answer: Option<&str>| f32::from(answer == Some(COLOURS[group.prompt as usize % 3]));
+        let rewards: Vec<f32> = serde_json::from_str(&group.rewards).unwrap();
+        assert_eq!(rewards, Vec::from_iter(vote.answers().into_iter().map(right)));
+    }
+    assert_eq!(Vec::from_iter(taught(&desk.at("grpo")).into_iter().flatten()), colours());
+}
+
+#[test]
+fn label_writes_every_row_in_every_format_and_its_files_vote_again() {
+    let desk = Desk::new();
+    desk.truth();
+    fs::write(desk.at("5.png"), "no image").unwrap();
+    let label = format!("label {DATA} --voter clip --voter truth.csv --voter-weight truth=0.8");
+    let said = desk.said(&format!("{label} --to out.jsonl --workers 2"));
+    assert!(
+        said.contains("wrote 24 rows to out.jsonl, model-labelled by clip, truth.csv")
+            && said.contains("1 row got no label"),
+        "{said}"
+    );
+    let rows = desk.lines("out.jsonl");
+    for (i, row) in rows.iter().enumerate().filter(|(i, _)| *i != 5) {
+        assert_eq!(
+            (&row["row"], &row["label"], &row["voter2_truth_csv"]),
+            (&json!(i), &json!(COLOURS[i % 3]), &row["label"])
+        );
+        assert!(
+            COLOURS.iter().any(|name| row["voter1_clip"] == *name) && row["confidence"].as_f64().unwrap() > 0.5,
+            "{row}"
+        );
+    }
+    assert!(rows[5]["label"].is_null() && rows[5]["error"].is_string() && !desk.at("out.jsonl.work").exists());
+    for format in ["csv", "parquet"] {
+        desk.said(&format!("{label} --to out.{format}"));
+        desk.said(&format!("label {DATA} --voter out.{format} --voter out.{format}#voter1_clip --to {format}.jsonl"));
+        assert_eq!(
+            desk.column(&format!("{format}.jsonl"), &format!("voter1_out_{format}")),
+            desk.column("out.jsonl", "label")
+        );
+        let clip = format!("voter2_out_{format}_voter1_clip");
+        assert_eq!(desk.column(&format!("{format}.jsonl"), &clip), desk.column("out.jsonl", "voter1_clip"));
+    }
+    fs::write(
+        desk.at("shifted.jsonl"),
+        String::from_iter((0..ROWS).map(|i| format!("{}\n", json!({"row": i, "label": COLOURS[i / 2 % 3]})))),
+    )
+    .unwrap();
+    let said = desk.said(&format!("label {DATA} --voter truth.csv --voter shifted.jsonl --to two.jsonl"));
+    assert!(said.contains("cannot tell which voter to trust"), "{said}");
+}
+
+#[test]
+fn without_a_list_a_contrastive_voter_chooses_among_what_the_others_propose() {
+    let desk = Desk::new();
+    desk.truth();
+    let said = desk.said("label --data rows.jsonl --voter siglip --voter truth.csv --to open.jsonl");
+    assert!(said.contains("siglip chooses among the 3 answers that the others proposed"), "{said}");
+    fs::write(desk.at("choices.txt"), "RED\nGREEN\nBLUE\n").unwrap();
+    desk.said(&format!("label {DATA} --voter siglip --to listed.jsonl"));
+    assert_eq!(desk.column("open.jsonl", "voter1_siglip"), desk.column("listed.jsonl", "voter1_siglip"));
+    desk.train(
+        "run",
+        "train --model model --data rows.jsonl --voter truth.csv --voter-weight start=0 --set run.epochs=1",
+    );
+    for (lesson, colour) in lessons(&desk.at("run"), "pool").values().zip(colours()) {
+        assert!(lesson.pays() && lesson.response.as_ref().unwrap().text.to_lowercase().contains(colour), "{lesson:?}");
+    }
+}
+
+#[test]
+fn a_worker_and_a_learner_started_by_hand_serve_every_voter_and_then_the_run() {
+    let (desk, train) = (Desk::new(), format!("{TRAIN} --voter clip"));
+    let mut run = desk.start("run", &format!("{train} --workers 0"));
+    let endpoints = desk.at("run/endpoints.json");
+    let http = run.wait_for("an address", LIMIT, |_| serde_json::from_slice::<Value>(&fs::read(&endpoints).ok()?).ok());
+    let page = ureq::get(format!("http://{}/metrics", http["http"].as_str().unwrap())).call().unwrap();
+    assert!(page.into_body().read_to_string().unwrap().contains("quorum_coordinator_"));
+    let members = ["rollout-worker", "learner"].map(|name| {
+        let mut member = Command::new(executable(name));
+        member.arg("--coordinator-file").arg(&endpoints).args(["--join-seconds", "240"]);
+        member.env("QUORUM_CACHE_DIR", desk.at("cache"));
+        std::thread::spawn(move || stdout(&mut member))
+    });
+    assert!(run.status(LIMIT).success(), "{}", run.log());
+    members.into_iter().for_each(|member| drop(member.join().unwrap()));
+    assert_eq!(quorum_tests::report(&desk.at("run"))["weights_sha256"], desk.train("local", &train));
+}
+
+#[test]
+fn mistakes_are_named_before_anything_runs() {
+    let desk = Desk::new();
+    for (file, text) in [
+        ("columns.csv", "image,guess\n0.png,red\n"),
+        ("other.csv", "row,image,label\n0,x.png,red\n"),
+        ("twice.csv", "image,label\n0.png,red\n0.png,blue\n"),
+        ("unlisted.csv", "image,label\n0.png,mauve\n"),
+        ("percent.csv", "image,label,confidence\n0.png,red,87\n"),
+    ] {
+        fs::write(desk.at(file), text).unwrap();
+    }
+    for (flags, words) in [
+        ("", "at least one --voter"),
+        ("--voter missing.csv", "no such file or directory"),
+        ("--voter columns.csv", "only image, guess; name the one with the answers as FILE#COLUMN"),
+        ("--voter other.csv", "about another image"),
+        ("--voter twice.csv", "ambiguous"),
+        ("--voter unlisted.csv", "`mauve` is none of the choices"),
+        ("--voter percent.csv", "the probability `87`"),
+        ("--voter clip --voter-weight siglip=1", "exactly one of clip"),
+        ("--voter clip --model siglip", "give it as --voter"),
+        ("--voter clip --set teacher.caption=a-caption-that-is-far-too-long-for-this-model-{}", "takes 1 to 40"),
+        ("--voter http://example.invalid/v1#wise", "--insecure"),
+    ] {
+        desk.refuses(&format!("label {DATA} --to out.csv {flags}"), words);
+        assert!(!desk.at("out.csv").exists() && !desk.at("out.csv.work").exists(), "{flags}");
+    }
+    desk.refuses("label --data rows.jsonl --voter clip --to out.csv", "give --choices FILE");
+    desk.refuses(&format!("{TRAIN} --voter missing.csv --set run.dir=run"), "no such file or directory");
+    assert!(!desk.at("run").exists());
+    assert!(
+        desk.said(&format!("answer --model model {DATA} --voter clip --to out.csv")).contains("--voter has no effect")
+    );
+}
