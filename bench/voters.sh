@@ -111,6 +111,8 @@ measure() {
 
 rows=("$@")
 if [ $# -eq 0 ]; then
+    [ -z "${GROCERY:-}" ] || rows+=(grocery/{start-validation,validation-listed,train-listed,tune-run.epochs=3})
+    [ -z "${GROCERY:-}" ] || rows+=("grocery/tune-run.epochs=1,optim.learning_rate=1e-3")
     [ -z "${GROCERY:-}" ] || rows+=(grocery/{start,voter,seed-1,seed-2,open,fused,random,constant,absent,shared,speed,memory})
     [ -z "${CIFAR:-}" ] || rows+=(cifar/{fused,random,constant})
     [ -z "${WASTE:-}" ] || rows+=(waste/{fused,random,constant})

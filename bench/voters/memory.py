@@ -1,6 +1,6 @@
 """Peak memory of `coordinator label`, summed over its processes, on 100,000 images of 32 pixels.
 
-Usage: memory.py COORDINATOR SET. Writes SET/memory.csv. The voter is SigLIP cut down to one layer and four patches: its
+Usage: memory.py COORDINATOR SET. Writes SET/memory.csv. The voter is SigLIP 2 cut down to one layer and four patches: its
 width, tokenizer and vocabulary are the real ones.
 """
 
@@ -27,7 +27,7 @@ IMAGES = int(os.environ.get("IMAGES", "100000"))
 
 
 def write_voter(to: Path) -> None:
-    source = Path(snapshot_download("google/siglip-base-patch16-224", allow_patterns=["*.json", "*.safetensors"]))
+    source = Path(snapshot_download("google/siglip2-base-patch16-224", allow_patterns=["*.json", "*.safetensors"]))
     shutil.copytree(source, to, ignore=shutil.ignore_patterns("*.safetensors"))
     config, images = (json.loads((to / name).read_text()) for name in ("config.json", "preprocessor_config.json"))
     config["text_config"]["num_hidden_layers"] = 1

@@ -49,7 +49,8 @@ def rows_of(coordinator: str, file: Path) -> list[list[object]]:
 
     right, start, log = columns(file), file.with_name(f"start.{part}.jsonl"), Path(f"{file}.log")
     voters = [column for key, column in right.items() if key.startswith("voter")]
-    base = max(voters, key=sum) if voters else columns(start)["answer"] if start.exists() else None
+    before = columns(start)["answer"] if start.exists() and start != file else None
+    base = max(voters, key=sum) if voters else before
     doubts = log.exists() and "cannot tell" in log.read_text()
     table: list[list[object]] = []
     for key, column in right.items():
