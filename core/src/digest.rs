@@ -1,11 +1,17 @@
 //! SHA-256 of bytes and of weight slabs, and the little-endian form in which slabs travel and are stored. Prompt blobs are named by BLAKE3 instead.
 
 use crate::config::Precision;
-use sha2::Digest as _;
+use ring::digest::{Context, SHA256};
 
-/// A running SHA-256.
-#[derive(Clone, Default)]
-pub struct Sha256(sha2::Sha256);
+/// A running SHA-256. It is ring's, which is also fast on processors without SHA instructions.
+#[derive(Clone)]
+pub struct Sha256(Context);
+
+impl Default for Sha256 {
+    fn default() -> Self {
+        Self(Context::new(&SHA256))
+    }
+}
 
 impl Sha256 {
     /// Starts empty.
@@ -21,7 +27,7 @@ impl Sha256 {
     /// 64 lower-case hex digits.
     pub fn finish_hex(self) -> String {
         use std::fmt::Write as _;
-        self.0.finalize().iter().fold(String::with_capacity(64), |mut out, byte| {
+        self.0.finish().as_ref().iter().fold(String::with_capacity(64), |mut out, byte| {
             // Writing to a String cannot fail.
             let _ = write!(out, "{byte:02x}");
             out
