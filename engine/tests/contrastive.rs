@@ -53,6 +53,25 @@ fn ids_embeddings_and_logits_are_those_of_transformers() {
 }
 
 #[test]
+fn a_pruned_vocabulary_gives_the_same_embeddings() {
+    for family in ["siglip", "clip"] {
+        let captions = ["a pear", "two kiwis"];
+        let embed = |model: &Checkpoint, shapes: &Checkpoint| {
+            let ids = captions.map(|text| model.processor.encode_caption(text).unwrap());
+            let engine = frozen(Device::Cpu, shapes, &model.load_weights().unwrap(), None);
+            bits(&engine.embed_texts(&[&ids[0], &ids[1]]).unwrap())
+        };
+        let whole = Checkpoint::open(&fixture(family)).unwrap();
+        let tokens = captions.iter().flat_map(|text| whole.processor.encode_caption(text).unwrap()).collect();
+        let pruned = whole.clone().pruned_to(tokens).unwrap();
+        let on_worker = Checkpoint::from_files(pruned.side_files()).unwrap();
+        assert!(on_worker.config.text.vocab_size < 16 && on_worker.side_files()["tokenizer.json"].len() < 100);
+        assert_eq!(embed(&pruned, &on_worker), embed(&whole, &whole));
+        assert!(pruned.processor.encode_caption("a fig").unwrap_err().to_string().contains("lacks"));
+    }
+}
+
+#[test]
 fn neither_the_batch_nor_the_cache_changes_a_bit() {
     for family in ["siglip", "clip"] {
         let (model, dir) = (Checkpoint::open(&fixture(family)).unwrap(), tempfile::tempdir().unwrap());

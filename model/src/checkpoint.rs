@@ -1,5 +1,6 @@
 //! A model directory in Hugging Face's layout: opened, loaded, saved. The arithmetic is the engine's.
 
+mod pruned;
 mod settings;
 
 use crate::config::ModelConfig;
@@ -67,6 +68,7 @@ pub struct Checkpoint {
     dir: Option<PathBuf>,
     side_files: BTreeMap<String, Vec<u8>>,
     notes: Vec<String>,
+    pruned: Option<pruned::Pruned>,
 }
 
 impl Checkpoint {
@@ -157,7 +159,7 @@ impl Checkpoint {
                 "of chat_template.json and chat_template.jinja the former is used, as in transformers".to_owned(),
             );
         }
-        Ok(Self { config, layout, processor, dir: None, side_files, notes })
+        Ok(Self { config, layout, processor, dir: None, side_files, notes, pruned: None })
     }
 
     /// What is worth knowing about the side files and stops nothing, one line each. Of the weights: [`StoredWeights::notes`].
@@ -196,7 +198,10 @@ impl Checkpoint {
             file: "model.safetensors".to_owned(),
             remedy: "open the model directory instead, or fetch the weights from the coordinator".to_owned(),
         })?;
-        StoredWeights::open(dir, &self.layout, self.config.tie_word_embeddings)
+        match &self.pruned {
+            Some(pruned) => pruned.stored(dir),
+            None => StoredWeights::open(dir, &self.layout, self.config.tie_word_embeddings),
+        }
     }
 
     /// Reads the weights into a slab of [`Self::layout`].

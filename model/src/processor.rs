@@ -58,6 +58,8 @@ pub struct Processor {
     max_positions: usize,
     /// Of a contrastive model.
     captions: Option<Captions>,
+    /// The tokens that a pruned model still has, ascending.
+    kept: Option<std::sync::Arc<[u32]>>,
 }
 
 impl Processor {
@@ -83,6 +85,7 @@ impl Processor {
         let causal = spec.layers.iter().all(|layer| layer.attention.causal);
         Ok(Self {
             captions: spec.contrast.map(|_| if causal { Captions::AsLongAsTheyAre } else { Captions::Padded }),
+            kept: None,
             tokenizer,
             template,
             options,

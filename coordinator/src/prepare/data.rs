@@ -19,6 +19,10 @@ fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
 /// Sets aside what the model cannot take; something must be left.
 pub(super) fn usable(key: &str, ruler: &Ruler<'_>, data: &mut Dataset, followed: Followed) -> Result<(), PrepareError> {
     ruler.narrow(data, followed);
+    any_left(key, data)
+}
+
+pub(super) fn any_left(key: &str, data: &Dataset) -> Result<(), PrepareError> {
     match data.set_aside().first() {
         Some(first) if data.is_empty() => Err(PrepareError::Unfit(format!("{key}: no record can be used; {first}"))),
         _ => Ok(()),
@@ -58,7 +62,7 @@ pub(super) fn usable_datasets(
 }
 
 /// What errors call the input of `ask` and `answer`.
-const QUESTIONS: &str = "input";
+pub(super) const QUESTIONS: &str = "input";
 
 /// The file beside a voter's run that lists the rows to ask, as JSON.
 pub(crate) fn rows_file(config: &RunConfig) -> PathBuf {

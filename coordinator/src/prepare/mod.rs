@@ -23,6 +23,7 @@ use crate::prepare::fit::{fit, fit_positions, unevaluated};
 use crate::prepare::lengths::Ruler;
 use crate::prepare::model::weights;
 use crate::prepare::unusual::{Known, of_data, unusual};
+use crate::questions::choices::caption_tokens;
 use crate::questions::evaluate::figures_by_version;
 use crate::questions::material::{Material, Model};
 use crate::questions::sample_only::SampleOnly;
@@ -254,14 +255,21 @@ struct Opened {
 
 /// Opens them. A run that has begun keeps its configuration.
 fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> Result<Opened, PrepareError> {
-    let checkpoint = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?;
+    let mut checkpoint = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?;
     if checkpoint.processor.is_contrastive() && !sample_only.is_some_and(SampleOnly::votes) {
         return Err(PrepareError::Unfit(format!("model.path: {}", hub::ONLY_VOTES)));
     }
-    let (slab_bytes, frozen, mut hashes) = weights(&config, &checkpoint, sample_only.is_none())?;
+    // Missing tensors are reported before the data is read, which can take minutes.
+    checkpoint.stored()?;
     let positions = checkpoint.processor.max_positions();
     let (config, mut fitted) = if begun { (config, Vec::new()) } else { fit_positions(config, positions) };
-    let (train, test) = usable_datasets(&config, &Ruler::new(&config, &checkpoint.processor), sample_only)?;
+    let (train, mut test) = usable_datasets(&config, &Ruler::new(&config, &checkpoint.processor), sample_only)?;
+    if let Some(asked) = test.as_mut().filter(|_| checkpoint.processor.is_contrastive()) {
+        let tokens = caption_tokens(&config, asked, &checkpoint.processor)?;
+        data::any_left(data::QUESTIONS, asked)?;
+        checkpoint = checkpoint.pruned_to(tokens)?;
+    }
+    let (slab_bytes, frozen, mut hashes) = weights(&config, &checkpoint, sample_only.is_none())?;
     hashes.push(("data_train", train.digest()));
     hashes.push(("data_test", test.as_ref().map(Dataset::digest).unwrap_or_default()));
     let (mut config, by_data) = if begun { (config, Vec::new()) } else { fit(config, train.len() as u64) };

@@ -8,8 +8,8 @@ use quorum_core::RunConfig;
 use quorum_core::answer::Choices;
 use quorum_core::purpose::Purpose;
 use quorum_data::{Dataset, Record};
-use quorum_model::Processor;
-use std::collections::BTreeMap;
+use quorum_model::{ModelError, Processor};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// What a run knows of its choices.
@@ -29,6 +29,23 @@ pub(super) struct Scoring {
 /// The options of the row itself, from a column or from the question's text.
 fn own(record: &Record) -> Choices {
     if record.choices.is_empty() { Choices::in_question(&record.question) } else { Choices::lettered(&record.choices) }
+}
+
+/// The tokens of all captions that a contrastive model is shown for `data`. A row with an option that is too long for it is set aside.
+pub(crate) fn caption_tokens(
+    config: &RunConfig,
+    data: &mut Dataset,
+    model: &Processor,
+) -> Result<BTreeSet<u32>, ModelError> {
+    let mut tokens = BTreeSet::new();
+    let mut add = |lists: &[Vec<String>], lettered| {
+        let captions = Candidates::of_captions(lists, lettered, &config.teacher.caption, model)?;
+        tokens.extend(captions.prefixes.into_iter().flat_map(|(ids, _)| ids));
+        Ok::<_, ModelError>(())
+    };
+    add(&config.data.choices, false)?;
+    data.set_aside_where(|record| add(&own(record).synonyms(), true).err().map(|error| error.to_string()));
+    Ok(tokens)
 }
 
 impl Scoring {

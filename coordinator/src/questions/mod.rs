@@ -3,7 +3,7 @@
 mod aliases;
 pub mod ballot;
 pub mod check;
-mod choices;
+pub(crate) mod choices;
 pub mod comparison;
 pub mod evaluate;
 pub mod fusion;

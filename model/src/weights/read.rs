@@ -74,6 +74,21 @@ impl StoredWeights {
         reader.finish(layout.entries().iter().map(|e| e.name.clone()), false, set.unread)
     }
 
+    /// Replaces a table by these rows of it, in this order. The other rows are never read.
+    pub(crate) fn keep_rows(&mut self, table: &Entry, rows: &[u32]) -> Result<(), ModelError> {
+        let Some(raw) = self.raw(table) else { return Ok(()) };
+        let (dtype, width) = (raw.dtype(), table.shape.last().copied().unwrap_or(1));
+        let row = |&row: &u32| raw.part(row as usize * width..(row as usize + 1) * width).bytes();
+        let bytes = Vec::from_iter(rows.iter().map(row)).concat();
+        if !RawTensor::new(dtype, &bytes).is_finite() {
+            return Err(self.not_finite("", table));
+        }
+        self.release(table, 0..table.range.len());
+        self.found.remove(&table.name);
+        self.gathered.insert(table.name.clone(), (dtype, bytes));
+        Ok(())
+    }
+
     /// What was found beside the model's tensors and is not read, one line each.
     pub fn notes(&self) -> &[String] {
         &self.notes
@@ -235,6 +250,9 @@ impl StoredWeights {
     }
 
     pub(super) fn tensor(&self, name: &str) -> Option<RawTensor<'_>> {
+        if let Some((dtype, bytes)) = self.gathered.get(name) {
+            return Some(RawTensor::new(*dtype, bytes));
+        }
         let found = self.found.get(name)?;
         Some(RawTensor::new(found.dtype, self.files.get(found.file)?.1.get(found.bytes.clone())?))
     }

@@ -9,7 +9,7 @@ use crate::error::ModelError;
 use crate::json::not_the_file;
 use memmap2::Mmap;
 use safetensors::tensor::{Dtype, SafeTensors, TensorView};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::Path;
 
@@ -31,8 +31,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub fn new(place: &Path) -> Self {
-        let stored =
-            StoredWeights { place: place.to_path_buf(), files: Vec::new(), found: HashMap::new(), notes: Vec::new() };
+        let stored = StoredWeights { place: place.to_path_buf(), ..StoredWeights::default() };
         Self { stored, unexpected: Vec::new(), held: BTreeSet::new() }
     }
 

@@ -7,10 +7,13 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 /// Weights as they lie in mapped files; every header is checked, no value is read yet.
+#[derive(Default)]
 pub struct StoredWeights {
     pub(super) place: PathBuf,
     pub(super) files: Vec<(PathBuf, Mmap)>,
     pub(super) found: HashMap<String, Found>,
+    /// Tables of which only some rows are used, copied out of the files. They are not in `found`.
+    pub(super) gathered: HashMap<String, (SaveDtype, Vec<u8>)>,
     pub(super) notes: Vec<String>,
 }
 

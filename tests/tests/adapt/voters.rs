@@ -182,6 +182,18 @@ fn without_a_list_a_contrastive_voter_chooses_among_what_the_others_propose() {
 }
 
 #[test]
+fn a_contrastive_voter_takes_each_rows_own_options_and_skips_a_row_with_one_that_is_too_long() {
+    let desk = Desk::new();
+    let options = [["kiwi", "fig"], ["plum", "yam"], ["pear", "a name that is far too long for this model"]];
+    let row = |(i, options)| json!({"image": format!("{i}.png"), "question": "Which?", "choices": options});
+    let rows = options.iter().enumerate().map(|one| format!("{}\n", row(one)));
+    fs::write(desk.at("own.jsonl"), String::from_iter(rows)).unwrap();
+    let said = desk.said("label --data own.jsonl --voter siglip --to out.jsonl");
+    assert!(said.contains("answered 2 of 3 rows"), "{said}");
+    assert_eq!(Vec::from_iter(desk.column("out.jsonl", "label").iter().map(Value::is_string)), [true, true, false]);
+}
+
+#[test]
 fn a_worker_and_a_learner_started_by_hand_serve_every_voter_and_then_the_run() {
     let (desk, train) = (Desk::new(), format!("{TRAIN} --voter clip"));
     let mut run = desk.start("run", &format!("{train} --workers 0"));

@@ -20,7 +20,7 @@ use quorum_core::fusion::voter::Voter;
 use quorum_core::words::count;
 use quorum_core::{Purpose, RunConfig};
 use quorum_data::Record;
-use quorum_model::{Arithmetic, Checkpoint, Processor};
+use quorum_model::{Arithmetic, Checkpoint};
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
@@ -35,8 +35,7 @@ pub(super) struct Local {
     fixed_size: bool,
     /// Whether the CUDA backend computes it.
     on_gpus: bool,
-    /// Of a contrastive model.
-    captions: Option<Processor>,
+    contrastive: bool,
 }
 
 impl Local {
@@ -51,8 +50,8 @@ impl Local {
             about(),
             model.family.model_type
         );
-        let captions = processor.is_contrastive().then(|| processor.clone());
-        for name in config.data.choices.iter().flatten().filter(|_| captions.is_some()) {
+        let contrastive = processor.is_contrastive();
+        for name in config.data.choices.iter().flatten().filter(|_| contrastive) {
             processor.encode_caption(&config.teacher.caption.replace("{}", name)).with_context(about)?;
         }
         Ok(Self {
@@ -60,12 +59,12 @@ impl Local {
             dir: std::path::absolute(hub::voter(&voter.source, Part::Whole)?)?,
             fixed_size: processor.image_processor().is_some_and(|images| images.splits().is_some()),
             on_gpus: model.family.arithmetic == Arithmetic::Everywhere || options.device.is_empty(),
-            captions,
+            contrastive,
         })
     }
 
     pub fn is_contrastive(&self) -> bool {
-        self.captions.is_some()
+        self.contrastive
     }
 
     /// What it answered in an earlier run that asked in the same way.
@@ -100,17 +99,21 @@ impl Local {
     ) -> anyhow::Result<Ballots> {
         let mut config = self.config(&material.config, &turn.0.work.join(format!("voter-{}", turn.1 + 1)));
         let is_open = |record: &Record| material.choices(record).is_empty();
-        let Some(captions) = &self.captions else {
+        if !self.contrastive {
             let samples =
                 material.config.teacher.samples > 0 && records.iter().any(|r| !config.eval.scores || is_open(r));
             let kind = if samples { SampleOnly::SampledBallots } else { SampleOnly::Ballots };
             return self.run(material, records, (&config, kind), options, turn);
-        };
+        }
         let said = |record: &Record| Vec::from_iter(others.iter().filter_map(|ballots| ballots.get(&record.row)));
         let open = records.iter().filter(|record| is_open(record));
         let mut proposals =
             Proposals::of(material, open.flat_map(|&record| said(record).into_iter().map(move |b| (record, b))));
-        proposals.retain(|name| captions.encode_caption(&config.teacher.caption.replace("{}", name)).is_ok());
+        if !proposals.lists().is_empty() {
+            // Its tokenizer can take 400 MB, so it is not kept while the voters run.
+            let model = Checkpoint::open(&self.dir)?.processor;
+            proposals.retain(|name| model.encode_caption(&config.teacher.caption.replace("{}", name)).is_ok());
+        }
         let proposed = Some(proposals.lists()).filter(|lists| lists.len() > 1).unwrap_or_default();
         // Where a row's own answers are not among them, it could only choose those of other rows.
         let is_covered =
