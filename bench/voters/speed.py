@@ -52,7 +52,8 @@ def compare(coordinator: str, folder: Path, scratch: Path) -> None:
     rows.write_text("".join(json.dumps(line) + "\n" for line in lines))
     table = ["images,quorum_seconds,transformers_seconds,ratio,quorum_cpu_seconds,transformers_cpu_seconds,same_answers"]
     for i in range(ROUNDS):
-        to, asked = scratch / f"{i}.jsonl", ["--data", str(rows), "--choices", str(data / "choices.txt")]
+        to = scratch / f"{i}.jsonl"
+        asked = [f"--data={rows}", f"--set=data.image_root={data}", f"--choices={data}/choices.txt"]
         ours = timed([coordinator, "label", "--voter", MODEL, *asked, "--set=cache.max_mb=0", "--to", to])
         theirs = timed([sys.executable, __file__, "transformers", rows, data / "choices.txt"])
         answers = [next(value for key, value in row.items() if key.startswith("voter")) for row in read(to)]
