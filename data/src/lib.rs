@@ -25,6 +25,6 @@ pub use error::DataError;
 pub use fault::{Fault, SET_ASIDE_KEPT, SetAside};
 pub use order::{order, prompts_after_step, prompts_of_step, prompts_of_steps};
 pub use prompt::{IMAGE_PLACEHOLDER, ImagePlacement, METHOD_SUFFIX, paraphrase, prompt};
-pub use record::{ColumnUse, Columns, ImageBytes, Record};
+pub use record::{ColumnUse, Columns, ImageBytes, Record, without_images};
 pub use scene::Scene;
 pub use view::ViewConfig;

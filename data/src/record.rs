@@ -73,8 +73,13 @@ pub struct Record {
 impl Record {
     /// Whether it is no more than its images.
     pub fn asks_nothing(&self) -> bool {
-        self.question.replace(IMAGE_PLACEHOLDER, "").trim().is_empty()
+        without_images(&self.question).is_empty()
     }
+}
+
+/// The words of a question, without the placeholders of its images.
+pub fn without_images(question: &str) -> String {
+    question.replace(IMAGE_PLACEHOLDER, "").trim().to_owned()
 }
 
 /// A column of a data set and what it is read as.

@@ -10,7 +10,7 @@ use quorum_core::fusion::voter::Voter;
 use quorum_core::fusion::{self, Doubt, Evidence, Weighing};
 use quorum_core::pool::MIN_ROWS;
 use quorum_core::words::count;
-use quorum_data::{IMAGE_PLACEHOLDER, Record};
+use quorum_data::{Record, without_images};
 use serde::{Deserialize, Serialize};
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, HashMap};
@@ -106,12 +106,12 @@ fn of_pool(
             ballots: ballots.iter().zip(&numbered).map(brief).collect(),
             ..Lesson::of(quorum_core::vote::vote(&[], &material.config.vote))
         };
-        if examples.len() < EXAMPLES && fusion::differ(&numbered) {
+        if examples.len() < EXAMPLES && fusion::differ(numbered.iter().filter_map(fusion::Ballot::answer)) {
             examples.push((record.row, lesson.ballots.iter().map(|b| b.answer().map(str::to_owned)).collect()));
         }
         lessons.push((record.row, lesson));
     }
-    let question = one_question.then(|| rows[0].0.question.replace(IMAGE_PLACEHOLDER, "").trim().to_owned());
+    let question = one_question.then(|| without_images(&rows[0].0.question));
     Weighed { question, rows: rows.len(), weighing, examples }
 }
 
@@ -165,10 +165,8 @@ impl Fusion {
 
     /// Why the evidence cannot tell whom to trust, and what to do; `None` if it can.
     pub fn doubt(&self, weighed: &Weighed) -> Option<String> {
-        let w = &weighed.weighing;
-        let scores = w.consistency.as_ref().unwrap_or(&w.weights);
-        let leader = &self.voters[(0..scores.len()).rev().max_by(|&a, &b| scores[a].total_cmp(&scores[b]))?];
-        let why = match w.doubt? {
+        let leader = self.voters.get(weighed.weighing.leader())?;
+        let why = match weighed.weighing.doubt? {
             Doubt::FewRows => format!("fewer than {MIN_ROWS} rows were answered, so the votes count equally"),
             Doubt::NoEvidence => {
                 "similar images do not show who is consistent, and agreement needs three voters".into()

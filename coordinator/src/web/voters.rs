@@ -5,6 +5,7 @@ use crate::ledger::FUSION;
 use crate::questions::ballot::Ballot;
 use crate::questions::fusion::{Fusion, Weighed};
 use crate::questions::lesson::Lesson;
+use quorum_core::fusion::differ;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -18,11 +19,6 @@ pub(super) struct Page {
     offset: usize,
 }
 
-fn differ(lesson: &Lesson) -> bool {
-    let mut answers = lesson.ballots.iter().filter_map(Ballot::answer);
-    answers.next().is_some_and(|first| answers.any(|other| other != first))
-}
-
 /// Null in a run without voters, and until they are weighed.
 pub(super) fn weighed(source: &Source, page: &Page) -> Result<Value, ApiError> {
     let stored = source.ledger.meta(FUSION)?.and_then(|json| serde_json::from_str::<Fusion>(&json).ok());
@@ -34,7 +30,9 @@ pub(super) fn weighed(source: &Source, page: &Page) -> Result<Value, ApiError> {
         told
     };
     let material = &source.material;
-    let differing = material.teacher.those(0, |lesson| lesson.pool.is_some() && differ(lesson));
+    let differing = material
+        .teacher
+        .those(0, |lesson| lesson.pool.is_some() && differ(lesson.ballots.iter().filter_map(Ballot::answer)));
     let row = |(row, lesson): &(u64, std::sync::Arc<Lesson>)| {
         json!({
             "row": row,

@@ -1,6 +1,6 @@
 //! How voters agree beyond chance, and the weights that follow if their errors are independent.
 
-use super::{Doubt, Evidence, Row};
+use super::{Doubt, Evidence, Row, mean};
 use crate::pool::{MIN_KAPPA, sameness, summed};
 
 /// No voter is taken to be more reliable: its weight would have no bound.
@@ -74,10 +74,9 @@ impl Pairs {
         let others = Vec::from_iter((0..self.0.len()).filter(|&other| self.kappa(v, other) > 0.0));
         let pairs = others.iter().flat_map(|&a| others.iter().map(move |&b| (a, b)));
         let triples = pairs.filter(|&(a, b)| a < b && self.kappa(a, b) > 0.0);
-        let squares = Vec::from_iter(triples.map(|(a, b)| self.kappa(v, a) * self.kappa(v, b) / self.kappa(a, b)));
-        let mean = |values: &[f64]| (!values.is_empty()).then(|| values.iter().sum::<f64>() / values.len() as f64);
-        let knows = mean(&squares)?.sqrt().min(MOST_RELIABLE);
-        let chance = mean(&Vec::from_iter(others.iter().filter_map(|&other| Some(self.0[v][other]?.chance))))?;
+        let squares = triples.map(|(a, b)| self.kappa(v, a) * self.kappa(v, b) / self.kappa(a, b));
+        let knows = mean(squares)?.sqrt().min(MOST_RELIABLE);
+        let chance = mean(others.iter().filter_map(|&other| Some(self.0[v][other]?.chance)))?;
         Some((knows / ((1.0 - knows) * chance.max(LEAST_CHANCE))).ln_1p())
     }
 }

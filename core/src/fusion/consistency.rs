@@ -1,6 +1,6 @@
 //! How often a voter gives similar images the same answer, beyond chance. Every voter is measured by the image features of every voter that has any.
 
-use super::{Doubt, Row, leader};
+use super::{Doubt, Row, leader, mean};
 use crate::pool::{BLOCK, MIN_KAPPA, Nearest, nearest, sameness};
 
 /// Similar images that a row is compared with.
@@ -18,11 +18,6 @@ pub(super) struct Consistency {
 
 /// One voter's answers by one voter's features: for each row, the share of its neighbours with its own answer, less chance.
 type Excess = Vec<Option<f64>>;
-
-fn mean(values: impl Iterator<Item = f64>) -> Option<f64> {
-    let (sum, count) = values.fold((0.0, 0.0), |(sum, count), x| (sum + x, count + 1.0));
-    (count > 0.0).then(|| sum / count)
-}
 
 fn excess(rows: &[&Row], voter: usize, neighbours: &[Nearest], chance: f64) -> Excess {
     let of = |(row, near): (&&Row, &Nearest)| {

@@ -25,7 +25,8 @@ pub struct Ballot {
 }
 
 impl Ballot {
-    fn answer(&self) -> Option<usize> {
+    /// The likeliest answer.
+    pub fn answer(&self) -> Option<usize> {
         self.answers.first().map(|&(answer, _)| answer)
     }
 }
@@ -77,9 +78,15 @@ pub struct Weighing {
     pub doubt: Option<Doubt>,
 }
 
-/// Whether any two voters give a row different answers.
-pub fn differ(row: &Row) -> bool {
-    let mut answers = row.iter().filter_map(Ballot::answer);
+impl Weighing {
+    /// The most consistent voter, or without image features the one with the most weight.
+    pub fn leader(&self) -> usize {
+        leader(self.consistency.as_ref().unwrap_or(&self.weights))
+    }
+}
+
+/// Whether any two of a row's answers differ.
+pub fn differ<T: PartialEq>(mut answers: impl Iterator<Item = T>) -> bool {
     answers.next().is_some_and(|first| answers.any(|other| other != first))
 }
 
@@ -98,7 +105,7 @@ pub fn weigh(rows: &[&Row], fixed: &[Option<f32>], one_question: bool, threads: 
         }
         _ => pairs.strengths(rows),
     };
-    let differing = rows.iter().filter(|row| differ(row)).count();
+    let differing = rows.iter().filter(|row| differ(row.iter().filter_map(Ballot::answer))).count();
     let free = (0..voters).filter(|&v| fixed[v].is_none() && answered[v] > 0).count();
     let matters = differing as f64 > NEGLIGIBLE * rows.len() as f64 && free > 1;
     Weighing {
@@ -113,8 +120,13 @@ pub fn weigh(rows: &[&Row], fixed: &[Option<f32>], one_question: bool, threads: 
 }
 
 /// The first of the largest.
-fn leader(values: &[f64]) -> usize {
-    (0..values.len()).rev().max_by(|&a, &b| values[a].total_cmp(&values[b])).unwrap_or(0)
+fn leader<T: Copy + Into<f64>>(values: &[T]) -> usize {
+    (0..values.len()).rev().max_by(|&a, &b| values[a].into().total_cmp(&values[b].into())).unwrap_or(0)
+}
+
+fn mean(values: impl Iterator<Item = f64>) -> Option<f64> {
+    let (sum, count) = values.fold((0.0, 0.0), |(sum, count), x| (sum + x, count + 1.0));
+    (count > 0.0).then(|| sum / count)
 }
 
 /// What is not set by hand is divided by strength among the other voters that answered; equally if none has any.

@@ -14,7 +14,7 @@ use super::rules::Rules;
 use super::{Skipped, choices, markup};
 use crate::fault::Fault;
 use crate::prompt::{IMAGE_PLACEHOLDER, number_images, place_images};
-use crate::record::{ImageBytes, Record};
+use crate::record::{ImageBytes, Record, without_images};
 use crate::template::{QUESTION, Shown};
 use quorum_core::answer::Label;
 use std::path::Path;
@@ -144,10 +144,10 @@ impl Builder<'_> {
     fn complete(&self, question: &mut String, notes: &mut Vec<Note>) -> Vec<String> {
         let implied = &self.chosen.implied;
         if let Some(column) = &self.chosen.replaced {
-            let words = |text: &str| text.replace(IMAGE_PLACEHOLDER, "").trim().to_owned();
             let own = Conversation::of(column, self.row.column(column), self.rules);
             notes.extend(
-                own.is_ok_and(|own| words(&own.question) != words(question)).then(|| Note::Replaced(quoted(column))),
+                own.is_ok_and(|own| without_images(&own.question) != without_images(question))
+                    .then(|| Note::Replaced(quoted(column))),
             );
         }
         for column in implied.context.iter().rev().chain(&implied.input).filter(|c| !self.row.column(c).is_missing()) {

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use quorum_cluster::logging::tell;
 use quorum_core::answer::Grader;
 use quorum_core::words::count;
-use quorum_data::{IMAGE_PLACEHOLDER, Record};
+use quorum_data::{Record, without_images};
 use serde::Deserialize;
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
@@ -54,7 +54,7 @@ impl Pair {
     }
 
     pub fn question(&self) -> String {
-        self.record.question.replace(IMAGE_PLACEHOLDER, "").trim().to_owned()
+        without_images(&self.record.question)
     }
 
     /// Left and right. A final full stop is dropped, because only one of the models may write it.

@@ -3,7 +3,7 @@
 use super::sampled::Sampled;
 use clap::ValueEnum;
 use quorum_data::record::ImageBytes;
-use quorum_data::{IMAGE_PLACEHOLDER, Record};
+use quorum_data::{IMAGE_PLACEHOLDER, Record, without_images};
 use std::collections::{HashMap, HashSet};
 
 /// What is made, and from what.
@@ -47,7 +47,7 @@ const LENGTH: std::ops::RangeInclusive<usize> = 8..=800;
 
 /// The record that asks for a new question about `from`.
 pub(super) fn prompt(from: &Record, mode: Mode, own: Option<&str>) -> Record {
-    let asked = from.question.replace(IMAGE_PLACEHOLDER, "").trim().to_owned();
+    let asked = without_images(&from.question);
     let answer = from.answer.clone().unwrap_or_default();
     let text = match (own, mode) {
         (Some(own), _) => own.replace("{question}", &asked).replace("{answer}", &answer),

@@ -12,7 +12,7 @@ use quorum_cluster::logging::tell;
 use quorum_core::fusion::voter::Voter;
 use quorum_core::{Purpose, RunConfig, config, shell};
 use quorum_data::dataset::{Field, read_fields};
-use quorum_data::{IMAGE_PLACEHOLDER, Record};
+use quorum_data::{Record, without_images};
 use std::collections::HashMap;
 use std::path::Path;
 
@@ -131,10 +131,6 @@ fn base_name(path: &str) -> String {
     path.rsplit(['/', '\\']).next().unwrap_or(path).to_owned()
 }
 
-fn plain(question: &str) -> String {
-    question.replace(IMAGE_PLACEHOLDER, "").trim().to_owned()
-}
-
 /// Each record with its line, by the first key that tells rows apart on both sides.
 fn matched<'a>(
     lines: &'a [Line],
@@ -144,7 +140,7 @@ fn matched<'a>(
     let image = |record: &Record| joined(names(record, data.path()).into_iter().flatten());
     let text = |line: &Line, column: usize| line[column].text.clone();
     let with = |image: Option<String>, question: Option<String>| {
-        Some(format!("{}\n{}", image.unwrap_or_default(), plain(&question?)))
+        Some(format!("{}\n{}", image.unwrap_or_default(), without_images(&question?)))
     };
     type Key<'k> = (&'static str, &'k dyn Fn(&Record) -> Option<String>, &'k dyn Fn(&Line) -> Option<String>);
     let keys: [Key; 5] = [
