@@ -2,9 +2,9 @@
 
 use crate::{assert_kept, leaves, released, snapshot};
 use quorum_coordinator::questions::evaluate::{Figures, Gains};
+use quorum_core::digest::sha256_hex;
 use quorum_tests::{Cluster, coordinator, copy_dir, repository, stdout};
 use serde_json::{Value, from_value};
-use sha2::{Digest, Sha256};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -89,7 +89,7 @@ fn it_resumes_to_the_weights_and_fields_of_the_release() {
     assert_eq!(question["correct_t03"], question["correct_cool"].as_u64().unwrap());
 
     stdout(coordinator(&["export"]).arg(&dir).arg("--to").arg(&model));
-    assert_eq!(format!("{:x}", Sha256::digest(fs::read(model.join("model.safetensors")).unwrap())), EXPORT_SHA256);
+    assert_eq!(sha256_hex(&fs::read(model.join("model.safetensors")).unwrap()), EXPORT_SHA256);
 }
 
 #[test]
