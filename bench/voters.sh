@@ -103,7 +103,10 @@ measure() {
             ;;
         seed-*) student "$row" train listed test --set run.seed="${row#*-}" ;;
         all) student all all listed test ;;
-        open) student open train open test && label train-open train open ;;
+        open)
+            student open train open test
+            label train-open train open
+            ;;
         speed | memory) [ -f "$set/$row.csv" ] || "$PYTHON" "bench/voters/$row.py" "$BIN/coordinator" "$set" ;;
         *) echo "$0: there is no row $row" >&2; exit 2 ;;
     esac
