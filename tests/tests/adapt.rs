@@ -137,7 +137,7 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
     assert!(stdout(&mut desk.command("ledger whole rescore")).contains("every reward matches"));
     fs::write(desk.at("choices.txt"), "red\ngreen\n").unwrap();
     desk.refuses(&format!("{ADAPT} --continue --set run.dir=whole"), "data.choices");
-    desk.refuses(&format!("{ADAPT} --set teacher.run=whole --set run.dir=other"), "other choices");
+    desk.refuses(&format!("{ADAPT} --set teacher.run=whole --set run.dir=changed"), "other choices");
 }
 
 #[test]
