@@ -18,7 +18,7 @@ export QUORUM_SET="cluster.listen=127.0.0.1:0;cluster.http=127.0.0.1:0"
 once() {
     local made=$1 TIMEFORMAT="%R %U %S"
     shift
-    [ -e "$made" ] || { time "$BIN/coordinator" "$@" --progress plain >&2 2>&3; } 3>&2 2>> "$made.seconds"
+    [ -e "$made" ] || { time "$BIN/coordinator" "$@" --progress plain >&3 2>&3; } 3>&2 2>> "$made.seconds"
 }
 
 # Sets `asked` to the flags that put the questions of PART to the student and the set's voter, with the list unless MODE is `open`.
