@@ -10,7 +10,7 @@ seed=${1:-$(($(date +%s) / 86400))}
 options=("${@:2}")
 [ "$seed" = all ] || options+=(--seed "$seed")
 # --workspace: without it only default members count, and core is none. What another feature compiles would survive unseen.
-files=(--workspace -f 'core/src/**' -f 'learner/src/**' -f 'rollout-worker/src/**' -f 'coordinator/src/state/**'
+files=(--workspace -f 'core/src/**' -f 'learner/src/**' -f 'rollout-worker/src/**' -f 'coordinator/scheduler/src/**'
   -e 'learner/src/broadcast.rs' -e 'rollout-worker/src/follow.rs' -e 'learner/src/collective/nccl/**' -e 'learner/src/collective/mpi*' -e 'learner/src/collective/mpi/**'
   -e 'rollout-worker/src/sampler/transfer.rs' -E 'die_with_mpirun|Self::Nccl in Transport::new_id|replace forming |WeightStore::following'
   -E '(!adapters with \w+|delete !) in Model::samplers')

@@ -1,23 +1,14 @@
-//! The coordinator: fixes prompts, leases them, checks and keeps groups, feeds the learner, publishes weights, evaluates, reports. It never runs the model.
+//! The `coordinator` command line, and the public paths of the crates below it. The coordinator never runs the model.
 
-// They panic where nothing can be written; a process must outlive its readers.
+// These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod bundled;
 pub mod commands;
-pub mod hub;
-pub mod launcher;
-pub mod ledger;
-pub mod mirror;
-pub mod plan;
-pub mod prepare;
-pub mod questions;
-pub mod record;
-pub mod run;
-pub mod rundir;
-pub mod service;
 pub mod show;
-pub mod state;
-pub mod trace;
-pub mod web;
-pub mod weights;
+
+pub use quorum_hub as hub;
+pub use quorum_labels as questions;
+pub use quorum_preflight::{plan, prepare};
+pub use quorum_scheduler as state;
+pub use quorum_server::{launcher, run, service, trace, web, weights};
+pub use quorum_store::{ledger, mirror, record, rundir};

@@ -42,6 +42,20 @@ pub fn sha256_hex(bytes: &[u8]) -> String {
     hash.finish_hex()
 }
 
+/// SHA-256 of the rest of `reader`, 64 lower-case hex digits.
+///
+/// # Errors
+/// Reading fails.
+pub fn sha256_of(reader: &mut impl std::io::Read) -> std::io::Result<String> {
+    let (mut hash, mut buffer) = (Sha256::new(), vec![0; 1 << 20]);
+    loop {
+        match reader.read(&mut buffer)? {
+            0 => return Ok(hash.finish_hex()),
+            n => hash.update(&buffer[..n]),
+        }
+    }
+}
+
 /// The digest of weights that are published as shards, from the SHA-256 of each shard's data. One shard keeps its own.
 pub fn combined(shards: &[String]) -> String {
     match shards {

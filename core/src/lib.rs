@@ -32,6 +32,6 @@ pub mod words;
 
 pub use config::{ConfigError, RunConfig};
 pub use group::Group;
-pub use purpose::Purpose;
+pub use purpose::{Purpose, Task};
 pub use seed::SampleKey;
 pub use types::{Completion, Finish, Sampling};

@@ -27,6 +27,16 @@ pub enum Purpose {
     Spell,
 }
 
+/// One unit of leased work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Task {
+    pub purpose: Purpose,
+    /// Training step, or the version under evaluation.
+    pub step: u64,
+    /// The index of the prompt in its step.
+    pub slot: u32,
+}
+
 impl Purpose {
     /// Every purpose, in the order of their keys.
     pub const ALL: [Self; 8] = [

@@ -1,11 +1,11 @@
 //! Whom `coordinator status` asks, and how: a coordinator's HTTP page on this machine, or its gRPC address from anywhere.
 
-use crate::questions::outcome::Outcome;
-use crate::rundir::{ENDPOINTS, LEDGER, REPORT, RunDir};
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use quorum_cluster::member::{Credentials, Link};
+use quorum_labels::outcome::Outcome;
 use quorum_proto::v1::StatusRequest;
+use quorum_store::rundir::{ENDPOINTS, LEDGER, REPORT, RunDir};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};

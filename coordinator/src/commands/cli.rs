@@ -19,8 +19,8 @@ use super::plan::PlanOptions;
 use super::probe::ProbeOptions;
 use super::synthesize::SynthesizeOptions;
 use super::table::TableOptions;
-use crate::questions::sample_only::SampleOnly;
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use quorum_labels::sample_only::SampleOnly;
 use std::path::PathBuf;
 
 /// Improves a vision-language model on unlabelled images by training it on the majority of its own answers.

@@ -1,8 +1,8 @@
 //! `coordinator config`: the configuration as a run would use it, with the meaning of every key, or one key explained.
 
 use super::options::RunOptions;
-use crate::prepare::configuration;
 use crate::show::columns;
+use quorum_preflight::prepare::configuration;
 
 pub(super) fn config(options: &RunOptions, explained: Option<&str>, json: bool) -> anyhow::Result<()> {
     let width = columns(&console::Term::stdout());

@@ -3,12 +3,6 @@
 use super::options::RunOptions;
 use super::print::show;
 use super::subject::Subject;
-use crate::hub::{self, Part};
-use crate::prepare::fit::fit_positions;
-use crate::prepare::lengths::{Followed, Ruler};
-use crate::prepare::unusual::of_data;
-use crate::prepare::{test_data, training_data};
-use crate::record::images;
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use quorum_cluster::logging::tell;
@@ -16,7 +10,13 @@ use quorum_core::RunConfig;
 use quorum_core::answer::Label;
 use quorum_core::words::count;
 use quorum_data::{Dataset, Record};
+use quorum_hub::{self as hub, Part};
 use quorum_model::{Checkpoint, Processor};
+use quorum_preflight::prepare::fit::fit_positions;
+use quorum_preflight::prepare::lengths::{Followed, Ruler};
+use quorum_preflight::prepare::unusual::of_data;
+use quorum_preflight::prepare::{test_data, training_data};
+use quorum_store::record::images;
 use serde::Serialize;
 use std::path::Path;
 

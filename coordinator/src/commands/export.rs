@@ -1,12 +1,6 @@
 //! `coordinator export`: a checkpoint that the ledger names, verified, as a model directory with a model card.
 
 use super::cli::ExportOptions;
-use crate::ledger::{CheckpointRow, History};
-use crate::ledger::{recover, supervised_per_step};
-use crate::prepare::hash_model;
-use crate::record::aside::{self, Aside};
-use crate::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
-use crate::rundir::compared::Comparisons;
 use crate::show::card::{Facts, card, rounding};
 use crate::show::say;
 use anyhow::{Context, bail, ensure};
@@ -15,6 +9,12 @@ use quorum_core::verdict::rollback::Rollbacks;
 use quorum_core::words::count;
 use quorum_model::rounding::kept_in_bf16;
 use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions, StoredWeights};
+use quorum_preflight::prepare::hash_model;
+use quorum_store::ledger::{CheckpointRow, History};
+use quorum_store::ledger::{recover, supervised_per_step};
+use quorum_store::record::aside::{self, Aside};
+use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
+use quorum_store::rundir::compared::Comparisons;
 use std::path::{Path, PathBuf};
 
 pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {

@@ -1,15 +1,15 @@
 //! `coordinator extend`: gives a run more steps, in its own directory, and goes on with it if workers are asked for.
 
 use super::options::RunOptions;
-use crate::ledger::{Ledger, Write};
-use crate::prepare::resume;
-use crate::rundir::{REPORT, RunDir};
 use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use quorum_cluster::logging;
 use quorum_core::config::{self, RunConfig, Schedule};
 use quorum_core::shell;
 use quorum_core::words::count;
+use quorum_preflight::prepare::resume;
+use quorum_store::ledger::{Ledger, Write};
+use quorum_store::rundir::{REPORT, RunDir};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 

@@ -8,12 +8,6 @@ use super::output::Inputs;
 use super::output::table::{Column, TableFile};
 use super::scratch::{self, unless_stopped};
 use super::voters::{Panel, Place};
-use crate::prepare::{configuration, file_of, unlabelled_data};
-use crate::questions::fusion::Fusion;
-use crate::questions::lesson::Lesson;
-use crate::questions::material::{Material, Model};
-use crate::questions::pool::{Labelled, pooled_and_fused};
-use crate::record::voters;
 use crate::show::say;
 use anyhow::{Context, ensure};
 use clap::Args;
@@ -21,6 +15,12 @@ use quorum_cluster::logging::tell;
 use quorum_core::RunConfig;
 use quorum_core::config::ClusterSection;
 use quorum_core::words::count;
+use quorum_labels::fusion::Fusion;
+use quorum_labels::lesson::Lesson;
+use quorum_labels::material::{Material, Model};
+use quorum_labels::pool::{Labelled, pooled_and_fused};
+use quorum_preflight::prepare::{configuration, file_of, unlabelled_data};
+use quorum_store::record::voters;
 use std::path::PathBuf;
 
 #[derive(Debug, Clone, Args)]

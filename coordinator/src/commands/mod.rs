@@ -52,7 +52,7 @@ use clap::CommandFactory;
 fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote::VoteRule> {
     let mut request = options.request();
     request.set.insert(0, "data.train=".to_owned());
-    let rule = crate::prepare::configuration(&request)?.vote;
+    let rule = quorum_preflight::prepare::configuration(&request)?.vote;
     anyhow::ensure!(
         !rule.by_program(),
         "vote.extract_command is only used during a run: give your program the responses yourself, and its answers to `coordinator grade --pairs`"

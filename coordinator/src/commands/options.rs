@@ -1,8 +1,5 @@
 //! The flags of a run, which other sub-commands take, too.
 
-use crate::hub::{self, Backends, HubError, Part};
-use crate::launcher::Devices;
-use crate::prepare::RunRequest;
 use crate::show::Style;
 use anyhow::{bail, ensure};
 use clap::Args;
@@ -10,6 +7,9 @@ use quorum_cluster::logging::LogSpec;
 use quorum_core::config::{RunConfig, SHORT_ANSWERS};
 use quorum_core::words::count;
 use quorum_data::template::Template;
+use quorum_hub::{self as hub, Backends, HubError, Part};
+use quorum_preflight::prepare::RunRequest;
+use quorum_server::launcher::Devices;
 use std::path::PathBuf;
 
 /// What a run takes.

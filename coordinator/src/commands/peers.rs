@@ -4,14 +4,14 @@
 use super::options::RunOptions;
 use super::run::HALTED;
 use super::subrun::{Reported, Subruns, run_visibly};
-use crate::prepare::fit::{fit, lacking};
-use crate::prepare::{configuration, usable_training_data};
-use crate::rundir::LEDGER;
 use crate::show::say;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use quorum_core::RunConfig;
 use quorum_core::words::count;
+use quorum_preflight::prepare::fit::{fit, lacking};
+use quorum_preflight::prepare::{configuration, usable_training_data};
+use quorum_store::rundir::LEDGER;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone, Args)]

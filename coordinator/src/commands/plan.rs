@@ -1,10 +1,10 @@
 //! `coordinator plan`: prints what a run will need and what is wrong with it. Status 1 if anything keeps it from starting.
 
 use super::options::RunOptions;
-use crate::plan::gpus::Gpus;
-use crate::plan::{Setting, in_short, plan, text};
 use crate::show::columns;
 use clap::Args;
+use quorum_preflight::plan::gpus::Gpus;
+use quorum_preflight::plan::{Setting, in_short, plan, text};
 use std::process::ExitCode;
 
 #[derive(Debug, Clone, Args)]

@@ -2,9 +2,9 @@
 
 use super::output::{Inputs, Output};
 use super::view::source;
-use crate::rundir::RunDir;
-use crate::web::{Source, report_page};
 use anyhow::Context;
+use quorum_server::web::{Source, report_page};
+use quorum_store::rundir::RunDir;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

@@ -1,12 +1,12 @@
 //! `coordinator rewind`: takes back the steps behind the newest checkpoint, where a learner cannot replay them to the same bits.
 
 use super::at_rest::opened;
-use crate::ledger::{Ledger, Write};
-use crate::rundir::{REPORT, RunDir, checkpoints};
 use anyhow::anyhow;
 use quorum_cluster::logging;
 use quorum_core::shell;
 use quorum_core::words::count;
+use quorum_store::ledger::{Ledger, Write};
+use quorum_store::rundir::{REPORT, RunDir, checkpoints};
 use std::path::Path;
 
 pub(super) fn rewind(dir: &Path, older: bool) -> anyhow::Result<()> {

@@ -3,19 +3,7 @@
 use super::options::RunOptions;
 use super::running::{FAREWELL, begin};
 use super::voters::{self, Panel};
-use crate::launcher;
-use crate::ledger::Ledger;
-use crate::ledger::supervised_per_step;
-use crate::mirror::{self, Bucket, Mirror};
-use crate::prepare::fit::lacking;
-use crate::prepare::{Prepared, RunRequest, configuration, prepare};
-use crate::questions::material::Material;
-use crate::record::aside;
-use crate::run::{Handle, RunEnd};
-use crate::rundir::{ENDPOINTS, REPORT, RunDir};
-use crate::service::bind;
 use crate::show::{Progress, Report, Style, report, say, table};
-use crate::trace;
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
@@ -23,6 +11,18 @@ use quorum_cluster::watchdog::Watchdog;
 use quorum_core::config::RunConfig;
 use quorum_core::shell;
 use quorum_core::words;
+use quorum_labels::material::Material;
+use quorum_preflight::prepare::fit::lacking;
+use quorum_preflight::prepare::{Prepared, RunRequest, configuration, prepare};
+use quorum_server::launcher;
+use quorum_server::run::{Handle, RunEnd};
+use quorum_server::service::bind;
+use quorum_server::trace;
+use quorum_store::ledger::Ledger;
+use quorum_store::ledger::supervised_per_step;
+use quorum_store::mirror::{self, Bucket, Mirror};
+use quorum_store::record::aside;
+use quorum_store::rundir::{ENDPOINTS, REPORT, RunDir};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -72,8 +72,8 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     }
     let style = options.progress.resolved();
     let traces = trace::Wanted::of(options.trace, options.otlp.as_deref())?;
-    if crate::prepare::is_biased(&config) {
-        tracing::warn!("{}", crate::prepare::BIASED);
+    if quorum_preflight::prepare::is_biased(&config) {
+        tracing::warn!("{}", quorum_preflight::prepare::BIASED);
     }
     check_flags(options, &config)?;
     let place = mirror::wanted(&config.run.mirror).context("run.mirror")?;
@@ -99,7 +99,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         sockets = bind(&prepared.material.config.cluster)?;
     }
     if !options.engine_url.is_empty() {
-        prepared.notes.push(crate::run::SERVED.to_owned());
+        prepared.notes.push(quorum_server::run::SERVED.to_owned());
     }
     if prepared.material.config.rollout.partial {
         prepared.notes.push(PARTIAL.to_owned());
@@ -260,8 +260,8 @@ fn conclude(report: &Report, style: Style) {
 
 /// Whether nothing is left to do.
 pub(super) fn complete(prepared: &Prepared) -> bool {
-    let state = crate::run::state_of(&prepared.material, prepared.recovery.recovered.clone());
-    state.phase() == crate::state::Phase::Complete
+    let state = quorum_server::run::state_of(&prepared.material, prepared.recovery.recovered.clone());
+    state.phase() == quorum_scheduler::Phase::Complete
 }
 
 /// Waits for the end of the run, a signal, or with `answers_only` for the teacher's answers; with the signal's number and the time of SIGUSR1.
@@ -302,7 +302,7 @@ fn finish(material: &Material, dir: &RunDir) -> anyhow::Result<Report> {
     let questions = if material.config.eval.enabled { material.questions() } else { 0 };
     let set_aside = aside::report(material, &history.quarantine);
     let report = report(&history, &dir.path().display().to_string(), questions, per_step, set_aside)?;
-    let recovery = crate::ledger::recover(&history, per_step)?;
+    let recovery = quorum_store::ledger::recover(&history, per_step)?;
     for (version, evaluation) in &recovery.evaluations {
         dir.write_evaluation(*version, report.steps, evaluation)?;
     }

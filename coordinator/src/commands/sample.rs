@@ -3,18 +3,18 @@
 use super::options::RunOptions;
 use super::run::{begun, block_on, complete, watch_over};
 use super::running::begin;
-use crate::ledger::Ledger;
-use crate::prepare::{Prepared, configuration, prepare_as};
-use crate::questions::program::last_line;
-use crate::questions::sample_only::SampleOnly;
-use crate::run::RunEnd;
-use crate::rundir::ENDPOINTS;
-use crate::service::bind;
 use crate::show::{Progress, Style};
-use crate::{launcher, trace};
 use anyhow::{Context, bail};
 use quorum_cluster::foreign;
 use quorum_cluster::member::StopSignals;
+use quorum_labels::program::last_line;
+use quorum_labels::sample_only::SampleOnly;
+use quorum_preflight::prepare::{Prepared, configuration, prepare_as};
+use quorum_server::run::RunEnd;
+use quorum_server::service::bind;
+use quorum_server::{launcher, trace};
+use quorum_store::ledger::Ledger;
+use quorum_store::rundir::ENDPOINTS;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

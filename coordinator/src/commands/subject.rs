@@ -5,11 +5,11 @@ use super::export::Audience;
 use super::options::RunOptions;
 use super::output::Inputs;
 use super::scratch::unless_stopped;
-use crate::prepare::{RunRequest, configuration, placed};
-use crate::rundir::{CONFIG, LEDGER, RunDir};
 use anyhow::{Context, ensure};
 use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, Precision, load_resolved, preset};
+use quorum_preflight::prepare::{RunRequest, configuration, placed};
+use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
 use std::path::{Path, PathBuf};
 
 pub(super) struct Subject {

@@ -3,8 +3,6 @@
 
 use super::options::RunOptions;
 use super::scratch::checked;
-use crate::questions::sample_only::SampleOnly;
-use crate::rundir::LOCK;
 use crate::show::Style;
 use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
@@ -12,6 +10,8 @@ use quorum_cluster::member::StopSignals;
 use quorum_cluster::process::dies_with_us;
 use quorum_core::RunConfig;
 use quorum_core::words::count;
+use quorum_labels::sample_only::SampleOnly;
+use quorum_store::rundir::LOCK;
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};

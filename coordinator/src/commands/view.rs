@@ -1,13 +1,13 @@
 //! `coordinator view`: the page over a run directory, without a coordinator.
 
-use crate::ledger::{History, Recovery, recover, supervised_per_step};
-use crate::prepare::looked_at;
-use crate::questions::evaluate::figures_by_version;
-use crate::questions::material::Material;
-use crate::rundir::LEDGER;
-use crate::web::{Caller, Plain, Source, local_names, router, welcoming};
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::listen::{Listener, Purpose};
+use quorum_labels::evaluate::figures_by_version;
+use quorum_labels::material::Material;
+use quorum_preflight::prepare::looked_at;
+use quorum_server::web::{Caller, Plain, Source, local_names, router, welcoming};
+use quorum_store::ledger::{History, Recovery, recover, supervised_per_step};
+use quorum_store::rundir::LEDGER;
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

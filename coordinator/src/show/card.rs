@@ -4,15 +4,15 @@ mod method;
 mod usage;
 mod voters;
 
-use crate::questions::evaluate::{Figures, Gains};
-use crate::questions::fusion::Fusion;
-use crate::questions::outcome::{Level, Outcome};
-use crate::record::escape::{fenced, markdown};
 use crate::show::{MEASURES, cell};
 use method::method;
 use quorum_core::config::{ObjectiveKind, Precision, RunConfig};
 use quorum_core::verdict::rollback::Rollback;
 use quorum_core::words::count;
+use quorum_labels::evaluate::{Figures, Gains};
+use quorum_labels::fusion::Fusion;
+use quorum_labels::outcome::{Level, Outcome};
+use quorum_store::record::escape::{fenced, markdown};
 use std::fmt::Write;
 use std::path::Path;
 use usage::usage;
@@ -300,7 +300,7 @@ fn limits(out: &mut String, config: &RunConfig) {
 /// What a path is called: the repository's name in the hub's cache, else its last part.
 fn last(path: &str) -> String {
     let name = || Path::new(path).file_name().map_or_else(|| path.to_owned(), |n| n.to_string_lossy().into_owned());
-    crate::hub::named(path).unwrap_or_else(name)
+    quorum_hub::named(path).unwrap_or_else(name)
 }
 
 fn known(value: &str) -> &str {
@@ -310,7 +310,7 @@ fn known(value: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::questions::evaluate::Gain;
+    use quorum_labels::evaluate::Gain;
 
     fn gains(greedy: [f64; 3], mean: f64) -> Gains {
         let of = |change, low, high| Gain { change, interval: [low, high] };

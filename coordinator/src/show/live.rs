@@ -3,12 +3,13 @@
 
 use super::line::{bar, wrapped, wrapped_figures};
 use super::progress::{evaluated, figures, spent};
-use crate::questions::evaluate::Figures;
-use crate::questions::outcome::Outcome;
-use crate::record::words::{duration, thousands};
 use console::{Alignment, measure_text_width, pad_str, truncate_str};
 use quorum_cluster::foreign::inert;
 use quorum_core::words;
+use quorum_core::words::duration;
+use quorum_labels::evaluate::Figures;
+use quorum_labels::outcome::Outcome;
+use quorum_store::record::words::thousands;
 use serde_json::Value;
 
 /// Column of the fleet table that gives way when the terminal is narrow, and its least width.

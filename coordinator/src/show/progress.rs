@@ -2,12 +2,13 @@
 
 use super::line::{bar, columns, wrapped};
 use super::say::say;
-use crate::questions::evaluate::Figures;
-use crate::record::words::{duration, json_line, lost, thousands};
-use crate::record::{Event, Observer};
-use crate::state::{Phase, Waiting};
 use quorum_cluster::logging::{flush, foot, is_json, line};
 use quorum_core::words::count;
+use quorum_core::words::duration;
+use quorum_labels::evaluate::Figures;
+use quorum_scheduler::{Phase, Waiting};
+use quorum_store::record::words::{json_line, lost, thousands};
+use quorum_store::record::{Event, Observer};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
 use std::sync::{Mutex, PoisonError};

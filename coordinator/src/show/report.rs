@@ -1,12 +1,12 @@
 //! report.json: what a finished run reached, taken from the ledger and its comparisons alone, so that it can be made again at any time.
 
-use crate::ledger::{Contradiction, History, recover};
-use crate::questions::evaluate::{Figures, Gains};
-use crate::questions::outcome::Outcome;
-use crate::record::aside::AsideReport;
-use crate::rundir::compared::Comparisons;
 use quorum_core::config::{self, RunConfig};
 use quorum_core::verdict::{Level, Point, Probe, verdict};
+use quorum_labels::evaluate::{Figures, Gains};
+use quorum_labels::outcome::Outcome;
+use quorum_store::ledger::{Contradiction, History, recover};
+use quorum_store::record::aside::AsideReport;
+use quorum_store::rundir::compared::Comparisons;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
 //! Lines on stdout: those of `--progress json`, and the last words of a run.
 
-use crate::record::Event;
-use crate::record::words::json_line;
 use quorum_cluster::outlet::Outlet;
 use quorum_core::words;
+use quorum_store::record::Event;
+use quorum_store::record::words::json_line;
 use std::sync::LazyLock;
 
 static STDOUT: LazyLock<Outlet> = LazyLock::new(|| Outlet::new(std::io::stdout(), missed));

@@ -2,9 +2,9 @@
 
 use super::line::wrapped;
 use super::report::Report;
-use crate::questions::evaluate::{Figures, Gain, Gains};
-use crate::questions::outcome::Level;
 use quorum_core::words::count;
+use quorum_labels::evaluate::{Figures, Gain, Gains};
+use quorum_labels::outcome::Level;
 use std::fmt::Write;
 
 /// Columns of a sentence.
@@ -101,7 +101,7 @@ fn aside(out: &mut String, report: &Report) {
         let _ = writeln!(out, "  {one}");
     }
     if a.count() > a.first.len() as u64 {
-        let _ = writeln!(out, "  … more in {}/{}", report.run_dir, crate::record::aside::FILE);
+        let _ = writeln!(out, "  … more in {}/{}", report.run_dir, quorum_store::record::aside::FILE);
     }
 }
 
@@ -140,11 +140,11 @@ mod tests {
             checkpoint: "checkpoints/step-000003".into(),
             epochs: 1,
             quarantined: 0,
-            set_aside: crate::record::aside::AsideReport {
+            set_aside: quorum_store::record::aside::AsideReport {
                 train: 7,
                 test: 0,
                 running: 1,
-                first: vec![crate::record::aside::Aside {
+                first: vec![quorum_store::record::aside::Aside {
                     set: "train".into(),
                     file: "a.parquet".into(),
                     row: 3,

@@ -2,16 +2,16 @@
 
 use crate::commands::output::table::Column;
 use crate::commands::scratch::read_json;
-use crate::ledger::History;
-use crate::questions::evaluate::Graded;
-use crate::questions::material::Material;
-use crate::record::aside;
-use crate::record::images::{joined, relative};
-use crate::rundir::RunDir;
 use anyhow::Context;
 use quorum_core::Purpose;
 use quorum_core::vote::vote_with;
 use quorum_data::{Dataset, IMAGE_PLACEHOLDER};
+use quorum_labels::evaluate::Graded;
+use quorum_labels::material::Material;
+use quorum_store::ledger::History;
+use quorum_store::record::aside;
+use quorum_store::record::images::{joined, relative};
+use quorum_store::rundir::RunDir;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -2,12 +2,12 @@
 
 use super::{read_lines, write_lines};
 use crate::commands::answer::rows::Row;
-use crate::ledger::History;
-use crate::questions::lesson::Lesson;
-use crate::record::images::{joined, names};
 use anyhow::{Context, ensure};
 use quorum_core::vote::VoteRule;
 use quorum_data::{IMAGE_PLACEHOLDER, Record};
+use quorum_labels::lesson::Lesson;
+use quorum_store::ledger::History;
+use quorum_store::record::images::{joined, names};
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::path::Path;

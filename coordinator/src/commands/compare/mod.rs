@@ -1,5 +1,5 @@
 //! `coordinator compare`: whether a run's model got better, without labels. Both models answer, and somebody judges a random sample of the rows on
-//! which they differ. The statistics are in [`crate::questions::comparison`].
+//! which they differ. The statistics are in [`quorum_labels::comparison`].
 
 mod answers;
 mod model;
@@ -13,10 +13,10 @@ mod sides;
 
 use super::eval::judge::Judge;
 use super::options::RunOptions;
-use crate::rundir::compared::{COMPARE, Comparisons};
 use anyhow::{Context, bail};
 use clap::{ArgGroup, Args, value_parser};
 use page::{Conclude, Page};
+use quorum_store::rundir::compared::{COMPARE, Comparisons};
 use sample::{Judged, Sample};
 use sheet::Sheet;
 use sides::Sides;
@@ -147,7 +147,7 @@ fn write_lines(path: &Path, lines: impl IntoIterator<Item = serde_json::Value>) 
     let (dir, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
     fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
     let text: Vec<String> = lines.into_iter().map(|line| format!("{line}\n")).collect();
-    Ok(crate::rundir::replace(dir, &name, &text.concat())?)
+    Ok(quorum_store::rundir::replace(dir, &name, &text.concat())?)
 }
 
 /// Reads JSON lines, each of which is `what`.

@@ -5,11 +5,11 @@ use super::sample::Sample;
 use crate::commands::chat::RETRIES;
 use crate::commands::eval::judge::{Judge, UNDECIDED, Undecided, prompt};
 use crate::commands::scratch::unless_stopped;
-use crate::questions::comparison::Judgement;
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::logging::tell;
 use quorum_core::parallel::parallel;
 use quorum_core::words::count;
+use quorum_labels::comparison::Judgement;
 use serde_json::{Value, json};
 
 /// For rows without a label. docs/compare.md publishes it.

@@ -2,7 +2,6 @@
 
 use super::pairs::Choice;
 use super::sample::Sample;
-use crate::web::{Caller, POLICY, Plain, local_names, welcoming};
 use anyhow::{Context, anyhow, ensure};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
@@ -14,6 +13,7 @@ use quorum_cluster::listen::{Listener, Purpose};
 use quorum_cluster::logging::tell;
 use quorum_cluster::member::StopSignals;
 use quorum_core::words::count;
+use quorum_server::web::{Caller, POLICY, Plain, local_names, welcoming};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::net::{TcpListener, ToSocketAddrs};

@@ -1,15 +1,15 @@
 //! The rows on which two sets of answers differ, and how each is shown to a judge who must not know whose answer is whose.
 
 use crate::commands::answer::rows::Row;
-use crate::questions::comparison::{Judgement, differ};
-use crate::questions::material::Material;
-use crate::rundir::compared::Weights;
 use anyhow::{Context, ensure};
 use base64::Engine as _;
 use quorum_cluster::logging::tell;
 use quorum_core::answer::Grader;
 use quorum_core::words::count;
 use quorum_data::{Record, without_images};
+use quorum_labels::comparison::{Judgement, differ};
+use quorum_labels::material::Material;
+use quorum_store::rundir::compared::Weights;
 use serde::Deserialize;
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
@@ -81,7 +81,8 @@ impl Pair {
 
     /// The row's images.
     pub fn images(&self) -> anyhow::Result<Vec<TypedImage>> {
-        let typed = |bytes: Arc<[u8]>| (crate::web::image_type(&bytes).unwrap_or("application/octet-stream"), bytes);
+        let typed =
+            |bytes: Arc<[u8]>| (quorum_server::web::image_type(&bytes).unwrap_or("application/octet-stream"), bytes);
         let images: Result<_, _> = self.record.images.iter().map(|image| image.load().map(typed)).collect();
         images.with_context(|| format!("cannot show row {}", self.record.row))
     }

@@ -3,8 +3,8 @@
 use super::pairs::{Comparison, Pair};
 use super::{key, read_lines, write_lines};
 use crate::commands::scratch::read_json;
-use crate::questions::comparison::{JUDGEMENTS, Judgement, draw};
 use anyhow::Context;
+use quorum_labels::comparison::{JUDGEMENTS, Judgement, draw};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::HashMap;

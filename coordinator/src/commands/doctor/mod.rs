@@ -5,12 +5,12 @@ mod gradient;
 
 use super::options::RunOptions;
 use super::scratch::Scratch;
-use crate::launcher::{CHECK, executable};
 use crate::show::say;
 use clap::Args;
 use gradient::Trial;
 use quorum_cluster::process::ask;
 use quorum_core::words::count;
+use quorum_server::launcher::{CHECK, executable};
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
@@ -78,7 +78,7 @@ impl Deadline {
 
 pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<ExitCode> {
     let deadline = Deadline(Instant::now() + Duration::from_secs(options.seconds.into()));
-    let config = crate::prepare::configuration(&run.request())?;
+    let config = quorum_preflight::prepare::configuration(&run.request())?;
     RunOptions { workers: 1, ..run.clone() }.check_engines(&config)?;
     let mut checks = Vec::new();
     let mut tell = |found: Vec<Check>| {

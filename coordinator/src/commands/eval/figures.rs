@@ -1,10 +1,10 @@
 //! What was answered, question by question, and the figures over all of them. Pure but for its files.
 
 use super::metric::Metric;
-use crate::questions::evaluate::average;
-use crate::questions::interval::{DIFFERENCE, SCORE, interval};
 use anyhow::{Context, ensure};
 use quorum_core::config::EvalSection;
+use quorum_labels::evaluate::average;
+use quorum_labels::interval::{DIFFERENCE, SCORE, interval};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;

@@ -1,13 +1,13 @@
 //! A group as the ledger has it, read.
 
-use crate::ledger::{EvalRow, GroupRow};
-use crate::questions::lesson::Lesson;
 use anyhow::{Context, anyhow};
 use prost::Message;
 use quorum_core::group::Group;
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::VoteRecord;
+use quorum_labels::lesson::Lesson;
 use quorum_proto::v1;
+use quorum_store::ledger::{EvalRow, GroupRow};
 
 pub(super) struct Entry {
     pub step: u64,

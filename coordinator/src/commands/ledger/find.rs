@@ -1,11 +1,11 @@
 //! `coordinator ledger … find`: groups, one a line.
 
 use super::{Books, FindOptions};
-use crate::web::search::Needle;
 use anyhow::ensure;
 use quorum_cluster::foreign::printable;
 use quorum_core::vote::VoteRecord;
 use quorum_core::words::count;
+use quorum_server::web::search::Needle;
 use serde::Serialize;
 use std::fmt::Write;
 

@@ -2,13 +2,13 @@
 
 use super::Books;
 use super::tally::Right;
-use crate::ledger::EvalRow;
-use crate::questions::interval::{SCORE, interval};
-use crate::questions::lesson::Lesson;
-use crate::questions::pool::pooled;
-use crate::questions::teacher::Votes;
 use anyhow::{Context, ensure};
 use quorum_core::{Purpose, RunConfig};
+use quorum_labels::interval::{SCORE, interval};
+use quorum_labels::lesson::Lesson;
+use quorum_labels::pool::pooled;
+use quorum_labels::teacher::Votes;
+use quorum_store::ledger::EvalRow;
 use serde_json::{Value, json};
 
 /// The pseudo-labels of all generations under one rule.

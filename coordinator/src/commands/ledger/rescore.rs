@@ -4,9 +4,6 @@ use super::entry::Entry;
 use super::pseudo_labels::Relabelled;
 use super::tally::{Right, Tally, paying};
 use super::{Books, RescoreOptions};
-use crate::questions::pay::{Due, blanks, pay, pay_teacher, use_of};
-use crate::questions::teacher::Votes;
-use crate::rundir::CONFIG;
 use anyhow::{bail, ensure};
 use quorum_core::RunConfig;
 use quorum_core::answer::Grader;
@@ -14,6 +11,9 @@ use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
 use quorum_core::vote::{self, VoteRecord};
 use quorum_core::words::count;
+use quorum_labels::pay::{Due, blanks, pay, pay_teacher, use_of};
+use quorum_labels::teacher::Votes;
+use quorum_store::rundir::CONFIG;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -314,8 +314,8 @@ fn remarks(out: &mut String, sums: &Sums, same: bool, asked: &RunConfig) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::questions::pay::answers;
     use quorum_core::vote::VoteRule;
+    use quorum_labels::pay::answers;
 
     #[test]
     fn a_program_is_not_asked_again_but_compared_with() {

@@ -3,11 +3,11 @@
 use super::Books;
 use super::entry::Entry;
 use super::find::excerpt;
-use crate::questions::lesson::Lesson;
 use anyhow::{Context, ensure};
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::VoteRecord;
 use quorum_core::words::count;
+use quorum_labels::lesson::Lesson;
 use std::fmt::Write;
 
 // Writing to a String cannot fail.

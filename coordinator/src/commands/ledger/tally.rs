@@ -1,7 +1,7 @@
 //! What groups were paid, added up. Pure.
 
-use crate::questions::pay::Use;
 use quorum_core::vote::VoteRecord;
+use quorum_labels::pay::Use;
 
 /// How often something was right, of those where that is known.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

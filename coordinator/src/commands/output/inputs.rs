@@ -1,11 +1,11 @@
 //! What a command reads, and so must not write over.
 
 use super::{identity, resolved};
-use crate::record::aside;
-use crate::rundir::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT};
 use anyhow::{bail, ensure};
 use quorum_core::RunConfig;
 use quorum_data::{Limits, decode};
+use quorum_store::record::aside;
+use quorum_store::rundir::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT};
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::Read;

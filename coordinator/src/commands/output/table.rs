@@ -1,9 +1,9 @@
 //! A table of one result a row, as JSON lines, CSV or parquet: the same columns in each format.
 
 use super::{Inputs, Output};
-use crate::record::escape::write_csv;
 use anyhow::{Context, bail};
 use quorum_data::table::{Cells, Table};
+use quorum_store::record::escape::write_csv;
 use serde_json::Value;
 use std::fs::File;
 use std::io::{BufWriter, Write};

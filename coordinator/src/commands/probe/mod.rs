@@ -8,13 +8,13 @@ mod text;
 use super::options::RunOptions;
 use super::scratch::Scratch;
 use super::subrun::{Subruns, run_forwarding_signals};
-use crate::prepare::{RunRequest, configuration, fit::lacking};
-use crate::questions::sample_only::SampleOnly;
 use crate::show::columns;
 use anyhow::{bail, ensure};
 use clap::Args;
 use quorum_cluster::logging;
 use quorum_core::probe::Outlook;
+use quorum_labels::sample_only::SampleOnly;
+use quorum_preflight::prepare::{RunRequest, configuration, fit::lacking};
 use rehearsal::Rehearsal;
 use std::process::ExitCode;
 

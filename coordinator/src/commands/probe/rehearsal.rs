@@ -1,7 +1,6 @@
 //! The run that `probe` looks at: its questions, written as a data set of their own, and its configuration.
 
 use crate::commands::scratch::{cluster, section, written};
-use crate::prepare::{fit::fit, training_data};
 use anyhow::Context;
 use quorum_core::RunConfig;
 use quorum_core::config::{CheckpointSection, ObjectiveKind, TeacherSection, ViewSection};
@@ -9,6 +8,7 @@ use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
 use quorum_data::decode::Limits;
 use quorum_data::{Record, blank, order, prompts_of_step};
+use quorum_preflight::prepare::{fit::fit, training_data};
 use std::path::Path;
 
 /// The run's directory, in the probe's.
@@ -44,7 +44,7 @@ impl Rehearsal {
         if !config.data.train_labels.is_empty() {
             train.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
         }
-        for note in crate::prepare::unusual::of_data(Some(&train), None) {
+        for note in quorum_preflight::prepare::unusual::of_data(Some(&train), None) {
             quorum_cluster::logging::tell(&format!("note: {note}"));
         }
         let n = (prompts as usize).min(train.len());

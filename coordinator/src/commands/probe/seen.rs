@@ -1,17 +1,17 @@
 //! What the rehearsal's ledger says, judged.
 
 use super::rehearsal::Rehearsal;
-use crate::ledger::{Browser, Ledger, SAMPLING_SECONDS};
-use crate::questions::pay::{Use, use_of};
-use crate::record::step_metrics::{self, Responses};
-use crate::rundir::LEDGER;
 use anyhow::{Context, anyhow, ensure};
 use prost::Message;
 use quorum_core::anchor::Anchors;
 use quorum_core::group::Group;
 use quorum_core::probe::{Forecast, Sampled, forecast};
 use quorum_core::verdict::Point;
+use quorum_labels::pay::{Use, use_of};
 use quorum_proto::v1;
+use quorum_store::ledger::{Browser, Ledger, SAMPLING_SECONDS};
+use quorum_store::record::step_metrics::{self, Responses};
+use quorum_store::rundir::LEDGER;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;

@@ -1,8 +1,8 @@
 //! The result of a probe for people.
 
 use super::seen::Seen;
-use crate::record::words::duration;
 use quorum_core::probe::Outlook;
+use quorum_core::words::duration;
 use quorum_core::words::{count, hanging};
 use std::fmt::Write;
 

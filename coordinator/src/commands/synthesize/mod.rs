@@ -10,8 +10,6 @@ pub(super) mod summary;
 
 use super::options::RunOptions;
 use super::output::{Inputs, Output};
-use crate::prepare::unusual::of_data;
-use crate::prepare::{RunRequest, configuration, training_data};
 use crate::show::say;
 use anyhow::{Context, ensure};
 use ask::Mode;
@@ -19,6 +17,8 @@ use clap::Args;
 use quorum_core::words::count;
 use quorum_data::Record;
 use quorum_data::writer::write_parquet;
+use quorum_preflight::prepare::unusual::of_data;
+use quorum_preflight::prepare::{RunRequest, configuration, training_data};
 use sampled::Asker;
 use serde_json::Value;
 use std::cell::Cell;
@@ -88,7 +88,7 @@ struct Made {
 
 pub(super) fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Result<()> {
     let config = configuration(&RunRequest { resume: None, ..run.request() })?;
-    if let Some(line) = crate::prepare::fit::lacking(&config) {
+    if let Some(line) = quorum_preflight::prepare::fit::lacking(&config) {
         anyhow::bail!(line);
     }
     ensure!(options.to.extension().is_some_and(|e| e == "parquet"), "--to must name a .parquet file");

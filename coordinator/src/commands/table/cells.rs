@@ -3,10 +3,10 @@
 use crate::commands::eval::figures::{Answered, FIGURES, Mean, mean_of};
 use crate::commands::scratch::read_json;
 use crate::commands::synthesize::summary::Summary;
-use crate::questions::evaluate::average;
-use crate::questions::interval::{DIFFERENCE, SCORE};
-use crate::rundir::REPORT;
 use anyhow::{Context, ensure};
+use quorum_labels::evaluate::average;
+use quorum_labels::interval::{DIFFERENCE, SCORE};
+use quorum_store::rundir::REPORT;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;

@@ -3,11 +3,11 @@
 use super::plan::{evaluation, settings, training};
 use super::wanted::{Data, Wanted};
 use crate::commands::output;
-use crate::hub::{self, Part};
-use crate::prepare::unusual::of_data;
-use crate::prepare::{hash_model, test_data, training_data};
 use anyhow::Context;
+use quorum_hub::{self as hub, Part};
 use quorum_model::Checkpoint;
+use quorum_preflight::prepare::unusual::of_data;
+use quorum_preflight::prepare::{hash_model, test_data, training_data};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

@@ -10,9 +10,9 @@ use crate::commands::output::Output;
 use crate::commands::scratch::read_json;
 use crate::commands::subrun::{Subruns, run_quietly};
 use crate::commands::synthesize::summary::Summary;
-use crate::rundir::{CONFIG, REPORT};
 use anyhow::{Context, ensure};
 use quorum_core::config;
+use quorum_store::rundir::{CONFIG, REPORT};
 use std::path::{Path, PathBuf};
 
 pub(super) struct Program<'a> {

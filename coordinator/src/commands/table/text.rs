@@ -3,7 +3,7 @@
 use super::cells::{Figures, Row};
 use crate::commands::eval::figures::{FIGURES, Mean};
 use crate::commands::synthesize::summary::Summary;
-use crate::record::escape;
+use quorum_store::record::escape;
 
 const COST: &str =
     "Responses and tokens count training steps only. Seconds also include sampling by teachers, judges and synthesis.";

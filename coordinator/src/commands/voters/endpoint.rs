@@ -2,8 +2,6 @@
 
 use super::stored::{Replies, Said};
 use crate::commands::chat::{Chat, RETRIES, Reply, Unanswered};
-use crate::questions::ballot::{Ballot, Ballots};
-use crate::questions::material::Material;
 use anyhow::{Context, anyhow, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use image::codecs::jpeg::JpegEncoder;
@@ -14,6 +12,8 @@ use quorum_core::fusion::voter::{endpoint, host};
 use quorum_core::parallel::parallel;
 use quorum_core::words::count;
 use quorum_data::{IMAGE_PLACEHOLDER, ImageBytes, Limits, Record};
+use quorum_labels::ballot::{Ballot, Ballots};
+use quorum_labels::material::Material;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;

@@ -5,14 +5,6 @@ use super::recorded::Earlier;
 use crate::commands::options::RunOptions;
 use crate::commands::scratch::without_steps;
 use crate::commands::subrun::{Subruns, run_visibly};
-use crate::hub::{self, Part};
-use crate::ledger::Ledger;
-use crate::prepare::rows_file;
-use crate::questions::ballot::{Ballot, Ballots, Proposals};
-use crate::questions::evaluate::Graded;
-use crate::questions::material::Material;
-use crate::questions::sample_only::SampleOnly;
-use crate::rundir::LEDGER;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::tell;
 use quorum_core::config::digest;
@@ -20,7 +12,15 @@ use quorum_core::fusion::voter::Voter;
 use quorum_core::words::count;
 use quorum_core::{Purpose, RunConfig};
 use quorum_data::Record;
+use quorum_hub::{self as hub, Part};
+use quorum_labels::ballot::{Ballot, Ballots, Proposals};
+use quorum_labels::evaluate::Graded;
+use quorum_labels::material::Material;
+use quorum_labels::sample_only::SampleOnly;
 use quorum_model::{Arithmetic, Checkpoint};
+use quorum_preflight::prepare::rows_file;
+use quorum_store::ledger::Ledger;
+use quorum_store::rundir::LEDGER;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
@@ -202,7 +202,7 @@ fn read(material: &Material, records: &[&Record], dir: &Path) -> anyhow::Result<
     let [greedy, sampled] =
         [Purpose::EvalGreedy, Purpose::EvalSampled].map(|purpose| HashMap::<_, _>::from_iter(of(purpose)));
     let ballot = |record: &&Record| {
-        let graded = |answers: &HashMap<u64, &crate::ledger::EvalRow>| {
+        let graded = |answers: &HashMap<u64, &quorum_store::ledger::EvalRow>| {
             answers.get(&record.row).map(|e| e.read::<Graded>()).transpose()
         };
         let ballot = match graded(&greedy)?.filter(|graded| graded.tokens > 0) {

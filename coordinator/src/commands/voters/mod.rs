@@ -7,21 +7,21 @@ mod stored;
 pub(super) mod train;
 
 use super::options::RunOptions;
-use crate::ledger::Ledger;
-use crate::prepare::file_of;
-use crate::questions::ballot::{Ballot, Ballots};
-use crate::questions::lesson::Lesson;
-use crate::questions::material::Material;
-use crate::record::words::duration;
-use crate::rundir::LEDGER;
 use anyhow::{Context, ensure};
 use endpoint::Endpoint;
 use local::Local;
 use quorum_cluster::logging::tell;
 use quorum_core::fusion::voter::{self, Voter};
 use quorum_core::words::count;
+use quorum_core::words::duration;
 use quorum_core::{RunConfig, vote};
 use quorum_data::Record;
+use quorum_labels::ballot::{Ballot, Ballots};
+use quorum_labels::lesson::Lesson;
+use quorum_labels::material::Material;
+use quorum_preflight::prepare::file_of;
+use quorum_store::ledger::Ledger;
+use quorum_store::rundir::LEDGER;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 

@@ -1,18 +1,18 @@
 //! Voters that have answered already: a file of answers from any tool, or an earlier run.
 
-use crate::ledger::Ledger;
-use crate::prepare::file_of;
-use crate::questions::ballot::{Ballot, Ballots};
-use crate::questions::lesson::Lesson;
-use crate::questions::material::Material;
-use crate::record::images::{joined, names};
-use crate::rundir::LEDGER;
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::logging::tell;
 use quorum_core::fusion::voter::Voter;
 use quorum_core::{Purpose, RunConfig, config, shell};
 use quorum_data::dataset::{Field, read_fields};
 use quorum_data::{Record, without_images};
+use quorum_labels::ballot::{Ballot, Ballots};
+use quorum_labels::lesson::Lesson;
+use quorum_labels::material::Material;
+use quorum_preflight::prepare::file_of;
+use quorum_store::ledger::Ledger;
+use quorum_store::record::images::{joined, names};
+use quorum_store::rundir::LEDGER;
 use std::collections::HashMap;
 use std::path::Path;
 

@@ -2,10 +2,10 @@
 
 use super::{Panel, Place};
 use crate::commands::options::RunOptions;
-use crate::ledger::Write;
-use crate::prepare::Prepared;
-use crate::state::Task;
 use quorum_core::Purpose;
+use quorum_core::Task;
+use quorum_preflight::prepare::Prepared;
+use quorum_store::ledger::Write;
 use std::time::Instant;
 
 /// In the run directory, until the ledger has the ballots.

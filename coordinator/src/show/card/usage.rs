@@ -1,9 +1,9 @@
 //! The card's example, which asks a question as the run's evaluations did.
 
 use super::{Facts, quoted};
-use crate::record::escape::fenced;
 use quorum_core::RunConfig;
 use quorum_data::template::Template;
+use quorum_store::record::escape::fenced;
 
 pub(super) fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
     *out += &format!("## Use\n\n{}\n", fenced("python", &example(config, facts)));

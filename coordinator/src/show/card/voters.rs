@@ -1,7 +1,7 @@
 //! The card's section on who made the labels, and how each was weighed.
 
-use crate::questions::fusion::Fusion;
-use crate::record::escape::markdown;
+use quorum_labels::fusion::Fusion;
+use quorum_store::record::escape::markdown;
 use std::fmt::Write;
 
 pub(super) fn section(out: &mut String, fusion: &Fusion) {

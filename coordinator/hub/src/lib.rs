@@ -1,0 +1,271 @@
+//! Models and data sets by their name on the Hugging Face hub: `hf://ORGANISATION/NAME[@REVISION]`, models also without `hf://`. They are fetched into the hub's usual cache, where `hf download` and
+//! transformers find them too, and the run goes on with the directory there. The network part is behind the cargo feature `hub`.
+
+// These macros panic when the stream is closed, and a process must outlive its readers.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod bundled;
+#[cfg(feature = "hub")]
+mod fetch;
+#[cfg(feature = "hub")]
+mod progress;
+#[cfg(feature = "hub")]
+mod snapshot;
+mod support;
+#[cfg(all(test, feature = "hub"))]
+mod tests;
+
+pub use support::Backends;
+pub use support::ONLY_VOTES;
+
+use quorum_core::config::RunConfig;
+use std::path::{Path, PathBuf};
+
+const SCHEME: &str = "hf://";
+
+/// What is fetched of a model.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    Whole,
+    /// All but the weights: enough for a plan.
+    Shapes,
+    /// The whole if these can compute it. Otherwise it is refused, from the hub or not.
+    For(Backends),
+}
+
+/// Why something of the hub is not here.
+#[derive(Debug, thiserror::Error)]
+#[error("{key}: {place}: {reason}")]
+pub struct HubError {
+    key: &'static str,
+    place: String,
+    reason: String,
+}
+
+/// A repository of the hub.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Name {
+    data: bool,
+    /// Empty for the hub's oldest models.
+    owner: String,
+    name: String,
+    revision: Option<String>,
+    subset: Option<String>,
+    split: Option<String>,
+}
+
+/// Whether a path names something on the hub.
+pub fn is_name(path: &str) -> bool {
+    path.starts_with(SCHEME)
+}
+
+/// Whether `model.path` names a model on the hub: with the scheme, or as `ORGANISATION/NAME` if there is no such local path.
+pub fn is_model_name(path: &str) -> bool {
+    // A preset that is started outside the repository must not download somebody's `assets/model`.
+    let has_owner = |name: Name| !matches!(name.owner.as_str(), "" | "assets");
+    is_name(path) || (parse(path, false).is_ok_and(has_owner) && Path::new(path).symlink_metadata().is_err())
+}
+
+fn is_remote(key: &str, place: &str) -> bool {
+    if key == "model.path" { is_model_name(place) } else { is_name(place) }
+}
+
+/// The keys that may name something of the hub, with their values.
+fn places(config: &mut RunConfig) -> [(&'static str, &mut String); 4] {
+    let data = &mut config.data;
+    [
+        ("model.path", &mut config.model.path),
+        ("data.train", &mut data.train),
+        ("data.train_labels", &mut data.train_labels),
+        ("data.test", &mut data.test),
+    ]
+}
+
+/// Whether anything is to be fetched.
+pub fn is_asked(config: &mut RunConfig) -> bool {
+    places(config).iter().any(|(key, place)| is_remote(key, place))
+}
+
+/// The configuration with directories where it names repositories of the hub or bundled assets; what is not there yet is fetched.
+///
+/// # Errors
+/// By key: a name that is none, a repository that is not there or not for everybody, a hub that is not reached or falls silent.
+pub fn fetched(config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
+    let mut config = crate::bundled::located(config);
+    let name = config.model.path.clone();
+    for (key, place) in places(&mut config).into_iter().filter(|(key, place)| is_remote(key, place)) {
+        let found = parse(place, key != "model.path").and_then(|name| {
+            let directory = directory(&name, part)?;
+            Ok(format!("{}{}", std::path::absolute(&directory).unwrap_or(directory).display(), name.selection()))
+        });
+        let local =
+            if is_name(place) { "" } else { "there is no such local directory, so it was tried as a hub name: " };
+        *place = found.map_err(|reason| HubError { key, place: place.clone(), reason: format!("{local}{reason}") })?;
+    }
+    if let Part::For(backends) = part
+        && let Some(reason) = backends.refusal(config.model.path.as_ref(), &name)
+    {
+        return Err(HubError { key: "model.path", place: name, reason });
+    }
+    Ok(config)
+}
+
+/// The directory of a voter's model, which is fetched if it is on the hub.
+pub fn voter(source: &str, part: Part) -> Result<PathBuf, HubError> {
+    if !is_model_name(source) {
+        return Ok(source.into());
+    }
+    let local =
+        if is_name(source) { "" } else { "there is no such file or directory, so it was tried as a hub name: " };
+    let found = parse(source, false).and_then(|name| directory(&name, part));
+    found.map_err(|reason| HubError { key: "--voter", place: source.into(), reason: format!("{local}{reason}") })
+}
+
+/// A run that has begun (`then`) keeps the directories that its names of the hub led to, whatever the hub has there by now.
+pub fn keep(config: &mut RunConfig, mut then: RunConfig) {
+    for ((key, place), (_, before)) in places(config).into_iter().zip(places(&mut then)) {
+        let asked = parse(place, key != "model.path").ok().map(|name| name.id() + &name.selection());
+        if is_remote(key, place) && asked.is_some() && asked == named(before) {
+            place.clone_from(before);
+        }
+    }
+}
+
+/// What stands behind the scheme.
+fn parse(path: &str, data: bool) -> Result<Name, String> {
+    let rest = path.strip_prefix(SCHEME).unwrap_or(path);
+    let (rest, split) = match rest.split_once('#') {
+        Some((rest, split)) if data => (rest, Some(split.to_owned())),
+        _ => (rest, None),
+    };
+    let rest = if data { rest.strip_prefix("datasets/").unwrap_or(rest) } else { rest };
+    let (id, revision) = match rest.split_once('@') {
+        Some((id, revision)) => (id, Some(revision.to_owned())),
+        None => (rest, None),
+    };
+    let (owner, name) = id.split_once('/').unwrap_or(("", id));
+    let (name, subset) = match name.split_once('/') {
+        Some((name, subset)) if data => (name, Some(subset.to_owned())),
+        _ => (name, None),
+    };
+    let inside = subset.iter().flat_map(|subset| subset.split('/')).all(|part| part.contains(|c: char| c != '.'));
+    let plain = |part: &str| {
+        part.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) && part.contains(|c: char| c != '.')
+    };
+    let sound = inside && plain(name) && (plain(owner) || !id.contains('/')) && revision.as_deref() != Some("");
+    if !sound {
+        let form = if data {
+            "hf://ORGANISATION/NAME[/SUBSET][@REVISION][#SPLIT]"
+        } else {
+            "hf://ORGANISATION/NAME[@REVISION]"
+        };
+        return Err(format!("this is not a hub name; give {form}"));
+    }
+    Ok(Name { data, owner: owner.to_owned(), name: name.to_owned(), revision, subset, split })
+}
+
+#[cfg(feature = "hub")]
+fn directory(name: &Name, part: Part) -> Result<PathBuf, String> {
+    fetch::Hub::of_environment().snapshot(name, part)
+}
+
+#[cfg(not(feature = "hub"))]
+fn directory(name: &Name, _: Part) -> Result<PathBuf, String> {
+    let id = name.id();
+    let kind = if name.data { "--repo-type dataset " } else { "" };
+    Err(format!(
+        "this coordinator was built without the hub: build it with `cargo build --release --features quorum-coordinator/hub`, or `hf download {id} {kind}--local-dir DIR` and give DIR"
+    ))
+}
+
+impl Name {
+    /// `/SUBSET#SPLIT`, as far as they are given.
+    fn selection(&self) -> String {
+        let marked =
+            |mark, part: &Option<String>| part.as_ref().map(|part| format!("{mark}{part}")).unwrap_or_default();
+        marked('/', &self.subset) + &marked('#', &self.split)
+    }
+
+    /// As the hub writes it.
+    fn id(&self) -> String {
+        if self.owner.is_empty() { self.name.clone() } else { format!("{}/{}", self.owner, self.name) }
+    }
+}
+
+/// The name of the repository that a directory of the hub's cache holds, with the subset and split of a data set.
+pub fn named(path: &str) -> Option<String> {
+    let (repository, commit) = path.trim_end_matches('/').rsplit_once("/snapshots/")?;
+    let repository = repository.rsplit('/').next()?;
+    let id = repository.strip_prefix("models--").or_else(|| repository.strip_prefix("datasets--"))?;
+    Some(id.replace("--", "/") + commit.trim_start_matches(|c| !matches!(c, '/' | '#')))
+}
+
+#[cfg(test)]
+mod names {
+    use super::*;
+
+    #[test]
+    fn names_have_an_owner_a_revision_and_a_split() {
+        let of = |path, data| parse(path, data).map(|n| (n.id(), n.revision.clone(), n.selection()));
+        let some = |id: &str, revision: Option<&str>, split: &str| {
+            Ok((id.to_owned(), revision.map(str::to_owned), split.to_owned()))
+        };
+        assert_eq!(of("hf://Qwen/Qwen2.5-VL-3B-Instruct", false), some("Qwen/Qwen2.5-VL-3B-Instruct", None, ""));
+        assert_eq!(of("hf://gpt2@refs/pr/1", false), some("gpt2", Some("refs/pr/1"), ""));
+        let data = "hf://datasets/hiyouga/geometry3k@main#train";
+        assert_eq!(of(data, true), some("hiyouga/geometry3k", Some("main"), "#train"));
+        assert_eq!(of("hf://MMMU/MMMU/Math@v1#dev", true), some("MMMU/MMMU", Some("v1"), "/Math#dev"));
+        assert!(of("hf://a/b/../c", true).is_err());
+        for wrong in
+            ["hf://", "hf:///x", "hf://x/", "hf://a/b/c", "hf://a/..", "hf://a/b@", "hf://a/b c", "hf://a/b#train"]
+        {
+            assert!(of(wrong, false).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_model_needs_no_scheme_and_a_local_directory_wins() {
+        for name in ["HuggingFaceTB/SmolVLM-256M-Instruct", "a/b@refs/pr/1", "hf://gpt2", "hf://src/lib.rs"] {
+            assert!(is_model_name(name), "{name}");
+        }
+        for path in ["src/lib.rs", "", "model", "./model", "../model", "/a/b", "~/b", "a/b/", "a/b/c", "assets/model"] {
+            assert!(!is_model_name(path), "{path}");
+        }
+        assert!(!is_remote("data.train", "a/b"));
+    }
+
+    #[test]
+    fn a_directory_of_the_cache_goes_by_its_repository() {
+        let name = |path| named(path).unwrap_or_default();
+        assert_eq!(name("/cache/huggingface/hub/models--Qwen--Qwen2-VL-2B/snapshots/0a1b"), "Qwen/Qwen2-VL-2B");
+        assert_eq!(name("/c/datasets--hiyouga--geometry3k/snapshots/0a1b#test"), "hiyouga/geometry3k#test");
+        assert_eq!(name("/models/Qwen2-VL-2B"), "");
+    }
+
+    #[test]
+    fn a_run_keeps_the_directories_it_began_with() {
+        let (mut now, mut then) = (RunConfig::default(), RunConfig::default());
+        now.model.path = "a/model".into();
+        now.data.train = "hf://datasets/a/data/main#train".into();
+        now.data.test = "hf://b/data#test".into();
+        then.model.path = "/c/models--a--model/snapshots/01".into();
+        then.data.train = "/c/datasets--a--data/snapshots/02/main#train".into();
+        then.data.test = "/c/datasets--a--data/snapshots/02#test".into();
+        keep(&mut now, then.clone());
+        assert_eq!((&now.model, &now.data.train), (&then.model, &then.data.train));
+        assert_eq!(now.data.test, "hf://b/data#test");
+    }
+
+    #[cfg(not(feature = "hub"))]
+    #[test]
+    fn without_the_hub_the_way_is_said() {
+        let mut config = RunConfig::default();
+        config.data.train = "hf://hiyouga/geometry3k#train".into();
+        let error = fetched(config, Part::Whole).unwrap_err().to_string();
+        for part in
+            ["data.train: hf://hiyouga/geometry3k#train", "--features quorum-coordinator/hub", "--repo-type dataset"]
+        {
+            assert!(error.contains(part), "{error}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Whether a command's learner and sampler can compute a model. It takes only config.json, so it is known before weights are downloaded.
+
+use quorum_model::{Arithmetic, ModelConfig};
+use std::path::Path;
+
+/// What is said of a contrastive model in the place of a VLM.
+pub const ONLY_VOTES: &str = "this is a contrastive model, which writes no answers; give it as --voter to `coordinator label` or `coordinator train`";
+
+/// What a family must have for each of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Backends {
+    learner: Arithmetic,
+    sampler: Arithmetic,
+}
+
+impl Backends {
+    /// From the devices of each; `None` where our own engine is not used.
+    pub fn on(learner: Option<&[String]>, sampler: Option<&[String]>) -> Self {
+        let needed = |devices: Option<&[String]>| match devices {
+            None => Arithmetic::Library,
+            Some(devices) if devices.iter().all(|device| device == "cpu") => Arithmetic::Cpu,
+            Some(_) => Arithmetic::Everywhere,
+        };
+        Self { learner: needed(learner), sampler: needed(sampler) }
+    }
+
+    /// Why they cannot compute the model in `dir`, which the user calls `name`, with the command that works.
+    pub fn refusal(self, dir: &Path, name: &str) -> Option<String> {
+        let family = ModelConfig::from_json(std::fs::read(dir.join("config.json")).ok()?).ok()?.family;
+        if family.is_contrastive() {
+            return Some(ONLY_VOTES.into());
+        }
+        let [torch, server] = [self.learner, self.sampler].map(|needed| needed > family.arithmetic);
+        let mut words = vec!["coordinator".to_owned()];
+        let mut given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+        while let Some(word) = given.next() {
+            match word.strip_prefix("--workers").filter(|_| server) {
+                Some("") => drop(given.next()),
+                Some(_) => {}
+                None => words.push(quoted(&word)),
+            }
+        }
+        words.extend(torch.then(|| "--set learner.backend=torch".to_owned()));
+        let launch = quoted(&format!("vllm serve {}", quoted(name.trim_start_matches(super::SCHEME))));
+        words
+            .extend(server.then(|| format!("--workers 1 --engine-url http://127.0.0.1:8000 --engine-launch {launch}")));
+        let limit = if family.arithmetic == Arithmetic::Cpu { " on GPUs" } else { "" };
+        (torch || server).then(|| {
+            let (kind, command) = (family.model_type, words.join(" "));
+            format!("Quorum's own engine does not compute {kind} models{limit}; with PyTorch and vLLM installed (docs/torch.md), run:\n  {command}")
+        })
+    }
+}
+
+/// As one word of a shell.
+fn quoted(word: &str) -> String {
+    let plain = !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "-_./:=,@+".contains(c));
+    if plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}

@@ -1,0 +1,209 @@
+//! A hub of our own that speaks the API as far as a download needs it.
+#![allow(clippy::unwrap_used)]
+
+use super::fetch::Hub;
+use super::{Backends, Name, Part, parse};
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";
+const FILES: [(&str, &str); 11] = [
+    ("config.json", r#"{"model_type": "gemma3"}"#),
+    ("tokenizer.json", "{\"version\": 1}"),
+    ("model.safetensors", "weights"),
+    ("model.fp16.safetensors", "a variant"),
+    ("model.safetensors.index.json", r#"{"weight_map": {"a": "part-1.safetensors", "b": "part-2.safetensors"}}"#),
+    ("part-1.safetensors", "wei"),
+    ("part-2.safetensors", "ghts"),
+    ("pytorch_model.bin", "the same weights"),
+    ("consolidated.safetensors", "and again"),
+    ("onnx/model.safetensors", "and again"),
+    (".gitattributes", ""),
+];
+const DATA: [(&str, &str); 6] = [
+    ("Art/dev-00000-of-00001.parquet", "art"),
+    ("Math/dev-00000-of-00002.parquet", "twice"),
+    ("Math/dev-00001-of-00002.parquet", "twice"),
+    ("Math/validation-00000-of-00001.parquet", "more"),
+    ("Math/test-00000-of-00002.parquet", "arrives"),
+    ("Math/test-00001-of-00002.parquet", "refused"),
+];
+
+/// Where it listens, and the requests that came.
+fn hub(silent: bool) -> (String, Arc<Mutex<Vec<String>>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("http://{}", listener.local_addr().unwrap());
+    let asked = Arc::new(Mutex::new(Vec::new()));
+    let seen = asked.clone();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let seen = seen.clone();
+            std::thread::spawn(move || answer(stream, &seen, silent));
+        }
+    });
+    (address, asked)
+}
+
+fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Option<()> {
+    let mut lines = BufReader::new(stream.try_clone().ok()?).lines().map_while(Result::ok);
+    let request = lines.next()?;
+    lines.find(String::is_empty)?;
+    seen.lock().unwrap().push(request.clone());
+    let (method, path) = request.strip_suffix(" HTTP/1.1")?.split_once(' ')?;
+    let files = if path.contains("/datasets/") { &DATA[..] } else { &FILES };
+    let tree: Vec<_> = files
+        .iter()
+        .filter(|(file, _)| !path.contains("/sharded") || *file != "model.safetensors")
+        .map(|(path, text)| serde_json::json!({"type": "file", "oid": text, "size": text.len(), "path": path}))
+        .collect();
+    let file = path.split_once(&format!("/resolve/{COMMIT}/")).and_then(|(_, name)| files.iter().find(|f| f.0 == name));
+    let (status, body) = match file {
+        _ if silent => {
+            std::thread::sleep(Duration::from_secs(30));
+            return None;
+        }
+        _ if path.contains("/private") => ("401 Unauthorized", "{}".to_owned()),
+        Some((_, "refused")) if method == "GET" => {
+            std::thread::sleep(Duration::from_secs(1));
+            ("403 Forbidden", "the link has expired".to_owned())
+        }
+        Some((_, text)) => ("200 OK", (*text).to_owned()),
+        None if path.contains("/tree/") => ("200 OK", serde_json::Value::from(tree).to_string()),
+        None => ("200 OK", serde_json::json!({"id": "a/model", "sha": COMMIT}).to_string()),
+    };
+    let head = format!(
+        "HTTP/1.1 {status}\r\nContent-Length: {}\r\nETag: \"{}\"\r\nX-Repo-Commit: {COMMIT}\r\nConnection: close\r\n\r\n",
+        body.len(),
+        blake3::hash(body.as_bytes()).to_hex()
+    );
+    stream.write_all(head.as_bytes()).ok()?;
+    if method == "HEAD" { Some(()) } else { stream.write_all(body.as_bytes()).ok() }
+}
+
+fn at(endpoint: &str, cache: &Path) -> Hub {
+    let silence = Duration::from_secs(20);
+    Hub { endpoint: Some(endpoint.to_owned()), cache: Some(cache.to_owned()), offline: false, silence }
+}
+
+fn name(path: &str, data: bool) -> Name {
+    parse(path, data).unwrap()
+}
+
+fn names(dir: &Path) -> Vec<String> {
+    let mut names: Vec<_> =
+        std::fs::read_dir(dir).unwrap().flatten().map(|e| e.file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn weights_are_fetched_only_for_backends_that_can_compute_them() {
+    let tmp = tempfile::tempdir().unwrap();
+    let hub = at(&hub(false).0, tmp.path());
+    let cpu = Some(&[][..]);
+    for (learner, sampler, fix) in
+        [(cpu, None, Some("backend=torch")), (None, cpu, Some("'vllm serve a/model'")), (None, None, None)]
+    {
+        let backends = Backends::on(learner, sampler);
+        let dir = hub.snapshot(&name("a/model", false), Part::For(backends)).unwrap();
+        assert_eq!(dir.join("model.safetensors").exists(), fix.is_none());
+        assert!(backends.refusal(&dir, "hf://a/model").unwrap_or_default().ends_with(fix.unwrap_or_default()));
+    }
+    let qwen = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/qwen3_5"));
+    assert_eq!(Backends::on(cpu, cpu).refusal(qwen, "m"), None);
+    assert!(Backends::on(Some(&["cuda:0".into()]), cpu).refusal(qwen, "m").unwrap().contains("on GPUs"));
+}
+
+#[test]
+fn a_model_is_fetched_once_and_found_without_the_hub() {
+    let tmp = tempfile::tempdir().unwrap();
+    let (endpoint, asked) = hub(false);
+    let hub = at(&endpoint, tmp.path());
+    let model = name("hf://a/model", false);
+    let dir = hub.snapshot(&model, Part::Shapes).unwrap();
+    assert_eq!(names(&dir), ["config.json", "tokenizer.json"]);
+    let offline = Hub { endpoint: Some("http://127.0.0.1:9".into()), offline: true, ..hub.clone() };
+    assert!(offline.snapshot(&model, Part::Whole).unwrap_err().contains("lacks `model.safetensors`"));
+    assert_eq!(hub.snapshot(&model, Part::Whole).unwrap(), dir);
+    assert_eq!(names(&dir), ["config.json", "model.safetensors", "tokenizer.json"]);
+    assert_eq!(std::fs::read(dir.join("model.safetensors")).unwrap(), b"weights");
+    assert_eq!(super::named(&dir.display().to_string()).unwrap(), "a/model");
+    let files = || {
+        asked
+            .lock()
+            .unwrap()
+            .iter()
+            .filter(|request| request.starts_with("GET") && request.contains("/resolve/"))
+            .count()
+    };
+    assert_eq!((files(), hub.snapshot(&model, Part::Whole).unwrap(), files()), (3, dir.clone(), 3));
+    assert_eq!(offline.snapshot(&model, Part::Whole).unwrap(), dir);
+    let error = offline.snapshot(&name("hf://a/other", false), Part::Whole).unwrap_err();
+    assert!(error.contains("HF_HUB_OFFLINE"), "{error}");
+}
+
+#[test]
+fn only_the_shards_of_the_index_are_fetched_and_all_are_needed_offline() {
+    let tmp = tempfile::tempdir().unwrap();
+    let (hub, model) = (at(&hub(false).0, tmp.path()), name("a/sharded", false));
+    let dir = hub.snapshot(&model, Part::Whole).unwrap();
+    let weights = ["model.safetensors.index.json", "part-1.safetensors", "part-2.safetensors"];
+    assert_eq!(names(&dir), [&["config.json"], &weights[..], &["tokenizer.json"]].concat());
+    let offline = Hub { offline: true, ..hub };
+    assert_eq!(offline.snapshot(&model, Part::Whole).unwrap(), dir);
+    std::fs::remove_file(dir.join("part-2.safetensors")).unwrap();
+    assert!(offline.snapshot(&model, Part::Whole).unwrap_err().contains("lacks `part-2.safetensors`"));
+}
+
+#[test]
+fn a_cached_model_is_used_when_the_hub_does_not_answer() {
+    let tmp = tempfile::tempdir().unwrap();
+    let model = name("a/model", false);
+    let dir = at(&hub(false).0, tmp.path()).snapshot(&model, Part::Whole).unwrap();
+    let silent = Hub { silence: Duration::from_millis(400), ..at(&hub(true).0, tmp.path()) };
+    assert_eq!(silent.snapshot(&model, Part::Whole).unwrap(), dir);
+}
+
+#[test]
+fn only_the_subset_and_split_are_fetched_and_identical_files_once() {
+    let tmp = tempfile::tempdir().unwrap();
+    let (endpoint, asked) = hub(false);
+    let (hub, dev) = (at(&endpoint, tmp.path()), name("hf://a/data/Math@v1#dev", true));
+    let count = |start: &str| asked.lock().unwrap().iter().filter(|request| request.starts_with(start)).count();
+    let error = hub.snapshot(&name("hf://a/data#dev", true), Part::Shapes).unwrap_err();
+    assert!(error.contains("Art, Math"), "{error}");
+    let dir = hub.snapshot(&dev, Part::Whole).unwrap();
+    assert_eq!(names(&dir), ["Math"]);
+    assert_eq!(names(&dir.join("Math")), ["dev-00000-of-00002.parquet", "dev-00001-of-00002.parquet"]);
+    assert_eq!((count("GET /api/datasets/a/data/revision/v1"), count("GET /datasets/a/data/resolve")), (1, 1));
+    let offline = Hub { offline: true, ..hub };
+    assert_eq!(offline.snapshot(&dev, Part::Whole).unwrap(), dir);
+    let error = offline.snapshot(&name("hf://a/data/Math@v1#validation", true), Part::Whole).unwrap_err();
+    assert!(error.contains("lacks `Math/validation"), "{error}");
+}
+
+#[test]
+fn a_failed_file_is_discarded_and_finished_ones_are_kept() {
+    let tmp = tempfile::tempdir().unwrap();
+    let error = at(&hub(false).0, tmp.path()).snapshot(&name("hf://a/data/Math#test", true), Part::Whole).unwrap_err();
+    assert!(error.contains(DATA[5].0), "{error}");
+    let dir = tmp.path().join("datasets--a--data/snapshots").join(COMMIT);
+    assert_eq!([4, 5].map(|i| dir.join(DATA[i].0).exists()), [true, false]);
+}
+
+#[test]
+fn what_the_hub_does_not_give_is_said_with_the_way_out() {
+    let tmp = tempfile::tempdir().unwrap();
+    let (endpoint, _) = hub(false);
+    let error = at(&endpoint, tmp.path()).snapshot(&name("hf://a/private", false), Part::Whole).unwrap_err();
+    assert!(error.contains("HF_TOKEN"), "{error}");
+    let error = at("http://127.0.0.1:9", tmp.path()).snapshot(&name("hf://a/model", false), Part::Whole).unwrap_err();
+    assert!(error.contains("unreachable") && error.contains("HF_ENDPOINT"), "{error}");
+    let (endpoint, _) = hub(true);
+    let silent = Hub { silence: Duration::from_millis(400), ..at(&endpoint, tmp.path()) };
+    let error = silent.snapshot(&name("hf://a/model", false), Part::Whole).unwrap_err();
+    assert!(error.contains("nothing came from the hub"), "{error}");
+}

@@ -1,0 +1,294 @@
+//! Whether a submitted group is what its lease asked for, its vote recomputed, and what its samples are paid. Pure.
+
+use crate::evaluate::Graded;
+use crate::lesson::{Lesson, Response};
+use crate::material::{Material, NoSuchTask};
+use crate::pay::{Due, pay, pay_teacher};
+use crate::sample_only::SampleOnly;
+use crate::scores::Scores;
+use crate::speller::Candidates;
+use crate::vocabulary::{Impossible, Vocabulary};
+use quorum_core::Task;
+use quorum_core::group::Group;
+use quorum_core::purpose::Purpose;
+use quorum_core::reward::RewardSource;
+use quorum_core::seed::Stream;
+use quorum_core::types::{Completion, Finish, Span};
+use quorum_core::vote::{self, VoteRecord};
+use quorum_proto::v1;
+use quorum_proto::wire::WireError;
+
+/// Longest decoded text of one token; longer texts are not what the tokens decode to.
+const BYTES_A_TOKEN: usize = 256;
+/// Rounding above 0 that a log-prob may show.
+const LOGPROB_SLACK: f32 = 1e-3;
+/// No sampler draws a token of e^-1000; log-probs below it would only spoil sums.
+const LEAST_LOGPROB: f32 = -1e3;
+
+/// (step, slot, row, version) of a group.
+type Address = (u64, u32, u64, u64);
+
+/// What is wrong with a group: its worker, the log and the user read it.
+#[derive(Debug, thiserror::Error)]
+pub enum Wrong {
+    #[error(transparent)]
+    Message(#[from] WireError),
+    #[error(transparent)]
+    Task(#[from] NoSuchTask),
+    #[error("the vote of slot {slot} does not follow from its texts: recount {recount}, submitted {submitted}")]
+    Vote { slot: u32, recount: String, submitted: String },
+    #[error("(step, slot, row, version) {named:?} was submitted for a lease of {leased:?}")]
+    Address { named: Address, leased: Address },
+    #[error("(sample, view) {given:?} were submitted, the lease asks for {wanted:?}")]
+    Samples { given: Vec<(u32, u32)>, wanted: Vec<(u32, u32)> },
+    #[error("sample {sample} has {tokens} tokens, finish {finish:?}; the limit is {most}")]
+    Length { sample: u32, tokens: usize, finish: Finish, most: usize },
+    #[error("sample {sample} needs {tokens} log-probs from {least} to 0", least = LEAST_LOGPROB)]
+    LogProbs { sample: u32, tokens: usize },
+    #[error("the text of sample {sample} is longer than its tokens can be")]
+    Text { sample: u32 },
+    #[error("sample {sample} is judged with more than {most}")]
+    Judged { sample: u32, most: f32 },
+    #[error(
+        "sample {sample} names other weights than version {version}: they must rise along its tokens, up to version {newest}"
+    )]
+    Spans { sample: u32, version: u64, newest: u64 },
+    #[error("the lease asks for the log-probs of {0} candidates; a worker of an older release cannot score them")]
+    Scores(usize),
+    #[error(transparent)]
+    Token(#[from] Impossible),
+}
+
+/// A group that may be recorded.
+#[derive(Debug, Clone)]
+pub enum Checked {
+    /// With the rewards that are paid.
+    Train(Group),
+    Eval(Graded),
+    /// What the teacher answered, or a vote on a prompt without its images, and the tokens of the answers.
+    Taught(Lesson, u64),
+}
+
+/// Checks `group` against the work it answers (INV-2): the answers that Quorum reads in its texts, whose vote it has.
+///
+/// # Errors
+/// What is wrong with the group, naming the field.
+pub fn read(material: &Material, task: Task, version: u64, group: &Group) -> Result<Vec<Option<String>>, Wrong> {
+    let record = material.record(task)?;
+    shape(material, task, version, record.row, group)?;
+    let rule = &material.config.vote;
+    let answers = vote::answers(&group.completions, rule, task.purpose.truncated(&material.config));
+    let recount = vote::vote(&answers, rule);
+    if recount != group.vote {
+        let told = |vote: &VoteRecord| format!("{:?} {:?}", vote.outcome, vote.majority);
+        return Err(Wrong::Vote { slot: task.slot, recount: told(&recount), submitted: told(&group.vote) });
+    }
+    Ok(answers)
+}
+
+/// The group as its vote is of answers that a program of the user's read in its texts.
+pub fn voted(
+    material: &Material,
+    task: Task,
+    group: Group,
+    answers: Vec<Option<String>>,
+) -> (Group, Vec<Option<String>>) {
+    let answers = vote::counted(&group.completions, answers, task.purpose.truncated(&material.config));
+    (Group { vote: vote::vote(&answers, &material.config.vote), ..group }, answers)
+}
+
+/// What a group comes to, by its vote, which is that of `answers` with the question's choices.
+///
+/// # Errors
+/// There is no such task.
+pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option<String>>) -> Result<Checked, Wrong> {
+    let record = material.record(task)?;
+    let grader = material.grader(Some(record));
+    let group = Group { vote: vote::vote_with(&answers, &material.config.vote, &grader), ..group };
+    let label = record.answer.as_deref().map(|label| grader.resolve_label(label));
+    let due = |vote, taught| Due {
+        step: task.step,
+        row: record.row,
+        responses: &group.completions,
+        vote,
+        taught,
+        label: label.as_deref(),
+    };
+    match task.purpose {
+        Purpose::Train => {}
+        Purpose::Spell => {
+            let response = group.completions.first().map(|c| Response::of(c, false));
+            return Ok(Checked::Taught(Lesson { response, ..Lesson::of(group.vote) }, 0));
+        }
+        Purpose::Teach | Purpose::Blind | Purpose::Anchor => {
+            let tokens = group.completions.iter().map(|c| c.tokens.len() as u64).sum();
+            if task.purpose != Purpose::Teach || !material.config.imitates() {
+                return Ok(Checked::Taught(Lesson::of(group.vote), tokens));
+            }
+            let rewards = pay_teacher(&material.config, &due(&group.vote, None));
+            let reward = material.config.rollout.reward;
+            let lesson =
+                Lesson::with_response(group.vote, &group.completions, &rewards, reward == RewardSource::Random);
+            return Ok(Checked::Taught(lesson, tokens));
+        }
+        Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
+            let label = record.answer.as_deref().unwrap_or_default();
+            let graded = Graded::by(&grader, &group, answers, label);
+            if task.purpose == Purpose::EvalGreedy && material.sample_only.is_some_and(SampleOnly::keeps_responses) {
+                let whole = group.completions.first().map(|c| c.text.clone());
+                return Ok(Checked::Eval(Graded { tail: whole, ..graded }));
+            }
+            let for_a_judge = task.purpose == Purpose::EvalGreedy && material.config.run.steps == 0;
+            return Ok(Checked::Eval(if for_a_judge { graded.with_tail(&group) } else { graded }));
+        }
+    }
+    let taught = material.teacher.of(task.step, record.row);
+    let rewards = pay(&material.config, &due(&group.vote, taught.as_ref().map(|lesson| &lesson.vote)));
+    Ok(Checked::Train(Group { rewards, ..group }))
+}
+
+/// What the scores of a question's choices come to. An evaluation's responses are drawn from them.
+///
+/// # Errors
+/// They are not those of the lease.
+pub fn scored(
+    material: &Material,
+    task: Task,
+    candidates: &Candidates,
+    mut group: Group,
+    logprobs: &[f32],
+) -> Result<Checked, Wrong> {
+    let (config, record) = (&material.config, material.record(task)?);
+    same(task, group.version, record.row, &group)?;
+    let scores = Scores::of(candidates, logprobs).ok_or(Wrong::Scores(candidates.prefixes.len()))?;
+    if task.purpose == Purpose::Teach {
+        let vote = scores.vote(scores.draw(0.0, 0.0), &config.vote, &material.grader(Some(record)));
+        return Ok(Checked::Taught(Lesson { scores: Some(scores), ..Lesson::of(vote) }, 0));
+    }
+    if material.sample_only.is_some_and(SampleOnly::votes) {
+        let scores = (task.purpose == Purpose::EvalGreedy).then(|| scores.without_negligible());
+        return Ok(Checked::Eval(Graded { scores, tokens: 1, ..Graded::failed(0) }));
+    }
+    let mut stream = Stream::named("choices", &[config.run.seed, task.purpose.key().into(), task.step, record.row]);
+    let mut answers = Vec::new();
+    group.completions.clear();
+    for (sample, _) in task.purpose.samples(config) {
+        let name = scores.draw(task.purpose.sampling(config).temperature, stream.uniform(sample.into()));
+        let Response { text, tokens, .. } = material.spelled_response(name)?;
+        group.completions.push(Completion { text, tokens, ..Completion::blank(sample) });
+        answers.push(Some(name.to_owned()));
+    }
+    let shown = task.purpose == Purpose::EvalGreedy && material.sample_only.is_some_and(SampleOnly::keeps_responses);
+    Ok(match settle(material, task, group, answers)? {
+        Checked::Eval(graded) if shown => Checked::Eval(Graded { scores: Some(scores), ..graded }),
+        other => other,
+    })
+}
+
+/// Checks a group that the ledger holds for the open step: a learner must be able to train on it.
+///
+/// # Errors
+/// What is wrong with it, naming the field.
+pub fn stored(material: &Material, task: Task, message: v1::GroupMsg) -> Result<(), Wrong> {
+    let given_up = message.completions.is_empty() && message.worker.is_empty();
+    let group = Group::try_from(message)?;
+    let row = material.record(task)?.row;
+    let version = material.config.sampled_by(task.step);
+    if given_up { same(task, version, row, &group) } else { shape(material, task, version, row, &group) }
+}
+
+fn same(task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
+    let named = (group.step, group.slot, group.prompt, group.version);
+    let leased = (task.step, task.slot, row, version);
+    if named != leased {
+        return Err(Wrong::Address { named, leased });
+    }
+    Ok(())
+}
+
+fn shape(material: &Material, task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
+    same(task, version, row, group)?;
+    let wanted = task.purpose.samples(&material.config);
+    let given: Vec<(u32, u32)> = group.completions.iter().map(|c| (c.sample, c.view)).collect();
+    if given != wanted {
+        return Err(Wrong::Samples { given, wanted });
+    }
+    let most = task.purpose.sampling(&material.config).max_new_tokens as usize;
+    let said = material.config.rollout.reward.rule().judged.unwrap_or(0.0);
+    if let Some(c) = group.completions.iter().find(|c| c.judged.is_some_and(|judged| judged > said)) {
+        return Err(Wrong::Judged { sample: c.sample, most: said });
+    }
+    let newest = if material.config.is_partial(task.purpose) { task.step } else { version };
+    if let Some(c) = group.completions.iter().find(|c| !spans_fit(c, version, newest)) {
+        return Err(Wrong::Spans { sample: c.sample, version, newest });
+    }
+    group.completions.iter().try_for_each(|c| response(material.vocabulary(), most, c))
+}
+
+/// Whether every token of a response is by a version from `oldest` to `newest` (INV-3), and every span has tokens.
+fn spans_fit(c: &Completion, oldest: u64, newest: u64) -> bool {
+    let within =
+        |span: &Span| oldest < span.version && span.version <= newest && (span.start as usize) < c.tokens.len();
+    c.spans.iter().all(within) && c.spans.is_sorted_by(|a, b| a.start < b.start && a.version < b.version)
+}
+
+fn response(vocabulary: Option<&Vocabulary>, most: usize, c: &Completion) -> Result<(), Wrong> {
+    let n = c.tokens.len();
+    if n == 0 || n > most || (c.finish == Finish::Length && n != most) {
+        return Err(Wrong::Length { sample: c.sample, tokens: n, finish: c.finish, most });
+    }
+    let possible = LEAST_LOGPROB..=LOGPROB_SLACK;
+    if c.logprobs.len() != n || !c.logprobs.iter().all(|l| possible.contains(l)) {
+        return Err(Wrong::LogProbs { sample: c.sample, tokens: n });
+    }
+    if c.text.len() > n * BYTES_A_TOKEN {
+        return Err(Wrong::Text { sample: c.sample });
+    }
+    vocabulary.map_or(Ok(()), |v| v.takes(c)).map_err(Wrong::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spans_rise_from_the_leased_version_to_the_trained_one() {
+        let fit = |spans: &[(u32, u64)]| {
+            let spans = spans.iter().map(|&(start, version)| Span { start, version }).collect();
+            spans_fit(&Completion { tokens: vec![1; 4], spans, ..Completion::blank(0) }, 5, 7)
+        };
+        assert!(fit(&[]) && fit(&[(0, 6), (3, 7)]));
+        let wrong: [&[_]; 5] = [&[(1, 5)], &[(1, 8)], &[(4, 6)], &[(1, 6), (1, 7)], &[(1, 6), (2, 6)]];
+        assert_eq!(wrong.map(fit), [false; 5]);
+    }
+
+    #[test]
+    fn only_what_the_model_can_sample_is_taken() {
+        let vocabulary = Vocabulary { size: 100, forbidden: vec![7, 9], stop: vec![2, 3] };
+        let check = |tokens: &[u32], logprob: f32, finish| {
+            let logprobs = vec![logprob; tokens.len()];
+            let (text, tokens) = (String::new(), tokens.to_vec());
+            response(Some(&vocabulary), 4, &Completion { tokens, logprobs, finish, text, ..Completion::blank(5) })
+        };
+        check(&[99, 2], -0.5, Finish::Stop).unwrap();
+        check(&[1, 1, 1, 3], 0.0, Finish::Stop).unwrap();
+        check(&[1, 1, 1, 8], -40.0, Finish::Length).unwrap();
+        let wrong = [
+            (check(&[100, 2], -0.5, Finish::Stop), "token 100"),
+            (check(&[9, 2], -0.5, Finish::Stop), "token 9,"),
+            (check(&[u32::MAX, 2], -0.5, Finish::Stop), "token 4294967295"),
+            (check(&[1, 1], -0.5, Finish::Stop), "stop token is missing"),
+            (check(&[2, 1, 2], -0.5, Finish::Stop), "stop token is number 1"),
+            (check(&[1, 1, 1, 2], -0.5, Finish::Length), "stop token is number 4"),
+            (check(&[1, 2], 0.5, Finish::Stop), "log-probs"),
+            (check(&[1, 2], -1e30, Finish::Stop), "log-probs"),
+            (check(&[1, 2], f32::NAN, Finish::Stop), "log-probs"),
+            (check(&[], 0.0, Finish::Stop), "0 tokens"),
+            (check(&[1, 1, 2], 0.0, Finish::Length), "the limit is 4"),
+        ];
+        for (result, words) in wrong {
+            let reason = result.unwrap_err().to_string();
+            assert!(reason.contains("sample 5") && reason.contains(words), "{words}: {reason}");
+        }
+    }
+}

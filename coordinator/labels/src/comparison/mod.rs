@@ -1,0 +1,175 @@
+//! The gain of one model over another, from a judged sample of the rows on which their answers differ. Pure; `coordinator compare` gets the answers and
+//! the judgements.
+
+#[cfg(test)]
+mod simulation;
+
+use super::evaluate::Gain;
+use super::interval::Z;
+use super::outcome::{Level, shortfall};
+use quorum_core::answer::Grader;
+use quorum_core::seed::Stream;
+use serde::{Deserialize, Serialize};
+
+/// The size of a sample unless another is asked for.
+pub const JUDGEMENTS: usize = 60;
+
+/// Student's t² is about z² (1 + this / degrees of freedom).
+const STUDENT: f64 = 2.4;
+
+/// Whether two answers to a question differ. Two missing answers do not: both are wrong.
+pub fn differ(grader: &Grader, a: Option<&str>, b: Option<&str>) -> bool {
+    match [a, b].map(|answer| grader.read(answer?)) {
+        [Some(a), Some(b)] => !a.matches(&b),
+        [a, b] => a.is_some() != b.is_some(),
+    }
+}
+
+/// Which of `differing` rows are judged, as indices in the order in which they are shown. With one seed, a larger sample begins with the smaller.
+pub fn draw(differing: usize, judgements: usize, seed: u64) -> Vec<usize> {
+    let mut order = Stream::named("compared rows", &[seed]).permutation(differing);
+    order.truncate(judgements);
+    order
+}
+
+/// Which of the two answers to a row are right.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Judgement {
+    pub start_right: bool,
+    /// The candidate is the trained model, or the pseudo-labels.
+    pub candidate_right: bool,
+}
+
+/// The counts of a finished sample.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tally {
+    /// Rows that both answered.
+    pub rows: u64,
+    /// Those on which they differ.
+    pub differing: u64,
+    /// Those of them that were judged.
+    pub judged: u64,
+    /// Judged rows on which only the candidate is right.
+    pub wins: u64,
+    /// Judged rows on which only the start model is right.
+    pub losses: u64,
+}
+
+impl Tally {
+    /// Of the judgements of a random sample of the `differing` among `rows`.
+    pub fn of(rows: usize, differing: usize, sample: impl IntoIterator<Item = Judgement>) -> Self {
+        let mut tally = Self { rows: rows as u64, differing: differing as u64, ..Self::default() };
+        for Judgement { start_right, candidate_right } in sample {
+            tally.judged += 1;
+            tally.wins += u64::from(candidate_right && !start_right);
+            tally.losses += u64::from(start_right && !candidate_right);
+        }
+        tally
+    }
+
+    /// Of one seeded draw from the judgements of all differing rows, in row order: what `compare --by-labels --judgements N --seed S` counts.
+    pub fn drawn(rows: usize, differing: &[Judgement], judgements: usize, seed: u64) -> Self {
+        let sample = draw(differing.len(), judgements, seed).into_iter().map(|at| differing[at]);
+        Self::of(rows, differing.len(), sample)
+    }
+
+    /// Share that differ × (wins − losses) ÷ judged, with a 95 % interval for the gain on data like these rows. The sample's size must not depend on
+    /// its judgements.
+    pub fn gain(&self) -> Gain {
+        self.gain_at(1)
+    }
+
+    /// The same for the `look`-th result, from 1, that somebody sees of one pair of models. Each look has half the error rate of the one before, so
+    /// that all of them together call an equal model improved at most 5 % of the time.
+    ///
+    /// This is a plus-four interval, equal to that of an evaluation when all differing rows are judged. The delta method adds the variances
+    /// of the two factors.
+    pub fn gain_at(&self, look: u32) -> Gain {
+        let [rows, differing, judged, wins, losses] =
+            [self.rows, self.differing, self.judged, self.wins, self.losses].map(|count| count as f64);
+        let (share, mean) = ((differing + 4.0) / (rows + 4.0), (wins - losses) / (judged + 4.0));
+        let spread = (wins + losses + 4.0) / (judged + 4.0) - mean * mean;
+        let unjudged = (differing - judged) / differing.max(1.0);
+        let of_sample = share * share * spread / (judged + 4.0) * (1.0 + STUDENT * unjudged / judged.max(1.0));
+        let of_share = mean * mean * share * (1.0 - share) / (rows + 4.0);
+        // The normal tail beyond √(z² + 2 ln 2) is less than half of that beyond z.
+        let z = (Z * Z + 2.0 * std::f64::consts::LN_2 * f64::from(look.saturating_sub(1))).sqrt();
+        let margin = z * (of_sample + of_share).sqrt();
+        // Four added rows pull a small sample far towards zero, so the interval also spans the centre that judging all rows alike would give.
+        let net = differing * (wins - losses) / judged.max(1.0);
+        let (pulled, whole) = (share * mean, net / (rows + 4.0));
+        let interval = [(pulled.min(whole) - margin).max(-1.0), (pulled.max(whole) + margin).min(1.0)];
+        Gain { change: net / rows.max(1.0), interval }
+    }
+
+    /// Improved, worse or cannot tell, at the first look.
+    pub fn level(&self) -> Level {
+        Level::of(self.gain())
+    }
+
+    /// What the next look would need to show the change that was seen.
+    pub fn advice(&self, look: u32) -> String {
+        if self.differing == 0 {
+            return "only other rows could show a change".into();
+        }
+        let (more, size) = shortfall(self.gain_at(look + 1), self.judged);
+        let beyond = more - (self.differing - self.judged) as f64;
+        let rows = (beyond * self.rows as f64 / self.differing as f64 / 10.0).ceil() * 10.0;
+        let rows = if rows > 0.0 { format!(" and {rows:.0} more rows") } else { String::new() };
+        format!("about {more:.0} more judgements{rows} would show a change of {:.1} points", 100.0 * size)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::interval::{DIFFERENCE, interval};
+    use quorum_core::answer::{Choices, Notation};
+
+    #[test]
+    fn answers_differ_by_the_grader() {
+        let grader = Grader::from(Notation::default()).with_choices(Choices::lettered(&["cat".into(), "dog".into()]));
+        for (a, b) in [(Some("0.5"), Some("1/2")), (Some("B"), Some("dog")), (None, None), (None, Some(" "))] {
+            assert!(!differ(&grader, a, b), "{a:?} {b:?}");
+        }
+        assert!(differ(&grader, Some("A"), Some("dog")) && differ(&grader, None, Some("7")));
+    }
+
+    #[test]
+    fn a_larger_sample_begins_with_the_smaller() {
+        let mut all = draw(100, 1000, 3);
+        assert_eq!(draw(100, 60, 3), all[..60]);
+        assert_ne!(draw(100, 60, 4), all[..60]);
+        all.sort_unstable();
+        assert_eq!(all, Vec::from_iter(0..100));
+        assert!(draw(0, 60, 3).is_empty());
+    }
+
+    #[test]
+    fn the_gain_is_the_share_that_differ_times_the_net_wins() {
+        let tally = Tally { rows: 500, differing: 150, judged: 60, wins: 25, losses: 5 };
+        assert!((tally.gain().change - 0.1).abs() < 1e-12);
+        assert_eq!([tally, Tally { wins: 5, losses: 25, ..tally }].map(|t| t.level()), [Level::Improved, Level::Worse]);
+        let ([low, high], [later_low, later_high]) = (tally.gain().interval, tally.gain_at(2).interval);
+        assert!(later_low < low && high < later_high);
+    }
+
+    #[test]
+    fn with_all_rows_judged_it_is_the_paired_interval_of_an_evaluation() {
+        for (rows, wins, losses, ties) in [(200, 14, 5, 9), (8, 0, 0, 0), (8, 8, 0, 0)] {
+            let score = |row| f64::from(i8::from(row < wins) - i8::from(row >= rows - losses));
+            let paired = interval(&Vec::from_iter((0..rows).map(score)), DIFFERENCE);
+            let differing = wins + losses + ties;
+            let ours = Tally { rows, differing, judged: differing, wins, losses }.gain().interval;
+            assert!((ours[0] - paired[0]).abs() + (ours[1] - paired[1]).abs() < 1e-12, "{ours:?} {paired:?}");
+        }
+    }
+
+    #[test]
+    fn advice_asks_for_rows_only_when_too_few_differ() {
+        let tally = Tally { rows: 5000, differing: 1500, judged: 60, wins: 20, losses: 14 };
+        assert_eq!(tally.level(), Level::CannotTell);
+        assert!(tally.advice(1).ends_with("more judgements would show a change of 3.0 points"), "{}", tally.advice(1));
+        assert!(Tally { rows: 200, differing: 60, ..tally }.advice(1).contains("more rows"));
+    }
+}

@@ -1,0 +1,31 @@
+//! The questions of a run: what they are asked with, checks of the groups that come back, grades of held-out answers.
+
+// These macros panic when the stream is closed, and a process must outlive its readers.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+mod aliases;
+pub mod ballot;
+pub mod check;
+pub mod choices;
+pub mod comparison;
+pub mod evaluate;
+pub mod fusion;
+mod grading;
+pub(crate) mod inquiry;
+pub mod interval;
+pub mod lesson;
+pub mod material;
+pub mod outcome;
+pub mod pay;
+#[cfg(test)]
+mod pay_properties;
+pub mod payer;
+pub mod pool;
+pub mod program;
+pub mod reader;
+pub mod sample_only;
+pub mod scores;
+pub mod speller;
+mod supervised;
+pub mod teacher;
+pub mod vocabulary;

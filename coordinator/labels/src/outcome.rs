@@ -1,0 +1,151 @@
+//! Did the model get better? The headline of every report, from the paired change in held-out greedy accuracy alone.
+
+use super::evaluate::{Gain, Gains};
+use quorum_core::words::count;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::fmt;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Level {
+    Improved,
+    Worse,
+    CannotTell,
+    NotMeasured,
+}
+
+impl Level {
+    /// Where the interval of a gain lies.
+    pub fn of(gain: Gain) -> Self {
+        match gain.interval {
+            [low, _] if low > 0.0 => Self::Improved,
+            [_, high] if high < 0.0 => Self::Worse,
+            _ => Self::CannotTell,
+        }
+    }
+}
+
+/// The answer, with its evidence or what to do next.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Outcome {
+    pub level: Level,
+    pub line: String,
+}
+
+impl Default for Outcome {
+    fn default() -> Self {
+        let line = "`coordinator compare RUN_DIR --data HELD_OUT` needs no labels; a run with --test is measured after its last step";
+        Self { level: Level::NotMeasured, line: line.into() }
+    }
+}
+
+impl Outcome {
+    /// Of a model after `steps` steps, given its gains on `n` questions.
+    pub fn of(steps: u64, gains: Option<Gains>, n: Option<u64>) -> Self {
+        let Some((Gains { greedy, .. }, n)) = gains.zip(n) else { return Self::default() };
+        let (steps, questions) = (count(steps, "step"), count(n, "held-out question"));
+        let line = format!("greedy accuracy changed by {greedy} points in {steps}, on {questions}");
+        match Level::of(greedy) {
+            Level::CannotTell => Self { level: Level::CannotTell, line: format!("{line}; {}", more_labels(greedy, n)) },
+            level => Self { level, line },
+        }
+    }
+
+    /// The last of several measurements of one model. It names an earlier one that decided otherwise, so that measuring again hides nothing.
+    pub fn followed_by(self, later: &[Self]) -> Self {
+        let Some((last, between)) = later.split_last() else { return self };
+        let said = |level| between.iter().rev().chain([&self]).find(|one| one.level == level && level != last.level);
+        match said(Level::Worse).or_else(|| said(Level::Improved)) {
+            Some(other) => {
+                Self { level: last.level, line: format!("{}. An earlier measurement said {other}", last.line) }
+            }
+            None => last.clone(),
+        }
+    }
+
+    /// Of the evaluations that [`figures_by_version`](super::evaluate::figures_by_version) gives.
+    pub fn of_newest(evaluations: &Value) -> Self {
+        let of = |(version, figures): (&String, &Value)| {
+            Some(Self::of(
+                version.parse().ok()?,
+                serde_json::from_value(figures.get("gain")?.clone()).ok(),
+                figures["n"].as_u64(),
+            ))
+        };
+        evaluations.as_object().into_iter().flatten().find_map(of).unwrap_or_default()
+    }
+}
+
+fn more_labels(gain: Gain, n: u64) -> String {
+    let (more, size) = shortfall(gain, n);
+    format!("about {more:.0} more labels would show a change of {:.1} points", 100.0 * size)
+}
+
+/// How many more than `n` questions, in tens, would show a change four times in five, and its size: the observed one, or without any, half the
+/// present margin.
+pub(super) fn shortfall(Gain { change, interval: [low, high] }: Gain, n: u64) -> (f64, f64) {
+    let margin = (high - low) / 2.0;
+    let size = if change == 0.0 { margin / 2.0 } else { change.abs() };
+    // The margin shrinks with the square root of n, and that power takes twice the questions at which it equals the change.
+    let more = (n as f64 * (2.0 * (margin / size).powi(2) - 1.0)).max(1.0);
+    ((more / 10.0).ceil() * 10.0, size)
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Improved => "improved",
+            Self::Worse => "worse",
+            Self::CannotTell => "cannot tell",
+            Self::NotMeasured => "not measured",
+        })
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.level, self.line)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::evaluate::{Evaluation, Graded, figures_by_version};
+    use quorum_core::Purpose;
+
+    /// Of evaluations after 0, 1, … steps, in each of which the first `right` of 100 questions are right.
+    fn of(right: &[u32]) -> Outcome {
+        let evaluation = |&right: &u32| {
+            let mut evaluation = Evaluation::default();
+            for (slot, purpose) in (0..100).flat_map(|slot| Purpose::EVALUATION.map(|purpose| (slot, purpose))) {
+                evaluation.add(slot, slot.into(), purpose, Graded { correct: vec![slot < right], ..Graded::failed(1) });
+            }
+            evaluation
+        };
+        Outcome::of_newest(&serde_json::json!(figures_by_version(
+            &(0..).zip(right.iter().map(evaluation)).collect(),
+            100
+        )))
+    }
+
+    #[test]
+    fn a_later_measurement_leads_but_hides_no_loss() {
+        let (worse, unclear) = (of(&[73, 60]), of(&[73, 73]));
+        assert_eq!(Outcome::default().followed_by(&[unclear.clone(), worse.clone()]), worse);
+        let both = worse.clone().followed_by(&[unclear]);
+        assert!(both.level == Level::CannotTell && both.line.ends_with(&worse.to_string()), "{both}");
+    }
+
+    #[test]
+    fn the_newest_evaluation_is_held_against_the_start() {
+        assert_eq!([of(&[]), of(&[73])].map(|outcome| outcome.level), [Level::NotMeasured; 2]);
+        assert_eq!(of(&[73, 90, 64]).level, Level::Worse);
+        assert_eq!(of(&[73, 90, 82]).level, Level::Improved);
+        assert_eq!(of(&[73, 73]).level, Level::CannotTell);
+        let unclear = of(&[73, 76]).to_string();
+        assert!(unclear.starts_with("cannot tell: greedy accuracy changed by +3.0 [-2.1, 7.8]"), "{unclear}");
+        assert!(unclear.contains("about 450 more labels"), "{unclear}");
+    }
+}

@@ -1,0 +1,160 @@
+//! `rollout.reward = "command"`: what the user's program is told of a group, and what its answer pays.
+
+use crate::inquiry::{About, Inquiry, SHOWN};
+use quorum_cluster::foreign::printable;
+use quorum_core::Task;
+use quorum_core::config::RunConfig;
+use quorum_core::group::Group;
+use quorum_core::purpose::Purpose;
+use quorum_core::reward::{RewardSource, bounded};
+use quorum_core::types::{Completion, Finish};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::path::Path;
+
+/// The program's own output, in RUN_DIR/logs.
+const LOG: &str = "reward-command.log";
+
+/// Has groups paid by the user's program; cheap to clone.
+#[derive(Clone)]
+pub struct Payer(Inquiry);
+
+impl Payer {
+    /// None where rewards are not paid by a program.
+    pub fn of(config: &RunConfig, logs: &Path) -> Option<Self> {
+        let rollout = &config.rollout;
+        let (command, seconds) = (&rollout.reward_command, rollout.reward_seconds);
+        (rollout.reward == RewardSource::Command && config.objective.kind.samples())
+            .then(|| Self(Inquiry::new("rollout.reward_command", command, seconds, logs, LOG)))
+    }
+
+    /// One reward a response of a group that was checked.
+    ///
+    /// # Errors
+    /// Why the program does not pay it, and what to do: the run cannot go on without.
+    pub async fn pay(&self, group: &Group, question: &str) -> Result<Vec<f32>, String> {
+        let task = Task { purpose: Purpose::Train, step: group.step, slot: group.slot };
+        let about = About { task, row: group.prompt };
+        let line = told(group, question).to_string();
+        let rewards = self.0.ask(about, line, |answer| read(answer, group.completions.len())).await?;
+        Ok(bounded(&group.vote, rewards))
+    }
+}
+
+/// What the program is told: a function of the group alone. Steps are counted from 1.
+fn told(group: &Group, question: &str) -> Value {
+    let response = |(c, answer): (&Completion, Option<&str>)| {
+        json!({
+            "text": c.text,
+            "answer": answer,
+            "tokens": c.tokens.len(),
+            "mean_logprob": c.mean_logprob(),
+            "truncated": c.finish == Finish::Length,
+        })
+    };
+    let votes = group.vote.clusters.iter().map(|c| json!({"answer": c.example, "count": c.samples.len()}));
+    json!({
+        "question": question,
+        "step": group.step + 1,
+        "row": group.prompt,
+        "responses": group.completions.iter().zip(group.vote.answers()).map(response).collect::<Vec<_>>(),
+        "vote": votes.collect::<Vec<_>>(),
+    })
+}
+
+/// The rewards in an answer.
+fn read(answer: &str, responses: usize) -> Result<Vec<f32>, String> {
+    #[derive(Deserialize)]
+    struct Answer {
+        rewards: Vec<f64>,
+    }
+    let Ok(Answer { rewards }) = serde_json::from_str(answer) else {
+        let shown = printable(answer, SHOWN);
+        return Err(format!("answered `{shown}`, not {{\"rewards\": [...]}} with a finite number for each response"));
+    };
+    if rewards.len() != responses {
+        return Err(format!("answered {} rewards for {responses} responses", rewards.len()));
+    }
+    let rewards: Vec<f32> = rewards.into_iter().map(|reward| reward as f32).collect();
+    match rewards.iter().position(|reward| !reward.is_finite()) {
+        Some(i) => Err(format!("answered a reward for response {i} that is out of range")),
+        None => Ok(rewards),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorum_core::vote::{VoteRule, vote};
+
+    fn group() -> Group {
+        let said = [Some("1/2"), None, Some("0.5"), Some("3")];
+        let completion = |(i, answer): (usize, &Option<&str>)| Completion {
+            sample: i as u32,
+            view: 0,
+            tokens: vec![5, 6],
+            logprobs: vec![-0.5, -1.0],
+            finish: if answer.is_none() { Finish::Length } else { Finish::Stop },
+            text: format!("it is {answer:?}"),
+            judged: None,
+            spans: Vec::new(),
+        };
+        let answers: Vec<_> = said.iter().map(|a| a.map(str::to_owned)).collect();
+        Group {
+            step: 4,
+            slot: 0,
+            prompt: 17,
+            version: 4,
+            completions: said.iter().enumerate().map(completion).collect(),
+            vote: vote(&answers, &VoteRule::default()),
+            rewards: vec![0.0; 4],
+        }
+    }
+
+    fn payer(dir: &Path, command: &str) -> Payer {
+        let command = format!("rollout.reward_command={command:?}");
+        let set = ["preset=digits-grpo".to_owned(), "rollout.reward=command".to_owned(), command];
+        Payer::of(&quorum_core::config::load(None, &set).unwrap(), dir).unwrap()
+    }
+
+    #[test]
+    fn a_program_is_told_texts_answers_and_votes() {
+        let told = told(&group(), "How much?");
+        assert_eq!((&told["question"], &told["step"], &told["row"]), (&json!("How much?"), &json!(5), &json!(17)));
+        assert_eq!(told["vote"], json!([{"answer": "0.5", "count": 2}, {"answer": "3", "count": 1}]));
+        let answers: Vec<&Value> = told["responses"].as_array().unwrap().iter().map(|r| &r["answer"]).collect();
+        assert_eq!(answers, [&json!("0.5"), &Value::Null, &json!("0.5"), &json!("3")]);
+        let cut = json!({"text": "it is None", "answer": null, "tokens": 2, "mean_logprob": -0.75, "truncated": true});
+        assert_eq!(told["responses"][1], cut);
+    }
+
+    #[tokio::test]
+    async fn a_group_is_paid_once_whoever_brings_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let command = "while read -r line; do echo \"$line\" >&2; echo '{\"rewards\": [1, 5, 0.25, -1]}'; done";
+        let payer = payer(dir.path(), command);
+        for _ in 0..2 {
+            assert_eq!(payer.pay(&group(), "How much?").await.unwrap(), [1.0, -1.0, 0.25, -1.0]);
+        }
+        let log = std::fs::read_to_string(dir.path().join(LOG)).unwrap();
+        let line: Value = serde_json::from_str(&log).unwrap();
+        assert_eq!(line, told(&group(), "How much?"), "it was asked once");
+    }
+
+    #[tokio::test]
+    async fn whoever_does_not_pay_is_named_with_what_it_did() {
+        let dir = tempfile::tempdir().unwrap();
+        let wrong = [
+            ("read -r l; echo '{\"rewards\": [1, 2]}'", "2 rewards for 4 responses"),
+            ("read -r l; echo '{\"rewards\": [1, 2, NaN, 4]}'", "[1, 2, NaN, 4]"),
+            ("read -r l; echo '{\"rewards\": [1, 2, 1e300, 4]}'", "response 2"),
+            ("read -r l; echo loading", "answered `loading`"),
+            ("echo 'no judge.py here' >&2; exit 1", "ends with `no judge.py here`"),
+        ];
+        for (command, what) in wrong {
+            let e = payer(dir.path(), command).pay(&group(), "How much?").await.unwrap_err();
+            let named = e.contains("rollout.reward_command") && e.contains("row 17") && e.contains("step 5");
+            assert!(named && e.contains(what), "{what}: {e}");
+        }
+    }
+}

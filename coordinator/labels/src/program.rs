@@ -1,0 +1,221 @@
+//! A program of the user's that answers lines with lines. A few copies of it run at once; each is started when it is needed, and replaced when it ended or
+//! is late. What it is asked and what its answers mean is the business of others.
+
+use quorum_cluster::process::kill_group;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+/// Copies that run at once.
+const COPIES: usize = 4;
+/// Copies that may fail at one line before it is given up.
+const TRIES: u32 = 2;
+/// Longest answer, bytes.
+const LONGEST: u64 = 1 << 24;
+/// So much of a log's end is read to find its last line.
+const TAIL: i64 = 4096;
+
+/// Why there is no answer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Silent {
+    #[error("cannot be started: {0}")]
+    Start(io::Error),
+    #[error("ended without an answer, twice ({0})")]
+    Ended(io::Error),
+    #[error("gave no answer within {0} s (rollout.reward_seconds; its start counts), twice")]
+    Late(f64),
+    #[error("wrote more than one line for a question; other output belongs on standard error")]
+    Unasked,
+}
+
+/// The copies of a program.
+pub(super) struct Programs {
+    command: String,
+    deadline: Duration,
+    /// Where its standard error goes.
+    log: PathBuf,
+    places: Semaphore,
+    idle: Mutex<Vec<Program>>,
+}
+
+impl Programs {
+    /// Nothing is started before the first line.
+    pub fn new(command: &str, deadline: Duration, log: &Path) -> Self {
+        let (places, idle) = (Semaphore::new(COPIES), Mutex::default());
+        Self { command: command.to_owned(), deadline, log: log.to_owned(), places, idle }
+    }
+
+    /// The answer to `line`, without its end. Given up half-way, it ends the copy that was asked: its answer would be taken for that to the next line.
+    pub async fn ask(&self, line: &str) -> Result<String, Silent> {
+        // Only a closed semaphore gives none, and nobody closes it.
+        let _place = self.places.acquire().await;
+        let mut failed = 0;
+        loop {
+            let waiting = self.idle().pop();
+            let fresh = waiting.is_none();
+            let mut program = waiting.map_or_else(|| self.start(), Ok).map_err(Silent::Start)?;
+            let silent = match timeout(self.deadline, program.answer(line)).await {
+                Ok(Ok(answer)) => {
+                    self.idle().push(program);
+                    return Ok(answer);
+                }
+                Ok(Err(Silent::Ended(why))) => {
+                    // One that ended while nobody asked is replaced, and no more is made of it.
+                    failed += u32::from(fresh);
+                    Silent::Ended(why)
+                }
+                Ok(Err(other)) => return Err(other),
+                Err(_) => {
+                    failed += 1;
+                    Silent::Late(self.deadline.as_secs_f64())
+                }
+            };
+            if failed >= TRIES {
+                return Err(silent);
+            }
+        }
+    }
+
+    /// The last line that it wrote to its log; empty = none.
+    pub fn last_words(&self) -> String {
+        last_line(&self.log)
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Program>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn start(&self) -> io::Result<Program> {
+        let log = std::fs::OpenOptions::new().create(true).append(true).open(&self.log)?;
+        let mut child = Command::new("sh")
+            .args(["-c", &self.command])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(log)
+            // What it starts in turn is ended with it.
+            .process_group(0)
+            .kill_on_drop(true)
+            .spawn()?;
+        let pipes = child.stdin.take().zip(child.stdout.take());
+        let (input, output) = pipes.ok_or_else(|| io::Error::other("it has no pipes"))?;
+        Ok(Program { child, input, output: BufReader::new(output) })
+    }
+}
+
+/// The last line of a log that says anything; empty = none.
+pub fn last_line(log: &Path) -> String {
+    let tail = || -> io::Result<String> {
+        let mut file = std::fs::File::open(log)?;
+        let length = i64::try_from(file.metadata()?.len()).unwrap_or(TAIL);
+        file.seek(SeekFrom::End(-length.min(TAIL)))?;
+        let mut bytes = Vec::new();
+        file.take(TAIL.unsigned_abs()).read_to_end(&mut bytes)?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    };
+    let tail = tail().unwrap_or_default();
+    tail.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default().to_owned()
+}
+
+/// One copy.
+struct Program {
+    child: Child,
+    input: ChildStdin,
+    output: BufReader<ChildStdout>,
+}
+
+impl Program {
+    async fn answer(&mut self, line: &str) -> Result<String, Silent> {
+        let ended = || Silent::Ended(io::ErrorKind::UnexpectedEof.into());
+        // Nothing is to be read before it is asked; if there is, this does not wait.
+        if let Ok(said) = timeout(Duration::ZERO, self.output.fill_buf()).await {
+            return Err(if said.map_err(Silent::Ended)?.is_empty() { ended() } else { Silent::Unasked });
+        }
+        let written = async {
+            self.input.write_all(line.as_bytes()).await?;
+            self.input.write_all(b"\n").await?;
+            self.input.flush().await
+        };
+        // One that ends after its answer need not have read all of the line.
+        let written = written.await;
+        let mut answer = Vec::new();
+        let read = (&mut self.output).take(LONGEST).read_until(b'\n', &mut answer).await;
+        match (written, read) {
+            (_, Ok(n)) if n > 0 => Ok(String::from_utf8_lossy(&answer).trim_end().to_owned()),
+            (Err(e), _) | (_, Err(e)) => Err(Silent::Ended(e)),
+            _ => Err(ended()),
+        }
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        // None once it was waited for.
+        self.child.id().into_iter().for_each(kill_group);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn programs(dir: &Path, command: &str, seconds: f64) -> Programs {
+        Programs::new(command, Duration::from_secs_f64(seconds), &dir.join("log"))
+    }
+
+    #[tokio::test]
+    async fn each_line_gets_its_own_answer_from_a_few_copies() {
+        let dir = tempfile::tempdir().unwrap();
+        let echo = programs(dir.path(), "echo started >&2; while read -r line; do echo \"<$line>\"; done", 20.0);
+        for line in ["a", "b"] {
+            assert_eq!(echo.ask(line).await.unwrap(), format!("<{line}>"));
+        }
+        assert_eq!(std::fs::read_to_string(dir.path().join("log")).unwrap(), "started\n", "one copy answers both");
+        let many: Vec<String> = (0..40).map(|i| format!("{i}")).collect();
+        let echo = &echo;
+        let asked =
+            many.iter().map(|line| async move { assert_eq!(echo.ask(line).await.unwrap(), format!("<{line}>")) });
+        tokio::time::timeout(Duration::from_secs(20), all(asked.collect())).await.unwrap();
+        assert!(echo.idle().len() <= COPIES);
+    }
+
+    /// Polls all of them in turn until each is done.
+    async fn all<F: Future<Output = ()>>(futures: Vec<F>) {
+        let mut left: Vec<_> = futures.into_iter().map(Box::pin).collect();
+        std::future::poll_fn(|context| {
+            left.retain_mut(|f| f.as_mut().poll(context).is_pending());
+            if left.is_empty() { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn a_copy_that_ended_is_replaced_and_one_that_is_late_is_not_waited_for() {
+        let dir = tempfile::tempdir().unwrap();
+        // Answers one line and ends.
+        let once = programs(dir.path(), "read -r line; echo \"<$line>\"", 20.0);
+        for line in ["a", "b", "c"] {
+            assert_eq!(once.ask(line).await.unwrap(), format!("<{line}>"));
+        }
+        let broken = programs(dir.path(), "read -r line; echo 'no such module' >&2; exit 3", 20.0);
+        let e = broken.ask("a").await.unwrap_err().to_string();
+        assert!(e.contains("ended without an answer, twice"), "{e}");
+        assert_eq!(broken.last_words(), "no such module");
+        let began = std::time::Instant::now();
+        let e = programs(dir.path(), "sleep 60 & sleep 60", 0.2).ask("a").await.unwrap_err().to_string();
+        assert!(e.contains("within 0.2 s") && began.elapsed() < Duration::from_secs(20), "{e}");
+    }
+
+    #[tokio::test]
+    async fn answers_are_not_confused_by_further_lines() {
+        let dir = tempfile::tempdir().unwrap();
+        let chatty = programs(dir.path(), "while read -r line; do printf 'one\\ntwo\\n'; done", 20.0);
+        assert_eq!(chatty.ask("a").await.unwrap(), "one");
+        assert!(matches!(chatty.ask("b").await, Err(Silent::Unasked)));
+    }
+}

@@ -1,0 +1,123 @@
+//! The user's own program takes the answers out of responses: `vote.extract_command`. It is told the question and the texts, and decides what is an answer;
+//! which answers are the same, and what a vote of them pays, is decided as ever.
+
+use crate::inquiry::{About, Inquiry, SHOWN};
+use quorum_cluster::foreign::printable;
+use quorum_core::Task;
+use quorum_core::config::RunConfig;
+use quorum_core::types::{Completion, Finish};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::path::Path;
+
+const LOG: &str = "extract-command.log";
+
+/// Has the answers of groups read by the user's program; cheap to clone.
+#[derive(Clone)]
+pub struct Reader(Inquiry);
+
+impl Reader {
+    /// None where answers are read by Quorum itself.
+    pub fn of(config: &RunConfig, logs: &Path) -> Option<Self> {
+        let command = config.vote.extract_command.as_str();
+        config
+            .vote
+            .by_program()
+            .then(|| Self(Inquiry::new("vote.extract_command", command, config.rollout.reward_seconds, logs, LOG)))
+    }
+
+    /// The answer of each response, in their order. `row` is that of the question.
+    ///
+    /// # Errors
+    /// Why the program does not say, and what to do: the run cannot go on without.
+    pub async fn answers(
+        &self,
+        task: Task,
+        row: u64,
+        question: &str,
+        responses: &[Completion],
+    ) -> Result<Vec<Option<String>>, String> {
+        let line = told(question, responses).to_string();
+        self.0.ask(About { task, row }, line, |answer| read(answer, responses.len())).await
+    }
+}
+
+/// What the program is told: a function of the question and its responses alone.
+fn told(question: &str, responses: &[Completion]) -> Value {
+    let response = |c: &Completion| json!({ "text": c.text, "truncated": c.finish == Finish::Length });
+    json!({ "question": question, "responses": responses.iter().map(response).collect::<Vec<_>>() })
+}
+
+/// The answers in an answer. A number is taken as it is written; nothing but spaces is no answer.
+fn read(answer: &str, responses: usize) -> Result<Vec<Option<String>>, String> {
+    #[derive(Deserialize)]
+    struct Answer {
+        answers: Vec<Value>,
+    }
+    let shown = || printable(answer, SHOWN);
+    let Ok(Answer { answers }) = serde_json::from_str(answer) else {
+        return Err(format!(
+            "answered `{}`, not {{\"answers\": [...]}} with a text or null for each response",
+            shown()
+        ));
+    };
+    if answers.len() != responses {
+        return Err(format!("gave {} answers for {responses} responses", answers.len()));
+    }
+    let one = |value: Value| match value {
+        Value::Null => Ok(None),
+        Value::String(text) => Ok(Some(text).filter(|text| !text.trim().is_empty())),
+        Value::Number(number) => Ok(Some(number.to_string())),
+        _ => Err(format!("answered `{}`, in which something is neither a text nor null", shown())),
+    };
+    answers.into_iter().map(one).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorum_core::purpose::Purpose;
+
+    const TASK: Task = Task { purpose: Purpose::Train, step: 4, slot: 0 };
+
+    fn responses() -> Vec<Completion> {
+        let response = |(sample, text): (u32, &str)| Completion { text: text.into(), ..Completion::blank(sample) };
+        [(0, "I say red"), (1, "red or blue"), (2, "")].map(response).to_vec()
+    }
+
+    fn reader(dir: &Path, command: &str) -> Reader {
+        Reader::of(&quorum_core::config::load(None, &[format!("vote.extract_command={command:?}")]).unwrap(), dir)
+            .unwrap()
+    }
+
+    #[test]
+    fn it_is_told_the_question_and_the_texts() {
+        let told = told("What colour?", &responses());
+        assert_eq!((&told["question"], &told["responses"][0]["text"]), (&json!("What colour?"), &json!("I say red")));
+        assert_eq!(told["responses"].as_array().unwrap().len(), 3);
+    }
+
+    #[tokio::test]
+    async fn texts_numbers_and_nothing_are_answers() {
+        let dir = tempfile::tempdir().unwrap();
+        let reader = reader(dir.path(), "while read -r l; do echo '{\"answers\": [\"red\", 12, \" \"]}'; done");
+        let answers = reader.answers(TASK, 17, "What colour?", &responses()).await.unwrap();
+        assert_eq!(answers, [Some("red".to_owned()), Some("12".to_owned()), None]);
+    }
+
+    #[tokio::test]
+    async fn whoever_does_not_say_is_named_with_what_it_did() {
+        let dir = tempfile::tempdir().unwrap();
+        let wrong = [
+            ("read -r l; echo '{\"answers\": [\"red\"]}'", "gave 1 answers for 3 responses"),
+            ("read -r l; echo '{\"answers\": [\"red\", [], null]}'", "neither a text nor null"),
+            ("read -r l; echo red", "answered `red`"),
+            ("echo 'no colours.json here' >&2; exit 1", "extract-command.log ends with `no colours.json here`"),
+        ];
+        for (command, what) in wrong {
+            let e = reader(dir.path(), command).answers(TASK, 17, "What colour?", &responses()).await.unwrap_err();
+            assert!(e.contains("vote.extract_command") && e.contains("row 17") && e.contains("step 5"), "{e}");
+            assert!(e.contains(what), "{what}: {e}");
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The probabilities of a question's choices, and the answers and the vote that they stand for. Pure.
+
+use super::speller::Candidates;
+use quorum_core::answer::Grader;
+use quorum_core::vote::{Outcome, VoteRecord, VoteRule, vote_with};
+use serde::{Deserialize, Serialize};
+
+/// Choices that are kept of a longer list, so that a row of the ledger stays small.
+pub const KEPT: usize = 64;
+
+/// A voter's ballot leaves out what is less likely, and all but so many choices: a run holds one for each voter and row.
+const NEGLIGIBLE: f32 = 1e-4;
+const ON_BALLOT: usize = 16;
+
+/// One question, scored.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Scores {
+    /// Names and their probabilities, normalised over the choices; the likeliest first, and at least one.
+    pub answers: Vec<(String, f32)>,
+    /// The probability that a free response begins like any of the choices.
+    pub coverage: f32,
+}
+
+impl Scores {
+    /// From the log-prob of each candidate. `None` unless each has one.
+    pub fn of(candidates: &Candidates, logprobs: &[f32]) -> Option<Self> {
+        if logprobs.len() != candidates.prefixes.len() || !logprobs.iter().all(|l| (f32::MIN..=0.1).contains(l)) {
+            return None;
+        }
+        let most = f64::from(logprobs.iter().copied().reduce(f32::max)?);
+        let mut sums = vec![0.0; candidates.names.len()];
+        for ((_, choice), &logprob) in candidates.prefixes.iter().zip(logprobs) {
+            let (sum, p): (f64, _) = (sums[*choice], (f64::from(logprob) - most).exp());
+            sums[*choice] = if candidates.captions { sum.max(p) } else { sum + p };
+        }
+        let total: f64 = sums.iter().sum();
+        let mut answers = Vec::from_iter(candidates.names.iter().cloned().zip(sums.iter().map(|p| (p / total) as f32)));
+        answers.sort_by(|a, b| b.1.total_cmp(&a.1));
+        answers.truncate(KEPT);
+        Some(Self { answers, coverage: (total * most.exp()).min(1.0) as f32 })
+    }
+
+    /// As a voter's ballot has them.
+    pub fn without_negligible(mut self) -> Self {
+        self.answers.truncate(self.answers.partition_point(|(_, p)| *p >= NEGLIGIBLE).clamp(1, ON_BALLOT));
+        self
+    }
+
+    /// The choice that `uniform`, in [0, 1), draws at a temperature; the likeliest at 0.
+    pub fn draw(&self, temperature: f32, uniform: f64) -> &str {
+        let Some((first, most)) = self.answers.first() else { return "" };
+        if temperature == 0.0 {
+            return first;
+        }
+        let weight = |p: &f32| f64::from(p / most).powf(1.0 / f64::from(temperature));
+        let mut left = uniform * self.answers.iter().map(|(_, p)| weight(p)).sum::<f64>();
+        let passes = |(_, p): &&(String, f32)| {
+            left -= weight(p);
+            left < 0.0
+        };
+        self.answers.iter().find(passes).map_or(first, |(name, _)| name)
+    }
+
+    /// A vote of one response that gives `name`. Its agreement is the likeliest choice's probability, to which the band of `rule` applies.
+    pub fn vote(&self, name: &str, rule: &VoteRule, grader: &Grader) -> VoteRecord {
+        let one = vote_with(&[Some(name.to_owned())], &VoteRule { min_votes: 1, ..VoteRule::default() }, grader);
+        let p = |place: usize| self.answers.get(place).map_or(0.0, |(_, p)| *p);
+        let outcome = match p(0) {
+            _ if !one.outcome.pays() => one.outcome,
+            p if p < rule.band_low => Outcome::BelowThreshold,
+            p if p > rule.band_high => Outcome::AboveBand,
+            _ => Outcome::Used,
+        };
+        let terms = self.answers.iter().map(|(_, p)| f64::from(*p)).filter(|&p| p > 0.0).map(|p| -p * p.ln());
+        VoteRecord {
+            majority: one.majority.clone().filter(|_| outcome.pays()),
+            agreement: p(0),
+            margin: p(0) - p(1),
+            entropy_nats: (terms.sum::<f64>() as f32).max(0.0),
+            outcome,
+            ..one
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn scores(logprobs: &[f32]) -> Option<Scores> {
+        let prefixes = vec![(vec![1], 0), (vec![2], 1), (vec![3], 1)];
+        Scores::of(&Candidates { names: vec!["cat".into(), "dog".into()], prefixes, captions: false }, logprobs)
+    }
+
+    #[test]
+    fn spellings_add_up_and_are_normalised_over_the_choices() {
+        let scored = scores(&[0.1f32, 0.05, 0.25].map(f32::ln)).unwrap();
+        assert_eq!(scored.answers, [("dog".to_owned(), 0.75), ("cat".to_owned(), 0.25)]);
+        assert!((scored.coverage - 0.4).abs() < 1e-6);
+        assert_eq!(scores(&[-900.0, -2000.0, -2000.0]).unwrap().answers[0], ("cat".to_owned(), 1.0));
+        assert_eq!([&[-1.0, -1.0][..], &[-1.0, f32::NAN, -1.0], &[1.0, -1.0, -1.0]].map(scores), [None, None, None]);
+    }
+
+    #[test]
+    fn draws_follow_the_temperature_and_the_vote_its_band() {
+        let scored = scores(&[0.1f32, 0.05, 0.25].map(f32::ln)).unwrap();
+        let draws = [(0.0, 0.99), (1.0, 0.74), (1.0, 0.76), (0.5, 0.89), (0.5, 0.91)];
+        assert_eq!(draws.map(|(temperature, u)| scored.draw(temperature, u)), ["dog", "dog", "cat", "dog", "cat"]);
+        let vote = |band_low| {
+            let rule = VoteRule { band_low, ..VoteRule::default() };
+            scored.vote("dog", &rule, &rule.grader())
+        };
+        assert_eq!((vote(0.7).winner().map(|c| c.example.as_str()), vote(0.7).margin), (Some("dog"), 0.5));
+        assert_eq!((vote(0.8).outcome, vote(0.8).majority), (Outcome::BelowThreshold, None));
+    }
+}

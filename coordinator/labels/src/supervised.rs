@@ -1,0 +1,99 @@
+//! The groups of a run without rollouts, whose responses are the data's or the teacher's.
+
+use super::lesson::{Lesson, Response};
+use super::material::{Material, NoSuchTask};
+use quorum_core::Task;
+use quorum_core::group::Group;
+use quorum_core::types::{Completion, Finish};
+use quorum_core::vote;
+use quorum_model::{ModelError, Processor};
+
+/// The tokens of a response that came to its end.
+fn ended(processor: &Processor, text: &str) -> Result<Vec<u32>, ModelError> {
+    let mut tokens = processor.encode_text(text)?;
+    tokens.extend(processor.stop_tokens().first());
+    Ok(tokens)
+}
+
+impl Material {
+    /// Views take turns over slots and steps, so that a record is seen as it is and augmented.
+    fn supervised_view(&self, task: Task) -> u32 {
+        let count = u64::from(self.config.view.count.max(1));
+        ((task.step + u64::from(task.slot)) % count) as u32
+    }
+
+    /// The group that supervised training puts in a slot: one response to imitate, paid 1.
+    ///
+    /// # Errors
+    /// The slot, its response or the tokenizer is missing.
+    pub fn supervised_group(&self, task: Task) -> Result<Group, NoSuchTask> {
+        let record = self.record(task)?;
+        if self.config.imitates() {
+            return Ok(self.imitated_group(task, record.row));
+        }
+        let missing = |what: &str| NoSuchTask::new(format!("data.train, row {}: {what}", record.row));
+        let text = record.response.clone().ok_or_else(|| missing("no response"))?;
+        let processor = self.processor().ok_or_else(|| missing("no tokenizer to encode its response"))?;
+        let tokens = ended(processor, &text).map_err(|e| missing(&e.to_string()))?;
+        let answers = [self.config.vote.answer(&text)];
+        Ok(Group {
+            step: task.step,
+            slot: task.slot,
+            prompt: record.row,
+            version: task.step,
+            completions: vec![Completion {
+                sample: 0,
+                view: self.supervised_view(task),
+                logprobs: vec![0.0; tokens.len()],
+                tokens,
+                finish: Finish::Stop,
+                text,
+                judged: None,
+                spans: Vec::new(),
+            }],
+            vote: vote::vote(&answers, &self.config.vote),
+            rewards: vec![1.0],
+        })
+    }
+
+    /// The tokens of a response that another model may have given: its own where they say the same here.
+    pub fn own_tokens(&self, response: &Response) -> Option<Vec<u32>> {
+        let processor = self.processor()?;
+        if processor.decode(&response.tokens, true).is_ok_and(|text| text == response.text) {
+            return Some(response.tokens.clone());
+        }
+        self.tokens_of(&response.text)
+    }
+
+    /// The tokens of a whole response with this text.
+    pub(super) fn tokens_of(&self, text: &str) -> Option<Vec<u32>> {
+        ended(self.processor()?, text).ok()
+    }
+
+    /// The same from the teacher: its vote, and the response to imitate, if any is paid. Empty where it has no answer.
+    fn imitated_group(&self, task: Task, row: u64) -> Group {
+        let (version, lesson) = self.teacher.newest(task.step, row).unzip();
+        let lesson = lesson.map_or_else(|| Lesson::of(vote::vote(&[], &self.config.vote)), |lesson| (*lesson).clone());
+        let completion = |response: Response| Completion {
+            sample: response.sample,
+            view: self.supervised_view(task),
+            logprobs: vec![0.0; response.tokens.len()],
+            tokens: response.tokens,
+            finish: if response.cut { Finish::Length } else { Finish::Stop },
+            text: response.text,
+            judged: None,
+            spans: Vec::new(),
+        };
+        let paid = lesson.response.as_ref().is_some_and(|response| response.paid);
+        let completions: Vec<Completion> = lesson.response.map(completion).into_iter().collect();
+        Group {
+            step: task.step,
+            slot: task.slot,
+            prompt: row,
+            version: version.unwrap_or(task.step),
+            completions,
+            vote: lesson.vote,
+            rewards: vec![1.0; usize::from(paid)],
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! What the teacher voted: one vote a training question and generation. Filled as answers become known, and read when groups are paid.
+
+use crate::lesson::Lesson;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, PoisonError, RwLock};
+
+/// The lessons of one version, by row.
+pub type Generation = Vec<(u64, Arc<Lesson>)>;
+
+/// The votes of all generations.
+#[derive(Debug, Default)]
+pub struct Votes {
+    /// By the version that answered, then by row of the training data.
+    generations: RwLock<BTreeMap<u64, HashMap<u64, Arc<Lesson>>>>,
+}
+
+impl Votes {
+    /// Adds the vote of `version` on a question.
+    pub fn add(&self, version: u64, row: u64, lesson: Lesson) {
+        let mut generations = self.generations.write().unwrap_or_else(PoisonError::into_inner);
+        generations.entry(version).or_default().insert(row, Arc::new(lesson));
+    }
+
+    /// Adds votes that a ledger holds: version, row and vote.
+    pub fn remember(&self, lessons: Vec<(u64, u64, Lesson)>) {
+        lessons.into_iter().for_each(|(version, row, lesson)| self.add(version, row, lesson));
+    }
+
+    /// The vote that pays the groups of `step` on this question: of the newest generation before the step.
+    pub fn of(&self, step: u64, row: u64) -> Option<Arc<Lesson>> {
+        self.newest(step, row).map(|(_, lesson)| lesson)
+    }
+
+    /// The same with the version that answered.
+    pub fn newest(&self, step: u64, row: u64) -> Option<(u64, Arc<Lesson>)> {
+        let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
+        let (version, votes) = generations.range(..=step).next_back()?;
+        Some((*version, votes.get(&row)?.clone()))
+    }
+
+    /// The generations that the pool stage has not seen, each by row.
+    pub fn unpooled(&self) -> Vec<(u64, Generation)> {
+        let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
+        // It replaces all lessons of a generation at once.
+        let open = generations.iter().filter(|(_, votes)| votes.values().next().is_some_and(|l| l.pool.is_none()));
+        open.map(|(version, votes)| (*version, Vec::from_iter(BTreeMap::from_iter(votes.clone())))).collect()
+    }
+
+    /// The lessons of a generation that are `wanted`, by row.
+    pub fn those(&self, version: u64, wanted: impl Fn(&Lesson) -> bool) -> Generation {
+        let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
+        let lessons = generations.get(&version).into_iter().flatten().filter(|(_, lesson)| wanted(lesson));
+        Vec::from_iter(BTreeMap::from_iter(lessons.map(|(row, lesson)| (*row, lesson.clone()))))
+    }
+
+    /// Drops the generations of later versions.
+    pub fn forget_after(&self, version: u64) {
+        self.generations.write().unwrap_or_else(PoisonError::into_inner).retain(|answered, _| *answered <= version);
+    }
+
+    /// Drops the responses, not the votes, of generations that no step from `step` on learns from.
+    pub fn forget_responses_before(&self, step: u64) {
+        let mut generations = self.generations.write().unwrap_or_else(PoisonError::into_inner);
+        let Some(needed) = generations.range(..=step).next_back().map(|(version, _)| *version) else { return };
+        for lesson in generations.range_mut(..needed).flat_map(|(_, votes)| votes.values_mut()) {
+            if lesson.response.is_some() {
+                *lesson = Arc::new(Lesson { response: None, ..Lesson::clone(lesson) });
+            }
+        }
+    }
+
+    /// Questions that `version` answered, those whose vote pays, and the mean agreement.
+    pub fn summary(&self, version: u64) -> Option<(usize, usize, f64)> {
+        let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
+        let votes = generations.get(&version).filter(|votes| !votes.is_empty())?;
+        let paying = votes.values().filter(|lesson| lesson.pays()).count();
+        // Summed in whole votes: the order of a map must not show in the last digit.
+        let agreeing: u64 = votes.values().map(|l| l.vote.clusters.first().map_or(0, |c| c.samples.len() as u64)).sum();
+        let all: u64 = votes.values().map(|l| u64::from(l.vote.pool())).sum();
+        Some((votes.len(), paying, agreeing as f64 / all.max(1) as f64))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorum_core::vote::{VoteRule, vote};
+
+    #[test]
+    fn the_newest_generation_before_a_step_votes() {
+        let said = |answers: &[&str]| {
+            let answers: Vec<_> = answers.iter().map(|a| Some((*a).to_owned())).collect();
+            Lesson::of(vote(&answers, &VoteRule { band_low: 0.6, ..VoteRule::default() }))
+        };
+        let votes = Votes::default();
+        votes.add(0, 7, said(&["1", "1", "2"]));
+        votes.add(0, 8, said(&["1", "2", "3"]));
+        votes.add(4, 7, said(&["2", "2", "2"]));
+        let majority = |step| votes.of(step, 7).and_then(|l| l.vote.majority.clone());
+        assert_eq!([0, 3, 4, 9].map(majority), ["1", "1", "2", "2"].map(|a| Some(a.to_owned())));
+        assert!(votes.of(4, 8).is_none(), "an older generation does not speak for a newer one");
+        assert_eq!(votes.summary(0), Some((2, 1, 0.5)));
+        assert_eq!(votes.summary(1), None);
+    }
+}

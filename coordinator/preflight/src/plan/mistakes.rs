@@ -1,0 +1,181 @@
+//! All that keeps a run from starting, each found on its own so that one mistake does not hide another.
+
+use super::{Found, Model, Plan, Setting};
+use crate::prepare::fit::{fit_positions, lacking, unevaluated};
+use crate::prepare::unusual::of_data;
+use crate::prepare::{self, RunRequest};
+use quorum_cluster::certificate::Revoked;
+use quorum_cluster::token::Token;
+use quorum_core::config::{self, Examined, RunConfig};
+use quorum_hub::{self as hub, Backends, Part};
+use quorum_model::{Arithmetic, Checkpoint, ModelConfig};
+use quorum_server::launcher;
+use quorum_server::service::addresses;
+use quorum_store::mirror;
+use std::path::Path;
+
+/// Bytes of the weights that are looked at for values that are not finite. A run reads them all.
+const SAMPLED: u64 = 4 << 30;
+
+/// Looks at configuration, files and addresses; fills `plan.mistakes` and `plan.notes`.
+pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> Found {
+    let Examined { config, recipe, mistakes, .. } = config::examine(request.config.as_deref(), &request.set);
+    plan.mistakes.extend(mistakes);
+    plan.notes.extend(recipe.map(config::said_of));
+    let config = prepare::placed(config, request);
+    let absent = lacking(&config);
+    let name = config.model.path.clone();
+    let (config, reached) = match hub::fetched(config.clone(), Part::Shapes) {
+        Ok(config) => (config, true),
+        Err(e) => {
+            plan.mistakes.push(e.to_string());
+            (config, false)
+        }
+    };
+    let misplaced = recipe.and_then(|preset| prepare::unusual::misplaced(preset, &config));
+    let bundled = recipe.is_some() && misplaced.is_none();
+    plan.notes.extend(misplaced);
+    let mut found = Found { config, model: None, processor: None, train: None, test: None, bundled };
+    match absent {
+        Some(line) => plan.mistakes.push(line),
+        None => plan.notes.extend(unevaluated(&found.config)),
+    }
+    if reached && !found.config.model.path.is_empty() {
+        model(&mut found, hub::is_model_name(&name), plan);
+        let (c, devices) = (&found.config, setting.devices);
+        let learner = (!c.learner.uses_torch()).then_some(&devices.learner[..]);
+        let sampler = (!setting.served && !c.cluster.colocate).then_some(&devices.workers[..]);
+        plan.mistakes.extend(Backends::on(learner, sampler).refusal(c.model.path.as_ref(), &name));
+        if found
+            .model
+            .take_if(|m| m.config.family.arithmetic == Arithmetic::Library && m.config.listed.is_none())
+            .is_some()
+        {
+            plan.notes.push("model.path: memory is not estimated, because this family's sizes are read from its weights; download them first".to_owned());
+        }
+    }
+    if reached && !found.config.data.train.is_empty() {
+        data(&mut found, plan);
+    }
+    places(&found.config, setting, plan);
+    if crate::prepare::is_biased(&found.config) {
+        plan.notes.push(crate::prepare::BIASED.to_owned());
+    }
+    found
+}
+
+/// `of_hub`: a run fetches the weights.
+fn model(found: &mut Found, of_hub: bool, plan: &mut Plan) {
+    let dir = Path::new(&found.config.model.path);
+    let checkpoint = match Checkpoint::open(dir).and_then(|checkpoint| checkpoint.configured(&found.config)) {
+        Ok(checkpoint) => checkpoint,
+        Err(e) => {
+            // Shapes alone are worth a plan.
+            let json = std::fs::read(dir.join("config.json")).ok();
+            found.model =
+                json.and_then(|j| ModelConfig::from_json(&j).ok().map(|config| Model::new(config, says_bf16(&j))));
+            let described = found.model.is_some() && !dir.join("tokenizer.json").exists() && !holds_weights(dir);
+            match described {
+                true => plan.notes.push(format!(
+                    "model.path: {} holds neither tokenizer.json nor weights: its shapes can be planned, but a run needs both",
+                    dir.display()
+                )),
+                false => plan.mistakes.push(format!("model.path: {e}")),
+            }
+            return;
+        }
+    };
+    plan.notes.extend(checkpoint.notes().iter().map(|note| format!("model.path: {note}")));
+    // Shapes and tokenizer are enough for a plan; weights of another form are a mistake.
+    if holds_weights(dir) {
+        weights(&checkpoint, plan);
+    } else if of_hub {
+        plan.notes.push("model.path: the weights are fetched when a run begins".to_owned());
+    } else {
+        plan.notes.push(format!(
+            "model.path: {} holds no *.safetensors: it can be planned, but a run needs the weights",
+            dir.display()
+        ));
+    }
+    let bf16 = checkpoint.side_files().get("config.json").is_some_and(|c| says_bf16(c));
+    found.model = Some(Model::new(checkpoint.config.clone(), bf16));
+    let (config, said) = fit_positions(found.config.clone(), checkpoint.processor.max_positions());
+    plan.notes.extend(said);
+    found.config = config;
+    found.processor = Some(checkpoint.processor);
+}
+
+/// Whether there are weights, in whatever form.
+fn holds_weights(dir: &Path) -> bool {
+    let forms = [".safetensors", ".safetensors.index.json", ".gguf", ".bin", ".pt", ".pth", ".h5", ".msgpack", ".ckpt"];
+    let names =
+        std::fs::read_dir(dir).into_iter().flatten().flatten().map(|e| e.file_name().to_string_lossy().into_owned());
+    names.filter(|n| n != "training_args.bin").any(|n| forms.iter().any(|form| n.ends_with(form)))
+}
+
+/// What the run would refuse of the weights: every header against the shapes of config.json, and values as far as [`SAMPLED`] goes.
+fn weights(checkpoint: &Checkpoint, plan: &mut Plan) {
+    let looked = checkpoint.stored().and_then(|stored| {
+        plan.notes.extend(stored.notes().iter().map(|note| format!("model.path: {note}")));
+        stored.sample(&checkpoint.layout, SAMPLED)
+    });
+    if let Err(e) = looked {
+        plan.mistakes.push(format!("model.path: {e}"));
+    }
+}
+
+/// Whether a config.json says that the weights beside it are bf16.
+fn says_bf16(config: &[u8]) -> bool {
+    let json = quorum_model::parse_json(config).unwrap_or_default();
+    ["torch_dtype", "dtype"].iter().any(|key| json.get(key).and_then(serde_json::Value::as_str) == Some("bfloat16"))
+}
+
+fn data(found: &mut Found, plan: &mut Plan) {
+    match prepare::training_data(&found.config) {
+        Ok(train) => found.train = Some(train),
+        Err(e) => plan.mistakes.push(e.to_string()),
+    }
+    if found.config.eval.enabled && !found.config.data.test.is_empty() {
+        match prepare::test_data(&found.config) {
+            Ok(test) => found.test = Some(test),
+            Err(e) => plan.mistakes.push(e.to_string()),
+        }
+    }
+    plan.notes.extend(of_data(found.train.as_ref(), found.test.as_ref()));
+}
+
+/// Addresses, secrets, executables, the run directory.
+fn places(config: &RunConfig, setting: Setting, plan: &mut Plan) {
+    let cluster = &config.cluster;
+    plan.mistakes.extend(addresses(cluster).err().into_iter().flatten().map(|e| e.to_string()));
+    let files = [
+        ("tls_cert", &cluster.tls_cert),
+        ("tls_key", &cluster.tls_key),
+        ("tls_ca", &cluster.tls_ca),
+        ("tls_client_ca", &cluster.tls_client_ca),
+        ("tls_member_cert", &cluster.tls_member_cert),
+        ("tls_member_key", &cluster.tls_member_key),
+    ];
+    for (key, path) in files {
+        if let Some(e) = (!path.is_empty()).then(|| std::fs::File::open(path).err()).flatten() {
+            plan.mistakes.push(format!("cluster.{key} {path}: {e}"));
+        }
+    }
+    if !cluster.token_file.is_empty() {
+        let token = Token::read("cluster.token_file", Path::new(&cluster.token_file));
+        plan.mistakes.extend(token.err().map(|e| e.to_string()));
+    }
+    if !cluster.tls_revoked.is_empty() {
+        plan.mistakes.extend(Revoked::read(Path::new(&cluster.tls_revoked)).err().map(|e| e.to_string()));
+    }
+    if setting.launched {
+        let workers = setting.workers.try_into().unwrap_or(u32::MAX);
+        let checked = launcher::check_run(workers, config, setting.devices);
+        plan.mistakes.extend(checked.err().map(|e| e.to_string()));
+    }
+    plan.mistakes.extend(mirror::wanted(&config.run.mirror).err().map(|e| format!("run.mirror: {e}")));
+    let dir = Path::new(&config.run.dir);
+    if dir.join(quorum_store::rundir::LEDGER).exists() {
+        plan.mistakes.push(quorum_store::rundir::RunDirError::Taken(dir.to_path_buf()).to_string());
+    }
+}

@@ -1,0 +1,356 @@
+//! `coordinator plan`: what a run will need and what is wrong with it, before anything starts. Nothing is written and nothing listens.
+
+mod batch;
+mod disk;
+pub mod gpus;
+mod machine;
+pub mod memory;
+mod mistakes;
+mod prompts;
+mod remedies;
+mod shapes;
+#[cfg(test)]
+mod tests;
+mod text;
+mod torch;
+mod training;
+
+pub use batch::{Amounts, batch};
+pub use disk::{Disk, disk};
+use gpus::{GpuPlan, Places, on_gpu};
+pub use machine::{Machine, machine};
+pub use memory::{Demand, Footprint, PromptSize};
+pub use prompts::{Prompts, Spread};
+pub use remedies::Remedy;
+pub use shapes::{Blocks, Parts, Shapes, Vision};
+pub use text::{in_short, text};
+
+use crate::prepare::RunRequest;
+use crate::prepare::fit::fit;
+use crate::prepare::tiles::fit_tiles;
+use crate::prepare::unusual::{Known, unusual};
+use quorum_cluster::disk::free;
+use quorum_core::config::{ObjectiveKind, OnTrip, RunConfig, TrainSection};
+use quorum_core::reward::RewardSource;
+use quorum_data::Dataset;
+use quorum_model::{Layout, ModelConfig, Processor};
+use quorum_server::launcher::{Devices, LaunchError};
+use serde::Serialize;
+use std::path::Path;
+use std::sync::Arc;
+use training::training;
+
+/// Prompt length assumed where no prompt can be measured.
+const ASSUMED_TOKENS: u64 = 1024;
+
+/// What the plan is made for besides the configuration.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Setting<'a> {
+    /// Rollout workers on this machine.
+    pub workers: u64,
+    /// Training records measured at most; 0 = all.
+    pub sample: usize,
+    /// Whether the executables of children must be there.
+    pub launched: bool,
+    pub devices: &'a Devices,
+    /// Bytes of a GPU, if they are known.
+    pub room: Option<u64>,
+    /// Servers sample in the workers' place.
+    pub served: bool,
+}
+
+/// The model in numbers.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct ModelPlan {
+    pub path: String,
+    pub family: &'static str,
+    /// Elements.
+    pub parameters: u64,
+    pub parts: Parts,
+    pub trainable: u64,
+    pub frozen: u64,
+}
+
+/// Memory of all processes against the machine's.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct MemoryPlan {
+    pub coordinator: Footprint,
+    /// Each of `workers`.
+    pub worker: Footprint,
+    pub workers: u64,
+    pub learner: Footprint,
+    /// Bytes of all processes together.
+    pub total: u64,
+    pub machine: Machine,
+    pub fits: bool,
+    /// Changes that would help, cheapest first, each with the total it leads to.
+    pub remedies: Vec<Remedy>,
+    /// What the estimate was made for.
+    pub demand: Demand,
+}
+
+/// Disk need against what is free.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct DiskPlan {
+    pub need: Disk,
+    /// Bytes of the run directory at most.
+    pub run_directory: u64,
+    pub free: Option<u64>,
+    pub fits: bool,
+}
+
+/// Everything `plan` says.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+pub struct Plan {
+    /// All that keeps a run from starting, one line each.
+    pub mistakes: Vec<String>,
+    /// What is worth knowing and stops nothing.
+    pub notes: Vec<String>,
+    pub model: Option<ModelPlan>,
+    pub prompts: Option<Prompts>,
+    /// Held-out questions of an evaluation.
+    pub test_questions: u64,
+    pub batch: Option<Amounts>,
+    pub memory: Option<MemoryPlan>,
+    pub gpus: Option<GpuPlan>,
+    pub disk: Option<DiskPlan>,
+}
+
+/// A model's shapes.
+pub struct Model {
+    pub config: ModelConfig,
+    pub layout: Arc<Layout>,
+    pub shapes: Shapes,
+    /// Its files hold bf16.
+    pub stored_bf16: bool,
+}
+
+impl Model {
+    pub fn new(config: ModelConfig, stored_bf16: bool) -> Self {
+        let layout = Arc::new(Layout::of(&config));
+        let shapes = Shapes::of(&config, &layout);
+        Self { config, layout, shapes, stored_bf16 }
+    }
+}
+
+/// What was found of a run's model and data.
+pub(crate) struct Found {
+    pub config: RunConfig,
+    pub model: Option<Model>,
+    pub processor: Option<Processor>,
+    pub train: Option<Dataset>,
+    pub test: Option<Dataset>,
+    /// Whether model, data and settings are a bundled recipe's, which belong together.
+    pub bundled: bool,
+}
+
+/// Makes the plan. It always succeeds; what is wrong is in it.
+pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
+    let mut plan = Plan::default();
+    let mut found = mistakes::find(request, setting, &mut plan);
+    let Found { config, processor, train, .. } = &found;
+    if let (Some(processor), Some(train)) = (processor, train) {
+        plan.prompts = Some(prompts::measure(config, processor, train, setting.sample));
+    }
+    let usable = train.as_ref().map_or(0, |t| t.len() as u64);
+    // Of those that a sample passed over it is not known whether they are too long.
+    let too_long = plan.prompts.as_ref().map_or(0, |p| p.too_long);
+    let (mut config, fitted) = fit(config.clone(), usable.saturating_sub(too_long));
+    plan.notes.extend(fitted);
+    if let (Some(processor), Some(train)) = (processor, train) {
+        plan.notes.extend(fit_tiles(&mut config, processor, train));
+    }
+    found.config = config;
+    let Found { config, model, test, processor, train, bundled } = &found;
+    if let (false, Some(model), Some(processor), Some(train)) = (bundled, model, processor, train) {
+        let known = Known { parameters: model.shapes.elements, processor, train, test: test.as_ref() };
+        plan.notes.extend(unusual(config, &known));
+    }
+    if usable > 0 && plan.prompts.as_ref().is_some_and(|p| p.tokens.max == 0) {
+        let first = plan.prompts.as_ref().and_then(|p| p.first.first()).map(|f| format!(": {f}")).unwrap_or_default();
+        plan.mistakes.push(format!("data.train: none of {usable} records can be used{first}"));
+    }
+    let all = test.as_ref().map_or(0, |t| t.len() as u64);
+    plan.test_questions = match u64::from(config.eval.questions) {
+        0 => all,
+        n => n.min(all),
+    };
+    if usable > 0 {
+        plan.batch = Some(batch(config, usable, plan.test_questions));
+    }
+    if let Some(model) = model {
+        resources(&mut plan, &found, model, setting);
+    }
+    plan
+}
+
+fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
+    let (shapes, train) = (&model.shapes, &found.config.train);
+    let training = match training(train, &model.config, &model.layout, model.stored_bf16) {
+        Ok(training) => training,
+        Err(reason) => return plan.mistakes.push(reason),
+    };
+    plan.model = Some(ModelPlan {
+        path: found.config.model.path.clone(),
+        family: model.config.family.model_type,
+        parameters: shapes.elements,
+        parts: shapes.parts,
+        trainable: training.trainable,
+        frozen: training.frozen,
+    });
+    if plan.prompts.is_none() {
+        plan.notes.push(format!("no prompt could be measured: {ASSUMED_TOKENS} tokens are assumed"));
+    }
+    // Of a machine that is described only its GPUs are known.
+    let machine = if setting.room.is_some() { Machine { ram: 0, available: u64::MAX, ..machine() } } else { machine() };
+    let ranks = found.config.learner.ranks;
+    if setting.room.is_some() && setting.devices.learner.len() < ranks as usize {
+        let devices = setting.devices.learner.join(",");
+        plan.mistakes.push(LaunchError::Devices { ranks, devices }.to_string());
+    }
+    let places = Places::new(setting.devices, setting.workers, ranks, setting.room);
+    let served = setting.served || found.config.cluster.colocate;
+    plan.mistakes.extend(found.config.uncolocated(true, on_gpu(&places.learner)).map(str::to_owned));
+    let demand = Demand {
+        in_files: served && train.lora.rank == 0 && !found.config.cluster.weight_delta,
+        worker_elsewhere: served || places.workers.first().is_some_and(|devices| on_gpu(devices)),
+        learner_elsewhere: on_gpu(&places.learner),
+        ..training.apply(&demand(plan, found, machine.cores, setting.workers))
+    };
+    let places = if served { Places { workers: Vec::new(), ..places } } else { places };
+    plan.gpus = GpuPlan::of(shapes, &demand, &places);
+    if let Some(gpus) = plan.gpus.as_mut().filter(|gpus| !gpus.fits()) {
+        gpus.remedy = remedies::on_gpus(model, train, &demand, &places);
+    }
+    if demand.colocate && demand.learner_elsewhere {
+        let (share, model) = (torch::SERVER_SHARE, text::bytes(shapes.elements * demand.panel_bytes));
+        plan.notes.push(format!(
+            "start vLLM with --gpu-memory-utilization {share}. Its own RAM is not counted here: with frozen weights or without --engine-launch, each sleeping server keeps {model} there"
+        ));
+    }
+    plan.memory = Some(memory_plan(model, train, &demand, setting.workers, machine));
+    if let Some(batch) = &plan.batch {
+        let c = &found.config;
+        let (settings, every) = (&c.checkpoint, c.checkpoint.every);
+        let lasting = batch.steps.checked_div(settings.keep_every).unwrap_or(0) + u64::from(settings.keep_best);
+        // Good ones, and the next that may become one.
+        let guarded = match c.sentinel.on_trip {
+            OnTrip::Note => 0,
+            OnTrip::Stop => 2,
+            OnTrip::Rollback => 3,
+        };
+        let keep = u64::from(settings.keep) + lasting + guarded;
+        let tokens = u64::from(c.rollout.max_new_tokens);
+        let slabs = 3 + u64::from(c.objective.averages() || c.teacher.averages());
+        let need =
+            disk(shapes.elements, (training.trainable, slabs), demand.spilled_bytes(), keep, every, batch, tokens);
+        let free = free(Path::new(&c.run.dir));
+        let run_directory = need.run_directory();
+        plan.disk = Some(DiskPlan { need, run_directory, free, fits: free.is_none_or(|f| f >= run_directory) });
+    }
+}
+
+fn memory_plan(model: &Model, train: &TrainSection, demand: &Demand, workers: u64, machine: Machine) -> MemoryPlan {
+    let processes = Processes::of(&model.shapes, demand);
+    let total = processes.total(demand.ranks, workers);
+    let fits = total <= machine.available;
+    MemoryPlan {
+        coordinator: processes.coordinator,
+        worker: processes.worker,
+        workers,
+        learner: processes.learner,
+        total,
+        machine,
+        fits,
+        remedies: if fits { Vec::new() } else { remedies::remedies(model, train, demand, workers, machine.available) },
+        demand: demand.clone(),
+    }
+}
+
+/// Footprints of one process of each kind.
+#[derive(Debug, Clone, Copy)]
+pub struct Processes {
+    pub coordinator: Footprint,
+    pub worker: Footprint,
+    pub learner: Footprint,
+}
+
+impl Processes {
+    /// By the memory model.
+    pub fn of(shapes: &Shapes, demand: &Demand) -> Self {
+        Self {
+            coordinator: memory::coordinator(shapes, demand),
+            worker: memory::worker(shapes, demand),
+            learner: memory::learner(shapes, demand),
+        }
+    }
+
+    /// Bytes of a machine that runs a coordinator, a learner of so many ranks and this many workers.
+    pub fn total(&self, ranks: u64, workers: u64) -> u64 {
+        self.coordinator.total() + ranks.max(1) * self.learner.total() + workers * self.worker.total()
+    }
+}
+
+/// Settings and data; what is trained is filled in by [`training::Training::apply`].
+fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
+    let c = &found.config;
+    let (r, t, sampled) = (&c.rollout, &c.teacher, c.objective.kind.samples());
+    let (group, views) = if sampled { (r.group_size.max(1), c.view.count.max(1)) } else { (1, 1) };
+    let group = u64::from(group);
+    // Of two generations the responses are needed at once.
+    let lessons = plan.batch.as_ref().filter(|_| c.imitates()).map_or(0, |b| b.teacher_leases.min(2 * b.most_taught));
+    let assumed = PromptSize { longest_tokens: ASSUMED_TOKENS, usual_tokens: ASSUMED_TOKENS, ..PromptSize::default() };
+    let sets = || [&found.train, &found.test].into_iter().flatten();
+    let images = sets().map(data_bytes).sum::<u64>() + sets().map(Dataset::buffer_bytes).max().unwrap_or(0);
+    Demand {
+        reference: c.objective.keeps_reference(),
+        average: c.teacher.averages(),
+        scored: sampled && (c.optim.gradient_batches > 1 || c.objective.distils()),
+        weighed: c.rollout.reward == RewardSource::SelfCertainty,
+        pairs: c.objective.kind == ObjectiveKind::Dpo,
+        gradient_batches: u64::from(c.optim.gradient_batches.max(1)),
+        lanes: u64::from(c.learner.lanes.max(1)),
+        ranks: u64::from(c.learner.ranks.max(1)),
+        learner_threads: match c.learner.threads {
+            0 => (cores / u64::from(c.learner.ranks.max(1))).max(1),
+            n => n.into(),
+        },
+        worker_threads: cores.div_ceil(workers.max(1)).max(1),
+        supervised: !c.objective.kind.samples(),
+        prompts_per_step: u64::from(r.prompts_per_step.max(1)),
+        group_size: group,
+        train_size: if r.train_size == 0 { group } else { u64::from(r.train_size) },
+        answers: group.max(t.samples.into()),
+        eval_samples: if c.eval.enabled { u64::from(c.eval.samples.max(1)) } else { 0 },
+        views: views.into(),
+        asked_views: u64::from(if t.votes() { views.max(t.views) } else { views }),
+        lesson_tokens: lessons * u64::from(r.max_new_tokens),
+        prompts_per_lease: u64::from(c.cluster.prompts_per_lease.max(1)),
+        max_new_tokens: u64::from(r.max_new_tokens),
+        eval_tokens: if c.eval.enabled { u64::from(c.eval_tokens()) } else { 0 },
+        micro_batch_tokens: u64::from(c.train.micro_batch_tokens),
+        prompt: plan.prompts.as_ref().filter(|p| p.tokens.max > 0).map_or(assumed, Prompts::size),
+        data_bytes: images,
+        max_lag: if sampled { r.max_lag.into() } else { 0 },
+        partial: sampled && r.partial,
+        torch: c.learner.uses_torch(),
+        colocate: c.cluster.colocate,
+        ..Demand::default()
+    }
+}
+
+/// Bytes for an image that is left on disk: measured.
+const INDEX_ENTRY: u64 = 800;
+
+/// Bytes of a data set in memory: texts, the index of its images, and the images that are too small to leave on disk.
+fn data_bytes(data: &Dataset) -> u64 {
+    let text = |t: &Option<String>| t.as_ref().map_or(0, String::len);
+    data.records()
+        .iter()
+        .map(|r| {
+            let images: u64 =
+                r.images.iter().map(|i| if i.stored.is_some() { INDEX_ENTRY } else { i.size() + 64 }).sum();
+            images + (r.question.len() + text(&r.answer) + text(&r.response) + text(&r.system) + size_of_val(r)) as u64
+        })
+        .sum()
+}

@@ -1,0 +1,170 @@
+//! What to change when memory does not suffice: each remedy is tried on the memory model, so that its effect is a number.
+
+use super::gpus::{GpuPlan, Places};
+use super::memory::Demand;
+use super::training::training;
+use super::{Model, Processes};
+use quorum_core::config::{LoraSection, Precision, TrainSection};
+use quorum_server::launcher::Devices;
+use serde::Serialize;
+use std::collections::BTreeSet;
+
+/// Rank of the adapters that are suggested.
+const RANK: u32 = 16;
+
+/// A change of settings and where it leads.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Remedy {
+    /// Settings, as they are written after `--set`.
+    pub change: String,
+    /// Bytes of all processes with it.
+    pub total: u64,
+    pub fits: bool,
+}
+
+/// Tries single changes of `demand` and `train`, then all together.
+pub(super) fn remedies(
+    model: &Model,
+    train: &TrainSection,
+    demand: &Demand,
+    workers: u64,
+    available: u64,
+) -> Vec<Remedy> {
+    let mut out = Vec::new();
+    let mut try_it = |change: &str, d: Option<Demand>, workers: u64| {
+        let Some(d) = d else { return };
+        let total = Processes::of(&model.shapes, &d).total(d.ranks, workers);
+        out.push(Remedy { change: change.to_owned(), total, fits: total <= available });
+    };
+    let trained = |d: &Demand, t: &TrainSection| {
+        training(t, &model.config, &model.layout, model.stored_bf16).ok().map(|t| t.apply(d))
+    };
+    let alone = Demand { worker_threads: demand.worker_threads * workers.max(1), ..demand.clone() };
+    if workers > 1 {
+        try_it("--workers 1", Some(alone.clone()), 1);
+    }
+    if demand.prompts_per_lease > 1 {
+        try_it("cluster.prompts_per_lease=1", Some(Demand { prompts_per_lease: 1, ..demand.clone() }), workers);
+    }
+    if !train.checkpointing {
+        let t = TrainSection { checkpointing: true, ..train.clone() };
+        try_it("train.checkpointing=true", trained(demand, &t), workers);
+    }
+    if demand.branch_rows() > demand.max_new_tokens {
+        let change = format!("train.micro_batch_tokens={}", demand.max_new_tokens);
+        try_it(&change, Some(Demand { micro_batch_tokens: demand.max_new_tokens, ..demand.clone() }), workers);
+    }
+    if demand.lanes > 1 && !demand.torch {
+        try_it("learner.lanes=1", Some(Demand { lanes: 1, ..demand.clone() }), workers);
+    }
+    if train.precision == Precision::F32 {
+        let t = TrainSection { precision: Precision::Bf16, ..train.clone() };
+        try_it("train.precision=bf16", trained(demand, &t), workers);
+    }
+    let lora = LoraSection { rank: train.lora.rank.max(RANK), ..train.lora.clone() };
+    if train.lora.rank == 0 {
+        if train.freeze.is_empty() {
+            let parts = if model.config.sees() { &["vision", "embeddings"][..] } else { &["embeddings"] };
+            let t = TrainSection { freeze: parts.iter().map(|p| (*p).to_owned()).collect(), ..train.clone() };
+            try_it(&format!("train.freeze={parts:?}"), trained(demand, &t), workers);
+        }
+        let t = TrainSection { freeze: Vec::new(), lora: lora.clone(), ..train.clone() };
+        try_it(&format!("train.lora.rank={RANK}"), trained(demand, &t), workers);
+    }
+    let least =
+        TrainSection { freeze: Vec::new(), precision: Precision::Bf16, checkpointing: true, lora, ..train.clone() };
+    let small = Demand { lanes: 1, prompts_per_lease: 1, micro_batch_tokens: demand.max_new_tokens, ..alone };
+    let all = format!(
+        "--workers 1, train.lora.rank={} train.precision=bf16 train.checkpointing=true learner.lanes=1 cluster.prompts_per_lease=1 train.micro_batch_tokens={}",
+        least.lora.rank, small.micro_batch_tokens
+    );
+    try_it(&all, trained(&small, &least), workers.min(1));
+    out
+}
+
+/// A way to set a run up: what is changed of it, and what it is then.
+#[derive(Clone)]
+struct Setup {
+    /// By the flag or key.
+    changes: Vec<(&'static str, String)>,
+    train: TrainSection,
+    demand: Demand,
+    places: Places,
+}
+
+/// The first changes, cheapest first, with which the GPUs have room; or all that help, if they do not suffice.
+pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, places: &Places) -> Option<Remedy> {
+    let plan = |setup: &Setup| {
+        let demand = training(&setup.train, &model.config, &model.layout, model.stored_bf16).ok()?.apply(&setup.demand);
+        GpuPlan::of(&model.shapes, &demand, &setup.places)
+    };
+    let (train, demand, places) = (train.clone(), demand.clone(), places.clone());
+    let mut setup = Setup { changes: Vec::new(), train, demand, places };
+    let mut found = plan(&setup)?;
+    // After each that helps, the cheapest may help once more.
+    let changes = [apart, checkpointed, one_response, half_the_lease, narrow, adapted];
+    let better = |setup: &Setup, found: &GpuPlan| {
+        let tried = changes.iter().filter_map(|change| change(setup)).filter_map(|next| plan(&next).map(|p| (next, p)));
+        tried.into_iter().find(|(_, then)| then.excess() < found.excess())
+    };
+    while let Some(next) = better(&setup, &found) {
+        (setup, found) = next;
+    }
+    let change: Vec<String> = setup.changes.iter().map(|(key, value)| format!("{key}{value}")).collect();
+    (!change.is_empty()).then(|| Remedy { change: change.join(" "), total: found.fullest(), fits: found.fits() })
+}
+
+impl Setup {
+    fn with(mut self, key: &'static str, value: impl ToString) -> Self {
+        self.changes.retain(|(old, _)| *old != key);
+        self.changes.push((key, value.to_string()));
+        self
+    }
+}
+
+/// The learner's GPUs are its own.
+fn apart(s: &Setup) -> Option<Setup> {
+    let mut others: Vec<String> = s.places.workers.concat();
+    let before = others.len();
+    let mut seen = BTreeSet::new();
+    others.retain(|device| !s.places.learner.contains(device) && seen.insert(device.clone()));
+    let shared = !others.is_empty() && others.len() < before;
+    shared.then(|| {
+        let devices = Devices { workers: others.clone(), learner: s.places.learner.clone() };
+        let workers = s.places.workers.len().min(others.len()) as u64;
+        let places = Places::new(&devices, workers, s.places.learner.len() as u32, s.places.room);
+        Setup { places, ..s.clone() }
+            .with("--learner-device ", devices.learner.join(","))
+            .with("--device ", others.join(","))
+            .with("--workers ", workers)
+    })
+}
+
+fn checkpointed(s: &Setup) -> Option<Setup> {
+    let train = TrainSection { checkpointing: true, ..s.train.clone() };
+    (!s.train.checkpointing).then(|| Setup { train, ..s.clone() }.with("--set train.checkpointing=", true))
+}
+
+fn one_response(s: &Setup) -> Option<Setup> {
+    let tokens = s.demand.max_new_tokens;
+    let demand = Demand { micro_batch_tokens: tokens, ..s.demand.clone() };
+    (s.demand.branch_rows() > tokens)
+        .then(|| Setup { demand, ..s.clone() }.with("--set train.micro_batch_tokens=", tokens))
+}
+
+fn half_the_lease(s: &Setup) -> Option<Setup> {
+    let prompts = s.demand.prompts_per_lease / 2;
+    let demand = Demand { prompts_per_lease: prompts, ..s.demand.clone() };
+    (prompts > 0).then(|| Setup { demand, ..s.clone() }.with("--set cluster.prompts_per_lease=", prompts))
+}
+
+fn narrow(s: &Setup) -> Option<Setup> {
+    let train = TrainSection { precision: Precision::Bf16, ..s.train.clone() };
+    (s.train.precision == Precision::F32).then(|| Setup { train, ..s.clone() }.with("--set train.precision=", "bf16"))
+}
+
+fn adapted(s: &Setup) -> Option<Setup> {
+    let lora = LoraSection { rank: RANK, ..s.train.lora.clone() };
+    let train = TrainSection { freeze: Vec::new(), lora, ..s.train.clone() };
+    (s.train.lora.rank == 0).then(|| Setup { train, ..s.clone() }.with("--set train.lora.rank=", RANK))
+}

@@ -1,0 +1,140 @@
+//! Training and test data as a run takes them: with the columns it needs, without what the model cannot take.
+
+use super::error::PrepareError;
+use super::fit::fit_positions;
+use super::lengths::{Followed, Ruler};
+use quorum_core::config::{DataSection, RunConfig};
+use quorum_data::{DataError, Dataset, OpenOptions};
+use quorum_labels::sample_only::SampleOnly;
+use quorum_model::Checkpoint;
+use std::collections::HashSet;
+use std::path::{Path, PathBuf};
+
+/// Opens a data set and leaves its images on disk.
+fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
+    quorum_data::progress::report_to(quorum_cluster::logging::tell);
+    Dataset::open(Path::new(path), &OpenOptions::from(section).lazy())
+}
+
+/// Sets aside what the model cannot take; something must be left.
+pub(super) fn usable(key: &str, ruler: &Ruler<'_>, data: &mut Dataset, followed: Followed) -> Result<(), PrepareError> {
+    ruler.narrow(data, followed);
+    any_left(key, data)
+}
+
+pub(super) fn any_left(key: &str, data: &Dataset) -> Result<(), PrepareError> {
+    match data.set_aside().first() {
+        Some(first) if data.is_empty() => Err(PrepareError::Unfit(format!("{key}: no record can be used; {first}"))),
+        _ => Ok(()),
+    }
+}
+
+/// The training data as a run of this configuration would take it.
+pub fn usable_training_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    let processor = Checkpoint::open(Path::new(&config.model.path))?.configured(config)?.processor;
+    let (config, _) = fit_positions(config.clone(), processor.max_positions());
+    let mut train = training_data(&config)?;
+    usable("data.train", &Ruler::new(&config, &processor), &mut train, Followed::of_training(&config))?;
+    Ok(train)
+}
+
+/// The usable questions of steps, and those that are asked outside of steps.
+pub(super) fn usable_datasets(
+    config: &RunConfig,
+    ruler: &Ruler<'_>,
+    sample_only: Option<SampleOnly>,
+) -> Result<(Dataset, Option<Dataset>), PrepareError> {
+    let none = || Dataset::absent(Path::new(""));
+    let (train, mut test, key) = match sample_only {
+        Some(SampleOnly::Evaluation) => (none(), Some(test_data(config)?), "data.test"),
+        Some(SampleOnly::Greedy | SampleOnly::Vote) => (none(), Some(unlabelled_data(config)?), QUESTIONS),
+        Some(SampleOnly::Ballots | SampleOnly::SampledBallots) => (none(), Some(asked_of_voter(config)?), QUESTIONS),
+        Some(SampleOnly::Rollouts | SampleOnly::Probe) | None => {
+            let (mut train, test) = datasets(config)?;
+            usable("data.train", ruler, &mut train, Followed::of_training(config))?;
+            (train, test, "data.test")
+        }
+    };
+    if let Some(test) = &mut test {
+        usable(key, ruler, test, Followed::Evaluated)?;
+    }
+    Ok((train, test))
+}
+
+/// What errors call the input of `ask` and `answer`.
+pub(super) const QUESTIONS: &str = "input";
+
+/// The file beside a voter's run that lists the rows to ask, as JSON.
+pub fn rows_file(config: &RunConfig) -> PathBuf {
+    Path::new(&config.run.dir).with_added_extension("rows")
+}
+
+fn asked_of_voter(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    let (mut data, file) = (unlabelled_data(config)?, rows_file(config));
+    let rows = std::fs::read(&file).and_then(|json| Ok(serde_json::from_slice::<HashSet<u64>>(&json)?));
+    let rows = rows.map_err(|e| PrepareError::Unfit(format!("cannot read {}: {e}", file.display())))?;
+    data.retain(|record| rows.contains(&record.row));
+    Ok(data)
+}
+
+pub fn unlabelled_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    let questions = DataSection { answer_column: "none".into(), response_column: "none".into(), ..config.data.clone() };
+    open(&config.data.train, &questions).map_err(|e| PrepareError::data(QUESTIONS, e))
+}
+
+/// Training data, and test data if it is evaluated on. What is wrong with either is told at once.
+pub(super) fn datasets(config: &RunConfig) -> Result<(Dataset, Option<Dataset>), PrepareError> {
+    let evaluated = config.eval.enabled && !config.data.test.is_empty();
+    match (training_data(config), evaluated.then(|| test_data(config)).transpose()) {
+        (Ok(train), Ok(test)) => Ok((train, test)),
+        (Err(train), Err(test)) => Err(PrepareError::Both(Box::new(train), Box::new(test))),
+        (Err(e), _) | (_, Err(e)) => Err(e),
+    }
+}
+
+pub fn training_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    let key = "data.train";
+    // Answers are for the evaluation: training data may have none.
+    let column = &config.data.answer_column;
+    let answer_column = if column.ends_with("none") { column.clone() } else { format!("{column}|none") };
+    let mut questions = DataSection { answer_column, ..config.data.clone() };
+    if !config.objective.kind.needs_responses() {
+        questions.response_column = "none".to_owned();
+    }
+    let mut train = open(&config.data.train, &questions).map_err(|e| PrepareError::data(key, e))?;
+    if config.rollout.reward.rule().needs_labels {
+        let labels = Path::new(&config.data.train_labels);
+        let n = train.attach_labels(labels).map_err(|e| PrepareError::data("data.train_labels", e))?;
+        if n < train.len() {
+            return Err(PrepareError::Unfit(format!(
+                "data.train_labels {}: {n} of {} questions have a label; reward {:?} needs all",
+                labels.display(),
+                train.len(),
+                config.rollout.reward.rule().name
+            )));
+        }
+    }
+    if config.objective.kind.needs_responses()
+        && let Some(r) = train.records().iter().find(|r| r.response.is_none())
+    {
+        return Err(PrepareError::Unfit(format!(
+            "data.train {}; objective.kind = \"sft\" needs one in every row",
+            train.told(r.row, &format!("no response (column {})", config.data.response_column))
+        )));
+    }
+    Ok(train)
+}
+
+pub fn test_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    let key = "data.test";
+    // Held-out questions are answered, not imitated.
+    let questions = DataSection { response_column: "none".to_owned(), ..config.data.clone() };
+    let test = open(&config.data.test, &questions).map_err(|e| PrepareError::data(key, e))?;
+    match test.records().iter().find(|r| r.answer.is_none()) {
+        Some(r) => Err(PrepareError::Unfit(format!(
+            "data.test {}; name the column that has them with data.answer_column, or set eval.enabled=false",
+            test.told(r.row, &format!("no answer (column {})", config.data.answer_column))
+        ))),
+        None => Ok(test),
+    }
+}

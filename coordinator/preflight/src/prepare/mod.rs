@@ -1,0 +1,378 @@
+//! Everything that can be wrong with a run is found here, before anything starts: configuration, model, data, run directory, ledger.
+
+mod choices;
+mod data;
+mod error;
+pub mod fit;
+pub mod lengths;
+mod model;
+pub mod resume;
+mod taught;
+mod thought;
+pub(crate) mod tiles;
+pub mod unusual;
+
+pub use data::{rows_file, test_data, training_data, unlabelled_data, usable_training_data};
+pub use error::PrepareError;
+pub use model::Hashes;
+pub use model::hash_model;
+
+use crate::prepare::data::usable_datasets;
+use crate::prepare::fit::{fit, fit_positions, unevaluated};
+use crate::prepare::lengths::Ruler;
+use crate::prepare::model::weights;
+use crate::prepare::unusual::{Known, of_data, unusual};
+use quorum_core::config::{self, DataSection, RunConfig};
+use quorum_core::fusion::voter::endpoint;
+use quorum_data::{Dataset, ImageCheck, OpenOptions};
+use quorum_hub::{self as hub, bundled};
+use quorum_labels::choices::caption_tokens;
+use quorum_labels::evaluate::figures_by_version;
+use quorum_labels::material::{Material, Model};
+use quorum_labels::sample_only::SampleOnly;
+use quorum_labels::vocabulary::Vocabulary;
+use quorum_model::Checkpoint;
+use quorum_store::ledger::{History, Ledger, Recovery, SAMPLE_ONLY, Write, mended, recover, supervised_per_step};
+use quorum_store::record::aside;
+use quorum_store::rundir::{CONFIG, RunDir};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Said when sampling and log-probs are of different distributions.
+pub fn is_biased(c: &RunConfig) -> bool {
+    c.objective.kind.samples() && (c.rollout.top_p < 1.0 || c.rollout.top_k > 0)
+}
+
+/// What is said then.
+pub const BIASED: &str = "rollout.top_p or rollout.top_k cuts the sampling distribution, but log-probs are those of the whole one: the policy gradient is biased";
+
+/// What the user asked for.
+#[derive(Debug, Clone, Default)]
+pub struct RunRequest {
+    pub config: Option<PathBuf>,
+    /// `key=value`, in order of rising strength.
+    pub set: Vec<String>,
+    pub resume: Option<PathBuf>,
+    pub insecure: bool,
+}
+
+/// A run that can start.
+pub struct Prepared {
+    pub material: Arc<Material>,
+    pub ledger: Ledger,
+    pub dir: RunDir,
+    pub recovery: Recovery,
+    pub history: History,
+    pub run_id: String,
+    pub epoch: u64,
+    /// What a new run was given and what was filled in, one line each.
+    pub notes: Vec<String>,
+}
+
+impl Prepared {
+    /// The same run in a new epoch, after something was written to its ledger.
+    ///
+    /// # Errors
+    /// The ledger cannot be read.
+    pub fn reopened(self) -> Result<Self, PrepareError> {
+        let Self { material, ledger, dir, run_id, notes, .. } = self;
+        drop(ledger);
+        let (ledger, history) = Ledger::open(&dir.ledger())?;
+        let recovery = recover(&history, supervised_per_step(&material.config))?;
+        Ok(Self { material, ledger, dir, recovery, epoch: history.epoch, history, run_id, notes })
+    }
+}
+
+/// The configuration asked for: that of the run to resume, or defaults and file, then `--set`.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
+    let stored = request.resume.as_ref().map(|dir| dir.join(CONFIG));
+    if let (Some(dir), Some(file)) = (&request.resume, &stored) {
+        RunDir::check(dir)?;
+        // An empty one is what a power cut can leave.
+        if !std::fs::metadata(file).is_ok_and(|m| m.is_file() && m.len() > 0) {
+            resume::restore_configuration(dir)?;
+        }
+    }
+    let mut config = match (&request.config, &stored) {
+        (None, Some(stored)) => config::load_resolved(stored, &request.set)?,
+        (file, _) => config::load(file.as_deref(), &request.set)?,
+    };
+    if let Some(stored) = &stored
+        && hub::is_asked(&mut config)
+    {
+        hub::keep(&mut config, config::load_resolved(stored, &[])?);
+    }
+    Ok(placed(config, request))
+}
+
+/// The configuration with its places filled in: the run directory, and absolute paths. Names of the hub stay.
+pub fn placed(config: RunConfig, request: &RunRequest) -> RunConfig {
+    let is_given = |path: &str| request.config.is_some() || request.set.iter().any(|set| set.contains(path));
+    bundled::warn_of_substitutes(&config, is_given);
+    let mut config = bundled::located(config);
+    if let Some(dir) = &request.resume {
+        config.run.dir = dir.display().to_string();
+    }
+    if config.run.dir.is_empty() {
+        config.run.dir = format!("runs/{}-{}", stamp(SystemTime::now()), config.run.seed);
+    }
+    config.cluster.insecure |= request.insecure;
+    // A run can be resumed from another working directory.
+    let data = &mut config.data;
+    let paths = [&mut data.train, &mut data.train_labels, &mut data.test, &mut data.image_root];
+    let model = Some(&mut config.model.path).filter(|path| !hub::is_model_name(path));
+    let is_here = |voter: &&mut String| endpoint(voter).is_none() && !hub::is_model_name(file_of(voter));
+    let voters = config.teacher.voters.iter_mut().filter(is_here);
+    for path in paths.into_iter().chain(model).chain([&mut config.teacher.run]).chain(voters) {
+        if !path.is_empty() && !hub::is_name(path) {
+            *path = std::path::absolute(&*path).map_or_else(|_| path.clone(), |p| p.display().to_string());
+        }
+    }
+    config
+}
+
+/// A voter without the `#COLUMN` that may follow a file's name.
+pub fn file_of(voter: &str) -> &str {
+    voter.rsplit_once('#').filter(|_| !Path::new(voter).exists()).map_or(voter, |(file, _)| file)
+}
+
+/// Opens model, data, run directory and ledger.
+///
+/// # Errors
+/// The first thing that is wrong.
+pub async fn prepare(request: &RunRequest, config: RunConfig) -> Result<Prepared, PrepareError> {
+    prepare_as(None, request, config).await
+}
+
+/// As [`prepare`], for a run that trains or one that only samples.
+pub async fn prepare_as(
+    sample_only: Option<SampleOnly>,
+    request: &RunRequest,
+    config: RunConfig,
+) -> Result<Prepared, PrepareError> {
+    let stored = request.resume.as_deref().map(|dir| resume::stored_as(sample_only.is_some(), dir)).transpose()?;
+    let (config, begun) = match &stored {
+        Some(stored) => (resume::same_configuration(stored, config)?, true),
+        None => (config, false),
+    };
+    let Opened { material, hashes, fitted, unusual, row_system } = material(config, begun, sample_only)?;
+    let mut notes = match sample_only {
+        _ if begun => Vec::new(),
+        None | Some(SampleOnly::Probe) => notes(request, &material.config, fitted, unusual),
+        Some(_) => fitted,
+    };
+    let path = Path::new(&material.config.run.dir);
+    let dir = match request.resume {
+        None => RunDir::create(path)?,
+        Some(_) => RunDir::open(path)?,
+    };
+    if let Some(stored) = &stored {
+        resume::same_content(stored, &hashes)?;
+        notes.extend(resume::behind(stored)?);
+    }
+    dir.write(CONFIG, &material.config_toml)?;
+    let run_id = match &stored {
+        Some(stored) => stored.run_id.clone(),
+        None => {
+            let id = new_run_id(path);
+            let (taught, told) = taught::taken_over(&material)?;
+            notes.extend(told);
+            let system = row_system.map(|value| Write::Meta { key: "row_system", value });
+            let rows = first_rows(&id, &material, hashes).into_iter().chain(system).chain(taught);
+            Ledger::create(&dir.ledger(), &rows.collect::<Vec<_>>())?;
+            id
+        }
+    };
+    let (ledger, history) = Ledger::open(&dir.ledger())?;
+    if sample_only.is_some() {
+        ledger.commit(vec![Write::Meta { key: SAMPLE_ONLY, value: true.to_string() }]).await?;
+    }
+    notes.extend(mended(&history));
+    let per_step = supervised_per_step(&material.config);
+    let recovery = recover(&history, per_step)?;
+    dir.rewrite_metrics(&history.steps)?;
+    let evaluations = figures_by_version(&recovery.evaluations, material.questions());
+    if let Err(e) = quorum_store::record::tensorboard::begin(dir.path(), &history.steps, &evaluations) {
+        tracing::warn!("the TensorBoard file cannot be written: {e}");
+    }
+    dir.write(aside::FILE, &aside::lines(&aside::all(&material, &history.quarantine)))?;
+    dir.remove_unnamed_checkpoints(&recovery.checkpoints);
+    let epoch = history.epoch;
+    Ok(Prepared { material: Arc::new(material), ledger, dir, recovery, history, run_id, epoch, notes })
+}
+
+/// What a run is known by: the ledger begins with it.
+fn first_rows(run_id: &str, material: &Material, hashes: Hashes) -> Vec<Write> {
+    let (aside_train, aside_test) = material.set_aside_counts();
+    let own = [
+        ("run_id", run_id.to_owned()),
+        ("config_digest", material.config_digest.clone()),
+        ("config", material.config_toml.clone()),
+        ("train_rows", material.train_len().to_string()),
+        ("test_rows", material.questions().to_string()),
+        ("positions", material.positions().to_string()),
+        ("set_aside", (aside_train + aside_test).to_string()),
+        ("data_shown", material.shown_digest()),
+        ("quorum_version", env!("CARGO_PKG_VERSION").to_owned()),
+    ];
+    own.into_iter().chain(hashes).map(|(key, value)| Write::Meta { key, value }).collect()
+}
+
+/// What a user may not expect of a new run.
+fn notes(request: &RunRequest, config: &RunConfig, fitted: Vec<String>, unusual: Vec<String>) -> Vec<String> {
+    let preset = config::examine(request.config.as_deref(), &request.set).recipe;
+    let misplaced = preset.and_then(|name| unusual::misplaced(name, config));
+    // What a preset sets belongs together; what was set beside it may do nothing there.
+    let unusual = if preset.is_some() && misplaced.is_none() { unusual::without_effect(config) } else { unusual };
+    let said = preset.map(config::said_of).into_iter().chain(misplaced).chain(implied(request, config));
+    said.chain(fitted).chain(unevaluated(config)).chain(unusual).collect()
+}
+
+/// What `--recipe adapt` or `ensemble` has set besides its method, as far as that stands.
+fn implied(request: &RunRequest, config: &RunConfig) -> Option<String> {
+    let short = config.vote.extract.whole && config.data.suffix.is_empty();
+    let both =
+        [(short, "--short-answers"), (!config.data.tiles, "no tiles (--set data.tiles=true sees more detail, slowly)")];
+    let implied: Vec<&str> = both.into_iter().filter_map(|(stands, what)| stands.then_some(what)).collect();
+    let method = config::examine(request.config.as_deref(), &request.set).method;
+    let method = method.filter(|method| ["adapt", "ensemble"].contains(method) && !implied.is_empty())?;
+    Some(format!("recipe {method} implies {}", implied.join(" and ")))
+}
+
+/// Model and data of a run.
+struct Opened {
+    material: Material,
+    hashes: Hashes,
+    fitted: Vec<String>,
+    unusual: Vec<String>,
+    /// The first system message in the data, for the model card.
+    row_system: Option<String>,
+}
+
+/// Opens them. A run that has begun keeps its configuration.
+fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> Result<Opened, PrepareError> {
+    let mut checkpoint = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?;
+    if checkpoint.processor.is_contrastive() && !sample_only.is_some_and(SampleOnly::votes) {
+        return Err(PrepareError::Unfit(format!("model.path: {}", hub::ONLY_VOTES)));
+    }
+    // Missing tensors are reported before the data is read, which can take minutes.
+    checkpoint.stored()?;
+    let positions = checkpoint.processor.max_positions();
+    let (config, mut fitted) = if begun { (config, Vec::new()) } else { fit_positions(config, positions) };
+    let (train, mut test) = usable_datasets(&config, &Ruler::new(&config, &checkpoint.processor), sample_only)?;
+    if let Some(asked) = test.as_mut().filter(|_| checkpoint.processor.is_contrastive()) {
+        let tokens = caption_tokens(&config, asked, &checkpoint.processor)?;
+        data::any_left(data::QUESTIONS, asked)?;
+        checkpoint = checkpoint.pruned_to(tokens)?;
+    }
+    let (slab_bytes, frozen, mut hashes) = weights(&config, &checkpoint, sample_only.is_none())?;
+    hashes.push(("data_train", train.digest()));
+    hashes.push(("data_test", test.as_ref().map(Dataset::digest).unwrap_or_default()));
+    let (mut config, by_data) = if begun { (config, Vec::new()) } else { fit(config, train.len() as u64) };
+    fitted.extend(by_data);
+    let asked = test.as_ref().filter(|_| train.is_empty()).unwrap_or(&train);
+    fitted.extend(tiles::fit_tiles(&mut config, &checkpoint.processor, asked));
+    if !begun {
+        fitted.extend(thought::fit_thought(&mut config, &checkpoint.processor));
+    }
+    let about_training = matches!(sample_only, None | Some(SampleOnly::Probe));
+    fitted.extend(match sample_only {
+        None | Some(SampleOnly::Evaluation) => of_data(Some(&train), test.as_ref()),
+        Some(SampleOnly::Greedy | SampleOnly::Vote) => of_data(test.as_ref(), None),
+        // These read a file that their command wrote, and it has printed the notes on the user's data.
+        Some(SampleOnly::Probe | SampleOnly::Rollouts | SampleOnly::Ballots | SampleOnly::SampledBallots) => Vec::new(),
+    });
+    let row_system = test.iter().chain([&train]).flat_map(Dataset::records).find_map(|record| record.system.clone());
+    let (parameters, processor) = (checkpoint.layout.total() as u64, &checkpoint.processor);
+    let known = Known { parameters, processor, train: &train, test: test.as_ref() };
+    let unusual = if begun || !about_training { Vec::new() } else { unusual(&config, &known) };
+    let vocabulary = Vocabulary {
+        size: checkpoint.config.text.vocab_size,
+        forbidden: checkpoint.processor.forbidden_tokens(),
+        stop: checkpoint.processor.stop_tokens().to_vec(),
+    };
+    let model = Model {
+        side_files: checkpoint.side_files().clone(),
+        slab_bytes,
+        frozen,
+        processor: Some(checkpoint.processor),
+        vocabulary: Some(vocabulary),
+    };
+    let toml = config::to_toml(&config)?;
+    let mut material = Material::new(config, toml, train, test, model);
+    material.sample_only = sample_only;
+    choices::check(&material)?;
+    Ok(Opened { material, hashes, fitted, unusual, row_system })
+}
+
+/// The questions of a run that is only looked at, and why there are none where the data is gone or is not what `seen`, the run's digest of it, says.
+/// Neither the model nor the test data is opened.
+pub fn looked_at(config: RunConfig, seen: Option<&str>) -> Result<(Material, Option<String>), PrepareError> {
+    let config = bundled::located(config);
+    let toml = config::to_toml(&config)?;
+    // Responses are not shown.
+    let questions = DataSection { response_column: "none".to_owned(), ..config.data.clone() };
+    let path = Path::new(&config.data.train);
+    // The browser decodes what it shows.
+    let options = OpenOptions { check: ImageCheck::Header, ..OpenOptions::from(&questions).lazy() };
+    let (train, gone) = match Dataset::open(path, &options) {
+        Ok(train) if seen.is_some_and(|seen| train.shown_digest() != seen) => {
+            let why = format!("{} holds other questions or images than the run had", path.display());
+            (Dataset::absent(path), Some(why))
+        }
+        Ok(mut train) => {
+            // Labels that are gone are no reason to show nothing.
+            if !config.data.train_labels.is_empty() {
+                let _ = train.attach_labels(Path::new(&config.data.train_labels));
+            }
+            (train, None)
+        }
+        Err(e) => (Dataset::absent(path), Some(e.to_string())),
+    };
+    Ok((Material::new(config, toml, train, None, Model::default()), gone))
+}
+
+fn new_run_id(path: &Path) -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_nanos());
+    let seed = format!("{} {now} {}", path.display(), std::process::id());
+    blake3::hash(seed.as_bytes()).to_hex().chars().take(16).collect()
+}
+
+/// UTC as YYYYMMDD-HHMMSS.
+fn stamp(time: SystemTime) -> String {
+    let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs());
+    let (days, rest) = (seconds / 86_400, seconds % 86_400);
+    // Days to a civil date: H. Hinnant, "chrono-compatible low-level date algorithms".
+    let z = days + 719_468;
+    let era = z / 146_097;
+    let doe = z % 146_097;
+    let yoe = (doe - doe / 1460 + doe / 36_524 - doe / 146_096) / 365;
+    let doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
+    let mp = (5 * doy + 2) / 153;
+    let day = doy - (153 * mp + 2) / 5 + 1;
+    let month = if mp < 10 { mp + 3 } else { mp - 9 };
+    let year = yoe + era * 400 + u64::from(month <= 2);
+    format!("{year:04}{month:02}{day:02}-{:02}{:02}{:02}", rest / 3600, rest / 60 % 60, rest % 60)
+}
+
+#[cfg(test)]
+mod cut_off;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn stamps_are_civil_dates() {
+        let at = |s| stamp(UNIX_EPOCH + Duration::from_secs(s));
+        assert_eq!(at(0), "19700101-000000");
+        assert_eq!(at(951_782_399), "20000228-235959");
+        assert_eq!(at(951_782_400), "20000229-000000");
+        assert_eq!(at(1_767_225_599), "20251231-235959");
+    }
+}

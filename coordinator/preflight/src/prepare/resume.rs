@@ -1,0 +1,289 @@
+//! What must be the same when a run goes on: settings that determine the result, and the contents of model and data.
+
+use crate::prepare::error::PrepareError;
+use crate::prepare::fit::{fit, fit_positions};
+use crate::prepare::model::Hashes;
+use quorum_core::config::{self, RunConfig};
+use quorum_store::ledger::{History, Ledger, LedgerError, SAMPLE_ONLY};
+use quorum_store::rundir::{CONFIG, LEDGER, RunDirError, replace};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use toml::{Table, Value};
+
+/// What the ledger says the run began with.
+#[derive(Debug, Clone)]
+pub struct Stored {
+    pub run_id: String,
+    path: PathBuf,
+    config: String,
+    /// Committed steps.
+    steps: u64,
+    meta: BTreeMap<String, String>,
+}
+
+impl Stored {
+    fn is_sample_only(&self) -> bool {
+        self.meta.contains_key(SAMPLE_ONLY)
+    }
+
+    /// Refuses to mix the responses of a sample-only run with others.
+    fn of_other(&self, what: &str) -> PrepareError {
+        let dir = quorum_core::shell::path(&self.path);
+        PrepareError::Unfit(format!(
+            "{dir} holds unfinished work with {what}; repeat the original command to finish it, or remove that directory to start over"
+        ))
+    }
+}
+
+/// As [`stored`], for resuming the run with or without a learner.
+pub(super) fn stored_as(sample_only: bool, dir: &Path) -> Result<Stored, PrepareError> {
+    let mut stored = stored(dir)?;
+    if sample_only {
+        // Runs that were started with an idle learner lack the mark.
+        stored.meta.insert(SAMPLE_ONLY.into(), true.to_string());
+    } else if stored.is_sample_only() {
+        let dir = dir.display();
+        return Err(PrepareError::Unfit(format!("{dir} is not a training run; repeat the command that started it")));
+    }
+    Ok(stored)
+}
+
+/// Reads it.
+pub fn stored(dir: &Path) -> Result<Stored, PrepareError> {
+    let path = dir.join(LEDGER);
+    if !path.is_file() {
+        return Err(RunDirError::NoRun { path: dir.to_path_buf(), missing: LEDGER }.into());
+    }
+    let cut_off = || {
+        let told = quorum_core::shell::path(dir);
+        PrepareError::Unfit(format!(
+            "run directory {told} was interrupted before its run began; start it with `--set run.dir={told}`"
+        ))
+    };
+    let History { meta, steps, .. } = match Ledger::inspect(&path) {
+        Err(LedgerError::Foreign { .. }) if !Ledger::begun(&path)? => return Err(cut_off()),
+        history => history?,
+    };
+    let (Some(run_id), Some(config)) = (meta.get("run_id").cloned(), meta.get("config").cloned()) else {
+        return Err(cut_off());
+    };
+    Ok(Stored { run_id, config, steps: steps.len() as u64, path: dir.to_path_buf(), meta })
+}
+
+/// Finds a ledger that is older than the rest of its directory, as one is that was copied without its write-ahead log; what is to be said of it.
+///
+/// # Errors
+/// There are checkpoints of later steps, which going on would remove.
+pub fn behind(stored: &Stored) -> Result<Option<String>, PrepareError> {
+    let (dir, steps) = (&stored.path, stored.steps);
+    let names = std::fs::read_dir(dir.join("checkpoints")).into_iter().flatten().flatten();
+    // That of the open step is written before its commit.
+    let is_later = |name: &String| name.strip_prefix("step-").and_then(|n| n.parse().ok()) > Some(steps + 1);
+    let mut later: Vec<String> =
+        names.filter_map(|entry| entry.file_name().into_string().ok()).filter(is_later).collect();
+    later.sort();
+    let older = format!("the ledger of {} is older than the rest of the run: it ends at step {steps}", dir.display());
+    if !later.is_empty() {
+        return Err(PrepareError::Unfit(format!(
+            "{older}, and checkpoints/ has {}. Put the newest {LEDGER} back together with its {LEDGER}-wal, or move these checkpoints away to do their steps again",
+            later.join(", ")
+        )));
+    }
+    let shown = std::fs::read_to_string(dir.join("metrics.jsonl")).map_or(0, |text| text.lines().count() as u64);
+    Ok((shown > steps).then(|| format!("{older}, metrics.jsonl at step {shown}; the steps between are done again")))
+}
+
+/// Writes the run's configuration anew from the ledger, which has it too.
+pub(crate) fn restore_configuration(dir: &Path) -> Result<(), PrepareError> {
+    Ok(replace(dir, CONFIG, &stored(dir)?.config)?)
+}
+
+/// The configuration to go on with: as given, or fitted to the run's data as it was when the run began. Fails with the keys that differ and matter.
+pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<RunConfig, PrepareError> {
+    let mut then = config::from_toml(&stored.config, "the ledger")?;
+    // A run that began before labels could be lists keeps its records.
+    now.data.answer_lists &= then.data.answer_lists;
+    // A run also keeps the rules that it began with, and what it took from its chat template.
+    now.data.rules = now.data.rules.min(then.data.rules);
+    now.vote.rules = now.vote.rules.min(then.vote.rules);
+    now.pool.rules = now.pool.rules.min(then.pool.rules);
+    now.vote.open_thought = then.vote.open_thought;
+    if stored.is_sample_only() {
+        then.train.lora.clone_from(&now.train.lora);
+    }
+    let digest = config::digest(&then);
+    if digest == config::digest(&now) {
+        return Ok(now);
+    }
+    let questions = stored.meta.get("train_rows").and_then(|n| n.parse().ok()).unwrap_or(0);
+    // Runs from before limits were fitted to the model's positions name none.
+    let positions = stored.meta.get("positions").and_then(|n| n.parse().ok()).unwrap_or(usize::MAX);
+    let now = fit(fit_positions(now, positions).0, questions).0;
+    if digest == config::digest(&now) {
+        return Ok(now);
+    }
+    let keys = differing(&then, &now)?;
+    if stored.is_sample_only() {
+        return Err(stored.of_other(&format!("other settings: {}", keys.join(", "))));
+    }
+    let ranks = keys.iter().any(|key| key.starts_with("learner.ranks"));
+    let why = if ranks { "; with learner.reduction = \"fast\" rounding depends on the number of ranks" } else { "" };
+    let (had, asked) = (then.run.steps, now.run.steps);
+    let way = match keys.iter().any(|key| key.starts_with("run.steps ")) {
+        true if asked > had => {
+            format!(
+                ". Give it more steps with `coordinator extend {} --steps {asked}`",
+                quorum_core::shell::path(&stored.path)
+            )
+        }
+        true => ". Steps can be added to a run, not taken away".to_owned(),
+        false => String::new(),
+    };
+    Err(PrepareError::Unfit(format!(
+        "run {} was started with another configuration; different: {}{why}{way}. Resume it without these settings, or start a new run",
+        stored.path.display(),
+        keys.join(", ")
+    )))
+}
+
+/// Keys whose change alone changes the digest, with both values.
+fn differing(then: &RunConfig, now: &RunConfig) -> Result<Vec<String>, PrepareError> {
+    let (old, new) = (flat(&config::to_table(then)?), flat(&config::to_table(now)?));
+    let digest = config::digest(then);
+    let mut keys = Vec::new();
+    for (key, value) in &new {
+        let before = old.get(key);
+        if before == Some(value) {
+            continue;
+        }
+        let mut changed = config::to_table(then)?;
+        config::put(&mut changed, key, value.clone());
+        let matters = Value::Table(changed).try_into::<RunConfig>().is_ok_and(|c| config::digest(&c) != digest);
+        if matters {
+            keys.push(format!(
+                "{key} (was {}, is {value})",
+                before.map_or_else(|| "unset".to_owned(), Value::to_string)
+            ));
+        }
+    }
+    Ok(keys)
+}
+
+fn flat(table: &Table) -> BTreeMap<String, Value> {
+    let mut out = BTreeMap::new();
+    for (key, value) in table {
+        match value {
+            Value::Table(inner) => out.extend(flat(inner).into_iter().map(|(k, v)| (format!("{key}.{k}"), v))),
+            value => drop(out.insert(key.clone(), value.clone())),
+        }
+    }
+    out
+}
+
+/// Fails if model or data changed since the run began.
+pub(crate) fn same_content(stored: &Stored, hashes: &Hashes) -> Result<(), PrepareError> {
+    for (key, hash) in hashes {
+        let name = match *key {
+            "model_files" | "side_files" | "frozen_sha256" => "model.path",
+            "data_train" => "data.train",
+            _ => "data.test",
+        };
+        if stored.meta.get(*key).is_some_and(|then| then != hash) {
+            if stored.is_sample_only() {
+                return Err(stored.of_other(if name == "model.path" { "another model" } else { "other data" }));
+            }
+            return Err(PrepareError::Unfit(format!(
+                "the content of {name} changed since run {} began; put the old files back, or start a new run",
+                stored.path.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorum_core::config::Reduction;
+    use quorum_store::ledger::Write;
+    use quorum_store::ledger::moments::watch;
+    use std::sync::{Arc, Mutex};
+
+    #[test]
+    fn differing_keys_are_named_and_places_are_not() {
+        let mut then = RunConfig::default();
+        then.run.steps = 100;
+        let mut now = then.clone();
+        now.run.steps = 7;
+        now.vote.band_low = 0.1;
+        now.run.dir = "elsewhere".into();
+        now.cluster.listen = "127.0.0.1:0".into();
+        let keys = differing(&then, &now).unwrap();
+        assert_eq!(keys.len(), 2, "{keys:?}");
+        assert!(keys.iter().any(|k| k.starts_with("run.steps (was 100, is 7)")), "{keys:?}");
+        assert!(keys.contains(&"vote.band_low (was 0.0, is 0.1)".to_owned()), "{keys:?}");
+    }
+
+    #[test]
+    fn a_configuration_is_restored_as_every_durable_file_is_written() {
+        let tmp = tempfile::tempdir().unwrap();
+        let dir = tmp.path().to_path_buf();
+        let meta = [("run_id", "r"), ("config", "[run]\n")];
+        let meta = meta.map(|(key, value)| Write::Meta { key, value: value.into() });
+        Ledger::create(&dir.join(LEDGER), &meta).unwrap();
+        let seen = Arc::new(Mutex::new(Vec::new()));
+        let (moments, there) = (seen.clone(), dir.clone());
+        let look = move || moments.lock().unwrap().push(std::fs::read_to_string(there.join(CONFIG)).ok());
+        watch(look, || restore_configuration(&dir)).unwrap();
+        // Under another name until it is durable.
+        assert_eq!(*seen.lock().unwrap(), [None, Some("[run]\n".to_owned())]);
+    }
+
+    #[test]
+    fn a_fast_group_keeps_its_size_and_a_fixed_one_may_change_it() {
+        let of = |ranks, reduction| {
+            let mut c = RunConfig::default();
+            (c.learner.ranks, c.learner.reduction) = (ranks, reduction);
+            c
+        };
+        let check = |then: &RunConfig, now: RunConfig| {
+            let config = config::to_toml(then).unwrap();
+            let stored = Stored { steps: 0, run_id: "r".into(), path: "p".into(), config, meta: BTreeMap::new() };
+            same_configuration(&stored, now).map_err(|e| e.to_string())
+        };
+        let e = check(&of(2, Reduction::Fast), of(4, Reduction::Fast)).unwrap_err();
+        assert!(e.contains("learner.ranks (was 2, is 4)") && e.contains("depends on the number of ranks"), "{e}");
+        check(&of(2, Reduction::Fixed), of(4, Reduction::Fixed)).unwrap();
+        check(&of(1, Reduction::Fast), of(4, Reduction::Fixed)).unwrap();
+    }
+
+    #[test]
+    fn a_run_goes_on_under_the_command_that_began_it() {
+        let asked = RunConfig::default();
+        let stored = |then: &RunConfig| Stored {
+            steps: 0,
+            run_id: "r".into(),
+            path: "p".into(),
+            config: config::to_toml(then).unwrap(),
+            meta: [("train_rows", "30"), ("positions", "1024")].map(|(k, v)| (k.to_owned(), v.to_owned())).into(),
+        };
+        let fitted = fit(fit_positions(asked.clone(), 1024).0, 30).0;
+        assert_eq!(same_configuration(&stored(&fitted), asked.clone()).unwrap(), fitted);
+        assert_eq!(same_configuration(&stored(&fitted), fitted.clone()).unwrap(), fitted);
+        // A run of the time when a step could ask a question more than once goes on doing so.
+        let mut older = asked.clone();
+        (older.run.steps, older.run.epochs) = (7, 0.0);
+        assert_eq!(same_configuration(&stored(&older), older.clone()).unwrap(), older);
+        let steps = |n: u64| {
+            let mut other = older.clone();
+            other.run.steps = n;
+            same_configuration(&stored(&older), other).unwrap_err().to_string()
+        };
+        assert!(steps(9).contains("`coordinator extend p --steps 9`"), "{}", steps(9));
+        assert!(steps(5).contains("not taken away") && !steps(5).contains("extend"), "{}", steps(5));
+        let mut other = asked;
+        other.rollout.group_size = 4;
+        let e = same_configuration(&stored(&fitted), other).unwrap_err().to_string();
+        assert!(e.contains("different: rollout.group_size (was 10, is 4)."), "{e}");
+    }
+}

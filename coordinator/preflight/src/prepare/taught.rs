@@ -1,0 +1,126 @@
+//! `teacher.run`: what the teacher of another run answered stands in this one from its beginning. So a model of another seed, size or family teaches.
+
+use super::error::PrepareError;
+use quorum_core::Task;
+use quorum_core::config;
+use quorum_core::purpose::Purpose;
+use quorum_core::vote;
+use quorum_labels::lesson::{Lesson, Response};
+use quorum_labels::material::Material;
+use quorum_labels::pay::{Due, answers, blanks, pay_teacher};
+use quorum_labels::scores::{KEPT, Scores};
+use quorum_store::ledger::{History, Ledger, Write};
+use quorum_store::rundir::{LEDGER, RunDir};
+use std::collections::HashMap;
+use std::path::Path;
+
+/// The first rows of a run's ledger with these answers, and what to say of them. Questions that it did not answer are asked as ever.
+///
+/// # Errors
+/// There is no such run, or none of its answers can be used.
+pub(super) fn taken_over(material: &Material) -> Result<(Vec<Write>, Option<String>), PrepareError> {
+    let config = &material.config;
+    if config.teacher.run.is_empty() {
+        return Ok((Vec::new(), None));
+    }
+    let unfit = |why: String| PrepareError::Unfit(format!("teacher.run = \"{}\": {why}", config.teacher.run));
+    let path = Path::new(&config.teacher.run);
+    RunDir::check(path)?;
+    if !path.join(LEDGER).is_file() {
+        return Err(unfit(format!("it holds no run ({LEDGER} is missing)")));
+    }
+    let history = Ledger::inspect(&path.join(LEDGER))?;
+    if history.meta.get("data_shown") != Some(&material.shown_digest()) {
+        return Err(unfit(
+            "its questions are not those of this run; both need the same data.train, with the same records skipped"
+                .into(),
+        ));
+    }
+    let then = history.meta.get("config").and_then(|text| config::from_toml(text, "its ledger").ok());
+    match (then.is_some_and(|then| then.teacher.has_voters()), config.teacher.has_voters()) {
+        // Their ballots are taken over when each voter's turn comes.
+        (true, true) => return Ok((Vec::new(), None)),
+        (false, false) => {}
+        _ => {
+            return Err(unfit(
+                "only one of the two runs has voters; to let its pseudo-labels vote, give it as --voter".into(),
+            ));
+        }
+    }
+    let answered = newest(&history).map_err(|e| unfit(format!("its answers cannot be read: {e}")))?;
+    let questions = material.lessons().get(&0).copied().unwrap_or(0);
+    let mut writes = Vec::new();
+    let mut paying = 0;
+    for slot in 0..questions {
+        let task = Task { purpose: Purpose::Teach, step: 0, slot };
+        let row = material.record(task).map_err(|e| unfit(e.to_string()))?.row;
+        let Some(lesson) = answered.get(&row) else { continue };
+        let features = lesson.features.clone();
+        let lesson = match &lesson.scores {
+            Some(scores) if !is_scored_alike(material, row, scores) => {
+                return Err(unfit("it scored other choices than this run does; give both the same --choices".into()));
+            }
+            Some(_) => lesson.clone(),
+            None if config.teacher.scores
+                && material.training_record(row).is_some_and(|r| !material.choices(r).is_empty()) =>
+            {
+                return Err(unfit("it voted where this run scores choices; set teacher.scores=false".into()));
+            }
+            None => own(material, row, lesson).ok_or_else(|| {
+                unfit("it kept no responses to imitate; its own objective.kind must be \"imitation\", too".into())
+            })?,
+        };
+        let lesson = Lesson { features, ..lesson };
+        paying += u32::from(lesson.pays());
+        let outcome = serde_json::to_string(&lesson).map_err(|e| unfit(e.to_string()))?;
+        writes.push(Write::Eval { version: 0, purpose: Purpose::Teach.name(), slot, row, outcome });
+    }
+    if writes.is_empty() {
+        return Err(unfit("its teacher has answered none of the questions of this run (teacher.samples)".into()));
+    }
+    let mut told = format!("the teacher of {} answered {} of {questions} questions", path.display(), writes.len());
+    if !config.pools() {
+        told += &format!("; {paying} of them have a pseudo-label");
+    }
+    Ok((writes, Some(told)))
+}
+
+/// Whether this run would score the row, and with these choices.
+fn is_scored_alike(material: &Material, row: u64, scores: &Scores) -> bool {
+    let lists = material.training_record(row).map(|record| material.choices(record).synonyms()).unwrap_or_default();
+    let known = scores.answers.iter().all(|(name, _)| lists.iter().any(|names| names[0] == *name));
+    material.config.teacher.scores && known && scores.answers.len() == lists.len().min(KEPT)
+}
+
+/// What the teacher of a run said last, by row.
+fn newest(history: &History) -> serde_json::Result<HashMap<u64, Lesson>> {
+    let taught = history.evals.iter().filter(|e| Purpose::named(&e.purpose) == Some(Purpose::Teach));
+    let mut rows: Vec<_> = taught.collect();
+    rows.sort_by_key(|e| e.version);
+    rows.into_iter().map(|e| Ok((e.row, serde_json::from_str(&e.outcome)?))).collect()
+}
+
+/// The same answers under this run's rules, and in its tokens. None if a response is wanted and there is none.
+fn own(material: &Material, row: u64, lesson: &Lesson) -> Option<Lesson> {
+    let config = &material.config;
+    let grader = material.grader(material.training_record(row));
+    let mut vote = vote::vote_with(&answers(&lesson.vote), &config.vote, &grader);
+    // A cluster's example may lack the unit that its other answers had.
+    for cluster in vote.clusters.iter_mut().filter(|cluster| cluster.unit.is_empty() && config.vote.rules >= 2) {
+        cluster.unit.extend(lesson.vote.clusters.iter().find(|c| c.key == cluster.key).map(|c| c.unit.as_str()));
+    }
+    if !config.imitates() {
+        return Some(Lesson::of(vote));
+    }
+    let Some(response) = &lesson.response else { return (vote.pool() == 0).then(|| Lesson::of(vote)) };
+    let label = material.training_record(row).and_then(|record| Some(grader.resolve_label(record.answer.as_ref()?)));
+    let label = label.as_deref();
+    let responses = blanks(config, Purpose::Teach, vote.pool());
+    let amounts = pay_teacher(config, &Due { step: 0, row, responses: &responses, vote: &vote, taught: None, label });
+    let most = amounts.iter().copied().fold(0.0, f32::max);
+    let best = most > 0.0 && amounts.get(response.sample as usize) == Some(&most);
+    let tokens = material.own_tokens(response)?;
+    let fits = tokens.len() <= config.rollout.max_new_tokens as usize;
+    let response = Response { tokens, paid: best && fits && !response.cut, ..response.clone() };
+    Some(Lesson { response: Some(response), ..Lesson::of(vote) })
+}

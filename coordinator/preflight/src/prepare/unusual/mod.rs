@@ -1,0 +1,313 @@
+//! What is unusual about a configuration for its model and data: nothing that stops a run, but settings that are most likely not meant. Each line
+//! names the key to change.
+
+mod origin;
+mod pictures;
+#[cfg(test)]
+mod tests;
+
+use quorum_core::config::{self, AnswerForm, ObjectiveKind, RunConfig};
+use quorum_core::objective::Correction;
+use quorum_core::reward::RewardSource;
+use quorum_data::{Dataset, Record};
+use quorum_model::Processor;
+use std::path::Path;
+
+/// Records looked at, evenly spaced over the data.
+const SAMPLE: usize = 64;
+/// Tokens below which reasoning step by step is cut off.
+const REASONING: u32 = 256;
+/// Limits of so many times the data's own responses are worth a word.
+const GENEROUS: usize = 8;
+
+/// What is known of a run's model and data.
+#[derive(Clone, Copy)]
+pub struct Known<'a> {
+    /// Parameters of the whole model.
+    pub parameters: u64,
+    pub processor: &'a Processor,
+    pub train: &'a Dataset,
+    pub test: Option<&'a Dataset>,
+}
+
+/// One line for each thing that is unusual.
+pub fn unusual(c: &RunConfig, known: &Known<'_>) -> Vec<String> {
+    let mut found = Vec::new();
+    if !c.objective.kind.needs_responses() {
+        found.extend(answer_form(c, known).filter(|_| c.objective.kind.is_paid()));
+        found.extend(response_limit(c, known));
+        found.extend(learning_rate(c, known.parameters));
+        found.extend(pictures::turned(c, known.train));
+    }
+    found.extend(without_effect(c));
+    found.extend(seen_clearly(c, known));
+    found.extend(blind_teacher(c, known));
+    found.extend(nothing_to_blank(c, known));
+    found.extend(never_clear(c));
+    if let Some(test) = known.test {
+        found.extend(origin::differs(known.train, test));
+        found.extend(label_form(c, test));
+    }
+    found
+}
+
+/// A preset beside another model than its own.
+pub fn misplaced(preset: &str, c: &RunConfig) -> Option<String> {
+    let own = config::load(None, &[format!("preset={preset}")]).ok()?;
+    let beside = |path| Path::new(path).parent().unwrap_or(Path::new(""));
+    let model = Path::new(&c.model.path).ends_with(&own.model.path);
+    // Other files of its data are its own, too.
+    let data = beside(&c.data.train).ends_with(beside(&own.data.train));
+    let foreign = if model { (!data).then_some(&c.data.train) } else { Some(&c.model.path) };
+    foreign.map(|now| {
+        format!(
+            "preset {preset} is for its own small model and data, and its learning rate ({:e}), its limit of {} tokens and the rest now \
+             apply to {now}: remove --preset, and use --recipe to choose a method",
+            c.optim.learning_rate, c.rollout.max_new_tokens
+        )
+    })
+}
+
+/// Settings that do nothing as the others are.
+pub fn without_effect(c: &RunConfig) -> Vec<String> {
+    let found = unpaid_program(c).into_iter().chain(idle(c)).chain(unread(c)).chain(undistilled(c));
+    found.chain(uncorrected(c)).chain(ungated(c)).collect()
+}
+
+/// Settings of gates and rewards that no group meets.
+fn ungated(c: &RunConfig) -> Option<String> {
+    let (vote, usual, reward) = (&c.vote, RunConfig::default().vote, c.rollout.reward);
+    let margins = (vote.margin_share, vote.margin_lead) != (usual.margin_share, usual.margin_lead);
+    let below = c.objective.negative_below;
+    let idle = [
+        (
+            vote.soft_power != usual.soft_power && reward != RewardSource::Soft,
+            "vote.soft_power has no effect: it is for rollout.reward = \"soft\"",
+        ),
+        (
+            margins && reward != RewardSource::Margin,
+            "vote.margin_share and vote.margin_lead have no effect: they are for rollout.reward = \"margin\"",
+        ),
+        (
+            below > 0.0 && below <= vote.band_low && c.gates(),
+            "objective.negative_below has no effect: vote.band_low drops all groups below it",
+        ),
+    ];
+    idle.into_iter().find_map(|(is, line)| is.then(|| line.to_owned()))
+}
+
+/// Anchors in groups too small for a clear majority.
+fn never_clear(c: &RunConfig) -> Option<String> {
+    let (size, key) = match c.imitates() {
+        true => (c.teacher.samples, "teacher.samples"),
+        false => (c.rollout.group_size, "rollout.group_size"),
+    };
+    (c.rollout.anchor_share > 0.0 && size < 4).then(|| {
+        format!("rollout.anchor_share has no effect: no majority of fewer than 4 responses is clear; raise {key}")
+    })
+}
+
+/// Blind votes on text.
+fn nothing_to_blank(c: &RunConfig, known: &Known<'_>) -> Option<String> {
+    (c.rollout.blind_share > 0.0 && known.train.records().iter().all(|r| r.images.is_empty()))
+        .then(|| "rollout.blind_share and objective.blind_weight have no effect: no question has an image".into())
+}
+
+/// Samples of older weights that count like any others.
+fn uncorrected(c: &RunConfig) -> Option<String> {
+    let (lag, kind) = (c.rollout.max_lag, c.objective.kind);
+    let weighs = c.objective.correction != Correction::None && kind != ObjectiveKind::Dpo;
+    (lag > 0 && kind.samples() && !weighs).then(|| {
+        format!(
+            "rollout.max_lag = {lag}: responses come from older weights, and nothing corrects for that (objective.correction \"truncated\" does, with other objectives than \"dpo\")"
+        )
+    })
+}
+
+/// What training and test data say of themselves, each line with its key; what holds for both is said once.
+pub fn of_data(train: Option<&Dataset>, test: Option<&Dataset>) -> Vec<String> {
+    let skipped = |data: &Dataset| {
+        let rows = quorum_core::words::count(data.set_aside_count(), "row");
+        Some(format!("{rows} skipped; the first: {}", data.set_aside().first()?))
+    };
+    let notes =
+        |data: Option<&Dataset>| Vec::from_iter(data.iter().flat_map(|d| d.notes().iter().cloned().chain(skipped(d))));
+    let (train, test) = (notes(train), notes(test));
+    let own = test.iter().filter(|note| !train.contains(note)).map(|note| format!("data.test: {note}"));
+    train.iter().map(|note| format!("data.train: {note}")).chain(own).collect()
+}
+
+/// A program that was meant to pay and is not asked.
+fn unpaid_program(c: &RunConfig) -> Option<String> {
+    let (reward, command) = (c.rollout.reward, &c.rollout.reward_command);
+    (reward != RewardSource::Command && !command.trim().is_empty()).then(|| {
+        format!(
+            "rollout.reward_command has no effect: rollout.reward is \"{}\"; set it to \"command\"",
+            reward.rule().name
+        )
+    })
+}
+
+/// Settings of rollouts in a run without any.
+fn idle(c: &RunConfig) -> Option<String> {
+    let (set, usual) = (&c.rollout, RunConfig::default().rollout);
+    let idle = [
+        ("rollout.temperature", c.imitates() && set.temperature != usual.temperature),
+        ("rollout.top_p", set.top_p != usual.top_p),
+        ("rollout.top_k", set.top_k != usual.top_k),
+        ("rollout.train_size", set.train_size != usual.train_size),
+        ("rollout.refill", set.refill != usual.refill),
+        ("rollout.max_lag", set.max_lag != usual.max_lag),
+        ("rollout.anchor_share", !c.imitates() && set.anchor_share != usual.anchor_share),
+        ("rollout.blind_share", set.blind_share != usual.blind_share),
+        ("objective.entropy_bonus", c.objective.entropy_bonus > 0.0),
+    ];
+    let idle: Vec<&str> =
+        idle.iter().filter(|(_, set)| *set && !c.objective.kind.samples()).map(|(key, _)| *key).collect();
+    (!idle.is_empty()).then(|| {
+        let instead = if c.imitates() { "only the teacher samples ([teacher])" } else { "nothing is sampled" };
+        format!("without effect: {}; with this objective.kind {instead}", idle.join(", "))
+    })
+}
+
+/// Other words for questions that no view reads.
+fn unread(c: &RunConfig) -> Option<String> {
+    let views = c.view.count.max(if c.teacher.votes() { c.teacher.views } else { 1 });
+    (!c.data.paraphrases.is_empty() && views == 1).then(|| {
+        "data.paraphrases has no effect: there is one view, which reads questions as they are; set view.count, e.g. to 4".into()
+    })
+}
+
+/// Settings of distillation in a run without, and of the reference policy in one with it.
+fn undistilled(c: &RunConfig) -> Option<String> {
+    let (o, usual) = (&c.objective, RunConfig::default().objective);
+    if o.distils() {
+        return (o.beta != usual.beta && o.beta > 0.0).then(|| {
+            "objective.beta has no effect with objective.kind = \"distillation\": the teacher already regularises the policy".into()
+        });
+    }
+    let prefers = o.kind == ObjectiveKind::Dpo;
+    if prefers && o.entropy_bonus > 0.0 {
+        return Some("objective.entropy_bonus has no effect with objective.kind = \"dpo\"".into());
+    }
+    let idle = [
+        ("teacher_rate", o.teacher_rate > 0.0, "distillation"),
+        ("label_smoothing", o.label_smoothing > 0.0 && !prefers, "dpo"),
+        ("sft_weight", o.sft_weight > 0.0 && !prefers, "dpo"),
+    ];
+    let (key, _, kind) = idle.into_iter().find(|(_, set, _)| *set)?;
+    Some(format!("objective.{key} has no effect: it is for objective.kind = \"{kind}\""))
+}
+
+/// A teacher that sees no more than the policy that it teaches.
+fn blind_teacher(c: &RunConfig, known: &Known<'_>) -> Option<String> {
+    let images = some(known.train, SAMPLE).any(|r| !r.images.is_empty());
+    (c.objective.distils() && !images && c.data.paraphrases.is_empty()).then(|| {
+        "objective.kind = \"distillation\" learns from the difference between views, and text has none: set data.paraphrases, or another objective.kind".into()
+    })
+}
+
+/// A policy that learns from clearer images than its teacher answers from.
+fn seen_clearly(c: &RunConfig, known: &Known<'_>) -> Option<String> {
+    let images = some(known.train, SAMPLE).any(|r| !r.images.is_empty());
+    (c.imitates() && images && c.view.count == 1 && c.teacher.views > 1).then(|| {
+        "the teacher sees augmented images, but training uses the originals: set view.count, e.g. to 8, to train on augmented images \
+         too"
+            .into()
+    })
+}
+
+/// At most `n` records, evenly spaced.
+pub(super) fn some(data: &Dataset, n: usize) -> impl Iterator<Item = &Record> {
+    let (all, take) = (data.len(), n.min(data.len()));
+    (0..take).filter_map(move |i| data.get(i * all / take))
+}
+
+/// Whether what the prompts ask for is what is read as an answer.
+fn answer_form(c: &RunConfig, known: &Known<'_>) -> Option<String> {
+    let train = known.train;
+    let asks = |text: &str| text.contains("\\boxed") || text.contains("<answer>");
+    let suffix = quorum_data::prompt("", &c.data.suffix);
+    let by_themselves =
+        some(train, SAMPLE).filter(|r| asks(&r.question) || r.system.as_deref().is_some_and(asks)).count();
+    let all = train.len().min(SAMPLE);
+    let read = &c.vote.extract;
+    // A system turn, of the user or of the template, may ask for it as well.
+    let around = known.processor.render(&serde_json::json!([{"role": "user", "content": ""}])).unwrap_or_default();
+    if asks(&around) || asks(&c.template.system) || c.vote.by_program() {
+        return None;
+    }
+    if asks(&suffix) && 2 * by_themselves > all {
+        return Some(
+            "the questions already say where the answer goes, and data.suffix says it again: set data.suffix = \"\""
+                .into(),
+        );
+    }
+    (!asks(&suffix) && 2 * by_themselves < all && !read.phrase && !read.last_number && !read.whole).then(|| {
+        "the prompts do not ask for the answer in \\boxed{}, and nothing else is read: unless the model was trained to box its answers, they will be \
+         missing; pass --short-answers, or set data.suffix = \"method\", or vote.extract.phrase = true and vote.extract.last_number = true"
+            .into()
+    })
+}
+
+/// The limit of a response against the worked responses of the data, or against what the suffix asks for.
+fn response_limit(c: &RunConfig, known: &Known<'_>) -> Option<String> {
+    let limit = c.rollout.max_new_tokens;
+    let reasons = quorum_data::prompt("", &c.data.suffix).contains("step by step");
+    let texts = some(known.train, SAMPLE).filter_map(|r| r.response.as_deref());
+    let mut lengths: Vec<usize> = texts.filter_map(|t| Some(known.processor.encode_text(t).ok()?.len())).collect();
+    lengths.sort_unstable();
+    let usual = lengths.get(lengths.len() * 19 / 20).copied().unwrap_or(0);
+    if usual > limit as usize {
+        return Some(format!(
+            "rollout.max_new_tokens = {limit} is less than the worked responses of the data have ({usual} tokens): truncated responses \
+             have no answer; raise it"
+        ));
+    }
+    if limit < REASONING && reasons {
+        return Some(format!(
+            "data.suffix asks for reasoning step by step, for which rollout.max_new_tokens = {limit} leaves little room: truncated \
+             responses have no answer; raise it, or set a data.suffix that asks for the answer alone"
+        ));
+    }
+    (!reasons && usual > 0 && limit >= 4 * REASONING && limit as usize > GENEROUS * usual).then(|| {
+        format!(
+            "rollout.max_new_tokens = {limit} is {} times what the worked responses of the data have ({usual} tokens): a lower limit saves memory, \
+             and time where the model does not stop",
+            limit as usize / usual
+        )
+    })
+}
+
+/// Labels that hold more than an answer, so that no response could ever equal them.
+fn label_form(c: &RunConfig, test: &Dataset) -> Option<String> {
+    if c.data.answer_form != AnswerForm::AsWritten {
+        return None;
+    }
+    let forms = [("####", "after_hashes"), ("</answer>", "tagged"), ("\\boxed{", "boxed")];
+    let holding = |mark: &str| {
+        some(test, SAMPLE).filter(|r| r.answer.as_ref().is_some_and(|a| a.trim().find(mark) > Some(0))).count()
+    };
+    let (mark, form) = forms.into_iter().find(|(mark, _)| 2 * holding(mark) > test.len().min(SAMPLE))?;
+    Some(format!(
+        "the labels of data.test are worked solutions with the answer at `{mark}`: set data.answer_form = \"{form}\""
+    ))
+}
+
+/// The learning rate against the size of what learns.
+fn learning_rate(c: &RunConfig, parameters: u64) -> Option<String> {
+    let rate = c.optim.learning_rate;
+    let size = quorum_store::record::words::millions(parameters);
+    let (what, low, high, usual) = match parameters {
+        _ if c.train.lora.rank > 0 => ("adapters".to_owned(), 5e-6, 1e-3, "1e-5 to 1e-4"),
+        0..100_000_000 => (format!("a model of {size} parameters"), 5e-6, 1e-3, "1e-5 to 1e-4"),
+        100_000_000..1_000_000_000 => (format!("a model of {size} parameters"), 5e-7, 5e-5, "1e-6 to 1e-5"),
+        _ => (format!("a model of {size} parameters"), 1e-7, 1e-5, "1e-6"),
+    };
+    let wrong = match rate {
+        r if r > 0.0 && r < low => "low",
+        r if r > high => "high",
+        _ => return None,
+    };
+    Some(format!("optim.learning_rate = {rate:e} is {wrong} for {what}; typical values are {usual}"))
+}

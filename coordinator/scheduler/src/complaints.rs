@@ -1,0 +1,60 @@
+//! How often the mistakes of one caller are written down: a few lines a minute, with the number of those that were left out.
+
+use crate::Seconds;
+use std::collections::HashMap;
+
+/// Lines of one caller in a span.
+const LINES: u32 = 5;
+const SPAN: Seconds = 60.0;
+/// Callers that are told apart; the rest share their lines.
+const CALLERS: usize = 1024;
+
+#[derive(Debug, Default)]
+struct Told {
+    since: Seconds,
+    lines: u32,
+    left_out: u64,
+}
+
+/// What was written down of whom.
+#[derive(Debug, Default)]
+pub struct Complaints(HashMap<String, Told>);
+
+impl Complaints {
+    /// Whether a mistake of `id` is to be written down now: how many before it were not.
+    pub fn about(&mut self, now: Seconds, id: &str) -> Option<u64> {
+        let known = self.0.contains_key(id) || self.0.len() < CALLERS;
+        let told = self.0.entry(if known { id } else { "" }.to_owned()).or_default();
+        if told.lines == 0 || now - told.since >= SPAN {
+            (told.since, told.lines) = (now, 0);
+        }
+        if told.lines >= LINES {
+            told.left_out += 1;
+            return None;
+        }
+        told.lines += 1;
+        Some(std::mem::take(&mut told.left_out))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_few_lines_a_minute_each_and_the_rest_is_counted() {
+        let mut complaints = Complaints::default();
+        let said = (0..1000).filter_map(|i| complaints.about(f64::from(i) / 100.0, "loud")).collect::<Vec<_>>();
+        assert_eq!(said, [0; 5]);
+        assert_eq!(complaints.about(10.0, "quiet"), Some(0), "another caller has lines of its own");
+        assert_eq!(complaints.about(60.0, "loud"), Some(995));
+        assert_eq!(complaints.about(61.0, "loud"), Some(0));
+    }
+
+    #[test]
+    fn inventing_names_does_not_help() {
+        let mut complaints = Complaints::default();
+        let said = (0..100_000).filter(|i| complaints.about(0.0, &format!("w{i}")).is_some()).count();
+        assert_eq!((said, complaints.0.len()), (CALLERS + LINES as usize, CALLERS + 1));
+    }
+}

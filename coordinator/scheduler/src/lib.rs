@@ -1,0 +1,56 @@
+//! The run as a pure state machine: phases, tasks, leases, members. No tokio, no clock, no I/O; time comes in as seconds since the coordinator's start.
+//!
+//! It knows slots, not prompts: which row stands in a slot is a pure function of (seed, step, slot) and belongs to `material`.
+
+// These macros panic when the stream is closed, and a process must outlive its readers.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+mod board;
+#[cfg(test)]
+mod cases;
+pub mod complaints;
+#[cfg(test)]
+mod edges;
+#[cfg(test)]
+mod fixtures;
+mod grants;
+mod group;
+#[cfg(test)]
+mod histories;
+mod late;
+mod learner;
+mod lease;
+mod meeting;
+mod members;
+mod phase;
+#[cfg(test)]
+mod props;
+mod refill;
+mod rewind;
+mod run;
+mod sample_only;
+#[cfg(test)]
+mod seconds;
+mod speed;
+mod turns;
+mod unusable;
+#[cfg(test)]
+mod verdicts;
+mod waiting;
+#[cfg(test)]
+mod world;
+
+pub use grants::TopUp;
+pub use late::Waiting;
+pub use learner::{CommitVerdict, PublishVerdict};
+pub use lease::{Admission, Grant, OVERTAKEN, Unusable};
+pub use meeting::{Formation, Meeting};
+pub use members::{Beat, Member, Refusal};
+pub use phase::{MISSED_HEARTBEATS, Phase, Recovered, Terms};
+pub use quorum_core::Task;
+pub use run::{Expired, Failure, RunState};
+pub use speed::Speed;
+pub use unusable::{ONE_BUILD, Spoilt};
+
+/// Seconds since the coordinator started.
+pub type Seconds = f64;

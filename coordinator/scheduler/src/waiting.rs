@@ -1,0 +1,25 @@
+//! A wait in words: for whom, how long it may last, what to do about it.
+
+use super::Waiting;
+use quorum_core::words::duration;
+
+impl Waiting {
+    /// In one sentence.
+    pub fn text(&self) -> String {
+        format!("waiting for {}: {} of at most {}", self.whom, duration(self.seconds), duration(self.limit))
+    }
+
+    /// What to do about it; `url` is where the coordinator listens.
+    pub fn cure(&self, url: &str) -> String {
+        if self.whom == Waiting::ROOM {
+            return "free some space".into();
+        }
+        if self.own {
+            return "it is starting or loading the model".into();
+        }
+        let wanted = [("learner", "learner"), ("workers", "rollout-worker")];
+        let named = wanted.iter().filter(|(word, _)| self.whom.contains(word));
+        let all: Vec<String> = named.map(|(_, program)| format!("{program} --coordinator {url}")).collect();
+        format!("start {}, or rerun with --workers 1", all.join(" and "))
+    }
+}

@@ -1,0 +1,203 @@
+//! Which processes a machine runs, and how its cores are divided.
+
+use super::group::Transport;
+use super::launch::{Launch, LaunchError};
+use super::probe::computes_on;
+use quorum_core::RunConfig;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// What the plan depends on.
+#[derive(Debug, Clone)]
+pub struct Wanted {
+    pub workers: u32,
+    /// Ranks of the learner.
+    pub ranks: u32,
+    /// They compute with PyTorch.
+    pub torch: bool,
+    /// How long they wait for each other.
+    pub group_seconds: u64,
+    pub devices: Devices,
+    /// Servers that sample for the workers, likewise; empty = the workers themselves.
+    pub engines: Vec<String>,
+    /// What starts each of them, if it is ours to start.
+    pub engine_launch: Option<String>,
+    /// What else the workers are told of them.
+    pub engine_flags: Vec<String>,
+    pub url: String,
+    pub cores: usize,
+    /// 0 = all cores.
+    pub learner_threads: u32,
+    pub token_file: String,
+    pub tls_ca: String,
+    pub tls_cert: String,
+    pub tls_key: String,
+    pub log: String,
+}
+
+/// Devices of the processes that are started here; none = the processor.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Devices {
+    /// Dealt out to the workers in turn.
+    pub workers: Vec<String>,
+    /// One for each rank of the learner, in their order.
+    pub learner: Vec<String>,
+}
+
+impl Devices {
+    /// Of worker `i` of `n`: every n-th, or one that it shares.
+    pub fn of_worker(&self, n: usize, i: usize) -> Vec<String> {
+        dealt(&self.workers, n, i)
+    }
+
+    /// Of the learner's ranks.
+    pub fn of_learner(&self, ranks: u32) -> &[String] {
+        Transport::of(ranks, &self.learner).devices(ranks, &self.learner)
+    }
+}
+
+/// The ranks of the learner and `workers` rollout workers. Workers share the cores, and so do the ranks, because workers idle while they work.
+///
+/// # Errors
+/// An executable is missing.
+pub fn plan(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
+    let (ranks, devices) = (wanted.ranks.max(1), &wanted.devices.learner);
+    let threads = match wanted.learner_threads {
+        0 => (wanted.cores / ranks as usize).max(1),
+        n => n as usize,
+    };
+    let transport = if wanted.torch { Transport::Torch } else { Transport::of(ranks, devices) };
+    let mut flags = common_flags(wanted);
+    flags.extend(["--group-seconds".to_owned(), wanted.group_seconds.to_string()]);
+    let mut launches = transport.launches(&executable("learner")?, ranks, threads, devices, &flags);
+    launches.extend(plan_workers(wanted)?);
+    Ok(launches)
+}
+
+fn common_flags(wanted: &Wanted) -> Vec<String> {
+    let mut common = vec!["--coordinator".to_owned(), wanted.url.clone(), "--log".into(), wanted.log.clone()];
+    let files = [
+        ("--token-file", &wanted.token_file),
+        ("--tls-ca", &wanted.tls_ca),
+        ("--tls-cert", &wanted.tls_cert),
+        ("--tls-key", &wanted.tls_key),
+    ];
+    for (flag, value) in files {
+        if !value.is_empty() {
+            common.extend([flag.to_owned(), value.clone()]);
+        }
+    }
+    common
+}
+
+/// As [`plan`], for the rollout workers alone.
+pub fn plan_workers(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
+    let (all, common, mut launches) = (wanted.cores.max(1), common_flags(wanted), Vec::new());
+    if wanted.workers > 0 {
+        let worker = executable("rollout-worker")?;
+        for i in 0..wanted.workers as usize {
+            let name = format!("worker-{i}");
+            let mut args = common.clone();
+            args.extend(["--id".to_owned(), name.clone(), "--threads".into()]);
+            args.push(share(all, wanted.workers as usize, i).to_string());
+            let devices = wanted.devices.of_worker(wanted.workers as usize, i);
+            if !devices.is_empty() {
+                args.extend(["--device".to_owned(), devices.join(",")]);
+            }
+            if !wanted.engines.is_empty() {
+                let own = dealt(&wanted.engines, wanted.workers as usize, i);
+                args.extend(["--engine-url".to_owned(), own.join(",")]);
+                // A worker numbers its own servers; here they have one number in all.
+                let of = |url| wanted.engines.iter().position(|u| u == url).unwrap_or(0).to_string();
+                let launches =
+                    wanted.engine_launch.iter().flat_map(|l| own.iter().map(|url| l.replace("{n}", &of(url))));
+                args.extend(launches.flat_map(|launch| ["--engine-launch".to_owned(), launch]));
+                args.extend_from_slice(&wanted.engine_flags);
+            }
+            launches.push(Launch { name, program: worker.clone(), args, group: false });
+        }
+    }
+    Ok(launches)
+}
+
+/// Whether the executables are there, can run `ranks` learner ranks, and compute on `devices`, before anything begins.
+///
+/// # Errors
+/// What is missing.
+pub fn check(workers: u32, ranks: u32, devices: &Devices) -> Result<(), LaunchError> {
+    let learner = executable("learner")?;
+    Transport::of(ranks, &devices.learner).check(&learner, ranks, &devices.learner)?;
+    check_workers(workers, devices)?;
+    devices.of_learner(ranks).iter().try_for_each(|device| computes_on(&learner, device))
+}
+
+/// As [`check`], for the backend that the run has.
+pub fn check_run(workers: u32, config: &RunConfig, devices: &Devices) -> Result<(), LaunchError> {
+    if !config.learner.uses_torch() {
+        return check(workers, config.learner.ranks, devices);
+    }
+    Transport::Torch.check(&executable("learner")?, config.learner.ranks, &devices.learner)?;
+    check_workers(workers, devices)
+}
+
+/// As [`check`], for the rollout workers alone.
+pub fn check_workers(workers: u32, devices: &Devices) -> Result<(), LaunchError> {
+    let worker = executable("rollout-worker")?;
+    let shares: BTreeSet<String> =
+        (0..workers as usize).map(|i| devices.of_worker(workers as usize, i).join(",")).collect();
+    shares.iter().filter(|share| !share.is_empty()).try_for_each(|share| computes_on(&worker, share))
+}
+
+/// What worker `i` of `n` gets: every n-th, or one that it shares.
+fn dealt(devices: &[String], n: usize, i: usize) -> Vec<String> {
+    let own: Vec<String> = devices.iter().skip(i).step_by(n.max(1)).cloned().collect();
+    match devices.get(i % devices.len().max(1)) {
+        Some(shared) if own.is_empty() => vec![shared.clone()],
+        _ => own,
+    }
+}
+
+/// Cores of worker `i` of `n`: an even share, the first ones take the rest, at least 1.
+fn share(cores: usize, n: usize, i: usize) -> usize {
+    (cores / n + usize::from(i < cores % n)).max(1)
+}
+
+/// One of the executables beside this one.
+pub fn executable(program: &'static str) -> Result<PathBuf, LaunchError> {
+    sibling(&std::env::current_exe().map_err(LaunchError::OwnPath)?, program)
+}
+
+fn sibling(own: &Path, program: &'static str) -> Result<PathBuf, LaunchError> {
+    // On macOS `own` may be the symbolic link that the program was started by.
+    let path = own.canonicalize().as_deref().unwrap_or(own).with_file_name(program);
+    if path.is_file() { Ok(path) } else { Err(LaunchError::NoSibling { program, own: own.to_path_buf() }) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cores_are_shared_out_whole() {
+        let shares = |cores, n| (0..n).map(|i| share(cores, n, i)).collect::<Vec<_>>();
+        assert_eq!(shares(8, 3), [3, 3, 2]);
+        assert_eq!(shares(2, 1), [2]);
+        assert_eq!(shares(2, 4), [1, 1, 1, 1]);
+    }
+
+    #[test]
+    fn devices_are_dealt_out_in_turn() {
+        let devices = ["cuda:0", "cuda:1", "cuda:2"].map(str::to_owned);
+        let of = |n| (0..n).map(|i| dealt(&devices, n, i).join(",")).collect::<Vec<_>>();
+        assert_eq!(of(1), ["cuda:0,cuda:1,cuda:2"]);
+        assert_eq!(of(2), ["cuda:0,cuda:2", "cuda:1"]);
+        assert_eq!(of(4), ["cuda:0", "cuda:1", "cuda:2", "cuda:0"]);
+        assert!(dealt(&[], 2, 1).is_empty());
+    }
+
+    #[test]
+    fn a_missing_sibling_says_how_to_build_it() {
+        let e = sibling(Path::new("/nonexistent/coordinator"), "learner").unwrap_err().to_string();
+        assert!(e.contains("learner") && e.contains("cargo build --release"), "{e}");
+    }
+}

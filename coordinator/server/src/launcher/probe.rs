@@ -1,0 +1,69 @@
+//! Asks the executables beside the coordinator what they can do, before a run begins: what they were built with, and whether they can compute on a
+//! device. The coordinator itself knows no engine.
+
+use super::launch::LaunchError;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+/// Time for an answer; opening a GPU takes seconds, and importing torch may take minutes.
+const PATIENCE: Duration = Duration::from_secs(300);
+/// Followed by a device. The coordinator is never dialled.
+pub const CHECK: [&str; 4] = ["--check-device", "--coordinator", "http://127.0.0.1:1", "--device"];
+
+/// Cargo features of `program`: `learner 0.1.0 (features: mpi, nccl)`.
+///
+/// # Errors
+/// It cannot be asked.
+pub(super) fn features(program: &Path) -> Result<Vec<String>, LaunchError> {
+    let version =
+        ask(program, &["--version"]).map_err(|reason| LaunchError::Probe { program: program.to_path_buf(), reason })?;
+    Ok(named(&version))
+}
+
+/// Whether `program` can compute on `devices`, as its `--device` takes them.
+///
+/// # Errors
+/// What it says against it.
+pub(super) fn computes_on(program: &Path, devices: &str) -> Result<(), LaunchError> {
+    ask(program, &[&CHECK[..], &[devices]].concat()).map(drop).map_err(|reason| LaunchError::Device {
+        devices: devices.to_owned(),
+        program: program.file_name().unwrap_or_default().display().to_string(),
+        reason,
+    })
+}
+
+/// Whether the learner's Python can compute on `device`.
+pub(super) fn has_torch(learner: &Path, device: &str) -> Result<(), LaunchError> {
+    ask(learner, &[&CHECK[..], &[device, "--backend", "torch"]].concat()).map(drop).map_err(LaunchError::Backend)
+}
+
+/// What it prints, or its error.
+fn ask(program: &Path, flags: &[&str]) -> Result<String, String> {
+    quorum_cluster::process::ask(Command::new(program).args(flags), PATIENCE)
+}
+
+fn named(version: &str) -> Vec<String> {
+    let list = version.split_once("(features:").and_then(|(_, rest)| rest.split_once(')')).map_or("", |(list, _)| list);
+    list.split(',').map(str::trim).filter(|f| !f.is_empty() && *f != "none").map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn features_are_read_from_the_version() {
+        assert_eq!(named("learner 0.1.0 (features: mpi, nccl)\n"), ["mpi", "nccl"]);
+        assert!(named("learner 0.1.0 (features: none)").is_empty() && named("learner 0.1.0").is_empty());
+        let e = features(Path::new("/nonexistent/learner")).unwrap_err().to_string();
+        assert!(e.contains("/nonexistent/learner"), "{e}");
+    }
+
+    #[test]
+    fn an_executable_that_cannot_use_a_device_is_quoted() {
+        assert!(computes_on(Path::new("/bin/true"), "cuda:0").is_ok());
+        let e = computes_on(Path::new("/bin/false"), "cuda:9").unwrap_err().to_string();
+        assert!(e.contains("cuda:9") && e.contains("false") && e.contains("exit status: 1"), "{e}");
+    }
+}

@@ -1,0 +1,371 @@
+//! The owner task: takes commands one by one, ticks, and announces changes. The decisions are in `state`, the durability in `ledger`.
+
+use super::answers::Answers;
+use super::command::{Command, Handle, RunEnd};
+use super::epoch::Epoch;
+use super::given_up::GivenUp;
+use super::guard::Guard;
+use super::leased::Leased;
+use super::observed::Observed;
+use super::pause::Pause;
+use super::preempt::Preempt;
+use crate::launcher::Roster;
+use crate::weights::{WeightStore, kept};
+use quorum_core::metric;
+use quorum_core::vote::VoteRecord;
+use quorum_labels::evaluate::Evaluation;
+use quorum_labels::material::Material;
+use quorum_proto::v1;
+use quorum_scheduler::{Phase, Recovered, Refusal, RunState, Terms};
+use quorum_store::ledger::{CheckpointRow, Ledger, Recovery, SAMPLING_SECONDS, Write};
+use quorum_store::record::Observer;
+use quorum_store::rundir::RunDir;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+
+/// Commands waiting for the actor; senders wait when it is full.
+const QUEUE: usize = 4096;
+/// Commands taken from the queue at once.
+const BURST: usize = 256;
+pub(super) const TICK: Duration = Duration::from_millis(100);
+
+/// What a run is made of.
+pub struct Parts {
+    pub material: Arc<Material>,
+    pub ledger: Ledger,
+    pub dir: RunDir,
+    pub weights: WeightStore,
+    pub recovery: Recovery,
+    pub observer: Arc<dyn Observer>,
+    pub run_id: String,
+    pub epoch: u64,
+    /// Processes started beside the coordinator.
+    pub children: Roster,
+}
+
+/// Owns the run. What decisions need is here; what is only seen of them is `observed`.
+pub(super) struct Actor {
+    pub(super) state: RunState,
+    pub(super) epoch: Epoch,
+    pub(super) material: Arc<Material>,
+    pub(super) ledger: Ledger,
+    pub(super) dir: RunDir,
+    pub(super) weights: WeightStore,
+    pub(super) evaluations: BTreeMap<u64, Evaluation>,
+    /// Newest first.
+    pub(super) checkpoints: Vec<CheckpointRow>,
+    pub(super) answers: Answers,
+    /// The start model's votes on the anchors by row, once they were needed.
+    pub(super) start_votes: HashMap<u64, VoteRecord>,
+    pub(super) given_up: GivenUp,
+    /// The phase that was announced last.
+    announced: Option<Phase>,
+    /// The open step, once all its groups were found usable.
+    pub(super) sound: Option<u64>,
+    pub(super) preempt: Preempt,
+    pub(super) guard: Guard,
+    pub(super) pause: Pause,
+    pub(super) children: Roster,
+    pub(super) observed: Observed,
+    changes: watch::Sender<u64>,
+    pub(super) end: watch::Sender<Option<RunEnd>>,
+}
+
+/// What the state machine must know of a configuration and its data.
+pub fn terms_of(material: &Material) -> Terms {
+    let c = &material.config;
+    Terms {
+        steps: c.run.steps,
+        ranks: c.learner.ranks,
+        leased_slots: if material.supervised() { 0 } else { c.rollout.prompts_per_step },
+        max_lag: if material.supervised() { 0 } else { c.rollout.max_lag.into() },
+        refill: material.refill(),
+        blind: material.blind(),
+        anchors: material.anchors,
+        spelled: material.spelled(),
+        questions: if c.eval.enabled { material.questions() } else { 0 },
+        eval_every: c.eval.every,
+        lessons: material.lessons(),
+        lease_seconds: c.lease_seconds(),
+        heartbeat_seconds: c.cluster.heartbeat_seconds,
+        join_seconds: c.cluster.join_seconds,
+        step_seconds: c.step_seconds(),
+    }
+}
+
+/// The state that follows from the ledger alone.
+pub fn state_of(material: &Material, recovered: Recovered) -> RunState {
+    match material.sample_only {
+        Some(kind) => RunState::sample_only(terms_of(material), recovered, kind.purposes()),
+        None => RunState::new(terms_of(material), recovered).colocated(material.config.cluster.colocate),
+    }
+}
+
+/// Starts the actor on the current runtime.
+pub fn start(parts: Parts) -> Handle {
+    let (commands, inbox) = mpsc::channel(QUEUE);
+    let (changes, changes_seen) = watch::channel(0);
+    let (end, end_seen) = watch::channel(None);
+    let (heartbeats, beats) = mpsc::channel(QUEUE);
+    let ticked = Arc::new(AtomicU64::new(0));
+    let handle = Handle {
+        commands,
+        heartbeats,
+        ticked: ticked.clone(),
+        leased: Leased::default(),
+        changes: changes_seen,
+        end: end_seen,
+    };
+    metric::COORDINATOR_EPOCH.with([]).set(parts.epoch as f64);
+    let mut recovery = parts.recovery;
+    parts.material.teacher.remember(std::mem::take(&mut recovery.taught));
+    recovery.spelled.drain(..).for_each(|(slot, response)| parts.material.add_spelled(slot, response));
+    if let Some(second) = recovery.checkpoints.get(1) {
+        parts.material.teacher.forget_responses_before(second.steps);
+    }
+    let guard = Guard::begin(&recovery, &parts.material);
+    let observed = Observed::begin(parts.observer, &recovery, &parts.material, &parts.dir);
+    let state = recalled(recovery.recovered, &parts.material, &parts.dir, &parts.weights);
+    let actor = Actor {
+        state,
+        epoch: Epoch::begin(parts.run_id, parts.epoch, recovery.seconds),
+        material: parts.material,
+        ledger: parts.ledger,
+        dir: parts.dir,
+        weights: parts.weights,
+        evaluations: recovery.evaluations,
+        checkpoints: recovery.checkpoints,
+        answers: Answers::default(),
+        start_votes: HashMap::new(),
+        given_up: GivenUp::new(recovery.bad_rows),
+        announced: None,
+        sound: None,
+        preempt: Preempt::default(),
+        guard,
+        pause: Pause::default(),
+        children: parts.children,
+        observed,
+        changes,
+        end,
+    };
+    tokio::spawn(actor.run(inbox, beats, ticked));
+    handle
+}
+
+/// The state at a start, with the versions that are still sampled from and that an earlier coordinator kept.
+fn recalled(recovered: Recovered, material: &Material, dir: &RunDir, weights: &WeightStore) -> RunState {
+    let (committed, digests) = (recovered.committed, recovered.digests.clone());
+    let mut state = state_of(material, recovered);
+    if material.samples_ahead() {
+        // A teacher's own weights are not kept: a learner brings them again, with the policy's of that version.
+        let end = committed + u64::from(!material.config.average_answers(committed));
+        for version in material.config.sampled_by(committed)..end {
+            let digest = digests.get(&version).map_or("", String::as_str);
+            if let Some(kept) = kept::load(dir.path(), version, digest, material.slab_bytes()) {
+                weights.insert(kept);
+                state.published(0.0, version, digest);
+            }
+        }
+    }
+    state
+}
+
+impl Actor {
+    async fn run(
+        mut self,
+        mut inbox: mpsc::Receiver<Command>,
+        mut beats: mpsc::Receiver<Command>,
+        ticked: Arc<AtomicU64>,
+    ) {
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        self.recall_unpaid().await;
+        self.react().await;
+        self.end_if_lost().await;
+        let arrivals = self.answers.arrivals();
+        let (mut open, mut burst, mut heard) = (true, Vec::with_capacity(BURST), Vec::new());
+        // What is being written is answered before the actor ends.
+        while open || self.answers.under_way() {
+            tokio::select! {
+                n = inbox.recv_many(&mut burst, BURST), if open => {
+                    open = n > 0;
+                    for command in burst.drain(..) {
+                        self.handle(command).await;
+                    }
+                }
+                () = arrivals.wait() => self.recorded().await,
+                1.. = beats.recv_many(&mut heard, QUEUE), if open => {
+                    for heartbeat in heard.drain(..) {
+                        self.handle(heartbeat).await;
+                    }
+                }
+                _ = ticks.tick() => {
+                    ticked.fetch_add(1, Ordering::Relaxed);
+                    self.tick().await;
+                }
+            }
+        }
+    }
+
+    async fn handle(&mut self, command: Command) {
+        self.forgive_stall();
+        match command {
+            Command::Join { id, member, reply } => drop(reply.send(self.join(&id, member))),
+            Command::Heartbeat { request, reply } => drop(reply.send(self.heartbeat(request))),
+            Command::Leave { caller, reply } => drop(reply.send(self.leave(&caller))),
+            Command::Lease { caller, capacity, top_up, reply } => {
+                let granted = self.lease(&caller, capacity, top_up).await;
+                if let Err(Ok((grants, _))) = reply.send(granted) {
+                    // The call was given up while it waited: nobody knows of these leases.
+                    self.state.ungrant(&grants);
+                    self.wake();
+                }
+            }
+            Command::MustSleep { caller, asleep, reply } => drop(reply.send(self.must_sleep(&caller, asleep))),
+            Command::WorkOf { caller, lease, reply } => {
+                drop(reply.send(self.known(&caller).map(|()| self.state.task_of(lease))));
+            }
+            Command::Hold { caller, lease, reply } => {
+                let now = self.epoch.now();
+                drop(reply.send(self.known(&caller).map(|()| self.state.hold(now, &caller.caller_id, lease))));
+            }
+            Command::Submit { caller, lease, fence, answer, reply } => {
+                self.submit(&caller, lease, fence, answer, reply).await
+            }
+            Command::Invalid { caller, lease, fence, reason, reply } => {
+                let booked = self.invalid(&caller, lease, fence, &reason).await;
+                drop(reply.send(booked));
+            }
+            Command::FormGroup { caller, meeting, reply } => drop(reply.send(self.form_group(&caller, meeting))),
+            Command::NextBatch { caller, step, reply } => {
+                let batch = self.next_batch(&caller, step).await;
+                drop(reply.send(batch));
+            }
+            Command::JudgePublish { caller, version, digest, reply } => {
+                let judged = self.first_speaks(&caller).map(|()| self.state.judge_publish(version, &digest));
+                drop(reply.send(judged));
+            }
+            Command::JudgeTeacher { caller, version, reply } => {
+                drop(reply.send(self.first_speaks(&caller).map(|()| self.state.judge_teacher(version))));
+            }
+            Command::Publish { caller, published, reply } => {
+                let verdict = self.publish(&caller, *published).await;
+                drop(reply.send(verdict));
+            }
+            Command::Commit { request, reply } => {
+                let verdict = self.commit(*request).await;
+                drop(reply.send(verdict));
+            }
+            Command::Refuse { request, reply } => {
+                let done = self.refuse(&request).await;
+                drop(reply.send(done));
+            }
+            Command::ProcessGone { pid } => {
+                let id = self.state.member_of_pid(pid);
+                id.into_iter().for_each(|id| self.lose(&id, "its process ended"));
+            }
+            Command::GroupGone => self.state.learners().iter().for_each(|id| self.lose(id, "its group ended")),
+            Command::Preempt => self.preempt().await,
+            Command::Status { reply } => drop(reply.send(self.status())),
+            Command::Stop { end } => self.finish(end).await,
+        }
+        self.react().await;
+    }
+
+    /// Whether the caller may speak: this run, this epoch, and it has neither failed nor been given up. Membership is the state's business.
+    pub(super) fn known(&self, caller: &v1::Caller) -> Result<(), Refusal> {
+        self.epoch.admit(caller)?;
+        self.not_failed()
+    }
+
+    pub(super) fn not_failed(&self) -> Result<(), Refusal> {
+        match &*self.end.borrow() {
+            Some(RunEnd::Failed(reason) | RunEnd::Halted(reason)) => Err(Refusal::Failed(reason.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Lets long polls look again.
+    pub(super) fn wake(&self) {
+        self.changes.send_modify(|n| *n += 1);
+    }
+
+    /// Announces leases that ended without an answer.
+    pub(super) fn tell_ended(&mut self) {
+        for (lease, outcome) in self.state.take_ended() {
+            self.observed.lease_ended(lease, outcome, None);
+        }
+    }
+
+    /// Announces a new phase, and the end.
+    pub(super) async fn react(&mut self) {
+        self.tell_ended();
+        let phase = self.state.phase();
+        if self.announced == Some(phase) {
+            return;
+        }
+        let before = self.announced.replace(phase);
+        if let Some(example) = (before == Some(Phase::Spell)).then(|| self.material.spelled_example()).flatten() {
+            self.observed.note(format!("choices are scored as the model spells them, such as {example:?}"));
+        }
+        if let Err(error) = self.pool().await {
+            return self.fail(error.to_string()).await;
+        }
+        quorum_cluster::logging::about_step(phase.number().unwrap_or(self.state.committed()));
+        self.observed.enter(self.epoch.now(), phase);
+        if before.is_some() {
+            self.note_time().await;
+        }
+        self.wake();
+        if phase == Phase::Complete {
+            if !self.material.samples_ahead() {
+                kept::forget_before(self.dir.path(), self.state.committed() + 1, 0..0);
+            }
+            self.finish(RunEnd::Complete).await;
+        }
+    }
+
+    /// The machine must be given back: ends the run as soon as its state is in a checkpoint.
+    async fn preempt(&mut self) {
+        self.preempt.ask(self.epoch.now());
+        let newest = self.checkpoints.first().map_or(0, |c| c.steps);
+        // Answers to questions are kept one by one: there is no step to wait for.
+        if newest == self.state.committed() && self.state.phase().asks() {
+            self.finish(RunEnd::Preempted).await;
+        }
+    }
+
+    pub(super) fn ended(&self) -> bool {
+        self.end.borrow().is_some()
+    }
+
+    /// Ends the run with an error.
+    pub(super) async fn fail(&mut self, reason: String) {
+        tracing::info!(reason, "the run fails");
+        self.finish(RunEnd::Failed(reason)).await;
+    }
+
+    /// The first end counts.
+    pub(super) async fn finish(&mut self, end: RunEnd) {
+        if self.ended() {
+            return;
+        }
+        self.note_time().await;
+        self.wake();
+        self.end.send_replace(Some(end));
+    }
+
+    /// Keeps the wall time, so that it adds up over resumes.
+    async fn note_time(&mut self) {
+        let write = Write::Seconds { epoch: self.epoch.number, seconds: self.epoch.now() };
+        let sampling = self.observed.tally.first_lease.filter(|_| self.material.sample_only.is_some());
+        let sampling =
+            sampling.map(|began| Write::Meta { key: SAMPLING_SECONDS, value: (self.epoch.now() - began).to_string() });
+        if let Err(e) = self.ledger.commit([write].into_iter().chain(sampling).collect()).await {
+            tracing::warn!("{e}");
+        }
+    }
+}

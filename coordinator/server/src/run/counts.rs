@@ -1,0 +1,83 @@
+//! What is counted and measured of leases, submissions and groups. Every count begins at zero: a counter that appears with its first event hides that
+//! event from rates.
+
+use quorum_core::group::Group;
+use quorum_core::metric;
+use quorum_core::verdict::GRAVE;
+use quorum_core::vote::Outcome;
+use quorum_labels::material::Material;
+use quorum_proto::v1::SubmitOutcome;
+use quorum_store::rundir::RunDir;
+use std::time::UNIX_EPOCH;
+
+/// What stands for the training data in metric labels.
+const TRAIN: &str = "train";
+
+/// Shows what is known at the start of a run.
+pub(super) fn begin(material: &Material, dir: &RunDir, newest_checkpoint: Option<&str>) {
+    let zero = |counter: metrics::Counter| counter.increment(0);
+    for outcome in ["accepted", "duplicate", "stale_fence", "stale_version", "invalid"] {
+        zero(metric::COORDINATOR_SUBMISSIONS.with([outcome]));
+    }
+    for reason in ["deadline", "worker_lost", "drain"] {
+        zero(metric::COORDINATOR_LEASES_EXPIRED.with([reason]));
+    }
+    for reason in ["unauthenticated", "revoked", "forbidden", "rate", "too_large", "malformed"] {
+        zero(metric::COORDINATOR_RPC_REJECTED.with([reason]));
+    }
+    for outcome in Outcome::ALL {
+        zero(metric::VOTE_GROUPS.with([TRAIN, outcome.label()]));
+    }
+    for rule in GRAVE {
+        zero(metric::COORDINATOR_SENTINEL_TRIPS.with([rule]));
+    }
+    zero(metric::COORDINATOR_LEASES_GRANTED.with([]));
+    zero(metric::VOTE_UNPARSED_ANSWERS.with([TRAIN]));
+    zero(metric::WEIGHT_SYNC_FAILURES.with(["checksum"]));
+    for reason in ["bad_json", "missing_field", "image_decode", "too_long", "unfit"] {
+        zero(metric::DATA_RECORDS_REJECTED.with([TRAIN, reason]));
+    }
+    for (set, kind, count) in material.set_aside_by_kind() {
+        metric::DATA_RECORDS_REJECTED.with([set, kind]).increment(count);
+    }
+    let written = newest_checkpoint.and_then(|name| std::fs::metadata(dir.checkpoint(name)).ok()?.modified().ok());
+    if let Some(unix) = written.and_then(|time| time.duration_since(UNIX_EPOCH).ok()) {
+        metric::CHECKPOINT_LAST_SUCCESS_TIMESTAMP_SECONDS.with([]).set(unix.as_secs_f64());
+    }
+}
+
+/// A submission was judged.
+pub(super) fn submission(outcome: SubmitOutcome) {
+    let label = match outcome {
+        SubmitOutcome::Accepted => "accepted",
+        SubmitOutcome::Duplicate => "duplicate",
+        SubmitOutcome::StaleFence => "stale_fence",
+        SubmitOutcome::StaleVersion => "stale_version",
+        SubmitOutcome::Invalid | SubmitOutcome::Unspecified => "invalid",
+    };
+    metric::COORDINATOR_SUBMISSIONS.with([label]).increment(1);
+}
+
+/// Leases were taken back.
+pub(super) fn expired(reason: &'static str, leases: u64) {
+    metric::COORDINATOR_LEASES_EXPIRED.with([reason]).increment(leases);
+}
+
+/// A training group was accepted, and paid by the reward `source`.
+pub(super) fn group(group: &Group, source: &'static str) {
+    metric::VOTE_MAJORITY_FRACTION.with([TRAIN]).record(f64::from(group.vote.agreement));
+    metric::VOTE_DISTINCT_ANSWERS.with([TRAIN]).record(f64::from(group.vote.distinct));
+    metric::VOTE_ENTROPY_NATS.with([TRAIN]).record(f64::from(group.vote.entropy_nats));
+    metric::VOTE_UNPARSED_ANSWERS.with([TRAIN]).increment(u64::from(group.vote.missing));
+    metric::VOTE_GROUPS.with([TRAIN, group.vote.outcome.label()]).increment(1);
+    let paid = metric::REWARD_VALUE.with([source]);
+    group.rewards.iter().for_each(|r| paid.record(f64::from(*r)));
+    metric::REWARD_GROUP_STD.with([]).record(deviation(&group.rewards));
+}
+
+/// Standard deviation over all of them.
+fn deviation(rewards: &[f32]) -> f64 {
+    let n = rewards.len().max(1) as f64;
+    let mean = rewards.iter().map(|r| f64::from(*r)).sum::<f64>() / n;
+    (rewards.iter().map(|r| (f64::from(*r) - mean).powi(2)).sum::<f64>() / n).sqrt()
+}

@@ -1,0 +1,53 @@
+//! Why a run cannot go on.
+
+use quorum_labels::material::NoSuchTask;
+use quorum_proto::wire::WireError;
+use quorum_store::ledger::{Contradiction, Damaged, LedgerError};
+use quorum_store::rundir::RunDirError;
+
+/// Something that a step cannot do without.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RunError {
+    #[error(transparent)]
+    Ledger(#[from] LedgerError),
+    #[error(transparent)]
+    Contradiction(#[from] Contradiction),
+    #[error(transparent)]
+    Dir(#[from] RunDirError),
+    #[error(transparent)]
+    Task(#[from] NoSuchTask),
+    #[error(transparent)]
+    Group(#[from] Unreadable),
+    #[error(transparent)]
+    Message(#[from] WireError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    /// The ledger did not take a step.
+    #[error(transparent)]
+    Uncommitted(LedgerError),
+    #[error("groups of step {} were damaged before its commit", .step + 1)]
+    Spoilt { step: u64 },
+    /// No checkpoint can be used from which the step could be learned: what is wrong with each.
+    #[error("{0}")]
+    NoCheckpoint(String),
+}
+
+impl RunError {
+    /// Whether a step found no room in the ledger: it may be tried again.
+    pub(super) fn is_full(&self) -> bool {
+        matches!(self, Self::Uncommitted(error) if error.is_full())
+    }
+}
+
+/// Why the group of a slot cannot be read.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum Unreadable {
+    #[error("the ledger does not hold it")]
+    Missing,
+    #[error(transparent)]
+    Damaged(#[from] Damaged),
+    #[error(transparent)]
+    Encoding(#[from] prost::DecodeError),
+    #[error(transparent)]
+    Message(#[from] WireError),
+}

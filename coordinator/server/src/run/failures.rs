@@ -1,0 +1,130 @@
+//! Prompts that workers cannot answer: tried again, or set aside with an empty group in their place.
+
+use super::actor::Actor;
+use super::command::Reply;
+use super::error::RunError;
+use super::leases::{group_row, reply_of};
+use quorum_core::group::Group;
+use quorum_core::purpose::Purpose;
+use quorum_core::vote::vote;
+use quorum_labels::evaluate::Graded;
+use quorum_labels::lesson::Lesson;
+use quorum_proto::v1::{self, SubmitOutcome, SubmitReply};
+use quorum_scheduler::{Failure, Task};
+use quorum_store::ledger::Write;
+use quorum_store::record::aside;
+
+impl Actor {
+    pub(super) async fn failure(
+        &mut self,
+        caller: &v1::Caller,
+        lease: u64,
+        fence: u64,
+        reason: &str,
+        reply: Reply<SubmitReply>,
+    ) {
+        let task = self.state.task_of(lease);
+        let failure = match self.state.fail(self.epoch.now(), &caller.caller_id, lease, fence, reason) {
+            Ok(failure) => failure,
+            Err(refusal) => return drop(reply.send(Err(refusal))),
+        };
+        if failure != Failure::Ignored {
+            self.observed.lease_ended(lease, "failed", None);
+        }
+        let (Failure::Quarantine(reasons), Some(task)) = (&failure, task) else {
+            let outcome = if failure == Failure::Ignored { SubmitOutcome::StaleFence } else { SubmitOutcome::Accepted };
+            if let Some(left_out) = self.observed.complaints.about(self.epoch.now(), &caller.caller_id) {
+                let (step, slot) = (task.map(|w| w.step + 1), task.map(|w| w.slot));
+                tracing::info!(worker = caller.caller_id, step, slot, reason, left_out, "a prompt failed");
+            }
+            if let Failure::Barred(said) = failure {
+                self.observed.note(said);
+            }
+            self.wake();
+            return drop(reply.send(Ok(reply_of(outcome, ""))));
+        };
+        if self.whole_step_failed(task) {
+            let last = reasons.last().map_or("", String::as_str);
+            return self
+                .fail(format!("every prompt of step {} failed twice, the last one because: {last}", task.step + 1))
+                .await;
+        }
+        match self.quarantine_writes(task, reasons) {
+            Ok(writes) => {
+                let set_aside = |write: &Write| matches!(write, Write::Quarantine { .. });
+                self.observed.tally.quarantined += u64::from(writes.iter().any(set_aside));
+                self.answers.wait(task, SubmitOutcome::Accepted, reply);
+                self.write(task, 0, writes).await;
+            }
+            Err(error) => self.fail(error.to_string()).await,
+        }
+    }
+
+    /// Counts a slot that is given up. When no slot of a step is left, the prompts are not to blame: the model or the machine is.
+    fn whole_step_failed(&mut self, task: Task) -> bool {
+        let slots = match task.purpose {
+            Purpose::Train => self.material.config.rollout.prompts_per_step,
+            Purpose::Teach => self.state.terms().lessons.get(&task.step).copied().unwrap_or(0),
+            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => return false,
+            Purpose::Blind | Purpose::Anchor | Purpose::Spell => return false,
+        };
+        // Further prompts in place of others are no more than that.
+        task.slot < slots && self.given_up.count(task) >= slots && slots > 1
+    }
+
+    /// A slot that is given up: an empty group, or a wrong answer, and the reason.
+    fn quarantine_writes(&mut self, task: Task, reasons: &[String]) -> Result<Vec<Write>, RunError> {
+        let row = self.material.record(task)?.row;
+        let stand_in = match task.purpose {
+            Purpose::Train => {
+                self.given_up.add(row, task);
+                self.state.pays_nobody(task);
+                self.empty_group(task, row)?
+            }
+            Purpose::Teach => {
+                self.given_up.add(row, task);
+                self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?
+            }
+            // The others show the spelling, and the row fails again when it is scored.
+            Purpose::Spell => {
+                return Ok(vec![self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?]);
+            }
+            // The prompt itself is not to blame: it is not set aside.
+            Purpose::Blind | Purpose::Anchor => {
+                let (step, why) = (task.step + 1, reasons.last().map_or("", String::as_str));
+                let blind = task.purpose == Purpose::Blind;
+                let how = if blind { "without its images, and counts in full" } else { "as an anchor" };
+                self.observed.note(format!("step {step}: row {row} has no vote {how}: {why}"));
+                return Ok(vec![self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?]);
+            }
+            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
+                let samples = task.purpose.samples(&self.material.config).len();
+                self.eval_write(task, Graded::failed(samples))?
+            }
+        };
+        let aside = aside::of_row(&self.material, task.purpose, task.step, row, reasons);
+        self.observed.note(format!("skipped: {aside}"));
+        // Made anew at every start: one that lacks a line on a full disk is no reason to end.
+        let listed = self.dir.append(aside::FILE, aside::lines(&[aside]).trim_end());
+        listed.or_else(|e| if e.is_full() { Ok(()) } else { Err(e) })?;
+        let reasons_json = serde_json::to_string(reasons)?;
+        let purpose = task.purpose.name();
+        let quarantine = Write::Quarantine { purpose, step: task.step, slot: task.slot, row, reasons: reasons_json };
+        Ok(vec![stand_in, quarantine])
+    }
+
+    /// Stands for a prompt without an answer.
+    pub(super) fn empty_group(&self, task: Task, row: u64) -> Result<Write, RunError> {
+        let vote = vote(&[], &self.material.config.vote);
+        let empty = Group {
+            step: task.step,
+            slot: task.slot,
+            prompt: row,
+            version: self.material.config.sampled_by(task.step),
+            completions: Vec::new(),
+            vote,
+            rewards: Vec::new(),
+        };
+        group_row(&empty, "", "")
+    }
+}

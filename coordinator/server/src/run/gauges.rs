@@ -1,0 +1,123 @@
+//! The run as gauges: its prompts, steps and ledger, and how many processes there are by role and state.
+
+use super::tally::Tally;
+use quorum_core::metric;
+use quorum_labels::material::Material;
+use quorum_proto::v1::Role;
+use quorum_scheduler::{MISSED_HEARTBEATS, RunState, Seconds};
+use quorum_store::rundir::RunDir;
+use std::collections::BTreeMap;
+
+/// Seconds between two settings of the gauges.
+const EVERY: Seconds = 1.0;
+/// Seconds for which a process that went silent is shown as lost.
+const REMEMBERED: Seconds = 900.0;
+/// Missed heartbeats after which a process is suspect.
+const SUSPECT: f64 = MISSED_HEARTBEATS / 2.0;
+
+/// A role as metrics and status name it.
+pub(super) fn role_name(role: Role) -> &'static str {
+    match role {
+        Role::Learner => "learner",
+        Role::RolloutWorker => "rollout_worker",
+        Role::Unspecified => "unspecified",
+    }
+}
+
+/// What gauges need to know of the past.
+#[derive(Debug, Default)]
+pub(super) struct Gauges {
+    set_at: Option<Seconds>,
+    /// Role of each process that was a member, and when it last was.
+    seen: BTreeMap<String, (Role, Seconds)>,
+}
+
+impl Gauges {
+    /// A process left by itself, or is known to have ended: it is not lost.
+    pub(super) fn forget(&mut self, id: &str) {
+        self.seen.remove(id);
+    }
+
+    /// How many processes there are by role and state. `members`: id, role, and whether a heartbeat is overdue.
+    fn count<'a>(
+        &mut self,
+        now: Seconds,
+        members: impl Iterator<Item = (&'a str, Role, bool)>,
+    ) -> BTreeMap<(&'static str, &'static str), u32> {
+        let mut counts = BTreeMap::new();
+        for (id, role, overdue) in members {
+            let state = if overdue { "suspect" } else { "ready" };
+            *counts.entry((role_name(role), state)).or_insert(0) += 1;
+            match self.seen.get_mut(id) {
+                Some(known) => *known = (role, now),
+                None => {
+                    self.seen.insert(id.to_owned(), (role, now));
+                }
+            }
+        }
+        self.seen.retain(|_, (_, at)| now - *at < REMEMBERED);
+        for (role, _) in self.seen.values().filter(|(_, at)| *at < now) {
+            *counts.entry((role_name(*role), "lost")).or_insert(0) += 1;
+        }
+        counts
+    }
+
+    /// Sets the gauges, at most once a second.
+    pub(super) fn set(&mut self, now: Seconds, state: &RunState, tally: &Tally, material: &Material, dir: &RunDir) {
+        if self.set_at.is_some_and(|at| now - at < EVERY) {
+            return;
+        }
+        self.set_at = Some(now);
+        let (tasks, pending, leased, open) = state.counts();
+        for (name, n) in [("ready", pending), ("leased", leased), ("graded", tasks - open)] {
+            metric::COORDINATOR_PROMPTS.with([name]).set(n as f64);
+        }
+        let trained = state.committed() * u64::from(material.config.rollout.prompts_per_step);
+        metric::COORDINATOR_PROMPTS.with(["trained"]).set(trained as f64);
+        metric::COORDINATOR_PROMPTS.with(["quarantined"]).set(tally.quarantined as f64);
+        metric::LEARNER_STEP.with([]).set(state.committed() as f64);
+        let remaining = state.terms().steps.saturating_sub(state.committed());
+        metric::COORDINATOR_STEPS_REMAINING.with([]).set(remaining as f64);
+        let ledger = dir.ledger();
+        let wal = ledger.with_extension("db-wal");
+        let bytes = [ledger, wal].iter().filter_map(|path| std::fs::metadata(path).ok()).map(|m| m.len()).sum::<u64>();
+        metric::COORDINATOR_LEDGER_BYTES.with([]).set(bytes as f64);
+        self.workers_by_state(now, state);
+    }
+
+    fn workers_by_state(&mut self, now: Seconds, state: &RunState) {
+        let overdue = now - SUSPECT * state.terms().heartbeat_seconds;
+        let members = state.members().map(|(id, m)| (id.as_str(), m.role, m.last_seen < overdue));
+        let counts = self.count(now, members);
+        for role in [Role::RolloutWorker, Role::Learner].map(role_name) {
+            for state in ["ready", "suspect", "lost"] {
+                let n = counts.get(&(role, state)).copied().unwrap_or(0);
+                metric::COORDINATOR_WORKERS.with([role, state]).set(f64::from(n));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_goes_silent_is_lost_for_a_while_and_who_leaves_is_not() {
+        const W: Role = Role::RolloutWorker;
+        let mut gauges = Gauges::default();
+        let counts = gauges.count(0.0, [("a", W, false), ("b", W, true), ("c", W, false)].into_iter());
+        assert_eq!((counts[&("rollout_worker", "ready")], counts[&("rollout_worker", "suspect")]), (2, 1));
+        gauges.forget("c");
+        let counts = gauges.count(10.0, [("a", W, false)].into_iter());
+        assert_eq!(
+            (counts[&("rollout_worker", "ready")], counts[&("rollout_worker", "lost")]),
+            (1, 1),
+            "b alone is lost"
+        );
+        let counts = gauges.count(11.0, [("a", W, false), ("b", W, false)].into_iter());
+        assert_eq!(counts.get(&("rollout_worker", "lost")), None, "b is back");
+        let counts = gauges.count(11.0 + REMEMBERED, [("a", W, false)].into_iter());
+        assert_eq!(counts.get(&("rollout_worker", "lost")), None, "that was long ago");
+    }
+}

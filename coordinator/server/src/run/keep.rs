@@ -1,0 +1,70 @@
+//! Which checkpoints the run has, and which of them stay.
+
+use super::actor::Actor;
+use super::command::RunEnd;
+use super::error::RunError;
+use quorum_store::ledger::{CheckpointRow, Write};
+use quorum_store::rundir::Keep;
+
+impl Actor {
+    /// Records a checkpoint of the newest version that was written in the background. Saying it again changes nothing.
+    pub(super) async fn name_checkpoint(&mut self, row: CheckpointRow) -> Result<(), RunError> {
+        if row.steps != self.state.committed() || self.checkpoints.first().is_some_and(|c| c.steps == row.steps) {
+            return Ok(());
+        }
+        let writes = [Write::Checkpoint(row.clone())].into_iter().chain(self.prune_texts()).collect();
+        self.ledger.commit(writes).await.map_err(RunError::Uncommitted)?;
+        self.add_checkpoint(&row);
+        self.announce_checkpoint(row);
+        if self.preempt.asked() {
+            self.finish(RunEnd::Preempted).await;
+        }
+        Ok(())
+    }
+
+    /// With a new checkpoint nobody goes back beyond the one before it.
+    pub(super) fn prune_texts(&self) -> Option<Write> {
+        let keep = self.material.config.checkpoint.texts_mb.saturating_mul(1_000_000);
+        self.checkpoints.first().map(|second| Write::Prune { below: second.steps, keep })
+    }
+
+    /// The ledger names it now. The teacher's responses go as the texts of groups do.
+    pub(super) fn add_checkpoint(&mut self, row: &CheckpointRow) {
+        if let Some(second) = self.checkpoints.first() {
+            self.material.teacher.forget_responses_before(second.steps);
+        }
+        self.checkpoints.insert(0, row.clone());
+    }
+
+    /// Once the sentinel has seen its step.
+    pub(super) fn announce_checkpoint(&mut self, row: CheckpointRow) {
+        self.dir.prune_checkpoints(&self.checkpoints, &self.keep());
+        self.observed.checkpoint(row);
+    }
+
+    /// Which checkpoints are not pruned.
+    pub(super) fn keep(&self) -> Keep {
+        let settings = &self.material.config.checkpoint;
+        let best = if settings.keep_best { self.best_checkpoint() } else { None };
+        let chosen = best.into_iter().chain(self.guarded()).collect();
+        Keep { newest: settings.keep as usize, every: settings.keep_every, chosen }
+    }
+
+    /// Checkpoints whose files are there, newest first.
+    pub(super) fn there(&self) -> impl Iterator<Item = &CheckpointRow> {
+        self.checkpoints.iter().filter(|c| self.dir.checkpoint(&c.name).is_dir())
+    }
+
+    /// Steps of the checkpoint with the largest share of right greedy answers to the held-out questions; of equals the newest.
+    fn best_checkpoint(&self) -> Option<u64> {
+        let questions = self.state.terms().questions;
+        let rated =
+            self.there().filter_map(|c| Some((self.evaluations.get(&c.steps)?.figures(questions)?.greedy, c.steps)));
+        rated.max_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1))).map(|(_, steps)| steps)
+    }
+
+    /// Checkpoints that are not pruned, newest first.
+    pub(super) fn kept(&self) -> Vec<CheckpointRow> {
+        self.keep().part(&self.checkpoints).0.into_iter().cloned().collect()
+    }
+}

@@ -1,0 +1,233 @@
+//! Leases and submissions: judge, make durable, answer. Writes of many submissions are under way together; each is answered after its own commit.
+
+use super::actor::Actor;
+use super::answers::Recorded;
+use super::command::{Delivery, Reply};
+use super::counts;
+use super::error::RunError;
+use prost::Message;
+use quorum_core::group::Group;
+use quorum_core::purpose::Purpose;
+use quorum_labels::check::Checked;
+use quorum_labels::evaluate::Graded;
+use quorum_labels::pay::pays_nobody;
+use quorum_proto::v1::{self, SubmitOutcome, SubmitReply};
+use quorum_scheduler::{Admission, Grant, Phase, Refusal, Task, TopUp};
+use quorum_store::ledger::Write;
+
+pub(super) fn reply_of(outcome: SubmitOutcome, reason: impl Into<String>) -> SubmitReply {
+    SubmitReply { outcome: outcome.into(), reason: reason.into() }
+}
+
+impl Actor {
+    pub(super) async fn lease(
+        &mut self,
+        caller: &v1::Caller,
+        capacity: u32,
+        top_up: Option<TopUp>,
+    ) -> Result<(Vec<Grant>, bool), Refusal> {
+        self.known(caller)?;
+        let complete = self.state.phase() == Phase::Complete;
+        if self.ended() {
+            return Ok((Vec::new(), complete));
+        }
+        let now = self.epoch.now();
+        let mut grants = Vec::new();
+        // Again only where all prompts were skipped: the first answer is the worker's part.
+        while grants.is_empty() {
+            let more = match top_up {
+                Some(engine) => self.state.top_up(now, &caller.caller_id, capacity, engine)?,
+                None => self.state.grant(now, &caller.caller_id, capacity)?,
+            };
+            if more.is_empty() {
+                break;
+            }
+            for grant in more {
+                if !self.skip(&caller.caller_id, &grant).await {
+                    grants.push(grant);
+                }
+            }
+        }
+        self.observed.leased(now, &caller.caller_id, &grants, &self.material);
+        Ok((grants, complete))
+    }
+
+    /// Whether the slot's row was given up in an earlier step: its group is empty again, and nobody is asked.
+    async fn skip(&mut self, id: &str, grant: &Grant) -> bool {
+        let task = grant.task;
+        if !task.purpose.trains() || self.given_up.is_empty() {
+            return false;
+        }
+        let Ok(row) = self.material.record(task).map(|r| r.row) else { return false };
+        let spared = self.given_up.spares(row, task.step, self.state.terms().max_lag);
+        if !spared || !self.state.give_up(self.epoch.now(), id, grant) {
+            return false;
+        }
+        match self.empty_group(task, row) {
+            Ok(write) => {
+                self.state.pays_nobody(task);
+                self.write(task, 0, vec![write]).await;
+            }
+            Err(error) => self.fail(error.to_string()).await,
+        }
+        true
+    }
+
+    pub(super) async fn submit(
+        &mut self,
+        caller: &v1::Caller,
+        lease: u64,
+        fence: u64,
+        answer: Delivery,
+        reply: Reply<SubmitReply>,
+    ) {
+        if let Err(refusal) = self.known(caller) {
+            let _ = reply.send(Err(refusal));
+            return;
+        }
+        match answer {
+            Delivery::Failure(reason) => self.failure(caller, lease, fence, &reason, reply).await,
+            Delivery::Group { checked, row, version, generate_seconds } => {
+                self.group(caller, lease, fence, (version, generate_seconds), (*checked, row), reply).await;
+            }
+        }
+    }
+
+    async fn group(
+        &mut self,
+        caller: &v1::Caller,
+        lease: u64,
+        fence: u64,
+        (version, seconds): (u64, f64),
+        checked: (Checked, Option<Box<Write>>),
+        reply: Reply<SubmitReply>,
+    ) {
+        let task = self.state.task_of(lease);
+        let admission = self.state.submit(self.epoch.now(), &caller.caller_id, lease, fence, version);
+        let (outcome, reason) = match (admission, task) {
+            (Err(refusal), _) => {
+                let _ = reply.send(Err(refusal));
+                return;
+            }
+            (Ok(Admission::Record), Some(task)) => {
+                self.observed.lease_ended(lease, "accepted", Some(seconds));
+                self.record(task, caller, checked, reply).await;
+                return;
+            }
+            (Ok(Admission::Duplicate { durable: false }), Some(task)) => {
+                counts::submission(SubmitOutcome::Duplicate);
+                self.answers.wait(task, SubmitOutcome::Duplicate, reply);
+                return;
+            }
+            (Ok(Admission::Duplicate { .. }), _) => (SubmitOutcome::Duplicate, String::new()),
+            (Ok(Admission::StaleFence(reason)), _) => (SubmitOutcome::StaleFence, reason),
+            (Ok(Admission::StaleVersion(reason)), _) => (SubmitOutcome::StaleVersion, reason),
+            (Ok(Admission::Record), None) => (SubmitOutcome::StaleFence, "the lease is not known".into()),
+        };
+        counts::submission(outcome);
+        let _ = reply.send(Ok(reply_of(outcome, reason)));
+    }
+
+    async fn record(
+        &mut self,
+        task: Task,
+        caller: &v1::Caller,
+        (checked, row): (Checked, Option<Box<Write>>),
+        reply: Reply<SubmitReply>,
+    ) {
+        counts::submission(SubmitOutcome::Accepted);
+        let (write, tokens) = match checked {
+            Checked::Train(group) => {
+                self.observed.group(&group, &self.material);
+                if pays_nobody(&self.material.config, &group.vote, &group.rewards) {
+                    self.state.pays_nobody(task);
+                }
+                let tokens = group.completions.iter().map(|c| c.tokens.len() as u64).sum();
+                match row.map_or_else(|| group_row(&group, &caller.caller_id, ""), |row| Ok(*row)) {
+                    Ok(write) => (write, tokens),
+                    Err(error) => return self.fail(error.to_string()).await,
+                }
+            }
+            Checked::Eval(outcome) => {
+                let tokens = outcome.tokens;
+                match self.eval_write(task, outcome) {
+                    Ok(write) => (write, tokens),
+                    Err(error) => return self.fail(error.to_string()).await,
+                }
+            }
+            Checked::Taught(lesson, tokens) => match self.lesson_write(task, lesson) {
+                Ok(write) => (write, tokens),
+                Err(error) => return self.fail(error.to_string()).await,
+            },
+        };
+        self.answers.wait(task, SubmitOutcome::Accepted, reply);
+        self.write(task, tokens, vec![write]).await;
+    }
+
+    /// Hands writes over; they come back through `recorded` when they are durable.
+    pub(super) async fn write(&mut self, task: Task, tokens: u64, writes: Vec<Write>) {
+        let note = self.answers.hand_over(task, tokens);
+        self.ledger.write_noted(writes, note).await;
+    }
+
+    /// Books everything that became durable, and answers those who wait for it.
+    pub(super) async fn recorded(&mut self) {
+        self.forgive_stall();
+        for (Recorded { task, tokens, result }, waiting) in self.answers.take() {
+            if let Err(error) = result {
+                // Nothing is answered: the callers see the stream end and ask a later coordinator.
+                drop(waiting);
+                self.fail(error.to_string()).await;
+                continue;
+            }
+            let pending = self.state.counts().1;
+            self.state.recorded(self.epoch.now(), task);
+            if self.state.counts().1 > pending {
+                // There are further prompts, and workers that were told that there are none.
+                self.wake();
+            }
+            for (outcome, reply) in waiting {
+                let _ = reply.send(Ok(reply_of(outcome, "")));
+            }
+            self.observed.progress(&self.state, tokens);
+            if self.material.sample_only.is_some() {
+                continue;
+            }
+            if task.purpose.grades() && self.state.phase() != (Phase::Evaluate { version: task.step }) {
+                self.announce_evaluation(task.step);
+            }
+            if task.purpose == Purpose::Teach && self.state.phase() != (Phase::Teach { version: task.step }) {
+                self.announce_lesson(task.step);
+            }
+        }
+        self.react().await;
+    }
+
+    /// The ledger's row of an answered question.
+    pub(super) fn eval_write(&mut self, task: Task, outcome: Graded) -> Result<Write, RunError> {
+        let row = self.material.record(task)?.row;
+        let json = serde_json::to_string(&outcome)?;
+        self.evaluations.entry(task.step).or_default().add(task.slot, row, task.purpose, outcome);
+        Ok(Write::Eval { version: task.step, purpose: task.purpose.name(), slot: task.slot, row, outcome: json })
+    }
+}
+
+/// What the ledger keeps of a training group that `worker` sampled on `instruction_set` (empty = not known).
+///
+/// # Errors
+/// The group cannot be encoded.
+pub(crate) fn group_row(group: &Group, worker: &str, instruction_set: &str) -> Result<Write, RunError> {
+    let mut body = v1::GroupMsg::try_from(group)?;
+    (body.worker, body.instruction_set) = (worker.to_owned(), instruction_set.to_owned());
+    Ok(Write::Group {
+        step: group.step,
+        slot: group.slot,
+        prompt: group.prompt,
+        version: group.version,
+        samples: group.completions.len() as u32,
+        vote: serde_json::to_string(&group.vote)?,
+        rewards: serde_json::to_string(&group.rewards)?,
+        worker: worker.to_owned(),
+        body: body.encode_to_vec(),
+    })
+}

@@ -1,0 +1,56 @@
+//! Votes that are taken beside those of a step's own groups: the teacher's, told when all of them are there, those on prompts without their images, and those on anchors.
+
+use super::actor::Actor;
+use super::error::RunError;
+use super::leases::group_row;
+use quorum_core::Task;
+use quorum_core::group::Group;
+use quorum_core::purpose::Purpose;
+use quorum_labels::lesson::Lesson;
+use quorum_proto::v1;
+use quorum_store::ledger::Write;
+
+/// The ledger's row of a group that is imitated: its votes are the teacher's, one response is there, and what is paid is one reward a vote.
+pub(super) fn imitated_row(group: &Group) -> Result<Write, RunError> {
+    let sample = group.completions.first().map(|c| c.sample).filter(|_| !group.rewards.is_empty());
+    let rewards = sample.map_or_else(Vec::new, |paid| (0..group.vote.pool()).map(|i| f32::from(i == paid)).collect());
+    let mut row = group_row(group, "", "")?;
+    if let Write::Group { rewards: told, .. } = &mut row {
+        *told = serde_json::to_string::<Vec<f32>>(&rewards)?;
+    }
+    Ok(row)
+}
+
+impl Actor {
+    /// The ledger's row of such a vote on a question.
+    pub(super) fn lesson_write(&mut self, task: Task, lesson: Lesson) -> Result<Write, RunError> {
+        let row = self.material.record(task)?.row;
+        let json = serde_json::to_string(&lesson)?;
+        match (task.purpose, lesson) {
+            (Purpose::Teach, lesson) => self.material.teacher.add(task.step, row, lesson),
+            (Purpose::Spell, Lesson { response: Some(response), .. }) => self.material.add_spelled(task.slot, response),
+            _ => {}
+        }
+        Ok(Write::Eval { version: task.step, purpose: task.purpose.name(), slot: task.slot, row, outcome: json })
+    }
+
+    /// Slots of a step on whose questions the teacher agrees less than `objective.negative_below`.
+    pub(super) fn doubted(&self, step: u64, groups: &[v1::GroupMsg]) -> Vec<u32> {
+        let below = self.material.config.objective.negative_below;
+        let doubts = |row| self.material.teacher.of(step, row).is_some_and(|lesson| lesson.vote.agreement < below);
+        groups.iter().filter(|group| doubts(group.prompt)).map(|group| group.slot).collect()
+    }
+
+    /// Says how sure the teacher is, once it has answered everything.
+    pub(super) fn announce_lesson(&mut self, version: u64) {
+        let Some((questions, paying, agreement)) = self.material.teacher.summary(version) else { return };
+        self.observed.tally.pace.taught(self.epoch.now(), questions);
+        if self.material.config.pools() {
+            return;
+        }
+        self.observed.note(format!(
+            "teacher (version {version}): {questions} questions answered, mean agreement {:.1} %; {paying} of them have a pseudo-label",
+            100.0 * agreement
+        ));
+    }
+}

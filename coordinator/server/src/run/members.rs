@@ -1,0 +1,93 @@
+//! Members of the run: who joins, is heard of, meets the other ranks, and is gone.
+
+use super::actor::Actor;
+use super::command::Joined;
+use quorum_proto::v1::{self, Role};
+use quorum_scheduler::{Beat, Formation, Meeting, Member, Refusal};
+
+/// Why a member that said goodbye is gone.
+const LEFT: &str = "left";
+
+/// What is said of a run whose workers drive vLLM or SGLang.
+pub const SERVED: &str = "sampling on a server: objective.correction compensates for rounding differences in its log-probs, and the run is not bitwise \
+                      reproducible";
+
+impl Actor {
+    pub(super) fn join(&mut self, id: &str, member: Member) -> Result<Joined, Refusal> {
+        self.not_failed()?;
+        let now = self.epoch.now();
+        let (role, rank) = (member.role, member.rank);
+        // Of workers that the launcher starts it was said at the start.
+        if member.pid == 0 && ["vllm", "sglang"].iter().any(|kind| member.instruction_set.contains(kind)) {
+            static SAID: std::sync::Once = std::sync::Once::new();
+            SAID.call_once(|| tracing::warn!(id, "{SERVED}"));
+        }
+        let member = Member { joined: now, last_seen: now, ..member };
+        self.state.join(now, id, member)?;
+        tracing::info!(id, ?role, rank, "joined");
+        if role == Role::Learner {
+            self.wake();
+        }
+        let start_weights_digest = self.state.digest(0).unwrap_or_default().to_owned();
+        let learner = (role == Role::Learner).then(|| self.learner_start());
+        Ok(Joined { start_weights_digest, learner })
+    }
+
+    pub(super) fn heartbeat(&mut self, r: v1::HeartbeatRequest) -> Result<Beat, Refusal> {
+        let (now, caller) = (self.epoch.now(), r.caller.unwrap_or_default());
+        self.known(&caller)?;
+        let id = &caller.caller_id;
+        let beat = self.state.heartbeat(now, id, r.version, r.tokens_per_second, r.generated_tokens_total)?;
+        self.pause.hear(id, r.disk_full);
+        if r.idle && self.state.holds_nothing(now, id) {
+            tracing::info!(id, "reassigning leases that their worker does not know about");
+            self.wake();
+        }
+        Ok(beat)
+    }
+
+    pub(super) fn must_sleep(&mut self, caller: &v1::Caller, asleep: bool) -> Result<bool, Refusal> {
+        self.known(caller)?;
+        if asleep && self.state.sleeps(&caller.caller_id) {
+            self.wake();
+        }
+        Ok(!asleep && self.state.is_learners_turn())
+    }
+
+    /// A member says goodbye, of a run that has failed, too.
+    pub(super) fn leave(&mut self, caller: &v1::Caller) -> Result<(), Refusal> {
+        self.epoch.admit(caller)?;
+        self.lose(&caller.caller_id, LEFT);
+        Ok(())
+    }
+
+    pub(super) fn lose(&mut self, id: &str, why: &str) {
+        let taken = self.state.remove(self.epoch.now(), id);
+        self.weights.fanout.lose(id);
+        tracing::info!(id, why, leases = taken, "member gone");
+        self.observed.gone(id, if why == LEFT { "drain" } else { "worker_lost" }, taken);
+        self.wake();
+    }
+
+    /// Rank 0 speaks for all ranks.
+    pub(super) fn first_speaks(&mut self, caller: &v1::Caller) -> Result<(), Refusal> {
+        self.known(caller)?;
+        self.state.touch_first(self.epoch.now(), &caller.caller_id)
+    }
+
+    /// A rank asks to meet the others of its group.
+    pub(super) fn form_group(&mut self, caller: &v1::Caller, meeting: Meeting) -> Result<(u64, Formation), Refusal> {
+        self.known(caller)?;
+        let met = self.state.group_formed();
+        let formation = self.state.form_group(self.epoch.now(), &caller.caller_id, meeting)?;
+        if !met && self.state.group_formed() {
+            tracing::info!(
+                ranks = self.state.terms().ranks,
+                generation = self.state.generation(),
+                "learner group formed"
+            );
+            self.wake();
+        }
+        Ok((self.state.generation(), formation))
+    }
+}

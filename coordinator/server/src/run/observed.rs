@@ -1,0 +1,222 @@
+//! What is seen of a run. The actor says here what happened; its numbers, metrics, metrics.jsonl, TensorBoard and whoever else listens follow. Nothing
+//! is decided here.
+
+use super::command::Committing;
+use super::counts;
+use super::gauges::Gauges;
+use super::tally::{StepRecord, Tally};
+use quorum_core::group::Group;
+use quorum_core::metric;
+use quorum_core::purpose::Purpose;
+use quorum_labels::evaluate::Figures;
+use quorum_labels::material::Material;
+use quorum_scheduler::complaints::Complaints;
+use quorum_scheduler::{Expired, Grant, MISSED_HEARTBEATS, OVERTAKEN, Phase, RunState, Seconds, Terms, Waiting};
+use quorum_store::ledger::{CheckpointRow, Recovery};
+use quorum_store::record::lines::Lines;
+use quorum_store::record::{Event, Observer, tensorboard};
+use quorum_store::rundir::{RunDir, RunDirError};
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Follows a run.
+pub(super) struct Observed {
+    observer: Arc<dyn Observer>,
+    pub(super) tally: Tally,
+    pub(super) lines: Lines,
+    pub(super) complaints: Complaints,
+    gauges: Gauges,
+    /// Whole seconds of a wait that was announced.
+    waiting: Option<u64>,
+}
+
+impl Observed {
+    /// Begins with what earlier epochs left.
+    pub(super) fn begin(observer: Arc<dyn Observer>, recovery: &Recovery, material: &Material, dir: &RunDir) -> Self {
+        counts::begin(material, dir, recovery.checkpoints.first().map(|c| c.name.as_str()));
+        let tally = Tally { samples: recovery.samples, quarantined: recovery.quarantined, ..Tally::default() };
+        Self {
+            observer,
+            tally,
+            lines: Lines::default(),
+            complaints: Complaints::default(),
+            gauges: Gauges::default(),
+            waiting: None,
+        }
+    }
+
+    /// Anything, as a sentence.
+    pub(super) fn note(&self, text: impl Into<String>) {
+        self.observer.event(&Event::Note(text.into()));
+    }
+
+    /// Another phase begins.
+    pub(super) fn enter(&mut self, now: Seconds, phase: Phase) {
+        self.tally.step.enter(now, phase);
+        self.observer.event(&Event::Phase(phase));
+    }
+
+    /// Who is waited for, told once a second.
+    pub(super) fn waiting(&mut self, waiting: Option<Waiting>) {
+        let whole = waiting.as_ref().map(|w| w.seconds as u64);
+        if whole != self.waiting {
+            self.waiting = whole;
+            self.observer.event(&Event::Waiting(waiting));
+        }
+    }
+
+    /// How the run stands, for gauges.
+    pub(super) fn look(&mut self, now: Seconds, state: &RunState, material: &Material, dir: &RunDir) {
+        self.gauges.set(now, state, &self.tally, material, dir);
+    }
+
+    /// A member is known to be gone; it held so many leases.
+    pub(super) fn gone(&mut self, id: &str, reason: &'static str, leases: u64) {
+        self.gauges.forget(id);
+        counts::expired(reason, leases);
+    }
+
+    /// Members were not heard of, and leases were taken back.
+    pub(super) fn expired(&self, expired: Expired, state: &RunState) {
+        let seconds = MISSED_HEARTBEATS * state.terms().heartbeat_seconds;
+        for (id, pid) in expired.members {
+            tracing::info!(id, pid, "lost: no heartbeat");
+            self.observer.event(&Event::Lost { id, pid, seconds });
+        }
+        counts::expired("deadline", expired.deadline);
+        counts::expired("worker_lost", expired.lost);
+    }
+
+    /// Leases went out.
+    pub(super) fn leased(&mut self, now: Seconds, worker: &str, grants: &[Grant], material: &Material) {
+        if !grants.is_empty() && self.tally.first_lease.is_none() {
+            self.tally.first_lease = Some(now);
+        }
+        if grants.iter().any(|g| g.task.purpose.is_of_step()) {
+            self.tally.step.lease(now);
+        }
+        if grants.iter().any(|g| g.task.purpose == Purpose::Teach) {
+            self.tally.pace.ask(now);
+        }
+        metric::COORDINATOR_LEASES_GRANTED.with([]).increment(grants.len() as u64);
+        if self.observer.traces() {
+            for &Grant { lease, task, .. } in grants {
+                let row = material.record(task).ok().map(|r| r.row);
+                self.observer.event(&Event::Leased { lease, task, row, worker: worker.to_owned() });
+            }
+        }
+    }
+
+    /// A lease is over. `generate_seconds`: as its worker says.
+    pub(super) fn lease_ended(&self, lease: u64, outcome: &'static str, generate_seconds: Option<f64>) {
+        if outcome == OVERTAKEN {
+            counts::expired(OVERTAKEN, 1);
+        }
+        if let Some(seconds) = generate_seconds {
+            metric::ROLLOUT_GROUP_DURATION_SECONDS.with([]).record(seconds.max(0.0));
+        }
+        if self.observer.traces() {
+            self.observer.event(&Event::LeaseEnded { lease, outcome, generate_seconds });
+        }
+    }
+
+    /// A training group was accepted.
+    pub(super) fn group(&mut self, group: &Group, material: &Material) {
+        self.tally.samples += group.completions.len() as u64;
+        counts::group(group, material.config.rollout.reward.rule().name);
+    }
+
+    /// An answer is durable, and brought so many tokens.
+    pub(super) fn progress(&mut self, state: &RunState, tokens: u64) {
+        self.tally.step.tokens += tokens;
+        let (all, _, _, open) = state.counts();
+        self.observer.event(&Event::Progress { done: all - open, all, tokens });
+    }
+
+    /// The learner has uploaded a version.
+    pub(super) fn published(&self, version: u64, bytes: usize) {
+        metric::WEIGHT_SYNC_BYTES.with(["publish"]).increment(bytes as u64);
+        self.observer.event(&Event::Published { version });
+    }
+
+    /// A step is committed: its lines go where they are read.
+    ///
+    /// # Errors
+    /// metrics.jsonl or timing.jsonl cannot be written, and not for want of room.
+    pub(super) fn write(
+        &mut self,
+        now: Seconds,
+        version: u64,
+        step: &StepRecord,
+        dir: &RunDir,
+    ) -> Result<(), RunDirError> {
+        self.tally.samples += step.given;
+        self.lines.add(now, dir, &step.metrics, &step.timings)?;
+        extra(tensorboard::add_step(dir.path(), version, &step.metrics, &step.timings));
+        Ok(())
+    }
+
+    /// A checkpoint is named in the ledger.
+    pub(super) fn checkpoint(&self, row: CheckpointRow) {
+        let unix = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |d| d.as_secs_f64());
+        metric::CHECKPOINT_LAST_SUCCESS_TIMESTAMP_SECONDS.with([]).set(unix);
+        self.observer.event(&Event::Checkpoint(row));
+    }
+
+    /// A step is committed, and all that belongs to it is done.
+    pub(super) fn step(&mut self, request: &Committing, record: &StepRecord, terms: &Terms) {
+        let steps = terms.steps;
+        if let Some(flat) = record.flat {
+            metric::REWARD_ZERO_VARIANCE_GROUPS_RATIO.with([]).set(flat);
+        }
+        let metrics = record.figures.clone();
+        for (key, gauge) in [
+            ("anchor_kept_ratio", &metric::VOTE_ANCHOR_KEPT_RATIO),
+            ("blind_agreement_ratio", &metric::VOTE_BLIND_AGREEMENT_RATIO),
+        ] {
+            if let Some(share) = metrics.get(key).and_then(serde_json::Value::as_f64) {
+                gauge.with(["train"]).set(share);
+            }
+        }
+        self.tally.last_step = Some(metrics.clone());
+        // The first step asks all anchors.
+        self.tally.pace.add(record.took, request.step > 0 || terms.anchors.all == 0);
+        self.observer.event(&Event::Step {
+            step: request.step,
+            steps,
+            metrics,
+            seconds: record.took.seconds,
+            tokens_per_second: record.took.tokens_per_second,
+            seconds_left: self
+                .tally
+                .pace
+                .seconds_left(steps - (request.step + 1), terms.questions_for_teachers(request.step + 1)),
+            timings: request.timings.clone(),
+        });
+    }
+
+    /// An evaluation is complete.
+    pub(super) fn evaluated(&self, version: u64, figures: Figures, dir: &RunDir) {
+        for (mode, value) in [
+            ("greedy", figures.greedy),
+            ("mean", figures.mean),
+            ("mean_cool", figures.mean_cool),
+            ("mean_t03", figures.mean_cool),
+            ("vote", figures.vote),
+        ] {
+            metric::EVAL_ACCURACY_RATIO.with(["test", mode]).set(value);
+        }
+        metric::VOTE_LABEL_ACCURACY_RATIO.with(["test"]).set(figures.vote);
+        if let Ok(figures) = serde_json::to_value(&figures) {
+            extra(tensorboard::add_evaluation(dir.path(), version, &figures));
+        }
+        self.observer.event(&Event::Evaluated { version, figures });
+    }
+}
+
+/// A file that is only looked at is no reason to stop.
+fn extra(written: std::io::Result<()>) {
+    if let Err(e) = written {
+        tracing::warn!("the TensorBoard file cannot be written: {e}");
+    }
+}

@@ -1,0 +1,91 @@
+//! The pool stage of a run: once the teacher has answered everything, its pseudo-labels are computed, recorded and told.
+
+use super::actor::Actor;
+use super::error::RunError;
+use quorum_core::pool::{Alone, MIN_ROWS, PseudoLabel, Unpooled};
+use quorum_core::words::count;
+use quorum_labels::lesson::{Lesson, Pooled};
+use quorum_labels::material::NoSuchTask;
+use quorum_labels::pool::{Labelled, pooled_and_fused};
+use quorum_scheduler::Phase;
+use quorum_store::ledger::{FUSION, POOLED, Write};
+use quorum_store::record::voters;
+
+/// Below this mean coverage, scores say little of what the model would answer.
+const LOW_COVERAGE: f32 = 0.2;
+
+impl Actor {
+    /// Pools every generation that is complete and has no recorded pseudo-labels. No lease or batch is given out meanwhile.
+    pub(super) async fn pool(&mut self) -> Result<(), RunError> {
+        let phase = self.state.phase();
+        if !self.material.config.pools() || phase == Phase::Spell {
+            return Ok(());
+        }
+        for (version, answered) in self.material.teacher.unpooled() {
+            let asked = self.state.terms().lessons.get(&version).map_or(0, |&questions| questions as usize);
+            if answered.len() < asked || phase == (Phase::Teach { version }) {
+                continue;
+            }
+            let material = self.material.clone();
+            let lessons = tokio::task::spawn_blocking(move || pooled_and_fused(&material, &material.config, &answered));
+            let Labelled { lessons, fusion } =
+                lessons.await.map_err(|e| NoSuchTask::new(format!("the pool stage ended abnormally: {e}")))??;
+            let write = |(slot, (row, lesson)): (u32, &(u64, Lesson))| {
+                Ok(Write::Eval { version, purpose: POOLED, slot, row: *row, outcome: serde_json::to_string(lesson)? })
+            };
+            let weighed =
+                fusion.iter().map(|fusion| Ok(Write::Meta { key: FUSION, value: serde_json::to_string(fusion)? }));
+            self.ledger.commit((0..).zip(&lessons).map(write).chain(weighed).collect::<Result<_, RunError>>()?).await?;
+            self.forgive_stall();
+            let told = fusion.iter().flat_map(voters::lines).chain(notes(version, &lessons));
+            told.for_each(|note| self.observed.note(note));
+            lessons.into_iter().for_each(|(row, lesson)| self.material.teacher.add(version, row, lesson));
+        }
+        Ok(())
+    }
+}
+
+/// What the stage did, and where its steps turned themselves off.
+fn notes(version: u64, lessons: &[(u64, Lesson)]) -> Vec<String> {
+    let rows = |is: &dyn Fn(&Lesson) -> bool| lessons.iter().filter(|(_, lesson)| is(lesson)).count() as u64;
+    let labelled = |is: &dyn Fn(&PseudoLabel<String>) -> bool| rows(&|lesson| lesson.pseudo_label().is_some_and(is));
+    let mut notes = vec![format!(
+        "pseudo-labels (version {version}): {} of {} kept; the pool changed the answer of {}",
+        rows(&Lesson::pays),
+        lessons.len(),
+        rows(&|lesson| lesson.pays() && lesson.is_overruled())
+    )];
+    let skipped = |why| rows(&|lesson| lesson.pool == Some(Pooled::Skipped(why)));
+    let (all, own) = ("prior, neighbours and selection are", "; each keeps its own answer");
+    let off = [
+        (skipped(Unpooled::RareQuestion), all, format!("fewer than {MIN_ROWS} rows have their question{own}")),
+        (skipped(Unpooled::RareAnswers), all, format!("their answers do not recur{own}")),
+        (
+            labelled(&|l| l.uncorrected),
+            "the prior correction is",
+            "it would not make alike rows agree more, as when listed answers do not occur".into(),
+        ),
+        (
+            labelled(&|l| l.alone == Some(Alone::Unrelated)),
+            "neighbours are",
+            "similar images do not get similar answers".into(),
+        ),
+        (
+            labelled(&|l| l.alone == Some(Alone::NoFeatures)),
+            "neighbours are",
+            "they have no image, or were answered by a server or a run that gives no image features".into(),
+        ),
+    ];
+    let off = off.into_iter().filter(|(rows, ..)| *rows > 0);
+    notes.extend(off.map(|(rows, steps, why)| format!("{steps} off for {}: {why}", count(rows, "row"))));
+    let covered: Vec<f32> = lessons.iter().filter_map(|(_, lesson)| Some(lesson.scores.as_ref()?.coverage)).collect();
+    let coverage = covered.iter().sum::<f32>() / covered.len() as f32;
+    if coverage < LOW_COVERAGE {
+        notes.push(format!(
+            "the model gives the choices only {:.0} % of its probability, so their scores may say little: see its own words with `coordinator \
+             answer`, then add them as synonyms or ask for the name only",
+            100.0 * coverage
+        ));
+    }
+    notes
+}

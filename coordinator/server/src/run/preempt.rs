@@ -1,0 +1,56 @@
+//! Giving the machine back: after SIGUSR1 the run makes a checkpoint with the next step that is learned and ends, to be resumed elsewhere.
+
+use quorum_scheduler::Seconds;
+
+/// Whether the machine must be given back, and what the learner was told.
+#[derive(Debug, Default)]
+pub(super) struct Preempt {
+    since: Option<Seconds>,
+    /// The step handed out last and whether it makes a checkpoint: all ranks must be told the same.
+    handed: Option<(u64, bool)>,
+}
+
+impl Preempt {
+    /// The machine must be given back.
+    pub(super) fn ask(&mut self, now: Seconds) {
+        if self.since.is_none() {
+            tracing::info!("preemption requested: stopping after the next checkpoint");
+            self.since = Some(now);
+        }
+    }
+
+    pub(super) fn asked(&self) -> bool {
+        self.since.is_some()
+    }
+
+    /// Whether the next checkpoint was waited for longer than `patience`. Without it the ledger still has every group, and learned steps are replayed.
+    pub(super) fn overdue(&self, now: Seconds, patience: Seconds) -> bool {
+        self.since.is_some_and(|since| now - since > patience)
+    }
+
+    /// Whether the open step makes a checkpoint, which is `due` or not by itself; the answer to one step never changes.
+    pub(super) fn checkpoint(&mut self, step: u64, due: bool) -> bool {
+        let due = match self.handed {
+            Some((handed, told)) if handed == step => told,
+            _ => self.asked() || due,
+        };
+        self.handed = Some((step, due));
+        due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_step_that_is_handed_out_makes_a_checkpoint() {
+        let mut preempt = Preempt::default();
+        assert!(!preempt.checkpoint(3, false) && !preempt.overdue(1e9, 90.0));
+        preempt.ask(10.0);
+        assert!(!preempt.checkpoint(3, false), "other ranks were told so");
+        assert!(preempt.checkpoint(4, false) && preempt.asked());
+        preempt.ask(99.0);
+        assert!(!preempt.overdue(100.0, 90.0) && preempt.overdue(100.1, 90.0), "asked again, it has no more time");
+    }
+}

@@ -1,0 +1,92 @@
+//! Groups that the learner does not take. Those that nobody can train on are sampled again (`unusable`). Those that cannot be what their workers
+//! should have computed leave the ledger, and the run ends with who sampled them.
+//!
+//! Why it ends and does not go on with the other workers: between processes that compute alike, a difference says that one of the two machines or
+//! builds is wrong, not which, and whatever else that one computed is in doubt. Nothing of the step is committed; a resumed run samples the groups again.
+
+use super::actor::Actor;
+use quorum_proto::v1;
+use quorum_scheduler::{Phase, Refusal, Unusable};
+use quorum_store::ledger::Write;
+use std::collections::BTreeSet;
+
+/// Workers named in the error.
+const NAMED: usize = 3;
+
+impl Actor {
+    /// Drops groups of the open step, to go on or to end the run; of another step nothing is known any more, and nothing happens.
+    pub(super) async fn refuse(&mut self, request: &v1::RefuseRequest) -> Result<(), Refusal> {
+        self.first_speaks(&request.caller.clone().unwrap_or_default())?;
+        let step = request.step;
+        if self.state.phase() != (Phase::Train { step }) || request.groups.is_empty() {
+            return Ok(());
+        }
+        // Damaged ones are found when the batch is read.
+        let stored: Vec<v1::GroupMsg> = match self.stored(step).await {
+            Ok(stored) => stored.into_iter().filter_map(|(_, group)| group.ok()).collect(),
+            Err(error) => {
+                self.fail(error.to_string()).await;
+                return Ok(());
+            }
+        };
+        if request.groups.iter().any(|g| !g.reason.is_empty()) {
+            let unusable = |group: &v1::GroupMsg| {
+                let refused = request.groups.iter().find(|g| g.slot == group.slot && !g.reason.is_empty())?;
+                let (worker, reason) = (group.worker.clone(), refused.reason.clone());
+                Some((group.slot, Unusable { worker, reason }))
+            };
+            return self.sample_again(step, stored.iter().filter_map(unusable).collect()).await;
+        }
+        let write = Write::Forget { step, slots: request.groups.iter().map(|g| g.slot).collect() };
+        let reason = match self.ledger.commit(vec![write]).await {
+            Ok(()) => sentence(step, &request.groups, &stored, &quorum_core::shell::path(self.dir.path())),
+            Err(error) => error.to_string(),
+        };
+        self.fail(reason).await;
+        Ok(())
+    }
+}
+
+/// What is wrong, who did it, and what to do.
+fn sentence(step: u64, refused: &[v1::RefusedGroup], stored: &[v1::GroupMsg], dir: &str) -> String {
+    let of = |slot: u32| stored.iter().find(|g| g.slot == slot);
+    let workers: BTreeSet<&str> = refused.iter().filter_map(|g| of(g.slot)).map(|g| g.worker.as_str()).collect();
+    let mut named: Vec<String> = workers.iter().take(NAMED).map(|id| format!("`{id}`")).collect();
+    if workers.len() > NAMED {
+        named.push(format!("{} more", workers.len() - NAMED));
+    }
+    let worst = refused.iter().max_by(|a, b| a.nats.total_cmp(&b.nats));
+    let (slot, nats) = worst.map_or((0, f64::NAN), |g| (g.slot, g.nats));
+    let set = of(slot).map_or("", |g| g.instruction_set.as_str());
+    let groups = quorum_core::words::count(refused.len() as u64, "group");
+    format!(
+        "step {} was not trained: worker {} sent log-probs that differ from the learner's by up to {nats:.3e} nats (slot {slot}; {groups}), but both compute with Quorum's own kernels on {set}, where the difference is 0. One of the machines or builds is wrong: run one build everywhere, check the model files and memory of that worker and of the learner, then run coordinator resume {dir} (the groups were dropped and are sampled again)",
+        step + 1,
+        named.join(", ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workers_groups_and_the_largest_difference_are_named() {
+        let group = |slot, worker: &str| v1::GroupMsg {
+            slot,
+            worker: worker.into(),
+            instruction_set: "avx2".into(),
+            ..v1::GroupMsg::default()
+        };
+        let stored: Vec<_> = (0..6).map(|slot| group(slot, ["a", "b", "c", "d", "e", "f"][slot as usize])).collect();
+        let refused = |slots: &[(u32, f64)]| {
+            slots.iter().map(|&(slot, nats)| v1::RefusedGroup { slot, nats, reason: String::new() }).collect::<Vec<_>>()
+        };
+        let one = sentence(4, &refused(&[(1, 184.0)]), &stored, "runs/x");
+        for part in ["step 5", "worker `b` sent", "1.840e2 nats (slot 1; 1 group)", "avx2", "resume runs/x"] {
+            assert!(one.contains(part), "{part}: {one}");
+        }
+        let many = sentence(0, &refused(&[(0, 1e-7), (1, 2.0), (2, f64::INFINITY), (4, 0.5), (5, 0.1)]), &stored, "r");
+        assert!(many.contains("`a`, `b`, `c`, 2 more") && many.contains("inf nats (slot 2; 5 groups)"), "{many}");
+    }
+}

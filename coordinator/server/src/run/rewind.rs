@@ -1,0 +1,87 @@
+//! Recovery for a learner that cannot replay steps to the same bits: the run returns to the checkpoint that it has loaded.
+
+use super::actor::Actor;
+use super::error::RunError;
+use super::given_up::GivenUp;
+use super::guard::Guard;
+use crate::weights::{Published, kept};
+use quorum_core::words::count;
+use quorum_labels::evaluate::figures_by_version;
+use quorum_store::ledger::{Ledger, Write, recover, supervised_per_step};
+use quorum_store::record::{aside, tensorboard};
+
+impl Actor {
+    /// Takes back the steps after `loaded`, if `learner` cannot replay them. Only the newest checkpoint is gone back to: giving one up is the user's decision.
+    pub(super) async fn rewind_for(&mut self, learner: &str, loaded: &Published) -> Result<(), RunError> {
+        let (to, committed) = (loaded.version, self.state.committed());
+        let newest = self.checkpoints.first().map_or(0, |c| c.steps);
+        if to != newest
+            || to >= committed
+            || self.state.digest(to) != Some(&loaded.digest)
+            || self.is_exact(learner)
+            || self.ended()
+        {
+            return Ok(());
+        }
+        // Asynchronous rollouts sample the next steps from versions before the checkpoint.
+        let load =
+            |version| kept::load(self.dir.path(), version, self.state.digest(version)?, self.material.slab_bytes());
+        let Some(older) = (self.material.config.sampled_by(to + 1)..to).map(load).collect::<Option<Vec<_>>>() else {
+            return Ok(());
+        };
+        // Answers that are on their way into the ledger arrive before it is cut.
+        self.ledger.commit(Vec::new()).await.map_err(RunError::Uncommitted)?;
+        self.recorded().await;
+        if self.answers.under_way() {
+            return Err(RunError::Uncommitted(quorum_store::ledger::LedgerError::Full { path: self.dir.ledger() }));
+        }
+        self.dir.remove_unnamed_checkpoints(&self.checkpoints);
+        self.ledger.commit(vec![Write::Forget { step: to, slots: Vec::new() }]).await.map_err(RunError::Uncommitted)?;
+        self.reload().await?;
+        for version in older {
+            self.state.published(self.epoch.now(), version.version, &version.digest);
+            self.weights.insert(version);
+        }
+        let place = if to == 0 {
+            "the start, as there is no checkpoint yet".to_owned()
+        } else {
+            format!("the checkpoint of step {to}")
+        };
+        self.observed.note(format!(
+            "returning to {place}: this learner is not bitwise reproducible, so {} will be redone",
+            count(committed - to, "step")
+        ));
+        Ok(())
+    }
+
+    /// Whether the learner computes with our own CPU kernels.
+    fn is_exact(&self, learner: &str) -> bool {
+        !self.material.config.learner.uses_torch()
+            && self.state.members().any(|(id, member)| id == learner && !member.instruction_set.starts_with("candle"))
+    }
+
+    /// Makes all that follows from the ledger follow from it again.
+    async fn reload(&mut self) -> Result<(), RunError> {
+        let (history, material) = (Ledger::inspect(&self.dir.ledger())?, self.material.clone());
+        let recovery = recover(&history, supervised_per_step(&material.config))?;
+        self.forgive_stall();
+        self.guard = Guard::begin(&recovery, &material);
+        let tally = &mut self.observed.tally;
+        (tally.samples, tally.quarantined, tally.rewinds) = (recovery.samples, recovery.quarantined, tally.rewinds + 1);
+        (self.evaluations, self.given_up, self.sound) = (recovery.evaluations, GivenUp::new(recovery.bad_rows), None);
+        material.teacher.forget_after(history.committed());
+        self.weights.clear();
+        self.state.rewind(self.epoch.now(), recovery.recovered).iter().for_each(|id| self.weights.fanout.lose(id));
+        self.recall_unpaid().await;
+        self.dir.rewrite_metrics(&history.steps)?;
+        self.dir.write(aside::FILE, &aside::lines(&aside::all(&material, &history.quarantine)))?;
+        if let Err(e) = tensorboard::begin(
+            self.dir.path(),
+            &history.steps,
+            &figures_by_version(&self.evaluations, material.questions()),
+        ) {
+            tracing::warn!("the TensorBoard file cannot be written: {e}");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,204 @@
+//! What becomes of a run that collapses or cannot learn. Whether it does is the verdict's word (`quorum_core::verdict::Sentinel`), a function of the
+//! committed steps: whoever resumes the run hears the same.
+
+use super::actor::Actor;
+use super::command::{Committing, RunEnd};
+use super::guard::probes;
+use quorum_core::config::{OnTrip, RunConfig};
+use quorum_core::metric;
+use quorum_core::shell;
+use quorum_core::verdict::{Level, Point, Reason, rollback};
+use quorum_core::words::count;
+use quorum_scheduler::CommitVerdict;
+use quorum_store::ledger::{Write, halted_after};
+use serde_json::Value;
+use std::path::Path;
+
+impl Actor {
+    /// A step is committed; its line of metrics.jsonl.
+    pub(super) fn follow(&mut self, step: u64, metrics: &Value) {
+        let point = Point::of(metrics);
+        let probes = probes(&self.evaluations, &self.material);
+        self.guard.add(point, step, &probes, &self.material.config);
+        let patience = self.material.config.sentinel.patience;
+        if let Some((_, reason)) = self.guard.sentinel.bad().filter(|(held, _)| *held == patience) {
+            metric::COORDINATOR_SENTINEL_TRIPS.with([reason.rule]).increment(1);
+            if self.on_trip() != OnTrip::Stop {
+                let (word, text) = (reason.level.word(), &reason.text);
+                self.observed.note(format!("sentinel: {word} for {}: {text}", count(patience.into(), "step")));
+            }
+        }
+        let rollbacks = self.guard.sentinel.rollbacks().all();
+        if let Some(new) = rollbacks.last().filter(|last| last.steps.start == step) {
+            self.observed.note(rolled_back(&self.material.config, new, rollbacks.len() as u32));
+        }
+    }
+
+    /// What is done if it trips now.
+    fn on_trip(&self) -> OnTrip {
+        let (config, sentinel) = (&self.material.config, &self.guard.sentinel);
+        match config.sentinel.on_trip {
+            OnTrip::Rollback if sentinel.rollbacks().all().len() >= rollback::MOST || sentinel.incurable(config) => {
+                OnTrip::Stop
+            }
+            wanted => wanted,
+        }
+    }
+
+    /// The version that `step` (committed, or the open one) goes back to instead of learning.
+    pub(super) fn rollback_to(&self, step: u64) -> Option<u64> {
+        let (config, sentinel) = (&self.material.config, &self.guard.sentinel);
+        // Nothing is learned from what was sampled before a rollback.
+        let under_way =
+            sentinel.rollbacks().all().iter().find(|r| (config.sampled_by(step)..=step).contains(&r.steps.start));
+        let tripped = sentinel.bad().is_some_and(|(held, _)| held >= config.sentinel.patience);
+        let begins = tripped && step == self.state.committed() && self.on_trip() == OnTrip::Rollback;
+        under_way.map(|r| r.to).or_else(|| begins.then(|| self.way_back()))
+    }
+
+    pub(super) fn rollbacks_before(&self, step: u64) -> u32 {
+        self.guard.sentinel.rollbacks().all().iter().filter(|r| r.steps.start < step).count() as u32
+    }
+
+    /// Holds a commit against the rollback that its step is to be, and puts that among its figures: they are its only record.
+    pub(super) fn book_rollback(&self, request: &mut Committing) -> CommitVerdict {
+        request.metrics.remove("rollback_to");
+        let Some(to) = self.rollback_to(request.step) else { return CommitVerdict::Fresh };
+        if self.state.digest(to) != Some(&request.weights_digest) {
+            let step = request.version;
+            return CommitVerdict::Diverged(format!(
+                "step {step} was to roll back to version {to}, but has other weights"
+            ));
+        }
+        request.metrics.insert("rollback_to".into(), to as f64);
+        CommitVerdict::Fresh
+    }
+
+    /// Ends a run that is lost, if it is to be ended and has steps left.
+    pub(super) async fn end_if_lost(&mut self) {
+        let (config, committed) = (&self.material.config, self.state.committed());
+        let Some((held, reason)) = self.guard.sentinel.bad() else { return };
+        let stops = self.on_trip() == OnTrip::Stop && held >= config.sentinel.patience;
+        if !stops || committed >= self.state.terms().steps || self.ended() {
+            return;
+        }
+        let good = self.good_checkpoint();
+        let why = sentence(self.dir.path(), config, (committed, held, self.rollbacks_before(committed)), reason, good);
+        let mut writes = vec![Write::Meta { key: "halted", value: halted_after(committed, &why) }];
+        writes.extend(good.map(|steps| Write::Meta { key: "good_checkpoint", value: steps.to_string() }));
+        // Without them the next coordinator says the same again.
+        if let Err(e) = self.ledger.commit(writes).await {
+            tracing::warn!("{e}");
+        }
+        self.finish(RunEnd::Halted(why)).await;
+    }
+
+    /// Steps of the newest checkpoint from before anything turned for the worse.
+    fn good_checkpoint(&self) -> Option<u64> {
+        self.there().map(|c| c.steps).find(|steps| *steps <= self.guard.sentinel.sound())
+    }
+
+    /// Where a rollback would go now. It follows from the steps alone, unless that checkpoint was removed, or the run had other settings when it was due.
+    fn way_back(&self) -> u64 {
+        let wanted = self.guard.sentinel.last_good();
+        if wanted == 0 || self.there().any(|c| c.steps == wanted) {
+            wanted
+        } else {
+            self.good_checkpoint().unwrap_or(0)
+        }
+    }
+
+    /// Steps of the checkpoints that stay for the sentinel's sake: good ones, the next that may become one, and those that a replay may go back to.
+    pub(super) fn guarded(&self) -> Vec<u64> {
+        let sentinel = &self.guard.sentinel;
+        let mut steps: Vec<u64> = sentinel.rollbacks().all().iter().map(|r| r.to).chain(self.guard.named).collect();
+        match self.material.config.sentinel.on_trip {
+            OnTrip::Note => {}
+            OnTrip::Stop => {
+                let sound = sentinel.sound();
+                steps.extend(self.good_checkpoint());
+                steps.extend(self.there().map(|c| c.steps).take_while(|steps| *steps > sound).last());
+            }
+            OnTrip::Rollback => steps.extend(sentinel.candidates().iter().copied().chain([self.way_back()])),
+        }
+        steps
+    }
+}
+
+/// What the `n`-th rollback has changed.
+fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String {
+    let to = if done.to == 0 { "the start model".into() } else { format!("the checkpoint of step {}", done.to) };
+    let gate = match config.pays_by_own_vote() {
+        true => format!(", from groups that agree to {:.0} % or more", 100.0 * rollback::gate(config, n)),
+        false => String::new(),
+    };
+    let (most, rate) = (rollback::MOST, rollback::rate_factor(n));
+    format!(
+        "sentinel: rolled back to {to} ({n} of at most {most}); training continues at {rate} times the learning rate{gate}"
+    )
+}
+
+/// Why the run ends, and how to go on. `at`: steps committed, for how many of them it has been so, and rollbacks.
+fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32, u32), reason: &Reason, good: Option<u64>) -> String {
+    let run = shell::path(dir);
+    let tried = if at.2 == 0 { String::new() } else { format!(" and {}", count(at.2.into(), "rollback")) };
+    let why = format!(
+        "the sentinel ended the run after step {}{tried}: {} for {}: {}",
+        at.0,
+        reason.level.word(),
+        count(at.1.into(), "step"),
+        reason.text
+    );
+    let way = match good {
+        Some(steps) => {
+            let to = shell::path(Path::new(&format!("{}-step-{steps}", dir.display())));
+            // What the reason advises is in its words; a policy that was lost is led more slowly.
+            let slower = match reason.level {
+                Level::Collapsing => format!(
+                    " --set optim.learning_rate={:e}",
+                    config.optim.learning_rate * rollback::rate_factor(at.2 + 1)
+                ),
+                _ => String::new(),
+            };
+            let mirror = if config.run.mirror.is_empty() { "" } else { " --set run.mirror=" };
+            format!(
+                "the last good checkpoint is that of step {steps}; start a new run from it with: coordinator export {run} --step {steps} --to \
+                 {to} && coordinator train --config {run}/config.resolved.toml --model {to} --set run.dir={mirror}{slower}"
+            )
+        }
+        None => format!(
+            "no checkpoint is from before that; start a new run with other settings ({})",
+            reason.keys.join(", ")
+        ),
+    };
+    format!("{why}; {way}; or resume anyway with: coordinator resume {run} --set sentinel.on_trip=note")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_says_why_and_how_to_go_on() {
+        let reason = |level| Reason { rule: "kl", level, text: "it is lost".into(), keys: &["objective.beta"] };
+        let mut config = RunConfig::default();
+        let say =
+            |config: &RunConfig, level, good| sentence(Path::new("runs/x y"), config, (70, 5, 0), &reason(level), good);
+        let text = say(&config, Level::Collapsing, Some(50));
+        for part in [
+            "after step 70: collapsing for 5 steps: it is lost;",
+            "coordinator export 'runs/x y' --step 50 --to 'runs/x y-step-50' && ",
+            "--model 'runs/x y-step-50' --set run.dir= --set optim.learning_rate=5e-7;",
+            "coordinator resume 'runs/x y' --set sentinel.on_trip=note",
+        ] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+        let text = sentence(Path::new("x"), &config, (70, 5, 3), &reason(Level::Collapsing), Some(50));
+        assert!(text.contains("step 70 and 3 rollbacks:") && text.contains("learning_rate=6.25e-8;"), "{text}");
+        config.run.mirror = "s3://b/p".into();
+        let text = say(&config, Level::Failing, Some(50));
+        assert!(text.contains("--set run.dir= --set run.mirror=;") && !text.contains("learning_rate"), "{text}");
+        let text = say(&config, Level::Failing, None);
+        assert!(text.contains("no checkpoint is from before") && text.contains("(objective.beta)"), "{text}");
+    }
+}

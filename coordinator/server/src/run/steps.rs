@@ -1,0 +1,277 @@
+//! The learner's side: where to start, batches, published versions, commits, and what follows a commit on disk.
+
+use super::actor::Actor;
+use super::command::{Batch, Committing, Head, RunEnd};
+use super::error::{RunError, Unreadable};
+use super::lessons::imitated_row;
+use super::tally::StepRecord;
+use super::unseen::Unseen;
+use super::unusable::Stored;
+use crate::weights::{Published, kept};
+use prost::Message;
+use quorum_core::group::Group;
+use quorum_core::purpose::Purpose;
+use quorum_proto::v1;
+use quorum_scheduler::{CommitVerdict, Phase, PublishVerdict, Refusal, Task};
+use quorum_store::ledger::{CheckpointRow, Damaged, Write};
+use quorum_store::rundir::checkpoints;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// Groups as the ledger has them, by slot; none where a group's tokens were pruned.
+type Rows = BTreeMap<u32, Result<Option<Vec<u8>>, Damaged>>;
+
+impl Actor {
+    /// Where a learner begins: the newest checkpoint that the ledger names, that is there, and from which all versions follow that are still sampled from.
+    pub(super) fn learner_start(&self) -> v1::LearnerStart {
+        let lacking = self.state.lacking().unwrap_or(u64::MAX);
+        let mut there = self.there().filter(|c| c.steps <= lacking);
+        let newest = there.next();
+        v1::LearnerStart {
+            model_dir: absolute(&self.material.config.model.path),
+            run_dir: absolute(self.dir.path()),
+            checkpoint: newest.map(|c| c.name.clone()).unwrap_or_default(),
+            checkpoint_step: newest.map_or(0, |c| c.steps),
+            checkpoint_manifest: newest.map(|c| c.manifest.clone()).unwrap_or_default(),
+            older: there.map(reference).collect(),
+            committed_steps: self.state.committed(),
+        }
+    }
+
+    /// A verified upload arrives.
+    pub(super) async fn publish(
+        &mut self,
+        caller: &v1::Caller,
+        published: Published,
+    ) -> Result<PublishVerdict, Refusal> {
+        self.first_speaks(caller)?;
+        if let Err(error) = self.rewind_for(&caller.caller_id, &published).await {
+            return self.unwritten(error).await.map(PublishVerdict::Refused);
+        }
+        let verdict = self.state.judge_publish(published.version, &published.digest);
+        match &verdict {
+            PublishVerdict::Keep => {
+                let (version, digest) = (published.version, published.digest.clone());
+                if version == 0 && self.state.digest(0).is_none() {
+                    let write = Write::Meta { key: "start_weights", value: digest.clone() };
+                    if let Err(e) = self.ledger.commit(vec![write]).await {
+                        return self.unwritten(RunError::Uncommitted(e)).await.map(PublishVerdict::Refused);
+                    }
+                }
+                if self.material.samples_ahead()
+                    && published.body.shards().is_none()
+                    && let Err(e) = kept::keep(self.dir.path(), version)
+                {
+                    // Without it a later learner begins earlier.
+                    tracing::warn!("version {version} of the weights is not kept: {e}");
+                }
+                let bytes = published.body.size();
+                self.weights.insert(published);
+                self.state.published(self.epoch.now(), version, &digest);
+                self.observed.published(version, bytes);
+                self.wake();
+            }
+            PublishVerdict::Known => self.state.learner_lives(self.epoch.now()),
+            PublishVerdict::Refused(_) => {}
+            PublishVerdict::Diverged(reason) => self.fail(reason.clone()).await,
+        }
+        Ok(verdict)
+    }
+
+    /// On a full disk the learner is told to ask again. Any other error ends the run, and is the reason for refusing.
+    async fn unwritten(&mut self, error: RunError) -> Result<String, Refusal> {
+        if error.is_full() {
+            return Err(Refusal::Later(error.to_string()));
+        }
+        self.fail(error.to_string()).await;
+        Ok(error.to_string())
+    }
+
+    /// The batch of `step`, if it is complete.
+    pub(super) async fn next_batch(&mut self, caller: &v1::Caller, step: u64) -> Result<Batch, Refusal> {
+        self.known(caller)?;
+        self.state.touch_learner(self.epoch.now(), &caller.caller_id, step)?;
+        let committed = self.state.committed();
+        let nothing = |head| Ok(Batch { head, groups: Vec::new() });
+        if self.state.phase() == Phase::Complete || step.min(committed) >= self.state.terms().steps {
+            return nothing(Head::RunComplete);
+        }
+        if self.ended() || !self.state.learner_may_compute(self.epoch.now()) {
+            return nothing(Head::Pending);
+        }
+        let replay = step < committed;
+        if !replay && self.state.phase() != (Phase::Train { step }) {
+            return nothing(Head::Pending);
+        }
+        let (groups, unseen) = match self.complete(step).await {
+            Ok(Some(complete)) => complete,
+            Ok(None) => return nothing(Head::Pending),
+            Err(error) => {
+                self.fail(error.to_string()).await;
+                return Err(Refusal::Forbidden(error.to_string()));
+            }
+        };
+        let expected_digest = self.state.digest(step + 1).filter(|_| replay).unwrap_or_default().to_owned();
+        let checkpoint = !replay && self.preempt.checkpoint(step, self.checkpoint_due(step));
+        let named = |steps| self.checkpoints.iter().find(|c| c.steps == steps).map(reference).unwrap_or_default();
+        let (rollback_to, rollbacks) = (self.rollback_to(step).map(named), self.rollbacks_before(step));
+        let same_blind = unseen.slots();
+        let doubted = self.doubted(step, &groups);
+        Ok(Batch {
+            head: Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks, same_blind, doubted },
+            groups,
+        })
+    }
+
+    /// The groups of a step and what their blind votes say; none if some must be sampled again.
+    async fn complete(&mut self, step: u64) -> Result<Option<(Vec<v1::GroupMsg>, Unseen)>, RunError> {
+        let Some(groups) = self.usable(step).await? else { return Ok(None) };
+        let unseen = self.unseen(step, &groups).await?;
+        Ok(Some((groups, unseen)))
+    }
+
+    /// What there is for each slot of a step, the further ones included: from the ledger, or from the data itself.
+    pub(super) async fn stored(&self, step: u64) -> Result<Stored, RunError> {
+        let slots = self.material.config.rollout.prompts_per_step;
+        if self.material.supervised() {
+            let group = |slot| {
+                let group = self.material.supervised_group(Task { purpose: Purpose::Train, step, slot })?;
+                Ok((slot, v1::GroupMsg::try_from(&group).map_err(Unreadable::from)))
+            };
+            return (0..slots).map(group).collect();
+        }
+        let mut rows: Rows = self.ledger.groups(step).await?.into_iter().collect();
+        let mut stored = self.decoded(step, 0..slots, &mut rows)?;
+        let further = self.further(&stored);
+        stored.extend(self.decoded(step, further, &mut rows)?);
+        Ok(stored)
+    }
+
+    /// What the ledger has for these slots of a step.
+    fn decoded(&self, step: u64, slots: Range<u32>, rows: &mut Rows) -> Result<Stored, RunError> {
+        let decode = |slot| {
+            let group = match rows.remove(&slot) {
+                None => Err(Unreadable::Missing),
+                Some(Ok(None)) => {
+                    let each = checkpoints::none_usable(self.dir.path(), step, &self.kept());
+                    return Err(RunError::NoCheckpoint(each));
+                }
+                Some(Ok(Some(body))) => v1::GroupMsg::decode(body.as_slice()).map_err(Unreadable::from),
+                Some(Err(damage)) => Err(damage.into()),
+            };
+            Ok((slot, group))
+        };
+        slots.map(decode).collect()
+    }
+
+    fn checkpoint_due(&self, step: u64) -> bool {
+        (step + 1).is_multiple_of(self.material.config.checkpoint.every) || step + 1 == self.state.terms().steps
+    }
+
+    /// The commit point of a step.
+    pub(super) async fn commit(&mut self, mut request: Committing) -> Result<CommitVerdict, Refusal> {
+        let caller = request.caller.clone().unwrap_or_default();
+        self.first_speaks(&caller)?;
+        let mut verdict = self.state.judge_commit(request.step, request.version, &request.weights_digest);
+        if verdict == CommitVerdict::Fresh {
+            verdict = self.book_rollback(&mut request);
+        }
+        match &verdict {
+            CommitVerdict::Replayed => {
+                self.state.learner_lives(self.epoch.now());
+                if let Some(row) = checkpoint_of(&request)
+                    && let Err(error) = self.name_checkpoint(row).await
+                {
+                    return self.unwritten(error).await.map(CommitVerdict::Refused);
+                }
+            }
+            CommitVerdict::Refused(_) => {}
+            CommitVerdict::Diverged(reason) => self.fail(reason.clone()).await,
+            CommitVerdict::Fresh => {
+                match self.commit_fresh(&request).await {
+                    // Who waited for room on its disk has found some.
+                    Ok(()) => {
+                        self.pause.hear(&caller.caller_id, String::new());
+                        self.look_for_room().await;
+                    }
+                    Err(error) => return self.unwritten(error).await.map(CommitVerdict::Refused),
+                }
+                self.end_if_lost().await;
+                if !request.checkpoint.is_empty() && self.preempt.asked() {
+                    self.finish(RunEnd::Preempted).await;
+                }
+            }
+        }
+        Ok(verdict)
+    }
+
+    async fn commit_fresh(&mut self, request: &Committing) -> Result<(), RunError> {
+        let step = request.step;
+        let (groups, unseen) = self.complete(step).await?.ok_or(RunError::Spoilt { step })?;
+        let groups = groups.into_iter().map(Group::try_from).collect::<Result<Vec<_>, _>>()?;
+        let beside = (&unseen, self.anchors_kept(step).await?);
+        let record = self.observed.tally.record(&self.epoch, &self.material, &groups, beside, request);
+        let checkpoint = checkpoint_of(request);
+        let mut writes = self.writes(request, &record);
+        if self.material.config.imitates() {
+            // Nobody submitted them, but they are to be looked up like any others. Some may be there, of a step whose commit was taken back.
+            let slots = groups.iter().map(|group| group.slot).collect();
+            writes.insert(0, Write::Forget { step, slots });
+            writes.extend(groups.iter().map(imitated_row).collect::<Result<Vec<_>, _>>()?);
+        }
+        self.ledger.commit(writes).await.map_err(RunError::Uncommitted)?;
+        checkpoint.iter().for_each(|row| self.add_checkpoint(row));
+        self.state.commit(self.epoch.now(), step, &request.weights_digest);
+        // A run that is rewound to its checkpoint samples the steps behind it by the versions before it.
+        let (config, newest) = (&self.material.config, self.checkpoints.first().map_or(0, |c| c.steps));
+        let spared = config.sampled_by(newest + 1)..newest;
+        kept::forget_before(self.dir.path(), config.sampled_by(request.version), spared);
+        self.follow(step, &record.figures);
+        self.observed.write(self.epoch.now(), request.version, &record, &self.dir)?;
+        checkpoint.into_iter().for_each(|row| self.announce_checkpoint(row));
+        self.observed.step(request, &record, self.state.terms());
+        Ok(())
+    }
+
+    /// What makes a step committed: one transaction.
+    fn writes(&self, request: &Committing, record: &StepRecord) -> Vec<Write> {
+        let mut writes = vec![
+            Write::Commit {
+                step: request.step,
+                version: request.version,
+                digest: request.weights_digest.clone(),
+                metrics: record.metrics.clone(),
+                timings: record.timings.clone(),
+                checkpoint: request.checkpoint.clone(),
+                manifest: request.checkpoint_manifest.clone(),
+            },
+            Write::Seconds { epoch: self.epoch.number, seconds: self.epoch.now() },
+        ];
+        writes.extend(self.prune_texts().filter(|_| !request.checkpoint.is_empty()));
+        writes
+    }
+
+    /// Shows the figures of a finished evaluation and writes its per-question file.
+    pub(super) fn announce_evaluation(&mut self, version: u64) {
+        let Some(evaluation) = self.evaluations.get(&version) else { return };
+        let Some(figures) = evaluation.figures(self.state.terms().questions) else { return };
+        if let Err(e) = self.dir.write_evaluation(version, self.state.terms().steps, evaluation) {
+            tracing::warn!("{e}");
+        }
+        self.observed.evaluated(version, figures, &self.dir);
+    }
+}
+
+fn checkpoint_of(request: &Committing) -> Option<CheckpointRow> {
+    let (name, manifest) = (request.checkpoint.clone(), request.checkpoint_manifest.clone());
+    (!name.is_empty()).then_some(CheckpointRow { name, steps: request.version, manifest })
+}
+
+fn reference(checkpoint: &CheckpointRow) -> v1::CheckpointRef {
+    v1::CheckpointRef { name: checkpoint.name.clone(), step: checkpoint.steps, manifest: checkpoint.manifest.clone() }
+}
+
+fn absolute(path: impl AsRef<std::path::Path>) -> String {
+    let path = path.as_ref();
+    std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf()).display().to_string()
+}

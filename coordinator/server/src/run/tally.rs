@@ -1,0 +1,84 @@
+//! The run in numbers: samples, prompts set aside, the newest step and the pace. Shown by `coordinator status` and the page; nothing is decided by them.
+
+use super::command::Committing;
+use super::epoch::Epoch;
+use super::pace::{OpenStep, Pace, Took};
+use super::unseen::Unseen;
+use quorum_core::anchor::Kept;
+use quorum_core::group::Group;
+use quorum_labels::material::Material;
+use quorum_store::record::step_metrics::{self, Responses};
+use serde_json::Value;
+
+/// The numbers, over all epochs but for `last_step` and `pace`.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    pub(super) samples: u64,
+    pub(super) quarantined: u64,
+    /// Returns to a checkpoint since this start.
+    pub(super) rewinds: u64,
+    pub(super) step: OpenStep,
+    /// The newest line of metrics.jsonl.
+    pub(super) last_step: Option<Value>,
+    pub(super) pace: Pace,
+    /// When the first lease of this epoch was granted.
+    pub(super) first_lease: Option<f64>,
+}
+
+/// A step as it is recorded with its commit.
+pub(super) struct StepRecord {
+    /// Its lines of metrics.jsonl and timing.jsonl, and the former as it was read.
+    pub(super) metrics: String,
+    pub(super) figures: Value,
+    pub(super) timings: String,
+    pub(super) took: Took,
+    /// Share of groups whose responses are all paid alike; none where one response a question is learned.
+    pub(super) flat: Option<f64>,
+    /// Samples that came from the data and were counted by nobody yet.
+    pub(super) given: u64,
+}
+
+impl Tally {
+    /// The open step, if it is committed now with these groups.
+    pub(super) fn record(
+        &mut self,
+        epoch: &Epoch,
+        material: &Material,
+        groups: &[Group],
+        (unseen, anchors): (&Unseen, Kept),
+        request: &Committing,
+    ) -> StepRecord {
+        if material.supervised() {
+            self.step.tokens = groups.iter().flat_map(|g| &g.completions).map(|c| c.tokens.len() as u64).sum();
+        }
+        let took = self.step.took(epoch.now());
+        let (step, version, digest) = (request.step, request.version, &request.weights_digest);
+        let blank = groups.iter().filter(|g| material.asks_nothing(g.prompt)).count();
+        let mut own = vec![
+            ("step_seconds", took.seconds),
+            ("run_seconds", epoch.run_seconds()),
+            ("tokens_per_second", took.tokens_per_second),
+        ];
+        own.extend(took.parts);
+        let mut figures = request.metrics.clone();
+        if material.refill() > 0 {
+            let own = material.config.rollout.prompts_per_step as usize;
+            figures.insert("groups_refilled".into(), groups.len().saturating_sub(own) as f64);
+        }
+        figures.extend(unseen.share().map(|same| ("blind_agreement_ratio".into(), same)));
+        if let Some(kept) = anchors.share() {
+            figures.extend([("anchor_kept_ratio".into(), kept), ("anchor_groups".into(), anchors.clear.into())]);
+        }
+        let flat = groups.iter().filter(|g| g.rewards.windows(2).all(|w| w[0] == w[1])).count();
+        let metrics =
+            step_metrics::line(step, version, digest, groups, Responses::of(&material.config), blank, &figures);
+        StepRecord {
+            figures: serde_json::from_str(&metrics).unwrap_or_default(),
+            metrics,
+            timings: step_metrics::timing_line(step, &request.timings, &own),
+            took,
+            flat: (!material.supervised()).then(|| flat as f64 / groups.len().max(1) as f64),
+            given: if material.supervised() { groups.iter().map(|g| g.completions.len() as u64).sum() } else { 0 },
+        }
+    }
+}

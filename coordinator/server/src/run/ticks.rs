@@ -1,0 +1,74 @@
+//! What time brings: members that are silent, leases that are overdue, a disk that is full, waits that have lasted too long.
+
+use super::actor::{Actor, TICK};
+use super::command::RunEnd;
+use super::pause::Room;
+use quorum_scheduler::{Seconds, Waiting};
+
+/// Seconds between two ticks beyond which the actor itself was held up.
+const STALL: Seconds = 0.5;
+
+impl Actor {
+    /// A slow disk or SIGSTOP holds this task up, and nobody else is late for that. To be called before anything notes the time: what is noted after the
+    /// stall would be moved into the future with the rest.
+    pub(super) fn forgive_stall(&mut self) {
+        let stood_still = self.epoch.since_tick() - TICK.as_secs_f64();
+        if stood_still > STALL {
+            self.state.forgive(stood_still);
+            self.epoch.tick();
+        }
+    }
+
+    pub(super) async fn tick(&mut self) {
+        self.forgive_stall();
+        let now = self.epoch.tick();
+        let expired = self.state.tick(now);
+        self.tell_ended();
+        expired.members.iter().for_each(|(id, _)| self.weights.fanout.lose(id));
+        if expired.deadline + expired.lost > 0 || !expired.members.is_empty() || self.state.overdue(now) {
+            self.wake();
+        }
+        self.observed.expired(expired, &self.state);
+        self.observed.look(now, &self.state, &self.material, &self.dir);
+        if let Some(reason) = self.dir.lost().filter(|_| !self.ended()) {
+            self.fail(reason).await;
+        }
+        if self.preempt.overdue(self.epoch.now(), self.material.config.cluster.preempt_seconds) {
+            self.finish(RunEnd::Preempted).await;
+        }
+        self.look_for_room().await;
+        let waiting = self.waiting_for();
+        self.observed.waiting(waiting);
+        if !self.ended()
+            && let Some(reason) = self.state.late(now, &self.children.list())
+        {
+            self.fail(reason).await;
+        }
+    }
+
+    /// Who is waited for at this moment.
+    pub(super) fn waiting_for(&self) -> Option<Waiting> {
+        let now = self.epoch.now();
+        let waiting = self.pause.waiting(now).or_else(|| self.state.waiting(now, &self.children.list()));
+        waiting.filter(|_| !self.ended())
+    }
+
+    /// Begins, ends or gives up a pause for want of room on a disk.
+    pub(super) async fn look_for_room(&mut self) {
+        if self.ended() {
+            return;
+        }
+        let now = self.epoch.now();
+        let behind = self.observed.lines.catch_up(now, &self.dir);
+        let state = &self.state;
+        let heard = self.pause.heard(|id| state.is_member(id));
+        let weights = self.weights.full().filter(|_| !state.learners().is_empty());
+        let full = self.ledger.full().or(heard).or(weights).or(behind);
+        match self.pause.look(now, full) {
+            Room::Enough => return,
+            Room::Short(told) => told.into_iter().for_each(|told| self.observed.note(told)),
+            Room::GivenUp(reason) => self.fail(reason).await,
+        }
+        self.state.learner_lives(now);
+    }
+}

@@ -1,0 +1,63 @@
+//! Votes beside those of a step's groups: which groups vote as they do without their images, and which anchors stand. Read from the ledger, so
+//! that a replayed step learns what it learned before.
+
+use super::actor::Actor;
+use super::error::RunError;
+use quorum_core::Purpose;
+use quorum_core::anchor::Kept;
+use quorum_core::vote::VoteRecord;
+use quorum_labels::lesson::Lesson;
+use quorum_proto::v1;
+use std::collections::{BTreeMap, HashMap};
+
+/// By slot, whether the majority is the same without the images. Groups that were not asked so, have no image or no answer that leads are not in it.
+#[derive(Debug, Default)]
+pub(super) struct Unseen(BTreeMap<u32, bool>);
+
+impl Unseen {
+    /// Those whose majority is the same, ascending.
+    pub(super) fn slots(&self) -> Vec<u32> {
+        self.0.iter().filter(|(_, same)| **same).map(|(slot, _)| *slot).collect()
+    }
+
+    /// Their share; none where no group was compared.
+    pub(super) fn share(&self) -> Option<f64> {
+        (!self.0.is_empty()).then(|| self.slots().len() as f64 / self.0.len() as f64)
+    }
+}
+
+impl Actor {
+    /// Compares the groups of a complete step with their blind votes.
+    pub(super) async fn unseen(&self, step: u64, groups: &[v1::GroupMsg]) -> Result<Unseen, RunError> {
+        if self.material.blind() == 0 {
+            return Ok(Unseen::default());
+        }
+        let mut blind = self.side_votes(step, Purpose::Blind).await?;
+        blind.retain(|row, _| self.material.training_record(*row).is_some_and(|record| !record.images.is_empty()));
+        let mut same = BTreeMap::new();
+        for group in groups.iter().filter(|group| !group.completions.is_empty()) {
+            let Some(blind) = blind.get(&group.prompt) else { continue };
+            let seen: VoteRecord = serde_json::from_str(&group.vote_json)?;
+            same.extend(seen.stands_in(blind).map(|is| (group.slot, is)));
+        }
+        Ok(Unseen(same))
+    }
+
+    /// Compares the anchors of a complete step with the start model's votes, which are those of the first.
+    pub(super) async fn anchors_kept(&mut self, step: u64) -> Result<Kept, RunError> {
+        if step == 0 || self.material.anchors.all == 0 {
+            return Ok(Kept::default());
+        }
+        if self.start_votes.is_empty() {
+            self.start_votes = self.side_votes(0, Purpose::Anchor).await?;
+        }
+        let now = self.side_votes(step, Purpose::Anchor).await?;
+        Ok(Kept::of(now.iter().filter_map(|(row, now)| Some((self.start_votes.get(row)?, now)))))
+    }
+
+    /// By row.
+    async fn side_votes(&self, step: u64, purpose: Purpose) -> Result<HashMap<u64, VoteRecord>, RunError> {
+        let rows = self.ledger.side_votes(step, purpose).await?.into_iter();
+        rows.map(|vote| Ok((vote.row, serde_json::from_str::<Lesson>(&vote.outcome)?.vote))).collect()
+    }
+}

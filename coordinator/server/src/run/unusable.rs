@@ -1,0 +1,126 @@
+//! Groups that nobody can train on, or that the ledger no longer holds as they were written; found when they are submitted, when the ledger is opened,
+//! when the batch is read, or by the learner. None is used, and its slot is sampled again: the run ends in the same bits as one without them.
+
+use super::actor::Actor;
+use super::counts;
+use super::error::{RunError, Unreadable};
+use quorum_cluster::foreign::{REASON, printable};
+use quorum_core::purpose::Purpose;
+use quorum_labels::check;
+use quorum_proto::v1::{self, SubmitOutcome};
+use quorum_scheduler::{ONE_BUILD, Refusal, Spoilt, Task, Unusable};
+use quorum_store::ledger::Write;
+
+/// Groups of a step by slot, each as it could be read.
+pub(super) type Stored = Vec<(u32, Result<v1::GroupMsg, Unreadable>)>;
+
+impl Actor {
+    /// A submission that was found invalid before it reached the state: its lease is over.
+    pub(super) async fn invalid(
+        &mut self,
+        caller: &v1::Caller,
+        lease: u64,
+        fence: u64,
+        reason: &str,
+    ) -> Result<(), Refusal> {
+        self.known(caller)?;
+        let (now, id) = (self.epoch.now(), &caller.caller_id);
+        let spoilt = self.state.reject(now, id, lease, fence, reason)?;
+        counts::submission(SubmitOutcome::Invalid);
+        if let Some(left_out) = self.observed.complaints.about(now, id) {
+            tracing::warn!(worker = id, lease, reason, left_out, "invalid submission");
+        }
+        if let Some(spoilt) = spoilt {
+            self.observed.lease_ended(lease, "invalid", None);
+            self.wake();
+            self.judge(spoilt).await;
+        }
+        Ok(())
+    }
+
+    /// Groups of a step in slot order; `None` if some cannot be used, which are gone then.
+    ///
+    /// # Errors
+    /// Why the step cannot be had.
+    pub(super) async fn usable(&mut self, step: u64) -> Result<Option<Vec<v1::GroupMsg>>, RunError> {
+        let stored = self.stored(step).await?;
+        let unusable = self.unusable(step, &stored);
+        if unusable.is_empty() {
+            return Ok(Some(stored.into_iter().map(|(_, group)| group).collect::<Result<_, _>>()?));
+        }
+        // On a full disk they stay, and are found again.
+        let _ = self.sample_again(step, unusable).await;
+        Ok(None)
+    }
+
+    /// What is wrong with groups of a step, by slot. The open one is looked through once; a learner may ask for it many times. A committed one was
+    /// learned from: it must only be there.
+    fn unusable(&mut self, step: u64, stored: &Stored) -> Vec<(u32, Unusable)> {
+        if self.material.supervised() {
+            return Vec::new();
+        }
+        let sound = self.sound == Some(step) || step < self.state.committed();
+        let wrong = |(slot, group): &(u32, Result<v1::GroupMsg, Unreadable>)| {
+            let task = Task { purpose: Purpose::Train, step, slot: *slot };
+            let (worker, reason) = match group {
+                Ok(_) if sound => return None,
+                Ok(group) => {
+                    (group.worker.as_str(), check::stored(&self.material, task, group.clone()).err()?.to_string())
+                }
+                Err(unreadable) => ("", unreadable.to_string()),
+            };
+            // An older ledger took texts as they came.
+            let plain = |text: &str| printable(text, REASON);
+            Some((*slot, Unusable { worker: plain(worker), reason: plain(&reason) }))
+        };
+        let found: Vec<_> = stored.iter().filter_map(wrong).collect();
+        self.sound = found.is_empty().then_some(step);
+        found
+    }
+
+    /// Drops groups of a step from the ledger and opens their slots again; those of a step that the weights have left behind when the run is resumed.
+    ///
+    /// # Errors
+    /// The disk is full: later.
+    pub(super) async fn sample_again(&mut self, step: u64, groups: Vec<(u32, Unusable)>) -> Result<(), Refusal> {
+        let Some((slot, first)) = groups.first() else { return Ok(()) };
+        let more = if groups.len() > 1 { format!(" (and {} more)", groups.len() - 1) } else { String::new() };
+        let by = if first.worker.is_empty() { String::new() } else { format!(" of worker `{}`", first.worker) };
+        let said = format!("step {}: the group{by} for slot {slot}{more} cannot be used: {}", step + 1, first.reason);
+        let write = Write::Forget { step, slots: groups.iter().map(|(slot, _)| *slot).collect() };
+        match self.ledger.commit(vec![write]).await {
+            Err(error) if error.is_full() => return Err(Refusal::Later(error.to_string())),
+            Err(error) => {
+                self.fail(error.to_string()).await;
+                return Ok(());
+            }
+            Ok(()) => {}
+        }
+        self.sound = None;
+        let Some(spoilt) = self.state.reopen(self.epoch.now(), step, &groups) else {
+            let dir = quorum_core::shell::path(self.dir.path());
+            self.fail(format!("{said}; it is sampled again with coordinator resume {dir}")).await;
+            return Ok(());
+        };
+        let samples = Purpose::Train.samples(&self.material.config).len() * groups.len();
+        self.observed.tally.samples = self.observed.tally.samples.saturating_sub(samples as u64);
+        for (slot, Unusable { worker, reason }) in &groups {
+            tracing::info!(step = step + 1, slot, worker, reason, "unusable group dropped");
+        }
+        self.observed.note(format!("{said}; sampling it again"));
+        self.judge(spoilt).await;
+        Ok(())
+    }
+
+    /// Says who gets no more prompts; ends the run if nobody can be expected to do better.
+    async fn judge(&mut self, spoilt: Spoilt) {
+        match spoilt {
+            Spoilt::Again => {}
+            Spoilt::Barred(said) => self.observed.note(said),
+            Spoilt::Hopeless(reason) => {
+                let dir = quorum_core::shell::path(self.dir.path());
+                self.fail(format!("{reason}. {ONE_BUILD}, then run coordinator resume {dir}")).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! The network face of a run: gRPC services over the run actor, and the HTTP page. No decisions are made here.
+
+mod auth;
+mod cluster;
+mod entry;
+mod error;
+mod http;
+mod learner;
+mod listen;
+mod look;
+mod names;
+mod observe;
+mod page;
+mod poll;
+mod rollout;
+mod server;
+mod weights;
+
+pub use error::ServeError;
+pub use listen::{ListenError, Sockets, addresses, bind};
+pub use server::{Server, serve};
+
+use crate::run::Handle;
+use crate::weights::WeightStore;
+use quorum_labels::material::Material;
+use quorum_labels::payer::Payer;
+use quorum_labels::reader::Reader;
+use std::pin::Pin;
+use std::sync::Arc;
+use tokio_stream::Stream;
+use tonic::Status;
+
+/// What the services share; cheap to clone.
+#[derive(Clone)]
+pub struct Shared {
+    pub run: Handle,
+    pub material: Arc<Material>,
+    /// The user's program, where one reads answers.
+    pub reader: Option<Reader>,
+    /// The user's program, where one pays.
+    pub payer: Option<Payer>,
+    pub weights: WeightStore,
+    pub run_id: String,
+    pub epoch: u64,
+}
+
+/// A streamed answer.
+type Parts<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;

@@ -1,0 +1,214 @@
+//! Leases out, groups in. A group is checked here, beside other calls; the actor only decides and records.
+
+use super::names::Names;
+use super::poll::Wait;
+use super::{Shared, entry};
+use crate::run::{Delivery, RunEnd, group_row, status_of};
+use futures::future::join_all;
+use quorum_core::{Group, Purpose};
+use quorum_labels::check::{self, Checked};
+use quorum_labels::evaluate::Graded;
+use quorum_labels::lesson::Lesson;
+use quorum_labels::pool;
+use quorum_labels::sample_only::SampleOnly;
+use quorum_proto::SUBMISSIONS;
+use quorum_proto::v1::rollout_server::Rollout;
+use quorum_proto::v1::{self, SubmitOutcome};
+use quorum_scheduler::{Grant, Refusal, Task, TopUp};
+use tonic::{Request, Response, Status};
+
+#[derive(Clone)]
+pub(super) struct RolloutService {
+    pub shared: Shared,
+    pub names: Names,
+}
+
+/// Why a submission is not kept.
+enum Unfit {
+    /// The group is not what was asked for.
+    Group(String),
+    /// A program of the user's does not read or pay it.
+    Program(String),
+    /// The run does not answer.
+    Call(Status),
+}
+
+impl Unfit {
+    fn group(why: impl ToString) -> Self {
+        Self::Group(why.to_string())
+    }
+}
+
+/// No decoder is wider.
+const MOST_FEATURES: usize = 1 << 15;
+
+impl RolloutService {
+    fn grant(&self, grant: Grant) -> Result<v1::LeaseGrant, Status> {
+        let material = &self.shared.material;
+        let Task { purpose, step, slot } = grant.task;
+        let prompt = material.prompt(grant.task).map_err(|e| Status::internal(e.to_string()))?;
+        let scored = material.candidates(grant.task).map_err(|e| Status::internal(e.to_string()))?;
+        let samples = if scored.is_some() { vec![(0, 0)] } else { purpose.samples(&material.config) };
+        let samples = samples.into_iter().map(|(sample, view)| v1::SampleSpec { sample, view });
+        let candidates =
+            scored.iter().flat_map(|all| &all.prefixes).map(|(tokens, _)| v1::Candidate { tokens: tokens.clone() });
+        Ok(v1::LeaseGrant {
+            lease_id: grant.lease,
+            fence: grant.fence,
+            purpose: v1::Purpose::from(purpose).into(),
+            step,
+            slot,
+            version: grant.version,
+            seed: material.config.run.seed,
+            prompt: Some(prompt),
+            sampling: Some(purpose.sampling(&material.config).into()),
+            samples: samples.collect(),
+            deadline_seconds: grant.seconds,
+            candidates: candidates.collect(),
+            features: self.wants_features(purpose),
+        })
+    }
+
+    fn wants_features(&self, purpose: Purpose) -> bool {
+        let material = &self.shared.material;
+        purpose == Purpose::Teach && material.config.pool.neighbours > 0
+            || purpose == Purpose::EvalGreedy && material.sample_only.is_some_and(SampleOnly::votes)
+    }
+
+    /// A sampled group, checked and paid.
+    async fn sampled(&self, caller: &v1::Caller, task: Task, lease: u64, mut group: Group) -> Result<Checked, Unfit> {
+        let material = &self.shared.material;
+        // The version is judged by the state: a stale one is no malformed group.
+        let mut answers = check::read(material, task, group.version, &group).map_err(Unfit::group)?;
+        let question = material.record(task).map(|r| r.question.as_str()).unwrap_or_default();
+        let payer = self.shared.payer.as_ref().filter(|_| task.purpose.trains());
+        // A program may take longer than the lease. It is not asked about a group that nobody waits for.
+        let asks = (self.shared.reader.is_some() || payer.is_some())
+            && self.shared.run.hold(caller, lease).await.map_err(Unfit::Call)?;
+        if let Some(reader) = self.shared.reader.as_ref().filter(|_| asks) {
+            let said =
+                reader.answers(task, group.prompt, question, &group.completions).await.map_err(Unfit::Program)?;
+            (group, answers) = check::voted(material, task, group, said);
+        }
+        let mut checked = check::settle(material, task, group, answers).map_err(Unfit::group)?;
+        if let (Checked::Train(group), Some(payer)) = (&mut checked, payer.filter(|_| asks)) {
+            group.rewards = payer.pay(group, question).await.map_err(Unfit::Program)?;
+        }
+        Ok(checked)
+    }
+
+    /// The group of a submission, sampled or scored, as it is recorded.
+    async fn answer(&self, caller: &v1::Caller, task: Task, submission: v1::SubmitRequest) -> Result<Delivery, Unfit> {
+        let material = &self.shared.material;
+        let mut message =
+            submission.group.ok_or_else(|| Unfit::group("neither a group nor a failure was submitted"))?;
+        let (scores, features) = (std::mem::take(&mut message.scores), std::mem::take(&mut message.features));
+        let group = Group::try_from(message).map_err(Unfit::group)?;
+        let version = group.version;
+        let mut checked = match material.candidates(task).map_err(Unfit::group)? {
+            Some(candidates) => check::scored(material, task, &candidates, group, &scores).map_err(Unfit::group)?,
+            None => self.sampled(caller, task, submission.lease_id, group).await?,
+        };
+        if let Checked::Taught(Lesson { features: kept, .. }, _) | Checked::Eval(Graded { features: kept, .. }) =
+            &mut checked
+            && self.wants_features(task.purpose)
+            && !features.is_empty()
+        {
+            let usable = pool::encoded(&features).filter(|_| features.len() <= MOST_FEATURES);
+            *kept = Some(usable.ok_or_else(|| Unfit::group("its image features are too many, or not finite"))?);
+        }
+        let row = match &checked {
+            Checked::Train(group) => {
+                let set = self.shared.run.instruction_set(&caller.caller_id);
+                let row = group_row(group, &caller.caller_id, &set).map_err(Unfit::group)?;
+                Some(Box::new(row))
+            }
+            Checked::Eval(_) | Checked::Taught(..) => None,
+        };
+        let seconds = submission.generate_seconds;
+        let generate_seconds = if seconds.is_finite() { seconds.max(0.0) } else { 0.0 };
+        Ok(Delivery::Group { checked: Box::new(checked), row, version, generate_seconds })
+    }
+
+    /// What becomes of a submission.
+    async fn take(&self, mut r: v1::SubmitRequest) -> Result<v1::SubmitReply, Status> {
+        let caller = entry::caller(r.caller.take());
+        let (lease, fence) = (r.lease_id, r.fence);
+        let reply = |outcome: SubmitOutcome, reason: String| v1::SubmitReply { outcome: outcome.into(), reason };
+        let Some(task) = self.shared.run.task_of(&caller, lease).await? else {
+            return Ok(reply(SubmitOutcome::StaleFence, format!("lease {lease} is not known (any more)")));
+        };
+        let answer = match r.failure.is_empty() {
+            false => Ok(Delivery::Failure(entry::reason(&r.failure))),
+            true => self.answer(&caller, task, r).await,
+        };
+        let answered = match answer {
+            Ok(answer) => self.shared.run.submit(caller, lease, fence, answer).await?,
+            Err(Unfit::Program(reason)) => {
+                // The worker did its part. What it sampled is sampled again when the run goes on.
+                self.shared.run.stop(RunEnd::Failed(reason.clone())).await;
+                return Err(status_of(Refusal::Failed(reason)));
+            }
+            Err(Unfit::Call(status)) => return Err(status),
+            Err(Unfit::Group(reason)) => {
+                let reason = entry::reason(&reason);
+                self.shared.run.invalid(caller, lease, fence, reason.clone()).await?;
+                reply(SubmitOutcome::Invalid, reason)
+            }
+        };
+        Ok(answered)
+    }
+}
+
+#[tonic::async_trait]
+impl Rollout for RolloutService {
+    async fn lease(&self, request: Request<v1::LeaseRequest>) -> Result<Response<v1::LeaseReply>, Status> {
+        self.names.check(&request, &request.get_ref().caller)?;
+        let r = request.into_inner();
+        let caller = entry::caller(r.caller);
+        let (capacity, top_up) = (r.capacity, r.top_up.map(|version| TopUp { version, partial: r.partial }));
+        let mut wait = Wait::new(&self.shared.run, r.wait_seconds);
+        let (run, colocated) = (&self.shared.run, self.shared.material.config.cluster.colocate);
+        loop {
+            let sleep = colocated && run.must_sleep(caller.clone(), r.asleep).await?;
+            let (grants, run_complete) = run.lease(caller.clone(), if sleep { 0 } else { capacity }, top_up).await?;
+            if sleep || run_complete || !grants.is_empty() || !wait.again().await? {
+                let leases = grants.into_iter().map(|g| self.grant(g)).collect::<Result<_, _>>()?;
+                return Ok(Response::new(v1::LeaseReply { leases, run_complete, sleep }));
+            }
+        }
+    }
+
+    async fn submit(&self, request: Request<v1::SubmitRequest>) -> Result<Response<v1::SubmitReply>, Status> {
+        self.names.check(&request, &request.get_ref().caller)?;
+        let (service, request) = (self.clone(), request.into_inner());
+        to_its_end(async move { service.take(request).await }).await
+    }
+
+    async fn submit_batch(
+        &self,
+        request: Request<v1::SubmitBatchRequest>,
+    ) -> Result<Response<v1::SubmitBatchReply>, Status> {
+        self.names.check(&request, request.get_ref().submissions.iter().flat_map(|s| &s.caller))?;
+        let (service, submissions) = (self.clone(), request.into_inner().submissions);
+        if submissions.len() > SUBMISSIONS {
+            let many = submissions.len();
+            return Err(Status::invalid_argument(format!(
+                "{many} submissions in one call; send {SUBMISSIONS} at most"
+            )));
+        }
+        to_its_end(async move {
+            let replies = join_all(submissions.into_iter().map(|submission| service.take(submission))).await;
+            Ok(v1::SubmitBatchReply { replies: replies.into_iter().collect::<Result<_, _>>()? })
+        })
+        .await
+    }
+}
+
+/// A caller that gives up takes no group with it that has come.
+async fn to_its_end<T: Send + 'static>(
+    taking: impl Future<Output = Result<T, Status>> + Send + 'static,
+) -> Result<Response<T>, Status> {
+    let taken = tokio::spawn(taking).await;
+    taken.map_err(|e| Status::internal(format!("a submission ended abnormally: {e}")))?.map(Response::new)
+}

@@ -1,0 +1,326 @@
+//! Groups for people: what was asked, what was answered, what the vote said, who was paid.
+
+use super::search::Needle;
+use super::source::{ApiError, Source};
+use super::teacher::taught_by;
+use prost::Message;
+use quorum_core::purpose::Purpose;
+use quorum_core::vote::{Cluster, Outcome, VoteRecord};
+use quorum_proto::v1;
+use quorum_store::ledger::GroupRow;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// Steps looked through when neither a step nor a text is asked for; those of a text are read so many at a time.
+const STEPS: u64 = 16;
+/// Groups that a text is looked for in, and how long.
+const SEARCHED: usize = 100_000;
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Groups in an answer, unless fewer are asked for.
+const LIMIT: usize = 100;
+const MOST: usize = 500;
+/// Characters of a question in a list.
+const EXCERPT: usize = 160;
+
+/// Order of a list.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Order {
+    /// Newest step first, then by slot.
+    #[default]
+    Newest,
+    /// Least agreement first.
+    Agreement,
+    /// Largest change of the votes since the question was asked before, first; questions asked once are left out.
+    Change,
+}
+
+/// Which groups.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Filter {
+    /// This step alone, counted from 1.
+    pub step: Option<u64>,
+    pub outcome: Option<Outcome>,
+    /// Only groups with a response that has no answer.
+    pub missing: bool,
+    /// Only groups with at most this agreement.
+    pub max_agreement: Option<f64>,
+    /// Only groups whose question or answers hold this text, or of the record with this id or row; looked for in the whole run.
+    pub text: Option<String>,
+    pub order: Order,
+    pub limit: Option<usize>,
+}
+
+impl Filter {
+    /// Whether its numbers mean something.
+    ///
+    /// # Errors
+    /// The parameter that does not, with what it may be.
+    pub fn check(&self) -> Result<(), ApiError> {
+        let bad = |text: String| Err(ApiError::Bad(text));
+        if self.step == Some(0) {
+            return bad("step = 0: steps are counted from 1".into());
+        }
+        if let Some(text) = self.text.as_deref().filter(|t| t.len() > Needle::LONGEST) {
+            return bad(format!("text: {} bytes, at most {} can be looked for", text.len(), Needle::LONGEST));
+        }
+        match (self.max_agreement, self.limit) {
+            (Some(most), _) if !(0.0..=1.0).contains(&most) => {
+                bad(format!("max_agreement = {most}: a share from 0 to 1 is wanted, e.g. 0.5"))
+            }
+            (_, Some(limit)) if !(1..=MOST).contains(&limit) => {
+                bad(format!("limit = {limit}: from 1 to {MOST} groups can be asked for"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The list of groups that pass the filter. `from` and `to` are the steps looked through, `whole` says that none before them was left out.
+///
+/// # Errors
+/// The ledger cannot be read.
+pub fn list(source: &Source, filter: &Filter) -> Result<Value, ApiError> {
+    let committed = source.columns()?.next();
+    // With the step under way, if there is one.
+    let open = (committed + 1).min(source.material.config.run.steps.max(committed));
+    // Steps as the ledger counts them, from 0: the first that may be read, and the one after the last.
+    let (least, until) = match (filter.step, &filter.text) {
+        (Some(step), _) => (step.saturating_sub(1), step),
+        (None, Some(_)) => (0, open),
+        (None, None) => (open.saturating_sub(STEPS), open),
+    };
+    let needle = filter.text.as_deref().map(Needle::new);
+    let limit = filter.limit.unwrap_or(LIMIT).min(MOST);
+    let began = Instant::now();
+    let (mut from, mut searched, mut found) = (until, 0, Vec::new());
+    while from > least && (searched == 0 || (searched < SEARCHED && began.elapsed() < PATIENCE)) {
+        let next = from.saturating_sub(STEPS).max(least);
+        let rows = voted(source, next, from)?;
+        searched += rows.len();
+        pick(source, filter, needle.as_ref(), &rows, &mut found)?;
+        from = next;
+        // Older ones would only come behind.
+        if needle.is_some() && filter.order == Order::Newest && found.len() >= limit {
+            break;
+        }
+    }
+    // Stable: equal ones stay newest first.
+    found.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let matching = found.len();
+    let groups: Vec<Value> = found.into_iter().take(limit).map(|(_, group)| group).collect();
+    Ok(json!({
+        "from": from + 1, "to": until, "whole": from == least, "searched": searched, "matching": matching, "groups": groups
+    }))
+}
+
+/// Adds those of `rows` that pass, with the key they are sorted by.
+fn pick(
+    source: &Source,
+    filter: &Filter,
+    needle: Option<&Needle>,
+    rows: &[(GroupRow, VoteRecord)],
+    found: &mut Vec<(f64, Value)>,
+) -> Result<(), ApiError> {
+    let earlier = if filter.order == Order::Change { changes(source, rows)? } else { BTreeMap::new() };
+    for (row, vote) in rows {
+        let change = earlier.get(&(row.step, row.slot)).copied();
+        let record = source.material.training_record(row.prompt);
+        let wanted = filter.outcome.is_none_or(|o| o == vote.outcome)
+            && (!filter.missing || vote.missing > 0)
+            && filter.max_agreement.is_none_or(|most| f64::from(vote.agreement) <= most)
+            && needle.is_none_or(|needle| needle.is_in(row.prompt, vote, record))
+            && (filter.order != Order::Change || change.is_some());
+        if !wanted {
+            continue;
+        }
+        let key = match filter.order {
+            Order::Newest => 0.0,
+            Order::Agreement => f64::from(vote.agreement),
+            Order::Change => -change.unwrap_or(0.0),
+        };
+        found.push((key, summary(source, row, vote, record.map(|r| excerpt(&r.question)).as_deref(), change)));
+    }
+    Ok(())
+}
+
+/// One group whole: the question, its images, every response with its answer, log-prob, length and reward. Steps are counted from 1.
+///
+/// # Errors
+/// There is no such group.
+pub fn detail(source: &Source, step: u64, slot: u32) -> Result<Value, ApiError> {
+    let at = step.checked_sub(1).ok_or_else(|| ApiError::Bad("step 0: steps are counted from 1".into()))?;
+    let row = source
+        .ledger
+        .group(at, slot)?
+        .ok_or_else(|| ApiError::NotFound(format!("there is no group in slot {slot} of step {step} (yet)")))?;
+    let vote: VoteRecord =
+        serde_json::from_str(&row.vote).map_err(|e| ApiError::Bad(format!("its vote cannot be read: {e}")))?;
+    let rewards: Vec<f64> = serde_json::from_str(&row.rewards).unwrap_or_default();
+    let body = row.body.as_deref().and_then(|b| v1::GroupMsg::decode(b).ok());
+    let answers = vote.answers();
+    let responses: Vec<Value> = (0..vote.pool())
+        .map(|i| {
+            let at = i as usize;
+            // A group that is imitated has one response of those that were voted on.
+            let said = body.as_ref().and_then(|b| b.completions.iter().find(|c| c.sample == i));
+            // Those of a response that is imitated were not kept.
+            let sampled = said.filter(|_| !source.material.config.imitates());
+            let logprob: Option<f64> = sampled.map(|c| c.logprobs.iter().map(|p| f64::from(*p)).sum());
+            json!({
+                "sample": i,
+                "answer": answers.get(at),
+                "reward": rewards.get(at),
+                "text": said.map(|c| c.text.as_str()),
+                "tokens": said.map(|c| c.tokens.len()),
+                "logprob": logprob,
+                "view": said.map(|c| c.view),
+                "finish": said.map(|c| if c.finish() == v1::Finish::Length { "length" } else { "stop" }),
+            })
+        })
+        .collect();
+    let record = source.material.training_record(row.prompt);
+    let images: Vec<String> = record.map(|r| r.images.iter().map(|i| i.hash()).collect()).unwrap_or_default();
+    let mut group = summary(source, &row, &vote, record.map(|r| r.question.as_str()), None);
+    if let Some(object) = group.as_object_mut() {
+        object.insert("images".into(), images.into());
+        let names = record.map(|r| quorum_store::record::images::names(r, source.material.file_of(Purpose::Train)));
+        object.insert("image_names".into(), names.unwrap_or_default().into());
+        object.insert("system".into(), record.and_then(|r| r.system.clone()).into());
+        object.insert("id".into(), record.and_then(|r| r.id.clone()).into());
+        object.insert("label".into(), record.and_then(|r| r.answer.clone()).into());
+        object.insert("note".into(), record.is_none().then(|| absent(source, row.prompt)).into());
+        object.insert("responses".into(), responses.into());
+        object.insert("visits".into(), history(source, row.prompt)?);
+        let taught = source.material.teacher.of(row.step, row.prompt);
+        object.insert("teacher".into(), taught.map(|lesson| taught_by(source, row.step, row.prompt, &lesson)).into());
+    }
+    Ok(group)
+}
+
+/// The same question under all versions that answered it, oldest first.
+///
+/// # Errors
+/// The ledger cannot be read.
+pub fn history(source: &Source, prompt: u64) -> Result<Value, ApiError> {
+    let visits = source.visits()?.of(prompt);
+    let mut groups = Vec::with_capacity(visits.len());
+    let mut last = None;
+    for (step, slot) in visits {
+        let Some(row) = source.ledger.group(step, slot)? else { continue };
+        // What a teacher answered once is learned from many times.
+        if last.replace(row.version) == Some(row.version) {
+            continue;
+        }
+        let Ok(vote) = serde_json::from_str::<VoteRecord>(&row.vote) else { continue };
+        groups.push(summary(source, &row, &vote, None, None));
+    }
+    Ok(groups.into())
+}
+
+/// Why a question and its images cannot be shown.
+fn absent(source: &Source, row: u64) -> String {
+    let from = source.material.file_of(Purpose::Train).display();
+    let aside = source.material.set_aside().find(|(set, s)| *set == "train" && s.row == row);
+    match (aside, &source.note) {
+        (Some((_, aside)), _) => format!("question and image not shown: {aside}"),
+        (None, Some(_)) => format!("question and image not found at {from}"),
+        (None, None) => format!("question and image not found: {from} no longer has row {row}"),
+    }
+}
+
+fn excerpt(text: &str) -> String {
+    let mut short: String = text.chars().take(EXCERPT).collect();
+    if short.len() < text.len() {
+        short.push('…');
+    }
+    short
+}
+
+/// A group without its texts. `right` says of an answer whether it is the label, where the data has one: nobody is paid by it.
+fn summary(source: &Source, row: &GroupRow, vote: &VoteRecord, question: Option<&str>, change: Option<f64>) -> Value {
+    let rewards: Vec<f64> = serde_json::from_str(&row.rewards).unwrap_or_default();
+    let truth = source.material.training_label(row.prompt);
+    let right = |c: &Cluster| truth.as_ref().map(|t| t.accepts_cluster(c));
+    let cluster = |c: &Cluster| json!({ "answer": c.example, "votes": c.samples.len(), "right": right(c) });
+    let clusters: Vec<Value> = vote.clusters.iter().map(cluster).collect();
+    json!({
+        "step": row.step + 1,
+        "slot": row.slot,
+        "row": row.prompt,
+        "version": row.version,
+        "worker": row.worker,
+        "question": question,
+        "outcome": vote.outcome.label(),
+        "agreement": vote.agreement,
+        "margin": vote.margin,
+        "entropy_nats": vote.entropy_nats,
+        "answered": vote.answered,
+        "missing": vote.missing,
+        "majority": vote.winner().map(|c| c.example.as_str()),
+        "right": vote.winner().and_then(right),
+        "clusters": clusters,
+        "rewards": rewards,
+        "change": change,
+        "kept": row.kept,
+    })
+}
+
+/// Groups of the steps `from..until` with their votes; one whose vote cannot be read is left out.
+fn voted(source: &Source, from: u64, until: u64) -> Result<Vec<(GroupRow, VoteRecord)>, ApiError> {
+    let read = |row: GroupRow| serde_json::from_str(&row.vote).ok().map(|vote| (row, vote));
+    Ok(source.ledger.groups(from, until)?.into_iter().filter_map(read).collect())
+}
+
+/// How much the votes of each group changed since the question was asked before.
+fn changes(source: &Source, rows: &[(GroupRow, VoteRecord)]) -> Result<BTreeMap<(u64, u32), f64>, ApiError> {
+    let before: Vec<_> = {
+        let visits = source.visits()?;
+        rows.iter().filter_map(|(row, vote)| Some((row, vote, visits.before(row.prompt, row.step)?))).collect()
+    };
+    let steps: BTreeSet<u64> = before.iter().map(|(_, _, (step, _))| *step).collect();
+    let mut votes: BTreeMap<(u64, u32), VoteRecord> = BTreeMap::new();
+    for step in steps {
+        votes.extend(voted(source, step, step + 1)?.into_iter().map(|(row, vote)| ((row.step, row.slot), vote)));
+    }
+    let distance = |(row, now, earlier): (&GroupRow, &VoteRecord, (u64, u32))| {
+        Some(((row.step, row.slot), moved(votes.get(&earlier)?, now)))
+    };
+    Ok(before.into_iter().filter_map(distance).collect())
+}
+
+/// Total variation distance between two votes, 0–1; missing answers are an answer of their own.
+fn moved(a: &VoteRecord, b: &VoteRecord) -> f64 {
+    let mut shares: BTreeMap<Option<&str>, [f64; 2]> = BTreeMap::new();
+    for (side, vote) in [a, b].into_iter().enumerate() {
+        let pool = f64::from(vote.pool().max(1));
+        for c in &vote.clusters {
+            shares.entry(Some(&c.key)).or_default()[side] += c.samples.len() as f64 / pool;
+        }
+        shares.entry(None).or_default()[side] += f64::from(vote.missing) / pool;
+    }
+    shares.values().map(|[x, y]| (x - y).abs()).sum::<f64>() / 2.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorum_core::vote::{VoteRule, vote};
+
+    fn votes(answers: &[&str]) -> VoteRecord {
+        let answers: Vec<Option<String>> = answers.iter().map(|a| (!a.is_empty()).then(|| (*a).to_owned())).collect();
+        vote(&answers, &VoteRule::default())
+    }
+
+    #[test]
+    fn a_change_is_the_share_of_votes_that_moved() {
+        let a = votes(&["1", "1", "2", "2"]);
+        assert_eq!(moved(&a, &a), 0.0);
+        assert_eq!(moved(&a, &votes(&["1", "1", "1", "2"])), 0.25);
+        assert_eq!(moved(&a, &votes(&["3", "3", "3", "3"])), 1.0);
+        assert_eq!(moved(&a, &votes(&["1", "1", "", ""])), 0.5);
+    }
+}

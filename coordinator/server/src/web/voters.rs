@@ -1,0 +1,52 @@
+//! How the voters were weighed, and the rows on which they differ.
+
+use super::source::{ApiError, Source};
+use quorum_core::fusion::differ;
+use quorum_labels::ballot::Ballot;
+use quorum_labels::fusion::{Fusion, Weighed};
+use quorum_labels::lesson::Lesson;
+use quorum_store::ledger::FUSION;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+/// Rows of one answer.
+const PAGE: usize = 12;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct Page {
+    /// Differing rows to pass over.
+    offset: usize,
+}
+
+/// Null in a run without voters, and until they are weighed.
+pub(super) fn weighed(source: &Source, page: &Page) -> Result<Value, ApiError> {
+    let stored = source.ledger.meta(FUSION)?.and_then(|json| serde_json::from_str::<Fusion>(&json).ok());
+    let Some(fusion) = stored else { return Ok(Value::Null) };
+    let question = |weighed: &Weighed| {
+        let mut told = json!(weighed);
+        (told["heading"], told["table"]) = (weighed.heading().into(), fusion.table(weighed).into());
+        told["warning"] = fusion.doubt(weighed).into();
+        told
+    };
+    let material = &source.material;
+    let differing = material
+        .teacher
+        .those(0, |lesson| lesson.pool.is_some() && differ(lesson.ballots.iter().filter_map(Ballot::answer)));
+    let row = |(row, lesson): &(u64, std::sync::Arc<Lesson>)| {
+        json!({
+            "row": row,
+            "image": material.training_record(*row).and_then(|record| Some(record.images.first()?.hash())),
+            "answers": Vec::from_iter(lesson.ballots.iter().map(Ballot::answer)),
+            "label": lesson.answer(),
+            "confidence": lesson.confidence(),
+        })
+    };
+    Ok(json!({
+        "voters": fusion.voters,
+        "source": fusion.credit(),
+        "questions": Vec::from_iter(fusion.questions.iter().map(question)),
+        "differing": differing.len(),
+        "rows": Vec::from_iter(differing.iter().skip(page.offset).take(PAGE).map(row)),
+    }))
+}

@@ -1,0 +1,60 @@
+//! Damaged groups: those that are still to be learned from leave the ledger when it is opened, and are sampled again.
+
+use super::read::History;
+use super::seal::{GROUP, check_group};
+use super::write::forget;
+use rusqlite::Transaction;
+
+/// Removes the damaged groups of the first step that has some and needs them, or of all open steps, and returns their (step, slot): they can be sampled
+/// again. A learner begins with the newest checkpoint and replays the steps since.
+///
+/// # Errors
+/// One cannot be removed because its key is what was damaged.
+pub(super) fn drop_damaged(tx: &Transaction<'_>) -> rusqlite::Result<Vec<(u64, u32)>> {
+    let learned = "SELECT COALESCE(MAX(version), 0) FROM steps WHERE checkpoint <> ''";
+    let sql = format!("SELECT {GROUP}, body FROM groups WHERE step >= ({learned}) ORDER BY step, slot");
+    let mut statement = tx.prepare_cached(&sql)?;
+    let mut rows = statement.query([])?;
+    let mut damaged = Vec::new();
+    while let Some(row) = rows.next()? {
+        if let Err(error) = check_group(row) {
+            damaged.push((row.get::<_, i64>(0)?.unsigned_abs(), row.get::<_, u32>(1)?, error));
+        }
+    }
+    let Some(first) = damaged.first().map(|(step, ..)| *step) else { return Ok(Vec::new()) };
+    let committed = tx.query_row("SELECT COUNT(*) FROM steps", [], |r| r.get::<_, i64>(0))?.unsigned_abs();
+    let mut dropped = Vec::new();
+    // Later steps go with a committed one.
+    for (step, slot, error) in damaged.into_iter().take_while(|(step, ..)| *step == first || first >= committed) {
+        if forget(tx, step, &[slot])? != 1 {
+            return Err(error);
+        }
+        dropped.push((step, slot));
+    }
+    Ok(dropped)
+}
+
+/// What is said of damaged groups when a run goes on.
+pub fn mended(history: &History) -> Vec<String> {
+    let first = history.dropped_groups.first().map(|(step, _)| *step);
+    let slot = |(step, slot): &(u64, u32)| match Some(*step) == first {
+        true => slot.to_string(),
+        false => format!("{slot} of step {}", step + 1),
+    };
+    let slots: Vec<String> = history.dropped_groups.iter().map(slot).collect();
+    let again = first.map(|step| {
+        let also = match history.taken_back {
+            0 => String::new(),
+            n => format!("; {n} committed steps are learned again, from step {} on", step + 1),
+        };
+        format!(
+            "damaged in the ledger and sampled again: groups of step {}, slots {}{also}",
+            step + 1,
+            slots.join(", ")
+        )
+    });
+    let past = (history.damaged_groups > 0).then(|| {
+        format!("damaged in the ledger, but already trained on: {} groups; the run continues", history.damaged_groups)
+    });
+    again.into_iter().chain(past).collect()
+}

@@ -1,0 +1,60 @@
+//! The ledger: one SQLite file that says what happened. A step is committed when its row is in here, and not before.
+//!
+//! One thread owns the connection. Requests that are waiting together share one transaction (group commit); every reply comes after the commit.
+
+mod begin;
+mod browse;
+mod mend;
+#[doc(hidden)]
+pub mod moments;
+mod open;
+mod read;
+mod recover;
+mod schema;
+mod seal;
+#[cfg(test)]
+mod tests;
+mod thread;
+mod write;
+mod writer;
+
+pub use browse::{Browser, GroupRow};
+pub use mend::mended;
+pub use read::halted_after;
+pub use read::{CheckpointRow, EvalRow, History, QuarantineRow, StepRow};
+pub use recover::{Contradiction, Recovery, recover, supervised_per_step};
+pub use recover::{FUSION, POOLED, SAMPLE_ONLY, SAMPLING_SECONDS, since};
+pub use seal::Damaged;
+pub use thread::Ledger;
+pub use write::Write;
+pub use writer::Note;
+
+use std::path::PathBuf;
+
+/// What can be wrong with a ledger.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum LedgerError {
+    #[error("ledger {path}: not a ledger of Quorum ({reason}); is this the right run directory?")]
+    Foreign { path: PathBuf, reason: String },
+    #[error("ledger {path} is damaged ({reason}); restore it from a copy of the run directory, or start a new run")]
+    Damaged { path: PathBuf, reason: String },
+    #[error("ledger {path} has schema {found}, this build reads {expected}; use the Quorum version that wrote it")]
+    Version { path: PathBuf, found: i64, expected: i64 },
+    #[error("the disk is full: ledger {path} cannot grow; free some space")]
+    Full { path: PathBuf },
+    #[error("ledger {path}: {reason}")]
+    Sql { path: PathBuf, reason: String },
+    #[error(
+        "ledger {path}: epoch {newest} has begun, this coordinator is of epoch {epoch}: another one has taken the run over"
+    )]
+    Fenced { path: PathBuf, epoch: u64, newest: u64 },
+    #[error("the ledger's writer has stopped: {0}")]
+    Stopped(String),
+}
+
+impl LedgerError {
+    /// Whether there is no room on the disk.
+    pub fn is_full(&self) -> bool {
+        matches!(self, Self::Full { .. })
+    }
+}

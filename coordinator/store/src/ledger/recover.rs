@@ -1,0 +1,158 @@
+//! From what the ledger says to the state a coordinator starts with.
+
+use crate::ledger::{CheckpointRow, EvalRow, History};
+use quorum_core::config::{MOST_LAG, RunConfig};
+use quorum_core::purpose::Purpose;
+use quorum_core::verdict::Point;
+use quorum_labels::evaluate::{Evaluation, Graded};
+use quorum_labels::fusion::Fusion;
+use quorum_labels::lesson::{Lesson, Response};
+use quorum_scheduler::{Recovered, Task};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Meta key that marks a sample-only run.
+pub const SAMPLE_ONLY: &str = "sample_only";
+/// Meta key of such a run: seconds from the first lease to the end of its last epoch.
+pub const SAMPLING_SECONDS: &str = "sampling_seconds";
+
+/// In place of a purpose, in the rows of `evals` that hold a generation's lessons after the pool stage. One transaction writes them all.
+pub const POOLED: &str = "pool";
+
+/// Meta key of how the voters were weighed, which that transaction writes, too.
+pub const FUSION: &str = "fusion";
+
+impl History {
+    /// How the voters were weighed, once they have been.
+    pub fn fusion(&self) -> Option<Fusion> {
+        serde_json::from_str(self.meta.get(FUSION)?).ok()
+    }
+
+    /// The rows of the lessons that are trained on: the pool stage's where it ran, else the teacher's own.
+    pub fn lessons(&self) -> impl Iterator<Item = &EvalRow> {
+        let pooled: BTreeSet<u64> = self.evals.iter().filter(|e| e.purpose == POOLED).map(|e| e.version).collect();
+        let purpose = move |version| if pooled.contains(&version) { POOLED } else { Purpose::Teach.name() };
+        self.evals.iter().filter(move |e| e.purpose == purpose(e.version))
+    }
+}
+
+impl EvalRow {
+    /// What the row stores as JSON: a [`Graded`] for an evaluation, otherwise a [`Lesson`].
+    pub fn read<T: serde::de::DeserializeOwned>(&self) -> Result<T, Contradiction> {
+        serde_json::from_str(&self.outcome).map_err(|e| self.damaged(e.to_string()))
+    }
+
+    fn damaged(&self, what: String) -> Contradiction {
+        Contradiction::Evaluation { version: self.version, row: self.row, what }
+    }
+}
+
+/// Everything the actor takes over from earlier epochs.
+#[derive(Debug, Default)]
+pub struct Recovery {
+    pub recovered: Recovered,
+    pub evaluations: BTreeMap<u64, Evaluation>,
+    /// Votes of the teacher: version, row and vote.
+    pub taught: Vec<(u64, u64, Lesson)>,
+    /// The start model's free responses, by slot.
+    pub spelled: Vec<(u32, Response)>,
+    /// Newest first.
+    pub checkpoints: Vec<CheckpointRow>,
+    /// Figures of the committed steps.
+    pub points: Vec<Point>,
+    /// Steps of the last good checkpoint of a run that the sentinel ended.
+    pub good_checkpoint: Option<u64>,
+    pub seconds: f64,
+    pub samples: u64,
+    pub quarantined: u64,
+    /// Training rows that were given up, and the first step after that.
+    pub bad_rows: BTreeMap<u64, u64>,
+}
+
+/// Rows that contradict each other.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Contradiction {
+    #[error("the ledger is damaged: step {after} is followed by step {step} with version {version}")]
+    Steps { after: usize, step: u64, version: u64 },
+    #[error("the ledger is damaged: it holds a group of step {step}, but step {open} is open")]
+    Group { step: u64, open: u64 },
+    #[error("the ledger is damaged: evaluation of version {version}, row {row}: {what}")]
+    Evaluation { version: u64, row: u64, what: String },
+}
+
+/// Samples of a step that the ledger does not count because they come from the data.
+pub fn supervised_per_step(config: &RunConfig) -> Option<u32> {
+    config.objective.kind.needs_responses().then_some(config.rollout.prompts_per_step)
+}
+
+/// Reads the history.
+///
+/// # Errors
+/// Rows that contradict each other, by name.
+pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Recovery, Contradiction> {
+    let mut recovered = Recovered { committed: history.committed(), epoch: history.epoch, ..Recovered::default() };
+    if let Some(start) = history.meta.get("start_weights") {
+        recovered.digests.insert(0, start.clone());
+    }
+    for (i, row) in history.steps.iter().enumerate() {
+        if row.step != i as u64 || row.version != row.step + 1 {
+            return Err(Contradiction::Steps { after: i, step: row.step, version: row.version });
+        }
+        recovered.digests.insert(row.version, row.digest.clone());
+    }
+    for &(step, slot) in &history.open_groups {
+        if step > recovered.committed + u64::from(MOST_LAG) && !history.meta.contains_key(SAMPLE_ONLY) {
+            return Err(Contradiction::Group { step, open: recovered.committed });
+        }
+        recovered.done.insert(Task { purpose: Purpose::Train, step, slot });
+    }
+    let mut evaluations: BTreeMap<u64, Evaluation> = BTreeMap::new();
+    let mut spelled = Vec::new();
+    for row in history.evals.iter().filter(|row| row.purpose != POOLED) {
+        let purpose =
+            Purpose::named(&row.purpose).ok_or_else(|| row.damaged(format!("unknown purpose {}", row.purpose)))?;
+        recovered.done.insert(Task { purpose, step: row.version, slot: row.slot });
+        if !purpose.grades() && !purpose.trains() {
+            if purpose != Purpose::Teach {
+                let Lesson { response, .. } = row.read()?;
+                spelled.extend(response.filter(|_| purpose == Purpose::Spell).map(|r| (row.slot, r)));
+            }
+            continue;
+        }
+        let outcome: Graded = row.read()?;
+        evaluations.entry(row.version).or_default().add(row.slot, row.row, purpose, outcome);
+    }
+    let supervised = supervised_per_step.map_or(0, |n| u64::from(n) * recovered.committed);
+    Ok(Recovery {
+        evaluations,
+        taught: history.lessons().map(|row| Ok((row.version, row.row, row.read()?))).collect::<Result<_, _>>()?,
+        spelled,
+        checkpoints: history.checkpoints(),
+        points: history
+            .steps
+            .iter()
+            .map(|s| Point::of(&serde_json::from_str(&s.metrics).unwrap_or_default()))
+            .collect(),
+        good_checkpoint: history.meta.get("good_checkpoint").and_then(|steps| steps.parse().ok()),
+        seconds: history.seconds,
+        samples: history.samples + supervised,
+        quarantined: history.quarantine.len() as u64,
+        bad_rows: bad_rows(history),
+        recovered,
+    })
+}
+
+/// The first step that does not ask for a prompt any more which was given up. What a teacher is asked comes before the step of its number.
+pub fn since(purpose: Purpose, step: u64) -> u64 {
+    if purpose == Purpose::Teach { step } else { step + 1 }
+}
+
+fn bad_rows(history: &History) -> BTreeMap<u64, u64> {
+    let mut rows = BTreeMap::new();
+    for given_up in &history.quarantine {
+        if let Some(purpose) = Purpose::named(&given_up.purpose).filter(|purpose| !purpose.grades()) {
+            let since = since(purpose, given_up.step);
+            rows.entry(given_up.row).and_modify(|first| *first = since.min(*first)).or_insert(since);
+        }
+    }
+    rows
+}

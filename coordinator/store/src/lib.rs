@@ -1,0 +1,9 @@
+//! What a run stores: its ledger, its directory, its event and metric files, and its mirror in S3.
+
+// These macros panic when the stream is closed, and a process must outlive its readers.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod ledger;
+pub mod mirror;
+pub mod record;
+pub mod rundir;

@@ -1,0 +1,15 @@
+//! What is told of a run while it goes: events, the figures of its steps, and where both are written.
+
+pub mod aside;
+pub mod escape;
+mod event;
+pub mod hook;
+pub mod images;
+pub mod lines;
+pub mod step_metrics;
+pub mod tensorboard;
+pub mod voters;
+pub mod words;
+
+pub use event::{Event, Observer};
+pub use quorum_core::words::one_line;

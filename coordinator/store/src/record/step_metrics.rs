@@ -1,0 +1,318 @@
+//! What a step's groups say, as numbers. A pure function of the groups in slot order, so it cannot depend on who answered when.
+//!
+//! What is said of responses is said of all of them, those of dropped groups too; what the learner says is said of the tokens it trained on.
+//! A figure of which a step has nothing is NaN here and null in the file, never 0.
+
+use quorum_core::config::RunConfig;
+use quorum_core::group::Group;
+use quorum_core::types::Finish;
+use quorum_core::vote::Outcome;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+/// Names of the numbers in metrics.jsonl, the learner's among them; no run has all of them.
+pub const METRICS: [&str; 47] = [
+    "agreement_mean",
+    "anchor_groups",
+    "anchor_kept_ratio",
+    "answered_ratio",
+    "blank_questions_ratio",
+    "blind_agreement_ratio",
+    "clip_high",
+    "clip_low",
+    "common_answer_ratio",
+    "distinct_answers_mean",
+    "distinct_majorities",
+    "entropy",
+    "entropy_sampled",
+    "grad_clipped",
+    "grad_norm",
+    "groups_dropped",
+    "groups_gated",
+    "groups_mismatched",
+    "groups_quarantined",
+    "groups_refilled",
+    "groups_used",
+    "groups_zero_variance",
+    "kl",
+    "kl_loss",
+    "learning_rate",
+    "loss",
+    "mismatch_nats",
+    "mismatch_nats_mean",
+    "mismatch_nats_p99",
+    "mismatch_kl",
+    "nonfinite",
+    "policy_loss",
+    "ratio_max",
+    "ratio_mean",
+    "response_length_mean",
+    "reward_mean",
+    "rollback_to",
+    "samples",
+    "tokens",
+    "truncated_ratio",
+    "vote_entropy_mean",
+    "votes_above_band",
+    "votes_below_threshold",
+    "votes_no_majority",
+    "votes_tie",
+    "votes_used",
+    "votes_zero_variance",
+];
+/// Names of the numbers in timing.jsonl, likewise.
+pub const TIMINGS: [&str; 16] = [
+    "all_reduce_seconds",
+    "checkpoint_seconds",
+    "encode_seconds",
+    "forward_backward_seconds",
+    "learner_seconds",
+    "learner_tokens_per_second",
+    "logprob_seconds",
+    "optimizer_seconds",
+    "publish_seconds",
+    "run_seconds",
+    "sample_seconds",
+    "step_seconds",
+    "tokens_per_second",
+    "train_seconds",
+    "wait_batch_seconds",
+    "wait_seconds",
+];
+
+/// Where the responses of a step are from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Responses {
+    /// Rollouts of the policy that learns from them.
+    Rollouts,
+    /// A teacher: they have votes, but their log-probs are not the policy's.
+    Teacher,
+    /// The data: nobody voted on them.
+    Data,
+}
+
+impl Responses {
+    pub fn of(config: &RunConfig) -> Self {
+        let kind = config.objective.kind;
+        match (kind.samples(), kind.needs_responses()) {
+            (true, _) => Self::Rollouts,
+            (false, true) => Self::Data,
+            (false, false) => Self::Teacher,
+        }
+    }
+}
+
+/// A mean; NaN of nothing.
+fn mean(sum: f64, n: f64) -> f64 {
+    if n == 0.0 { f64::NAN } else { sum / n }
+}
+
+/// Deterministic figures of a step; they stand beside the learner's in metrics.jsonl. Empty groups (quarantined prompts) count only as such.
+pub fn of_groups(groups: &[Group], from: Responses) -> BTreeMap<String, f64> {
+    let full: Vec<&Group> = groups.iter().filter(|g| !g.completions.is_empty()).collect();
+    let sum = |f: &dyn Fn(&Group) -> f64| full.iter().map(|g| f(g)).sum::<f64>();
+    let responses = sum(&|g| g.completions.len() as f64);
+    let tokens = sum(&|g| g.completions.iter().map(|c| c.tokens.len() as f64).sum());
+    let mut m = BTreeMap::new();
+    let mut put = |name: &str, value: f64| {
+        m.insert(name.to_owned(), value);
+    };
+    put("reward_mean", mean(sum(&|g| g.rewards.iter().map(|r| f64::from(*r)).sum()), responses));
+    put("response_length_mean", mean(tokens, responses));
+    let cut = |g: &Group| g.completions.iter().filter(|c| c.finish == Finish::Length).count() as f64;
+    put("truncated_ratio", mean(sum(&cut), responses));
+    if from == Responses::Rollouts {
+        // The mean of −log π over samples of π: an estimate of the entropy that needs no forward pass and leaves no group out.
+        let surprise = |g: &Group| g.completions.iter().flat_map(|c| &c.logprobs).map(|l| -f64::from(*l)).sum();
+        put("entropy_sampled", mean(sum(&surprise), tokens));
+    }
+    if from != Responses::Data {
+        votes(&full, &mut put);
+    }
+    put("groups_quarantined", (groups.len() - full.len()) as f64);
+    put("samples", responses);
+    m
+}
+
+fn votes(full: &[&Group], put: &mut dyn FnMut(&str, f64)) {
+    let n = full.len() as f64;
+    let sum = |f: &dyn Fn(&Group) -> f64| full.iter().map(|g| f(g)).sum::<f64>();
+    // A group without an answer has no distribution of answers.
+    let voting = full.iter().filter(|g| g.vote.answered > 0).count() as f64;
+    put("agreement_mean", mean(sum(&|g| f64::from(g.vote.agreement)), n));
+    put("vote_entropy_mean", mean(sum(&|g| f64::from(g.vote.entropy_nats)), voting));
+    put("distinct_answers_mean", mean(sum(&|g| f64::from(g.vote.distinct)), n));
+    put("answered_ratio", mean(sum(&|g| f64::from(g.vote.answered)), sum(&|g| f64::from(g.vote.pool()))));
+    put("common_answer_ratio", if voting > 0.0 { common_answer(full) } else { f64::NAN });
+    let leaders: BTreeSet<&str> = full.iter().filter_map(|g| g.vote.leader()).collect();
+    put("distinct_majorities", if voting > 0.0 { leaders.len() as f64 } else { f64::NAN });
+    for outcome in Outcome::ALL {
+        put(&format!("votes_{}", outcome.label()), full.iter().filter(|g| g.vote.outcome == outcome).count() as f64);
+    }
+}
+
+/// Share of groups whose largest cluster is the answer that most groups of the step give: near 1, everything is answered alike.
+fn common_answer(groups: &[&Group]) -> f64 {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for group in groups {
+        if let Some(first) = group.vote.clusters.first() {
+            *counts.entry(first.key.as_str()).or_default() += 1;
+        }
+    }
+    mean(counts.values().copied().max().unwrap_or(0) as f64, groups.len() as f64)
+}
+
+/// One line of metrics.jsonl, for people: `step` (from 0) is written counted from 1. Keys are sorted; the coordinator's win where both have one. `blank`: prompts of the step that hold no question.
+pub fn line(
+    step: u64,
+    version: u64,
+    digest: &str,
+    groups: &[Group],
+    from: Responses,
+    blank: usize,
+    learner: &HashMap<String, f64>,
+) -> String {
+    let mut figures: BTreeMap<String, f64> = learner.iter().map(|(k, v)| (k.clone(), *v)).collect();
+    figures.extend(of_groups(groups, from));
+    figures.insert("blank_questions_ratio".into(), mean(blank as f64, groups.len() as f64));
+    let mut object = serde_json::Map::new();
+    object.insert("step".into(), (step + 1).into());
+    object.insert("version".into(), version.into());
+    object.insert("weights_sha256".into(), digest.into());
+    object.extend(figures.into_iter().map(|(name, value)| (name, number(value))));
+    serde_json::Value::Object(object).to_string()
+}
+
+/// JSON has no NaN or infinity: null says that there is no such number.
+fn number(value: f64) -> serde_json::Value {
+    serde_json::Number::from_f64(value).map_or(serde_json::Value::Null, Into::into)
+}
+
+/// How the time of a step divides: until the first lease went out, until its last group was durable, until its commit. Seconds; they add up
+/// to `step_seconds`.
+pub fn parts_of_step(
+    began: f64,
+    leased: Option<f64>,
+    sampled: Option<f64>,
+    committed: f64,
+) -> [(&'static str, f64); 3] {
+    let sampled = sampled.unwrap_or(began).clamp(began, committed);
+    let leased = leased.unwrap_or(began).clamp(began, sampled);
+    [("wait_seconds", leased - began), ("sample_seconds", sampled - leased), ("train_seconds", committed - sampled)]
+}
+
+/// One line of timing.jsonl; steps likewise.
+pub fn timing_line(step: u64, timings: &HashMap<String, f64>, own: &[(&str, f64)]) -> String {
+    let mut all: BTreeMap<&str, f64> = timings.iter().map(|(k, v)| (k.as_str(), *v)).collect();
+    all.extend(own.iter().copied());
+    let mut object = serde_json::Map::new();
+    object.insert("step".into(), (step + 1).into());
+    object.extend(all.into_iter().map(|(k, v)| (k.to_owned(), number(v))));
+    serde_json::Value::Object(object).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorum_core::types::Completion;
+    use quorum_core::vote::{VoteRule, vote};
+    use serde_json::Value;
+
+    /// A group of responses: text, tokens, log-prob of each token, cut off.
+    fn group(slot: u32, responses: &[(&str, usize, f32, bool)]) -> Group {
+        let rule = VoteRule::default();
+        let answers: Vec<_> = responses.iter().map(|r| quorum_core::answer::extract(r.0, &rule.extract)).collect();
+        let completion = |(i, &(text, n, logprob, cut)): (usize, &(&str, usize, f32, bool))| Completion {
+            sample: i as u32,
+            view: 0,
+            tokens: vec![1; n],
+            logprobs: vec![logprob; n],
+            finish: if cut { Finish::Length } else { Finish::Stop },
+            text: text.into(),
+            judged: None,
+            spans: Vec::new(),
+        };
+        Group {
+            step: 0,
+            slot,
+            prompt: u64::from(slot),
+            version: 0,
+            completions: responses.iter().enumerate().map(completion).collect(),
+            vote: vote(&answers, &rule),
+            rewards: vec![0.0; responses.len()],
+        }
+    }
+
+    fn read(groups: &[Group], learner: &[(&str, f64)]) -> Value {
+        let learner = learner.iter().map(|(k, v)| ((*k).to_owned(), *v)).collect();
+        serde_json::from_str(&line(0, 1, "d", groups, Responses::Rollouts, 1, &learner)).unwrap()
+    }
+
+    #[test]
+    fn responses_of_dropped_groups_count() {
+        // The first group is trained on; the second has no answer, every response of it cut off.
+        let used = group(
+            0,
+            &[(r"\boxed{1}", 2, -0.5, false), (r"\boxed{1}", 2, -0.5, false), (r"\boxed{2}", 4, -0.25, false)],
+        );
+        let dropped = group(1, &[("no", 8, -1.0, true), ("nor", 8, -1.0, true), ("neither", 8, -1.0, true)]);
+        let line = read(&[used, dropped], &[("entropy", 0.4), ("response_length_mean", 2.0), ("truncated_ratio", 0.0)]);
+        let of = |key: &str| line[key].as_f64().unwrap();
+        assert_eq!((of("response_length_mean"), of("truncated_ratio")), (32.0 / 6.0, 0.5));
+        assert_eq!(of("entropy_sampled"), (4.0 * 0.5 + 4.0 * 0.25 + 24.0) / 32.0);
+        assert_eq!((of("entropy"), of("answered_ratio"), of("votes_no_majority")), (0.4, 0.5, 1.0));
+        // Only one group has a distribution of answers.
+        let entropy = -(2.0f64 / 3.0 * (2.0f64 / 3.0).ln() + (1.0f64 / 3.0) * (1.0f64 / 3.0).ln());
+        assert!((of("vote_entropy_mean") - entropy).abs() < 1e-6);
+        assert_eq!((of("common_answer_ratio"), of("blank_questions_ratio")), (0.5, 0.5));
+        assert_eq!(of("distinct_majorities"), 1.0);
+    }
+
+    #[test]
+    fn what_a_step_has_nothing_of_is_null() {
+        let silent = group(0, &[("no", 3, -1.0, false), ("nor", 3, -1.0, false)]);
+        let line =
+            read(&[silent], &[("entropy", f64::NAN), ("kl", f64::NAN), ("loss", f64::INFINITY), ("tokens", 0.0)]);
+        for key in ["entropy", "kl", "loss", "vote_entropy_mean", "common_answer_ratio"] {
+            assert_eq!(line.get(key), Some(&Value::Null), "{key}");
+        }
+        assert_eq!((line["agreement_mean"].as_f64(), line["answered_ratio"].as_f64()), (Some(0.0), Some(0.0)));
+        assert_eq!((line["response_length_mean"].as_f64(), line["tokens"].as_f64()), (Some(3.0), Some(0.0)));
+        // Every prompt was set aside.
+        let line = read(&[group(0, &[])], &[]);
+        for key in [
+            "reward_mean",
+            "agreement_mean",
+            "answered_ratio",
+            "response_length_mean",
+            "truncated_ratio",
+            "entropy_sampled",
+        ] {
+            assert_eq!(line.get(key), Some(&Value::Null), "{key}");
+        }
+        assert_eq!((line["groups_quarantined"].as_f64(), line["samples"].as_f64()), (Some(1.0), Some(0.0)));
+    }
+
+    #[test]
+    fn parts_of_a_step_add_up() {
+        for (leased, sampled) in [(Some(12.0), Some(15.5)), (None, None), (Some(30.0), Some(1.0)), (None, Some(15.0))] {
+            let parts = parts_of_step(10.0, leased, sampled, 17.0).map(|(_, seconds)| seconds);
+            assert!(parts.iter().all(|s| *s >= 0.0) && (parts.iter().sum::<f64>() - 7.0).abs() < 1e-12, "{parts:?}");
+        }
+        assert_eq!(parts_of_step(10.0, Some(12.0), Some(15.5), 17.0).map(|(_, s)| s), [2.0, 3.5, 1.5]);
+    }
+
+    #[test]
+    fn what_coordinator_and_page_name_is_listed() {
+        let own = of_groups(&[], Responses::Rollouts);
+        let script = include_str!("../../../web/charts.js");
+        let page = script.split_once("Q.keys = [").and_then(|(_, rest)| rest.split_once("];")).unwrap().0;
+        let page: Vec<&str> = page.split(',').map(|name| name.trim().trim_matches('\'')).collect();
+        assert!(page.len() > 10, "{page:?}");
+        for name in own.keys().map(String::as_str).chain(page) {
+            assert!(METRICS.contains(&name) || TIMINGS.contains(&name), "{name}");
+        }
+        for name in parts_of_step(0.0, None, None, 0.0).map(|(name, _)| name) {
+            assert!(TIMINGS.contains(&name), "{name}");
+        }
+    }
+}

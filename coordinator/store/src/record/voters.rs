@@ -1,0 +1,35 @@
+//! How the voters were weighed, as lines for a terminal.
+
+use quorum_cluster::foreign::printable;
+use quorum_core::words::count;
+use quorum_labels::fusion::Fusion;
+
+/// Questions that are told of. The dashboard has all.
+const SHOWN: usize = 5;
+/// Characters of a line.
+const WIDEST: usize = 400;
+
+pub fn lines(fusion: &Fusion) -> Vec<String> {
+    if fusion.voters.len() < 2 {
+        return Vec::new();
+    }
+    let mut lines = Vec::new();
+    let (shown, others) = fusion.questions.split_at(SHOWN.min(fusion.questions.len()));
+    for weighed in shown {
+        let table = fusion.table(weighed);
+        let width = |column: usize| table.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+        let cell = |(i, cell): (usize, &String)| format!("  {cell:0$}", width(i));
+        lines.push(format!("{}:", weighed.heading()));
+        lines.extend(table.iter().map(|row| String::from_iter(row.iter().enumerate().map(cell)).trim_end().to_owned()));
+        lines.push(format!("  {}", weighed.differences()));
+        lines.extend(fusion.doubt(weighed));
+    }
+    if !others.is_empty() {
+        let doubted = others.iter().filter(|weighed| weighed.weighing.doubt.is_some()).count();
+        let more = count(others.len() as u64, "more question");
+        lines.push(format!(
+            "the voters were weighed for {more}; on {doubted} of them, the run cannot tell which voter to trust"
+        ));
+    }
+    lines.iter().map(|line| printable(line, WIDEST)).collect()
+}

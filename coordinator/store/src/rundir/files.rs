@@ -1,0 +1,90 @@
+//! The files that a run directory is known by: nothing else may stand in their place, and they stay while a coordinator runs.
+
+use super::error::RunDirError;
+use std::fs::{self, FileType};
+use std::io::ErrorKind;
+use std::os::unix::fs::FileTypeExt;
+use std::path::Path;
+
+/// Addresses and process id of the coordinator, while one runs.
+pub const ENDPOINTS: &str = "endpoints.json";
+/// The ledger.
+pub const LEDGER: &str = "ledger.db";
+/// The whole configuration of the run.
+pub const CONFIG: &str = "config.resolved.toml";
+/// What a run reached; there once it is finished.
+pub const REPORT: &str = "report.json";
+/// Held by the coordinator that drives the run.
+pub const LOCK: &str = "lock";
+/// Names the coordinator that drives the run.
+pub(crate) const OWNER: &str = "owner.json";
+
+/// Refuses a directory in which something else stands in the place of a file.
+pub(super) fn check(dir: &Path) -> Result<(), RunDirError> {
+    for name in [LEDGER, LOCK, OWNER, CONFIG, ENDPOINTS] {
+        let path = dir.join(name);
+        if let Some(found) = fs::metadata(&path).ok().and_then(|m| strange(m.file_type())) {
+            return Err(RunDirError::NoFile { path, found });
+        }
+    }
+    Ok(())
+}
+
+/// What it is, if not a file.
+fn strange(kind: FileType) -> Option<&'static str> {
+    match kind {
+        kind if kind.is_file() => None,
+        kind if kind.is_dir() => Some("a directory"),
+        kind if kind.is_fifo() => Some("a named pipe"),
+        kind if kind.is_socket() => Some("a socket"),
+        _ => Some("a device"),
+    }
+}
+
+/// Looks whether the files of a running coordinator are still there.
+#[derive(Debug, Default)]
+pub(crate) struct Presence {
+    seen: Vec<&'static str>,
+}
+
+impl Presence {
+    /// The first file that was there before and is not any more.
+    pub fn missing(&mut self, dir: &Path) -> Option<&'static str> {
+        for name in [LOCK, LEDGER] {
+            let known = self.seen.contains(&name);
+            match fs::metadata(dir.join(name)) {
+                Ok(_) if !known => self.seen.push(name),
+                // Any other error may pass, as those of network file systems do.
+                Err(e) if known && e.kind() == ErrorKind::NotFound => return Some(name),
+                _ => {}
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rundir::RunDir;
+
+    #[test]
+    fn what_is_no_file_is_refused_by_name_and_at_once() {
+        let tmp = tempfile::tempdir().unwrap();
+        for name in [LEDGER, LOCK, OWNER, CONFIG, ENDPOINTS] {
+            let dir = tmp.path().join(name);
+            fs::create_dir(&dir).unwrap();
+            let path = std::ffi::CString::new(dir.join(name).to_str().unwrap()).unwrap();
+            // SAFETY: a valid C string.
+            assert_eq!(unsafe { libc::mkfifo(path.as_ptr(), 0o600) }, 0);
+            for opened in [RunDir::create(&dir), RunDir::open(&dir)] {
+                let e = opened.unwrap_err().to_string();
+                assert!(e.contains(&format!("{name} is a named pipe")), "{e}");
+            }
+            fs::remove_file(dir.join(name)).unwrap();
+            fs::create_dir(dir.join(name)).unwrap();
+            let e = RunDir::begun(&dir).unwrap_err().to_string();
+            assert!(e.contains(&format!("{name} is a directory")), "{e}");
+        }
+    }
+}

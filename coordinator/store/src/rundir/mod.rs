@@ -1,0 +1,247 @@
+//! The run directory: its lock, its files, and writing them so that a reader never sees half of one.
+
+pub mod checkpoints;
+pub mod compared;
+mod error;
+mod files;
+mod kept;
+mod owner;
+
+pub use error::RunDirError;
+pub use files::LOCK;
+pub use files::{CONFIG, ENDPOINTS, LEDGER, REPORT};
+pub use kept::Keep;
+
+use crate::ledger::moments::reached;
+use crate::ledger::{Ledger, StepRow};
+use crate::rundir::error::io_error;
+use crate::rundir::owner::{Denied, Owner, Ownership, Pace};
+use quorum_labels::evaluate::Evaluation;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// A locked run directory; cheap to clone. The lock goes with the last clone, or with the process.
+#[derive(Debug, Clone)]
+pub struct RunDir {
+    path: PathBuf,
+    /// Goes before the lock does.
+    owned: Arc<Ownership>,
+    _lock: Arc<File>,
+}
+
+/// Replaces a file of a run directory: temporary name, fsync, rename, fsync of the directory.
+pub fn replace(dir: &Path, name: &str, content: &str) -> Result<(), RunDirError> {
+    let (path, temporary) = (dir.join(name), dir.join(format!(".{name}.tmp")));
+    let written = File::create(&temporary).and_then(|mut f| {
+        f.write_all(content.as_bytes())?;
+        f.sync_all()?;
+        reached();
+        fs::rename(&temporary, &path)?;
+        File::open(dir)?.sync_all()
+    });
+    if written.is_err() {
+        let _ = fs::remove_file(&temporary);
+    }
+    reached();
+    written.map_err(io_error(&path, "write"))
+}
+
+impl RunDir {
+    /// Makes a new run directory. What a start left in it that was cut off before its run began is cleaned up.
+    ///
+    /// # Errors
+    /// It holds a run already, is locked, or cannot be written.
+    pub fn create(path: &Path) -> Result<Self, RunDirError> {
+        fs::create_dir_all(path).map_err(io_error(path, "make the run directory"))?;
+        reached();
+        let dir = Self::lock(path)?;
+        if dir.ledger().exists() {
+            if Ledger::begun(&dir.ledger())? {
+                return Err(RunDirError::Taken(path.to_path_buf()));
+            }
+            Ledger::discard(&dir.ledger())?;
+        }
+        dir.folders()?;
+        Ok(dir)
+    }
+
+    /// Whether the directory holds a run: one that was begun, and not only what a start left that was cut off.
+    ///
+    /// # Errors
+    /// Its ledger cannot be read, or something else stands in the place of a file.
+    pub fn begun(path: &Path) -> Result<bool, RunDirError> {
+        files::check(path)?;
+        let ledger = path.join(LEDGER);
+        Ok(ledger.is_file() && Ledger::begun(&ledger)?)
+    }
+
+    /// Refuses a directory in which something else stands in the place of a file: a pipe would be waited for without end.
+    ///
+    /// # Errors
+    /// What stands there.
+    pub fn check(path: &Path) -> Result<(), RunDirError> {
+        files::check(path)
+    }
+
+    /// Opens the directory of a run that was begun.
+    ///
+    /// # Errors
+    /// There is none, it is locked, or it cannot be written.
+    pub fn open(path: &Path) -> Result<Self, RunDirError> {
+        files::check(path)?;
+        for missing in [LEDGER, CONFIG] {
+            if !path.join(missing).is_file() {
+                return Err(RunDirError::NoRun { path: path.to_path_buf(), missing });
+            }
+        }
+        let dir = Self::lock(path)?;
+        dir.folders()?;
+        Ok(dir)
+    }
+
+    fn lock(path: &Path) -> Result<Self, RunDirError> {
+        files::check(path)?;
+        let file = path.join(LOCK);
+        let mut lock = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .read(true)
+            .write(true)
+            .open(&file)
+            .map_err(io_error(&file, "open"))?;
+        // SAFETY: flock on a descriptor that `lock` keeps open.
+        if unsafe { libc::flock(lock.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } != 0 {
+            let pid = fs::read_to_string(&file).unwrap_or_default().trim().to_owned();
+            return Err(RunDirError::Locked { path: path.to_path_buf(), pid });
+        }
+        let told = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()));
+        told.map_err(io_error(&file, "write"))?;
+        reached();
+        let owned = Ownership::take(path, Owner::own(), Pace::USUAL).map_err(|denied| match denied {
+            Denied::Held(by) => RunDirError::Held { path: path.to_path_buf(), host: by.host, pid: by.pid },
+            Denied::Io(file, source) => RunDirError::Io { path: file, action: "write", source },
+        })?;
+        reached();
+        Ok(Self { path: path.to_path_buf(), owned: Arc::new(owned), _lock: Arc::new(lock) })
+    }
+
+    fn folders(&self) -> Result<(), RunDirError> {
+        for name in ["checkpoints", "logs"] {
+            let path = self.path.join(name);
+            fs::create_dir_all(&path).map_err(io_error(&path, "make the directory"))?;
+            reached();
+        }
+        Ok(())
+    }
+
+    /// Why this coordinator must stop, if another one has taken the directory over, or it is gone.
+    pub fn lost(&self) -> Option<String> {
+        self.owned.lost()
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn ledger(&self) -> PathBuf {
+        self.path.join(LEDGER)
+    }
+
+    /// Directory of a checkpoint.
+    pub fn checkpoint(&self, name: &str) -> PathBuf {
+        self.path.join("checkpoints").join(name)
+    }
+
+    pub fn logs(&self) -> PathBuf {
+        self.path.join("logs")
+    }
+
+    /// Replaces a file, as `replace` does.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn write(&self, name: &str, content: &str) -> Result<(), RunDirError> {
+        replace(&self.path, name, content)
+    }
+
+    /// Removes a file; one that is not there is no error.
+    pub fn remove(&self, name: &str) {
+        if let Err(e) = fs::remove_file(self.path.join(name))
+            && e.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!("cannot remove {name}: {e}");
+        }
+    }
+
+    /// Adds a line to a file.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn append(&self, name: &str, line: &str) -> Result<(), RunDirError> {
+        let path = self.path.join(name);
+        // One write call, so that a reader sees whole lines.
+        let added = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(&path)
+            .and_then(|mut f| f.write_all(format!("{line}\n").as_bytes()));
+        added.map_err(io_error(&path, "write"))
+    }
+
+    /// Makes metrics.jsonl and timing.jsonl say what the ledger says. Runs of older versions counted steps from 0 there.
+    ///
+    /// # Errors
+    /// They cannot be written.
+    pub fn rewrite_metrics(&self, steps: &[StepRow]) -> Result<(), RunDirError> {
+        let line = |line: &str, step: u64| match line.strip_prefix(&format!("{{\"step\":{step},")) {
+            Some(rest) => format!("{{\"step\":{},{rest}\n", step + 1),
+            None => format!("{line}\n"),
+        };
+        let lines = |get: fn(&StepRow) -> &str| steps.iter().map(|s| line(get(s), s.step)).collect::<String>();
+        self.write("metrics.jsonl", &lines(|s| &s.metrics))?;
+        self.write("timing.jsonl", &lines(|s| &s.timings))
+    }
+
+    /// Per-question outcomes of an evaluation: eval-before.jsonl, eval-after.jsonl, or eval-N.jsonl between.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn write_evaluation(&self, version: u64, steps: u64, evaluation: &Evaluation) -> Result<(), RunDirError> {
+        let lines = evaluation.lines();
+        if version == 0 {
+            self.write("eval-before.jsonl", &lines)?;
+        }
+        if version == steps {
+            self.write("eval-after.jsonl", &lines)?;
+        }
+        if version > 0 && version < steps {
+            self.write(&format!("eval-{version}.jsonl"), &lines)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::Write;
+
+    #[test]
+    fn one_owner_at_a_time_and_no_run_is_overwritten() {
+        let tmp = tempfile::tempdir().unwrap();
+        let path = tmp.path().join("run");
+        let dir = RunDir::create(&path).unwrap();
+        let e = RunDir::create(&path).unwrap_err().to_string();
+        assert!(e.contains("in use") && e.contains(&std::process::id().to_string()), "{e}");
+        assert!(RunDir::open(&path).unwrap_err().to_string().contains("ledger.db is missing"));
+        Ledger::create(&dir.ledger(), &[Write::Meta { key: "run_id", value: "r".into() }]).unwrap();
+        drop(dir);
+        let e = RunDir::create(&path).unwrap_err().to_string();
+        assert!(e.contains("coordinator resume"), "{e}");
+        fs::write(path.join(CONFIG), b"").unwrap();
+        RunDir::open(&path).unwrap();
+    }
+}
