@@ -115,7 +115,7 @@ case ${1:-} in
         with_qemu
         cross build --workspace --all-targets
         cross test --workspace --lib -- kernels:: cpu:: pixels:: keys_change_with_the_arithmetic
-        cross test --workspace --test parity --test invariance
+        cross test --workspace --test suite -- --skip candle_ parity:: invariance::
         job
         ;;
     job)

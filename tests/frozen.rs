@@ -2,9 +2,9 @@
 
 /// Compares `found` with `tests/frozen/NAME.txt`, line by line. With `FREEZE=1` in the environment the file is written anew; then look at the diff.
 pub fn frozen(name: &str, found: &str) {
-    let path = format!("{}/../tests/frozen/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+    let mut folders = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().map(|dir| dir.join("tests/frozen"));
+    let path = folders.find(|dir| dir.is_dir()).unwrap().join(format!("{name}.txt"));
     if std::env::var_os("FREEZE").is_some() {
-        std::fs::create_dir_all(std::path::Path::new(&path).parent().unwrap()).unwrap();
         return std::fs::write(&path, found).unwrap();
     }
     let kept = std::fs::read_to_string(&path).unwrap_or_default();

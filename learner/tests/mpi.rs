@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "suite/ranks/mod.rs"]
 mod ranks;
 
 use quorum_core::config::Reduction;

@@ -1,7 +1,7 @@
 //! Weights by broadcast: the real coordinator service, the learner's and the workers' sides, and C libraries in place of the driver's and NCCL's, which
 //! stand in for device memory, too. What NCCL and a GPU really do is not shown here.
 
-#[path = "../../../learner/tests/nccl_fake/mod.rs"]
+#[path = "../../../learner/tests/suite/nccl_fake/mod.rs"]
 mod nccl_fake;
 
 use super::cluster::{Client, Cluster};

@@ -1,0 +1,243 @@
+//! Messages of members that have joined, through the services' checks into state and ledger.
+
+use crate::fake::coordinator::material;
+use crate::fake::learner::Learner;
+use crate::fake::worker::Worker;
+use crate::fake::{SLAB, caller, digest, join};
+use crate::fuzz::ports::{PATIENCE, Served};
+use crate::fuzz::survives;
+use crate::wire::rpcs;
+use bytes::{Buf, BufMut};
+use prost::Message;
+use quorum_coordinator::questions::check;
+use quorum_coordinator::state::Task;
+use quorum_core::Purpose;
+use quorum_core::group::Group;
+use quorum_proto::v1;
+use std::cell::RefCell;
+use std::sync::LazyLock;
+use std::time::Duration;
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+
+/// The first byte of an input chooses among them; the rest is the message.
+static CALLS: LazyLock<Vec<String>> = LazyLock::new(|| rpcs(&["Cluster", "Rollout", "Learner"]));
+/// Calls after which a run begins anew: by then its leases are used up.
+const LIFE: u32 = 64;
+/// These may wait for as long as the message says; all others must answer.
+const LONG_POLLS: [&str; 4] = ["Cluster/BroadcastWeights", "Rollout/Lease", "Learner/FormGroup", "Learner/NextBatch"];
+const TRAINED: [u8; SLAB] = [9; SLAB];
+
+/// Sends bytes as they are, and reads no reply.
+struct Raw;
+
+impl Codec for Raw {
+    type Encode = Vec<u8>;
+    type Decode = ();
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for Raw {
+    type Item = Vec<u8>;
+    type Error = Status;
+
+    fn encode(&mut self, item: Vec<u8>, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        to.put_slice(&item);
+        Ok(())
+    }
+}
+
+impl Decoder for Raw {
+    type Item = ();
+    type Error = Status;
+
+    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<()>, Status> {
+        from.advance(from.remaining());
+        Ok(Some(()))
+    }
+}
+
+/// A member whose turn it is: a worker that holds leases, or a learner that has its step to commit.
+struct Member {
+    channel: Channel,
+    caller: v1::Caller,
+    /// The right answers to the leases of the first step.
+    submissions: Vec<v1::SubmitRequest>,
+    calls: u32,
+    served: Served,
+}
+
+impl Member {
+    fn join(id: &str) -> Self {
+        let served = Served::start(&["eval.enabled=false", "cluster.prompts_per_lease=4"]);
+        let url = &served.coordinator.url;
+        let (channel, caller, submissions) = served.runtime.block_on(async {
+            Learner::join(url, "learner", served.dir.path()).await.unwrap().publish().await.unwrap();
+            let (mut worker, mut submissions) = (Worker::join(url, "worker").await.unwrap(), Vec::new());
+            for lease in worker.lease(4, 5.0).await.unwrap().leases {
+                let (lease_id, fence, group) = (lease.lease_id, lease.fence, worker.group(&lease).await.ok());
+                if id == "learner" {
+                    worker.submit(&lease, group.clone(), "").await.unwrap();
+                }
+                submissions.push(v1::SubmitRequest {
+                    lease_id,
+                    fence,
+                    group,
+                    generate_seconds: 0.1,
+                    ..Default::default()
+                });
+            }
+            let channel = Channel::from_shared(url.clone()).unwrap().connect().await.unwrap();
+            (channel, caller(&worker.reply, id), submissions)
+        });
+        let member = Self { channel, caller, submissions, calls: 0, served };
+        if id == "learner" {
+            member.served.runtime.block_on(member.call(&publication())).unwrap();
+        }
+        member
+    }
+
+    async fn call(&self, input: &[u8]) -> Result<(), Status> {
+        let Some((which, message)) = input.split_first() else { return Ok(()) };
+        let path = &CALLS[usize::from(*which) % CALLS.len()];
+        let name = path.trim_start_matches("/quorum.v1.");
+        // The caller is field 1 of the others, and of two fields the later one counts.
+        let caller = (!["Cluster/Join", "Rollout/SubmitBatch"].contains(&name)).then(|| self.caller.clone());
+        let message = [message, &v1::LeaveRequest { caller, ..Default::default() }.encode_to_vec()].concat();
+        let mut grpc = tonic::client::Grpc::new(self.channel.clone());
+        grpc.ready().await.unwrap();
+        let path = path.parse().unwrap();
+        let answered = async {
+            let mut reply = grpc.server_streaming(Request::new(message), path, Raw).await?.into_inner();
+            while reply.message().await?.is_some() {}
+            Ok(())
+        };
+        match LONG_POLLS.contains(&name) {
+            true => tokio::time::timeout(Duration::from_millis(50), answered).await.unwrap_or(Ok(())),
+            false => tokio::time::timeout(PATIENCE, answered).await.expect(name),
+        }
+    }
+}
+
+fn input(call: &str, message: &impl Message) -> Vec<u8> {
+    let which = CALLS.iter().position(|name| name.ends_with(call)).unwrap();
+    [vec![which as u8], message.encode_to_vec()].concat()
+}
+
+fn publication() -> Vec<u8> {
+    let chunk = v1::WeightChunk {
+        version: 1,
+        total: SLAB as u64,
+        data: TRAINED.to_vec().into(),
+        chunk_digest: blake3::hash(&TRAINED).as_bytes().to_vec().into(),
+        weights_digest: digest(&TRAINED),
+        ..Default::default()
+    };
+    input("Publish", &v1::PublishChunk { chunk: Some(chunk), ..Default::default() })
+}
+
+/// The call with one number at its extreme, for each field that may be one.
+fn extremes(call: &[u8]) -> Vec<Vec<u8>> {
+    let mut all = Vec::new();
+    for field in 2..=7 {
+        let mut changed = [(); 3].map(|()| call.to_vec());
+        prost::encoding::uint64::encode(field, &u64::MAX, &mut changed[0]);
+        prost::encoding::double::encode(field, &f64::MAX, &mut changed[1]);
+        prost::encoding::double::encode(field, &f64::NAN, &mut changed[2]);
+        all.extend(changed);
+    }
+    all
+}
+
+fn calls_of(id: &str, whole: &[Vec<u8>]) {
+    let whole: Vec<_> = whole.iter().flat_map(|call| extremes(call)).chain(whole.iter().cloned()).collect();
+    let member = RefCell::new(Member::join(id));
+    survives(id, &whole, |input| {
+        let mut member = member.borrow_mut();
+        let reply = member.served.runtime.block_on(member.call(input));
+        let status = member.served.alive();
+        // The learner is trusted.
+        assert!(id == "learner" || status["state"] != "failed", "a worker ended the run: {}", status["reason"]);
+        member.calls += 1;
+        // The run has failed, or the member has left it.
+        let out = matches!(reply, Err(status) if [Code::Aborted, Code::FailedPrecondition].contains(&status.code()));
+        if out || member.calls == LIFE {
+            *member = Member::join(id);
+        }
+    });
+}
+
+#[test]
+fn calls_of_a_worker() {
+    let failed = vec![v1::RelayFailure { caller_id: "other".into(), reason: "timeout".into() }];
+    let other = v1::JoinRequest { relay_address: "http://0.0.0.0:9".into(), ..join(v1::Role::RolloutWorker, "other") };
+    let mut whole = vec![
+        input("Join", &other),
+        input("Heartbeat", &v1::HeartbeatRequest { version: 1, tokens_per_second: 2.0, ..Default::default() }),
+        input("FetchWeights", &v1::FetchWeightsRequest { offset: 4, ..Default::default() }),
+        input("LocateWeights", &v1::LocateWeightsRequest { have_versions: vec![1], ..Default::default() }),
+        input("ReportWeights", &v1::ReportWeightsRequest { bytes: 64, seconds: 0.5, failed, ..Default::default() }),
+        input(
+            "Lease",
+            &v1::LeaseRequest { capacity: 2, wait_seconds: 1e-4, top_up: Some(0), partial: true, ..Default::default() },
+        ),
+    ];
+    let Member { mut submissions, caller, .. } = Member::join("worker");
+    whole.extend(submissions.iter().map(|submission| input("Submit", submission)));
+    submissions.iter_mut().for_each(|submission| submission.caller = Some(caller.clone()));
+    whole.push(input("SubmitBatch", &v1::SubmitBatchRequest { submissions }));
+    calls_of("worker", &whole);
+}
+
+#[test]
+fn calls_of_a_learner() {
+    let commit = v1::CommitRequest {
+        version: 1,
+        weights_digest: digest(&TRAINED),
+        metrics: [("loss".to_owned(), 0.5)].into(),
+        timings: [("learner_seconds".to_owned(), 0.5)].into(),
+        ..Default::default()
+    };
+    let (commit, learner) = (input("Commit", &commit), Member::join("learner"));
+    learner.served.runtime.block_on(learner.call(&commit)).unwrap();
+    assert_eq!(crate::fake::coordinator::history(learner.served.dir.path()).committed(), 1, "undamaged, it counts");
+    drop(learner);
+    let groups = vec![v1::RefusedGroup { slot: 1, nats: 184.0, reason: "unreadable".into() }];
+    let broadcast = v1::BroadcastRequest { fabric: "f".into(), collective_id: vec![1].into(), ..Default::default() };
+    let whole = [
+        input("FormGroup", &v1::FormGroupRequest { world: 1, transport: "mpi".into(), ..Default::default() }),
+        input("NextBatch", &v1::NextBatchRequest { wait_seconds: 1e-4, ..Default::default() }),
+        input("Refuse", &v1::RefuseRequest { groups, ..Default::default() }),
+        input("BroadcastWeights", &broadcast),
+        publication(),
+        commit,
+    ];
+    calls_of("learner", &whole);
+}
+
+/// Without a network many more are tried.
+#[test]
+fn groups_are_checked_and_paid() {
+    let dir = tempfile::tempdir().unwrap();
+    let rewards = ["majority", "margin", "novelty", "expected", "confidence_weighted"];
+    let materials = rewards.map(|reward| material(dir.path(), &[&format!("rollout.reward={reward}")]));
+    let task = Task { purpose: Purpose::Train, step: 0, slot: 0 };
+    let paid = |bytes: &[u8]| {
+        let group = Group::try_from(v1::GroupMsg::decode(bytes).ok()?).ok()?;
+        let answers = check::read(&materials[0], task, 0, &group).ok()?;
+        materials.iter().try_for_each(|m| check::settle(m, task, group.clone(), answers.clone()).ok().map(drop))
+    };
+    let whole = Member::join("worker").submissions[0].group.as_ref().unwrap().encode_to_vec();
+    assert!(paid(&whole).is_some(), "undamaged, it is paid");
+    survives("groups", &[whole], |bytes| _ = paid(bytes));
+}

@@ -1,0 +1,48 @@
+//! Whatever users, members and browsers hand in may be refused, but must neither end a process nor take long.
+//!
+//! A target is a call of `survives` with a name, whole inputs and their reader. Among the other tests it reads seeded damage and all inputs that once broke it
+//! (`damage`); `tests/fuzz.sh` searches for new ones, guided by coverage (`guided`).
+
+mod calls;
+#[cfg(not(fuzzing))]
+mod damage;
+use crate::fake;
+mod files;
+#[path = "../../../../model/tests/suite/gguf/builder.rs"]
+mod gguf;
+#[cfg(fuzzing)]
+mod guided;
+mod ports;
+use crate::wire;
+
+#[cfg(not(fuzzing))]
+use damage::survives;
+#[cfg(fuzzing)]
+use guided::survives;
+
+/// Where numbers, lengths and structure are, these break most.
+const WORDS: [&[u8]; 19] = [
+    b"\0",
+    b"-1",
+    b"0",
+    b"1e999",
+    b"18446744073709551616",
+    b"18446744073709551615",
+    b"4294967295",
+    b"{",
+    b"}",
+    b"[",
+    b"]",
+    b"\"",
+    b"null",
+    b"\\u0000",
+    b"{{",
+    b"%}",
+    b"\xff\xff\xff\xff",
+    b"\xff\xff\xff\xff\xff\xff\xff\x7f",
+    b"\n",
+];
+
+fn bytes(texts: &[&str]) -> Vec<Vec<u8>> {
+    texts.iter().map(|text| text.as_bytes().to_vec()).collect()
+}

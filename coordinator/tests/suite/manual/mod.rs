@@ -1,0 +1,43 @@
+//! The command line's help and the Markdown pages, checked against the real parser.
+
+mod help;
+mod pages;
+mod reference;
+
+use clap::{Command, CommandFactory, Parser};
+use quorum_coordinator::commands::Cli;
+use std::path::Path;
+
+fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+/// Parses a shell line up to its first operator.
+fn parse(line: &str) -> Result<Cli, clap::Error> {
+    let mut words = shlex::split(line).unwrap_or_else(|| panic!("unbalanced quotes: {line}"));
+    // The parser reads this file.
+    if let Some(file) = words.iter_mut().skip_while(|word| *word != "--choices").nth(1) {
+        *file = repository().join("tests/fixtures/choices.txt").display().to_string();
+    }
+    Cli::try_parse_from(words.into_iter().take_while(|word| !["|", ">", "<", "&", "&&"].contains(&word.as_str())))
+}
+
+/// All visible sub-commands, nested ones included, with names such as `ledger find`.
+fn commands() -> Vec<(String, Command)> {
+    fn below(prefix: &str, parent: &Command, found: &mut Vec<(String, Command)>) {
+        for command in parent.get_subcommands().filter(|c| !c.is_hide_set() && c.get_name() != "help") {
+            let name = format!("{prefix}{}", command.get_name());
+            found.push((name.clone(), command.clone()));
+            below(&format!("{name} "), command, found);
+        }
+    }
+    let (mut root, mut found) = (Cli::command(), Vec::new());
+    root.build();
+    below("", &root, &mut found);
+    found
+}
+
+fn example(command: &Command) -> String {
+    let text = command.get_after_help().unwrap_or_else(|| panic!("{command} has no example")).to_string();
+    text.lines().last().unwrap().trim().to_owned()
+}

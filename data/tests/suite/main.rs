@@ -1,0 +1,5 @@
+//! Integration tests of quorum-data, in one executable.
+#![allow(clippy::unwrap_used)]
+
+mod bundled;
+mod photos;

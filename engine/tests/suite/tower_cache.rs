@@ -1,0 +1,110 @@
+//! A frozen tower runs once an image, and no state of its cache changes a bit of samples or gradients.
+
+use crate::common;
+
+use common::{Model, bits, filled, lora, model_of, objective, with_projector};
+use quorum_core::config::TrainSection;
+use quorum_engine::{AdamW, Device, Engine, Sample, Trainer};
+use quorum_model::{Checkpoint, FeatureCache, Partition};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn engine(m: &Model, on: Device, train: &TrainSection, cache: Option<FeatureCache>) -> Engine {
+    let Checkpoint { config, layout, .. } = &m.checkpoint;
+    let parts = Partition::of(config, layout, train).unwrap();
+    filled(Engine::loader_on(on, config, parts, false, 1).unwrap().with_cache(cache), &m.checkpoint, &m.weights)
+        .unwrap()
+}
+
+fn roomy(dir: &Path) -> Option<FeatureCache> {
+    Some(FeatureCache::new(dir.into(), 1 << 30))
+}
+
+/// Samples, and the bits of their gradient.
+fn step(m: &Model, engine: &Engine) -> (Vec<Vec<Sample>>, Vec<Vec<u32>>) {
+    let (slab, groups) = (m.slab(engine), [0, 1, 2, 3].map(|i| m.request(i, 2, 3)));
+    let samples = engine.generate(&slab, &groups, &|| false).unwrap();
+    let mut trainer = Trainer::new(engine.clone(), 1, AdamW::default());
+    trainer.accumulate(&slab, &m.packs(&groups, &samples), &m.policy(), &objective).unwrap();
+    (samples, bits([&trainer.gradient().to_vec()]))
+}
+
+fn entries(dir: &Path) -> Vec<PathBuf> {
+    fs::read_dir(dir).unwrap().map(|file| file.unwrap().path()).filter(|path| path.extension().is_some()).collect()
+}
+
+#[test]
+fn results_are_the_same_cold_warm_damaged_full_and_unwritable() {
+    for (family, on) in ["smolvlm", "qwen3_vl"].into_iter().flat_map(|f| [(f, Device::Cpu), (f, Device::CandleCpu)]) {
+        let (m, train, dir) = (model_of(family), with_projector(lora(2, &["v_proj"])), tempfile::tempdir().unwrap());
+        let (uncached, dir) = (engine(&m, on, &train, None), dir.path());
+        let expected = step(&m, &uncached);
+        let passes = |cache| {
+            let engine = engine(&m, on, &train, cache);
+            assert!(step(&m, &engine) == expected, "{family} on {on}");
+            engine.frozen_tower_passes()
+        };
+        let (cold, files) = (passes(roomy(dir)), entries(dir));
+        assert!(cold == files.len() as u64 && 2 * cold < uncached.frozen_tower_passes());
+        assert_eq!(passes(roomy(dir)), 0);
+
+        let mut flipped = fs::read(&files[0]).unwrap();
+        fs::write(&files[1], &flipped).unwrap();
+        flipped[40] ^= 1;
+        fs::write(&files[0], flipped).unwrap();
+        fs::write(&files[2], "torn").unwrap();
+        assert_eq!([passes(roomy(dir)), passes(roomy(dir))], [3, 0]);
+
+        assert!(passes(Some(FeatureCache::new(dir.join("full"), 8192))) > cold);
+        assert_eq!(passes(roomy(&files[0].join("below a file"))), uncached.frozen_tower_passes());
+    }
+}
+
+#[test]
+fn entries_belong_to_the_tower_the_processor_and_the_backend() {
+    let dir = tempfile::tempdir().unwrap();
+    let misses = |on, edit: &dyn Fn(&mut Model)| {
+        let mut m = model_of("smolvlm");
+        edit(&mut m);
+        let engine = engine(&m, on, &lora(2, &["v_proj"]), roomy(dir.path()));
+        let image = m.checkpoint.processor.image_processor().unwrap().encode(&image::RgbImage::new(9, 9)).unwrap();
+        engine.image_features(&m.slab(&engine), &[&image]).unwrap();
+        engine.frozen_tower_passes() == 1
+    };
+    let nudge = |name| move |m: &mut Model| m.weights[m.checkpoint.layout.get(name).unwrap().range.end - 1] += 1e-6;
+    assert!(misses(Device::Cpu, &|_| {}) && misses(Device::CandleCpu, &|_| {}));
+    assert!(!misses(Device::Cpu, &nudge("lm_head.weight")));
+    assert!(misses(Device::Cpu, &nudge("model.connector.modality_projection.proj.weight")));
+    assert!(misses(Device::Cpu, &|m| m.checkpoint.config.vision.as_mut().unwrap().num_heads = 2));
+    assert!(misses(Device::Cpu, &|m| {
+        let mut files = m.checkpoint.side_files().clone();
+        let settings = files.get_mut("processor_config.json").unwrap();
+        *settings = String::from_utf8_lossy(settings).replacen("0.5", "0.4", 1).into_bytes();
+        m.checkpoint = Checkpoint::from_files(&files).unwrap();
+    }));
+}
+
+#[test]
+fn a_tower_that_is_trained_is_not_cached() {
+    let (m, dir) = (model_of("smolvlm"), tempfile::tempdir().unwrap());
+    let train = TrainSection { freeze: vec!["language".into()], ..TrainSection::default() };
+    step(&m, &engine(&m, Device::Cpu, &train, roomy(dir.path())));
+    assert!(entries(dir.path()).is_empty());
+}
+
+#[test]
+fn a_model_that_is_frozen_as_a_whole_samples_on_both_backends() {
+    let m = model_of("smolvlm");
+    let Checkpoint { config, layout, .. } = &m.checkpoint;
+    let parts = Partition { frozen: layout.clone(), ..Partition::full(quorum_model::Layout::new([]).into()) };
+    let (source, request) =
+        (quorum_model::FrozenSource::new(m.checkpoint.stored().unwrap(), &parts), [m.request(3, 1, 6)]);
+    for on in [Device::Cpu, Device::CandleCpu] {
+        let mut loader = Engine::loader_on(on, config, parts.clone(), source.bf16(), 1).unwrap();
+        source
+            .visit(|entry, tensor| loader.put(&entry.name, &tensor).map_err(Box::<dyn std::error::Error>::from))
+            .unwrap();
+        let samples = loader.finish().unwrap().generate(&[], &request, &|| false).unwrap();
+        assert_eq!(samples[0][0].tokens, m.generate(1, &request)[0][0].tokens, "{on}");
+    }
+}

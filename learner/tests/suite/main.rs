@@ -1,0 +1,15 @@
+//! Integration tests of the learner, in one executable.
+#![allow(clippy::unwrap_used)]
+
+mod device;
+mod edges;
+mod golden;
+mod group;
+mod learning;
+#[cfg(feature = "nccl")]
+mod nccl;
+#[cfg(feature = "nccl")]
+mod nccl_fake;
+mod order;
+mod ranks;
+mod steps;

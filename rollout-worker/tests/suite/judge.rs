@@ -1,0 +1,101 @@
+//! What the policy thinks of its own responses (`rollout.reward = "judge"`, `"self_certainty"`): with the bundled model, which boxes a number here and there while responses are too short to
+//! disturb it.
+
+use quorum_cluster::weights::PolicyVersion;
+use quorum_core::config::load;
+use quorum_data::{Dataset, OpenOptions};
+use quorum_engine::Engine;
+use quorum_model::Checkpoint;
+use quorum_proto::v1;
+use quorum_rollout_worker::generator::{Generated, Generator, LeasedPrompt};
+use std::path::Path;
+use std::sync::Arc;
+
+const SAMPLES: u32 = 4;
+
+/// Groups of these rows, answered in one batch, for a purpose.
+fn groups(purpose: v1::Purpose, rows: &[usize], set: &[&str]) -> Vec<v1::GroupMsg> {
+    let assets = Path::new(env!("CARGO_MANIFEST_DIR")).join("../assets");
+    let own = [
+        "preset=digits-grpo",
+        "rollout.reward=judge",
+        r"judge.prompt={question} {response} \boxed",
+        "vote.extract.whole=true",
+        "judge.points=18",
+        "judge.max_new_tokens=40",
+    ];
+    let config = load(None, &own.iter().chain(set).map(|s| (*s).to_owned()).collect::<Vec<_>>()).unwrap();
+    let checkpoint = Arc::new(Checkpoint::open(&assets.join("model")).unwrap());
+    let data = Dataset::open(&assets.join("data/unlabelled.parquet"), &OpenOptions::from(&config.data)).unwrap();
+    let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), 2).unwrap();
+    let weights = PolicyVersion { version: 0, slab: checkpoint.load_weights().unwrap(), digest: String::new() };
+    let work = rows.iter().map(|&row| {
+        let record = data.get(row).unwrap();
+        let grant = v1::LeaseGrant {
+            purpose: purpose.into(),
+            seed: 1,
+            prompt: Some(v1::PromptSpec { row: row as u64, text: record.question.clone(), ..Default::default() }),
+            sampling: Some(v1::SamplingSpec { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens: 3 }),
+            samples: (0..SAMPLES).map(|sample| v1::SampleSpec { sample, view: 0 }).collect(),
+            ..v1::LeaseGrant::default()
+        };
+        LeasedPrompt { grant, images: record.images.iter().map(|image| image.bytes.clone()).collect() }
+    });
+    let work: Vec<LeasedPrompt> = work.collect();
+    let generator = Generator::new(checkpoint, Arc::new(config), engine);
+    let group = |answer| match answer {
+        Generated::Group(group) => group,
+        other => panic!("{other:?}"),
+    };
+    generator.answer(&Arc::new(weights), &work, &|| false).into_iter().map(group).collect()
+}
+
+fn judged(group: &v1::GroupMsg) -> Vec<Option<f32>> {
+    group.completions.iter().map(|c| c.judged).collect()
+}
+
+#[test]
+fn a_judgement_depends_on_its_response_alone() {
+    let together = groups(v1::Purpose::Train, &[3, 8], &[]);
+    let given: Vec<f32> = together.iter().flat_map(judged).flatten().collect();
+    assert!(!given.is_empty() && given.iter().all(|j| (0.0..=1.0).contains(j)), "{given:?}");
+    assert_eq!(groups(v1::Purpose::Train, &[8], &[])[0], together[1], "whatever else is in the batch");
+    let once = groups(v1::Purpose::Train, &[3], &["judge.samples=1"]);
+    let texts = |g: &v1::GroupMsg| g.completions.iter().map(|c| c.text.clone()).collect::<Vec<_>>();
+    assert_eq!(texts(&once[0]), texts(&together[0]), "judging changes no response");
+    let harsh = groups(v1::Purpose::Train, &[3], &["judge.points=36", "judge.samples=1"]);
+    for (of_18, of_36) in judged(&once[0]).into_iter().zip(judged(&harsh[0])) {
+        assert!(of_18.is_none_or(|points| of_36 == Some(points / 2.0)), "{of_18:?}, {of_36:?}");
+    }
+}
+
+#[test]
+fn only_what_is_paid_is_judged() {
+    for (purpose, set) in [
+        (v1::Purpose::EvalSampled, &[][..]),
+        (v1::Purpose::Blind, &[]),
+        (v1::Purpose::Anchor, &[]),
+        (v1::Purpose::Teach, &[]),
+        (v1::Purpose::Train, &["rollout.reward=soft"]),
+        // Three tokens hold no box.
+        (v1::Purpose::Train, &["vote.extract.whole=false"]),
+    ] {
+        for group in groups(purpose, &[3, 8], set) {
+            assert_eq!(judged(&group), [None; SAMPLES as usize], "{purpose:?} {set:?}");
+        }
+    }
+}
+
+#[test]
+fn how_certain_the_policy_was_depends_on_its_response_alone() {
+    let certain = ["rollout.reward=self_certainty"];
+    let together = groups(v1::Purpose::Train, &[3, 8], &certain);
+    let given: Vec<f32> = together.iter().flat_map(judged).flatten().collect();
+    assert_eq!(given.len(), 2 * SAMPLES as usize, "of every response");
+    assert!(given.iter().all(|nats| (0.1..100.0).contains(nats)), "{given:?}");
+    assert_eq!(groups(v1::Purpose::Train, &[8], &certain)[0], together[1], "whatever else is in the batch");
+    let other = &groups(v1::Purpose::Train, &[8], &[])[0];
+    let texts = |g: &v1::GroupMsg| g.completions.iter().map(|c| c.text.clone()).collect::<Vec<_>>();
+    assert_eq!(texts(other), texts(&together[1]), "a reward changes no response");
+    assert_eq!(judged(&groups(v1::Purpose::EvalSampled, &[3], &certain)[0]), [None; SAMPLES as usize]);
+}

@@ -1,0 +1,245 @@
+//! Scored choices, the pool stage and `--recipe adapt`, in whole runs of the tiny SmolVLM fixture and of the bundled model.
+
+mod endpoint;
+mod voters;
+
+use quorum_coordinator::ledger::{Browser, Ledger};
+use quorum_coordinator::questions::lesson::Lesson;
+use quorum_core::vote::VoteRecord;
+use quorum_tests::{Cluster, coordinator, repository, stdout};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+const LIMIT: Duration = Duration::from_secs(240);
+const ROWS: usize = 24;
+const ADAPT: &str = "train --model model --data rows.jsonl --recipe adapt --choices choices.txt";
+const SETTINGS: &str =
+    "cluster.listen=127.0.0.1:0;cluster.http=127.0.0.1:0;cluster.prompts_per_lease=2;checkpoint.every=2";
+
+/// Plain images of three colours in `rows.jsonl`, all labelled with a synonym of the first choice.
+struct Desk(tempfile::TempDir);
+
+impl Desk {
+    fn new() -> Self {
+        let desk = Self(tempfile::tempdir().unwrap());
+        std::os::unix::fs::symlink(repository().join("tests/fixtures/smolvlm"), desk.at("model")).unwrap();
+        for (name, fixture) in [("siglip", "siglip"), ("clip", "clip"), ("other", "internvl")] {
+            std::os::unix::fs::symlink(repository().join("tests/fixtures").join(fixture), desk.at(name)).unwrap();
+        }
+        fs::write(desk.at("choices.txt"), "red, pink\ngreen\nblue\n").unwrap();
+        for i in 0..ROWS {
+            let colour = std::array::from_fn(|channel| if channel == i % 3 { 250 } else { 2 * i as u8 });
+            image::RgbImage::from_pixel(32, 32, image::Rgb(colour)).save(desk.at(&format!("{i}.png"))).unwrap();
+        }
+        desk.rows("rows.jsonl", |_| json!({"question": "Colour?", "answer": "pink"}));
+        desk
+    }
+
+    fn at(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn rows(&self, file: &str, row: impl Fn(usize) -> Value) {
+        let line = |i| {
+            let mut row = row(i);
+            row["image"] = format!("{i}.png").into();
+            format!("{row}\n")
+        };
+        fs::write(self.at(file), String::from_iter((0..ROWS).map(line))).unwrap();
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = coordinator(&Vec::from_iter(line.split_whitespace()));
+        command.current_dir(self.0.path()).env("QUORUM_SET", SETTINGS).env("QUORUM_CACHE_DIR", self.at("cache"));
+        command.env("QUORUM_VOTER_KEY", "secret");
+        command
+    }
+
+    fn start(&self, name: &str, line: &str) -> Cluster {
+        Cluster::spawn(
+            &self.at(name),
+            &mut self.command(&format!("{line} --progress plain --continue --set run.dir={name}")),
+        )
+    }
+
+    /// The digest of the weights that a run ends with.
+    fn train(&self, name: &str, line: &str) -> Value {
+        self.start(name, line).finish(LIMIT)["weights_sha256"].take()
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.at(name)).unwrap()
+    }
+
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&stdout(&mut self.command(line))).unwrap()
+    }
+
+    fn lines(&self, name: &str) -> Vec<Value> {
+        self.read(name).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    /// All that a command says, which must succeed.
+    fn said(&self, line: &str) -> String {
+        let out = self.command(line).output().unwrap();
+        let said = String::from_utf8_lossy(&[out.stderr, out.stdout].concat()).into_owned();
+        assert!(out.status.success(), "{line}: {said}");
+        said
+    }
+
+    fn refuses(&self, line: &str, words: &str) {
+        let out = self.command(line).output().unwrap();
+        let said = String::from_utf8_lossy(&out.stderr);
+        assert!(!out.status.success() && said.contains(words), "{line}: {said}");
+    }
+}
+
+/// By row, as the ledger has them under this purpose.
+fn lessons(run: &Path, purpose: &str) -> BTreeMap<u64, Lesson> {
+    let evals = Ledger::inspect(&run.join("ledger.db")).map(|history| history.evals).unwrap_or_default();
+    evals.iter().filter(|e| e.purpose == purpose).map(|e| (e.row, serde_json::from_str(&e.outcome).unwrap())).collect()
+}
+
+/// What each row is taught.
+fn taught(run: &Path) -> Vec<Option<String>> {
+    lessons(run, "pool").values().map(|l| l.answer().filter(|_| l.pays()).map(str::to_owned)).collect()
+}
+
+#[test]
+fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
+    let desk = Desk::new();
+    let whole = desk.train("whole", ADAPT);
+    let log = desk.read("whole.log");
+    for words in ["implies --short-answers and no tiles", "as the model spells them", "of 24 kept"] {
+        assert!(log.contains(words), "{words}: {log}");
+    }
+    for purpose in ["spell", "teach", "pool"] {
+        let run = desk.start("killed", &format!("{ADAPT} --workers 2"));
+        run.wait_for(purpose, LIMIT, |dir| (!lessons(dir, purpose).is_empty()).then_some(()));
+        run.kill();
+    }
+    assert_eq!(desk.train("killed", ADAPT), whole);
+    assert_eq!(lessons(&desk.at("killed"), "pool"), lessons(&desk.at("whole"), "pool"));
+
+    for lesson in lessons(&desk.at("whole"), "pool").values() {
+        let (name, response) = (lesson.answer().unwrap(), lesson.response.as_ref().unwrap());
+        assert!(["red", "green", "blue"].contains(&name) && response.text.to_lowercase().contains(name), "{lesson:?}");
+    }
+    let shown = stdout(&mut desk.command("ledger whole show 1 0"));
+    assert!(shown.contains("pseudo-label: ") && shown.contains("neighbour: row "), "{shown}");
+    assert!(stdout(&mut desk.command("ledger whole rescore")).contains("every reward matches"));
+    fs::write(desk.at("choices.txt"), "red\ngreen\n").unwrap();
+    desk.refuses(&format!("{ADAPT} --continue --set run.dir=whole"), "data.choices");
+    desk.refuses(&format!("{ADAPT} --set teacher.run=whole --set run.dir=changed"), "other choices");
+}
+
+#[test]
+fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
+    let desk = Desk::new();
+    // The correction does not help this model, so only the first rules apply it.
+    let adapt = format!("{ADAPT} --set pool.rules=1");
+    let (whole, again) = (desk.train("whole", &adapt), format!("{adapt} --set teacher.run=whole"));
+    assert_eq!(desk.train("again", &again), whole, "scores and features are taken over");
+    let mut of_answer: BTreeMap<String, (usize, usize)> = BTreeMap::new();
+    for lesson in lessons(&desk.at("whole"), "pool").values() {
+        let (all, kept) = of_answer.entry(lesson.answer().unwrap().into()).or_default();
+        (*all, *kept) = (*all + 1, *kept + usize::from(lesson.pays()));
+    }
+    assert!(of_answer.values().all(|&(all, kept)| kept == (7 * all).div_ceil(10)), "{of_answer:?}");
+    for (name, set) in [
+        ("keep", "pool.keep=0.3"),
+        ("prior", "pool.prior=0"),
+        ("rules", "pool.rules=2"),
+        ("neighbours", "pool.neighbours=1"),
+    ] {
+        assert_ne!(desk.train(name, &format!("{again} --set {set}")), whole, "{set}");
+        let (was, now) = (taught(&desk.at("whole")), taught(&desk.at(name)));
+        let rescored = &desk.json(&format!("ledger whole rescore --json --set {set}"))["pseudo_labels"];
+        assert_eq!(rescored["changed"], was.iter().zip(&now).filter(|(a, b)| a != b).count(), "{set}");
+        assert_eq!(rescored["would"]["kept"], now.iter().flatten().count(), "{set}");
+    }
+    assert!(desk.read("rules.log").contains("the prior correction is off for 24 rows"));
+    assert_eq!(taught(&desk.at("rules")), taught(&desk.at("prior")));
+}
+
+#[test]
+fn answer_and_eval_give_only_the_choices() {
+    let desk = Desk::new();
+    let model = "--model model --set data.tiles=false";
+    stdout(
+        &mut desk
+            .command(&format!("answer {model} --choices choices.txt --data rows.jsonl --samples 4 --to out.jsonl")),
+    );
+    let rows = desk.lines("out.jsonl");
+    for row in &rows {
+        let all: BTreeMap<String, f64> = serde_json::from_value(row["probabilities"].clone()).unwrap();
+        assert_eq!(Vec::from_iter(all.keys()), ["blue", "green", "red"]);
+        assert!((all.values().sum::<f64>() - 1.0).abs() < 1e-5, "{row}");
+        let best = all[row["answer"].as_str().unwrap()];
+        assert!(row["probability"] == best && all.values().all(|&p| p <= best), "{row}");
+    }
+    assert_ne!(rows[0]["probability"], rows[1]["probability"], "the image counts");
+
+    // Every label is a synonym of the answer that the model gives.
+    fs::write(desk.at("choices.txt"), "red, red-ish\ngreen, green-ish\nblue, blue-ish\n").unwrap();
+    stdout(&mut desk.command(&format!("answer {model} --choices choices.txt --data rows.jsonl --to ish.jsonl")));
+    let rows = desk.lines("ish.jsonl");
+    desk.rows(
+        "test.jsonl",
+        |i| json!({"question": "Colour?", "answer": format!("{}-ish", rows[i]["answer"].as_str().unwrap())}),
+    );
+    let eval = format!("eval {model} --short-answers --test test.jsonl --set eval.samples=2");
+    let right = |flags: &str, to: &str| {
+        stdout(&mut desk.command(&format!("{eval} {flags} --to {to}")));
+        desk.lines(to).iter().filter(|row| row["greedy"] == true).count()
+    };
+    assert_eq!((right("--choices choices.txt", "a.jsonl"), right("", "b.jsonl")), (ROWS, 0));
+
+    desk.refuses(&format!("{eval} --set eval.scores=true"), "no options to score");
+    desk.refuses(&format!("{eval} --choices none.txt"), "one answer a line");
+    fs::write(desk.at("choices.txt"), "apple\npear, Apples\n").unwrap();
+    desk.refuses(ADAPT, "`apple` of answer 1 and `Apples` of answer 2");
+    fs::write(desk.at("choices.txt"), format!("apple\n{}\n", "long ".repeat(20))).unwrap();
+    desk.refuses(ADAPT, "--set rollout.max_new_tokens=");
+}
+
+#[test]
+fn own_options_are_scored_and_the_pool_turns_itself_off_where_questions_do_not_recur() {
+    let desk = Desk::new();
+    desk.rows("rows.jsonl", |i| json!({"question": format!("Chart {i}?"), "choices": ["up", "down"]}));
+    desk.train("run", "train --model model --data rows.jsonl --recipe adapt");
+    let log = desk.read("run.log");
+    assert!(log.contains("selection are off for 24 rows: fewer than 20 rows have their question"), "{log}");
+    let own = lessons(&desk.at("run"), "teach").into_values().map(|l| Some(l.scores.unwrap().answers.remove(0).0));
+    let taught = taught(&desk.at("run"));
+    assert_eq!(taught, Vec::from_iter(own));
+    assert!(taught.iter().flatten().all(|letter| letter == "A" || letter == "B"), "{taught:?}");
+}
+
+#[test]
+fn grpo_is_rewarded_by_pooled_votes() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path().join("run");
+    let set = "run.steps=2 rollout.prompts_per_step=80 teacher.samples=4 pool.keep=0.5 pool.prior=1 pool.neighbours=2 \
+               eval.enabled=false view.count=1 rollout.group_size=2 objective.beta=0 data.template=<image>Sum?";
+    Cluster::fresh(&dir, 2, &Vec::from_iter(set.split_whitespace())).finish(LIMIT);
+    let pooled = lessons(&dir, "pool");
+    let kept = pooled.values().filter(|lesson| lesson.pays() && lesson.pseudo_label().is_some()).count();
+    assert!((40..100).contains(&kept), "{kept}");
+    let ledger = |args: &[&str]| stdout(coordinator(&["ledger"]).arg(&dir).args(args));
+    let browser = Browser::new(&dir.join("ledger.db"));
+    let groups = [0, 1].map(|step| browser.whole_groups(step).unwrap()).concat();
+    assert_eq!(groups.len(), 160);
+    for group in groups {
+        let vote: VoteRecord = serde_json::from_str(&group.vote).unwrap();
+        let lesson = &pooled[&group.prompt];
+        let agrees = |answer: Option<&str>| f32::from(answer.is_some() && answer == lesson.answer());
+        let want = Vec::from_iter(vote.answers().into_iter().filter(|_| lesson.pays()).map(agrees));
+        assert_eq!(serde_json::from_str::<Vec<f32>>(&group.rewards).unwrap(), want, "{lesson:?}");
+    }
+    assert!(ledger(&["rescore"]).contains("every reward matches"));
+}

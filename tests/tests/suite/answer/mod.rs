@@ -1,0 +1,215 @@
+//! `ask`, `answer` and the other sample-only commands, run from a directory that has no learner executable.
+
+mod results;
+
+use quorum_tests::{Cluster, executable, executables, repository};
+use serde_json::{Value, json};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+const LIMIT: Duration = Duration::from_secs(240);
+const SMALL: &str = "--config small.toml";
+const PHOTOS: &str = "--model assets/model --short-answers --data photos --question Sum?";
+
+/// A working directory with the bundled assets and a folder of three images, of which the second is broken.
+struct Desk(tempfile::TempDir);
+
+impl Desk {
+    fn new() -> Self {
+        // On the file system of the executables, for hard links.
+        let desk = Self(tempfile::tempdir_in(executables()).unwrap());
+        for name in ["coordinator", "rollout-worker"] {
+            fs::hard_link(executable(name), desk.at(name)).unwrap();
+        }
+        std::os::unix::fs::symlink(repository().join("assets"), desk.at("assets")).unwrap();
+        fs::copy(repository().join("tests/configs/small.toml"), desk.at("small.toml")).unwrap();
+        fs::create_dir(desk.at("photos")).unwrap();
+        for (from, to) in [("img_56x56.png", "photos/a.png"), ("img_84x56.png", "photos/c.png")] {
+            fs::copy(repository().join("tests/fixtures/images").join(from), desk.at(to)).unwrap();
+        }
+        fs::write(desk.at("photos/b.png"), "no image").unwrap();
+        desk
+    }
+
+    fn at(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(self.at("coordinator"));
+        command.args(line.split_whitespace()).current_dir(self.0.path());
+        command
+    }
+
+    /// Stdout and stderr of a command that ends with `status`.
+    fn run(&self, line: &str, status: i32) -> [String; 2] {
+        let out = self.command(line).output().unwrap();
+        let said = [out.stdout, out.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        assert_eq!(out.status.code(), Some(status), "{line}: {said:?}");
+        said
+    }
+
+    fn refuses(&self, line: &str, words: &str) {
+        let [out, error] = self.run(line, 1);
+        assert!(out.is_empty() && error.contains(words), "{line}: {out}{error}");
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.at(name)).unwrap()
+    }
+
+    fn column(&self, file: &str, name: &str) -> Value {
+        self.read(file).lines().map(|line| serde_json::from_str::<Value>(line).unwrap()[name].take()).collect()
+    }
+
+    /// Writes `n` labelled questions to questions.jsonl.
+    fn questions(&self, n: usize) {
+        let row = |i| json!({"question": format!("What is the sum of {i}?"), "image": "photos/a.png", "answer": "7"});
+        fs::write(self.at("questions.jsonl"), (0..n).map(|i| row(i).to_string() + "\n").collect::<String>()).unwrap();
+    }
+}
+
+#[test]
+fn a_folder_is_answered_as_ask_answers_its_images() {
+    let desk = Desk::new();
+    let [_, said] = desk.run(&format!("answer {PHOTOS} --to out.jsonl"), 0);
+    assert!(said.contains("2 of 2") && said.contains(" left") && !said.contains("training"), "{said}");
+    assert_eq!(desk.column("out.jsonl", "image"), json!(["a.png", "b.png", "c.png"]));
+    assert!(!desk.read("out.jsonl").contains("agreement") && !desk.at("out.jsonl.work").exists());
+    assert!(desk.column("out.jsonl", "answer")[2].is_string());
+    let ask =
+        |rest: &str| desk.run(&format!("ask --model assets/model --set eval.max_new_tokens=16 {rest}"), 0)[0].clone();
+    let expected = format!("{}\n", desk.column("out.jsonl", "response")[2].as_str().unwrap());
+    assert_eq!(ask("--image photos/c.png Sum?"), expected);
+    assert_eq!(ask("--image photos/c.png --question Sum?"), expected);
+    assert_ne!(ask("Sum?"), ask("--image photos/a.png --image photos/c.png Sum?"));
+}
+
+#[test]
+fn every_input_row_has_an_output_row_in_each_format() {
+    let desk = Desk::new();
+    let row = |id, question: &str, image| {
+        json!({"id": id, "question": question, "image": format!("photos/{image}.png")}).to_string()
+    };
+    let twice = row("z", "Sum, \"all\"\nof it?", "a");
+    let rows = [
+        twice.clone(),
+        row("broken", "Sum?", "b"),
+        "{".into(),
+        row("gone", "Sum?", "x"),
+        row("long", &"1 ".repeat(2000), "a"),
+        twice,
+    ];
+    fs::write(desk.at("in.jsonl"), rows.join("\n")).unwrap();
+    for format in ["jsonl", "csv", "parquet"] {
+        desk.run(&format!("answer {SMALL} --set eval.questions=1 --data in.jsonl --samples 3 --to out.{format}"), 0);
+    }
+    let ids = json!(["z", "broken", null, "gone", "long", "z"]);
+    assert_eq!(desk.column("out.jsonl", "id"), ids);
+    let [responses, errors] = ["response", "error"].map(|name| desk.column("out.jsonl", name));
+    assert!(responses[0].is_string() && responses[0] == responses[5] && errors[0].is_null());
+    assert!((1..5).all(|i| responses[i].is_null() && errors[i].is_string()), "{errors}");
+    for format in ["csv", "parquet"] {
+        // Read back as data, with the responses as ids.
+        let (to, columns) = (format!("{format}.jsonl"), "--set data.id_column=response");
+        desk.run(&format!("answer {SMALL} {columns} --data out.{format} --to {to}"), 0);
+        assert_eq!(desk.column(&to, "id")[5], responses[5]);
+        assert_eq!(desk.column(&to, "question")[5], "Sum, \"all\"\nof it?");
+    }
+}
+
+#[test]
+fn a_checkpoint_answers_and_votes_as_in_its_evaluation() {
+    let desk = Desk::new();
+    desk.questions(6);
+    let test = format!("data.test={}", desk.at("questions.jsonl").display());
+    let set = [&test, "run.steps=1", "eval.samples=5", "optim.learning_rate=1e-2", "vote.extract.whole=true"];
+    Cluster::fresh(&desk.at("run"), 1, &set).finish(LIMIT);
+    desk.run("answer run --data questions.jsonl --samples 5 --to out.jsonl", 0);
+    desk.run("eval run --to eval.jsonl", 0);
+    for (ours, its) in [("answer", "greedy_answer"), ("vote", "vote_answer")] {
+        assert_eq!(desk.column("out.jsonl", ours), desk.column("eval.jsonl", its));
+        assert_ne!(desk.column("out.jsonl", ours), desk.column("run/eval-before.jsonl", its));
+    }
+    let asked = desk.command("ask run --image photos/a.png").arg("What is the sum of 0?").output().unwrap();
+    assert_eq!(desk.column("out.jsonl", "response")[0], String::from_utf8_lossy(&asked.stdout).trim());
+}
+
+#[test]
+fn a_killed_answer_resumes_with_the_same_model_data_and_settings_only() {
+    let desk = Desk::new();
+    desk.questions(8);
+    // Reads the answers of six groups, then waits for as long as `hold` exists.
+    let reader = r#"while read -r line; do
+        echo >> calls
+        while [ -e hold ] && [ "$(wc -l < calls)" -gt 6 ]; do touch held; sleep 0.05; done
+        case "$line" in
+            *truncated*truncated*) echo '{"answers": [3, 5, null, 5]}' ;;
+            *) echo '{"answers": [1]}' ;;
+        esac
+    done"#;
+    fs::write(desk.at("reader.sh"), reader).unwrap();
+    fs::write(desk.at("small.toml"), desk.read("small.toml") + "[vote]\nextract_command = 'sh reader.sh'").unwrap();
+    fs::write(desk.at("hold"), "").unwrap();
+    let line = format!("answer {SMALL} --data questions.jsonl --samples 4 --to out.jsonl");
+    let running = Cluster::spawn(&desk.at("held"), &mut desk.command(&line));
+    running.wait_for("six groups", LIMIT, |held| held.exists().then_some(()));
+    desk.refuses(&line, "another `coordinator answer`");
+    quorum_tests::kill(desk.read("out.jsonl.work/run/lock").trim().parse().unwrap());
+    running.kill();
+    fs::remove_file(desk.at("hold")).unwrap();
+    assert!(!desk.at("out.jsonl").exists());
+
+    desk.refuses(&format!("{line} --model assets/miniature-model"), "another model");
+    desk.refuses(&format!("{line} --set data.suffix=Why?"), "other settings: data.suffix");
+    desk.refuses("--resume out.jsonl.work/run", "not a training run");
+    desk.questions(7);
+    desk.refuses(&line, "other data");
+    desk.questions(8);
+    assert!(desk.run(&format!("{line} --workers 2"), 0)[1].contains("already answered"));
+    fs::remove_file(desk.at("calls")).unwrap();
+    desk.run(&line.replace("out.jsonl", "whole.jsonl"), 0);
+    assert_eq!(desk.read("calls").len(), 16, "a greedy and a sampled group for each question, and no more");
+    assert_eq!(desk.read("out.jsonl"), desk.read("whole.jsonl"));
+    assert_eq!(["vote", "agreement"].map(|name| desk.column("out.jsonl", name)[7].take()), [json!("5"), json!(0.5)]);
+}
+
+#[test]
+fn mistakes_are_named_and_no_file_is_lost() {
+    let desk = Desk::new();
+    desk.questions(1);
+    let before = desk.read("questions.jsonl");
+    desk.refuses(&format!("answer {SMALL} --data questions.jsonl --to photos/../questions.jsonl"), "is the input");
+    fs::create_dir_all(desk.at("mine.csv.work/notes")).unwrap();
+    for (to, words) in [
+        ("questions.jsonl", "exists"),
+        ("photos/out.csv", "inside the input"),
+        ("out.txt", ".jsonl, .csv or .parquet"),
+        ("mine.csv", "holds other files"),
+    ] {
+        desk.refuses(&format!("answer {PHOTOS} --to {to}"), words);
+    }
+    desk.refuses("answer --model assets/model --data nothing.jsonl --to out.csv", "nothing.jsonl");
+    assert!(desk.read("questions.jsonl") == before && !desk.at("out.csv.work").exists());
+    desk.refuses("ask Sum?", "give a model");
+    desk.refuses("ask --model assets/model", "give a question");
+    desk.refuses("ask --model assets/model what is this", "in quotes");
+    desk.refuses("ask --model assets/model --image photos/b.png Sum?", "--image photos/b.png");
+}
+
+#[test]
+fn eval_probe_and_synthesize_need_no_learner() {
+    let desk = Desk::new();
+    let synthesize =
+        "synthesize --model assets/miniature-model --mode describe --ask Look. --limit 2 --to made.parquet";
+    for (line, status, words) in [
+        ("eval", 0, "greedy"),
+        ("probe --prompts 4 --set rollout.max_new_tokens=1", 3, "--short-answers"),
+        (&format!("{synthesize} --set rollout.max_new_tokens=56"), 0, "in made.parquet"),
+    ] {
+        let said = desk.run(&format!("{SMALL} {line}"), status).concat();
+        assert!(said.contains(words) && !said.contains("training question"), "{said}");
+    }
+}

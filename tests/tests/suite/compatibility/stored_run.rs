@@ -1,0 +1,127 @@
+//! A run directory that the release wrote is served, viewed, resumed and exported.
+
+use crate::compatibility::{assert_kept, leaves, released, snapshot};
+use quorum_coordinator::questions::evaluate::{Figures, Gains};
+use quorum_core::digest::sha256_hex;
+use quorum_tests::{Cluster, coordinator, copy_dir, repository, stdout};
+use serde_json::{Value, from_value};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const LIMIT: Duration = Duration::from_secs(180);
+/// Of the `model.safetensors` that the release exports from the finished run.
+const EXPORT_SHA256: &str = "320a7ec7e4e3d3779f6458ea0bef92964cba4050d6c2f00d81782ef016c54bb7";
+/// The routes that `view` does not have.
+const LIVE_ONLY: [&str; 5] = ["/metrics", "/status", "/sd", "/healthz", "/readyz"];
+
+/// A copy of the run, with this checkout's model and data.
+fn run_in(scratch: &Path) -> PathBuf {
+    copy_of("run", scratch)
+}
+
+fn copy_of(run: &str, scratch: &Path) -> PathBuf {
+    let dir = scratch.join("run");
+    copy_dir(&released().join(run), &dir);
+    let config =
+        snapshot(&format!("{run}/config.resolved.toml")).replace("/tmp/quorum", &repository().to_string_lossy());
+    fs::write(dir.join("config.resolved.toml"), config).expect("scratch is writable");
+    dir
+}
+
+/// Requests the route of a line of `routes.txt`.
+fn assert_served(address: &str, line: &str) {
+    let (route, expected) = line.split_once(' ').expect("a route and its media type");
+    let request = ureq::get(format!("http://{address}{route}")).config().proxy(None).timeout_global(Some(LIMIT));
+    let mut body = request.build().call().unwrap_or_else(|e| panic!("{route}: {e}")).into_body();
+    let mut found = vec![format!("{route} {}", body.mime_type().unwrap_or_default())];
+    if body.mime_type() == Some("application/json") {
+        let json: Value = serde_json::from_reader(body.as_reader()).expect("the body is JSON");
+        found.extend(json.as_object().into_iter().flatten().map(|(field, _)| format!("{route} {field}")));
+    }
+    assert_kept(expected.split(' ').map(|word| format!("{route} {word}")), &found);
+}
+
+fn last_line(path: &Path) -> Value {
+    let text = fs::read_to_string(path).expect("the run wrote the file");
+    serde_json::from_str(text.lines().last().expect("a line")).expect("the line is JSON")
+}
+
+#[test]
+fn routes_are_kept() {
+    let scratch = tempfile::tempdir().unwrap();
+    let waiting = Cluster::resume(&run_in(scratch.path()), 0);
+    let endpoints: Value = waiting
+        .wait_for("its address", LIMIT, |dir| serde_json::from_slice(&fs::read(dir.join("endpoints.json")).ok()?).ok());
+    snapshot("routes.txt").lines().for_each(|line| assert_served(endpoints["http"].as_str().unwrap(), line));
+}
+
+#[test]
+fn it_is_viewed_and_exported_as_it_was_left() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = run_in(scratch.path());
+    let view = Cluster::spawn(&dir, coordinator(&["view", "--http=127.0.0.1:0"]).args([&dir, &dir]));
+    let address = view
+        .wait_for("its address", LIMIT, |_| Some(view.log().split_once("http://")?.1.split_once('/')?.0.to_owned()));
+    for line in snapshot("routes.txt").lines().filter(|line| !LIVE_ONLY.iter().any(|route| line.starts_with(route))) {
+        assert_served(&address, line);
+    }
+    assert_served(&address, "/api/v1/runs/1/run application/json run_id");
+    let model = scratch.path().join("model");
+    let said = stdout(coordinator(&["export"]).arg(&dir).arg("--to").arg(&model));
+    assert!(said.contains("step-000002") && model.join("model.safetensors").is_file(), "{said}");
+}
+
+#[test]
+fn it_resumes_to_the_weights_and_fields_of_the_release() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (dir, model) = (run_in(scratch.path()), scratch.path().join("model"));
+    let expected: Value = serde_json::from_str(&snapshot("report.json")).unwrap();
+    let report = Cluster::resume(&dir, 1).finish(LIMIT);
+    assert_eq!(report["weights_sha256"], expected["weights_sha256"].as_str().unwrap());
+    let fields = |value: &Value| leaves(value).into_keys().collect::<Vec<_>>();
+    assert_kept(fields(&expected), &fields(&report));
+    for file in ["metrics.jsonl", "eval-before.jsonl"] {
+        assert_kept(fields(&last_line(&released().join("run").join(file))), &fields(&last_line(&dir.join(file))));
+    }
+    assert_t03_aliases(&report["eval"], &expected["eval"]);
+    let question = last_line(&dir.join("eval-after.jsonl"));
+    assert_eq!(question["correct_t03"], question["correct_cool"].as_u64().unwrap());
+
+    stdout(coordinator(&["export"]).arg(&dir).arg("--to").arg(&model));
+    assert_eq!(sha256_hex(&fs::read(model.join("model.safetensors")).unwrap()), EXPORT_SHA256);
+}
+
+#[test]
+fn it_keeps_the_data_and_answer_rules_that_it_began_with() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = copy_of("options-run", scratch.path());
+    let expected: Value = serde_json::from_str(&snapshot("options-report.json")).unwrap();
+    let report = Cluster::resume(&dir, 1).finish(LIMIT);
+    assert_eq!(report["weights_sha256"], expected["weights_sha256"].as_str().unwrap());
+    assert_eq!(report["eval"]["after"]["greedy"], expected["eval"]["after"]["greedy"].as_f64().unwrap());
+    let rescored = stdout(coordinator(&["ledger"]).arg(&dir).args(["rescore", "--json"]));
+    let facts = |json: &str| {
+        Vec::from_iter(
+            leaves(&serde_json::from_str(json).unwrap()).iter().map(|(key, value)| format!("{key} = {value}")),
+        )
+    };
+    assert_kept(facts(&snapshot("options-rescore.json")), &facts(&rescored));
+}
+
+/// `now` has both names of each field, and is read like an evaluation with only one of them.
+fn assert_t03_aliases(now: &Value, cool: &Value) {
+    let t03: Value = serde_json::from_str(&cool.to_string().replace("_cool", "_t03")).expect("JSON");
+    // The release's intervals are too narrow for so few questions, so only their names are kept.
+    let fact =
+        |(field, value): (String, _)| if field.contains("interval") { field } else { format!("{field} = {value}") };
+    let facts = |eval| leaves(eval).into_iter().map(fact).collect::<Vec<_>>();
+    let read = |eval: &Value| -> (Figures, Gains) {
+        (from_value(eval["after"].clone()).expect("figures"), from_value(eval["gain"].clone()).expect("gains"))
+    };
+    for older in [cool, &t03] {
+        assert_kept(facts(older), &facts(now));
+        assert_eq!(read(older), read(cool));
+    }
+    assert_eq!(read(now).0.mean_cool, read(cool).0.mean_cool);
+}

@@ -1,0 +1,105 @@
+//! `coordinator eval --judge-url` against a scripted OpenAI-compatible server.
+
+use quorum_tests::chat::{message, serve};
+use quorum_tests::coordinator;
+use serde_json::{Value, json};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// Serves `reply(prompt)` to who has the key, and is too busy for the fourth call; its address.
+fn judge(reply: fn(&str) -> &'static str) -> String {
+    serve(move |n, asked| {
+        assert_eq!(asked["temperature"], 0);
+        (if n == 3 { 429 } else { 200 }, message(reply(asked["messages"][0]["content"].as_str().unwrap()).into()))
+    })
+}
+
+/// Whether it succeeds, its figures and what it says.
+fn eval(dir: &Path, url: &str, key: &str, more: &[&str]) -> (bool, Value, String) {
+    let lines: String =
+        (0..10).map(|i| format!("{{\"question\": \"Which is {i}?\", \"answer\": \"label {i}\"}}\n")).collect();
+    std::fs::write(dir.join("test.jsonl"), lines).unwrap();
+    let mut command = coordinator(&[
+        "--config",
+        "tests/configs/small.toml",
+        "--set",
+        "eval.questions=10",
+        "eval",
+        "--json",
+        "--judge-model",
+        "wise",
+        "--judge-url",
+        url,
+    ]);
+    command
+        .arg("--test")
+        .arg(dir.join("test.jsonl"))
+        .args(more)
+        .env("QUORUM_JUDGE_KEY", key)
+        .env("NO_PROXY", "127.0.0.1");
+    let out = command.output().unwrap();
+    (
+        out.status.success(),
+        serde_json::from_slice(&out.stdout).unwrap_or_default(),
+        String::from_utf8_lossy(&out.stderr).into(),
+    )
+}
+
+fn likes_one(prompt: &str) -> &'static str {
+    if prompt.contains("Which is 9?") {
+        "Hard to say"
+    } else if prompt.contains("are five") || prompt.contains("Which is 2?\n\nReference answer:\nlabel 2\n") {
+        "Yes."
+    } else {
+        "No"
+    }
+}
+
+#[test]
+fn the_judge_adds_a_figure_and_its_failure_loses_none() {
+    let dir = tempfile::tempdir().unwrap();
+    let [unjudged, judged] = ["a.jsonl", "b.jsonl"].map(|name| dir.path().join(name).display().to_string());
+    let rambles = judge(|prompt| if prompt.contains("Which is") { "Perhaps" } else { likes_one(prompt) });
+    let (ok, seen, said) = eval(dir.path(), &rambles, "secret", &["--to", &unjudged]);
+    assert!(!ok && said.contains("10 of 10") && said.contains("Perhaps"), "{said}");
+    assert!(seen["all"]["figures"]["greedy"]["mean"] == 0.0 && seen["all"]["figures"]["judged"].is_null(), "{seen}");
+
+    let (ok, seen, said) = eval(dir.path(), &judge(likes_one), "secret", &["--to", &judged, "--against", &unjudged]);
+    assert!(ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && said.contains("1 of 10"), "{seen} {said}");
+    assert!(seen["change"]["figures"]["judged"].is_null() && seen["change"]["n"] == 10, "{seen}");
+    for line in std::fs::read_to_string(judged).unwrap().lines().filter(|line| !line.contains("\"row\":9")) {
+        let line: Value = serde_json::from_str(line).unwrap();
+        assert!(line["judged"] == (line["row"] == 2) && line["greedy_tail"].is_string(), "{line}");
+    }
+}
+
+#[test]
+fn a_judge_of_no_use_is_refused_before_anything_is_sampled() {
+    let dir = tempfile::tempdir().unwrap();
+    for (url, key, word) in [
+        (judge(|_| "Yes"), "secret", "take a larger model"),
+        (judge(likes_one), "guess", "QUORUM_JUDGE_KEY"),
+        ("https://127.0.0.1:1/v1".into(), "secret", "does not answer"),
+        ("localhost:8000".into(), "secret", "http://HOST"),
+    ] {
+        let (ok, seen, said) = eval(dir.path(), &url, key, &[]);
+        assert!(!ok && seen.is_null() && said.contains(word), "{word}: {said}");
+    }
+}
+
+#[test]
+fn a_rate_limited_reasoning_model_that_answers_in_parts_judges() {
+    let mut open = None;
+    let url = serve(move |_, asked| {
+        if Instant::now() < *open.get_or_insert_with(|| Instant::now() + Duration::from_secs(2)) {
+            return (429, Value::Null);
+        }
+        if asked.get("temperature").is_some() {
+            return (400, json!({"error": {"param": "temperature", "code": "unsupported_value"}}));
+        }
+        let verdict = likes_one(asked["messages"][0]["content"].as_str().unwrap());
+        (200, message(json!([{"type": "reasoning", "text": "No. Or is it"}, {"type": "text", "text": verdict}])))
+    });
+    let (ok, seen, said) = eval(tempfile::tempdir().unwrap().path(), &url, "secret", &[]);
+    assert!(ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && said.contains("temperature 0"), "{seen} {said}");
+}

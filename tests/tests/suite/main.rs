@@ -1,0 +1,31 @@
+//! Integration tests of whole runs with real processes, in one executable.
+#![allow(clippy::unwrap_used)]
+
+mod adapt;
+mod answer;
+mod bad_input;
+mod bundled;
+mod certs;
+mod compare;
+mod compatibility;
+mod damaged;
+mod eval;
+mod exact;
+mod extend;
+mod fanout;
+mod full_disk;
+mod hung;
+mod judge;
+mod layout;
+mod ledger;
+mod newcomer;
+mod older;
+mod output;
+mod partial;
+mod parts;
+mod peers;
+mod quickstart;
+mod recipes;
+mod signals;
+mod smolvlm;
+mod strangers;
