@@ -5,7 +5,6 @@ mod ask;
 mod asking;
 mod at_rest;
 mod certs;
-mod chaos;
 mod chat;
 mod cli;
 mod compare;
@@ -23,11 +22,11 @@ mod ledger;
 mod lines;
 mod options;
 mod output;
-mod peers;
 mod plan;
 mod print;
 mod probe;
 mod report;
+mod research;
 pub mod rewind;
 mod run;
 mod running;
@@ -36,8 +35,6 @@ mod scratch;
 mod status;
 mod subject;
 mod subrun;
-mod synthesize;
-mod table;
 mod view;
 mod vote;
 mod voters;
@@ -104,7 +101,7 @@ fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Rewind { run_dir, older }) => rewind::rewind(&run_dir, older).map(done),
         Some(Command::Import { file, to, dtype }) => import::import(&file, &to, dtype).map(done),
         Some(Command::Status(options)) => status::status(&options),
-        Some(Command::Chaos(options)) => chaos::chaos(&cli.run, &options),
+        Some(Command::Chaos(options)) => research::chaos(&cli.run, &options),
         Some(Command::Certs(options)) => certs::certs(&options).map(done),
         Some(Command::Data(command)) => data::data(&cli.run, &command).map(done),
         Some(Command::Doctor(options)) => doctor::doctor(&cli.run, &options),
@@ -120,9 +117,9 @@ fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Label(options)) => label::label(&cli.run, &options).map(done),
         Some(Command::Eval(options)) => eval::eval(&cli.run, &options).map(done),
         Some(Command::Compare(options)) => compare::compare(&cli.run, &options).map(done),
-        Some(Command::Synthesize(options)) => synthesize::synthesize(&cli.run, &options).map(done),
-        Some(Command::Peers(options)) => peers::peers(&cli.run, &options).map(done),
-        Some(Command::Table(options)) => table::table(&cli.run, &options).map(done),
+        Some(Command::Synthesize(options)) => research::synthesize(&cli.run, &options).map(done),
+        Some(Command::Peers(options)) => research::peers(&cli.run, &options).map(done),
+        Some(Command::Table(options)) => research::table(&cli.run, &options).map(done),
         Some(Command::Probe(options)) => probe::probe(&cli.run, &options),
         Some(Command::Config { explain, json }) => config::config(&cli.run, explain.as_deref(), json).map(done),
     }

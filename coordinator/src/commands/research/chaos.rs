@@ -1,8 +1,8 @@
 //! `coordinator chaos`: the same run twice, once left alone and once with its processes killed, stopped and slowed. Both must end with the same bits.
 
-use super::options::RunOptions;
-use super::scratch::{Scratch, cluster, unless_stopped};
-use super::subrun::{Subruns, run_quietly};
+use crate::commands::options::RunOptions;
+use crate::commands::scratch::{Scratch, cluster, unless_stopped};
+use crate::commands::subrun::{Subruns, run_quietly};
 use crate::show::say;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
@@ -54,7 +54,7 @@ pub struct ChaosOptions {
     pub to: Option<PathBuf>,
 }
 
-pub(super) fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCode> {
+pub fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCode> {
     let served = !run.engine_url.is_empty() || std::env::var_os("QUORUM_ENGINE_URL").is_some();
     ensure!(
         !served && run.device.iter().chain(&run.learner_device).all(|device| !device.contains("cuda")),

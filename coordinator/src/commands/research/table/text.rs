@@ -2,7 +2,7 @@
 
 use super::cells::{Figures, Row};
 use crate::commands::eval::figures::{FIGURES, Mean};
-use crate::commands::synthesize::summary::Summary;
+use crate::commands::research::synthesize::summary::Summary;
 use quorum_store::record::escape;
 
 const COST: &str =

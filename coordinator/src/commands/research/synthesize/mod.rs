@@ -8,8 +8,8 @@ mod questions;
 mod sampled;
 pub(super) mod summary;
 
-use super::options::RunOptions;
-use super::output::{Inputs, Output};
+use crate::commands::options::RunOptions;
+use crate::commands::output::{Inputs, Output};
 use crate::show::say;
 use anyhow::{Context, ensure};
 use ask::Mode;
@@ -86,7 +86,7 @@ struct Made {
     source: Value,
 }
 
-pub(super) fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Result<()> {
+pub fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Result<()> {
     let config = configuration(&RunRequest { resume: None, ..run.request() })?;
     if let Some(line) = quorum_preflight::prepare::fit::lacking(&config) {
         anyhow::bail!(line);

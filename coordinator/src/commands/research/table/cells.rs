@@ -1,8 +1,8 @@
 //! What a cell comes to: figures over questions and seeds, against the start model, and what it cost.
 
 use crate::commands::eval::figures::{Answered, FIGURES, Mean, mean_of};
+use crate::commands::research::synthesize::summary::Summary;
 use crate::commands::scratch::read_json;
-use crate::commands::synthesize::summary::Summary;
 use anyhow::{Context, ensure};
 use quorum_labels::evaluate::average;
 use quorum_labels::interval::{DIFFERENCE, SCORE};

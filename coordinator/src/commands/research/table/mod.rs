@@ -10,9 +10,9 @@ mod text;
 mod tuning;
 mod wanted;
 
-use super::options::RunOptions;
-use super::output::Output;
-use super::subrun::Subruns;
+use crate::commands::options::RunOptions;
+use crate::commands::output::Output;
+use crate::commands::subrun::Subruns;
 use crate::show::say;
 use anyhow::{Context, anyhow, bail, ensure};
 use cells::{Columns, Finished, Row};
@@ -36,7 +36,7 @@ pub struct TableOptions {
     pub only_read: bool,
 }
 
-pub(super) fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
+pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
     let file = options.file.as_ref().xor(run.config.as_ref()).context("name one file: coordinator table TABLE.toml")?;
     let paths = [&run.model, &run.data, &run.test];
     let said = run.preset.is_some() || run.recipe.is_some() || !run.set.is_empty() || paths.iter().any(|p| p.is_some());

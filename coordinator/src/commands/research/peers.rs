@@ -1,9 +1,9 @@
 //! `coordinator peers`: two models that teach each other. In each generation both answer the questions to come, and each then learns from what the other
 //! answered (`teacher.run`). Every part is a run of its own, so the same command goes on after whatever ended it.
 
-use super::options::RunOptions;
-use super::run::HALTED;
-use super::subrun::{Reported, Subruns, run_visibly};
+use crate::commands::options::RunOptions;
+use crate::commands::run::HALTED;
+use crate::commands::subrun::{Reported, Subruns, run_visibly};
 use crate::show::say;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
@@ -27,7 +27,7 @@ pub struct PeersOptions {
 /// What the parts of the two are called.
 const NAMES: [&str; 2] = ["first", "second"];
 
-pub(super) fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
+pub fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
     ensure!(
         run.resume.is_none() && !run.answers_only,
         "--resume and --answers-only are for a single run; to resume peers, repeat the command"

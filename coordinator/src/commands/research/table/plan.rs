@@ -1,7 +1,7 @@
 //! The command lines that a cell consists of, and where their results go. Nothing is run here.
 
 use super::wanted::{Data, Method, Wanted};
-use crate::commands::synthesize::SynthesizeOptions;
+use crate::commands::research::synthesize::SynthesizeOptions;
 use clap::Args;
 use quorum_core::config::{self, ConfigError, RunConfig};
 use std::path::{Path, PathBuf};

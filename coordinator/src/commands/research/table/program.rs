@@ -7,9 +7,9 @@ use super::plan::{Cell, FIRST_PRIOR, FIRST_RULES, Part, evaluation, model_of, se
 use super::wanted::{Data, Wanted};
 use crate::commands::eval::figures::{self, Answered};
 use crate::commands::output::Output;
+use crate::commands::research::synthesize::summary::Summary;
 use crate::commands::scratch::read_json;
 use crate::commands::subrun::{Subruns, run_quietly};
-use crate::commands::synthesize::summary::Summary;
 use anyhow::{Context, ensure};
 use quorum_core::config;
 use quorum_store::rundir::{CONFIG, REPORT};
