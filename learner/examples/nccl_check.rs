@@ -6,7 +6,7 @@ use quorum_learner::collective::{Collective, CollectiveError, Nccl, Patience, sh
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// Elements of the slab: 256 MiB.
+/// Number of flat parameters: 256 MiB of f32.
 const TOTAL: usize = 64 << 20;
 const DEADLINE: Duration = Duration::from_secs(10);
 

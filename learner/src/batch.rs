@@ -1,4 +1,4 @@
-//! What the coordinator hands over for one step, read into sequences with advantages, and its order: slots ascending, views ascending, samples ascending.
+//! Turns the coordinator's batch for one step into sequences with advantages, ordered by prompt index, augmentation, then sample.
 
 use crate::error::LearnerError;
 use crate::share::{Share, balance};
@@ -14,13 +14,13 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Who sampled a group.
+/// The worker that sampled a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SampledBy {
     pub worker: String,
-    /// As it announced it; empty = not known.
+    /// The instruction set that the worker announced; empty if unknown.
     pub instruction_set: String,
-    /// Its log-probs must be ours, bit for bit.
+    /// Whether the worker's log-probs must equal the learner's bit for bit.
     pub exact: bool,
 }
 
@@ -28,49 +28,49 @@ pub struct SampledBy {
 #[derive(Debug, Clone)]
 pub struct Batch {
     pub step: u64,
-    /// Weights digest that a replayed step must end with; empty = not a replay.
+    /// Digest of the weights that a replayed step must produce; empty unless this is a replay.
     pub expected_digest: String,
-    /// Make a checkpoint after this step.
+    /// Whether to write a checkpoint after this step.
     pub checkpoint: bool,
-    /// Learn nothing, and go back to this checkpoint.
+    /// If set, the step restores this checkpoint instead of training.
     pub rollback_to: Option<v1::CheckpointRef>,
-    /// Rollbacks before this step.
+    /// Number of rollbacks before this step.
     pub rollbacks: u32,
-    /// Groups that their vote pays, and that are dropped because of them.
+    /// Number of groups with a reward signal that were dropped by the agreement gate, which applies after a rollback.
     pub gated: u64,
-    /// In slot order.
+    /// Ordered by prompt index.
     pub items: Vec<Item>,
 }
 
-/// One prompt with what is trained on it.
+/// One prompt and the sequences to train on.
 #[derive(Debug, Clone)]
 pub struct Item {
     pub prompt: v1::PromptSpec,
     pub usage: Usage,
-    /// Sample order; empty unless `usage` is `Train` or `Flat`.
+    /// In sample order; empty unless `usage` is `Train` or `Flat`.
     pub sequences: Vec<Sequence>,
-    /// Who sampled it, and on what; empty = not known.
+    /// The worker that sampled the group and, below, its instruction set; empty if unknown.
     pub worker: String,
     pub instruction_set: String,
 }
 
-/// What a group is good for.
+/// How a group is used in training.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Usage {
-    /// Rewards differ.
+    /// The group has non-zero advantages.
     Train,
-    /// All advantages are 0: only the KL term can teach anything.
+    /// All advantages are 0, so only the KL term contributes a gradient.
     Flat,
-    /// The vote pays nobody, the prompt was quarantined, or all its samples are masked.
+    /// Not trained on, for example because the vote gives no reward signal, the prompt was quarantined or all samples are masked.
     Dropped,
 }
 
-/// One trained completion.
+/// One completion to train on.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Sequence {
     pub view: u32,
     pub tokens: Vec<u32>,
-    /// Log-probs the worker reported, nats.
+    /// Log-probs that the worker reported, in nats.
     pub sampler: Vec<f32>,
     pub advantage: f32,
     pub truncated: bool,
@@ -83,22 +83,22 @@ impl Sequence {
     }
 }
 
-/// Sequences of one prompt drawn from one view, as many as one pass takes: the engine runs the prompt once for all of them.
+/// Sequences that share a prompt and an augmentation and fit in one pass. The engine runs the prompt once for all of them.
 #[derive(Debug, Clone)]
 pub struct TrainPack {
     /// Position of the prompt in the step.
     pub slot: usize,
     pub prompt: Arc<EncodedPrompt>,
-    /// The prompt as the reference policy reads it: the same, except that a teacher sees the images as they are.
+    /// The reference policy's input. Equal to `prompt`, except that a teacher sees the images without augmentation.
     pub reference: Arc<EncodedPrompt>,
     pub sequences: Vec<Sequence>,
 }
 
 impl Batch {
-    /// Reads the messages of a batch.
+    /// Builds a batch from the coordinator's messages.
     ///
     /// # Errors
-    /// Messages that do not form one batch of that step in slot order.
+    /// The messages do not form a complete batch of that step, ordered by prompt index.
     pub fn read(head: &v1::BatchHead, items: Vec<v1::BatchItem>, config: &RunConfig) -> Result<Self, LearnerError> {
         let step = head.step;
         let broken = |reason: String| LearnerError::Batch { step, reason };
@@ -113,7 +113,7 @@ impl Batch {
             if (group.step, group.slot as usize, group.prompt) != (step, slot, prompt.row) {
                 return Err(broken(format!("item {slot} is slot {} of step {}", group.slot, group.step)));
             }
-            // A step is trained on samples of one version only, which the configuration names (INV-3).
+            // All samples of a step must come from the one policy version that the configuration prescribes (INV-3).
             if group.version != config.sampled_by(step)
                 && config.objective.kind.samples()
                 && !group.completions.is_empty()
@@ -139,13 +139,13 @@ impl Batch {
     }
 }
 
-/// Whether a group that its vote pays agrees too little for a run that was rolled back.
+/// Whether a group that is rewarded by its own vote falls below the agreement gate that applies after a rollback.
 fn below_gate(group: &v1::GroupMsg, rollbacks: u32, config: &RunConfig) -> Result<bool, WireError> {
     let gated = rollbacks > 0 && config.pays_by_own_vote() && !group.completions.is_empty();
     Ok(gated && !vote_drops(group)? && record(group)?.agreement < rollback::gate(config, rollbacks))
 }
 
-/// The trained sequences of a group, with advantages over exactly these; masked ones count in the advantages and are left out.
+/// Returns a group's training sequences. Advantages are computed over the trained samples, including masked ones, which are then left out.
 fn sequences(
     group: v1::GroupMsg,
     head: &v1::BatchHead,
@@ -154,7 +154,7 @@ fn sequences(
     let supervised = !config.objective.kind.samples();
     let unpaid = || match config.pays_by_own_vote() {
         true => vote_drops(&group),
-        // Where a teacher votes, a group that its vote does not pay has no rewards.
+        // When a teacher votes, a group without a reward signal arrives with no rewards.
         false => Ok(config.teacher.votes() && group.rewards.is_empty()),
     };
     if group.completions.is_empty() || (!config.objective.kind.needs_responses() && unpaid()?) {
@@ -171,13 +171,13 @@ fn sequences(
     let trained = if limit == 0 || supervised { group.completions.len() } else { limit.min(group.completions.len()) };
     let masks = !supervised && config.rollout.truncated == Truncated::Mask;
     if config.objective.kind == ObjectiveKind::Dpo {
-        // A response without an answer is no side of a preference: to be unlike it teaches little.
+        // A response without an answer is left out of preference pairs: moving away from it teaches little.
         let answered: BTreeSet<u32> = record(&group)?.clusters.into_iter().flat_map(|c| c.samples).collect();
         let mut judged = Vec::with_capacity(trained);
         for (completion, reward) in group.completions.into_iter().zip(group.rewards).take(trained) {
             let completion = Completion::try_from(completion)?;
             let whole = !masks || completion.finish == Finish::Stop;
-            // Nor is one that nobody could judge.
+            // So is a response that the judge could not score.
             let known = config.rollout.reward.rule().judged.is_none() || completion.judged.is_some();
             if whole && known && answered.contains(&completion.sample) {
                 judged.push((completion, reward));
@@ -185,7 +185,7 @@ fn sequences(
         }
         return Ok(preferred(&judged, config.rollout.reward.rule().between_views));
     }
-    // Rewards decide nothing where responses are given, or a teacher judges each token.
+    // Rewards are unused when the responses are given (supervised) or a teacher scores each token (distillation).
     let advantages = if !config.objective.kind.is_paid() || supervised {
         vec![1.0; trained]
     } else {
@@ -207,14 +207,14 @@ fn sequences(
         true => Usage::Flat,
         false => Usage::Train,
     };
-    // Only now: a group of weight 0 still counts in the mean and in the KL term, as one of a small weight does.
+    // Scaled after `usage` is set, so that a group of weight 0 still counts in the mean and the KL term, like one of small weight.
     if head.same_blind.contains(&group.slot) {
         out.iter_mut().for_each(|s| s.advantage *= config.objective.blind_weight);
     }
     Ok((usage, out))
 }
 
-/// Whether the vote that pays a group agrees less than `objective.negative_below`: its own, or the teacher's.
+/// Whether the vote behind a group's rewards (its own or the teacher's) has an agreement below `objective.negative_below`.
 fn is_doubted(group: &v1::GroupMsg, head: &v1::BatchHead, config: &RunConfig) -> Result<bool, WireError> {
     let below = config.objective.negative_below;
     Ok(match config.teacher.votes() {
@@ -223,9 +223,9 @@ fn is_doubted(group: &v1::GroupMsg, head: &v1::BatchHead, config: &RunConfig) ->
     })
 }
 
-/// The best and the worst paid response of one view, the better first with advantage 1, the other with −1: of the view in which they differ most. Of equally
-/// paid ones the likeliest stand for the others, so that the order of samples decides nothing. `between` views: of all responses, both as if they had been given
-/// to the prompt as it is.
+/// Picks the DPO pair: the highest-reward (advantage 1, first) and lowest-reward (advantage −1) responses of the augmentation with the
+/// largest reward gap. Ties go to the likeliest response, so sample order does not matter. With `between`, the pair is picked across
+/// all augmentations, and both responses are treated as responses to the unaugmented prompt.
 fn preferred(judged: &[(Completion, f32)], between: bool) -> (Usage, Vec<Sequence>) {
     let mut best: Option<(f32, &Completion, &Completion)> = None;
     let views: BTreeSet<u32> = judged.iter().map(|(c, _)| if between { 0 } else { c.view }).collect();
@@ -247,7 +247,7 @@ fn preferred(judged: &[(Completion, f32)], between: bool) -> (Usage, Vec<Sequenc
         Some((gap, better, worse)) if gap > 0.0 => {
             let mut pair = vec![Sequence::of(better.clone(), 1.0), Sequence::of(worse.clone(), -1.0)];
             for sequence in pair.iter_mut().filter(|s| between && s.view != 0) {
-                // Its log-probs are those of another prompt.
+                // The sampler's log-probs belong to the augmented prompt, so they no longer apply.
                 (sequence.view, sequence.sampler) = (0, Vec::new());
             }
             (Usage::Train, pair)
@@ -256,7 +256,7 @@ fn preferred(judged: &[(Completion, f32)], between: bool) -> (Usage, Vec<Sequenc
     }
 }
 
-/// Whether the group's own vote pays nobody.
+/// Whether the group's own vote gives no reward signal.
 fn vote_drops(group: &v1::GroupMsg) -> Result<bool, WireError> {
     Ok(!record(group)?.outcome.pays())
 }
@@ -265,24 +265,24 @@ fn record(group: &v1::GroupMsg) -> Result<VoteRecord, WireError> {
     serde_json::from_str(&group.vote_json).map_err(|e| WireError(format!("vote record: {e}")))
 }
 
-/// Slot, view and pass of a pack, in the order of packs.
+/// A pack's prompt index, augmentation and pass. Packs are sorted by this key.
 pub type PackName = (usize, u32, u32);
 
-/// What a step asks to compute, known on every rank before anything is encoded.
+/// The work of a step, known on every rank before anything is encoded.
 #[derive(Debug, Clone, Default)]
 pub struct Outline {
-    /// Every pack in order; flat groups are left out where nothing can be learned from them.
+    /// All packs in order. Flat groups are left out when they contribute no gradient.
     pub packs: Vec<PackName>,
     /// Prompts in the step.
     pub prompts: usize,
-    /// Slot and length of every sequence that counts in the loss mean, whether computed or not.
+    /// Prompt index and length of every sequence that counts in the loss mean, whether or not it is computed.
     pub counted: Vec<(usize, usize)>,
-    /// Estimated tokens of each pack, if ranks are dealt packs by them. Otherwise they are dealt whole lanes.
+    /// Estimated tokens of each pack, if packs are balanced across ranks by size. `None` if ranks are assigned whole lanes.
     pub tokens: Option<Vec<usize>>,
 }
 
 impl Outline {
-    /// The rank of each pack of a gradient batch.
+    /// Returns the rank that computes each pack of a gradient batch.
     pub(crate) fn owners(&self, packs: &Range<usize>, share: Share) -> Vec<usize> {
         match self.tokens.as_ref().and_then(|tokens| tokens.get(packs.clone())) {
             Some(tokens) => balance(tokens, share.world),
@@ -294,12 +294,12 @@ impl Outline {
 /// The part of a step that one rank computes.
 #[derive(Debug, Clone)]
 pub struct Packs {
-    /// Of this rank, in slot, view, then pass order.
+    /// This rank's packs, ordered by prompt index, augmentation, then pass.
     pub packs: Vec<TrainPack>,
-    /// Who sampled the group in each slot.
+    /// The worker that sampled each group, by prompt index.
     pub sampled_by: Vec<SampledBy>,
     pub outline: Outline,
-    /// The gradient batches of the step that hold anything to compute, on whichever rank.
+    /// The step's gradient batches that have at least one pack on some rank.
     pub parts: Vec<Part>,
 }
 
@@ -307,13 +307,13 @@ pub struct Packs {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
     pub slots: Range<usize>,
-    /// Packs of all ranks, counted as in the outline.
+    /// The packs of all ranks, as indices into `Outline::packs`.
     pub packs: Range<usize>,
-    /// Those of this rank, counted as in its `Packs`; may be empty.
+    /// This rank's packs, as indices into `Packs::packs`; may be empty.
     pub own: Range<usize>,
 }
 
-/// The gradient batches of a step: part k holds the slots `k·n/parts ..(k+1)·n/parts` of the step's `n` prompts. One without packs is left out.
+/// Splits a step's `n` prompts into gradient batches: part k covers prompts `k·n/parts..(k+1)·n/parts`. Parts without packs are omitted.
 pub fn gradient_batches(outline: &Outline, parts: u32, share: Share) -> Vec<Part> {
     let parts = parts.max(1) as usize;
     let cut = |k: usize| k * outline.prompts / parts;

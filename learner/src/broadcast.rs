@@ -73,7 +73,7 @@ impl Broadcaster {
     async fn ask(&mut self, session: &Session, version: u64) -> Result<v1::BroadcastReply, String> {
         let id = match self.id.clone() {
             Some(id) => id,
-            // NCCL opens a socket for each: one that nobody came for is kept for the next round.
+            // NCCL opens a socket for each id, so an id that no worker used is reused in the next round.
             None => self.id.insert(new_id().map_err(|e| e.to_string())?).clone(),
         };
         let request = v1::BroadcastRequest {
@@ -132,7 +132,7 @@ fn send(
     Ok(())
 }
 
-/// Tells the coordinator how a round ended. That it fails is no reason to stop.
+/// Reports the result of a broadcast round to the coordinator. A failure to report is not fatal.
 async fn tell(session: &Session, fabric: String, version: u64, failure: String) {
     let request = v1::BroadcastRequest {
         caller: Some(session.caller("")),

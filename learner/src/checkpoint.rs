@@ -33,7 +33,7 @@ const MOMENTS: [&str; 2] = ["m.", "v."];
 const FORMAT: u32 = 1;
 
 impl CheckpointError {
-    /// Whether there is no room on the disk.
+    /// Whether the error was caused by a full disk.
     pub fn is_full(&self) -> bool {
         match self {
             Self::Io { source, .. } | Self::Model(ModelError::Io { source, .. }) => {
@@ -64,7 +64,7 @@ pub struct State {
     pub step: u64,
     /// Optimiser steps taken.
     pub adam_steps: u64,
-    /// SHA-256 of the trainable slab, f32. In format 2, the digest of the version as it was published.
+    /// SHA-256 of the flat trainable parameters as f32. In format 2, the digest of the published version.
     pub weights_sha256: String,
     pub run_id: String,
     pub config_digest: String,
@@ -86,7 +86,7 @@ pub struct Loaded {
     pub state: State,
     pub weights: Vec<f32>,
     pub teacher: Option<Vec<f32>>,
-    /// Moments of the stretch asked for.
+    /// Adam moments of the requested parameter range.
     pub m: Vec<f32>,
     pub v: Vec<f32>,
 }
@@ -109,10 +109,10 @@ pub fn name_of(step: u64) -> String {
     format!("step-{step:06}")
 }
 
-/// Loads a checkpoint after checking every byte of it, its manifest against the ledger's word; of the moments, the stretch `owned`.
+/// Loads a checkpoint, verifying every byte and checking the manifest against the ledger's digest. Loads only the range `owned` of the moments.
 ///
 /// # Errors
-/// `Damaged` says what is missing or differs; never a panic, whatever the files hold.
+/// `Damaged` names what is missing or differs. Never panics, whatever the files contain.
 pub fn load(
     run_dir: &Path,
     named: &CheckpointRef,

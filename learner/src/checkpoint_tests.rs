@@ -51,7 +51,7 @@ fn moments_in_several_files_come_back() {
     let (w, m, v) = (slab(1.0), slab(0.5), slab(0.25));
     let draft = draft::Draft::begin(dir.path(), 3).unwrap();
     let moments = sharded::write_all(&draft.temporary, 4, OptimState { m: &m, v: &v, t: 6 }).unwrap();
-    // Stretches are whole blocks: such a small slab is one.
+    // Shards consist of whole blocks, and so few parameters fit in one.
     assert_eq!(moments.keys().collect::<Vec<_>>(), ["optimizer-00001-of-00004.safetensors"]);
     let held = Contents {
         parts: &parts(),
@@ -177,7 +177,7 @@ fn another_model_or_a_strange_name_is_refused() {
 fn a_checkpoint_that_cannot_be_written_leaves_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir_all(dir.path().join("checkpoints")).unwrap();
-    // In the place of the directory: all files are written before that is found.
+    // A file blocks the directory's path, which is only discovered after all files are written.
     fs::write(dir.path().join("checkpoints/step-000001"), b"").unwrap();
     let (w, state) = (slab(1.0), state(1, 2, &slab_digest(&slab(1.0)), "run", "config"));
     let held = Contents { parts: &parts(), state: &state, weights: &w, teacher: None };

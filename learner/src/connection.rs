@@ -73,7 +73,7 @@ impl Connection {
         self.vitals.version.store(version, Ordering::Relaxed);
     }
 
-    /// Says with the next heartbeats what cannot be written because a disk is full; empty = nothing.
+    /// Sets what the next heartbeats report as unwritable because of a full disk. An empty string clears the report.
     pub fn disk_full(&self, what: &str) {
         what.clone_into(&mut self.vitals.disk_full.lock().unwrap_or_else(PoisonError::into_inner));
     }
@@ -122,7 +122,7 @@ impl Connection {
         }
     }
 
-    /// What lies behind an error: a call between ranks that was given up says why in the words of the coordinator or the user.
+    /// Returns an error's root cause: an interrupted collective is replaced by the coordinator's or the user's reason for stopping.
     pub fn cause(&self, error: LearnerError) -> LearnerError {
         match error {
             LearnerError::Group { .. } => self.check().err().unwrap_or(error),
@@ -187,7 +187,7 @@ impl Connection {
     /// The batch of `step` once it is complete; `None` when the run has no more steps.
     ///
     /// # Errors
-    /// As `wait`; a stream that breaks off is asked for again.
+    /// As for `wait`. A stream that breaks off is requested again.
     pub fn next_batch(&self, step: u64) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
         loop {
             let (session, patience) = (&self.session, self.patience);

@@ -1,4 +1,4 @@
-//! A batch → packs of this rank: images decoded, each view made as the worker made it, prompts encoded once for all completions of that view.
+//! Turns a batch into this rank's packs: decodes images, reproduces the worker's augmentations and encodes each prompt once per augmentation.
 
 use crate::batch::{Batch, Item, Outline, PackName, TrainPack, Usage};
 use crate::error::LearnerError;
@@ -62,10 +62,10 @@ pub(crate) fn estimated_tokens(batch: &Batch, packs: &[PackName], config: &RunCo
     packs.iter().map(of).collect()
 }
 
-/// Encodes the packs `own` of a batch on `threads` threads, in that order; the result does not depend on the threads.
+/// Encodes the packs `own` of a batch on `threads` threads and returns them in order. The thread count does not affect the result.
 ///
 /// # Errors
-/// Names the slot whose image or prompt cannot be encoded.
+/// Names the index of the prompt whose image or text cannot be encoded.
 pub fn encode(
     batch: &Batch,
     own: &BTreeSet<PackName>,

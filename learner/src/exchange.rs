@@ -1,4 +1,4 @@
-//! What ranks tell each other of a gradient batch, and what is said where workers' log-probs are not the learner's.
+//! Exchanges a gradient batch's losses between ranks, and reports groups whose worker log-probs differ from the learner's.
 
 use crate::batch::{Packs, Part};
 use crate::error::LearnerError;
@@ -50,8 +50,8 @@ impl Learner<'_> {
         Ok(Some(BatchLosses { mismatched: found.beyond.len() as u64, ..BatchLosses::of(&all) }))
     }
 
-    /// Tells the coordinator of groups that cannot be what their workers should have computed; it drops them and ends the run. Every rank has
-    /// found the same, and ends once rank 0 has spoken.
+    /// Reports groups whose log-probs should have matched exactly but do not; the coordinator drops them and ends the run. Every rank
+    /// finds the same groups, and exits once rank 0 has sent the report.
     fn refuse(&mut self, worst: mismatch::Differing, broken: &[mismatch::Differing]) -> LearnerError {
         let group =
             |d: &mismatch::Differing| v1::RefusedGroup { slot: d.slot as u32, nats: d.nats, reason: String::new() };
@@ -68,7 +68,7 @@ impl Learner<'_> {
         }
     }
 
-    /// Tells the coordinator of groups that are not trained on. Rank 0 speaks; the others wait until it has.
+    /// Reports refused groups to the coordinator. Rank 0 sends the report while the other ranks wait.
     pub(crate) fn tell_refused(&mut self, groups: Vec<v1::RefusedGroup>) -> Result<(), LearnerError> {
         let c = &self.connection;
         let caller = Some(c.session.caller(format!("refuse-{}", self.step)));

@@ -20,7 +20,7 @@ pub struct Group {
     pub(crate) python: Option<Rc<Python>>,
 }
 
-/// How a rank's part went, first byte of what it tells the others.
+/// Status byte that starts each rank's message to the others.
 const WENT_WELL: u8 = 0;
 const FAILED: u8 = 1;
 
@@ -87,7 +87,7 @@ impl Group {
         Ok(group)
     }
 
-    /// Place of this rank.
+    /// This rank's position in the group.
     pub fn share(&self) -> Share {
         self.share
     }
@@ -102,10 +102,10 @@ impl Group {
         self.collective.as_mut()
     }
 
-    /// Tells all ranks how this one's part of `what` went; their answers, by rank, if it went well everywhere.
+    /// Shares this rank's result of `what` with all ranks. If every rank succeeded, returns their payloads in rank order.
     ///
     /// # Errors
-    /// Names the first rank that failed, with its reason; the same error on every rank that did not fail itself.
+    /// Names the first rank that failed and its reason. All ranks that did not fail themselves get the same error.
     pub fn agree(
         &mut self,
         what: &'static str,
@@ -156,10 +156,10 @@ impl Group {
         Ok(self.agree(what, Ok(vec![u8::from(mine)]))?.contains(&vec![1]))
     }
 
-    /// Checks that all ranks hold the same.
+    /// Checks that all ranks have the same value.
     ///
     /// # Errors
-    /// Says which rank holds what.
+    /// Names the first rank that disagrees, and both values.
     pub fn same(&mut self, what: &'static str, mine: &str) -> Result<(), LearnerError> {
         let all = self.agree(what, Ok(mine.as_bytes().to_vec()))?;
         match all.iter().enumerate().find(|(_, other)| other.as_slice() != mine.as_bytes()) {
@@ -182,7 +182,7 @@ impl Group {
     }
 }
 
-/// What every rank must have been told alike when it joined.
+/// The parts of the join reply that must be identical on all ranks.
 fn beginning(connection: &Connection) -> String {
     let start = connection.session.reply.learner.clone().unwrap_or_default();
     let older: Vec<String> = start.older.into_iter().map(|c| c.name).collect();

@@ -1,4 +1,4 @@
-//! The training loop, a page of verbs. What each verb does is in the file of its name.
+//! The training loop: receive a batch, update the weights, publish them and commit the step. The other modules implement each stage.
 
 use crate::batch::Batch;
 use crate::error::LearnerError;
@@ -7,10 +7,11 @@ use crate::metrics::StepRecord;
 use crate::schedule::learning_rate;
 use quorum_core::verdict::rollback;
 
-/// Trains until the coordinator has no more steps. Every rank of a learner runs it; rank 0 alone publishes and commits. Replays of committed steps (after a crash) take the same path and must end in the same bits.
+/// Trains until the coordinator has no more steps. Every rank runs this loop; only rank 0 publishes and commits.
+/// After a crash, committed steps are replayed through the same code and must produce bit-identical weights.
 ///
 /// # Errors
-/// Anything that keeps a step from being committed; an uncommitted step leaves no trace (INV-10).
+/// Any failure that prevents a step from being committed. An uncommitted step leaves no trace (INV-10).
 pub fn run(learner: &mut Learner) -> Result<(), LearnerError> {
     steps(learner).map_err(|error| learner.cause(error))
 }

@@ -27,8 +27,8 @@ use std::time::{Duration, Instant};
 
 /// Deadline of a commit.
 pub(crate) const COMMIT: Duration = Duration::from_secs(60);
-/// Weights and commits are said again for as long as the coordinator answers heartbeats: its disk may be full, and it says itself when that has lasted
-/// too long.
+/// Publishing and committing are retried for as long as the coordinator answers heartbeats. Its disk may be full, and it is the
+/// coordinator that decides when that has lasted too long.
 pub(crate) const SAYING: Duration = Duration::from_secs(24 * 3600);
 
 /// Everything a learner holds between steps.
@@ -91,10 +91,10 @@ impl Learner<'_> {
         Batch::read(&head, items, &self.config).map(Some)
     }
 
-    /// Fetches images and encodes prompts, those of this rank's packs.
+    /// Fetches the images and encodes the prompts of this rank's packs.
     ///
     /// # Errors
-    /// Names the image or slot.
+    /// Names the image or prompt index that failed.
     pub fn encode(&mut self, batch: &Batch) -> Result<Packs, LearnerError> {
         let start = Instant::now();
         let (mut outline, share) = (outline(batch, &self.config), self.group.share());
@@ -205,10 +205,10 @@ impl Learner<'_> {
         Ok(stats)
     }
 
-    /// The step is learned: the weights held are now version `step + 1`.
+    /// Finishes the step's updates: the current weights become version `step + 1`.
     ///
     /// # Errors
-    /// A replayed step that ends in other weights than the ledger says.
+    /// A replayed step produced weights that differ from those recorded in the ledger.
     pub fn advance(&mut self, batch: &Batch) -> Result<(), LearnerError> {
         let RunConfig { objective, teacher, run, .. } = &*self.config;
         if objective.averages() {
@@ -275,7 +275,7 @@ impl Learner<'_> {
         Ok(())
     }
 
-    /// What lies behind an error: a call between ranks that was given up says why in the words of the coordinator or the user.
+    /// Returns an error's root cause: an interrupted collective is replaced by the coordinator's or the user's reason for stopping.
     pub fn cause(&self, error: LearnerError) -> LearnerError {
         self.connection.cause(error)
     }

@@ -1,4 +1,4 @@
-//! Losses of a gradient batch, pack by pack: what ranks tell each other, so that each adds them up in the order of one rank.
+//! Per-pack losses of a gradient batch. Ranks exchange them so that each sums them in the order that a single rank would.
 
 use crate::mismatch::{self, BUCKETS, Spread};
 use quorum_core::objective::Stats;
@@ -59,7 +59,7 @@ impl BatchLosses {
     }
 }
 
-/// Words of one sequence, and of a pack besides its sequences.
+/// Number of `u64` fields that encode one sequence and, below, a pack's header.
 const SEQUENCE: usize = 10;
 const PACK: usize = 5 + BUCKETS;
 

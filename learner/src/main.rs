@@ -66,7 +66,7 @@ fn start(options: &Options) -> anyhow::Result<()> {
     }
     let place = options.place()?;
     if place.world > 1 && !options.uses_torch() {
-        // Before anything else: a build without a way to the other ranks says so at once.
+        // Fail early if this build has no transport to reach the other ranks.
         options.way()?;
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;

@@ -1,4 +1,4 @@
-//! What a step is remembered by: deterministic figures for the ledger, durations beside them, and the Prometheus page.
+//! A step's metrics: deterministic values for the ledger, timings, and the Prometheus page.
 
 use crate::batch::{Batch, Usage};
 use crate::collective::CollectiveError;
@@ -69,7 +69,7 @@ impl StepRecord {
         metric::LEARNER_STALENESS_STEPS.with([]).record_many(lag as f64, self.sequences as usize);
     }
 
-    /// Adds one gradient batch and its optimiser step. One that was skipped is counted and adds to no other figure.
+    /// Adds one gradient batch and its optimiser step. A skipped step is counted but affects no other metric.
     pub fn add(&mut self, losses: &BatchLosses, stats: &StepStats) {
         self.mismatch = mismatch::larger(self.mismatch, losses.mismatch);
         self.mismatched += losses.mismatched;
@@ -94,7 +94,7 @@ impl StepRecord {
         metric::LEARNER_NONFINITE.with(["gradient"]).increment(1);
     }
 
-    /// The learner's figures of `metrics.jsonl`. NaN where the step has nothing of one: no token was trained, no gradient batch counted.
+    /// The learner's metrics for `metrics.jsonl`. A metric is NaN if it is undefined because no token was trained or no gradient batch counted.
     pub fn figures(&self) -> HashMap<String, f64> {
         let stats = &self.sums.stats;
         let per = |sum: f64, n: u64| if n == 0 { f64::NAN } else { sum / n as f64 };
@@ -168,7 +168,7 @@ impl Timer {
 
 /// Shows a finished step on the Prometheus page.
 pub fn export(step: u64, figures: &HashMap<String, f64>, timer: &Timer) {
-    // NaN is a gauge's way to say that there is no value; no rule fires on it.
+    // A gauge without a value is set to NaN, on which no alert rule fires.
     let get = |name: &str| figures.get(name).copied().unwrap_or(f64::NAN);
     metric::LEARNER_STEP.with([]).set((step + 1) as f64);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);

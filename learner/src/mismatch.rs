@@ -1,11 +1,11 @@
-//! Whether log-probs that workers sent are those the learner computes. Between processes on our own kernels with one instruction set they are
-//! equal bit for bit; elsewhere they are equal up to rounding, and a bound says what is too much. Pure.
+//! Compares workers' log-probs with the learner's. They must be bit-identical if both use Quorum's own kernels with the same instruction
+//! set. Otherwise they differ by rounding, which is checked against a bound. Pure.
 
 use crate::batch::{Batch, SampledBy, TrainPack};
 use std::collections::BTreeMap;
 
-/// Who sampled each group of a batch, by slot. `own`: the learner's instruction set if it computes on `cpu`, else empty. What was committed
-/// before is held to the digest it ended with, not to who computed it then.
+/// Returns the worker of each group, by prompt index. `own` is the learner's instruction set if it computes on `cpu`, else empty.
+/// A replayed step is checked against its committed digest instead, so its log-probs need not match exactly.
 pub fn sampled_by(batch: &Batch, own: &str) -> Vec<SampledBy> {
     let of = |item: &crate::batch::Item| SampledBy {
         worker: item.worker.clone(),
@@ -28,13 +28,13 @@ pub struct Differing {
 /// What a gradient batch's comparison found.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Found {
-    /// Groups that should be equal and are not, in slot order: the step cannot be trained.
+    /// Groups that must match exactly but do not, ordered by prompt index. If there are any, the step cannot be trained.
     pub broken: Vec<Differing>,
-    /// Others beyond the bound, in slot order.
+    /// Other groups whose difference exceeds the bound, ordered by prompt index.
     pub beyond: Vec<Differing>,
 }
 
-/// Judges packs (slot, largest difference) of one gradient batch.
+/// Classifies the mismatches of one gradient batch. `packs` yields each pack's prompt index and largest difference.
 pub fn judge(packs: impl Iterator<Item = (usize, Option<f64>)>, by: &[SampledBy], bound: f64) -> Found {
     let mut slots: BTreeMap<usize, f64> = BTreeMap::new();
     for (slot, nats) in packs {

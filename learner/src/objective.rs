@@ -1,4 +1,4 @@
-//! Glue between the pure objectives of core and the engine's trainer: which log-probs go where, the loss mean of a gradient batch, and what each pack adds to its losses.
+//! Connects core's pure objectives to the engine's trainer: routes log-probs, normalises a gradient batch's loss and computes per-pack losses.
 
 use crate::batch::{Outline, Part, TrainPack};
 use crate::losses::{PackLosses, SequencePart};
@@ -8,21 +8,21 @@ use quorum_core::objective::{self, Aggregation, GrpoRule, ObjectiveError, Sequen
 use quorum_core::preference::{DpoRule, Judged, dpo};
 use quorum_engine::PackScores;
 
-/// Log-probs of every pack of the step: `[pack][sequence][token]`, nats. A pack without any belongs to a gradient batch whose numbers are not finite.
+/// Log-probs of a step, indexed `[pack][sequence][token]`, in nats. An empty pack marks a gradient batch with non-finite values.
 pub type LogProbs = Vec<Vec<Vec<f32>>>;
 
 /// The objective of a run.
 #[derive(Debug, Clone)]
 pub enum Rule {
     Grpo(GrpoRule),
-    /// The same with a teacher's word on each token for an advantage; the reference policy is the teacher.
+    /// GRPO with per-token advantages from a teacher. The reference policy is the teacher.
     Distillation(GrpoRule),
     Sft(Aggregation),
     Dpo(DpoRule),
 }
 
 impl Rule {
-    /// As configured.
+    /// Returns the configured objective.
     pub fn of(section: &ObjectiveSection) -> Self {
         match section.kind {
             ObjectiveKind::Grpo => Self::Grpo(section.into()),
@@ -32,7 +32,7 @@ impl Rule {
         }
     }
 
-    /// Divisor of a gradient batch. Flat groups that are not computed count too: leaving out a zero must not change the mean.
+    /// The divisor of a gradient batch's loss. Flat groups count even when they are not computed: skipping a zero must not change the mean.
     pub fn normaliser(&self, outline: &Outline, part: &Part, length_limit: usize) -> f64 {
         let aggregation = match self {
             // Each pair counts once.
@@ -45,7 +45,7 @@ impl Rule {
         if matches!(self, Self::Dpo(_)) { (all / 2.0).max(1.0) } else { all }
     }
 
-    /// Loss of sequence `k` of a pack given its scores; without `old` the policy that sampled is the one being trained.
+    /// Loss of sequence `k` of a pack. If `old` is `None`, the policy being trained is also the sampling policy.
     fn loss(
         &self,
         pack: &TrainPack,
@@ -57,7 +57,7 @@ impl Rule {
     ) -> Result<SequenceLoss, ObjectiveError> {
         match self {
             Self::Sft(aggregation) => Ok(objective::sft(logp, *aggregation, normaliser)),
-            // Its loss is one of two sequences: `pair`.
+            // DPO's loss needs two sequences; see `pair`.
             Self::Dpo(rule) => Err(ObjectiveError::NoReference(rule.beta)),
             Self::Grpo(rule) | Self::Distillation(rule) => {
                 let advantage = pack.sequences.get(k).map_or(0.0, |s| s.advantage);
@@ -75,19 +75,19 @@ impl Rule {
 pub struct GradientBatch<'a> {
     pub rule: &'a Rule,
     pub packs: &'a [TrainPack],
-    /// Of the same packs; none = ratio exactly 1.
+    /// Log-probs of the same packs under the sampling policy. `None` means an importance ratio of exactly 1.
     pub old: Option<&'a [Vec<Vec<f32>>]>,
     pub reference: Option<&'a [Vec<Vec<f32>>]>,
     pub normaliser: f64,
 }
 
 impl GradientBatch<'_> {
-    /// Whether every log-prob that it needs is a number.
+    /// Whether all the old and reference log-probs are finite.
     pub fn is_finite(&self) -> bool {
         [self.old, self.reference].into_iter().flatten().flatten().all(|pack| !pack.is_empty())
     }
 
-    /// dL/dlogp of pack `i`. An objective that cannot be formed gives the wrong shape, which the trainer refuses by name.
+    /// Returns dL/dlogp of pack `i`. If the loss cannot be computed the result is empty, which the trainer rejects as a shape error.
     pub fn gradient(&self, i: usize, scores: &PackScores) -> Vec<Vec<f32>> {
         self.losses(i, scores).map(|losses| losses.into_iter().map(|l| l.grad).collect()).unwrap_or_default()
     }
@@ -105,7 +105,7 @@ impl GradientBatch<'_> {
         scores.logprobs.iter().enumerate().map(one).collect()
     }
 
-    /// The losses of a pack that is a pair, the better response first.
+    /// The DPO losses of a pack that holds a preference pair, the preferred response first.
     fn pair(&self, i: usize, scores: &PackScores, rule: &DpoRule) -> Result<Vec<SequenceLoss>, ObjectiveError> {
         let reference = self.reference.and_then(|table| table.get(i)).ok_or(ObjectiveError::NoReference(rule.beta))?;
         let ([better, worse], [first, second]) = (scores.logprobs.as_slice(), reference.as_slice()) else {
@@ -115,16 +115,16 @@ impl GradientBatch<'_> {
         dpo(judged(better, first), judged(worse, second), rule, self.normaliser).map(Vec::from)
     }
 
-    /// What each pack adds to the losses of the batch.
+    /// Returns each pack's contribution to the batch's losses.
     ///
     /// # Errors
-    /// Log-probs of different lengths.
+    /// The log-probs of a sequence differ in length.
     pub fn pack_losses(&self, scores: &[PackScores]) -> Result<Vec<PackLosses>, ObjectiveError> {
         let one = |(i, scores): (usize, &PackScores)| {
             let part = |l: SequenceLoss| SequencePart { policy: l.policy, kl: l.kl, stats: l.stats };
             let sequences = self.losses(i, scores)?.into_iter().map(part).collect();
             let entropy = scores.entropy.iter().flatten().map(|h| f64::from(*h)).sum::<f64>();
-            // Ours are those of the weights that sampled: before the first update of the step.
+            // Compare the worker's log-probs with those of the sampling weights, from before the step's first update.
             let ours = self.old.and_then(|old| old.get(i)).unwrap_or(&scores.logprobs);
             let compared = self.packs.get(i).filter(|_| !matches!(self.rule, Rule::Sft(_)));
             let mismatch = compared.and_then(|p| mismatch::of_pack(p, ours));

@@ -10,10 +10,11 @@ pub fn of_item(sequences: &[Sequence], config: &RunConfig) -> Vec<u32> {
     passes(sequences, if together { 0 } else { config.train.micro_batch_tokens })
 }
 
-/// The pass of each sequence, counted from 0 inside its view: in sample order, as many a pass as fit into `limit` tokens; 0 = no limit. A longer one goes alone.
+/// Returns each sequence's pass, counted from 0 within its augmentation. Passes are filled in sample order up to `limit` tokens
+/// (0 = no limit). A sequence longer than the limit gets its own pass.
 fn passes(sequences: &[Sequence], limit: u32) -> Vec<u32> {
     let limit = if limit == 0 { usize::MAX } else { limit as usize };
-    // Pass and tokens in it, by view.
+    // The current pass and its token count, by augmentation.
     let mut open: BTreeMap<u32, (u32, usize)> = BTreeMap::new();
     let place = |s: &Sequence| {
         let (pass, tokens) = open.entry(s.view).or_default();

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// Largest chunk, bytes.
 const CHUNK: usize = 1 << 20;
-/// A whole upload may take this long, and be repeated for as long as `PATIENCE`.
+/// Deadline of one whole upload. Retries are bounded separately, by the caller's timeout.
 const CALL: Duration = Duration::from_secs(600);
 
 /// Whose weights are published.
@@ -36,7 +36,7 @@ pub async fn publish(
     send(session, version, patience, || chunks(session, whose, weights.clone(), version, digest.to_owned())).await
 }
 
-/// Tells the coordinator of a version whose files are in the run directory.
+/// Notifies the coordinator of a version whose files are already in the run directory.
 pub(crate) async fn announce(session: &Session, whose: Whose, version: u64, digest: &str) -> Result<(), LearnerError> {
     let message = v1::PublishChunk {
         caller: Some(session.caller(format!("version-{version}"))),
@@ -80,7 +80,7 @@ pub(crate) async fn commit(session: &Session, request: &v1::CommitRequest) -> Re
     Err(LearnerError::NotAccepted { what: format!("the commit of step {}", request.version), reason: reply.reason })
 }
 
-/// The chunks of a slab, made one by one as they are sent.
+/// Splits the flat weights into chunks, lazily as they are sent.
 fn chunks(
     session: &Session,
     whose: Whose,

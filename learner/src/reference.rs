@@ -12,7 +12,7 @@ pub enum Reader {
     Reference,
 }
 
-/// The engine's view of packs.
+/// Converts packs to the engine's borrowed form.
 pub fn packs<'a>(packs: &'a [TrainPack], reader: Reader) -> Vec<Pack<'a>> {
     let prompt = |p: &'a TrainPack| if reader == Reader::Policy { &*p.prompt } else { &*p.reference };
     let said = |p: &'a TrainPack| p.sequences.iter().map(|s| s.tokens.as_slice()).collect();

@@ -1,4 +1,4 @@
-//! The checkpoint of a step. A full disk is waited for, and the coordinator told of it.
+//! Writes a step's checkpoint. If the disk is full, reports that to the coordinator and waits for free space.
 
 use crate::backend::{Finish, Saved};
 use crate::batch::Batch;
@@ -22,7 +22,7 @@ pub(crate) enum Background {
 }
 
 impl Learner<'_> {
-    /// Writes a checkpoint if this step makes one; on a full disk as soon as there is room. `None` also for one that is written in the background.
+    /// Writes a checkpoint if one is due, waiting for free space if the disk is full. `None` if none is due or it is written in the background.
     ///
     /// # Errors
     /// Names the file that could not be written.

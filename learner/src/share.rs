@@ -1,6 +1,6 @@
 //! Which part of a gradient batch a rank computes: whole lanes, so that each lane sums what it sums in a learner of one rank, or an equal part of the tokens.
 
-/// The place of one rank in its group.
+/// A rank's position in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Share {
     pub rank: usize,

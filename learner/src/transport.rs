@@ -12,15 +12,15 @@ pub struct WorldRank {
     pub world: u32,
 }
 
-/// Variables that say rank and world: Open MPI, MPICH and others by PMI, Slurm.
+/// Environment variables that give the rank and world size: Open MPI, PMI (MPICH and others) and Slurm.
 const RANKS: [&str; 4] = ["OMPI_COMM_WORLD_RANK", "PMIX_RANK", "PMI_RANK", "SLURM_PROCID"];
 const WORLDS: [&str; 3] = ["OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "SLURM_NTASKS"];
 
 impl WorldRank {
-    /// What was asked for, else what the environment says, else alone.
+    /// Uses the given rank and world size, else those in the environment, else a single rank.
     ///
     /// # Errors
-    /// A rank that is not below the world.
+    /// The rank is not less than the world size.
     pub fn of(
         rank: Option<u32>,
         world: Option<u32>,
@@ -64,10 +64,10 @@ impl Transport {
         }
     }
 
-    /// What is wanted, if this build has it. Without a wish, ranks on GPUs speak NCCL and all others MPI, as far as the build goes.
+    /// Returns the requested transport if this build has it. `Auto` prefers NCCL on GPUs and MPI otherwise, among those that are built.
     ///
     /// # Errors
-    /// Names the build command.
+    /// No suitable transport is built in; the error gives the build command.
     pub fn choose(wanted: Wanted, on_gpu: bool) -> Result<Self, LearnerError> {
         let built = |transport: &Self| match transport {
             Self::Mpi => cfg!(feature = "mpi"),

@@ -28,7 +28,7 @@ impl Learner<'_> {
     pub(crate) fn usable_batch(&mut self) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
         for _ in 0..PATIENCE {
             let Some((head, items)) = self.connection.next_batch(self.step)? else { return Ok(None) };
-            // What was committed was trained on, and worked responses come from the data: nobody samples either again.
+            // Replayed steps were already trained on, and supervised responses come from the data, so neither can be resampled.
             let sampled = self.config.objective.kind.samples() && head.expected_digest.is_empty();
             let (vocabulary, forbidden) = (self.model.config.text.vocab_size, &self.policy.forbidden);
             let refused = if sampled { unusable(&items, vocabulary, forbidden) } else { Vec::new() };

@@ -1,5 +1,5 @@
-//! The optimiser step of a group: each rank owns a stretch of the slab, adds the gradient there, holds the moments of it, moves the weights of it, and gets
-//! the other stretches from their owners (ZeRO, stages 1 and 2).
+//! The sharded optimiser step (ZeRO stages 1 and 2). Each rank owns a shard of the flat parameters: it sums that shard's gradient, holds
+//! its moments and updates its weights, then gathers the other shards from their owners.
 
 use crate::collective::{Collective, CollectiveError, shares};
 use crate::share::Share;
@@ -27,14 +27,14 @@ pub struct Zero {
     reduction: Reduction,
     /// The stretch of each rank.
     ranges: Vec<Range<usize>>,
-    /// Sum over all lanes of the own stretch; empty on one rank, where the trainer's own slab serves.
+    /// Gradient of this rank's shard, summed over all lanes. Empty with a single rank, which uses the trainer's own buffer.
     gradient: Vec<f32>,
     /// Time spent with the other ranks since it was last taken.
     spent: Duration,
 }
 
 impl Zero {
-    /// For a slab of `total` elements.
+    /// Shards `total` flat parameters across the ranks.
     pub fn new(total: usize, share: Share, reduction: Reduction) -> Self {
         let ranges = shares(total, share.world);
         let own = ranges.get(share.rank).filter(|_| share.world > 1).map_or(0, Range::len);
@@ -51,7 +51,7 @@ impl Zero {
         &self.gradient
     }
 
-    /// Time spent in collectives since this was last asked.
+    /// Returns the time spent in collectives since the last call.
     pub fn take_spent(&mut self) -> Duration {
         std::mem::take(&mut self.spent)
     }

@@ -36,7 +36,7 @@ pub(crate) trait Backend {
     /// Drops the gradient.
     fn clear(&mut self) -> Result<(), LearnerError>;
 
-    /// Clips and takes one AdamW step. Also returns the time spent with other ranks, where that can be told apart.
+    /// Clips the gradient and takes one AdamW step. Also returns the time spent communicating with other ranks, if it is measured separately.
     fn step(&mut self, cx: Context<'_>, part: &Part, rate: f32) -> Result<(StepStats, Duration), LearnerError>;
 
     /// Moves a teacher's weights towards the policy's.

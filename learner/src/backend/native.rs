@@ -33,7 +33,7 @@ pub(crate) struct Native {
 }
 
 impl Native {
-    /// With the frozen weights in place.
+    /// Creates the backend and loads the frozen weights.
     pub fn open(cx: Context<'_>, options: &Options, optim: AdamW) -> Result<Self, LearnerError> {
         let (config, share, source, at) = (cx.config, cx.group.share(), cx.frozen()?, |e| cx.engine(e));
         let (devices, threads) = (options.device.clone(), options.threads(config));
@@ -63,7 +63,7 @@ impl Native {
 impl Backend for Native {
     fn load(&mut self, cx: Context<'_>, named: &[v1::CheckpointRef]) -> Result<u64, LearnerError> {
         let (config, owned) = (cx.config, self.zero.owned());
-        // Room first, or a rollback would hold all twice. Zeros take none until they are written, and are the start model's moments.
+        // Free the old state first, or a rollback would hold two copies. Zeros use no memory until written, and are the start model's moments.
         (self.weights, self.reference) = Default::default();
         self.trainer.restore(vec![0.0; owned.len()], vec![0.0; owned.len()], 0).map_err(|e| cx.engine(e))?;
         let origin = Origin { run_id: &cx.connection.session.reply.run_id, config_digests: &cx.config_digests() };

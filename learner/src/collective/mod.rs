@@ -1,7 +1,7 @@
-//! What learner ranks say to each other, behind one small trait. No algorithm of our own: every implementation hands the work to a library.
+//! Communication between learner ranks, behind one small trait. Every implementation delegates the algorithms to a library.
 //!
-//! All ranks make the same calls in the same order, each with arguments that fit the others'. A call ends with a result, or with an
-//! error after its deadline or as soon as the run no longer wants this process; after an error the group is of no use and must form anew.
+//! All ranks make the same calls in the same order, with matching arguments. A call returns a result, or fails at its deadline or as
+//! soon as the run no longer needs this process. After an error the group is unusable and must be formed again.
 
 #[cfg(feature = "mpi")]
 mod mpi;
@@ -21,7 +21,7 @@ use std::ops::Range;
 /// Elements that are never split between two ranks; a multiple of what the optimiser's kernels take at once.
 pub const BLOCK: usize = 4096;
 
-/// The stretch of a slab of `total` elements that each of `world` ranks owns: whole blocks, equally many; the last owners get less or nothing.
+/// Splits `total` flat parameters into one range per rank, each with the same number of whole blocks. The last ranges may be shorter or empty.
 pub fn shares(total: usize, world: usize) -> Vec<Range<usize>> {
     let share = total.div_ceil(BLOCK).div_ceil(world.max(1)) * BLOCK;
     (0..world).map(|rank| (rank * share).min(total)..((rank + 1) * share).min(total)).collect()
@@ -50,7 +50,7 @@ pub trait Collective {
         out: &mut [f32],
     ) -> Result<(), CollectiveError>;
 
-    /// Brings every rank's stretch of `slab` to all ranks: `slab[ranges[r]]` becomes rank r's, everywhere.
+    /// Copies every rank's shard of `params` to all ranks: afterwards `params[ranges[r]]` holds rank r's values everywhere.
     ///
     /// # Errors
     /// As for `reduce_scatter`.
@@ -69,7 +69,7 @@ pub trait Collective {
     /// As for `reduce_scatter`.
     fn all_gather_bytes(&mut self, mine: &[u8]) -> Result<Vec<Vec<u8>>, CollectiveError>;
 
-    /// Returns once every rank has come here; `name` says where in errors.
+    /// Returns once every rank has reached the barrier. `name` identifies it in errors.
     ///
     /// # Errors
     /// As for `reduce_scatter`.
@@ -82,10 +82,10 @@ pub trait Collective {
     fn can_form_again(&self) -> bool;
 }
 
-/// Checks that `ranges` has one stretch a rank, in order, inside `total`.
+/// Checks that `ranges` has one range per rank, in order and within `total`.
 ///
 /// # Errors
-/// Says what does not fit.
+/// Describes the mismatch.
 pub fn check_ranges(
     operation: &'static str,
     ranges: &[Range<usize>],

@@ -142,7 +142,7 @@ impl Collective for Mpi {
             let tables = vec![lengths, places];
             let (_, all) = self.staged(CALL, started, mine, total, tables, |s, r, t, comm, request| unsafe {
                 let kind = ffi::RSMPI_FLOAT;
-                // SAFETY: as in `reduce_scatter`; lengths and places describe the receiving buffer.
+                // SAFETY: as in `reduce_scatter`; the lengths and offsets describe the receiving buffer.
                 ffi::MPI_Iallgatherv(s, own, kind, r, t[0], t[1], kind, comm, request)
             })?;
             let mut rest = all.as_slice();
@@ -172,7 +172,7 @@ impl Collective for Mpi {
         let tables = vec![out, out_at, back, back_at];
         let (_, all) = self.staged(CALL, started, send.concat(), total, tables, |s, r, t, comm, request| unsafe {
             let kind = ffi::RSMPI_FLOAT;
-            // SAFETY: as in `reduce_scatter`; lengths and places describe both buffers.
+            // SAFETY: as in `reduce_scatter`; the lengths and offsets describe both buffers.
             ffi::MPI_Ialltoallv(s, t[0], t[1], kind, r, t[2], t[3], kind, comm, request)
         })?;
         let mut rest = all.as_slice();

@@ -73,7 +73,7 @@ fn as_trl(case: &Value) -> bool {
     case["name"] == "preferences" || case["name"] == "supervised"
 }
 
-/// Figures of each step, then what the two steps did to each tensor.
+/// Compares each step's metrics, then each tensor's change over the two steps.
 fn compare(case: &Value, outcome: &Outcome, model: &Checkpoint) {
     let name = case["name"].as_str().unwrap();
     outcome.result.as_ref().unwrap();

@@ -6,7 +6,7 @@ use quorum_learner::encode::is_computed;
 use quorum_learner::objective::Rule;
 use quorum_learner::share::Share;
 
-/// Two packs a slot, but none for the slots in `without`.
+/// Two packs per prompt, except for the prompt indices in `without`.
 fn outline(prompts: usize, without: &[usize]) -> Outline {
     let packs = (0..prompts).filter(|s| !without.contains(s)).flat_map(|s| [(s, 0, 0), (s, 1, 0)]).collect();
     Outline { packs, prompts, counted: (0..prompts).map(|s| (s, s + 1)).collect(), tokens: None }

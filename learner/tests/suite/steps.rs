@@ -24,7 +24,7 @@ fn worker_and_learner_agree_bit_for_bit_on_every_view() {
     assert_eq!(inside.weights[&0], start, "version 0 is the model as it is");
     assert_ne!(inside.weights[&1], start);
     assert_eq!(slab_digest(&inside.weights[&1]), inside.commits[0].weights_digest);
-    // The comparison can fail: another view is another image.
+    // Check that the comparison can fail: a different augmentation gives a different image.
     let mut shifted = items.clone();
     for c in shifted[0].group.as_mut().unwrap().completions.iter_mut().filter(|c| c.view == 1) {
         c.view = 0;
@@ -108,7 +108,7 @@ fn dropped_and_quarantined_groups_move_nothing() {
     let start = slab_digest(&checkpoint().load_weights().unwrap());
     assert_eq!(outcome.digest(0), start, "nothing to learn leaves the weights as they are");
     assert_eq!((outcome.metric(0, "groups_dropped"), outcome.metric(0, "groups_zero_variance")), (1.0, 2.0));
-    // By majority vote, answers without a box pay nobody. A step that trained no token has no figures of any, and its weights are a version like all.
+    // Under majority vote, unboxed answers give no reward signal. A step that trains no token has no token metrics, but still makes a version.
     config.rollout.reward = RewardSource::Majority;
     let outcome = one_step(&config, &items, 1);
     assert_eq!((outcome.metric(0, "groups_dropped"), outcome.metric(0, "tokens")), (3.0, 0.0));
@@ -153,7 +153,7 @@ fn a_worker_that_computes_alike_and_differs_is_named_and_nothing_is_trained() {
     assert_eq!(one_step(&config, &items, 1).metric(0, "mismatch_nats"), 0.0);
     for parts in [1, 2] {
         config.optim.gradient_batches = parts;
-        // One unit in the last place is enough; the group that differs most is named first.
+        // A difference of one ULP is enough. The group that differs most is named first.
         let mut false_items = items.clone();
         shift(&mut false_items, 2, 0.0);
         let outcome = one_step(&config, &false_items, 1);
@@ -203,7 +203,7 @@ fn groups_that_cannot_be_trained_on_are_sent_back_and_leave_no_trace() {
     assert_eq!(refused.iter().map(|r| r.0).collect::<Vec<_>>(), [0, 1, 2]);
     assert!(refused[0].1.contains("token 1000000000") && refused[2].1.contains("not finite"), "{refused:?}");
     drop(inside);
-    // A coordinator that does not mend them is not asked for ever.
+    // The learner gives up if the coordinator never replaces the invalid groups.
     let error = step_sampled_again(&config, &spoilt, &[]).result.unwrap_err().to_string();
     assert!(error.contains("step 1") && error.contains("cannot be trained on"), "{error}");
 }
@@ -340,7 +340,7 @@ fn masked_responses_count_in_the_baseline_and_teach_nothing() {
 #[test]
 fn after_a_rollback_a_step_is_that_of_a_learner_that_never_went_astray() {
     let (mut config, dir) = (training(), tempfile::tempdir().unwrap());
-    // Views differ from step to step.
+    // Augmentations differ from step to step.
     config.view.count = 1;
     let items = sample(&config);
     let step = |step, change: v1::BatchHead| {

@@ -72,7 +72,7 @@ impl Channel {
         Ok((serde_json::from_slice(&head).map_err(io::Error::from)?, data))
     }
 
-    /// Repeats `transfer`, which is told how many bytes are done, until all are.
+    /// Calls `transfer` with the number of bytes done so far, until all `bytes` are transferred.
     fn all(&self, bytes: usize, mut transfer: impl FnMut(usize) -> io::Result<usize>) -> Result<(), Failure> {
         let (start, mut done) = (Instant::now(), 0);
         while done < bytes {

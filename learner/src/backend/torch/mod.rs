@@ -41,7 +41,7 @@ pub(crate) struct Torch {
 }
 
 impl Torch {
-    /// With the frozen weights in place.
+    /// Creates the backend and loads the frozen weights.
     pub fn open(cx: Context<'_>, python: Rc<Python>, options: &Options, optim: AdamW) -> Result<Self, LearnerError> {
         let train = &cx.config.train;
         let (rows, logits) = match options.device.is_cuda() {
@@ -89,7 +89,7 @@ impl Torch {
         Ok(torch)
     }
 
-    /// Does `work` with a teacher's weights in the policy's place.
+    /// Runs `work` with a teacher's weights swapped in for the policy's.
     fn as_teacher<T>(
         &self,
         teacher: Teacher,

@@ -13,7 +13,7 @@ const SPINS: u32 = 200;
 const PAUSES: [Duration; 2] = [Duration::from_micros(50), Duration::from_millis(1)];
 /// How often deadline and interrupt are looked at.
 const LOOK: Duration = Duration::from_millis(50);
-/// Tag of the words that every rank sends to every other before a call.
+/// MPI tag of the roll-call message that every rank sends to every other before a call.
 const ROLL_CALL: c_int = 7;
 
 /// A call of the library that was begun.
@@ -31,7 +31,7 @@ fn begin(f: impl FnOnce(*mut MPI_Request) -> c_int) -> Begun {
 }
 
 impl Mpi {
-    /// Waits for a call; `late` says who has not come.
+    /// Waits for a call to complete. `late` lists the ranks that have not arrived.
     fn finish(
         &mut self,
         operation: &str,
@@ -77,7 +77,7 @@ impl Mpi {
         }
     }
 
-    /// Every rank tells every other which call it is at, so that a deadline can name who is missing and no two calls are mixed up.
+    /// Exchanges the current call's number and kind between all ranks, so that a timeout can name missing ranks and mismatched calls are caught.
     pub(super) fn roll_call(&mut self, operation: &'static str, started: Instant) -> Result<(), CollectiveError> {
         if self.broken {
             let reason = "an earlier call of this group failed".into();
@@ -97,7 +97,7 @@ impl Mpi {
         let mut speaking = Vec::new();
         for other in others {
             let place = heard.as_mut_ptr().wrapping_add(other).cast();
-            // SAFETY: `heard` holds one pair of words a rank and lives until the requests have completed, or for ever.
+            // SAFETY: `heard` holds two `u64`s per rank and lives until the requests have completed, or is leaked.
             let begun =
                 begin(|r| unsafe { ffi::MPI_Irecv(place, words, kind_of_word, other as c_int, ROLL_CALL, comm, r) });
             listening.push((other, begun));
@@ -119,7 +119,7 @@ impl Mpi {
         }
         let strange =
             heard.iter().enumerate().find(|(r, said)| *r != self.rank && **said != word).map(|(r, s)| (r, s[0]));
-        // SAFETY: all requests have completed, nobody else holds these boxes.
+        // SAFETY: all requests have completed, so nothing else refers to these boxes.
         unsafe {
             ManuallyDrop::drop(&mut sent);
             ManuallyDrop::drop(&mut heard);
@@ -146,7 +146,7 @@ impl Mpi {
         let begun = begin(|r| call(send.as_ptr().cast(), out.as_mut_ptr().cast(), &addresses, self.comm, r));
         // The roll call was answered by all: who is late now is not known.
         self.finish(operation, started, begun, Vec::new)?;
-        // SAFETY: the call has completed, nobody else reads the tables; dropped once.
+        // SAFETY: the call has completed, so nothing else reads the tables; they are dropped once.
         unsafe { ManuallyDrop::drop(&mut tables) };
         Ok((ManuallyDrop::into_inner(send), ManuallyDrop::into_inner(out)))
     }
@@ -160,7 +160,7 @@ fn arrived(request: MPI_Request) -> bool {
     code == ffi::MPI_SUCCESS as c_int && done != 0
 }
 
-/// The library's words for an error.
+/// MPI's message for an error code.
 fn text(code: c_int) -> String {
     let mut buffer = vec![0u8; ffi::MPI_MAX_ERROR_STRING as usize + 1];
     let mut length: c_int = 0;

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::Instant;
 
 const F32: usize = size_of::<f32>();
-/// Of a rank's stretch: the model needs the room.
+/// Elements of a rank's shard that are staged on the GPU at once; bounded to leave memory for the model.
 const STAGE: usize = quorum_core::footprint::GPU_STRETCH;
 
 /// The part of a stretch from its element `at` on, `count` long at most.
@@ -59,7 +59,7 @@ impl Collective for Nccl {
             }
             let own = self.0.rank() * count * F32;
             self.0.call(NAME, start, |nccl, communicator, stream| {
-                // SAFETY: the buffer holds `world` stretches and stays until the stream is idle; in place as NCCL allows it.
+                // SAFETY: the buffer holds `world` shards and lives until the stream is idle; NCCL allows this in-place layout.
                 unsafe {
                     (nccl.reduce_scatter)(at(buffer, 0), at(buffer, own), count, FLOAT, SUM, communicator, stream)
                 }

@@ -1,4 +1,4 @@
-//! What is told of a step, by hand.
+//! A step's metrics, checked against values worked out in advance.
 
 use crate::edges::{batches::read, config, item, options};
 use crate::learning::support::{checkpoint, process::Page};

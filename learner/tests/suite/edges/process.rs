@@ -1,4 +1,4 @@
-//! The executable and its connection against a coordinator that says what the test wants.
+//! The learner executable and its connection, tested against a scripted coordinator.
 
 use crate::edges::{config, group, options, steps};
 use crate::learning::support::process::{Page, end, member, stays};

@@ -46,7 +46,7 @@ impl Outcome {
         &self.commits[step].weights_digest
     }
 
-    /// All figures of a step, bit for bit: NaN says that there is none, and equals itself here.
+    /// A step's metrics as bit patterns, so that NaN (no value) compares equal to itself.
     pub fn figures(&self, step: usize) -> std::collections::BTreeMap<&str, u64> {
         self.commits[step].metrics.iter().map(|(name, value)| (name.as_str(), value.to_bits())).collect()
     }
@@ -163,7 +163,7 @@ pub fn learn_model(
     learn_from(model, fake, device, config, dir.path(), start, batches, ranks, 1)
 }
 
-/// One step from which groups that are sent back are replaced by `again`, in slot order.
+/// Runs one step in which refused groups are replaced by those of `again`, ordered by prompt index.
 pub fn step_sampled_again(config: &RunConfig, items: &[v1::BatchItem], again: &[v1::BatchItem]) -> Outcome {
     let (dir, fake) = (tempfile::tempdir().unwrap(), fake(config));
     fake.inside().sampled_again = again.to_vec();

@@ -1,4 +1,4 @@
-//! The C libraries beside this file in place of the driver's and NCCL's, whose ranks are threads of one process.
+//! Replaces the CUDA driver and NCCL with the fake C libraries beside this file. Ranks are threads of one process.
 #![allow(dead_code)]
 
 use std::path::Path;
