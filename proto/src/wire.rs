@@ -1,11 +1,11 @@
-//! The only place where wire messages and domain types meet.
+//! All conversions between wire messages and domain types.
 
 use crate::v1;
 use quorum_core::group::Group;
 use quorum_core::purpose::Purpose;
 use quorum_core::types::{Completion, Finish, Sampling, Span};
 
-/// A message that does not say what it must.
+/// A message with a missing or invalid field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed message: {0}")]
 pub struct WireError(pub String);
@@ -20,7 +20,7 @@ impl From<Purpose> for v1::Purpose {
     }
 }
 
-/// Reads a purpose field.
+/// Parses a message's `purpose` field into a task kind.
 pub fn purpose(value: i32) -> Result<Purpose, WireError> {
     let known = Purpose::ALL.into_iter().find(|p| i32::from(p.key()) + 1 == value);
     known.ok_or_else(|| WireError(format!("purpose {value} is not known")))

@@ -1,4 +1,4 @@
-//! The checked-in code is what the `.proto` files say. Needs no protoc.
+//! Checks that the checked-in generated code matches the `.proto` files. Does not need protoc.
 
 use std::path::Path;
 
