@@ -43,7 +43,7 @@ const NESTS: [(&str, &str); 8] = [
     ("(1,", ",2)"),
 ];
 
-/// Prints the figures, one JSON line each.
+/// Prints the measurements, one JSON line each.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     let pairs = pairs()?;
     let (latex, plain): (Vec<Pair>, Vec<Pair>) =

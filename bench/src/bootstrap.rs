@@ -1,4 +1,4 @@
-//! Paired bootstrap over questions. Percentile intervals, seeded, so that a figure can be made again.
+//! Paired bootstrap over questions, with percentile intervals. Seeded, so that results are reproducible.
 
 use quorum_core::seed::Stream;
 use serde::Serialize;

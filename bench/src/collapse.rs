@@ -1,5 +1,5 @@
-//! Collapses that are provoked, and healthy runs beside them: how far training without labels falls, when the sentinel would have ended it, and how good the
-//! checkpoint is that it would have kept. The runs go on to their end; what the sentinel says is a function of their steps, and it is asked twice: without held-out answers, and with them.
+//! Provoked collapses beside healthy runs: how far accuracy falls without labels, when the sentinel would have stopped the run, and how good its
+//! chosen checkpoint is. Runs continue to their end, and the sentinel is replayed on their steps twice: without and with held-out answers.
 
 use crate::gain::{build, cargo, coordinator, finish};
 use anyhow::{Context, ensure};
@@ -91,7 +91,7 @@ struct Line {
     /// By the votes alone.
     #[serde(flatten)]
     unlabelled: Tripped,
-    /// Where it is told these accuracies, too.
+    /// The sentinel's result when it also gets the held-out accuracies.
     labelled: Tripped,
     /// Steps that rolled back, and to which version.
     rollbacks: Vec<(u64, u64)>,
@@ -126,7 +126,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A seed model that was warmed up without views, made if it is not there.
+/// Returns a seed model that was warmed up without augmentations, creating it if needed.
 fn narrow(out: &Path) -> anyhow::Result<PathBuf> {
     let (fresh, warm, model) = (out.join("fresh-model"), out.join("warmup"), out.join("narrow-model"));
     if model.exists() {

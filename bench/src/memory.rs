@@ -1,5 +1,5 @@
-//! Peak memory of a training step and the time to load weights. Each figure of `memory` is of a process of its own that does two whole steps
-//! (forward, backward, AdamW) of one batch; the weights are made up at the shapes of Qwen2.5-0.5B, or read from a model directory.
+//! Peak memory of a training step, and the time to load weights. Each `memory` measurement runs two whole steps (forward, backward,
+//! AdamW) of one batch in its own process. The weights are synthetic, with the shapes of Qwen2.5-0.5B, or read from a model directory.
 
 use anyhow::{Context, ensure};
 use quorum_core::config::{LoraSection, Precision, TrainSection};
@@ -204,7 +204,7 @@ pub struct LoadArgs {
     threads: usize,
 }
 
-/// Times of reading the weights' files (warm), of loading them as an f32 slab for full training, and as frozen weights for LoRA.
+/// Times reading the weight files (warm cache), loading them as flat f32 parameters for full training, and loading them frozen for LoRA.
 pub fn load(args: &LoadArgs) -> anyhow::Result<()> {
     tune_allocator();
     let model = Checkpoint::open(&args.model)?;

@@ -1,5 +1,5 @@
-//! What this processor can do at most: multiply-adds in registers and reads from memory, one core and all of them. Shares of it say how
-//! far a figure of speed is from the end.
+//! This processor's peak rates of in-register multiply-adds and memory reads, on one core and on all. They show how far a measured
+//! speed is from the hardware limit.
 
 use crate::speed::cpu_seconds;
 use quorum_engine::instruction_set;

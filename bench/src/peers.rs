@@ -165,7 +165,7 @@ fn spread(mut ratios: Vec<f64>) -> String {
 fn row(rounds: usize, work: &str, mut ours: Command, peer: &str, mut theirs: Command) -> anyhow::Result<()> {
     let (mut own, mut other, mut ratios, mut shares) = (vec![], vec![], vec![], vec![]);
     for round in 0..rounds {
-        // Who is first changes, so that a machine that grows slower favours nobody.
+        // Alternate the order, so that a machine that slows down favours neither side.
         let (a, b) = if round % 2 == 0 {
             let a = line(&mut ours)?;
             (a, line(&mut theirs)?)

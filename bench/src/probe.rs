@@ -37,11 +37,11 @@ pub struct Args {
 #[derive(Clone, Copy)]
 enum Change {
     None,
-    /// Each image is replaced by a view of it.
+    /// Each image is replaced by an augmented copy.
     View(ViewConfig),
-    /// The images show nothing: what can be known of an answer is in the question's words.
+    /// The images are blank, so only the question's text carries information about the answer.
     Blank,
-    /// Twice the result is asked for, which the model was never taught.
+    /// The question asks for twice the result, which the model was never trained on.
     Doubled,
 }
 
@@ -127,7 +127,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
 fn probe(sets: &[String], workers: u32) -> anyhow::Result<Value> {
     let mut command = Command::new(coordinator()?);
     command.args(sets.iter().flat_map(|set| ["--set", set]));
-    // Its status is the verdict.
+    // The exit status encodes the probe's conclusion, so it is not checked.
     let out = command.args(["probe", "--json", "--prompts", "256", "--workers", &workers.to_string()]).output()?;
     serde_json::from_slice(&out.stdout).with_context(|| String::from_utf8_lossy(&out.stderr).into_owned())
 }

@@ -1,4 +1,4 @@
-//! CPU time of a frozen vision tower on one view of an image, on one thread: computed, and read from the cache.
+//! Single-thread CPU time of a frozen vision tower on one augmentation of an image, computed and read from the cache.
 
 use crate::speed::cpu_seconds;
 use anyhow::{Context, ensure};

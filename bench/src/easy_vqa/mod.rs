@@ -101,7 +101,7 @@ struct Parts<'a> {
     unlabelled: Vec<&'a Picture>,
 }
 
-/// The warm-up takes images of which the labels say what they show.
+/// Splits the images into parts. The warm-up gets images whose content can be derived from their labels.
 fn deal<'a>(train: &'a [Picture], args: &Args) -> Result<Parts<'a>> {
     let order = Stream::named("easy-vqa deck", &[args.seed]).permutation(train.len());
     let mut parts = Parts { warmup: Vec::new(), validation: Vec::new(), unlabelled: Vec::new() };

@@ -1,5 +1,5 @@
-//! Weights by broadcast: the real coordinator service, the learner's and the workers' sides, and C libraries in place of the driver's and NCCL's, which
-//! stand in for device memory, too. What NCCL and a GPU really do is not shown here.
+//! Tests weight broadcast with the real coordinator service, learner side and worker side. Fake C libraries replace the CUDA driver, NCCL
+//! and device memory, so this does not show how real NCCL or a GPU behaves.
 
 #[path = "../../../learner/tests/suite/nccl_fake/mod.rs"]
 mod nccl_fake;
@@ -108,7 +108,7 @@ async fn workers_of_the_fabric_take_a_version_together() {
             assert_eq!(scene.take(&mut a, version, &slab).await, nccl());
             assert_eq!(scene.take(&mut b, version, &slab).await, nccl());
             assert_eq!(scene.take(&mut other, version, &slab).await, ("grpc", String::new()));
-            // The coordinator has no room for another, and who took part hands the version on.
+            // The coordinator's fan-out is used up, so a worker that took part in the broadcast relays the version.
             let mut late = scene.worker(&format!("late-{version}"), "another").await;
             let (transport, source) = scene.take(&mut late, version, &slab).await;
             assert!(transport == "relay" && ["a", "b"].contains(&source.as_str()), "{transport} from {source}");

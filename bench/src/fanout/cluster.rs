@@ -38,8 +38,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Serves slabs of `elements` values from the scratch directory `dir`; `sets` are settings. With `rate`, bytes a second, its answers
-    /// go through a network card of that speed.
+    /// Serves weights of `elements` values from the scratch directory `dir`; `sets` are configuration overrides. If `rate` is given, in
+    /// bytes per second, responses go through a simulated network card of that speed.
     pub async fn start(dir: &Path, elements: usize, sets: &[String], rate: Option<f64>) -> anyhow::Result<Self> {
         std::fs::create_dir_all(dir)?;
         let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../assets/data/validation.parquet");
@@ -95,7 +95,7 @@ impl Cluster {
         Ok(Self { url, weights, elements, precision, _proxy: proxy, _handle: handle, _server: server, dir })
     }
 
-    /// Publishes `slab` as `version`.
+    /// Publishes `params` as `version`.
     pub fn publish(&self, version: u64, slab: &[f32]) {
         let bytes = policy_to_le(slab, self.precision);
         let digest = sha256_hex(&bytes);
@@ -135,7 +135,7 @@ impl Drop for Cluster {
     }
 }
 
-/// Joins as a rollout worker that says its relay is at `relay_address`.
+/// Joins as a rollout worker that advertises a relay at `relay_address`.
 pub async fn join(link: LinkOptions, id: &str, relay_address: String) -> Result<Session, ClientError> {
     Session::join(&JoinOptions {
         link,

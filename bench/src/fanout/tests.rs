@@ -168,7 +168,7 @@ async fn a_liar_is_found_out_named_and_not_asked_again() {
     let fetch = |session| async move { fetch_weights(session, 1, VALUES, None, &mut ()).await };
     let honest: Fetched = fetch(&session).await.unwrap();
     assert!(().passive(), "who keeps nothing is nobody's source");
-    // It says it holds the version and hands it on.
+    // The liar claims to hold the version and to relay it.
     cluster.weights.fanout.locate(
         "liar",
         quorum_coordinator::weights::fanout::Item::Version(1),

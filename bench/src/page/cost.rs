@@ -1,5 +1,5 @@
-//! The processor time that watching takes: the same run with a page open and Prometheus scraping every second, and with nobody looking, in turn.
-//! Counted is the time of the run's processes (user and system), not that of browser and Prometheus.
+//! The CPU cost of monitoring: alternates between a run with the dashboard open and Prometheus scraping every second, and the same run unobserved.
+//! Counts the user and system time of the run's processes, not that of the browser or Prometheus.
 
 use super::{get, request, steps_path};
 use crate::swarm::process::Coordinator;

@@ -1,4 +1,4 @@
-//! What pays, beside how well it taught: rewards, gates and teachers on the bundled task over seeds, with how often the answers that taught were right.
+//! Compares rewards, gates and teachers on the bundled task over seeds: the accuracy gained, and how often the rewarded answers were right.
 
 mod table;
 
@@ -53,7 +53,7 @@ fn variant(text: &str) -> Result<Variant, String> {
     Ok(Variant { name: name.to_owned(), sets })
 }
 
-/// What is compared if nothing else is asked for.
+/// The variants that are compared by default.
 const VARIANTS: [&str; 10] = [
     "imitation:preset=digits",
     "grpo:preset=digits-grpo",
@@ -72,7 +72,7 @@ const VARIANTS: [&str; 10] = [
 struct Line {
     variant: String,
     seed: u64,
-    /// Shares of groups, and how often the answer that paid was right.
+    /// Shares of groups, and how often the rewarded answer was right.
     paid: Value,
     #[serde(flatten)]
     gained: Gained,
@@ -116,7 +116,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     std::fs::write(&path, table::markdown(&runs)).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// What the ledger says of the rewards, judged by the labels.
+/// Summarises the rewards in the ledger, scored against the labels.
 fn paid(dir: &Path, labels: &Path) -> anyhow::Result<Value> {
     let mut command = Command::new(coordinator()?);
     let out = command.arg("ledger").arg(dir).args(["rescore", "--json", "--labels"]).arg(labels).output()?;

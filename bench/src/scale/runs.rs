@@ -1,5 +1,5 @@
-//! The cost model against whole runs on this machine: its four figures of worker and learner come from two runs with one worker and different numbers of samples, the step
-//! times of the others are predicted from them.
+//! Checks the cost model against whole runs on this machine. Its four worker and learner parameters are fitted to two single-worker runs
+//! with different sample counts, and then predict the step times of the other runs.
 
 use super::cost::{self, Job, Machines, Step};
 use crate::swarm::process::Coordinator;
@@ -83,7 +83,7 @@ struct Line {
     bench: &'static str,
     case: Shape,
     measured: Measured,
-    /// Of the second run that they are from: the figures.
+    /// The fitted rates; set only for the second calibration run.
     #[serde(skip_serializing_if = "Option::is_none")]
     rates: Option<Rates>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,4 @@
-//! The learner's side of the protocol without a model: takes batches, checks that every slot is there once, publishes and commits.
+//! The learner's side of the protocol without a model: receives batches, checks that each prompt appears once, publishes and commits.
 
 use anyhow::{Context, ensure};
 use quorum_cluster::member::{Heartbeat, Session, Vitals};
@@ -48,7 +48,7 @@ pub async fn publish(session: &Session, version: u64, bytes: usize) -> anyhow::R
     Ok(digest)
 }
 
-/// All steps, then goodbye. `train` is told a step and its slots, and says how long they take.
+/// Runs all steps, then leaves. `train` takes a step and its prompt indices, and returns the simulated training time.
 pub async fn run(
     session: Session,
     steps: u64,
@@ -75,7 +75,7 @@ pub async fn run(
     Ok(())
 }
 
-/// Slots of the batch of a step.
+/// Returns the prompt indices of a step's batch.
 async fn batch(session: &Session, step: u64) -> anyhow::Result<Vec<u32>> {
     let link = &session.link;
     loop {

@@ -1,4 +1,4 @@
-//! The coordinator as a process of its own: started, watched, killed; and what the kernel says about it and about us.
+//! Starts, watches and kills a coordinator process, and reads the kernel's statistics for it and for this process.
 
 use anyhow::{Context, bail, ensure};
 use std::path::{Path, PathBuf};
@@ -50,7 +50,7 @@ impl Coordinator {
         Ok(format!("http://{}", self.address("grpc").await?))
     }
 
-    /// What `endpoints.json` says for `key`, once it is there.
+    /// Waits for `endpoints.json` and returns its address for `key`.
     pub async fn address(&mut self, key: &str) -> anyhow::Result<String> {
         let start = Instant::now();
         loop {

@@ -1,4 +1,4 @@
-//! What was answered to whom: every slot must be accepted once, and every accepted group must be in the ledger.
+//! Tallies the coordinator's replies: each prompt must be accepted exactly once, and each accepted group must be in the ledger.
 
 use anyhow::{Context, ensure};
 use quorum_coordinator::ledger::Ledger;
@@ -44,12 +44,12 @@ pub struct Seen {
     pub errors: u64,
     pub resent: u64,
     pub duplicates: u64,
-    /// Slots accepted more than once, or of which the learner saw two groups.
+    /// Prompts that were accepted more than once, or for which the learner received two groups.
     pub double: u64,
     pub group_bytes: usize,
     pub wire_bytes: usize,
     accepted: u64,
-    /// Accepted answers of each slot of each step.
+    /// Number of accepted groups for each prompt of each step.
     slots: Vec<u8>,
 }
 
@@ -108,7 +108,7 @@ impl Tally {
         self.lock().errors += 1;
     }
 
-    /// Waits until `wanted` groups are accepted.
+    /// Waits until `target` groups are accepted.
     pub async fn wait(&self, wanted: u64) -> anyhow::Result<u64> {
         let mut count = self.count.subscribe();
         let mut moved = Instant::now();
@@ -129,7 +129,7 @@ impl Tally {
         }
     }
 
-    /// Slots that the learner was given, once each.
+    /// Records the prompt indices that the learner received, counting duplicates as errors.
     pub fn learned(&self, slots: &[u32]) {
         let distinct: BTreeSet<u32> = slots.iter().copied().collect();
         self.lock().double += (slots.len() - distinct.len()) as u64;

@@ -34,7 +34,7 @@ pub(super) struct Worker {
     prompt: Duration,
     look: Duration,
     began: Instant,
-    /// What every group of this worker says; slot, row and version are filled in.
+    /// Template for this worker's groups; the prompt index, row and version are filled in for each lease.
     group: v1::GroupMsg,
     /// Bytes of a group, and of its submission.
     sizes: OnceLock<(usize, usize)>,
@@ -104,7 +104,7 @@ impl Worker {
         }
     }
 
-    /// Takes the time of these prompts. False if none of them is wanted any more: as a real worker, it stops.
+    /// Waits for as long as sampling these prompts would take. Like a real worker, stops early and returns false if all are cancelled.
     async fn sample(&self, leases: &[v1::LeaseGrant], cancelled: &Cancellations) -> bool {
         let end = Instant::now() + self.prompt * leases.len() as u32;
         while Instant::now() < end {
