@@ -1,4 +1,4 @@
-//! Hashes in place of the model: whatever goes into a sample or a step wrongly changes all that follows.
+//! Replaces the model with hashes, so that any wrong input to a sample or a step changes everything after it.
 
 use quorum_core::group::Group;
 use quorum_core::types::{Completion, Finish};

@@ -41,7 +41,7 @@ pub fn register() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// After a crash: none, a few or all sectors that were not synced hold what they held before. Says how many.
+/// Simulates a power loss: none, some or all unsynced sectors revert to their old contents. Returns the number reverted.
 pub fn lose_power() -> std::io::Result<u64> {
     let lost: Vec<Unsynced> = world(|w| {
         let percent = w.dice.pick(&[0, 5, 50, 100]);
@@ -102,9 +102,9 @@ unsafe extern "C" fn write(file: *mut sqlite3_file, bytes: *const c_void, length
         return ffi::SQLITE_IOERR;
     };
     let mut before = vec![0u8; length as usize];
-    // SAFETY: `before` has room for `length` bytes.
+    // SAFETY: `before` has space for `length` bytes.
     let grows = unsafe { read(file, before.as_mut_ptr().cast(), length, offset) } == ffi::SQLITE_IOERR_SHORT_READ;
-    // Now and then there is room for a page more, so that a transaction is cut in the middle.
+    // Occasionally let a full disk take one more page, so that a transaction fails midway.
     if grows && world(|w| w.faults.contains(&Fault::FullDisk) && !w.dice.one_in(3)) {
         return ffi::SQLITE_FULL;
     }

@@ -19,7 +19,7 @@ const LONGEST: Duration = Duration::from_secs(7200);
 /// What a run leaves that must not depend on faults, each part with its name.
 type EndState = [(&'static str, String); 4];
 
-/// Figures of a run that kept every promise.
+/// Statistics of a run that satisfied every invariant.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Figures {
     /// Simulated.
@@ -48,7 +48,7 @@ pub fn judge(scenario: &Scenario) -> anyhow::Result<Figures> {
 }
 
 fn run(scenario: &Scenario) -> anyhow::Result<(EndState, Figures)> {
-    // In memory where there is such a place: the disk that counts is simulated.
+    // Use a RAM-backed directory if there is one: the disk under test is simulated.
     let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
     hosts::write_data(scenario, dir.path())?;
     world(|w| *w = World { cut: scenario.cut.map_or(0, |Cut(n)| n), ..World::new(scenario.seed) });

@@ -4,11 +4,11 @@ use quorum_core::seed::Stream;
 use std::ops::Range;
 use std::time::Duration;
 
-/// Takes the place of the C library's, which the standard library allows for this purpose. Hash maps take their order from it, and tokio the order of
-/// `select!` and of wake-ups; tokio also counts through the process, so each seed has a process of its own.
+/// Overrides the C library's `getrandom`, which the standard library supports. It determines the order of hash maps and of tokio's
+/// `select!` and wake-ups. tokio also has process-wide counters, so each seed runs in its own process.
 ///
 /// # Safety
-/// `buffer` has room for `length` bytes.
+/// `buffer` must be valid for writing `length` bytes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(buffer: *mut u8, length: usize, _flags: u32) -> isize {
     // SAFETY: the caller's promise.

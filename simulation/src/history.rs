@@ -1,4 +1,4 @@
-//! What members were told, held against the invariants of ARCHITECTURE.md as it happens. It knows nothing of the coordinator's state.
+//! Checks the replies that members receive against the invariants of ARCHITECTURE.md, as they happen. Never reads the coordinator's state.
 
 use crate::arithmetic::NO_ANSWER;
 use anyhow::ensure;
@@ -8,7 +8,7 @@ use quorum_learner::batch::Batch;
 use quorum_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Purpose, step and slot.
+/// Task kind, step and prompt index.
 type Task = (v1::Purpose, u64, u32);
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ pub struct History {
     /// Of all acknowledgements and their times: two runs with the same went the same way.
     pub fingerprint: blake3::Hasher,
     leases: BTreeMap<u64, Task>,
-    /// Tasks whose group somebody was told is accepted.
+    /// Tasks whose group was acknowledged as accepted.
     accepted: BTreeSet<Task>,
     epoch: u64,
 }
@@ -71,7 +71,7 @@ impl History {
         Ok(())
     }
 
-    /// A worker is told that the group of this lease counts.
+    /// Records that the coordinator acknowledged this lease's group as accepted.
     pub fn accepted(&mut self, lease: u64) -> anyhow::Result<()> {
         let task = self.leases.get(&lease);
         ensure!(task.is_some_and(|task| self.accepted.insert(*task)), "INV-1: {task:?} was accepted twice");
@@ -79,7 +79,7 @@ impl History {
         Ok(())
     }
 
-    /// Whether any worker was heard to be told so.
+    /// Whether any such acknowledgement has been recorded.
     pub fn has_acknowledgements(&self) -> bool {
         !self.accepted.is_empty()
     }

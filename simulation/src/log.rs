@@ -1,4 +1,4 @@
-//! The hosts' logs: shown in simulated time, and read for what workers were answered, which nothing else tells.
+//! The hosts' logs: printed in simulated time, and parsed for the replies that workers received, which are not observable otherwise.
 
 use crate::world::world;
 use std::fmt;

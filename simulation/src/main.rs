@@ -1,4 +1,4 @@
-//! `simulate`: whole runs on a simulated network, disk and clock, with faults by seed, judged by their history. docs/reliability.md says what is real in them.
+//! `simulate`: whole runs on a simulated network, disk and clock, with seeded faults and history checks. See docs/reliability.md for which parts are real.
 
 mod arithmetic;
 mod disk;

@@ -104,7 +104,7 @@ async fn resume(dir: &RunDir) -> anyhow::Result<(Ledger, Recovery)> {
     Ok((ledger, recovery))
 }
 
-/// Lets time pass between being asked to write and writing, in which the coordinator goes on, and may die.
+/// Delays each write after it is requested. Meanwhile the coordinator keeps running, and may crash.
 async fn behind_a_disk(writer: impl Future<Output = ()>) {
     struct Asked(Notify);
     impl Wake for Asked {
