@@ -121,7 +121,7 @@ fn names_in(text: &str) -> impl Iterator<Item = String> + '_ {
         .map(str::to_owned)
 }
 
-/// The metric a series belongs to: histograms are asked for by `_bucket`, `_sum` and `_count`, others by their name.
+/// Returns the metric of a series. Histograms are queried with the suffixes `_bucket`, `_sum` and `_count`, other metrics by name.
 fn metric_of(series: &str) -> Option<&'static Declared> {
     let base = ["_bucket", "_sum", "_count"].iter().find_map(|suffix| series.strip_suffix(suffix));
     ALL.iter().find(|m| match m.kind {

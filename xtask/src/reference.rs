@@ -15,7 +15,7 @@ pub struct Args {
     check: bool,
 }
 
-/// Writes the document, or fails if it is not what the comments say now.
+/// Writes the document, or checks that it matches the current doc comments.
 pub fn run(args: &Args) -> Result<()> {
     let path = args.root.join(FILE);
     let text = quorum_core::config::reference();

@@ -1,4 +1,4 @@
-//! Every parameter of the generator in one place; the README of the data records them.
+//! All parameters of the generator. The data set's README records them.
 
 use serde::Serialize;
 

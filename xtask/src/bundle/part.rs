@@ -8,7 +8,7 @@ use super::questions::{OPERATIONS, Operation};
 use anyhow::{Context, Result};
 use quorum_data::record::{ImageBytes, Record};
 
-/// What a part says about answers.
+/// Which answers a split includes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Labels {
     /// No answer column.
@@ -56,7 +56,7 @@ pub fn make(params: &Params, name: &str, pairs: &[[Scan; 2]], labels: Labels) ->
     Ok(items)
 }
 
-/// An operation that was not asked about this image yet, while there is one.
+/// Draws an operation that has not been used for this image, starting over once all have been used.
 fn fresh_operation(draw: &mut Draw, asked: &mut Vec<Operation>) -> Result<Operation> {
     if asked.len() >= OPERATIONS.len() {
         asked.clear();

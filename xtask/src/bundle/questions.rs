@@ -2,7 +2,7 @@
 
 use super::draw::Draw;
 
-/// What is asked.
+/// The operation that a question asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     Sum,

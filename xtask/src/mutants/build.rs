@@ -130,7 +130,7 @@ fn roots(file: &Path) -> Vec<PathBuf> {
 /// File, bytes and text of each error.
 type Errors = Vec<(PathBuf, Range<usize>, String)>;
 
-/// Builds all tests; if something does not compile, says where.
+/// Builds all tests. Returns the executables and the locations of any compile errors.
 fn compile(tree: &Path) -> Result<(Vec<Program>, Errors)> {
     let command = "build --release --workspace --lib --bins --tests --keep-going --message-format json";
     let cold = COLD.split(' ').map(|name| format!("--config=profile.release.package.quorum-{name}.opt-level=1"));

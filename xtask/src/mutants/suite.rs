@@ -39,7 +39,7 @@ const UNTIMED_SECONDS: f64 = 240.0;
 /// Of memory for one process: a mutant may fill a vector without end.
 const MOST_BYTES: u64 = 6 << 30;
 
-/// Runs each test without a mutant. What is found is kept beside its program until that, or an executable that it may start, is built anew.
+/// Runs each test without a mutant. Results are cached beside the test executable until it, or an executable that it may start, is rebuilt.
 pub fn survey(programs: &[Program], jobs: usize) -> Result<Vec<Test>> {
     let tests = parallel(jobs, programs.len(), anyhow::Error::msg, |i| tests_of(&programs[i]))?;
     let tests: Vec<Test> = tests.into_iter().flatten().collect();
@@ -112,7 +112,7 @@ impl Test {
         4.0 * self.seconds + 3.0
     }
 
-    /// What it said if it fails, or takes several times its time.
+    /// Returns the test's output if it fails or takes several times its usual time.
     fn failure(&self, key: &str, value: &OsStr) -> Result<Option<String>> {
         let (scratch, log) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
         let said = File::options().append(true).open(log.path())?;

@@ -54,7 +54,7 @@ const SETS: [Set; 9] = [
     ("product", "test", 1536..2048, Style::Speckled(0.0), Questions::HeldOut),
 ];
 
-/// Lessons about each image of the warm-up.
+/// Training examples per warm-up image.
 const LESSONS: usize = 24;
 
 /// A bundled image, and the digits that it shows.
