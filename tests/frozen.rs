@@ -1,4 +1,4 @@
-//! What functions say of many inputs, kept in files: whatever changes their behaviour changes a line, wanted or not. Shared by the packages' tests.
+//! Snapshot tests: outputs for many inputs are stored in files, so any change in behaviour changes a line. Shared by several packages' tests.
 
 /// Compares `found` with `tests/frozen/NAME.txt`, line by line. With `FREEZE=1` in the environment the file is written anew; then look at the diff.
 pub fn frozen(name: &str, found: &str) {

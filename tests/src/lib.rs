@@ -1,4 +1,4 @@
-//! Harness: real executables in scratch directories. Every wait has a deadline and says what it waited for.
+//! Test harness that runs the real executables in scratch directories. Every wait has a deadline and reports what it waited for.
 
 pub mod chat;
 
@@ -47,7 +47,7 @@ pub fn executables() -> &'static Path {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut build = Command::new(cargo);
         build.args(["build", "--release", "--quiet"]).current_dir(repository());
-        // What cargo says to tests of their package makes build scripts run again, and with them nearly everything.
+        // The package variables that cargo sets for tests would rerun build scripts, and so rebuild nearly everything.
         let of_package = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
         std::env::vars_os()
             .filter(|(name, _)| name.to_str().is_some_and(of_package))
@@ -98,7 +98,7 @@ impl Cluster {
         Self::redirected(dir, command)
     }
 
-    /// As `spawn`, with the output where `command` says.
+    /// Like `spawn`, but leaves the output redirection of `command` unchanged.
     pub fn redirected(dir: &Path, command: &mut Command) -> Self {
         Self { child: command.spawn().expect("coordinator starts"), dir: dir.to_owned() }
     }

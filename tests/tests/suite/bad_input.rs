@@ -8,7 +8,7 @@ fn coordinator(args: &[&str]) -> Output {
     Command::new(executable("coordinator")).args(args).current_dir(repository()).output().expect("coordinator starts")
 }
 
-/// The process fails, and its last words hold all of `parts`, with no panic and no backtrace.
+/// Asserts that the process fails with an error that contains all of `parts`, without a panic or backtrace.
 fn fails_saying(args: &[&str], parts: &[&str]) {
     let out = coordinator(args);
     let text = String::from_utf8_lossy(&out.stderr);

@@ -46,7 +46,7 @@ fn a_run_matches_the_checkouts_and_outlives_the_cache() {
     fs::remove_dir_all(&cache).unwrap();
     assert!(stdout(&mut at(home, "eval run --workers=1 --set=eval.questions=2")).contains("greedy"));
 
-    // Unlike permissions, a file in its place stops root too.
+    // Put a file at the directory's path: unlike permissions, that also stops root.
     fs::remove_dir_all(&cache).unwrap();
     fs::write(&cache, "").unwrap();
     stdout(&mut at(home, "extend run --steps=2"));

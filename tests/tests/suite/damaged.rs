@@ -1,4 +1,4 @@
-//! Torn, flipped, swapped and older files of ledger and checkpoint: the resumed run says so, and either ends with the same bits or does not go on.
+//! Torn, bit-flipped, swapped and stale ledger and checkpoint files: a resumed run reports the damage, and either ends bit-identically or stops.
 
 use quorum_tests::{Cluster, coordinator, report};
 use std::fs;

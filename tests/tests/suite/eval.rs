@@ -4,7 +4,7 @@ use quorum_tests::{Cluster, coordinator};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Its figures, or what it says instead.
+/// Runs the command with `--json` and returns its metrics, or its error message.
 fn eval(line: &[&str]) -> Result<Value, String> {
     let out = coordinator(line).arg("--json").output().unwrap();
     serde_json::from_slice(&out.stdout).map_err(|_| String::from_utf8_lossy(&out.stderr).into_owned())

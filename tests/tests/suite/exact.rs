@@ -54,7 +54,7 @@ fn another_seed_ends_elsewhere() {
     assert_ne!(runs[0], runs[1]);
 }
 
-/// A run with these settings ends the same, whole with one worker and with two, killed in each of its parts. Returns the figures of its steps.
+/// Asserts that a run ends identically undisturbed with one worker, and with two when each of its parts is killed. Returns the step metrics.
 fn survives(set: &[&str]) -> Vec<Value> {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let dir = scratch.path().join("whole");
@@ -107,7 +107,7 @@ fn a_run_that_a_moving_average_pays_ends_with_the_same_bits() {
     survives(&[&teacher[..], &["rollout.max_lag=1", "eval.every=1"]].concat());
 }
 
-/// What a teacher votes at each step of a run that imitates it.
+/// The teacher's votes at each step of a self-training run.
 fn votes(dir: &Path, set: &[&str]) -> Vec<String> {
     let run = ["objective.kind=imitation", "objective.beta=0", "eval.enabled=false", "optim.learning_rate=1e-3"];
     let teacher = ["teacher.samples=8", "teacher.every=1", "checkpoint.every=1", "checkpoint.keep=4"];

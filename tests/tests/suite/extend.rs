@@ -1,4 +1,4 @@
-//! `coordinator extend`: a run that is given more steps ends in the bits of a run that had them from the start, and says that it was extended.
+//! `coordinator extend`: an extended run ends bit-identical to one that had those steps from the start, and reports the extension.
 
 use quorum_tests::{Cluster, executable, kill, repository};
 use serde_json::Value;

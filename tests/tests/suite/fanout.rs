@@ -25,7 +25,7 @@ fn start(dir: &Path, sets: &[&str]) -> Cluster {
     Cluster::start(dir, &args)
 }
 
-/// Lines of the workers' logs that say where a version came from.
+/// The worker log lines that name the source of a fetched version.
 fn fetched(dir: &Path) -> Vec<String> {
     let logs = std::fs::read_dir(dir.join("logs")).expect("logs").map(|e| e.expect("entry").path());
     let text = logs.map(|path| std::fs::read_to_string(path).unwrap_or_default()).collect::<String>();

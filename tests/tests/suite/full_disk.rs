@@ -1,5 +1,5 @@
-//! A run on a disk that fills up pauses, says so, and ends in the same bits once there is room. It needs a small file system of its own, which a user may
-//! mount in a namespace on most machines; where not, the tests of the ledger and of checkpoints, which need none, are what there is.
+//! A run whose disk fills up pauses, reports it, and ends bit-identically once space is freed. The test mounts a small file system in a user
+//! namespace. On machines that forbid this, only the ledger and checkpoint tests cover full disks.
 
 use quorum_tests::{Cluster, executable, repository};
 use std::process::Command;
@@ -10,7 +10,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// Status of the script where nothing can be mounted.
 const NO_MOUNT: i32 = 99;
 
-/// Fills a disk of 64 MB so far that no checkpoint fits, and makes room once the run has said so.
+/// Fills a 64 MB disk until no checkpoint fits, and frees the space once the run has reported it.
 const SCRIPT: &str = r#"
 mount -t tmpfs -o size=64m tmpfs "$PLACE" 2>/dev/null || exit 99
 head -c 55000000 /dev/zero > "$PLACE/ballast"

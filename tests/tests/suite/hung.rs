@@ -45,7 +45,7 @@ fn a_coordinator_that_stalls_ends_with_its_stacks_and_one_that_was_stopped_goes_
     signal(cluster.pid(), libc::SIGCONT);
     cluster.wait_for_steps(10, LIMIT);
 
-    // A pipe that nobody reads holds whoever opens it, as a file system does that hangs.
+    // Opening a FIFO that has no reader blocks, like a hung file system.
     assert!(std::process::Command::new("mkfifo").arg(dir.join("pipe")).status().unwrap().success());
     std::fs::rename(dir.join("pipe"), dir.join("timing.jsonl")).unwrap();
     assert_eq!(cluster.status(LIMIT).code(), Some(1));

@@ -14,7 +14,7 @@ fn judge(reply: fn(&str) -> &'static str) -> String {
     })
 }
 
-/// Whether it succeeds, its figures and what it says.
+/// Runs `eval` and returns whether it succeeded, its JSON result and its stderr.
 fn eval(dir: &Path, url: &str, key: &str, more: &[&str]) -> (bool, Value, String) {
     let lines: String =
         (0..10).map(|i| format!("{{\"question\": \"Which is {i}?\", \"answer\": \"label {i}\"}}\n")).collect();

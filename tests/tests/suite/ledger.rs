@@ -1,4 +1,4 @@
-//! `coordinator ledger` and `coordinator probe` on real runs: what was paid is paid again, and what is foretold was sampled.
+//! `coordinator ledger` and `coordinator probe` on real runs: rescoring reproduces the rewards, and predictions match what was sampled.
 
 use quorum_tests::{Cluster, coordinator};
 use serde_json::Value;

@@ -8,7 +8,7 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(300);
 const IMAGES: u32 = 30;
 
-/// The README's line for one's own model and data, with `model` and `data` in their places.
+/// The README's command for a custom model and data set, with `model` and `data` substituted.
 fn readme_line(model: &Path, data: &Path) -> Vec<String> {
     let readme = std::fs::read_to_string(repository().join("README.md")).expect("there is a README");
     let line = "coordinator --model DIR --data PATH --workers 2";

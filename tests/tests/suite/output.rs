@@ -1,4 +1,4 @@
-//! Nothing that a process says is worth the end of a run: with outputs that are full, closed, not read, or a terminal that is gone, it ends as it always does.
+//! Failing to print must never end a run: it finishes normally when its outputs are full, closed or unread, or its terminal is gone.
 
 use quorum_tests::{Cluster, executable, small};
 use std::fs::File;
@@ -16,7 +16,7 @@ fn full() -> Stdio {
     File::options().write(true).open("/dev/full").expect("/dev/full").into()
 }
 
-/// Every write fails: nobody reads.
+/// A pipe without a reader, so every write fails.
 fn closed() -> Stdio {
     std::io::pipe().expect("a pipe").1.into()
 }
@@ -33,7 +33,7 @@ fn terminal() -> (OwnedFd, OwnedFd) {
     let (mut outer, mut inner) = (0, 0);
     let size = libc::winsize { ws_row: 24, ws_col: 100, ws_xpixel: 0, ws_ypixel: 0 };
     let none = std::ptr::null_mut();
-    // SAFETY: the two numbers are written before they are read, and nobody else has these descriptors.
+    // SAFETY: both descriptors are written before they are read, and nothing else owns them.
     unsafe {
         assert_eq!(libc::openpty(&mut outer, &mut inner, none, none.cast(), &size), 0);
         // A process that had its own terminal's other end would keep it open.

@@ -1,4 +1,4 @@
-//! Thousands of connections that say nothing, on both listeners of a coordinator with few file descriptors: members join and the run ends all the same.
+//! Thousands of idle connections to both listeners of a coordinator with few file descriptors: members still join and the run finishes.
 
 use quorum_tests::{Cluster, executable, small};
 use std::collections::VecDeque;

@@ -83,7 +83,7 @@ impl Desk {
         self.read(name).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
-    /// All that a command says, which must succeed.
+    /// Runs a command that must succeed, and returns its stderr and stdout.
     fn said(&self, line: &str) -> String {
         let out = self.command(line).output().unwrap();
         let said = String::from_utf8_lossy(&[out.stderr, out.stdout].concat()).into_owned();
@@ -98,13 +98,13 @@ impl Desk {
     }
 }
 
-/// By row, as the ledger has them under this purpose.
+/// The ledger's teacher answers of this task kind, by row.
 fn lessons(run: &Path, purpose: &str) -> BTreeMap<u64, Lesson> {
     let evals = Ledger::inspect(&run.join("ledger.db")).map(|history| history.evals).unwrap_or_default();
     evals.iter().filter(|e| e.purpose == purpose).map(|e| (e.row, serde_json::from_str(&e.outcome).unwrap())).collect()
 }
 
-/// What each row is taught.
+/// Each row's pseudo-label, if it has one.
 fn taught(run: &Path) -> Vec<Option<String>> {
     lessons(run, "pool").values().map(|l| l.answer().filter(|_| l.pays()).map(str::to_owned)).collect()
 }

@@ -52,7 +52,7 @@ fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
     assert!(!desk.at("killed/voters").exists());
     desk.refuses(&format!("{TRAIN} --voter siglip --continue --set run.dir=whole"), "teacher.voters");
 
-    // Every setting reaches the weights, and nobody is asked again unless it has to.
+    // Every setting affects the weights, and no voter is queried again unless necessary.
     let again = format!("{train} --set teacher.run=whole");
     assert_eq!(desk.train("again", &again), whole);
     assert!(!desk.read("again.log").contains(" votes"));
@@ -89,7 +89,7 @@ fn the_student_learns_a_trusted_files_labels_and_the_card_names_the_voters() {
         assert!(card.replace('\\', "").contains(words), "{words}: {card}");
     }
     assert!(!card.contains(desk.0.path().to_str().unwrap()), "{card}");
-    // The run's own checkpoint is asked through the tower's cache, and its export is the same model.
+    // The run's own checkpoint answers through the vision tower's cache, and its export gives the same answers.
     let entries = || fs::read_dir(desk.at("cache/vision")).unwrap().count();
     let before = entries();
     desk.said(&format!("answer run {DATA} --to run.jsonl"));

@@ -141,7 +141,7 @@ fn only_the_page_posts_and_its_judgements_outlive_the_command() {
     assert_eq!(report(&scene.path("run"))["outcome"], outcome);
 }
 
-/// An OpenAI-compatible server that says whether `right` holds of a message's content; its URL.
+/// Starts an OpenAI-compatible server that replies Yes or No by applying `right` to the message content. Returns its URL.
 fn judge_model(right: impl Fn(&Value) -> bool + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/v1", listener.local_addr().unwrap());

@@ -112,7 +112,7 @@ fn it_keeps_the_data_and_answer_rules_that_it_began_with() {
 /// `now` has both names of each field, and is read like an evaluation with only one of them.
 fn assert_t03_aliases(now: &Value, cool: &Value) {
     let t03: Value = serde_json::from_str(&cool.to_string().replace("_cool", "_t03")).expect("JSON");
-    // The release's intervals are too narrow for so few questions, so only their names are kept.
+    // The release's intervals are too narrow for so few questions, so only their field names are compared.
     let fact =
         |(field, value): (String, _)| if field.contains("interval") { field } else { format!("{field} = {value}") };
     let facts = |eval| leaves(eval).into_iter().map(fact).collect::<Vec<_>>();
