@@ -1,4 +1,4 @@
-//! The possible answers to one question: a table from their spellings to one name each.
+//! The possible answers to one question, as a table that maps each spelling to the name of its choice.
 
 use super::pattern::pattern;
 use super::prose::{option, tidy};
@@ -7,21 +7,21 @@ use std::sync::{Arc, OnceLock};
 
 #[derive(Debug)]
 struct Spelling {
-    /// What an answer with this spelling votes for.
+    /// The choice that an answer with this spelling votes for.
     name: String,
     text: String,
     visible: String,
-    /// Read when it is first needed: most answers are letters.
+    /// Parsed lazily, because most answers are option letters.
     answer: OnceLock<Option<Answer>>,
 }
 
-/// Cheap to clone. Clones share what was read, so they must serve graders of one notation.
+/// Cheap to clone. Clones share their parsed answers, so all graders that use them must have the same notation.
 #[derive(Debug, Clone, Default)]
 pub struct Choices {
     spellings: Arc<[Spelling]>,
     /// Whether the names are option letters, with one spelling each.
     lettered: bool,
-    /// Whether a label may be an index. Not for a list in the question, which may ask how many of its items are true.
+    /// Whether a label may be an option index. False for a list found in the question, which may ask how many of its items are true.
     indexed: bool,
 }
 
@@ -37,12 +37,12 @@ impl Choices {
         Self { spellings: pairs.into_iter().map(spelling).collect(), ..Self::default() }
     }
 
-    /// From lists of synonyms, each of which is named by its first.
+    /// From lists of synonyms. The first entry of each list is the choice's name.
     pub fn of_synonyms(lists: &[Vec<String>]) -> Self {
         Self::new(lists.iter().flat_map(|names| names.iter().map(move |text| (text.clone(), names[0].clone()))))
     }
 
-    /// One list a choice: its name, then its other spellings.
+    /// Returns one list per choice: its name, then its other spellings.
     pub fn synonyms(&self) -> Vec<Vec<String>> {
         let list = |same: &[Spelling]| {
             let others = same.iter().filter(|s| s.text != s.name).map(|s| s.text.clone());
@@ -51,7 +51,7 @@ impl Choices {
         self.spellings.chunk_by(|a, b| a.name == b.name).map(list).collect()
     }
 
-    /// The options A, B, C and so on. A text may begin with its own letter if all do.
+    /// The options A, B, C and so on. If every option's text begins with its own letter, that prefix is stripped.
     pub fn lettered(options: &[String]) -> Self {
         let letters = || ('A'..='Z').map(String::from);
         let content = |(text, own): (&String, String)| {
@@ -101,7 +101,7 @@ impl Choices {
             let fits = |s: &Spelling| {
                 s.answer.get_or_init(|| grader.read_alone(&s.text).0).as_ref().is_some_and(|own| own.matches(&read))
             };
-            // A letter stays one, even if an option's text begins with it.
+            // An option letter is never matched by value, even if another option's text begins with it.
             self.only(fits).filter(|_| !self.has_letter(&read.key.to_uppercase()))
         };
         if let Some((letter, "")) = marked {
@@ -118,14 +118,14 @@ impl Choices {
         self.lettered && self.spellings.iter().any(|s| s.name == letter)
     }
 
-    /// The name of the spellings that fit, if they have the same.
+    /// The name shared by all spellings that satisfy `fits`; `None` if none does or their names differ.
     fn only(&self, fits: impl Fn(&Spelling) -> bool) -> Option<String> {
         let mut names = self.spellings.iter().filter(|s| fits(s)).map(|s| &s.name);
         let first = names.next()?;
         names.all(|name| name == first).then(|| first.clone())
     }
 
-    /// Among options, `AC` is A and C.
+    /// Reads `AC` as the options A and C.
     fn run_of_letters(&self, text: &str) -> Option<String> {
         let letters: Vec<String> = text.chars().map(String::from).collect();
         (letters.len() > 1 && letters.iter().all(|letter| self.has_letter(letter))).then(|| letters.join(", "))

@@ -1,4 +1,4 @@
-//! The syntax tree of an expression. What it is worth is decided in `value`.
+//! The syntax tree of an expression. The `value` module evaluates it.
 
 /// One node. Sums and products are flat, so that a tree is only as deep as its brackets.
 #[derive(Debug, Clone, PartialEq)]
@@ -14,7 +14,7 @@ pub(super) enum Expr {
     Euler,
     Neg(Box<Expr>),
     Sum(Vec<Expr>),
-    /// Factors; a true flag divides.
+    /// Factors, each with a flag that is true for a divisor.
     Product(Vec<(Expr, bool)>),
     Pow(Box<Expr>, Box<Expr>),
     /// The n-th root.
@@ -22,7 +22,7 @@ pub(super) enum Expr {
     Abs(Box<Expr>),
     Factorial(Box<Expr>),
     Binomial(Box<Expr>, Box<Expr>),
-    /// Logarithm of the second to the base of the first.
+    /// `Log(base, argument)`.
     Log(Box<Expr>, Box<Expr>),
     /// A named function of one argument.
     Call(String, Box<Expr>),
@@ -37,7 +37,7 @@ impl Expr {
         Expr::Product(vec![(n, false), (d, true)])
     }
 
-    /// True for a variable with its sign, powers and factors of numbers: what a root is taken of letter by letter.
+    /// Whether this node is a root or a power.
     pub fn is_power(&self) -> bool {
         matches!(self, Expr::Root(..) | Expr::Pow(..))
     }
@@ -62,7 +62,7 @@ impl Expr {
     }
 }
 
-/// A literal such as `007.250e3`; `None` if it holds no digit or its exponent is beyond 18 digits.
+/// Parses a literal such as `007.250e3`; `None` if it has no digit or its exponent is longer than 18 characters.
 pub(super) fn number(text: &str) -> Option<Expr> {
     let (mantissa, exponent) = match text.find(['e', 'E']) {
         Some(i) => (&text[..i], text[i + 1..].trim_start_matches('+')),

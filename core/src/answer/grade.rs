@@ -1,4 +1,4 @@
-//! Grading of answer pairs and of whole responses, one JSON object a line: the arithmetic behind `coordinator grade`.
+//! Grades answer pairs and whole responses, one JSON object per line, for `coordinator grade`.
 
 use super::{Choices, ExtractRule, Grader, Label, Notation};
 use crate::vote::VoteRule;
@@ -39,7 +39,7 @@ pub fn grade_by(line: &Value, rule: &VoteRule) -> Result<Value, GradeError> {
     Ok(Value::Object(graded))
 }
 
-/// Adds `"extracted"` (the answer taken out of `text`, or null) and `"equivalent"` (whether it is `answer`, or one of a list of them) to an object with a response.
+/// Adds `"extracted"` (the answer extracted from `text`, or null) and `"equivalent"` (whether it matches `answer`, which may be a list) to an object.
 ///
 /// # Errors
 /// Not an object, a key missing, or a text or answer of another type.
@@ -72,7 +72,7 @@ pub fn grade_response_by(line: &Value, rule: &VoteRule) -> Result<Value, GradeEr
 /// The grader for a line, which may list its options under `"choices"`.
 ///
 /// # Errors
-/// They are not a list of answers.
+/// `"choices"` is not a list of answers.
 pub fn grader_of_line(line: &Value, rule: &VoteRule) -> Result<Grader, GradeError> {
     let option = |item| text(item, "choices").map(Option::unwrap_or_default);
     let options: Vec<String> = match &line["choices"] {

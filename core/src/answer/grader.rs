@@ -6,12 +6,12 @@ use super::{Choices, Label, MAX_BYTES, Notation, key_as_written, plain_integer};
 /// The newest value of `vote.rules`.
 pub const RULES: u32 = 2;
 
-/// An answer as it is compared.
+/// An answer in the form used for comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     /// The canonical key.
     pub key: String,
-    /// What an answer may leave out but not contradict: its unit, what it counts, or the words after an option's letter. Empty if there is none.
+    /// Detail that another answer may omit but not contradict: a unit, a counted noun, or the text after an option letter. Empty if there is none.
     pub unit: String,
 }
 
@@ -22,7 +22,7 @@ impl Answer {
     }
 }
 
-/// Reads the answers to one question.
+/// Parses and compares the answers to one question.
 #[derive(Debug, Clone)]
 pub struct Grader {
     notation: Notation,
@@ -47,12 +47,12 @@ impl Grader {
         if self.rules < 2 { self } else { Self { choices, ..self } }
     }
 
-    /// `None` for an empty answer.
+    /// Parses an answer; `None` if it is empty.
     pub fn read(&self, answer: &str) -> Option<Answer> {
         self.read_alone(self.choices.resolve(answer, self).as_deref().unwrap_or(answer)).0
     }
 
-    /// The name of the one choice that an answer stands for, if there is one.
+    /// The name of the choice that an answer matches; `None` unless it matches exactly one.
     pub fn choice(&self, answer: &str) -> Option<String> {
         self.choices.resolve(answer, self)
     }
@@ -62,13 +62,13 @@ impl Grader {
         self.read(a).zip(self.read(b)).is_some_and(|(a, b)| a.matches(&b))
     }
 
-    /// Reads a label's text; `None` if it accepts nothing.
+    /// Parses a label's text; `None` if it has no accepted answer.
     pub fn label(&self, label: &str) -> Option<Label> {
         let accepted = Label::references(&self.resolve_label(label), self.notation);
         Label::of(accepted.iter().filter_map(|answer| self.read_alone(answer).0).collect())
     }
 
-    /// The label with each choice by its name, so that it can be read without the choices.
+    /// Replaces each choice in the label with its name, so that the label can be parsed without the choices.
     pub fn resolve_label(&self, label: &str) -> String {
         if self.choices.is_empty() {
             return label.to_owned();
@@ -79,7 +79,7 @@ impl Grader {
             .unwrap_or_default()
     }
 
-    /// The answer without regard to the choices, and the steps that it took.
+    /// Parses an answer, ignoring the choices. Also returns the number of steps used.
     pub(super) fn read_alone(&self, answer: &str) -> (Option<Answer>, u64) {
         let answer = answer.trim();
         let form = match self.rules < 2 || answer.len() > MAX_BYTES || plain_integer(answer).is_some() {

@@ -4,7 +4,7 @@ use super::{Answer, Grader, Notation};
 use crate::list_text;
 use crate::vote::Cluster;
 
-/// Joins accepted answers. People and judge models read "or"; U+2063 INVISIBLE SEPARATOR tells it from the "or" inside one answer (`x = 1 or x = 2`).
+/// Separates accepted answers. People and judge models see "or"; U+2063 INVISIBLE SEPARATOR distinguishes it from the "or" in `x = 1 or x = 2`.
 const OR: &str = " or\u{2063} ";
 
 /// A label's accepted answers.
@@ -12,26 +12,26 @@ const OR: &str = " or\u{2063} ";
 pub struct Label(Vec<Answer>);
 
 impl Label {
-    /// The text of a label that accepts any of these answers, as records store it. One answer is stored unchanged; `None` if there are none.
+    /// Returns the stored form of a label that accepts any of these answers. A single answer is unchanged; `None` if there are none.
     pub fn join(accepted: &[String]) -> Option<String> {
         (!accepted.is_empty()).then(|| accepted.join(OR))
     }
 
-    /// The accepted answers in a label's text, in order and each once.
+    /// The accepted answers in a label's text, in order and without duplicates.
     pub fn answers(label: &str) -> Vec<String> {
         let mut seen = std::collections::HashSet::new();
         label.split(OR).filter(|answer| seen.insert(*answer)).map(str::to_owned).collect()
     }
 
-    /// The accepted answers with their repeats.
+    /// The accepted answers, including duplicates.
     ///
-    /// [`Notation::Text`] also reads a list that was written out as text, as in a CSV cell. In mathematics such a list is one answer.
+    /// [`Notation::Text`] also splits a list that was written out as text, as in a CSV cell. The other notations treat such a list as one answer.
     pub fn references(label: &str, notation: Notation) -> Vec<String> {
         let listed = if notation == Notation::Text { list_text::items(label) } else { None };
         listed.unwrap_or_else(|| label.split(OR).map(str::to_owned).collect())
     }
 
-    /// Reads a label's text by the newest rules; `None` if it accepts nothing. A run's labels are read by [`Grader::label`].
+    /// Parses a label with the newest rules; `None` if it has no accepted answer. Runs use [`Grader::label`] instead.
     pub fn parse(label: &str, notation: Notation) -> Option<Self> {
         Grader::from(notation).label(label)
     }
@@ -40,7 +40,7 @@ impl Label {
         (!accepted.is_empty()).then_some(Self(accepted))
     }
 
-    /// Whether the answer with this canonical key is correct, units aside.
+    /// Whether the answer with this canonical key is correct, ignoring units.
     pub fn accepts(&self, key: &str) -> bool {
         self.0.iter().any(|accepted| accepted.key == key)
     }

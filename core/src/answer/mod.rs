@@ -1,4 +1,4 @@
-//! Final answers: taking them out of a response (`extract`), and deciding which of them are the same (`canonical`).
+//! Extracts final answers from responses (`extract`) and decides which of them are equivalent (`canonical`).
 //!
 //! Two answers are equivalent if their canonical keys are equal and their units do not contradict each other. A [`Grader`] reads
 //! both. What counts as the same, and why, is in `docs/answers.md`.
@@ -64,7 +64,7 @@ impl Canonical {
 
 /// Longer answers are only compared as text.
 const MAX_BYTES: usize = 2000;
-/// Answers of more tokens are only compared as text.
+/// Answers with more tokens are only compared as text.
 const MAX_TOKENS: usize = 600;
 
 /// The key in the default notation; `None` for an empty answer, which is equivalent to nothing.
@@ -77,15 +77,15 @@ pub fn canonical_in(answer: &str, notation: Notation) -> Option<Canonical> {
     canonical_counted(answer, notation).0
 }
 
-/// The key, and how many elementary steps it took: never more than [`most_steps`] of the answer's length.
+/// Returns the key and the number of elementary steps used, which is at most [`most_steps`] of the answer's length.
 pub fn canonical_counted(answer: &str, notation: Notation) -> (Option<Canonical>, u64) {
     let (answer, steps) = Grader::from(notation).read_alone(answer);
     (answer.map(|answer| Canonical(answer.key)), steps)
 }
 
-/// The key by the notation alone, within the steps that an answer of `bytes` bytes may take. Stored runs depend on every one of these keys.
+/// Computes the key from the notation alone, within the step budget for `bytes` bytes. Stored runs depend on these keys, so none may change.
 fn key_as_written(answer: &str, notation: Notation, bytes: usize) -> (Option<String>, u64) {
-    // Blanks around an answer are not part of it, and so not of its length.
+    // Surrounding whitespace does not count towards the answer's length.
     let answer = answer.trim();
     if notation == Notation::Text {
         return (text::key(answer), answer.len() as u64);
@@ -104,10 +104,10 @@ pub fn most_steps(bytes: usize) -> u64 {
     work::STEPS_FREE + 1 + work::STEPS_A_BYTE * bytes as u64
 }
 
-/// False for a long answer of blanks, fonts and quotes alone.
+/// False for a long answer that has only whitespace, font commands and quotes.
 fn shows_something(answer: &str, notation: Notation) -> bool {
     let shown = |part: &str| lex::plain(&tokens(part, notation)).chars().filter(|c| !is_quote(*c)).count();
-    // The start tells of nearly all; where it is cut, a command may look like letters.
+    // The prefix nearly always decides. The threshold allows for a truncated command, which can look like letters.
     let start = &answer[..answer.floor_char_boundary(MAX_BYTES)];
     shown(start) > MAX_BYTES / 4 || shown(answer) > 0
 }
@@ -116,14 +116,14 @@ fn is_quote(c: char) -> bool {
     matches!(c, '"' | '\'')
 }
 
-/// Tokens without line breaks at the end.
+/// Tokenises an answer and drops trailing line breaks.
 fn tokens(answer: &str, notation: Notation) -> Vec<lex::Token> {
     let mut tokens = if notation == Notation::Wide { wide::tokens(answer) } else { lex::lex(answer) };
-    // `\text{5 cm}` around the whole answer says nothing about its parts.
+    // Ignore a `\text{…}` around the whole answer (`\text{5 cm}`): it does not show which parts are text.
     if tokens.iter().all(|t| t.text) {
         tokens.iter_mut().for_each(|t| t.text = false);
     }
-    // What stood before the answer is no part of it.
+    // Ignore leading whitespace.
     if let Some(first) = tokens.first_mut() {
         first.space = false;
     }
@@ -134,7 +134,7 @@ fn tokens(answer: &str, notation: Notation) -> Vec<lex::Token> {
 }
 
 fn read(answer: &str, notation: Notation, work: &Budget) -> Option<String> {
-    // Plain integers are most answers of most runs.
+    // Fast path: in most runs, most answers are plain integers.
     if let Some(n) = plain_integer(answer) {
         return Some(n);
     }
@@ -153,7 +153,7 @@ fn read(answer: &str, notation: Notation, work: &Budget) -> Option<String> {
     Some(key.filter(|_| !work.is_over()).unwrap_or_else(|| shape::text_key(&plain)))
 }
 
-/// The key of up to nine digits with a sign.
+/// The key of an integer with up to nine digits and an optional minus sign.
 fn plain_integer(answer: &str) -> Option<String> {
     let digits = answer.strip_prefix('-').unwrap_or(answer);
     (digits.len() <= 9 && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()))
@@ -161,7 +161,7 @@ fn plain_integer(answer: &str) -> Option<String> {
         .flatten()
 }
 
-/// A full stop after mathematics ends the sentence, not the formula; after words it is kept.
+/// Drops a final full stop after a formula, where it only ends the sentence. Keeps it after words and in `...`.
 fn without_full_stop(tokens: &[lex::Token]) -> &[lex::Token] {
     match shape::unwrap(tokens) {
         [.., a, b, c] if [a, b, c].iter().all(|t| t.is('.')) => tokens,

@@ -12,9 +12,9 @@ macro_rules! pattern {
 }
 pub(super) use pattern;
 
-/// Digits and word boundaries are those of ASCII, so a Latin word ends where Chinese text begins.
+/// Compiles a pattern with ASCII-only `\d` and `\b`, so that a Latin word ends where Chinese text begins.
 pub(super) fn compile(source: impl AsRef<str>) -> Regex {
-    // An escaped backslash goes first: `\\degree` has no digit.
+    // Replace escaped backslashes first, so that `\\degree` is not taken to contain `\d`.
     let source = source.as_ref().replace(r"\\", r"\x5c").replace(r"\d", "[0-9]").replace(r"\b", r"(?-u:\b)");
     Regex::new(&source).expect("patterns are constants")
 }
@@ -24,7 +24,7 @@ pub(super) fn group<'t>(found: &Captures<'t>, name: &str) -> &'t str {
     found.name(name).map_or("", |group| group.as_str())
 }
 
-/// Whether a list of words has this one, in either case.
+/// Whether the space-separated `list` contains `word`, ignoring ASCII case.
 pub(super) fn listed(list: &str, word: &str) -> bool {
     list.split(' ').any(|entry| entry.eq_ignore_ascii_case(word))
 }

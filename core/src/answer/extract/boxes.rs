@@ -1,12 +1,12 @@
 //! `\boxed{…}` and `\fbox{…}`.
 
-/// An answer in boxes, and where the last of them ends.
+/// A boxed answer, and the byte offset at which its last box ends.
 pub(super) struct Found {
     pub answer: String,
     pub end: usize,
 }
 
-/// A box: where its command starts, its content, where it ends.
+/// Byte offsets of a box: its command starts at `command`, its content is `start..stop`, and it ends at `end`.
 #[derive(Debug, Clone, Copy)]
 struct Span {
     command: usize,
@@ -15,10 +15,10 @@ struct Span {
     end: usize,
 }
 
-/// Most boxes that are one answer together.
+/// Maximum number of boxes that are joined into one answer.
 const MOST_JOINED: usize = 12;
 
-/// The content of the last box that is not empty; boxes that directly follow one another, as the entries of a list do, are one answer.
+/// Returns the content of the last non-empty box. Consecutive boxes that form a list are joined into one answer.
 pub(super) fn last(text: &str) -> Option<Found> {
     let spans = spans(text);
     let content = |s: &Span| text.get(s.start..s.stop).map(str::trim).filter(|c| !c.is_empty() && *c != "...");
@@ -29,7 +29,7 @@ pub(super) fn last(text: &str) -> Option<Found> {
         }
         match used.last() {
             None => used.push(*s),
-            // A box in a box is part of it.
+            // Nested boxes count as one.
             Some(next) if s.end > next.command => {}
             Some(next) if used.len() < MOST_JOINED && text.get(s.end..next.command).is_some_and(is_list_mark) => {
                 used.push(*s)
@@ -43,7 +43,7 @@ pub(super) fn last(text: &str) -> Option<Found> {
     Some(Found { answer: parts.join(", "), end: last.end })
 }
 
-/// True for what stands between the entries of a list: a comma, "and", dollars, a name with an equals sign.
+/// Whether `between` separates list entries: a comma or "and"/"or", optionally with dollar signs and a `name =`.
 fn is_list_mark(between: &str) -> bool {
     if between.len() > 40 {
         return false;
@@ -62,7 +62,7 @@ fn is_list_mark(between: &str) -> bool {
     (joined || word) && (plain.is_empty() || named)
 }
 
-/// All boxes that close, by where they start. One pass with a stack of the open braces; the entry of a box remembers where it starts.
+/// Returns all closed boxes, sorted by start. Makes one pass with a stack of open braces, in which a box's entry holds its start offsets.
 fn spans(text: &str) -> Vec<Span> {
     let bytes = text.as_bytes();
     let mut open: Vec<Option<(usize, usize)>> = Vec::new();
@@ -70,7 +70,7 @@ fn spans(text: &str) -> Vec<Span> {
     let mut i = 0;
     while i < bytes.len() {
         match bytes[i] {
-            // `\{` and `\}` are signs, not groups; `\\boxed` is a doubled backslash, so one is skipped at a time.
+            // `\{` and `\}` are literal braces, not groups. `\\boxed` has a doubled backslash, so skip one backslash at a time.
             b'\\' => match box_command(&bytes[i..]) {
                 Some((len, true)) => {
                     open.push(Some((i, i + len)));
@@ -101,7 +101,7 @@ fn spans(text: &str) -> Vec<Span> {
     out
 }
 
-/// Length of `\boxed` or `\fbox` with the blanks after it, and whether a brace (then included) follows.
+/// Returns the length of `\boxed` or `\fbox`, including trailing whitespace and any opening brace, and whether it has that brace.
 fn box_command(bytes: &[u8]) -> Option<(usize, bool)> {
     let name = [&b"\\boxed"[..], b"\\fbox"].into_iter().find(|n| bytes.starts_with(n))?;
     let blanks = bytes[name.len()..].iter().take(100).take_while(|b| b.is_ascii_whitespace()).count();
@@ -109,7 +109,7 @@ fn box_command(bytes: &[u8]) -> Option<(usize, bool)> {
     Some(if bytes.get(at) == Some(&b'{') { (at + 1, true) } else { (at, false) })
 }
 
-/// Length of what `\boxed` without braces frames: a number, one letter, or a command with its arguments.
+/// Length of the argument of a `\boxed` without braces: a number, one letter, or a command with its arguments.
 fn bare_content(bytes: &[u8]) -> usize {
     const LIMIT: usize = 60;
     let bytes = &bytes[..bytes.len().min(LIMIT)];

@@ -1,4 +1,4 @@
-//! Taking the final answer out of a response. What it means is not decided here.
+//! Extracts the final answer from a response, without interpreting it.
 
 mod boxes;
 mod number;
@@ -22,12 +22,12 @@ pub struct ExtractRule {
     pub whole: bool,
 }
 
-/// The final answer of a response, trimmed; `None` if there is none or it is empty. One pass for each place where an answer may stand.
+/// Returns the trimmed final answer of a response; `None` if it is missing or empty. Makes one pass per kind of answer marker.
 pub fn extract(text: &str, rule: &ExtractRule) -> Option<String> {
     extract_by(text, rule, RULES)
 }
 
-/// As [`extract`], by a version of the rules (`vote.rules`).
+/// Like [`extract`], with the given version of the rules (`vote.rules`).
 pub fn extract_by(text: &str, rule: &ExtractRule, rules: u32) -> Option<String> {
     let text = without_thoughts(text);
     let repaired = (rules >= 2).then(|| with_usual_marks(text));
@@ -39,7 +39,7 @@ pub fn extract_by(text: &str, rule: &ExtractRule, rules: u32) -> Option<String> 
     let boxed = boxes::last(text);
     let phrase = if rule.phrase && !tagged { phrase::find(text, rules) } else { None };
     let found = match (boxed, phrase) {
-        // A box after the words is what they announce; words after the box are the answer to the question.
+        // A box after the phrase is the answer that the phrase announces. A phrase after the box overrides the box.
         (Some(found), Some(phrase)) if phrase.at > found.end && boxes::last(&phrase.answer).is_none() => {
             Some(phrase.answer)
         }
@@ -54,30 +54,30 @@ pub fn extract_by(text: &str, rule: &ExtractRule, rules: u32) -> Option<String> 
     found.map(|s| s.trim().to_owned()).filter(|s| !s.is_empty())
 }
 
-/// With answer tags in lower case, and the backslash that a box has lost.
+/// Lower-cases answer tags and restores the missing backslash of `\boxed`.
 fn with_usual_marks(text: &str) -> String {
     let text = pattern!(r"<(/?)(?:ANSWER|Answer)>").replace_all(text, "<${1}answer>");
     pattern!(r"\x08oxed\{|(^|[\s$(:])boxed\{").replace_all(&text, r"$1\boxed{").into_owned()
 }
 
-/// The last number, or the date or telephone number that it ends.
+/// Returns the last number, or the whole date or telephone number if it is the end of one.
 fn last_number(text: &str, rules: u32) -> Option<String> {
     let is_last = |found: &regex::Match| rules >= 2 && number::last(&text[found.end()..]).is_none();
     let date = prose::digit_groups().find_iter(text).last().filter(is_last);
     date.map(|found| found.as_str()).or_else(|| number::last(text)).map(str::to_owned)
 }
 
-/// If a rendered prompt ends by opening a thought, the tag that closes it.
+/// Returns the closing tag if a rendered prompt ends with an opening tag such as `<think>`.
 pub fn opened_thought(prompt: &str) -> Option<&'static str> {
     THOUGHTS.iter().find(|(open, _)| prompt.trim_end().ends_with(open)).map(|(_, close)| *close)
 }
 
-/// Whether a response has the end of a thought.
+/// Whether a response contains a closing tag such as `</think>`.
 pub fn closes_thought(text: &str) -> bool {
     THOUGHTS.iter().any(|(_, close)| text.contains(close))
 }
 
-/// What follows the last `</think>`. A `<think>` that is never closed hides all after it: nothing was answered yet.
+/// Returns the text after the last `</think>`. Text after an unclosed `<think>` is dropped, because the model has not answered yet.
 fn without_thoughts(text: &str) -> &str {
     let mut text = text;
     for (open, close) in THOUGHTS {
@@ -91,7 +91,7 @@ fn without_thoughts(text: &str) -> &str {
     text
 }
 
-/// What is between the last `<answer>` and `</answer>`.
+/// Returns the content of the last `<answer>…</answer>`.
 fn tag(text: &str) -> Option<&str> {
     let end = text.rfind("</answer>")?;
     let start = text[..end].rfind("<answer>")? + "<answer>".len();

@@ -1,7 +1,7 @@
-//! The last number of a text, as a whole: `70,000`, `3/4`, `2 1/2`, `1.5\times 10^3`, `5\sqrt{2}`, `25\pi`, `4:35`. Exponents of units, subscripts and
-//! digits of names are no numbers.
+//! Finds the last complete number in a text: `70,000`, `3/4`, `2 1/2`, `1.5\times 10^3`, `5\sqrt{2}`, `25\pi`, `4:35`. Unit exponents,
+//! subscripts and digits inside names do not count as numbers.
 
-/// A number's place in the text.
+/// A cursor over the text's bytes.
 struct Scan<'t> {
     bytes: &'t [u8],
     at: usize,
@@ -35,8 +35,8 @@ impl Scan<'_> {
         self.bytes.get(from..).map_or(0, |b| b.iter().take_while(|b| b.is_ascii_digit()).count())
     }
 
-    /// Steps over letters with the digits, subscripts and exponents glued to them (`H2O`, `x_1`, `cm^{2}`). A command with arguments that
-    /// are a number is left to `number`.
+    /// Skips letters and their attached digits, subscripts and exponents (`H2O`, `x_1`, `cm^{2}`). Commands that can form a number
+    /// are left to `number`.
     fn skip_name(&mut self) -> bool {
         let start = self.at;
         if self.byte(0) == Some(b'\\') {
@@ -65,13 +65,13 @@ impl Scan<'_> {
         }
     }
 
-    /// Length of the command at hand if it may start a number.
+    /// Length of the command at the cursor, if it can start a number.
     fn command(&self) -> Option<usize> {
         let rest = &self.bytes[self.at..];
         [&b"\\frac"[..], b"\\dfrac", b"\\tfrac", b"\\sqrt"].into_iter().find(|c| rest.starts_with(c)).map(<[u8]>::len)
     }
 
-    /// Reads a number at hand.
+    /// Consumes a number at the cursor, and returns whether there was one.
     fn number(&mut self) -> bool {
         let start = self.at;
         if self.byte(0) == Some(b'-') {
@@ -121,7 +121,7 @@ impl Scan<'_> {
         self.at += if n > 0 { n + 1 } else { 0 };
     }
 
-    /// What may follow: an exponent, a denominator, a fraction after a blank, a power of ten, a root.
+    /// Consumes a number's optional suffixes: an exponent, a denominator, a fraction after a space, a power of ten, a root.
     fn tail(&mut self) {
         if matches!(self.byte(0), Some(b'e' | b'E')) {
             let sign = usize::from(matches!(self.byte(1), Some(b'-' | b'+')));
@@ -168,7 +168,7 @@ impl Scan<'_> {
         }
     }
 
-    /// The rest of a time or a ratio.
+    /// Consumes the rest of a time or a ratio.
     fn colons(&mut self) {
         while self.byte(0) == Some(b':') && self.digits(self.at + 1) > 0 {
             self.at += 1 + self.digits(self.at + 1);

@@ -1,14 +1,14 @@
-//! Answers announced by words: "the answer is", "**Answer:**", "答案是".
+//! Answers introduced by a phrase: "the answer is", "**Answer:**", "答案是".
 
 use crate::answer::pattern::pattern;
 
-/// An announced answer, and where its announcement starts.
+/// An answer, and the byte offset of the phrase that introduces it.
 pub(super) struct Found {
     pub answer: String,
     pub at: usize,
 }
 
-/// What announces an answer, in lower case.
+/// Phrases that introduce an answer, in lower case.
 const MARKS: &[&str] = &[
     "answer is",
     "answer must be",
@@ -36,7 +36,7 @@ const MARKS: &[&str] = &[
     "故答案为",
     "正确选项是",
 ];
-/// Where the announced answer ends and an explanation begins.
+/// Phrases that end the answer and begin an explanation.
 const ENDS: &[&str] = &[
     " because",
     " since",
@@ -61,10 +61,10 @@ const ENDS: &[&str] = &[
     "。",
     "，因为",
 ];
-/// Announcements that are tried, from the last one.
+/// Maximum number of phrase matches to try, starting from the last.
 const MOST_TRIED: usize = 8;
 
-/// The announced answer, by a version of the rules.
+/// Finds the answer that a phrase introduces, using the given version of the rules.
 pub(super) fn find(text: &str, rules: u32) -> Option<Found> {
     let marked = after_mark(text, rules);
     if rules < 2 {
@@ -88,18 +88,18 @@ fn field(text: &str) -> Option<Found> {
     Some(Found { answer, at: name.start() })
 }
 
-/// "Option B is correct", unless other options are said to be correct too.
+/// Matches "Option B is correct", unless the text also calls another option correct.
 fn named_option(text: &str) -> Option<Found> {
     let sentence = pattern!(
         r"(?m)(?:^|[.:。，] ?|[a-z], |(?i:so|thus|therefore|hence) )\**(?i:option |choice |选项)?[*(]*([A-J])[*)]*(?: is (?:correct|right\.|the (?:(?:correct|right|best) (?:answer|option|choice|one)|answer))|(?:选项)?正确)"
     );
     let mut all = sentence.captures_iter(text).filter_map(|found| found.get(1));
     let first = all.next()?;
-    // At 0, so that any box comes before it in rank.
+    // Offset 0 gives any box priority over this answer.
     all.all(|other| other.as_str() == first.as_str()).then(|| Found { answer: first.as_str().to_owned(), at: 0 })
 }
 
-/// The last announcement that something follows.
+/// Returns the answer after the last phrase that is followed by one.
 fn after_mark(text: &str, rules: u32) -> Option<Found> {
     let lower = text.to_ascii_lowercase();
     let mut marks: Vec<(usize, usize)> = Vec::new();
@@ -114,7 +114,7 @@ fn after_mark(text: &str, rules: u32) -> Option<Found> {
     })
 }
 
-/// The answer at the start of what follows an announcement: on this line, or on the next that is not empty.
+/// Returns the answer at the start of the text after a phrase, from the same line or the next non-empty one.
 fn announced(after: &str, rules: u32) -> Option<&str> {
     const MARKUP: &[char] = &[':', '：', ' ', '*', '_', '#', '\t', '`', '>'];
     let mut line = "";
@@ -138,7 +138,7 @@ fn announced(after: &str, rules: u32) -> Option<&str> {
     }
     end = end.min(sentence_end(line, rules));
     let answer = line.get(..end)?.trim_matches(|c| matches!(c, '*' | '_' | '`' | ' '));
-    // Of `**B**. Paris`, only the closing stars are left.
+    // At this point `**B**. Paris` has only its closing asterisks left.
     let answer = if rules >= 2 && pattern!(r"^\(?[A-Z][.)]?\*\*[.:]? [^ao]").is_match(answer) {
         answer.split("**").next()?
     } else {
@@ -155,7 +155,7 @@ fn formula(line: &str) -> Option<&str> {
         if let Some(rest) = line.strip_prefix(open) {
             let end = rest.find(close)? + open.len() + close.len();
             let more = line[end..].trim_start_matches([' ', '.', '*']);
-            // `$3$ and $5$` goes on.
+            // In `$3$ and $5$`, the answer continues after the first formula.
             let goes_on =
                 more.starts_with("and") || more.starts_with("or") || more.starts_with(',') || more.starts_with('\\');
             return (!goes_on).then_some(&line[..end]);
@@ -164,7 +164,7 @@ fn formula(line: &str) -> Option<&str> {
     None
 }
 
-/// Where the first sentence ends: a full stop, a blank and a capital letter.
+/// Byte offset of the end of the first sentence: a full stop followed by a space and a capital letter.
 fn sentence_end(line: &str, rules: u32) -> usize {
     for (i, _) in line.match_indices(". ") {
         if rules >= 2 && is_abbreviation(&line[..i], &line[i + 2..]) {
@@ -173,7 +173,7 @@ fn sentence_end(line: &str, rules: u32) -> usize {
         let letter = line[..i].chars().next_back().is_some_and(|c| c.is_ascii_uppercase());
         let option = letter && i == 1;
         let next = line[i + 2..].chars().next();
-        // `B. 12` is an option with its content, `B. Note that …` a sentence of its own.
+        // `B. 12` is an option with its content, but in `B. Note that …` a new sentence follows.
         let prose = line[i + 2..].split_whitespace().take(3).count() == 3;
         if next.is_some_and(char::is_uppercase) && (!option || prose) {
             return i;
@@ -182,7 +182,7 @@ fn sentence_end(line: &str, rules: u32) -> usize {
     line.len()
 }
 
-/// Whether the point between these texts ends a title or an initial.
+/// Whether the full stop between `before` and `after` ends a title or an initial.
 fn is_abbreviation(before: &str, after: &str) -> bool {
     let title = pattern!(r"\b(?:St|Mt|Ft|Dr|Mr|Mrs|Ms|Prof|Gen|Rev|Capt|vs)$").is_match(before);
     let initial = pattern!(r"^(?:(?:[A-Z]\. ?){1,3}|[A-Z][a-z]{1,12}\.? )?[A-Z]$").is_match(before);

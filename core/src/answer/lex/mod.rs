@@ -1,4 +1,4 @@
-//! LaTeX (or plain text) to tokens. Style, spacing and math delimiters vanish here; nothing is interpreted.
+//! Tokenises LaTeX or plain text. Drops style, spacing and math delimiters, and interprets nothing.
 
 mod number;
 mod tables;
@@ -30,7 +30,7 @@ pub(super) fn lex(s: &str) -> Vec<Token> {
     lexer.out
 }
 
-/// Full-width digits and letters as ASCII.
+/// Converts a full-width digit or letter to ASCII.
 fn narrow(c: char) -> char {
     match c {
         '０'..='９' | 'Ａ'..='Ｚ' | 'ａ'..='ｚ' => char::from_u32(c as u32 - 0xFEE0).unwrap_or(c),
@@ -43,9 +43,9 @@ struct Lexer {
     at: usize,
     space: bool,
     out: Vec<Token>,
-    /// A bracket stood before: a comma then separates.
+    /// Whether an opening bracket has been seen, after which a comma separates items rather than thousands.
     bracketed: bool,
-    /// Row ends are to be kept apart from commands.
+    /// Whether the input has a matrix, where `\\` ends a row instead of starting a command.
     matrix: bool,
 }
 
@@ -61,7 +61,7 @@ impl Lexer {
     }
 
     fn run(&mut self) {
-        // Open braces: whether each stands in text, and whether it is a token (the braces of a text command are not).
+        // For each open brace: whether it is in text mode, and whether it is emitted as a token (a text command's braces are not).
         let mut open: Vec<(bool, bool)> = Vec::new();
         let mut text_next = false;
         while let Some(c) = self.peek(0) {
@@ -173,15 +173,15 @@ impl Lexer {
         // `5\mathrm{N}` is five newtons; `\mathrm{e}` and `\mathrm{d}x` are letters.
         let after_number = matches!(self.out.last(), Some(Token { kind: Kind::Num(_) | Kind::Sym('}'), .. }));
         let units = if after_number { "mgshlLNVAWJKCT" } else { "" };
-        // Scales of temperature and points of the compass.
+        // Temperature scales and compass directions.
         let of_degrees = if ends_in_degree(&self.out) { "CFNSEW" } else { "" };
         letters.len() >= 2 || (letters.len() == 1 && (units.contains(&letters) || of_degrees.contains(&letters)))
     }
 
-    /// Steps over `{…}` without nesting.
+    /// Skips a `{…}` group that has no nested braces.
     fn skip_group(&mut self) {
         if self.peek(0) == Some('{') {
-            // Names of lengths and colours are short; an unclosed brace is not looked for beyond that.
+            // Lengths and colour names are short, so limit the search for the closing brace.
             self.at += self.chars[self.at..].iter().take(40).position(|c| *c == '}').map_or(0, |n| n + 1);
         }
         self.space = true;
@@ -197,7 +197,7 @@ impl Lexer {
     }
 }
 
-/// The text of tokens without blanks and braces, in lower case: the key of an answer that is not mathematics.
+/// Joins tokens in lower case, without spaces or braces. Used as the key of a non-mathematical answer.
 pub(super) fn plain(tokens: &[Token]) -> String {
     let mut out = String::new();
     for t in tokens {

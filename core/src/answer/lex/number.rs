@@ -1,4 +1,4 @@
-//! Literals: digits with a point, an exponent and thousands separators.
+//! Number literals: digits with a decimal point, an exponent and thousands separators.
 
 use super::{Kind, Lexer};
 
@@ -37,7 +37,7 @@ impl Lexer {
         }
     }
 
-    /// `1.250.000`, as most of Europe groups: more than one point can be nothing else.
+    /// Reads European grouping, as in `1.250.000`. With more than one point, the points must be thousands separators.
     fn pointed_thousands(&mut self, n: &mut String) {
         let grouped = |g: &str| g.len() == 3 && g.bytes().all(|b| b.is_ascii_digit());
         let Some((whole, part)) = n.split_once('.').filter(|(w, p)| (1..=3).contains(&w.len()) && grouped(p)) else {
@@ -59,7 +59,7 @@ impl Lexer {
         }
     }
 
-    /// `12,34,567`, as India groups: pairs, then the last three.
+    /// Reads Indian grouping, as in `12,34,567`: pairs of digits, then a final three.
     fn lakhs(&mut self, n: &mut String) -> bool {
         if self.bracketed || !(1..=2).contains(&n.len()) {
             return false;
@@ -82,7 +82,7 @@ impl Lexer {
         }
     }
 
-    /// Takes in `,ddd` groups (also `{,}ddd` and `,\!ddd`) if what is read so far and all that follows is a properly grouped number.
+    /// Consumes `,ddd` groups (also `{,}ddd` and `,\!ddd`) if they form a correctly grouped number with the digits in `n`.
     fn thousands(&mut self, n: &mut String) {
         if n.is_empty() || n.len() > 3 {
             return;

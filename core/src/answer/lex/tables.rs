@@ -1,8 +1,8 @@
-//! Commands by what becomes of them, and signs beyond ASCII.
+//! LaTeX commands grouped by how the lexer treats them, and non-ASCII symbols.
 
 use super::token::Kind;
 
-/// Commands without meaning of their own.
+/// Commands that only affect style and are ignored.
 pub(super) const STYLE: &[&str] = &[
     "displaystyle",
     "textstyle",
@@ -47,13 +47,13 @@ pub(super) const STYLE: &[&str] = &[
 /// Commands whose argument is text.
 pub(super) const TEXT: &[&str] =
     &["text", "textbf", "textit", "textrm", "textnormal", "mbox", "hbox", "textsf", "texttt"];
-/// Commands whose first argument does not show.
+/// Commands that are dropped together with their first argument.
 pub(super) const DROPPED: &[&str] = &["hspace", "vspace", "phantom", "hphantom", "color", "textcolor"];
-/// Blanks.
+/// Spacing commands.
 pub(super) const SPACE: &[&str] =
     &[",", ";", ":", " ", "quad", "qquad", "thinspace", "enspace", "newline", "\n", "\t", ">"];
 
-/// Signs beyond ASCII that are read, as the command or character they stand for.
+/// Maps a supported non-ASCII symbol to the equivalent command or character.
 pub(super) fn sign(c: char) -> Option<Kind> {
     let cmd = |s: &str| Some(Kind::Cmd(s.to_owned()));
     match c {

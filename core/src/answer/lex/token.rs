@@ -1,9 +1,9 @@
-//! What the lexer makes of an answer: tokens.
+//! The tokens that the lexer produces.
 
 /// One token.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::answer) enum Kind {
-    /// A literal: digits, point, exponent, thousands separators already taken out.
+    /// A number literal: digits, decimal point and exponent, with thousands separators removed.
     Num(String),
     /// A run of letters.
     Word(String),
@@ -12,13 +12,13 @@ pub(in crate::answer) enum Kind {
     Sym(char),
 }
 
-/// A token with what surrounds it.
+/// A token with its context.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::answer) struct Token {
     pub kind: Kind,
-    /// White space stood before it.
+    /// Whether whitespace precedes the token.
     pub space: bool,
-    /// It stood inside `\text{…}` or the like.
+    /// Whether the token is inside `\text{…}` or a similar command.
     pub text: bool,
 }
 

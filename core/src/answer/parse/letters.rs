@@ -1,4 +1,4 @@
-//! Letters and names: which words are functions, which commands are letters, and where a run of letters is a product.
+//! Identifiers: which words are functions, which commands are letters, and when a run of letters is a product.
 
 use super::super::lex::{Kind, Token};
 
@@ -43,7 +43,7 @@ const GREEK: &[&str] = &[
     "Omega",
     "ell",
 ];
-/// Words of sentences, which are no products of letters.
+/// Common English words, which are not read as products of letters.
 const PROSE: &[&str] = &[
     "is", "are", "was", "be", "the", "of", "to", "in", "on", "at", "by", "for", "if", "no", "not", "any", "all", "and",
     "or", "but", "as", "so", "its", "it", "has", "can", "am", "pm", "than", "with", "from", "only", "when", "where",
@@ -66,8 +66,8 @@ fn is_prose(t: &Token, w: &str) -> bool {
     (t.text && long) || (t.space && long && PROSE.contains(&w.to_ascii_lowercase().as_str())) || !w.is_ascii()
 }
 
-/// Words of up to three letters are products of letters unless they are names; longer ones are one variable. A digit glued to a letter
-/// is its subscript (`x1` is `x_1`). `None` if there are words of a sentence.
+/// Splits words of up to three letters into products, except for function names and `pi`. Longer words are one variable. With `wide`,
+/// digits directly after a letter are its subscript (`x1` is `x_1`). `None` if the tokens contain prose.
 pub(super) fn letters_apart(tokens: &[Token], wide: bool) -> Option<Vec<Token>> {
     let mut out: Vec<Token> = Vec::with_capacity(tokens.len());
     let mut i = 0;
@@ -94,7 +94,7 @@ pub(super) fn letters_apart(tokens: &[Token], wide: bool) -> Option<Vec<Token>> 
         {
             i += 1;
             match (named, out.last_mut()) {
-                // The public graders hold `x1` and `x_1` apart.
+                // The public graders treat `x1` and `x_1` as different.
                 (false, Some(Token { kind: Kind::Word(w), .. })) if !wide => {
                     if let Kind::Num(n) = &digits.kind {
                         w.push_str(n);

@@ -1,4 +1,4 @@
-//! Tokens of one expression to a syntax tree. Whatever is not plainly an expression is refused, and the answer then is text.
+//! Parses the tokens of one expression into a syntax tree. Anything that is not clearly an expression is rejected and compared as text.
 
 mod letters;
 mod number;
@@ -9,9 +9,9 @@ use super::lex::{Kind, Token};
 use super::work::Budget;
 pub(super) use letters::{is_function, is_greek};
 
-/// Deepest nesting that is read; shallow enough for the stack of any thread of an unoptimised build.
+/// Maximum nesting depth, small enough for any thread's stack in an unoptimised build.
 const MAX_DEPTH: u32 = 48;
-/// Signs of degree, percent, factorial and powers after one another.
+/// Limit on consecutive suffixes: degree, percent and factorial signs, and exponents.
 const MAX_SUFFIXES: usize = 6;
 
 /// Parses all tokens as one expression. `plus_minus` is the sign that `\pm` stands for; `wide` makes `^\circ` π/180 inside
@@ -31,7 +31,7 @@ struct Parser {
     plus_minus: i8,
     degrees: bool,
     in_function: bool,
-    /// Between two bars, where the next bar closes.
+    /// Whether the parser is inside `|…|`, so that the next bar is a closing one.
     in_absolute: bool,
 }
 
@@ -60,7 +60,7 @@ impl Parser {
         yes
     }
 
-    /// Reads one level deeper.
+    /// Runs `read` one nesting level deeper; `None` beyond `MAX_DEPTH`.
     fn deeper(&mut self, read: impl FnOnce(&mut Self) -> Option<Expr>) -> Option<Expr> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
@@ -71,7 +71,7 @@ impl Parser {
         e
     }
 
-    /// The sign at hand: +1, −1, or what ± means here.
+    /// Consumes a sign and returns +1 or −1. `\pm` and `\mp` follow `plus_minus`.
     fn sign(&mut self) -> Option<i8> {
         if self.eat('+') {
             Some(1)
@@ -114,7 +114,7 @@ impl Parser {
         }
     }
 
-    /// True where a factor may follow without a sign. A number may not follow a letter or a number.
+    /// Whether the next token starts an implicit multiplication. A number may not follow a letter or another number.
     fn starts_factor(&self) -> bool {
         let Some(t) = self.peek() else { return false };
         match &t.kind {

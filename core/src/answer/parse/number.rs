@@ -32,7 +32,7 @@ impl Parser {
         }
     }
 
-    /// The digits in braces after a command, or the one digit.
+    /// Consumes a command and returns its argument: digits in braces, or a single digit.
     fn digits_of_command(&mut self) -> Option<String> {
         self.at += 1;
         if !self.sym('{') {
@@ -85,7 +85,7 @@ impl Parser {
         dots
     }
 
-    /// ` 1/4` after a blank, or `\frac{1}{4}`: digits only and below 1.
+    /// Parses the fraction of a mixed number, ` 1/4` after a space or `\frac{1}{4}`. It must have only digits and be below 1.
     fn proper_fraction(&mut self) -> Option<Expr> {
         let slash = matches!(self.peek(), Some(Token { kind: Kind::Num(_), space: true, .. }));
         let (n, d) = if slash {
@@ -125,7 +125,7 @@ impl Parser {
     }
 }
 
-/// head followed by the period for ever.
+/// The decimal `head` followed by `period` repeated forever.
 fn repeating(head: &str, period: &str) -> Option<Expr> {
     let places = head.split_once('.')?.1.len() as i64;
     if period.is_empty() || period.len() > 60 || places > 60 {
@@ -138,7 +138,7 @@ fn repeating(head: &str, period: &str) -> Option<Expr> {
     Some(Expr::Sum(vec![number(if whole.is_empty() { "0" } else { whole })?, tail]))
 }
 
-/// `0.333…`: the shortest period that the digits end with three times (twice for longer ones). Without one the number is not known.
+/// Parses `0.333…` using the shortest period that ends the digits twice (three times for a single digit); `None` if there is none.
 fn continued(n: &str) -> Option<Expr> {
     let (whole, part) = n.split_once('.')?;
     if part.len() > 60 || part.is_empty() {

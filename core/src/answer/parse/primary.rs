@@ -1,4 +1,4 @@
-//! What an expression is made of: numbers, letters, functions, roots, brackets.
+//! Primary expressions: numbers, variables, functions, roots and brackets.
 
 use super::super::expr::{Expr, number};
 use super::super::lex::{Kind, Token};
@@ -35,7 +35,7 @@ impl Parser {
         }
     }
 
-    /// Inside brackets bars open again: `|x(1-|y|)|`.
+    /// Parses up to the closing bracket `end`. Inside brackets, a bar opens a new absolute value: `|x(1-|y|)|`.
     fn closed(&mut self, end: char) -> Option<Expr> {
         let outer = std::mem::replace(&mut self.in_absolute, false);
         let e = self.sum()?;
@@ -72,7 +72,7 @@ impl Parser {
             }
             self.eat(']').then_some(())?;
         }
-        // `\sqrt(3)` is what people write for `\sqrt{3}`.
+        // Accept `\sqrt(3)` for `\sqrt{3}`.
         let of = if self.eat('(') { self.closed(')')? } else { self.argument()? };
         Some(Expr::Root(order, of.into()))
     }
@@ -129,7 +129,7 @@ impl Parser {
         self.in_function = outer;
         let arg = arg?;
         if let Some(Expr::Neg(one)) = &exponent {
-            // sin^{-1} is the inverse function; other negative powers are not written so.
+            // sin^{-1} is the inverse function. Other negative powers are rejected.
             let inverse = match name {
                 "sin" | "cos" | "tan" if **one == Expr::int(1) && base.is_none() => format!("arc{name}"),
                 _ => return None,
@@ -149,7 +149,7 @@ impl Parser {
         })
     }
 
-    /// Factors up to the next sign, slash or function.
+    /// Parses a function argument without brackets: the factors up to the next operator or function.
     fn open_argument(&mut self) -> Option<Expr> {
         let mut factors = vec![(self.power()?, false)];
         while self.starts_factor() && !self.peek().is_some_and(Token::is_function) {

@@ -36,7 +36,7 @@ pub(super) fn number(text: &str) -> Option<Form> {
     Some(Form::Spelling(format!("{sign}{number}"), unit::measure(rest).or_else(counted)?))
 }
 
-/// A number in digits.
+/// Converts a number to Arabic digits.
 fn value(text: &str) -> Option<String> {
     if pattern!(r"^\d+(?:\.\d+)?$").is_match(text) {
         return Some(text.to_owned());
@@ -61,7 +61,7 @@ fn digit(c: char) -> Option<u32> {
     }
 }
 
-/// A number below 10,000. A last digit without a place has the `next` lower one: 一百五 is 150.
+/// Parses a number below 10,000. A final digit without a multiplier takes the `next` lower one: 一百五 is 150.
 fn section(text: &str, mut next: u32) -> Option<u32> {
     let (mut total, mut pending, mut above) = (0, None, 10_000);
     for c in text.chars() {

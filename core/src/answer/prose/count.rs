@@ -6,13 +6,13 @@ use crate::answer::wide::spelt;
 
 const ORDINALS: &str = "first second third fourth fifth sixth seventh eighth ninth tenth eleventh twelfth thirteenth fourteenth \
     fifteenth sixteenth seventeenth eighteenth nineteenth twentieth";
-/// With one of these, a sentence says something other than its number.
+/// Words that change the meaning of a number, so that the sentence is not a plain count.
 const QUALIFIERS: &str = "not no never or and but plus minus than more fewer less least most except if half halves third thirds quarter \
     quarters hundred thousand million billion trillion dozen pair pairs times each per too maybe";
-/// The name of what is counted ends before one of these.
+/// Words that end the counted noun phrase.
 const AFTER_NOUN: &str = "in on at is are was were can that which with near under behind inside visible shown present here there total altogether";
 
-/// With a leading number word as digits.
+/// Replaces a leading number word with digits.
 pub(super) fn in_digits(text: &str) -> String {
     spelt(text).unwrap_or_else(|| text.to_owned())
 }
@@ -33,7 +33,7 @@ pub(super) fn ordinal(text: &str) -> Option<Form> {
     Some(ranked(rank(word)?, &crate::answer::text::key(rest).unwrap_or_default()))
 }
 
-/// "There are four apples on the table", if that is the only number in it.
+/// Reads a count from a sentence such as "There are four apples on the table", if it is the only number there.
 pub(super) fn in_sentence(text: &str) -> Option<Form> {
     let opening = pattern!(concat!(
         r"^(?:in (?:total|(?:the|this) [a-z]+),? )?",

@@ -35,7 +35,7 @@ fn key(year: &str, name: &str, day: &str) -> Option<Form> {
     Some(Form::Key(format!("date:{year}-{}-{}", month(name)?, day.trim_start_matches('0'))))
 }
 
-/// `3/4/1998` is in March or in April, so it equals neither.
+/// Parses a date that ends in its year. `3/4/1998` could be in March or April, so it equals neither date.
 fn year_last(text: &str) -> Option<Form> {
     let layout = pattern!(r"^(\d{1,2})([-/.])(\d{1,2})([-/.])(\d{4}|\d\d)$");
     let text = pattern!(r"^(\d+) ([-/]) (\d+) ([-/]) ([12]\d{3})$").replace(text, "$1$2$3$4$5");
@@ -60,7 +60,7 @@ fn quarter(text: &str) -> Option<Form> {
     Some(Form::Key(format!("date:{}-q{quarter}", &found["y"])))
 }
 
-/// A telephone number is its digits.
+/// Recognises a telephone number, which is compared by its digits.
 pub(super) fn telephone(text: &str) -> Option<Form> {
     let layout = pattern!(
         r"(?x)^(?: (?:1[\ .-]?)? (?:\(\d{3}\)[\ -]?|\d{3}(?:[\ ./-]|\ -\ )) \d{3,4}(?:[\ .-]|\ -\ )\d{4}
@@ -77,7 +77,7 @@ pub(in crate::answer) fn digit_groups() -> &'static Regex {
     pattern!(r"\b(?:\d{3,}(?:-\d+){2,}|(?:\d+-){2,}\d{4,}|\d{1,4}/\d{1,2}/\d{2,4})\b|\(\d{2,4}\) ?\d{3,4}-\d{4}")
 }
 
-/// Serial numbers, seasons (`2017/18`), and whatever holds a date among other things.
+/// Recognises text that must not be evaluated: serial numbers, seasons (`2017/18`), and longer text that contains a date.
 pub(super) fn uncomputed(text: &str) -> Option<Form> {
     if let Some((_, [year, last, next])) = pattern!(r"^((?:19|20)(\d\d))/(\d\d)$").captures(text).map(|c| c.extract())
         && (last.parse::<u8>().ok()? + 1) % 100 == next.parse::<u8>().ok()?

@@ -1,4 +1,4 @@
-//! Answers that are not mathematics: dates, names, options, sentences. They are recognised before anything is computed, from `vote.rules = 2` on.
+//! Non-mathematical answers: dates, names, options and sentences. With `vote.rules` ≥ 2, they are recognised before any evaluation.
 
 mod chinese;
 mod count;
@@ -14,11 +14,11 @@ pub(super) use date::digit_groups;
 
 use super::Notation;
 
-/// What an answer is compared by.
+/// The form in which an answer is compared.
 pub(in crate::answer) enum Form {
     /// A finished key.
     Key(String),
-    /// A spelling for the notation to read, and its [`Answer::unit`](super::Answer::unit).
+    /// Text that the notation still has to parse, and its [`Answer::unit`](super::Answer::unit).
     Spelling(String, String),
 }
 
@@ -27,13 +27,13 @@ impl Form {
         Self::Spelling(text.into(), String::new())
     }
 
-    /// Equal only to the same characters, whatever the case and spacing.
+    /// A key that matches only the same characters, ignoring case and whitespace.
     fn literal(text: &str) -> Self {
         Self::Key(super::shape::text_key(&text.to_lowercase().replace(char::is_whitespace, "")))
     }
 }
 
-/// The first kind of answer that fits decides.
+/// Classifies an answer. The first recogniser that matches wins.
 pub(super) fn form(answer: &str, notation: Notation) -> Form {
     let source = match notation {
         Notation::Common => answer.to_owned(),

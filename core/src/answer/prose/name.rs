@@ -1,4 +1,4 @@
-//! Initials that are not option letters. "B. Harper" and "B. Paris" have one shape, so the word has to tell.
+//! Distinguishes initials from option letters. "B. Harper" and "B. Paris" have the same shape, so the word after the letter decides.
 
 use super::Form;
 use crate::answer::pattern::{listed, pattern};
@@ -24,13 +24,13 @@ pub(super) fn with_initials(text: &str) -> Option<Form> {
         r"^(?:mc|o').{3}|..(?:[dlmnkst]son|.{2}erson|[lnrs]sen|q[uv]ist|stein|mann|[lnvw]sk[iy]|ov|ova|enko|ez|strom)$"
     );
     let latin = pattern!(r"..(?:[aiu]lis|ensis|aris|iae|ii|ogenes|icus|atus|osa|oides|formis|philus|escens)$");
-    // Benchmarks have up to ten options, but J begins many more names than tenth options.
+    // Benchmarks have up to ten options, but "J." is far more often an initial than the tenth option.
     let letter = initial.to_ascii_uppercase();
     let late = letter.as_str() > "J" || (letter == "J" && text.contains(|c: char| c.is_uppercase() && c != 'J'));
     // "B. E. coli" is an option with a species.
     let species = listed(EPITHETS, &word) || latin.is_match(&word);
     let named = if more.is_empty() { species || listed(SURNAMES, &word) || surname.is_match(&word) } else { !species };
-    // Dropping the point would make an article of "A".
+    // "A" followed by a space would be read as an article.
     let spelling =
         format!("{initial}{}{}{word}{rest}", more.replace(['.', ' '], ""), if letter == "A" { "" } else { " " });
     (late || named).then(|| Form::spelling(spelling))

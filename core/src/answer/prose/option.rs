@@ -26,7 +26,7 @@ pub(in crate::answer) fn lettered(text: &str) -> Option<(&str, &str)> {
     (!goes_on.is_match(content)).then_some((letter, content))
 }
 
-/// One option. If its letter could be an initial, the words after it keep two names apart.
+/// Recognises a single option. If its letter could be an initial, the text after it is retained to distinguish different names.
 pub(super) fn single(text: &str) -> Option<Form> {
     let (letter, content) = lettered(text)?;
     let initial = pattern!(r"^[A-Z]\. ?[A-Za-zÀ-ž'-]{2,}(?:,? [A-Za-zÀ-ž&.'-]+){0,3}$").is_match(text);
@@ -61,9 +61,9 @@ pub(in crate::answer) fn several(text: &str) -> Option<Form> {
         _ if pattern!(r"(?:(?i: or (?:option )?)|或 ?)\(?[A-J]\b").is_match(text) => {
             Form::spelling(letters.join(" or "))
         }
-        // "AC" is a segment.
+        // Keep the comma: "AC" would be read as a line segment.
         2 => Form::spelling(letters.join(", ")),
-        // Three or more letters can also put panels in order.
+        // Three or more letters can also be an ordering of panels, so retain their order.
         _ => Form::Spelling(letters.concat(), order),
     })
 }

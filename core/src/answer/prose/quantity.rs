@@ -31,7 +31,7 @@ pub(super) fn scaled(text: &str, notation: Notation) -> Option<Form> {
     Some(Form::Spelling(format!("{sign}{value}"), unit::of(&format!("{money}1{after}"))))
 }
 
-/// `30°15'36"`, in degrees. `text` is in lower case.
+/// Converts an angle such as `30°15'36"` to degrees. `text` is in lower case.
 pub(super) fn angle(text: &str, notation: Notation) -> Option<Form> {
     let text = pattern!(r"\^\{('+)\}|\^(')")
         .replace_all(&text.replace("\\prime", "'").replace("' '", "''"), "$1$2")

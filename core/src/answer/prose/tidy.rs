@@ -1,4 +1,4 @@
-//! Removes what surrounds an answer, and repairs its LaTeX.
+//! Strips the markup around an answer and repairs its LaTeX.
 
 use crate::answer::pattern::pattern;
 
@@ -24,10 +24,10 @@ pub(super) fn with_backslashes(answer: &str) -> String {
     pattern!(r"\\?[a-zA-Z]+[{\[]?").replace_all(&text, restore).into_owned()
 }
 
-/// Without a code fence, Markdown bold and "The answer is".
+/// Strips a code fence, Markdown bold and a leading "The answer is".
 pub(in crate::answer) fn unwrapped(answer: &str) -> String {
     let text = pattern!(r"(?s)^```(?:[a-z]*\n)?(.+?)```$").replace(answer, "$1");
-    // The stars of `2**3 + 2**4` follow an operand.
+    // Asterisks after an operand are powers, not bold: `2**3 + 2**4`.
     let text = pattern!(r"(^|[^\dA-Za-z)}*])\*\*([^*\s][^*]*)\*\*").replace_all(&text, "$1$2");
     let announced = pattern!(
         r"(?s)^(?:(?i:(?:the )?(?:(?:final|correct|best|right) )?(?:answer|option|choice)s?(?: is:?\s| are:?\s|:))|(?:正确|最终)?(?:答案|选项)(?:[是为][:：]?|[:：]))\s*([^\s.].*)"
@@ -35,7 +35,7 @@ pub(in crate::answer) fn unwrapped(answer: &str) -> String {
     announced.replace(text.trim(), "$1").into_owned()
 }
 
-/// The characters that a reader sees, in ASCII where it has them, without quotes and final punctuation.
+/// Returns the visible text, in ASCII where possible, without enclosing quotes and final punctuation.
 pub(in crate::answer) fn plain(source: &str) -> String {
     let narrow = |c: char| match c {
         '！'..='～' => char::from_u32(c as u32 - 0xFEE0).unwrap_or(c),

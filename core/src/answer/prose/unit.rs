@@ -1,4 +1,4 @@
-//! One name for each unit, so that `5 cm` and `5 km` can be told apart. Nothing is converted. All input is in lower case.
+//! Canonical unit names, so that `5 cm` and `5 km` can be distinguished. Units are never converted. All input is in lower case.
 
 use crate::answer::pattern::{listed, pattern};
 use std::collections::HashMap;
@@ -11,7 +11,7 @@ const UNITS: &str = "nm nanometer|mm millimeter 毫米|cm centimeter 厘米|dm d
     week wk 周|month 个月|year yr 年 岁|mi/h mph|km/h kph kmh kmph|knot|rpm|ppm|° deg degree 度|°c c ℃ celsius 摄氏度|°f f ℉ fahrenheit|k kelvin|rad radian|\
     % percent pct|$ usd dollar 美元|cent|€ eur euro|£ gbp|¥ yuan rmb yen 元|₹ rupee|n newton|kn|j joule|kj|cal calorie|kcal|w watt|kw kilowatt|kwh|\
     v volt|a amp ampere|ohm ω omega|hz hertz|khz|mhz|ghz|pa pascal|kpa|mol mole|bit|byte|kb kilobyte|mb megabyte|gb gigabyte|tb terabyte|px pixel";
-/// Words that fit whatever is counted.
+/// Generic words that are compatible with any counted noun.
 const GENERIC: &str = "unit item object thing piece total altogether each only respectively";
 
 fn name(word: &str) -> Option<&'static str> {
@@ -24,7 +24,7 @@ fn name(word: &str) -> Option<&'static str> {
     NAMES.get(word.as_str()).or_else(|| NAMES.get(word.strip_suffix('s').filter(|stem| stem.len() > 1)?)).copied()
 }
 
-/// The name of a unit of measure, if all of the text is one: "square metres" is `m2`.
+/// Returns the canonical name if the whole text is a unit of measure: "square metres" is `m2`.
 pub(super) fn measure(text: &str) -> Option<String> {
     let text = text.replace("平方", " square ").replace("立方", " cubic ").replace('每', "/");
     let mut factors: Vec<(&str, i32)> = Vec::new();
@@ -46,12 +46,12 @@ pub(super) fn measure(text: &str) -> Option<String> {
         format!("{}{name}{exponent}", if *power < 0 { '/' } else { '·' })
     };
     let all: String = factors.iter().map(written).collect();
-    // After degrees, these letters are points of the compass.
+    // After degrees, these letters are compass directions.
     let bearing = matches!(all.as_str(), "·°·n" | "·°·s" | "·°·w");
     Some(all.strip_prefix('·').filter(|_| !bearing)?.replace("°·°", "°"))
 }
 
-/// The name of what is counted.
+/// Normalises a counted noun; empty for a generic one.
 pub(super) fn counted(noun: &str) -> String {
     crate::answer::text::key(noun).filter(|noun| !listed(GENERIC, noun)).unwrap_or_default()
 }
@@ -77,7 +77,7 @@ pub(super) fn of(text: &str) -> String {
     measure(&tail).or_else(noun).unwrap_or_default()
 }
 
-/// Whether `vague` may stand for `exact`: no unit for any, degrees for °C, cars for red cars.
+/// Whether the unit `vague` may stand for `exact`: an empty unit for any unit, degrees for °C, cars for red cars.
 pub(crate) fn covers(vague: &str, exact: &str) -> bool {
     vague.is_empty()
         || exact.strip_suffix(vague).is_some_and(|before| before.is_empty() || before.ends_with(' '))

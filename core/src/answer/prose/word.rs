@@ -10,7 +10,7 @@ const ACRONYMS: &str =
 /// Products whose letters are not neighbours in the alphabet.
 const PRODUCTS: &str = "mgh mhg gmh ghm hmg hgm lwh lhw wlh whl hlw hwl lbh prt";
 
-/// Yes or no (or true or false), with or without a reason. `text` is in lower case.
+/// Recognises yes/no or true/false, with or without a reason. `text` is in lower case.
 pub(super) fn verdict(text: &str) -> Option<Form> {
     if pattern!(r"^(?:(?:yes|no|true|false|是|否)(?:[,;.\n] ?(?:and |or )?|$)){2,}$").is_match(text) {
         return Some(Form::literal(text));
@@ -50,7 +50,7 @@ pub(super) fn code(text: &str) -> Option<Form> {
     (text.len() >= 4 && shape.is_match(text) && !computed()).then(|| Form::literal(&text.replace('-', "")))
 }
 
-/// Words without their hyphens, points and brackets.
+/// Recognises plain words, and strips their hyphens, full stops and brackets.
 pub(super) fn words(text: &str) -> Option<Form> {
     if pattern!(r"^[一-龥]+$").is_match(text) {
         return Some(Form::spelling(text));
@@ -83,7 +83,7 @@ pub(super) fn words(text: &str) -> Option<Form> {
     (phrase && text.get(1..2) != Some(".")).then_some(Form::Spelling(spelling, unit))
 }
 
-/// Whether a few letters may be points or variables, whose order does not count.
+/// Whether a short word may be a product of variables or a list of points, so that the order of its letters does not matter.
 fn is_product(word: &str) -> bool {
     let lower = word.to_ascii_lowercase();
     let (first, last) = (lower.bytes().min().unwrap_or(0), lower.bytes().max().unwrap_or(0));

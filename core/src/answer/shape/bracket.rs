@@ -3,7 +3,7 @@
 use super::super::lex::{Token, plain};
 use super::{Reading, closing, element, is_comma, key as key_of, nesting, numbers, set, split};
 
-/// Intervals and tuples keep order and brackets, sets lose both; one element alone is itself. A letter before a tuple names a point.
+/// Intervals and tuples keep their order and brackets; sets do not. A single element has its own key. A point's name before a tuple is ignored.
 pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<String>> {
     let tokens = match tokens {
         [name, rest @ ..] if r.wide && name.is_letter() && !is_number(name) && is_tuple(rest) => rest,
@@ -46,7 +46,7 @@ pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<String>> {
     {
         return Some(Some(rows));
     }
-    // A vector in angle brackets is the tuple.
+    // A vector in angle brackets equals the corresponding tuple.
     let sign = |t: &Token| match t.cmd() {
         Some("langle") if r.wide => "(".into(),
         Some("rangle") if r.wide => ")".into(),
@@ -55,7 +55,7 @@ pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<String>> {
     Some(Some(format!("{}{}{}", sign(first), keys.join(";"), sign(last))))
 }
 
-/// The imaginary unit and Euler's number are no names.
+/// Whether the letter is the imaginary unit or Euler's number, neither of which can name a point.
 fn is_number(t: &Token) -> bool {
     matches!(t.word(), Some("e" | "i"))
 }
@@ -66,7 +66,7 @@ fn is_tuple(tokens: &[Token]) -> bool {
         && split(&tokens[1..tokens.len() - 1], |all, i| all[i].is(',')).is_some_and(|p| p.len() > 1)
 }
 
-/// A single bracketed thing that is itself a list or a bracket, rather than an expression.
+/// Whether the content of a bracket is itself one bracketed group, rather than an expression.
 fn no_signs_needed(inner: &[Token]) -> bool {
     inner.first().is_some_and(|t| nesting(t) > 0 && !t.is('{')) && closing(inner) == Some(inner.len() - 1)
 }

@@ -1,10 +1,10 @@
-//! Lists without brackets: order does not matter, and names of assignments matter only where they differ.
+//! Lists without brackets. Order is ignored, and the names in assignments matter only if they differ.
 
 use super::super::lex::{Token, plain};
 use super::{Reading, element, is_comma, numbers, relation, set, split, units, unwrap};
 use std::collections::BTreeSet;
 
-/// What stands between two entries.
+/// The separator between two entries.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Mark {
     None,
@@ -21,7 +21,7 @@ fn joins(t: &Token) -> Option<Mark> {
     }
 }
 
-/// A comma, an ampersand, or "and" / "or" between other things (", and" counts once).
+/// The separator at `i`: a comma, an ampersand, or an inner "and" or "or" (", and" counts once).
 fn mark(tokens: &[Token], i: usize) -> Mark {
     let t = &tokens[i];
     if is_comma(t) {
@@ -38,7 +38,7 @@ fn mark(tokens: &[Token], i: usize) -> Mark {
     if t.is('&') { Mark::Comma } else { joins(t).unwrap_or(Mark::None) }
 }
 
-/// `None` if the answer is no list, `Some(None)` if it is one that makes no sense.
+/// `None` if the answer is not a list; `Some(None)` if it is a malformed list.
 pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<String>> {
     let parts = split(tokens, |all, i| mark(all, i) != Mark::None)?;
     if parts.len() < 2 {
@@ -51,18 +51,18 @@ pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<String>> {
 struct Entry {
     name: Option<String>,
     keys: Vec<String>,
-    /// A value, not words, a letter or an inequality: then "or" lists as "and" does.
+    /// Whether the entry is a value rather than text, a letter or an inequality. Between values, "or" means the same as "and".
     counts: bool,
-    /// What is counted or measured; told where entries differ in it.
+    /// The unit or counted noun. It is part of the key only if the entries differ in it.
     words: String,
 }
 
-/// `ors`: how often "or" stands between them.
+/// Returns the key of a list. `ors` is the number of "or" separators in it.
 fn entries(parts: &[&[Token]], ors: usize, r: Reading<'_>) -> Option<String> {
     let hedged = ors > 0;
     let mut entries = Vec::with_capacity(parts.len());
     for part in parts {
-        // The comma of ", and" stays with what is before it.
+        // The comma of ", and" is still attached to the preceding entry.
         let part = if part.last().is_some_and(is_comma) { &part[..part.len() - 1] } else { part };
         let part = unwrap(part);
         if part.is_empty() {
@@ -105,12 +105,12 @@ fn entries(parts: &[&[Token]], ors: usize, r: Reading<'_>) -> Option<String> {
 fn entry(part: &[Token], r: Reading<'_>) -> Entry {
     match relation::key(part, r) {
         Some(Some(rel)) => {
-            // The keys of an inequality begin with words.
+            // An inequality's key begins with a letter.
             let counts =
                 rel.name.is_some() || rel.keys.iter().all(|k| !k.starts_with(|c: char| c.is_ascii_alphabetic()));
             Entry { name: rel.name.map(|n| unnumbered(&n)), keys: rel.keys, counts, words: String::new() }
         }
-        // A statement that makes no sense is text.
+        // A malformed relation is compared as text.
         Some(None) => {
             Entry { name: None, keys: vec![super::text_key(&plain(part))], counts: false, words: String::new() }
         }
@@ -122,7 +122,7 @@ fn entry(part: &[Token], r: Reading<'_>) -> Entry {
             let value = units::measured(part, r.wide).map_or(part.len(), |measured| measured.value.len());
             let mut words = units::one_name(&part.get(value..).map(plain).unwrap_or_default());
             let last = part.iter().rev().find(|t| !t.is('}'));
-            // The sign belongs to the value.
+            // The degree sign was parsed as part of the value.
             if words.is_empty() && last.is_some_and(|t| matches!(t.cmd(), Some("circ" | "degree"))) {
                 "degree".clone_into(&mut words);
             }
@@ -131,12 +131,12 @@ fn entry(part: &[Token], r: Reading<'_>) -> Entry {
     }
 }
 
-/// `x_1` is another x.
+/// Strips a numeric subscript: `x_1` becomes `x`.
 fn unnumbered(name: &str) -> String {
     name.trim_end_matches(|c: char| c.is_ascii_digit()).trim_end_matches('_').to_owned()
 }
 
-/// `x=1, y=2 or x=3, y=4`: solutions of a system, one after the other, each with every name once. Where more "or" stand than between solutions it is none.
+/// The key of a system's solutions, `x=1, y=2 or x=3, y=4`, each with every name once. `None` if there are more "or"s than gaps between solutions.
 fn solutions(entries: &[Entry], ors: usize) -> Option<String> {
     let kinds = entries.iter().map(|e| &e.name).collect::<BTreeSet<_>>().len();
     let all = entries.chunks(kinds.max(1));
@@ -151,7 +151,7 @@ fn solutions(entries: &[Entry], ors: usize) -> Option<String> {
     all.map(solution).collect::<Option<Vec<_>>>().map(|points| set(points, false))
 }
 
-/// `x=1, y=2` is the point (1,2): single letters that follow one another in the alphabet.
+/// Reads `x=1, y=2` as the point (1,2). The names must be single letters that are consecutive in the alphabet.
 fn coordinates(entries: &[Entry]) -> Option<String> {
     let mut named: Vec<(char, &String)> = Vec::with_capacity(entries.len());
     for e in entries {

@@ -38,7 +38,7 @@ pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<String> {
     Some(format!("{tag}[{}]", rows.join(";")))
 }
 
-/// `\left( \begin{array} … \end{array} \right)`: the brackets around.
+/// Strips the brackets of `\left( \begin{array} … \end{array} \right)`.
 fn without_brackets<'t>(before: &'t [Token], tokens: &'t [Token]) -> (&'t [Token], &'t [Token]) {
     match (before, tokens) {
         ([head @ .., open], [body @ .., close])
@@ -50,7 +50,7 @@ fn without_brackets<'t>(before: &'t [Token], tokens: &'t [Token]) -> (&'t [Token
     }
 }
 
-/// Without `[4pt]` after a row's end.
+/// Strips spacing such as `[4pt]` after a row separator.
 fn without_spacing(row: &[Token]) -> &[Token] {
     match row {
         [open, number, unit, close, rest @ ..]

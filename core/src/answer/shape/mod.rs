@@ -17,13 +17,13 @@ use super::units;
 use super::value::{Env, Value, eval};
 use super::work::Budget;
 
-/// Deepest nesting of brackets that is read.
+/// Maximum nesting depth of brackets.
 const MAX_DEPTH: u32 = 12;
 
-/// How letters and signs are read, how deep, and with what allowance of work.
+/// Parsing context: the notation, the current depth and the step budget.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reading<'a> {
-    /// The letter i is the imaginary unit, degrees inside functions are converted, nested lists are matrices, options have content.
+    /// The wide notation: i is the imaginary unit, degrees inside functions are converted, nested lists are matrices, options may have content.
     pub wide: bool,
     pub depth: u32,
     pub work: &'a Budget,
@@ -35,7 +35,7 @@ impl Reading<'_> {
     }
 }
 
-/// The key of a part that may also be text.
+/// The key of one element, falling back to a text key.
 pub(super) fn element(tokens: &[Token], r: Reading<'_>) -> String {
     key(tokens, r).unwrap_or_else(|| text_key(&plain(tokens)))
 }
@@ -92,7 +92,7 @@ pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<String> {
     number_or_infinity(tokens, r)
 }
 
-/// Without outer braces and quotes.
+/// Strips outer braces and quotes.
 pub(super) fn unwrap(mut tokens: &[Token]) -> &[Token] {
     loop {
         let (Some(first), Some(last)) = (tokens.first(), tokens.last()) else { return tokens };
@@ -118,7 +118,7 @@ pub(super) fn nesting(t: &Token) -> i32 {
     }
 }
 
-/// Where the bracket opened by the first token closes.
+/// Index of the token that closes the bracket opened by the first token.
 pub(super) fn closing(tokens: &[Token]) -> Option<usize> {
     let mut depth = 0;
     tokens.iter().position(|t| {
@@ -148,7 +148,7 @@ pub(super) fn is_comma(t: &Token) -> bool {
     t.is(',') || t.is(';')
 }
 
-/// The keys of a set or list without order.
+/// Combines keys into the key of an unordered set or list.
 pub(super) fn set(mut keys: Vec<String>, dedup: bool) -> String {
     keys.sort_unstable();
     if dedup {
@@ -160,7 +160,7 @@ pub(super) fn set(mut keys: Vec<String>, dedup: bool) -> String {
     }
 }
 
-/// The key of an expression; `±` makes two.
+/// The keys of an expression: one, or two if it contains `±`.
 pub(super) fn numbers(tokens: &[Token], r: Reading<'_>) -> Option<Vec<String>> {
     let (minus, rest) = match tokens {
         [t, rest @ ..] if t.is('-') => (true, rest),
@@ -191,7 +191,7 @@ fn number_or_infinity(tokens: &[Token], r: Reading<'_>) -> Option<String> {
     Some(set(numbers(tokens, r)?, true))
 }
 
-/// The expression without its unit, and its value; `None` where words after the value say more than a unit does.
+/// Returns the expression without its unit, and its value; `None` if the words after the value are more than a unit.
 pub(super) fn value(tokens: &[Token], r: Reading<'_>) -> Option<(Expr, Value)> {
     let measured = units::measured(unwrap(tokens), r.wide)?;
     if measured.is_plain() { bare_value(measured.value, 1, r) } else { None }

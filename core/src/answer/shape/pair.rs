@@ -1,4 +1,4 @@
-//! Two numbers with something between them: ratios, ranges, times of day.
+//! Numbers joined by a separator: ratios, ranges and times of day.
 
 use super::super::lex::{Kind, Token};
 use super::super::value::Value;
@@ -22,7 +22,7 @@ fn whole(t: &Token) -> Option<&str> {
     }
 }
 
-/// The half of the day that the last words say, and what is before them: `PM`, `p.m.`.
+/// Splits off a trailing AM or PM marker (`PM`, `p.m.`), and returns the tokens before it and the marker.
 fn half_of_day(tokens: &[Token]) -> (&[Token], Option<&'static str>) {
     let is = |t: &Token, w: &str| t.word().is_some_and(|x| x.eq_ignore_ascii_case(w));
     let tokens = match tokens {
@@ -76,8 +76,8 @@ fn clock(tokens: &[Token]) -> Option<String> {
     Some(format!("clock:{h}:{rest}{half}"))
 }
 
-/// `10-20`, `10 to 20`, `Monday to Friday`. Two plain numbers with a dash are no difference: nobody leaves 20−10 as an answer, and
-/// 2014–2015 is not 2015–2016.
+/// `10-20`, `10 to 20`, `Monday to Friday`. Two plain numbers with a dash are a range, not a subtraction: a final answer is not left as
+/// 20−10, and 2014–2015 must differ from 2015–2016.
 fn range(tokens: &[Token], wide: bool) -> Option<String> {
     let tokens = match tokens {
         [from, rest @ ..] if from.word().is_some_and(|w| w.eq_ignore_ascii_case("from")) => rest,
@@ -91,7 +91,7 @@ fn range(tokens: &[Token], wide: bool) -> Option<String> {
         {
             return Some(format!("range:{}:{}", end(x), end(y)));
         }
-        // `Monday-Friday`; the words of a formula are shorter.
+        // `Monday-Friday`. Variable names in a subtraction are shorter.
         if let (Some(x), Some(y)) = (a.word(), b.word())
             && dash.is('-')
             && is_long(x)
@@ -103,7 +103,7 @@ fn range(tokens: &[Token], wide: bool) -> Option<String> {
     None
 }
 
-/// Four letters, or three as names of months and days are written.
+/// Whether a word has at least four letters, or three in title case like an abbreviated month or day.
 fn is_long(w: &str) -> bool {
     let lower = w.bytes().skip(1).all(|b| b.is_ascii_lowercase());
     w.len() > 3 || (w.len() == 3 && lower && w.starts_with(|c: char| c.is_ascii_uppercase()))
@@ -123,7 +123,7 @@ fn is_proportion(a: &str, b: &str) -> bool {
     }
 }
 
-/// `1:2` is the quotient; `2:3:4` is kept up to a factor.
+/// `1:2` has the key of the quotient; `2:3:4` is compared up to a common factor.
 fn ratio(tokens: &[Token], r: Reading<'_>) -> Option<String> {
     let mark = |t: &Token| t.is(':') || (r.wide && matches!(t.word(), Some("to")));
     let parts = split(tokens, |all, i| mark(&all[i]))?;

@@ -1,10 +1,10 @@
-//! Solution sets on the real line: intervals, inequalities in one unknown, unions and intersections of them, all read as the same thing.
+//! Solution sets on the real line. Intervals, inequalities in one unknown, and their unions and intersections share one representation.
 //! `x > 3` is `(3,∞)`, `(1,3) ∪ (2,4)` is `(1,4)`.
 
 use super::set;
 use std::cmp::Ordering;
 
-/// Where a piece ends.
+/// An endpoint of an interval.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::answer) enum End {
     MinusInfinity,
@@ -13,7 +13,7 @@ pub(in crate::answer) enum End {
 }
 
 impl End {
-    /// The order on the line; `None` where the estimates cannot tell.
+    /// Orders two endpoints; `None` if their estimates are too close to decide.
     fn compare(&self, o: &End) -> Option<Ordering> {
         match (self, o) {
             (End::Finite { key: a, .. }, End::Finite { key: b, .. }) if a == b => Some(Ordering::Equal),
@@ -42,7 +42,7 @@ impl End {
     }
 }
 
-/// An interval; a closed one from a number to itself is that number.
+/// An interval. A closed interval with equal endpoints is a single number.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::answer) struct Piece {
     pub low: End,
@@ -65,18 +65,18 @@ impl Piece {
     }
 }
 
-/// A set of numbers, and the letter that it is said of.
+/// A set of numbers, and the variable that it constrains.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::answer) struct Region {
     pub pieces: Vec<Piece>,
     pub name: Option<String>,
 }
 
-/// Most pieces that are put together.
+/// Maximum number of intervals in a union or intersection.
 const MAX_PIECES: usize = 40;
 
 impl Region {
-    /// The key: of the interval, the numbers, or the union. `None` if the order of the ends is unknown.
+    /// The key of the interval, set of points or union; `None` if the endpoints cannot be ordered.
     pub fn key(&self) -> Option<String> {
         let pieces = joined(self.pieces.clone())?;
         let points = pieces.iter().all(|p| p.low == p.high);
@@ -95,7 +95,7 @@ impl Region {
             pieces.iter().map(one).collect::<Vec<_>>().join("∪")
         };
         Some(match self.name.as_deref() {
-            // Half-planes of other coordinates than x are no sets of numbers.
+            // A condition on y or z describes a half-plane rather than a set of numbers, so the name is part of the key.
             Some(name @ ("y" | "z")) => format!("{name}:{key}"),
             _ => key,
         })
@@ -132,7 +132,7 @@ impl Region {
         Some(Region { pieces, ..out })
     }
 
-    /// Everything else.
+    /// The complement on the real line.
     pub fn complement(self) -> Option<Region> {
         let mut out = Region { pieces: vec![Piece::all()], name: self.name };
         for p in joined(self.pieces)? {
@@ -159,7 +159,7 @@ fn meet(a: &Piece, b: &Piece) -> Option<Piece> {
     Some(Piece { low: low.clone(), low_in, high: high.clone(), high_in })
 }
 
-/// Sorted pieces that do not touch.
+/// Sorts the intervals, drops empty ones and merges those that touch or overlap.
 fn joined(mut pieces: Vec<Piece>) -> Option<Vec<Piece>> {
     let mut sorted: Vec<Piece> = Vec::with_capacity(pieces.len());
     for p in pieces.drain(..) {

@@ -1,11 +1,11 @@
-//! Reading solution sets: intervals, sets, inequalities in one unknown, and what joins them.
+//! Parses solution sets: intervals, sets, inequalities in one unknown, and their combinations.
 
 use super::super::lex::Token;
 use super::region::{End, Piece, Region};
 use super::relation::{self, Bound};
 use super::{Reading, closing, element, is_comma, nesting, split, unwrap, value, value_key};
 
-/// Reads a solution set. `None` if the answer is not written as one: a lone bracket or set is left to others.
+/// Parses a solution set; `None` if the answer is not written as one. A lone interval or set is left to the `bracket` module.
 pub(super) fn read(tokens: &[Token], r: Reading<'_>) -> Option<Region> {
     let says = |t: &Token| {
         t.is('<')
@@ -14,7 +14,7 @@ pub(super) fn read(tokens: &[Token], r: Reading<'_>) -> Option<Region> {
             || t.word() == Some("U")
     };
     let joined = |t: &Token| matches!(t.cmd(), Some("cup" | "cap")) || t.word() == Some("U");
-    // The public graders hold an inequality apart from its interval.
+    // The public graders treat an inequality and its interval as different.
     if !tokens.iter().any(|t| if r.wide { says(t) } else { joined(t) }) {
         return None;
     }
@@ -49,7 +49,7 @@ fn combined(tokens: &[Token], r: Reading<'_>, depth: u32) -> Option<Region> {
         return all.into_iter().reduce(|a, b| a.and_then(|a| a.and(b?)))?;
     }
     if let Some(all) = parts_of(tokens, r, depth, |all, i| is_comma(&all[i]))? {
-        // `x>1, x<3` is both; where that is nothing, `x<1, x>3` is either.
+        // A comma means intersection (`x>1, x<3`), or union if the intersection is empty (`x<1, x>3`).
         let all: Vec<Region> = all.into_iter().collect::<Option<_>>()?;
         let both = all.iter().cloned().map(Some).reduce(|a, b| a.and_then(|a| a.and(b?)))??;
         if !both.pieces.is_empty() {
@@ -64,7 +64,7 @@ fn combined(tokens: &[Token], r: Reading<'_>, depth: u32) -> Option<Region> {
     single(tokens, r, depth)
 }
 
-/// The parts between marks, read; `Some(None)` if there is but one.
+/// Splits at the separators that `at` selects and parses each part; `Some(None)` if there is only one part.
 fn parts_of(
     tokens: &[Token],
     r: Reading<'_>,
@@ -129,7 +129,7 @@ fn of_set(inner: &[Token], r: Reading<'_>, depth: u32) -> Option<Region> {
 fn interval(open: &Token, inner: &[Token], close: &Token, r: Reading<'_>, depth: u32) -> Option<Region> {
     let ends = split(inner, |all, i| is_comma(&all[i]))?;
     let [low, high] = ends.as_slice() else {
-        // A bracket around a whole: `((1,2) ∪ (3,4))`.
+        // Brackets around a whole set: `((1,2) ∪ (3,4))`.
         return if open.is('(') && ends.len() == 1 { combined(inner, r, depth + 1) } else { None };
     };
     let piece = Piece { low: end(low, r)?, low_in: open.is('['), high: end(high, r)?, high_in: close.is(']') };

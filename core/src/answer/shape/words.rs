@@ -1,10 +1,10 @@
-//! Words: option letters, letters that are a product, yes and no, and everything that stays text.
+//! Answers made of words: option letters, products of letters, yes and no, and plain text.
 
 use super::super::lex::{Kind, Token};
 use super::super::parse::is_function;
 use super::{Reading, is_comma, number_or_infinity, text_key, unwrap};
 
-/// `(B) 12`, `B. 12`, `B: 12`, `Option B`, `选B`: an option with what it says. Only capital letters, and not before an operator.
+/// Returns the letter of an option such as `(B) 12`, `B. 12`, `B: 12`, `Option B` or `选B`. A bare letter must be a capital, and no operator may follow.
 pub(in crate::answer) fn choice(tokens: &[Token]) -> Option<String> {
     let tokens = unwrap(tokens);
     let (tokens, named) = match tokens {
@@ -64,7 +64,7 @@ fn option_letter(w: &str) -> Option<String> {
     }
 }
 
-/// Without what only says for which letters the answer holds: `(k\in\mathbb{Z})`, `, k \in \mathbb{Z}`, `\text{ for any } c`.
+/// Strips a trailing qualifier on the variables: `(k\in\mathbb{Z})`, `, k \in \mathbb{Z}`, `\text{ for any } c`.
 pub(super) fn without_qualifier(tokens: &[Token]) -> &[Token] {
     let is = |t: &Token, words: &[&str]| t.word().is_some_and(|w| words.contains(&w.to_ascii_lowercase().as_str()));
     let integers = |t: &[Token]| {
@@ -99,7 +99,7 @@ pub(super) fn without_qualifier(tokens: &[Token]) -> &[Token] {
     tokens
 }
 
-/// Words that mean something of mathematics, or yes and no with an elaboration.
+/// The key of a phrase with a mathematical meaning ("no solution"), or of yes or no followed by an explanation.
 pub(super) fn phrase(tokens: &[Token]) -> Option<String> {
     let tokens = match tokens {
         [rest @ .., stop] if stop.is('.') => rest,
@@ -163,7 +163,7 @@ pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<String>> {
     if all.iter().any(|w| matches!(*w, "pi" | "inf" | "infinity" | "Infinity" | "sqrt") || is_function(w)) {
         return None;
     }
-    // Letters with blanks between are a product, `x y`; words with blanks are a sentence.
+    // Space-separated letters are a product (`x y`); space-separated words are a sentence.
     let word: String = all.concat();
     let mut letters = word.chars();
     if let (Some(c), None) = (letters.next(), letters.next())
@@ -182,7 +182,7 @@ pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<String>> {
     Some(Some(sentence(&all)))
 }
 
-/// Text without articles, and without "the colour is" before what is asked for.
+/// The key of a sentence, without leading articles or a lead-in such as "the colour is".
 fn sentence(words: &[&str]) -> String {
     let lower: Vec<String> = words.iter().map(|w| w.to_lowercase()).collect();
     let article = |w: &String| matches!(w.as_str(), "a" | "an" | "the");
@@ -200,7 +200,7 @@ fn sentence(words: &[&str]) -> String {
     text_key(&rest.concat())
 }
 
-/// The tokens after "the answer is", "answer:", "therefore": what a sentence says before its answer.
+/// Strips a lead-in such as "the answer is", "answer:" or "therefore".
 pub(in crate::answer) fn spoken(tokens: &[Token]) -> &[Token] {
     let mut rest = tokens;
     let word = |t: &Token| t.word().map(str::to_lowercase);
@@ -249,7 +249,7 @@ pub(in crate::answer) fn spoken(tokens: &[Token]) -> &[Token] {
     rest
 }
 
-/// Two or three letters that are rather names of points or variables than a word: no vowels, or the first letters of the alphabet.
+/// Whether two or three letters are more likely points or variables than a word: they have no vowels, or come from the start of the alphabet.
 fn is_product(word: &str) -> bool {
     let all = |f: &dyn Fn(char) -> bool| word.chars().all(f);
     let lower = word.to_ascii_lowercase();

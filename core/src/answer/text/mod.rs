@@ -2,11 +2,11 @@
 
 mod plural;
 
-/// Separates words, unless it is part of a number.
+/// Punctuation that separates words, unless it is part of a number.
 const PUNCTUATION: &str = ".,;:!?\"`*_-/\\|()[]{}“”„«»‹›…—‐‑•·¡¿。，、；：！？（）「」『』《》【】،؟।";
 /// Dropped without splitting the word.
 const APOSTROPHES: &str = "'’‘";
-/// Words of their own, so that the spaces around them do not count.
+/// Symbols that count as separate words, so that the spacing around them does not matter.
 const SYMBOLS: &str = "+=<>%&#^$€£°×÷";
 
 /// The key; `None` if the answer is only punctuation.
@@ -19,7 +19,7 @@ pub(super) fn key(answer: &str) -> Option<String> {
     (!words.is_empty()).then(|| words.join(" "))
 }
 
-/// An article needs a word after it. The "a" of "A", "vitamin A", "A, B" and "A or B" is a letter.
+/// Whether `token` is an article, which needs a word after it. The "a" of "A", "vitamin A", "A, B" and "A or B" is a letter.
 fn is_article(token: &str, next: Option<&str>) -> bool {
     let next = next.unwrap_or_default().trim_matches(|c: char| !c.is_alphanumeric());
     let is_letter = next.len() == 1 && next.starts_with(char::is_alphabetic);

@@ -25,7 +25,7 @@ const IRREGULAR: [(&str, &str); 21] = [
     ("lives", "life"),
 ];
 
-/// Singulars that look like plurals, and those that take "es" where no ending below says so.
+/// Singulars that look like plurals, and those whose plural in "es" is not covered by `ENDINGS`.
 const SINGULARS: &str = "yes this his has was does its news series species gas lens canvas atlas bias alias pancreas ananas christmas texas paris mars \
     iris axis tennis ibis mantis trellis pelvis thermos rhinoceros chili chilli ramen omen amen yemen abdomen specimen stamen lumen";
 

@@ -1,5 +1,5 @@
-//! Units of measure and other words after a value. An answer is compared by its number: "5 cm" is 5, and so are counted things
-//! ("7 cubes"). Words that say more than that (million, north, increase, even) stay part of the answer.
+//! Units of measure and other words after a value. Units and counted nouns are dropped: "5 cm" is 5, and "7 cubes" is 7.
+//! Words that change the meaning (million, north, increase, even) remain part of the answer.
 
 mod table;
 
@@ -9,7 +9,7 @@ use table::{Class, class, duration_unit, is_common_unit, is_letter_unit, is_shor
 /// Letters that the common notation reads as units.
 const OLD_LETTERS: &[&str] = &["m", "g", "s", "h", "l", "t"];
 
-/// A value and what its words add to it.
+/// A value, and any words after it that change its meaning.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Measured<'t> {
     pub value: &'t [Token],
@@ -17,12 +17,12 @@ pub(super) struct Measured<'t> {
 }
 
 impl Measured<'_> {
-    /// True if the words are a unit and no more.
+    /// Whether nothing but a unit follows the value.
     pub fn is_plain(&self) -> bool {
         self.extra.is_none()
     }
 
-    /// The key of the value with what the words add.
+    /// Appends the words that change the meaning to the value's key.
     pub fn key(&self, value: String) -> String {
         match &self.extra {
             Some(words) => format!("{value} {words}"),
@@ -34,7 +34,7 @@ impl Measured<'_> {
 /// The tokens without a trailing unit (`cm^2`, `\text{ apples}`, `km/h`, `square units`) if a value remains before it; `None` if the
 /// words after it are a sentence.
 pub(super) fn measured(tokens: &[Token], wide: bool) -> Option<Measured<'_>> {
-    // Walk left over everything a unit may be made of; remember the leftmost place where one begins right after a value.
+    // Scan left over all tokens that can be part of a unit, and record the leftmost index at which a unit directly follows a value.
     let mut end = tokens.len();
     let mut best = end;
     while end > 1 {
@@ -60,12 +60,12 @@ pub(super) fn measured(tokens: &[Token], wide: bool) -> Option<Measured<'_>> {
     Some(Measured { value: &tokens[..best], extra: (!extra.is_empty()).then(|| extra.join(" ")) })
 }
 
-/// What is counted or measured, in one spelling: feet and ft are one, an apple and apples too.
+/// Normalises a unit or counted noun, so that "feet" equals "ft" and "apples" equals "apple".
 pub(super) fn one_name(words: &str) -> String {
     duration_unit(words).map_or_else(|| words.trim_end_matches('s').to_owned(), str::to_owned)
 }
 
-/// `2 hours 30 minutes`, `5 ft 6 in`: numbers that each have another unit.
+/// The key of a measurement in several different units: `2 hours 30 minutes`, `5 ft 6 in`.
 pub(super) fn compound(tokens: &[Token]) -> Option<String> {
     let mut parts: Vec<String> = Vec::new();
     let mut rest = tokens;
@@ -118,12 +118,12 @@ fn is_unit(tokens: &[Token], i: usize, wide: bool) -> bool {
     if is_letter_unit(w) {
         return placed && tokens[..i].iter().all(bare);
     }
-    // A longer word is no product of letters; a word of another script never is.
+    // Long words and non-ASCII words are never products of letters.
     let known = super::parse::is_function(w) || matches!(w, "pi" | "sqrt" | "inf" | "infinity" | "and" | "or" | "to");
     !known && (!w.is_ascii() || w.len() > 3 || (placed && matches!(class(w, false), Class::Says)))
 }
 
-/// The word for a point of the compass behind degrees: the N of `40^\circ N` is no newton.
+/// Returns the compass direction for a letter after degrees: the N of `40^\circ N` is north, not newtons.
 fn bearing(tokens: &[Token], i: usize) -> Option<&'static str> {
     let points = [("N", "north"), ("S", "south"), ("E", "east"), ("W", "west")];
     let (_, word) = points.into_iter().find(|(letter, _)| tokens[i].word() == Some(letter))?;

@@ -3,14 +3,14 @@
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-/// What a word after a value does.
+/// The role of a word after a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Class {
-    /// Names what is counted or measured; the number stands without it.
+    /// A unit or counted noun, which can be dropped.
     Unit,
-    /// Part of the answer: another word here is another answer.
+    /// Changes the meaning, so it is part of the answer.
     Says,
-    /// Not known: the whole is text.
+    /// An unknown word: the whole answer is compared as text.
     Unknown,
 }
 
@@ -18,18 +18,18 @@ pub(super) enum Class {
 const UNITS: &str = "mm cm dm km meter metre millimeter millimetre centimeter centimetre kilometer kilometre inch foot feet ft yard mile mph \
     kmh kmph second sec minute min hour hr day week month year yr kg mg gm gram kilogram pound lb degree deg unit square \
     cubic sq liter litre acre hectare gallon percent percentage pct per";
-/// Units that only the wide notation knows outside of text.
+/// Units that only the wide notation recognises outside `\text{…}`.
 const MORE_UNITS: &str = "nm in yd mi kph knot ms gramme tonne ton ounce oz radian rad celsius fahrenheit kelvin squared cubed ml kl milliliter \
     millilitre ha pint quart cup newton joule kj watt kw kwh volt amp ampere ohm hertz hz khz mhz ghz pascal pa kpa mol mole \
     coulomb tesla farad henry calorie cal kcal bit byte kb mb gb tb dollar cent euro usd eur gbp yuan rmb rupee pixel px \
     point pt mark";
-/// What is counted, where the plural does not tell.
+/// Counted nouns and filler words that cannot be recognised by a plural ending.
 const COUNTED: &str = "people person children child men man women woman student item object apple ball cube block tile book coin way time total \
     altogether each piece number sheep fish mice geese teeth vertices vertex side edge face term digit car cat dog bird \
     figure shape of the a an in about approximately respectively";
-/// Letters that are units after a blank (or a slash) and a bare number.
+/// Letters that are units after a bare number and a space or slash.
 const LETTERS: &[&str] = &["m", "g", "s", "h", "l", "t", "L", "N", "V", "A", "W", "J", "K", "F", "C", "T", "H"];
-/// Words that make another answer of a number.
+/// Words that change the meaning of a number.
 const SAYS: &str = "more fewer less increase increased decrease decreased rise fall drop growth decline reduction loss profit gain discount \
     off surplus deficit north south east west northeast northwest southeast southwest northward southward eastward westward \
     up down upward upwards downward downwards left right forward forwards backward backwards above below over under even odd \
@@ -70,7 +70,7 @@ pub(super) fn is_common_unit(w: &str) -> bool {
     stem(List::Units, &w.to_ascii_lowercase())
 }
 
-/// True for short units that could be a product of letters where no blank stands before them: `2pa`, but not `2cm`.
+/// Whether a short unit could be a product of letters if no space precedes it: `2pa`, but not `2cm`.
 pub(super) fn is_short(w: &str) -> bool {
     const GLUED: &[&str] =
         &["mm", "cm", "dm", "km", "ft", "mph", "hr", "sec", "kg", "mg", "gm", "lb", "lbs", "deg", "sq", "yr"];
@@ -81,7 +81,7 @@ pub(super) fn is_letter_unit(w: &str) -> bool {
     LETTERS.contains(&w)
 }
 
-/// What a word after a value does.
+/// Classifies a word that follows a value.
 pub(super) fn class(w: &str, in_text: bool) -> Class {
     let lower = w.to_lowercase();
     if lower == "second" || lower == "min" {
@@ -97,7 +97,7 @@ pub(super) fn class(w: &str, in_text: bool) -> Class {
     if !lower.is_ascii() {
         return if w.chars().all(|c| HAN.contains(c)) { Class::Unit } else { Class::Unknown };
     }
-    // A plural names what is counted.
+    // A plural is taken to be a counted noun.
     let plural =
         lower.len() > 3 && lower.ends_with('s') && !["ss", "us", "is", "ys"].iter().any(|e| lower.ends_with(e));
     let days = lower.len() > 3 && lower.ends_with("ys");
@@ -105,7 +105,7 @@ pub(super) fn class(w: &str, in_text: bool) -> Class {
     if (plural || days) && !grammar { Class::Unit } else { Class::Unknown }
 }
 
-/// The one name of a unit that is given beside others (`2 hours 30 minutes`, `5 ft 6 in`).
+/// The canonical name of a unit that can appear in a compound measurement (`2 hours 30 minutes`, `5 ft 6 in`).
 pub(super) fn duration_unit(w: &str) -> Option<&'static str> {
     Some(match w.to_lowercase().as_str() {
         "d" | "day" | "days" | "天" => "day",

@@ -13,7 +13,7 @@ pub(super) fn call(name: &str, v: &Value) -> Option<Value> {
     }
 }
 
-/// The function of an odd argument: f(−v) = −f(v), known angles (n/d of π) at known values, an unknown elsewhere.
+/// Evaluates an odd function, f(−v) = −f(v). `known` lists arguments whose result is n/d · π; any other gives an opaque atom.
 fn odd(name: &str, v: &Value, known: &[(Value, i64, i64)], estimate: impl Fn(Real) -> Real) -> Option<Value> {
     let down = v.real[0].sign() == Some(-1);
     let u = if down { v.neg() } else { *v };
@@ -38,7 +38,7 @@ fn arcsine(v: &Value) -> Option<Value> {
         if r.is_known() && r.v.abs() > 1.0 + r.err {
             return Real::NONE;
         }
-        // The slope is 1/√(1−v²), without bound at ±1.
+        // The slope 1/√(1−v²) is unbounded at ±1.
         let inside = (1.0 - r.v * r.v).max(0.0);
         if r.is_known() && inside < 1e-6 { Real::UNKNOWN } else { r.map(r.v.asin(), 2.0 / inside.sqrt()) }
     })

@@ -1,4 +1,4 @@
-//! Values that nothing is known of but their names: π, e and letters.
+//! Atoms, which are opaque values identified only by name: π, e and variables.
 
 use super::{POINTS, Real, Value};
 
@@ -21,14 +21,14 @@ pub(super) fn letter(name: &str, n: u64) -> Value {
     unit.with_real(|j| estimates[j].powf(e))
 }
 
-/// Numbers in general position that stand for a letter: positive at the first point, negative at the second, and at the others such that any
-/// two of x, y, z have each pair of signs. So no product, root or |·| has its sign at all points by chance. Lengths are positive everywhere,
-/// and now larger, now smaller than the others.
+/// A variable's sample values, in general position: positive at the first point, negative at the second, and at the others such that any
+/// two of x, y, z take every pair of signs. So no product, root or |·| has the same sign at all points by chance. Lengths are positive
+/// at every point, and vary between larger and smaller than the other variables.
 pub(super) fn points(name: &str) -> [Real; POINTS] {
     const POSITIVE: [[usize; 2]; 6] = [[2, 3], [4, 5], [2, 5], [3, 4], [2, 4], [3, 5]];
     let hash = blake3::hash(name.as_bytes());
     let part = |i: usize| (f64::from(hash.as_bytes()[2 * i]) * 256.0 + f64::from(hash.as_bytes()[2 * i + 1])) / 65536.0;
-    // Above, below and far above 1; there the sine is negative, as it is nowhere else above 0.
+    // Three magnitudes: above 1, below 1, and far above 1. The last is the only positive range in which the sine is negative.
     let size = |kind: usize, part: f64| match kind {
         0 => 1.05 + part,
         1 => 0.07 + 0.85 * part,

@@ -1,5 +1,5 @@
-//! Powers of letters and values, and their signs. Letters are read as if they were positive, so √x·√y = √(xy) and x/√x = √x. Where two
-//! letters below one root are both negative, the root is real all the same, and a product with it may have the other sign than it reads:
+//! Powers of variables and values, and their signs. Variables are simplified as if positive, so √x·√y = √(xy) and x/√x = √x. Where two
+//! variables under one root are both negative, the root is still real, and the simplified product may have the wrong sign:
 //! y√(x/y) is −√(xy) there.
 
 use super::atoms::{euler, is_length, letter, pi, points};
@@ -7,7 +7,7 @@ use super::quad::Ratio;
 use super::root::fraction_power;
 use super::{POINTS, Value};
 
-/// What is raised to a power.
+/// The base of a power.
 #[derive(Debug, Clone)]
 #[allow(clippy::large_enum_variant)] // few live at a time, and for as long as one answer is read
 pub(super) enum Base {
@@ -17,24 +17,24 @@ pub(super) enum Base {
     Value(Value),
 }
 
-/// |base|^exponent, times the sign of the base where `odd`.
+/// |base|^exponent, times the sign of the base if `odd`.
 #[derive(Debug, Clone)]
 pub(super) struct Power {
     pub base: Base,
     pub exponent: Ratio,
     pub odd: bool,
-    /// An even root was taken of it alone, so it is positive wherever the whole is real.
+    /// Whether an even root was taken of this base alone, so that it is positive wherever the expression is real.
     pub alone: bool,
 }
 
-/// Whether x^q reads as an odd function of x. Third, fifth, seventh, ninth and eleventh roots are odd, so that x^(1/3) is a letter like x.
+/// Whether x^q is treated as an odd function of x. Third, fifth, seventh, ninth and eleventh roots are odd, so x^(1/3) has the sign of x.
 fn reads_odd(q: Ratio) -> bool {
     const ODD_ROOTS: i64 = 9 * 5 * 7 * 11;
     (q.n % (2 * q.d) * ODD_ROOTS).div_euclid(q.d) % 2 != 0
 }
 
 impl Power {
-    /// The power as it reads.
+    /// A power whose parity follows from its exponent.
     pub fn new(base: Base, exponent: Ratio) -> Power {
         Power { base, exponent, odd: reads_odd(exponent), alone: false }
     }
@@ -46,7 +46,7 @@ impl Power {
         Some(Power { base: self.base.clone(), exponent, odd, alone: self.alone })
     }
 
-    /// True for what decides whether an even root of it is real.
+    /// Whether this factor can be negative, and so affects whether an even root of the product is real.
     pub fn turns(&self) -> bool {
         self.odd && self.may_be_negative()
     }
@@ -59,7 +59,7 @@ impl Power {
         }
     }
 
-    /// Where the base is negative.
+    /// Whether the base is negative, at each sample point.
     pub fn negative(&self) -> [bool; POINTS] {
         match &self.base {
             Base::Letter(name) if !is_length(name) => points(name).map(|r| r.sign() == Some(-1)),
@@ -68,7 +68,7 @@ impl Power {
         }
     }
 
-    /// True if its sign may be another than it reads.
+    /// Whether the true sign may differ from the sign that the exponent implies.
     fn misread(&self) -> bool {
         let whole = self.exponent.d == 1;
         self.odd != reads_odd(self.exponent) && !(self.alone && whole) && self.may_be_negative()
@@ -86,7 +86,7 @@ impl Power {
     }
 }
 
-/// Where the product has the other sign than it reads. Even roots of one order are one root there, real if its radicand is positive.
+/// The sample points at which the simplified product has the wrong sign. Even roots of one order count as one root, real if its radicand is positive.
 pub(super) fn misread(powers: &[Power]) -> Option<[bool; POINTS]> {
     if !powers.iter().any(Power::misread) {
         return None;

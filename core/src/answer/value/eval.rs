@@ -1,4 +1,4 @@
-//! Expressions to values, node by node; each node is evaluated once.
+//! Evaluates expressions, visiting each node once.
 
 use super::super::expr::Expr;
 use super::super::work::Budget;
@@ -7,7 +7,7 @@ use super::field::{E, mul, pow};
 use super::quad::{Quad, Ratio};
 use super::{POINTS, Real, Value, arc, monomial, power, trigonometry};
 
-/// How letters are read, one variable that is replaced by a number, and the allowance of work.
+/// Evaluation context: the meaning of i, an optional substitution of a number for one variable, and the step budget.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::answer) struct Env<'a> {
     /// The letter i is the imaginary unit.
@@ -30,7 +30,7 @@ pub(in crate::answer) fn eval(e: &Expr, env: &Env<'_>) -> Option<Value> {
         Expr::Product(factors) => product(factors, env),
         Expr::Pow(base, exponent) => power::power(base, exponent, env),
         Expr::Root(n, a) => monomial::root(a, *n, env),
-        // What is squared is not negative anyway.
+        // An even power or an absolute value is already non-negative.
         Expr::Abs(a) if is_even_power(a) => eval(a, env),
         Expr::Abs(a) => absolute(&eval(a, env)?),
         Expr::Factorial(a) => factorial(eval(a, env)?.integer()?, env),
@@ -107,7 +107,7 @@ fn variable(name: &str, env: &Env<'_>) -> Option<Value> {
     Some(letter(name, 24))
 }
 
-/// |v|, point by point. Where v is not real there is nothing to compare, and 0 stands for it.
+/// |v| at each sample point. Where v is not real there is nothing to compare, so the image is 0.
 pub(super) fn absolute(v: &Value) -> Option<Value> {
     if v.is_positive() {
         return Some(*v);
@@ -119,7 +119,7 @@ pub(super) fn absolute(v: &Value) -> Option<Value> {
     if let Some(quad) = v.exact {
         out.exact = Some(if v.real[0].sign() == Some(-1) { quad.neg() } else { quad });
     }
-    // Real nowhere that is looked at: zeros alone would pass for 0.
+    // Not real at any sample point: all-zero images would be mistaken for 0.
     if v.real.iter().all(|r| r.is_none()) {
         return None;
     }

@@ -1,19 +1,19 @@
 //! Arithmetic in F_p[i], i² = −1, for two fixed primes p ≡ 3 (mod 4): the domain in which expressions are evaluated to compare them.
-//! Identical expressions always agree there; different ones disagree up to a chance of about 2⁻¹²⁰ (Schwartz–Zippel). Nothing grows:
+//! Identical expressions always agree there; different ones collide with probability about 2⁻¹²⁰ (Schwartz–Zippel). Values have a fixed size:
 //! (x+1)^1000 costs as much as (x+1)^2.
 
 /// The primes. p − 1 has no factor 3, 5, 7, 11, 13, 17, 19, so that odd roots of those orders are unique; the primes up to 23 are
 /// squares, so that they can be taken out of square roots: √(12x) = 2√3·√x. Both are just below 2⁶², which makes reduction quick.
 pub(in crate::answer) const PRIMES: [u64; 2] = [4_611_686_018_427_231_119, 4_611_686_018_427_079_679];
 
-/// re + im·i modulo a prime that the caller names.
+/// re + im·i, modulo a prime that the caller supplies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::answer) struct E {
     pub re: u64,
     pub im: u64,
 }
 
-/// a·b. With p = 2⁶² − c and small c, 2⁶² is c: the upper half is folded down twice.
+/// a·b mod p. With p = 2⁶² − c and small c, 2⁶² ≡ c, so the high bits are folded down twice.
 pub(in crate::answer) fn mul(a: u64, b: u64, p: u64) -> u64 {
     const LOW: u128 = (1 << 62) - 1;
     let c = u128::from((1u64 << 62) - p);
@@ -100,8 +100,8 @@ impl E {
         r
     }
 
-    /// A fixed square root, if there is one. Of an element of F_p there always is: that root in F_p which is a square itself, or i times
-    /// the square root of the opposite; so fixed roots of squares multiply as the numbers do.
+    /// A canonical square root, if one exists. Elements of F_p always have one: the root in F_p that is itself a square, or i times the
+    /// root of the negation. So for squares, √a·√b = √(ab).
     pub fn sqrt(self, p: u64) -> Option<E> {
         if self.im == 0 {
             let r = pow(self.re, (p + 1) / 4, p);
@@ -146,7 +146,7 @@ fn inverse(n: u64, m: u64) -> Option<u64> {
     (r0 == 1).then(|| t0.rem_euclid(i128::from(m)) as u64)
 }
 
-/// Numerator and denominator below this are recognised.
+/// Exclusive bound on the numerators and denominators that `rational` recovers.
 const SMALL: u64 = 1 << 30;
 
 /// The rational n/d with |n|, d < 2³⁰ that is `v` modulo `p`, if there is one (it is unique).

@@ -1,4 +1,4 @@
-//! Sums of unknowns with rational factors: how exponents and angles are taken apart, 2^(x/2+1) = 2·(2^x)^(1/2), sin 2x = 2 sin x cos x.
+//! Linear combinations with rational coefficients, used to decompose exponents and angles: 2^(x/2+1) = 2·(2^x)^(1/2), sin 2x = 2 sin x cos x.
 
 use super::super::expr::Expr;
 use super::quad::Ratio;
@@ -8,17 +8,17 @@ use super::{Env, Value, eval, monomial};
 pub(super) struct Term {
     pub factor: Ratio,
     pub unit: Value,
-    /// The unit is the logarithm of the second to the base of the first.
+    /// `(base, argument)` if the unit is a logarithm.
     pub log: Option<(Value, Value)>,
 }
 
-/// An expression's value beside its terms.
+/// An expression's value and its terms.
 pub(super) struct Linear {
     pub value: Value,
     pub terms: Vec<Term>,
 }
 
-/// Evaluates, keeping rational factors apart.
+/// Evaluates an expression and separates out the rational coefficient of each term.
 pub(super) fn linear(e: &Expr, env: &Env<'_>) -> Option<Linear> {
     env.work.spend(1)?;
     match e {
@@ -57,7 +57,7 @@ fn single(value: Value) -> Option<Linear> {
     Some(Linear { value, terms: vec![Term { factor, unit, log: None }] })
 }
 
-/// Rational factors scale the terms of the one other factor; products of unknowns are an unknown.
+/// Rational factors scale the terms of the remaining factor. Several non-rational factors form a single term.
 fn product(factors: &[(Expr, bool)], env: &Env<'_>) -> Option<Linear> {
     let mut scale = Value::int(1);
     let mut others: Option<Linear> = None;
@@ -75,7 +75,7 @@ fn product(factors: &[(Expr, bool)], env: &Env<'_>) -> Option<Linear> {
         }
     }
     if let Some(v) = many {
-        // What two unknowns make may be a number again.
+        // A product of non-rational factors may be rational.
         if v.rational().is_some() {
             return single(v.mul(&scale));
         }

@@ -1,5 +1,5 @@
-//! What an expression is worth: its images in two finite fields at sample points, and estimates that settle signs. Equal images and
-//! estimates mean equal values, so the key of a value is made of them (or of the rational, where it is a small one).
+//! The value of an expression: its images in two finite fields at sample points, and floating-point estimates that determine signs. Values
+//! with equal images and estimates are equal, so a value's key is a digest of them (or the number itself, for a small rational).
 
 mod arc;
 mod atoms;
@@ -19,7 +19,7 @@ use field::{E, PRIMES, rational};
 use quad::{Quad, Ratio};
 pub(super) use real::Real;
 
-/// Sample points: letters are positive at the first, and any two have each pair of signs at some other.
+/// Number of sample points. Variables are positive at the first, and any two take every pair of signs among the others.
 pub(super) const POINTS: usize = 6;
 
 /// An evaluated expression.
@@ -29,21 +29,21 @@ pub(super) struct Value {
     pub at: [[E; POINTS]; 2],
     /// Estimates at each point.
     pub real: [Real; POINTS],
-    /// The same at all points.
+    /// Whether the value is the same at all points.
     constant: bool,
     /// The exact value, where it is simple enough.
     exact: Option<Quad>,
-    /// A root of unknown sign is in it: the images may be those of another value, which only the estimates tell.
+    /// Whether it contains a root of unknown sign. If so, another value may have the same images, and only the estimates distinguish them.
     doubtful: bool,
-    /// What is between bars in it, up to constant factors and signs; 1 where nothing that varies is. The points may all lie where the bars
-    /// change nothing, so it is kept apart by this.
+    /// Fingerprint of the contents of its absolute values, up to constant factors and signs; 1 if none contains a variable. Distinguishes
+    /// |u| from u even if u happens to be positive at every sample point.
     pub bars: u64,
-    /// Not negative wherever it is real, whatever the letters are; false where that is not known.
+    /// Whether the value is known to be non-negative wherever it is real, for all values of the variables.
     above: bool,
 }
 
 impl Value {
-    /// Images by prime and point; `None` if one of them is undefined.
+    /// Builds a value from its image for each prime and point; `None` if any image is undefined.
     fn build(constant: bool, f: impl Fn(usize, usize, u64) -> Option<E>) -> Option<Value> {
         let mut at = [[E::ZERO; POINTS]; 2];
         for (k, images) in at.iter_mut().enumerate() {
@@ -55,8 +55,8 @@ impl Value {
         Some(Value { at, real: [Real::UNKNOWN; POINTS], constant, exact: None, doubtful: false, bars: 1, above: false })
     }
 
-    /// Notices what became the same everywhere (x − x). What has bars in it may be so at the sample points alone, and √(x²)/x has one image
-    /// and two signs.
+    /// Marks the value as constant if it is the same at all points (x − x). Exceptions: a value with |·| may be constant only at the sample
+    /// points, and √(x²)/x has one image but two signs.
     fn settled(mut self) -> Value {
         let same = |images: &[E; POINTS]| images.iter().all(|e| *e == images[0]);
         let signs = |sign| self.real.iter().any(|r| r.sign() == Some(sign));
@@ -97,7 +97,7 @@ impl Value {
         if d == 1 { Some(Value::int(n)) } else { Value::int(n).mul(&Value::int(d).inv()?).into() }
     }
 
-    /// An unknown of its own, named by `tag` and `name`: a power of a base, so that roots of orders up to `power` can be taken of it.
+    /// An independent unknown identified by `tag` and `name`. It is a pseudo-random base raised to `power`, so that its roots can be taken.
     fn atom(tag: &str, name: &str, constant: bool, power: u64) -> Value {
         let mut h = blake3::Hasher::new_derive_key("quorum 2026 answer atom v2");
         h.update(&(tag.len() as u64).to_le_bytes());
@@ -136,7 +136,7 @@ impl Value {
         let mut out = *self;
         out.doubtful |= o.doubtful;
         out.bars = field::mul(out.bars, o.bars, PRIMES[0]);
-        // Both for a sum and for a product.
+        // Holds for both sums and products.
         out.above = self.is_positive() && o.is_positive();
         out.constant &= o.constant;
         let points = if out.constant { 1 } else { POINTS };
@@ -164,7 +164,7 @@ impl Value {
         out
     }
 
-    /// With the other sign at some points.
+    /// Negates the value at the sample points that `at` selects.
     fn turned(&self, at: impl Fn(usize) -> bool) -> Value {
         if self.constant {
             return if at(0) { self.neg() } else { *self };
@@ -177,7 +177,7 @@ impl Value {
         out
     }
 
-    /// `None` where it is zero.
+    /// The reciprocal; `None` if the value is zero at any sample point.
     pub fn inv(&self) -> Option<Value> {
         let v = Value::build(self.constant, |k, j, p| self.at[k][j].inv(p))?;
         let mut v = v.with_real(|j| self.real[j].inv());
@@ -203,7 +203,7 @@ impl Value {
         Some(v.settled())
     }
 
-    /// True if no variable matters.
+    /// Whether the value is independent of all variables.
     pub fn is_constant(&self) -> bool {
         self.constant
     }
@@ -212,24 +212,24 @@ impl Value {
         self.at.iter().flatten().all(|e| e.is_zero()) && !self.real.iter().any(|r| r.sign().is_some())
     }
 
-    /// True for the same value: images, and estimates where a root of unknown sign is in one of them.
+    /// Whether the values are equal. Compares images, and also estimates if either contains a root of unknown sign.
     pub fn same(&self, o: &Value) -> bool {
         let sure = !self.doubtful && !o.doubtful;
         let near = || self.real.iter().zip(&o.real).all(|(a, b)| a.cell().is_some() && a.cell() == b.cell());
         self.at == o.at && self.bars == o.bars && (sure || near())
     }
 
-    /// Marked by what is between bars: the quotient of its squares at two points, which |xy| and |x||y|, |2x−2| and 2|x−1| share.
+    /// Records |v| in `bars`, as the squared ratio of v at two points. This is equal for |xy| and |x||y|, and for |2x−2| and 2|x−1|.
     fn barred(self, v: &Value) -> Value {
         let p = PRIMES[0];
         let quotient = v.at[0][0].inv(p).map_or(E::real(2), |inverse| v.at[0][1].mul(inverse, p));
         Value { bars: field::mul(self.bars, quotient.mul(quotient, p).re, p), ..self }
     }
 
-    /// The rational factor of a multiple of a letter.
+    /// Returns the coefficient if this value is a rational multiple of `letter`.
     fn over_letter(&self, letter: &Value) -> Option<Value> {
         let (p, a, b) = (PRIMES[0], &self.at[0], &letter.at[0]);
-        // Most values are told from it without a division.
+        // Cross-multiplying rejects most values without a division.
         if self.bars != 1 || a[0].mul(b[1], p) != a[1].mul(b[0], p) {
             return None;
         }
@@ -237,12 +237,12 @@ impl Value {
         factor.rational().map(|_| factor)
     }
 
-    /// Certainly not a negative number, whatever the letters are.
+    /// Whether the value is known to be a positive constant, or non-negative for all values of the variables.
     pub fn is_positive(&self) -> bool {
         if self.constant { self.real[0].sign() == Some(1) } else { self.above }
     }
 
-    /// The same, known to be nowhere negative.
+    /// Marks the value as non-negative everywhere.
     fn never_negative(self) -> Value {
         Value { above: true, ..self }
     }
@@ -274,8 +274,8 @@ impl Value {
         self.rational().filter(|(_, d)| *d == 1).map(|(n, _)| n)
     }
 
-    /// The canonical key: `3/2` for small rationals, a digest of images and estimates for everything else. `None` where images may be
-    /// those of another value and nothing is known of its size.
+    /// The canonical key: `3/2` for small rationals, otherwise a digest of images and estimates. `None` if the images are ambiguous
+    /// and there is no usable estimate.
     pub fn key(&self) -> Option<String> {
         if let Some((n, d)) = self.rational() {
             return Some(if d == 1 { n.to_string() } else { format!("{n}/{d}") });

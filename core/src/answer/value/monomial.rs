@@ -1,4 +1,4 @@
-//! Products of powers, of which roots and logarithms are taken factor by factor: √(12x) = 2√3·√x, ln x² = 2 ln x, √(x²) = |x|.
+//! Products of powers, whose roots and logarithms are taken factor by factor: √(12x) = 2√3·√x, ln x² = 2 ln x, √(x²) = |x|.
 
 use super::super::expr::Expr;
 use super::atoms::{euler, is_length, letter, pi};
@@ -13,7 +13,7 @@ use super::{Env, POINTS, Value, eval, power};
 pub(super) struct Monomial {
     coefficient: Value,
     powers: Vec<Power>,
-    /// Where a root of several letters is not real.
+    /// The sample points at which a root of several variables is not real.
     unreal: [bool; POINTS],
 }
 
@@ -37,7 +37,7 @@ pub(super) fn plain_ratio(e: &Expr) -> Option<(i64, i64)> {
     }
 }
 
-/// Takes an expression apart; each node is evaluated once.
+/// Decomposes an expression into a monomial, evaluating each node once.
 pub(super) fn monomial(e: &Expr, env: &Env<'_>) -> Option<Monomial> {
     env.work.spend(1)?;
     let single = |base| Monomial::new(Value::int(1), Some(base));
@@ -109,7 +109,7 @@ impl Monomial {
         Some(())
     }
 
-    /// Factor and name where a whole power of a value is one of a letter that is here already: x(x+x) is 2x².
+    /// If `power` is an integer power of a multiple of a variable already in this product, returns the multiple and the name: x(x+x) is 2x².
     fn letter_in(&self, power: &Power) -> Option<(Value, String)> {
         let Base::Value(v) = &power.base else { return None };
         if power.exponent.d != 1 || v.is_constant() {
@@ -155,7 +155,7 @@ impl Monomial {
         Some(out)
     }
 
-    /// Notes where an even root of these powers is not real; true if that depends on one of them alone.
+    /// Records the points at which an even root of these powers is not real. Returns true if exactly one of them can be negative.
     fn narrowed(&mut self, powers: &[Power]) -> bool {
         let turning: Vec<&Power> = powers.iter().filter(|p| p.turns()).collect();
         if turning.len() > 1 {
@@ -168,7 +168,7 @@ impl Monomial {
     /// Multiplies by the powers, each to the power `by`, which is a fraction.
     fn take_roots(&mut self, powers: &[Power], by: Ratio, alone: bool) -> Option<()> {
         let mut radicand: Option<Value> = None;
-        // 1/√u rather than √(1/u), so that both are one.
+        // Normalise √(1/u) to 1/√u, so that both have the same key.
         let mut values = powers.iter().filter(|p| matches!(p.base, Base::Value(_))).peekable();
         let below = values.peek().is_some() && values.all(|p| p.exponent.n < 0);
         for power in powers {
@@ -178,7 +178,7 @@ impl Monomial {
             let odd = by.d % 2 == 1 && by.n % 2 != 0 && power.odd;
             let kept = || Power { base: base.clone(), exponent: new, odd, alone: alone || power.alone };
             match base {
-                // Whether the root asks for the absolute value: √(x²), not √(x⁴), √(a²), √x.
+                // The root needs an absolute value for √(x²), but not for √(x⁴), √(a²) or √x.
                 Base::Letter(name) if plain || is_length(name) => self.powers.push(kept()),
                 Base::Letter(name) if new.d == 1 => {
                     let v = letter(name, 24);
@@ -197,11 +197,11 @@ impl Monomial {
             }
         }
         if let Some(v) = radicand {
-            // A letter beside it may be in it, too: √(x·(x+0)) is |x|.
+            // The radicand may contain a variable that is also a separate factor: √(x·(x+0)) is |x|.
             if by.d % 2 == 0 && self.powers.iter().any(|p| matches!(p.base, Base::Letter(_))) {
                 self.coefficient = self.coefficient.barred(&v);
             }
-            // Left as a power: its own powers may make it whole again, (√u)² = u.
+            // Keep it as a power, because a later exponent may cancel the root: (√u)² = u.
             let by = if below { by.neg() } else { by };
             let power = Power { alone, odd: by.d % 2 == 1 && by.n % 2 != 0, base: Base::Value(v), exponent: by };
             self.powers.push(power);
@@ -210,7 +210,7 @@ impl Monomial {
     }
 }
 
-/// True if a product holds several even roots, which are read as one: √x/√y is √(x/y).
+/// Whether a product has several even roots, which are then combined: √x/√y is √(x/y).
 pub(super) fn joins_roots(factors: &[(Expr, bool)]) -> bool {
     fn roots(e: &Expr, depth: u32) -> usize {
         match e {
@@ -270,7 +270,7 @@ pub(super) fn log(e: &Expr, env: &Env<'_>) -> Option<Value> {
     Some(sum)
 }
 
-/// The logarithm of a value as it is: of rationals by their prime factors.
+/// The logarithm of an evaluated value. Only rationals are decomposed, into prime factors.
 fn log_of(v: &Value) -> Option<Value> {
     if v.is_zero() {
         return None;

@@ -1,4 +1,4 @@
-//! Powers. Sums and rational factors of the exponent are taken apart, and rational bases into primes: 2^(n+1) = 2·2^n, 4^x = 2^(2x).
+//! Powers. Exponents are split into terms with rational coefficients, and rational bases into primes: 2^(n+1) = 2·2^n, 4^x = 2^(2x).
 
 use super::super::expr::Expr;
 use super::linear::{Term, linear};
@@ -37,7 +37,7 @@ pub(super) fn power(base: &Expr, exponent: &Expr, env: &Env<'_>) -> Option<Value
     Some(out)
 }
 
-/// e^(x·ln a) is a^x: a, and the exponent without its logarithm.
+/// For e^(x·ln a) = a^x, returns a and the exponent without the logarithm.
 fn logarithm_among<'e>(base: &Expr, exponent: &'e Expr) -> Option<(&'e Expr, Expr)> {
     let Expr::Product(factors) = exponent else { return None };
     let of = |f: &'e (Expr, bool)| match f {
@@ -90,7 +90,7 @@ fn raised(m: &Monomial, base: &Value, term: &Term) -> Option<Value> {
     }
 }
 
-/// The unknown base^unit, to the power of the factor.
+/// An opaque atom for base^unit, raised to the term's factor.
 fn atom(name: &str, base: &Value, term: &Term) -> Option<Value> {
     let down = term.unit.real[0].sign() == Some(-1);
     let (unit, q) = if down { (term.unit.neg(), term.factor.neg()) } else { (term.unit, term.factor) };
@@ -109,7 +109,7 @@ fn atom(name: &str, base: &Value, term: &Term) -> Option<Value> {
     Some(if base.is_positive() { v.never_negative() } else { v })
 }
 
-/// sinh, cosh and tanh by their exponentials.
+/// sinh, cosh and tanh, computed from exponentials.
 pub(super) fn hyperbolic(name: &str, a: &Expr, env: &Env<'_>) -> Option<Value> {
     let up = power(&Expr::Euler, a, env)?;
     let down = up.inv()?;

@@ -1,4 +1,4 @@
-//! Numbers a + b√c with small rational a, b and square-free c, exactly: what roots of roots are taken out of, √(7−4√3) = 2−√3.
+//! Exact numbers a + b√c with small rational a, b and square-free c. Used to denest roots: √(7−4√3) = 2−√3.
 
 use super::field::gcd;
 
@@ -77,7 +77,7 @@ impl Quad {
         if b.is_zero() { Quad::rational(a) } else { Quad { a, b, c } }
     }
 
-    /// The root that both live with; `None` for two different ones.
+    /// The radicand c that both numbers share; `None` if they have different ones.
     fn common(self, o: Quad) -> Option<u32> {
         if self.b.is_zero() { Some(o.c) } else { (o.b.is_zero() || o.c == self.c).then_some(self.c) }
     }

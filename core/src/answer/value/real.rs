@@ -1,5 +1,5 @@
-//! Estimates with error bounds: which sign a value has at a sample point, and roughly how large it is. They never decide that two values
-//! are equal; they keep apart what has the same images, as a root and its opposite may.
+//! Estimates with error bounds, which give a value's sign and rough magnitude at a sample point. They never prove two values equal;
+//! they only distinguish values with the same images, such as a root and its negation.
 
 /// An estimate and a bound of its error. `v` is NaN where the value is not real (`err` 0) or nothing is known (`err` infinite).
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -8,7 +8,7 @@ pub(in crate::answer) struct Real {
     pub err: f64,
 }
 
-/// Relative error of one rounded operation, generously.
+/// A generous bound on the relative error of one rounded operation.
 const EPS: f64 = 4.0 * f64::EPSILON;
 
 impl Real {
@@ -20,7 +20,7 @@ impl Real {
         Real { v, err: 0.0 }.checked()
     }
 
-    /// `v` as one rounded operation gives it.
+    /// `v` with the error of one rounded operation.
     pub fn rounded(v: f64) -> Real {
         Real { v, err: v.abs() * EPS }.checked()
     }
@@ -37,12 +37,12 @@ impl Real {
         !self.v.is_nan()
     }
 
-    /// True for what is certainly not a real number.
+    /// Whether the value is known not to be real.
     pub fn is_none(self) -> bool {
         self.v.is_nan() && self.err == 0.0
     }
 
-    /// The unknown or unreal one of two, if there is one.
+    /// The result of a binary operation if either operand is non-real or unknown; `None` if both are known.
     fn lost(self, o: Real) -> Option<Real> {
         if self.is_known() && o.is_known() {
             None
@@ -61,7 +61,7 @@ impl Real {
         self.lost(o).unwrap_or_else(|| {
             let err = self.v.abs() * o.err + o.v.abs() * self.err + self.err * o.err;
             let product = Real::with(self.v * o.v, err);
-            // What has become 0 by underflow says nothing.
+            // A product that underflowed to 0 carries no information.
             if product.v == 0.0 && self.v != 0.0 && o.v != 0.0 { Real::UNKNOWN } else { product }
         })
     }
@@ -86,7 +86,7 @@ impl Real {
         (self.is_known() && self.v.abs() > self.err).then_some(if self.v < 0.0 { -1 } else { 1 })
     }
 
-    /// A function with the given value and a bound of its slope within the error.
+    /// Applies a function, given its `value` here and a bound on its `slope` within the error interval.
     pub fn map(self, value: f64, slope: f64) -> Real {
         if self.is_known() { Real::with(value, self.err * slope.abs()) } else { self }
     }
@@ -138,7 +138,7 @@ impl Real {
 
     /// The cell of a grid of relative width 2⁻¹⁶ that the estimate is in; `None` unless that is certain enough.
     pub fn cell(self) -> Option<i64> {
-        // An odd width: numbers that people write do not lie on its borders.
+        // An irregular cell width keeps commonly written numbers off the cell boundaries.
         const CELLS: f64 = 65_537.123_456_789;
         let sign = self.sign()?;
         if self.err > self.v.abs() * 1e-7 {

@@ -1,5 +1,5 @@
-//! Roots of values. Roots of rationals go through their prime factors, so √12 = 2√3; roots of a + b√c are taken out where they are sums
-//! of roots; any other root is one in the field, of which only the estimate tells whether it is the positive one.
+//! Roots of values. Rationals are factored into primes, so √12 = 2√3. Roots of a + b√c are denested if they are sums of roots.
+//! Any other root is taken in the finite field, where only the estimate shows whether it is the positive one.
 
 use super::field::{E, gcd};
 use super::quad::{Quad, Ratio};
@@ -28,7 +28,7 @@ pub(super) fn root(v: &Value, n: u32) -> Option<Value> {
     Some(out)
 }
 
-/// A root that the field does not have, named by what it is a root of.
+/// An opaque atom, identified by its radicand, for a root that does not exist in the field.
 fn unknown(v: &Value, n: u32) -> Option<Value> {
     Some(Value::atom("root", &format!("{n} {}", v.key()?), v.is_constant(), 24))
 }
@@ -89,7 +89,7 @@ fn square_root(factors: &[(u64, i32)]) -> Option<Quad> {
     Some(if c == 1 { Quad::rational(b) } else { Quad { a: Ratio::ZERO, b, c } })
 }
 
-/// The root of a prime (or of what is left after small factors): the fixed one of the field, which is the same however it is reached.
+/// The root of a prime or of a cofactor left by `factor`. Uses the field's canonical root, so equal expressions get the same image.
 fn whole_root(q: u64, order: u32) -> Option<Value> {
     let v = Value::int(i64::try_from(q).ok()?);
     if order == 1 {
@@ -111,7 +111,7 @@ fn field_root(v: &Value, order: u32) -> Option<Value> {
     })
 }
 
-/// Factors with exponents: primes below 1,000 and what is left after them.
+/// Returns (factor, exponent) pairs: the primes below 1,000, then the remaining cofactor.
 pub(super) fn factor(mut n: u64) -> Vec<(u64, i32)> {
     let mut out = Vec::new();
     let mut q = 2;
@@ -135,7 +135,7 @@ pub(super) fn factor(mut n: u64) -> Vec<(u64, i32)> {
     out
 }
 
-/// v^(n/d) by the root of the value as it is.
+/// v^(n/d), taking the root of `v` as a whole rather than factor by factor.
 pub(super) fn fraction_power(v: &Value, n: i64, d: i64) -> Option<Value> {
     root(v, u32::try_from(d).ok().filter(|d| *d <= 1000)?)?.powi(n)
 }

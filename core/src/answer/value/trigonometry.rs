@@ -1,5 +1,5 @@
-//! Trigonometric functions of sums with rational factors: every unit angle is an unknown point of the circle, so addition theorems,
-//! multiples and halves hold; multiples of π/12 and π/10 are exact.
+//! Trigonometric functions of linear combinations. Each unit angle is an opaque point on the unit circle, so the addition, multiple-angle
+//! and half-angle identities hold. Multiples of π/12 and π/10 are exact.
 
 use super::super::expr::Expr;
 use super::atoms::pi;
@@ -75,7 +75,7 @@ pub(super) fn call(name: &str, angle: &Expr, env: &Env<'_>) -> Option<Value> {
     })
 }
 
-/// The turn by factor·unit. With t = tan(half the angle): cosine (1−t²)/(1+t²), sine 2t/(1+t²).
+/// The rotation by factor·unit. With t = tan(half the angle): cosine (1−t²)/(1+t²), sine 2t/(1+t²).
 fn unknown(unit: &Value, factor: Ratio) -> Option<Turn> {
     let down = unit.real[0].sign() == Some(-1);
     let (unit, factor) = if down { (unit.neg(), factor.neg()) } else { (*unit, factor) };
@@ -93,10 +93,10 @@ fn unknown(unit: &Value, factor: Ratio) -> Option<Turn> {
     Some(turn.times(times))
 }
 
-/// The turn by r·π.
+/// The rotation by r·π.
 fn fraction_of_pi(r: Ratio) -> Option<Turn> {
     let (n, d) = (r.n.rem_euclid(2 * r.d), r.d);
-    // Folded into the first quarter: first over the axis, then over the height.
+    // Reduce to the first quadrant by reflecting over the x-axis, then the y-axis.
     let (n, under) = if n > d { (2 * d - n, true) } else { (n, false) };
     let (n, back) = if 2 * n > d { (d - n, true) } else { (n, false) };
     let mut turn = first_quarter(Ratio::new(n.into(), d.into())?)?;

@@ -1,5 +1,5 @@
-//! The wide notation, rewritten into the common one before it is read: Unicode signs, words for numbers and times, currencies, Markdown,
-//! CJK punctuation and magnitudes. Plain rewriting of characters and words; meaning is decided elsewhere.
+//! Rewrites the wide notation into the common one before parsing: Unicode symbols, numbers and times in words, currencies, Markdown,
+//! CJK punctuation and magnitudes. This only substitutes characters and words, and interprets nothing.
 
 mod numbers;
 mod signs;
@@ -22,7 +22,7 @@ pub(super) fn tokens(answer: &str) -> Vec<Token> {
     tokens
 }
 
-/// Without what stands around the whole answer: dollars, braces, fonts, Markdown, a full stop.
+/// Strips wrappers around the whole answer: dollar signs, braces, font commands, Markdown and a final full stop.
 fn peeled(mut text: &str) -> &str {
     const PAIRS: &[(&str, &str)] = &[("$", "$"), ("\\(", "\\)"), ("\\[", "\\]"), ("{", "}")];
     const FONTS: &[&str] =
@@ -55,7 +55,7 @@ fn peeled(mut text: &str) -> &str {
     text
 }
 
-/// True if braces match within and no dollar ends a formula.
+/// Whether the braces are balanced and the text has no delimiter that ends a formula.
 fn is_whole(text: &str) -> bool {
     let (mut depth, mut escaped) = (0, false);
     for c in text.chars() {
@@ -64,7 +64,7 @@ fn is_whole(text: &str) -> bool {
                 escaped = true;
                 continue;
             }
-            // `$1$ and $2$` and `\(1\) and \(2\)` are no one formula.
+            // `$1$ and $2$` and `\(1\) and \(2\)` are two formulas, not one.
             '$' if !escaped => return false,
             ')' | ']' if escaped => return false,
             '{' if !escaped => depth += 1,
@@ -79,7 +79,7 @@ fn is_whole(text: &str) -> bool {
     depth == 0 && !escaped
 }
 
-/// Without a currency's name before the amount.
+/// Strips a currency name before the amount.
 fn without_currency(text: &str) -> &str {
     const PREFIXES: &[&str] = &["usd", "us$", "us\\$", "eur", "rs.", "rs", "rmb", "approx."];
     for p in PREFIXES {
@@ -94,7 +94,7 @@ fn without_currency(text: &str) -> &str {
     text
 }
 
-/// `1 000` and `1\,000` as one number.
+/// Joins `1 000` and `1\,000` into one number.
 fn join_thousands(tokens: &mut Vec<Token>) {
     let mut out: Vec<Token> = Vec::with_capacity(tokens.len());
     let mut first = true;
@@ -120,7 +120,7 @@ fn join_thousands(tokens: &mut Vec<Token>) {
     *tokens = out;
 }
 
-/// The power of ten that a word after a number is, and what is left of the word.
+/// Returns the power of ten for a magnitude word such as "million", and the rest of the word.
 fn magnitude(w: &str) -> Option<(&'static str, &str)> {
     let power = match w.to_lowercase().as_str() {
         "thousand" => "3",
@@ -135,7 +135,7 @@ fn magnitude(w: &str) -> Option<(&'static str, &str)> {
     [("亿", "8"), ("百万", "6"), ("万", "4")].iter().find_map(|(sign, power)| Some((*power, w.strip_prefix(sign)?)))
 }
 
-/// Magnitudes become powers of ten, `x` between numbers a product, `sqrt3` a root.
+/// Rewrites magnitude words as powers of ten, `x` between numbers as a product, and `sqrt3` as a root.
 fn words(tokens: &mut Vec<Token>) {
     let mut out: Vec<Token> = Vec::with_capacity(tokens.len() + 4);
     let part = |kind| Token { kind, space: false, text: false };

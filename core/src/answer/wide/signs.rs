@@ -1,13 +1,13 @@
-//! Unicode signs as LaTeX writes them.
+//! Converts Unicode symbols to LaTeX.
 
-/// One character after another; only roots, exponents and subscripts look ahead.
+/// Converts character by character. Only roots, exponents and subscripts look ahead.
 pub(super) fn rewritten(s: &str) -> String {
     if s.is_ascii() {
         return s.replace('~', " ");
     }
     let mut out = String::with_capacity(s.len() + 8);
     let mut chars = s.chars().peekable();
-    // What ends each bracket that is open: that of a root has become its brace.
+    // The closing character for each open bracket. A root's bracket has become a brace.
     let mut closers = Vec::new();
     while let Some(c) = chars.next() {
         if let Some(first) = raised(c) {
@@ -45,7 +45,7 @@ pub(super) fn rewritten(s: &str) -> String {
     out
 }
 
-/// What a root sign stands before: digits, one letter, or braces.
+/// Copies the operand of a root sign: digits, one letter, or a braced group.
 fn radicand(chars: &mut std::iter::Peekable<std::str::Chars<'_>>, out: &mut String) {
     let digit = |c: &char| c.is_ascii_digit() || *c == '.';
     match chars.peek() {

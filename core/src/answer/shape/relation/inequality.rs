@@ -1,4 +1,4 @@
-//! Inequalities: in one unknown, where it holds; in several, the statement up to a positive factor.
+//! Inequalities. With one unknown they are compared by solution set; with several, up to a positive factor.
 
 use super::super::super::expr::Expr;
 use super::super::super::lex::Token;
@@ -6,19 +6,19 @@ use super::super::region::End;
 use super::super::{Reading, value, value_key};
 use super::{Op, line, shape_of, sides};
 
-/// One side of an interval, as a linear inequality in one unknown gives it.
+/// The bound that a linear inequality puts on its one unknown.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::answer) struct Bound {
     pub name: String,
     pub at: End,
-    /// The unknown is below.
+    /// Whether the unknown is below `at`.
     pub below: bool,
     pub closed: bool,
     pub equal: bool,
     pub unequal: bool,
 }
 
-/// The bounds that a chain of relations in one unknown, linear in it, sets.
+/// Returns the bounds set by a chain of relations, each linear in one unknown.
 pub(in crate::answer) fn bounds(tokens: &[Token], r: Reading<'_>) -> Option<Vec<Bound>> {
     let (sides, ops) = sides(tokens)?;
     if ops.len() > 3 {
@@ -75,7 +75,7 @@ fn beside_infinity(left: &[Token], right: &[Token], flip: bool) -> Option<Bound>
     }
 }
 
-/// lhs < rhs as lhs − rhs < 0, up to a positive factor; the estimate at a fixed point tells the sign of the factor.
+/// Normalises lhs < rhs to lhs − rhs < 0, up to a positive factor. The estimate at a fixed point determines the factor's sign.
 pub(super) fn key(left: &[Token], op: Op, right: &[Token], r: Reading<'_>) -> Option<String> {
     let f = value(left, r)?.1.sub(&value(right, r)?.1);
     let sign = f.real[0].sign()?;

@@ -1,5 +1,5 @@
-//! Equations and inequalities. A name in front of an equals sign only says what the value is of (`x = 5` is 5, `m+n = 293` is 293, and
-//! of a chain the last side counts); lines are solved for y, and other equations are known up to a constant factor.
+//! Equations and inequalities. A name before an equals sign only labels the value (`x = 5` is 5, `m+n = 293` is 293, and a chain
+//! is its last side). Lines are solved for y, and other equations are compared up to a constant factor.
 
 mod inequality;
 mod name;
@@ -12,17 +12,17 @@ use super::{Reading, element, env, numbers, set, split, unwrap, value, value_key
 pub(super) use inequality::{Bound, bounds};
 use name::{is_name, is_named_value};
 
-/// A relation's keys (two with ±), and the name of what it gives the value of.
+/// A relation's keys (two with ±), and the name of the quantity that it assigns.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Rel {
     pub name: Option<String>,
     pub keys: Vec<String>,
-    /// The value holds a variable: what it is called does not matter.
+    /// Whether the value contains a variable, in which case the name is ignored.
     open: bool,
 }
 
 impl Rel {
-    /// The key where nothing stands beside it: `y = 2` is a line, other names are dropped.
+    /// The key of a relation that is not part of a list. `y = 2` is a line, so y and z are retained; other names are dropped.
     pub fn standalone(self) -> String {
         let key = set(self.keys, true);
         match self.name {
@@ -70,7 +70,7 @@ fn op(tokens: &[Token], i: usize) -> Option<(Op, usize)> {
 /// The sides and the signs between them; `None` if there is no sign outside brackets.
 fn sides(tokens: &[Token]) -> Option<(Vec<&[Token]>, Vec<Op>)> {
     let mut second = usize::MAX;
-    // `split` walks the tokens once; the second sign of `<=` belongs to the first.
+    // Find the operators before calling `split`, so that the `=` of `<=` is not counted separately.
     let signs: Vec<Option<(Op, usize)>> = (0..tokens.len())
         .map(|i| {
             let found = if i == second { None } else { op(tokens, i) };
@@ -102,7 +102,7 @@ fn sides(tokens: &[Token]) -> Option<(Vec<&[Token]>, Vec<Op>)> {
     Some((sides, ops.into_iter().map(|(o, _)| o).collect()))
 }
 
-/// `None` if there is no relation sign outside brackets; `Some(None)` if there is one that makes no sense.
+/// `None` if there is no relation sign outside brackets; `Some(None)` if the relation is malformed.
 pub(super) fn key(tokens: &[Token], r: Reading<'_>) -> Option<Option<Rel>> {
     let (sides, ops) = sides(tokens)?;
     if r.work.spend(tokens.len()).is_none() {
@@ -125,7 +125,7 @@ fn relation(sides: &[&[Token]], ops: &[Op], r: Reading<'_>) -> Option<Rel> {
 }
 
 fn equation(sides: &[&[Token]], ops: &[Op], r: Reading<'_>) -> Option<Rel> {
-    // `5√2 ≈ 7.07`: what is before the rounding is the value.
+    // In `5√2 ≈ 7.07`, use the exact value before the approximation.
     let exact = ops.iter().position(|o| *o == Op::Approximately).filter(|i| *i > 0 || !lone_name(sides[0]));
     let exact = exact.filter(|i| !sides[*i].is_empty());
     let (sides, ops) = exact.map_or((sides, ops), |i| (&sides[..=i], &ops[..i]));
@@ -174,19 +174,19 @@ fn value_of(side: &[Token], name: Option<&[Token]>, r: Reading<'_>) -> Option<Re
     Some(Rel { name, keys, open })
 }
 
-/// `m+n = 293`, `\cos A = \frac35`, `V = πr²h = 12π`: what is asked for, perhaps by way of a formula, and its value.
+/// Reads a named quantity and its constant value, possibly via a formula: `m+n = 293`, `\cos A = \frac35`, `V = πr²h = 12π`.
 fn closed_value(first: &[Token], last: &[Token], signs: usize, r: Reading<'_>) -> Option<Rel> {
     let (expr, v) = value(last, r)?;
     let named = is_named_value(first);
-    // In a longer chain any formula leads to the value, unless it is a condition on coordinates.
+    // A longer chain may start with any formula, unless it is a condition on coordinates.
     if !v.is_constant() || !(named || (signs > 1 && !name::has_coordinates(first))) {
         return None;
     }
     Some(Rel { name: Some(plain(first)), keys: vec![value_key(&expr, &v, r)?], open: false })
 }
 
-/// lhs − rhs = 0: the common value if there is no variable; y, if it depends linearly on y and on other variables (`y - 2x = 1` is the
-/// line `y = 2x + 1`); else the curve. An equation in one unknown is not its solution.
+/// Keys lhs − rhs = 0: by the common value if it has no variable; by the solution for y if it is linear in y and has other variables
+/// (`y - 2x = 1` is the line `y = 2x + 1`); otherwise as a curve. An equation in one unknown does not equal its solution.
 fn solve(f: Expr, left: &Expr, left_value: &Value, r: Reading<'_>) -> Option<Rel> {
     let v = eval(&f, &env(r))?;
     let mut names = Vec::new();
@@ -215,13 +215,13 @@ fn solve(f: Expr, left: &Expr, left_value: &Value, r: Reading<'_>) -> Option<Rel
     Some(Rel { name: None, keys: vec![format!("eq:{}", shape_of(&v)?)], open: true })
 }
 
-/// −f(0)/slope where f(0), f(1), f(2) lie on a line whose slope holds no variable.
+/// Returns the root −f(0)/slope, if f(0), f(1) and f(2) lie on a line with a constant slope.
 fn linear_solution(f: &Expr, unknown: &str, r: Reading<'_>) -> Option<Value> {
     let (slope, at_zero) = line(f, unknown, r)?;
     Some(at_zero.neg().mul(&slope.inv()?))
 }
 
-/// Slope and value at 0 of what is linear in the unknown, with a constant slope that is not 0.
+/// Returns the slope and intercept of `f`, if it is linear in `unknown` with a constant, non-zero slope.
 fn line(f: &Expr, unknown: &str, r: Reading<'_>) -> Option<(Value, Value)> {
     let at = |n| eval(f, &Env { set: Some((unknown, n)), ..env(r) });
     let (f0, f1, f2) = (at(0)?, at(1)?, at(2)?);
@@ -230,7 +230,7 @@ fn line(f: &Expr, unknown: &str, r: Reading<'_>) -> Option<(Value, Value)> {
     (!bends && slope.is_constant() && !slope.is_zero()).then_some((slope, f0))
 }
 
-/// What is left of a function when constant factors do not count: the quotients of its values at the points.
+/// A digest of a function that ignores constant factors, made from the ratios of its values at the sample points.
 fn shape_of(v: &Value) -> Option<String> {
     let mut quotients: Vec<E> = Vec::with_capacity(2 * POINTS);
     for (images, p) in v.at.iter().zip(PRIMES) {

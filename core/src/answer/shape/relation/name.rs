@@ -1,9 +1,9 @@
-//! What only names a quantity before an equals sign.
+//! Recognises the name of a quantity before an equals sign.
 
 use super::super::super::lex::{Kind, Token};
 use super::super::super::parse::{is_function, is_greek};
 
-/// True for what only names a quantity: `x`, `BC`, `x_1`, `f(x)`, `f'(x)`, `f^{-1}(x)`, `\angle A`, `Area of ABC`, `(x,y)`, `|AB|`.
+/// Whether the tokens only name a quantity: `x`, `BC`, `x_1`, `f(x)`, `f'(x)`, `f^{-1}(x)`, `\angle A`, `Area of ABC`, `(x,y)`, `|AB|`.
 pub(super) fn is_name(tokens: &[Token]) -> bool {
     let mut letters = false;
     let mut depth = 0;
@@ -60,7 +60,7 @@ pub(super) fn is_name(tokens: &[Token]) -> bool {
     letters && depth == 0
 }
 
-/// `^{-1}`, `^{\prime}`, `^{\circ}` after a letter: marks of the name, not powers.
+/// Whether the `^` at `i` starts `^{-1}`, `^{\prime}` or `^{\circ}`, which are part of a name rather than powers.
 fn is_mark(tokens: &[Token], i: usize) -> bool {
     let inner = match &tokens[i + 1..] {
         [open, rest @ ..] if open.is('{') => rest,
@@ -73,7 +73,7 @@ fn is_mark(tokens: &[Token], i: usize) -> bool {
     }
 }
 
-/// True for letters that are rather coordinates than given quantities. A subscript makes a quantity of them.
+/// Whether the tokens contain a coordinate: x, y or z. With a subscript, these letters are ordinary quantities.
 pub(super) fn has_coordinates(tokens: &[Token]) -> bool {
     (0..tokens.len()).any(|i| {
         let numbered = tokens.get(i + 1).is_some_and(|t| t.is('_') || (matches!(t.kind, Kind::Num(_)) && !t.space));
@@ -109,7 +109,7 @@ fn is_angle(tokens: &[Token]) -> bool {
     matches!(letters.as_slice(), [one] if capitals(one))
 }
 
-/// Letters other than x, y, z with whole factors, joined by plus signs.
+/// Whether the tokens are a sum of letters other than x, y and z, with integer coefficients.
 fn is_sum_of_letters(tokens: &[Token]) -> bool {
     let ok = tokens.iter().enumerate().all(|(i, t)| match &t.kind {
         Kind::Word(w) => w.len() <= 3 && !is_function(w) && !t.text,
