@@ -1,14 +1,14 @@
-//! What keys are called in other systems: for those who know the name there.
+//! The names that other frameworks use for Quorum's configuration keys.
 
-/// A name elsewhere.
+/// Another framework's name for a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Alias {
-    /// As it is written there, without its section.
+    /// The name in that framework, without its section.
     pub name: &'static str,
-    /// Where: verl, TRL, OpenRLHF, transformers, vLLM, or the literature.
+    /// The source of the name: verl, TRL, OpenRLHF, transformers, vLLM, or the literature.
     pub system: &'static str,
     pub key: &'static str,
-    /// What is different; empty if nothing is.
+    /// How the two settings differ; empty if they do not.
     pub remark: &'static str,
 }
 
@@ -16,7 +16,7 @@ const fn a(name: &'static str, system: &'static str, key: &'static str, remark: 
     Alias { name, system, key, remark }
 }
 
-/// All of them.
+/// All known aliases.
 pub const ALIASES: &[Alias] = &[
     a("n", "verl", "rollout.group_size", ""),
     a("overlong_buffer.len", "verl", "rollout.overlong_buffer", "its penalty factor is 1"),
@@ -124,7 +124,7 @@ pub const ALIASES: &[Alias] = &[
     a("reward_function", "EasyR1", "rollout.reward", "the vote is the reward; labels are only for baselines"),
 ];
 
-/// Names elsewhere that are spelt like this, or end like it.
+/// Returns the aliases that match the last component of a dotted `name`, ignoring case.
 pub fn alias(name: &str) -> impl Iterator<Item = &'static Alias> {
     let leaf = name.rsplit('.').next().unwrap_or(name).to_owned();
     ALIASES.iter().filter(move |a| a.name.eq_ignore_ascii_case(&leaf))

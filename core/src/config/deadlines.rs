@@ -1,13 +1,13 @@
-//! How long members may take where the configuration leaves it to the size of their work. Each wait has a deadline; one that a healthy 7B model on one GPU
-//! cannot meet would only make it answer the same prompts again and again.
+//! Default timeouts, derived from the size of the workload. Every wait has a deadline, but one that a healthy 7B model on one GPU
+//! cannot meet would only make it sample the same prompts again and again.
 
 use super::RunConfig;
 use crate::reward::RewardSource;
 
-/// Tokens a second below which a worker, or a learner, is taken for one that hangs.
+/// Tokens per second below which a worker or a learner is considered hung.
 const SLOWEST_WORKER: f64 = 100.0;
 const SLOWEST_LEARNER: f64 = 250.0;
-/// Least seconds of a lease, and of a step.
+/// Minimum timeouts of a lease and of a step, in seconds.
 const LEAST_LEASE: f64 = 120.0;
 const LEAST_STEP: f64 = 1800.0;
 
@@ -18,7 +18,7 @@ impl RunConfig {
         let answers = self.rollout.group_size.max(self.teacher.samples);
         let judged = match self.rollout.reward {
             RewardSource::Judge => f64::from(self.judge.samples) * f64::from(self.judge.max_new_tokens),
-            // Read again, which takes less time than to write it.
+            // The response is scored in a second pass, which is faster than generating it.
             RewardSource::SelfCertainty => f64::from(longest),
             _ => 0.0,
         };
@@ -50,7 +50,7 @@ mod tests {
         let of = |set: &[&str]| load(None, &set.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>()).unwrap();
         let bundled = of(&[]);
         assert_eq!((bundled.lease_seconds(), bundled.step_seconds()), (120.0, 1800.0));
-        // The method's defaults: 16 prompts a lease, 512 a step, 10 responses of 2,048 tokens.
+        // The method's defaults: 16 prompts per lease, 512 per step, 10 responses of 2,048 tokens.
         let large = of(&["model.path=m", "data.train=d", "cluster.prompts_per_lease=16"]);
         assert_eq!((large.lease_seconds(), large.step_seconds()), (3276.8, 41943.04));
         let judged = of(&["model.path=m", "data.train=d", "cluster.prompts_per_lease=16", "rollout.reward=judge"]);

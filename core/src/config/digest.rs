@@ -1,4 +1,4 @@
-//! The digest of what determines a run's result, and younger keys that leave it as it was.
+//! The digest of the settings that determine a run's result. Keys added later leave the digests of older runs unchanged.
 
 use super::{
     CacheSection, CheckpointSection, ClusterSection, Reduction, RolloutSection, RunConfig, SentinelSection,
@@ -6,7 +6,7 @@ use super::{
 };
 use crate::objective::Correction;
 
-/// BLAKE3 of what determines the result of a run: everything but directories, addresses, deadlines, thread counts and what programs of the user's are called.
+/// BLAKE3 of the settings that determine a run's result: everything except paths, addresses, timeouts, thread counts and user commands.
 pub fn digest(config: &RunConfig) -> String {
     let mut c = config.clone();
     c.run.dir = String::new();
@@ -16,33 +16,33 @@ pub fn digest(config: &RunConfig) -> String {
     c.data.train_labels = String::new();
     c.data.test = String::new();
     c.data.image_root = String::new();
-    // The content hash of the data covers it.
+    // Covered by the content hash of the data.
     c.data.answer_lists = false;
-    // Its answers are in the ledger.
+    // The other run's pseudo-labels are stored in the ledger.
     c.teacher.run = String::new();
     c.teacher.requests = TeacherSection::default().requests;
-    // The deadlines as they were when the first digests were made.
+    // These timeouts are pinned so that existing digests stay valid.
     c.cluster = ClusterSection { lease_seconds: 120.0, step_seconds: 1800.0, ..ClusterSection::default() };
     c.checkpoint = CheckpointSection::default();
-    // It may be told otherwise when a run goes on: what it did before is in the ledger.
+    // The sentinel may be reconfigured on resume; its earlier actions are in the ledger.
     c.sentinel = SentinelSection::default();
     c.cache = CacheSection::default();
     c.learner.threads = 0;
     if c.pool.prior == 0.0 {
-        // They differ in the prior correction alone.
+        // The rule versions differ only in the prior correction.
         c.pool.rules = 1;
     }
     if c.rollout.max_lag == 0 {
-        // Where log-probs agree there is nothing to correct, and elsewhere no bits are promised.
+        // If the log-probs agree there is nothing to correct, and otherwise the run is not bitwise reproducible anyway.
         (c.objective.correction, c.objective.correction_cap, c.objective.correction_floor) =
             (Correction::None, 2.0, 0.0);
     }
-    // A program can be another under the same name, and must be, once it was wrong: that it pays, or reads, is what counts.
+    // A program can change under the same name, and a faulty one must be replaceable. So only the use of a reward or extraction program counts.
     c.rollout.reward_command = String::new();
     c.vote.extract_command = if c.vote.by_program() { "a program".to_owned() } else { String::new() };
     c.rollout.reward_seconds = RolloutSection::default().reward_seconds;
     if c.learner.reduction == Reduction::Fixed || c.learner.uses_torch() {
-        // The bits of one rank, or no promise of bits, and so one digest.
+        // A fixed reduction is bitwise identical to one rank, and PyTorch is not bitwise reproducible, so the number of ranks does not count.
         (c.learner.ranks, c.learner.reduction) = (1, Reduction::Fast);
     }
     // Serialising plain structs of numbers and strings cannot fail.

@@ -1,4 +1,4 @@
-//! What is wrong with a configuration.
+//! Configuration errors.
 
 /// What is wrong with a configuration, and where.
 #[derive(Debug, thiserror::Error)]
@@ -20,7 +20,7 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
-    /// One line a mistake.
+    /// Returns one message per error.
     pub fn mistakes(&self) -> Vec<String> {
         match self {
             Self::Invalid(all) => all.clone(),

@@ -1,19 +1,19 @@
-//! A run that was given more steps after it began: what its configuration says then, and which checkpoints are still its own. Pure.
+//! Pure functions for runs that were extended with more steps: the resulting configuration, and which checkpoints still belong to the run.
 
 use super::{RunConfig, RunSection};
 use std::ops::Range;
 
 impl RunSection {
-    /// The number of steps that the learning-rate schedule of `step` (counted from 0) is stretched over: of the run as it was when the step was trained,
-    /// so that a replayed step has the same bits.
+    /// The length of the learning-rate schedule at `step` (counted from 0). This is the run's length when the step was first trained,
+    /// so that a replayed step is bitwise identical.
     pub fn horizon(&self, step: u64) -> u64 {
         self.extended_from.iter().copied().find(|steps| step < *steps).unwrap_or(self.steps)
     }
 }
 
 impl RunConfig {
-    /// The steps whose questions the teacher answers at once, before the first of them; none without a teacher. A run that was extended asks it again for
-    /// the steps that were added.
+    /// The step ranges that the teacher labels in one round each, before the range's first step; empty without a teacher. Extending a run
+    /// starts a new round for the added steps.
     pub fn lessons(&self) -> Vec<Range<u64>> {
         if !self.teacher.votes() || self.run.steps == 0 {
             return Vec::new();
@@ -30,13 +30,13 @@ impl RunConfig {
         lessons
     }
 
-    /// Whether a teacher answers at this version with other weights than the policy's.
+    /// Whether the teacher labels at this version with its moving-average weights instead of the policy's.
     pub fn average_answers(&self, version: u64) -> bool {
         let begins_lesson = version.is_multiple_of(self.teacher.every) || self.run.extended_from.contains(&version);
         self.teacher.averages() && (1..self.run.steps).contains(&version) && begins_lesson
     }
 
-    /// The same run with `steps` steps, which must be more than it has.
+    /// Returns this configuration extended to `steps` steps, which must exceed its current length.
     #[must_use]
     pub fn extended(&self, steps: u64) -> Self {
         let mut more = self.clone();
@@ -45,7 +45,7 @@ impl RunConfig {
         more
     }
 
-    /// This configuration and those it was extended from, newest first: what its checkpoints may have been written under.
+    /// This configuration and those it was extended from, newest first. The run's checkpoints may have been written under any of them.
     pub fn generations(&self) -> Vec<Self> {
         let earlier = self.run.extended_from.iter().enumerate().rev().map(|(i, steps)| {
             let mut then = self.clone();

@@ -1,4 +1,4 @@
-//! Reading configuration: defaults, recipe, file, overrides, each stronger than the one before.
+//! Loads a configuration from defaults, recipe, file and overrides, in increasing priority.
 
 use super::error::ConfigError;
 use super::merge::{at, flatten, merge, put};
@@ -10,17 +10,17 @@ use toml::{Table, Value};
 /// Mistakes found so far.
 type Mistakes = Vec<ConfigError>;
 
-/// Merges defaults, recipe, a file and `key=value` overrides, and checks the result. The bundled recipe applies where it is asked for by name
-/// (`preset=digits`), or where there is neither a file nor a word about model or data: it reaches no model or data but its own.
+/// Merges defaults, recipe, a file and `key=value` overrides, and validates the result. The bundled recipe applies only if it is requested
+/// (`preset=digits`) or if no file, model or data is given, so it never affects another model or data set implicitly.
 ///
 /// # Errors
-/// Every mistake at once: unknown keys, wrong types, values out of range, settings that contradict each other.
+/// Reports all errors together: unknown keys, wrong types, values out of range and conflicting settings.
 pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<RunConfig, ConfigError> {
     let gathered = gather(file.map(Overlay::read), overrides);
     settle(gathered.config, gathered.mistakes)
 }
 
-/// Reads the resolved configuration of a run directory, with overrides. Keys younger than the run read as what runs did before they existed.
+/// Reads the resolved configuration of a run directory, with overrides. Keys added after the run began get their legacy values.
 ///
 /// # Errors
 /// As [`load`].
@@ -31,7 +31,7 @@ pub fn load_resolved(file: &Path, overrides: &[String]) -> Result<RunConfig, Con
     settle(gathered.config, gathered.mistakes)
 }
 
-/// Reads a resolved configuration from its text (the ledger, the reply to Join). Keys younger than it read as what runs did before they existed.
+/// Parses a resolved configuration from the ledger or the reply to Join. Keys added after it was written get their legacy values.
 ///
 /// # Errors
 /// As [`load`].
@@ -42,20 +42,20 @@ pub fn from_toml(text: &str, origin: &str) -> Result<RunConfig, ConfigError> {
     settle(gathered.config, gathered.mistakes)
 }
 
-/// A configuration as far as it can be read.
+/// A best-effort configuration, with the errors found while loading it.
 #[derive(Debug, Default)]
 pub struct Examined {
-    /// Unusable values stand at their defaults.
+    /// Values that cannot be parsed are replaced by their defaults.
     pub config: RunConfig,
     /// The recipe that it builds on.
     pub recipe: Option<&'static str>,
-    /// The method that was asked for by name.
+    /// The method that was selected by name.
     pub method: Option<&'static str>,
-    /// One line each.
+    /// One message per error.
     pub mistakes: Vec<String>,
 }
 
-/// The configuration of [`load`] as far as it can be read, the recipe it builds on, and every mistake.
+/// Like [`load`], but returns a best-effort configuration with its recipe and all errors instead of failing.
 pub fn examine(file: Option<&Path>, overrides: &[String]) -> Examined {
     let Gathered { config, recipe, method, mistakes } = gather(file.map(Overlay::read), overrides);
     let mistakes = mistakes.iter().flat_map(ConfigError::mistakes).collect();
@@ -67,7 +67,7 @@ pub fn to_toml(config: &RunConfig) -> Result<String, ConfigError> {
     toml::to_string_pretty(config).map_err(|e| ConfigError::Invalid(vec![e.to_string()]))
 }
 
-/// The same as a table, by way of the text: made at once it would hold the digits by which a short float differs from a long one.
+/// The resolved configuration as a table. Goes through the text, because a direct conversion would widen f32 to f64 and add spurious digits.
 pub fn to_table(config: &RunConfig) -> Result<Table, ConfigError> {
     to_toml(config)?.parse().map_err(|e: toml::de::Error| ConfigError::Invalid(vec![e.to_string()]))
 }
@@ -117,7 +117,7 @@ fn gather(file: Option<Result<Overlay, ConfigError>>, overrides: &[String]) -> G
     Gathered { recipe, method, ..finish(table, &known, mistakes) }
 }
 
-/// Whether `run.steps` is set by a stronger source than `run.epochs`, if any. One source that sets both means a resolved configuration, where one is 0.
+/// Whether `run.steps` comes from a higher-priority source than `run.epochs`. A source may set both only if one is 0, as in a resolved configuration.
 fn counts_steps<'a>(layers: impl Iterator<Item = &'a Overlay>, mistakes: &mut Mistakes) -> bool {
     let mut by_steps = false;
     for layer in layers {
@@ -140,7 +140,7 @@ fn counts_steps<'a>(layers: impl Iterator<Item = &'a Overlay>, mistakes: &mut Mi
     by_steps
 }
 
-/// The configuration, or every mistake at once.
+/// Returns the configuration, or all errors together.
 fn settle(config: Option<RunConfig>, mut mistakes: Mistakes) -> Result<RunConfig, ConfigError> {
     match (config, mistakes.len()) {
         (Some(config), 0) => Ok(config),
@@ -174,7 +174,7 @@ fn unreadable(key: &str, error: &toml::de::Error) -> ConfigError {
     ConfigError::Value { key: key.to_owned(), message: error.message().to_owned() }
 }
 
-/// The table with the default in place of every value that cannot be read; each becomes a mistake.
+/// Replaces each value that cannot be deserialised with its default, and records an error for it.
 fn without_unreadable(table: &Table, known: &Table, mistakes: &mut Mistakes) -> Table {
     let mut readable = known.clone();
     let mut keys = Vec::new();

@@ -1,4 +1,4 @@
-//! Laying one table of settings over another: unknown keys with their nearest name, types as the defaults have them.
+//! Merges tables of settings. Reports unknown keys with the nearest known name, and checks types against the defaults.
 
 use super::error::ConfigError;
 use toml::{Table, Value};
@@ -23,7 +23,7 @@ pub fn put(table: &mut Table, key: &str, value: Value) {
     }
 }
 
-/// Lays `overlay` over `base`; `root` is the whole of the defaults, for hints.
+/// Merges `overlay` into `base`. `root` holds all defaults, and is used to suggest keys.
 pub(super) fn merge(
     base: &mut Table,
     overlay: Table,
@@ -42,7 +42,7 @@ pub(super) fn merge(
         match (base.get_mut(&key), value) {
             (None, Value::Table(inner)) => match section(&path, root) {
                 Some(hint) => mistakes.push(ConfigError::UnknownKey { key: path, origin: origin.into(), hint }),
-                // Its keys may be known by other names.
+                // Report each key separately, because it may be a known alias.
                 None if !inner.is_empty() => {
                     let mut keys = Vec::new();
                     flatten(&inner, &path, &mut keys);
@@ -65,7 +65,7 @@ pub(super) fn merge(
     }
 }
 
-/// Keeps the type of the default; an integer is accepted where a float stands.
+/// Checks that `value` has the default's type. Integers are converted to floats, and scalars to strings, where those are expected.
 fn coerce(slot: &Value, value: Value, path: &str) -> Result<Value, ConfigError> {
     match (slot, value) {
         (Value::Float(_), Value::Integer(i)) => Ok(Value::Float(i as f64)),
@@ -80,7 +80,7 @@ fn coerce(slot: &Value, value: Value, path: &str) -> Result<Value, ConfigError> 
     }
 }
 
-/// The nearest key, for an unknown one.
+/// Suggests a replacement for an unknown key.
 fn hint(path: &str, root: &Table) -> String {
     if let Some(a) = super::aliases::alias(path).next() {
         return format!("; {}'s {} is `{}` here", a.system, a.name, a.key);
@@ -98,7 +98,7 @@ fn hint(path: &str, root: &Table) -> String {
     }
 }
 
-/// The section that an unknown one is a misspelling of.
+/// Suggests the intended section if `path` looks like a misspelling of one.
 fn section(path: &str, root: &Table) -> Option<String> {
     let mut keys = Vec::new();
     flatten(root, "", &mut keys);

@@ -1,10 +1,10 @@
-//! Methods by name (`--recipe NAME`): the settings that make one, for any model and data. Each is a small file in assets/recipes/methods.
+//! Named methods (`--recipe NAME`): settings that apply to any model and data. Each is a small file in assets/recipes/methods.
 
 use super::error::ConfigError;
 use super::overlay::Overlay;
 use toml::Value;
 
-/// A method: its name, the preset that fits it where nothing is said of model or data, and its settings.
+/// A method's name, the preset to use if no model or data is given, and its settings.
 type Method = (&'static str, &'static str, &'static str);
 
 macro_rules! methods {
@@ -38,8 +38,8 @@ pub fn methods() -> impl Iterator<Item = (&'static str, &'static str)> {
     METHODS.into_iter().map(move |(name, _, text)| (name, said(text)))
 }
 
-/// Puts the settings of the method that was asked for last (`recipe = NAME`) before those of the source that asked, which are stronger. Its name, and the preset that fits it.
-/// Voters imply `ensemble`, which is then weaker than every source.
+/// Inserts the settings of the last requested method (`recipe = NAME`) just below the source that requested it, and returns its name and preset.
+/// If none is requested, voters imply `ensemble`, at a lower priority than every source.
 pub(super) fn apply(overlays: &mut Vec<Overlay>) -> Result<Option<(&'static str, &'static str)>, ConfigError> {
     let mut asked = None;
     for (at, overlay) in overlays.iter_mut().enumerate() {

@@ -38,7 +38,7 @@ use crate::reward::RewardSource;
 use crate::verdict::ANOTHER_MODEL;
 use serde::{Deserialize, Serialize};
 
-/// The settings of `--short-answers`, for models that answer in a few words and box nothing.
+/// The settings of `--short-answers`, for models that answer in a few words without `\boxed{}`.
 pub const SHORT_ANSWERS: [&str; 8] = [
     "data.suffix=",
     "vote.extract.whole=true",
@@ -50,7 +50,7 @@ pub const SHORT_ANSWERS: [&str; 8] = [
     "eval.max_new_tokens=0",
 ];
 
-/// Why a server cannot answer a question that is scored.
+/// The error message for scoring choices on an external server.
 pub const UNSCORED: &str = "only Quorum's own engine scores choices: remove --engine-url, or sample instead with --set teacher.scores=false --set eval.scores=false";
 
 /// Everything a run needs to know. An unknown key is an error that names the nearest right one.
@@ -79,17 +79,17 @@ pub struct RunConfig {
 }
 
 impl RunConfig {
-    /// Whether a vote that pays nobody drops its group.
+    /// Whether a group is dropped if its vote gives no reward signal.
     pub fn gates(&self) -> bool {
         self.rollout.reward.rule().by_vote || self.vote.gate_all
     }
 
-    /// Whether a group's own vote decides if it is paid: it is dropped where that pays nobody.
+    /// Whether a group's own vote decides if it is rewarded, so that the group is dropped if that vote gives no reward signal.
     pub fn pays_by_own_vote(&self) -> bool {
         self.gates() && !self.teacher.votes() && self.objective.kind.is_paid()
     }
 
-    /// Whether the policy judges responses to prompts of this purpose: those that are paid.
+    /// Whether the policy judges responses for this task kind. Only responses that get rewards are judged.
     pub fn judges(&self, purpose: Purpose) -> bool {
         let paid = match purpose {
             Purpose::Train => self.objective.kind.samples() && self.objective.kind.is_paid(),
@@ -100,7 +100,7 @@ impl RunConfig {
         paid && self.rollout.reward.rule().judged.is_some()
     }
 
-    /// Why no server may sample for this run in our engine's place, if so.
+    /// Why this run cannot sample on an external server instead of Quorum's engine; `None` if it can.
     pub fn unserved(&self) -> Option<&'static str> {
         if self.eval.scores || (self.teacher.scores && !self.data.choices.is_empty()) {
             return Some(UNSCORED);
@@ -117,7 +117,7 @@ impl RunConfig {
         )
     }
 
-    /// Why `cluster.colocate` cannot work, if it is set: workers must sample on vLLM with weights from files, and a learner on GPUs must be able to leave them.
+    /// Why `cluster.colocate` cannot work, if set. Workers must sample on vLLM with weights from files, and a GPU learner must be able to free its memory.
     pub fn uncolocated(&self, on_vllm: bool, learner_on_gpu: bool) -> Option<&'static str> {
         let reasons = [
             (
@@ -132,7 +132,7 @@ impl RunConfig {
         reasons.into_iter().find_map(|(holds, reason)| (holds && self.cluster.colocate).then_some(reason))
     }
 
-    /// Whether questions of this purpose that have choices are scored instead of sampled.
+    /// Whether questions with choices are scored instead of sampled for this task kind.
     pub fn scores(&self, purpose: Purpose) -> bool {
         if purpose.grades() { self.eval.scores } else { purpose == Purpose::Teach && self.teacher.scores }
     }
@@ -142,12 +142,12 @@ impl RunConfig {
         self.teacher.scores || self.teacher.has_voters() || self.pool.is_on()
     }
 
-    /// Whether responses of this purpose may go on by newer weights than those they were leased for, up to the ones that their step trains.
+    /// Whether responses of this task kind may continue with weights newer than their lease's, up to the version that their step trains.
     pub fn is_partial(&self, purpose: crate::Purpose) -> bool {
         self.rollout.partial && purpose.is_of_step()
     }
 
-    /// So many prompts are this share of a step's, rounded up.
+    /// The number of prompts in this share of a step, rounded up.
     pub fn prompts_of_share(&self, share: f32) -> u32 {
         (share * self.rollout.prompts_per_step as f32).ceil() as u32
     }
@@ -158,7 +158,7 @@ impl RunConfig {
         step.saturating_sub(lag.into())
     }
 
-    /// Largest difference between a worker's and the learner's log-prob of a token that is not reported, nats. Older weights differ by what was learned since.
+    /// Largest tolerated difference between a worker's and the learner's token log-prob, in nats. It is looser if workers sample with older weights.
     pub fn mismatch_bound(&self) -> f64 {
         let own = f64::from(self.learner.max_mismatch_nats);
         if self.sampled_by(u64::MAX) == u64::MAX { own } else { own.max(ANOTHER_MODEL) }
@@ -169,7 +169,7 @@ impl RunConfig {
         self.objective.kind == ObjectiveKind::Imitation
     }
 
-    /// The same for others to read: commands of the user's may hold keys and paths.
+    /// Returns a copy that is safe to publish. User commands are redacted, because they may contain keys and paths.
     pub fn published(&self) -> Self {
         let mut c = self.clone();
         for command in [&mut c.rollout.reward_command, &mut c.vote.extract_command] {
@@ -180,7 +180,7 @@ impl RunConfig {
         c
     }
 
-    /// Longest response of an evaluation, tokens.
+    /// Maximum response length in evaluation, in tokens.
     pub fn eval_tokens(&self) -> u32 {
         if self.eval.max_new_tokens == 0 { self.rollout.max_new_tokens } else { self.eval.max_new_tokens }
     }

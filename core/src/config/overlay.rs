@@ -1,14 +1,14 @@
-//! Settings from one place: a recipe, a file, or a word of the command line.
+//! Settings from one source: a recipe, a file or a command-line argument.
 
 use super::error::ConfigError;
 use super::merge::at;
 use std::path::Path;
 use toml::{Table, Value};
 
-/// Settings from one place.
+/// Settings from one source.
 pub(super) struct Overlay {
     pub table: Table,
-    /// Where they stand, for messages.
+    /// The name of the source, for error messages.
     pub origin: String,
 }
 
@@ -28,7 +28,7 @@ impl Overlay {
         }
     }
 
-    /// `key=value`; `known` tells which keys are texts.
+    /// Parses `key=value`. `known` holds the defaults, which show which keys are strings.
     pub fn setting(item: &str, known: &Table) -> Result<Self, ConfigError> {
         let wrong = || ConfigError::Override(item.to_owned());
         let (key, text) = item.split_once('=').ok_or_else(wrong)?;
@@ -49,7 +49,7 @@ impl Overlay {
     }
 }
 
-/// A bare word is a string, anything TOML can read is what TOML reads.
+/// Parses a TOML value, falling back to a plain string.
 fn scalar(text: &str) -> Value {
     let read = format!("v = {text}").parse::<Table>().ok().and_then(|mut t| t.remove("v"));
     read.unwrap_or_else(|| Value::String(text.to_owned()))

@@ -1,8 +1,8 @@
-//! Published data sets by name: the `[data]` keys that fit their layouts. A preset stands between the defaults and the file: explicit keys win. No network.
+//! The `[data]` keys for the layouts of published data sets. A preset overrides the defaults, and explicit keys override it. Nothing is downloaded.
 
 use toml::{Table, Value};
 
-/// Name, and the `[data]` keys it sets. Columns as in the section.
+/// Each preset's name and the `[data]` keys that it sets, with the column syntax of `DataSection`.
 const PRESETS: [(&str, &str); 9] = [
     (
         "geometry3k",
@@ -45,7 +45,7 @@ const PRESETS: [(&str, &str); 9] = [
         template = "{question}\n{choices}"
         suffix = "method""#,
     ),
-    // The question alone is empty where it stands in the image; the query always says what to do.
+    // `question` is empty if the question is in the image, but `query_cot` always has the instruction.
     (
         "mathverse",
         r#"
@@ -114,7 +114,7 @@ pub fn preset(name: &str) -> Table {
     text.parse().unwrap_or_default()
 }
 
-/// Puts the preset that the overlays (weakest first) ask for into the defaults.
+/// Applies the data preset that the overlays (lowest priority first) select to the defaults.
 pub(super) fn apply<'a>(defaults: &mut Table, overlays: impl Iterator<Item = &'a Table>) {
     let asked = overlays.filter_map(|o| o.get("data")?.get("preset")?.as_str()).last();
     if let (Some(name), Some(Value::Table(data))) = (asked, defaults.get_mut("data")) {
@@ -131,7 +131,7 @@ mod tests {
     fn every_preset_is_a_valid_section() {
         for name in preset_names() {
             let section: DataSection = Value::Table(preset(name)).try_into().unwrap();
-            // The prompts of verl's files have their instructions in them.
+            // The prompts in verl's files already include their instructions.
             assert!(!preset(name).is_empty() && (section.suffix == "method") == (name != "verl"), "{name}");
         }
     }

@@ -1,21 +1,21 @@
-//! Whole bundled recipes by name (`--preset NAME`): model, data and settings that belong together. No setting of theirs reaches another model or data.
+//! Complete bundled recipes (`--preset NAME`): a model, data and matching settings. They never apply implicitly to another model or data set.
 
 use super::error::ConfigError;
 use super::overlay::Overlay;
 use toml::Value;
 
-/// Name of the recipe that runs when nothing is said of model, data or file.
+/// Name of the recipe that runs if no model, data or file is given.
 pub const BUNDLED: &str = "digits";
 
-/// Names and recipes, complete in model, data and everything that differs from the method.
+/// Each recipe's name and settings: model, data, and every key that differs from the method's defaults.
 const RECIPES: [(&str, &str); 3] = [
     (BUNDLED, include_str!("../../../assets/recipes/digits.toml")),
     ("digits-grpo", include_str!("../../../assets/recipes/digits-grpo.toml")),
     ("digits-taught", include_str!("../../../assets/recipes/digits-taught.toml")),
 ];
 
-/// Takes `preset = NAME` out of the overlays (weakest first) and gives the name of the recipe asked for; without one that of the bundled run if
-/// `file` is absent and nothing is said of model or data, or the one that fits the method asked for.
+/// Removes `preset = NAME` from the overlays (lowest priority first) and returns the requested recipe. If none is requested and no file,
+/// model or data is given, returns the method's preset `fitting`, or else the bundled recipe.
 pub(super) fn chosen(
     overlays: &mut [Overlay],
     file: bool,
@@ -31,13 +31,13 @@ pub(super) fn chosen(
     }
 }
 
-/// The recipe as the weakest overlay.
+/// The recipe as the lowest-priority overlay.
 pub(super) fn overlay(name: &str) -> Result<Overlay, ConfigError> {
     let text = RECIPES.iter().find(|(n, _)| *n == name).map_or("", |(_, text)| text);
     Overlay::parse(text, format!("preset {name}"))
 }
 
-/// What a run that builds on a recipe says first.
+/// The startup message of a run that uses this recipe.
 pub fn said_of(recipe: &str) -> String {
     match recipe {
         BUNDLED => {

@@ -1,4 +1,4 @@
-//! What a configuration comes to from its sources, and which keys its digest sees.
+//! Tests how a configuration is merged from its sources, and which keys affect its digest.
 
 use super::*;
 
@@ -126,7 +126,7 @@ fn older_runs_keep_their_digest() {
     assert_eq!(digest(&first), "2fdead8d6b41a2a075817ee05dd6c7ac75bf080b576d018dddd986ea7e885b45");
 }
 
-/// A default that changes is pinned in assets/recipes/digits-grpo.toml; a new key is entered in younger.rs, and pinned if its default changes anything.
+/// If a default changes, pin its old value in assets/recipes/digits-grpo.toml. Add new keys to younger.rs, and pin them if their default changes behaviour.
 #[test]
 fn the_bundled_runs_keep_their_digests() {
     // A resumed run takes the versions of the rules from its ledger.

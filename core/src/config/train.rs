@@ -7,7 +7,7 @@ pub const PARTS: [&str; 3] = ["vision", "embeddings", "language"];
 /// Linear layers of the language model that can carry adapters.
 const LORA_TARGETS: [&str; 7] = ["q_proj", "k_proj", "v_proj", "o_proj", "gate_proj", "up_proj", "down_proj"];
 
-/// Ranks above this are mistakes: adapters would outweigh the layers they adapt.
+/// Largest LoRA rank. Above it, adapters would be larger than the layers they adapt.
 const MAX_RANK: u32 = 4096;
 
 /// Precision of the weights the policy computes with. Arithmetic, gradients and optimiser are f32 in either case.
@@ -62,7 +62,7 @@ impl Default for LoraSection {
     }
 }
 
-/// What is wrong with the section, one line each.
+/// Validates the section and returns one message per error.
 pub(super) fn mistakes(t: &TrainSection) -> Vec<String> {
     let mut wrong = Vec::new();
     for part in t.freeze.iter().filter(|p| !PARTS.contains(&p.as_str())) {

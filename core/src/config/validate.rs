@@ -1,11 +1,11 @@
-//! Every mistake of a configuration at once, each naming its key and what to do.
+//! Validates a configuration and reports all errors together, each with its key and a remedy.
 
 use super::error::ConfigError;
 use super::{AnswerForm, MOST_LAG, ObjectiveKind, RunConfig};
 use crate::advantage::Baseline;
 use crate::reward::RewardSource;
 
-/// Notes the message if the condition does not hold.
+/// Records the message as an error if the condition is false.
 pub(super) type Need<'a> = dyn FnMut(bool, &str) + 'a;
 
 /// Checks ranges and combinations.
@@ -99,7 +99,7 @@ fn rollout_and_vote(c: &RunConfig, need: &mut Need) {
     );
 }
 
-/// What sampling ahead of training does not go with.
+/// Checks for settings that conflict with asynchronous rollouts.
 fn lag(c: &RunConfig, need: &mut Need) {
     let lag = c.rollout.max_lag;
     need(lag <= MOST_LAG, &format!("rollout.max_lag must be at most {MOST_LAG}: older samples are too far off-policy"));
@@ -223,7 +223,7 @@ fn judge(c: &RunConfig, need: &mut Need) {
     need(j.max_new_tokens > 0, "judge.max_new_tokens must be at least 1");
 }
 
-/// How far a group's vote is trusted.
+/// Checks the settings that weight a group's vote by its confidence.
 fn doubt(c: &RunConfig, need: &mut Need) {
     need(
         c.vote.soft_power > 0.0 && c.vote.soft_power.is_finite(),

@@ -1,4 +1,4 @@
-//! What scored choices, voters and the pool stage need of a configuration.
+//! Validates the settings for scored choices, voters and the pool stage.
 
 use super::RunConfig;
 use super::validate::Need;
@@ -6,7 +6,7 @@ use crate::fusion::voter::Voter;
 use crate::reward::RewardSource;
 use std::collections::HashMap;
 
-/// More neighbours than this average over most of a small pool, and swell every row of the ledger.
+/// More neighbours than this would average over most of a small pool, and enlarge every row of the ledger.
 const MOST_NEIGHBOURS: u32 = 64;
 
 pub(super) fn pool(c: &RunConfig, need: &mut Need) {

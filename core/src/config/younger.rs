@@ -1,15 +1,15 @@
-//! Keys that are younger than the first runs. A run begun before a key existed reads it as what runs did then, and its digest does not change.
+//! Keys added after the first runs. A run that predates a key gets the key's legacy value, and its digest does not change.
 //!
-//! A new key of a digested section needs an entry here, with the value that means "as before the key was there", which need not be its default.
+//! A new key in a digested section needs an entry here with its legacy value: the one that gives the earlier behaviour, which need not be its default.
 
 use serde::{Serialize, Serializer};
 use serde_json::Value as Json;
 use toml::{Table, Value};
 
-/// A dotted key, and as a TOML value what runs did before it existed.
+/// A dotted key and its legacy value, in TOML.
 type Younger = (&'static str, &'static str);
 
-/// Groups of keys that came together. A group leaves the digest when all of its keys say what runs did before.
+/// Groups of keys that were added together. A group is omitted from the digest if all its keys have their legacy values.
 const YOUNGER: &[&[Younger]] = &[
     &[("run.mirror", "''")],
     &[("run.extended_from", "[]")],
@@ -98,12 +98,12 @@ const YOUNGER: &[&[Younger]] = &[
     &[("pool.rules", "1")],
 ];
 
-/// What runs did before the key existed.
+/// Parses a legacy value.
 fn before(text: &str) -> Option<Value> {
     format!("v = {text}").parse::<Table>().ok()?.remove("v")
 }
 
-/// Puts what runs did before into a resolved configuration that lacks younger keys.
+/// Fills in the legacy value of every key that a resolved configuration lacks.
 pub(super) fn complete(resolved: &mut Table) {
     for (key, text) in YOUNGER.iter().copied().flatten() {
         if let Some(value) = before(text) {
@@ -123,7 +123,7 @@ fn insert(table: &mut Table, key: &str, value: Value) {
     }
 }
 
-/// The serialised configuration without the groups of younger keys that change nothing; the others stay in their order.
+/// Serialises the configuration without the key groups that have their legacy values. The other keys stay in order.
 pub(super) fn without(mut config: Json) -> String {
     for group in YOUNGER {
         if group.iter().all(|(key, text)| unchanged(&config, key, text)) {
@@ -135,7 +135,7 @@ pub(super) fn without(mut config: Json) -> String {
     serde_json::to_string(&Digested(&config)).unwrap_or_default()
 }
 
-/// Writes numbers as the sections hold them. JSON values hold floats in 64 bits, whose shortest text can differ from that of 32 bits (`1e-6`, `0.000001`).
+/// Serialises floats as f32 where the sections do. JSON values hold f64, whose shortest form can differ from that of f32 (`1e-6`, `0.000001`).
 struct Digested<'a>(&'a Json);
 
 impl Serialize for Digested<'_> {
@@ -165,7 +165,7 @@ fn remove(config: &mut Json, key: &str) {
         Some((head, rest)) => {
             let Some(inner) = config.get_mut(head) else { return };
             remove(inner, rest);
-            // A section that is younger as a whole.
+            // Drop the section too if all its keys were added later.
             if inner.as_object().is_some_and(serde_json::Map::is_empty) {
                 remove(config, head);
             }

@@ -1,5 +1,5 @@
-//! Every key explained: meaning, default, allowed values, whether it is part of the digest, and the names it has elsewhere. The meanings are the
-//! comments of the sections' fields, so that there is one text for the reader of the code, of `coordinator config` and of docs/configuration.md.
+//! Documents every key: its meaning, default, allowed values, whether it is in the digest, and its names in other frameworks. Meanings come
+//! from the fields' doc comments, so the code, `coordinator config` and docs/configuration.md share one text.
 
 mod source;
 #[cfg(test)]
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use toml::{Table, Value};
 
-/// Where the types of the configuration are written down.
+/// The source files that define the configuration types.
 const SOURCES: [&str; 16] = [
     include_str!("../mod.rs"),
     include_str!("../sections/run.rs"),
@@ -35,26 +35,26 @@ const SOURCES: [&str; 16] = [
     include_str!("../../answer/extract/mod.rs"),
 ];
 
-/// A key.
+/// The documentation of one configuration key.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Key {
-    /// Dotted.
+    /// The full dotted name.
     pub name: String,
     pub meaning: String,
-    /// As TOML.
+    /// The default, as a TOML value.
     pub default: Value,
-    /// Name and meaning of each value of a choice; empty for numbers, texts and switches.
+    /// Name and meaning of each enum variant; empty for numbers, strings and booleans.
     pub choices: Vec<(String, String)>,
-    /// What the configuration says of values that are not allowed.
+    /// The validation messages for out-of-range values.
     pub limits: Vec<String>,
-    /// Whether another value makes another run: a resumed run may not change it.
+    /// Whether the key is part of the digest, and so cannot change on resume.
     pub digested: bool,
 }
 
 /// A section, in the order of the resolved file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Section {
-    /// Dotted.
+    /// The full dotted name.
     pub name: String,
     pub meaning: String,
     pub keys: Vec<Key>,
@@ -111,7 +111,7 @@ fn gather(known: &BTreeMap<String, Type>, of: &Type, prefix: &str, defaults: &Ta
     out.extend(inner);
 }
 
-/// The comment of a section without its own name in front.
+/// Strips the leading section name from a section's doc comment.
 fn meaning(comment: &str) -> String {
     let rest = comment.strip_prefix('`').and_then(|c| c.split_once("`: ")).map_or(comment, |(_, rest)| rest);
     let mut letters = rest.chars();
@@ -134,7 +134,7 @@ fn digested(name: &str, default: &Value, choices: &[(String, String)], defaults:
     with(name, other, defaults).is_none_or(|c| digest(&c) != digest(&RunConfig::default()))
 }
 
-/// What validation says of numbers that are out of bounds.
+/// Probes a numeric key with extreme values and returns the validation messages.
 fn limits(name: &str, default: &Value, defaults: &Table) -> Vec<String> {
     let probes: Vec<Value> = match default {
         Value::Integer(_) => [0, u32::MAX.into()].map(Value::Integer).into(),

@@ -1,5 +1,5 @@
-//! Reads the comments of configuration types from their source: struct fields and enum variants with `///` above them. It knows the shape that rustfmt
-//! gives such types in this repository, and no more of the language.
+//! Reads the doc comments of configuration types, fields and variants from their source. It only understands the layout that rustfmt
+//! gives these types in this repository, and is not a Rust parser.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ fn opening(line: &str, comment: &str) -> Option<(String, Type)> {
 fn member(text: &str, is_enum: bool, comment: &str) -> Option<Member> {
     let text = text.strip_suffix(',')?;
     let (name, kind) = match is_enum {
-        // Behind a colon, a registry names what the variant stands for.
+        // In a registry macro, the variant's name is followed by a colon and its definition.
         true => (text.split(':').next().unwrap_or(text), ""),
         false => text.strip_prefix("pub ")?.split_once(": ")?,
     };
@@ -68,7 +68,7 @@ fn member(text: &str, is_enum: bool, comment: &str) -> Option<Member> {
     plain.then(|| Member { name: name.to_owned(), kind, comment: comment.to_owned() })
 }
 
-/// `FirstIfNone` as the configuration writes it: `first_if_none`.
+/// Converts `FirstIfNone` to its spelling in a configuration, `first_if_none`.
 pub(super) fn snake(name: &str) -> String {
     let mut out = String::new();
     for (i, c) in name.chars().enumerate() {

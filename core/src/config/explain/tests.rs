@@ -1,4 +1,4 @@
-//! Every key is explained, and what is said of it is so.
+//! Checks that every key is documented, and documented correctly.
 
 use super::super::ALIASES;
 use super::super::merge::flatten;
@@ -77,7 +77,7 @@ fn explanations_fit_the_terminal() {
     for width in [60, 80] {
         let all: Vec<String> = sections().iter().map(|s| explain(&s.name, width).unwrap()).collect();
         let long: Vec<&str> = all.iter().flat_map(|t| t.lines()).filter(|l| l.chars().count() > width).collect();
-        // What stands behind a key is one word or a value to copy.
+        // Only lines with a default or a setting to copy may overflow, because they are not wrapped.
         assert!(long.iter().all(|l| l.contains("(default ") || l.contains("--set ")), "{long:#?}");
     }
 }

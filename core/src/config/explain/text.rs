@@ -7,10 +7,10 @@ use super::{Key, Section, sections};
 use crate::words::hanging;
 use std::fmt::Write;
 
-/// A key or section explained in lines of at most `width` characters. Names of other systems find the key here.
+/// Explains a key or section in lines of at most `width` characters. Also accepts the names that other frameworks use.
 ///
 /// # Errors
-/// There is no such key; with the nearest ones.
+/// There is no such key. The error lists the nearest names.
 pub fn explain(name: &str, width: usize) -> Result<String, ConfigError> {
     let one = |key: &Key| one(key, width);
     if let Some(key) = super::key(name) {
@@ -93,7 +93,7 @@ fn shown(key: &Key) -> String {
 /// The configuration as TOML, each key with its meaning above it in lines of at most `width` characters.
 ///
 /// # Errors
-/// It cannot be written.
+/// The configuration cannot be serialised.
 pub fn annotated(config: &RunConfig, width: usize) -> Result<String, ConfigError> {
     let mut out = String::new();
     let mut section = "";
@@ -118,7 +118,7 @@ pub fn annotated(config: &RunConfig, width: usize) -> Result<String, ConfigError
     Ok(out)
 }
 
-/// docs/configuration.md.
+/// Generates docs/configuration.md.
 pub fn reference() -> String {
     let mut out = String::from(
         "# Configuration keys\n\n\

@@ -15,7 +15,7 @@ pub struct CacheSection {
 }
 
 impl CacheSection {
-    /// The directory on this machine: `dir`, `$QUORUM_CACHE_DIR`, or the user's cache. `None` if that takes a home and the user has none.
+    /// The directory on this machine: `dir`, `$QUORUM_CACHE_DIR`, or the user's cache. `None` if it needs a home directory and there is none.
     pub fn root(&self) -> Option<PathBuf> {
         let variable = |name| std::env::var_os(name).filter(|dir| !dir.is_empty()).map(PathBuf::from);
         let of_user = || {

@@ -1,4 +1,4 @@
-//! `[cluster]` and `[learner]`: addresses, deadlines, safety; how the learner shares its work.
+//! `[cluster]` and `[learner]`: addresses, timeouts, security, and the learner's parallelism.
 
 use serde::{Deserialize, Serialize};
 

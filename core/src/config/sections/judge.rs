@@ -1,4 +1,4 @@
-//! `[judge]`: how the policy judges what it said.
+//! `[judge]`: how the policy scores its own responses.
 
 use serde::{Deserialize, Serialize};
 

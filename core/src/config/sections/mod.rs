@@ -1,6 +1,6 @@
-//! Sections of the configuration with their defaults, which are the method's: the paper's values, where it is silent those of its code, for every model.
+//! The configuration sections. Defaults are the same for every model and follow the MM-UPT paper, or its code where the paper is silent.
 //!
-//! The comments of the keys are what `coordinator config` prints and `docs/configuration.md` holds: they are written for users.
+//! The keys' doc comments are written for users: they appear in `coordinator config` and `docs/configuration.md`.
 
 mod cache;
 mod cluster;

@@ -24,7 +24,7 @@ pub enum ObjectiveKind {
 }
 
 impl ObjectiveKind {
-    /// Whether it learns from sampled responses: rollout workers answer, the vote pays, log-probs are compared. If not, from those in the data.
+    /// Whether the objective trains on rollouts, which are sampled by workers and have their log-probs compared. If not, it trains on fixed responses.
     pub fn samples(self) -> bool {
         match self {
             Self::Grpo | Self::Distillation | Self::Dpo => true,
@@ -32,7 +32,7 @@ impl ObjectiveKind {
         }
     }
 
-    /// Whether votes and rewards decide what is learned. If not, they are shown alone.
+    /// Whether votes and rewards affect training. If not, they are only reported.
     pub fn is_paid(self) -> bool {
         match self {
             Self::Grpo | Self::Imitation | Self::Dpo => true,
@@ -122,12 +122,12 @@ pub struct ObjectiveSection {
 }
 
 impl ObjectiveSection {
-    /// Whether other weights than the policy's are kept for comparison: those of the start model, or a teacher's.
+    /// Whether the learner holds reference weights besides the policy's: the initial model's or a teacher's.
     pub fn keeps_reference(&self) -> bool {
         self.kind.samples() && if self.distils() { self.teacher_rate < 1.0 } else { self.beta > 0.0 }
     }
 
-    /// Whether the policy learns from what a teacher thinks of its tokens.
+    /// Whether the policy learns from a teacher's scores of its tokens.
     pub fn distils(&self) -> bool {
         self.kind == ObjectiveKind::Distillation
     }
@@ -173,7 +173,7 @@ impl From<&ObjectiveSection> for GrpoRule {
             epsilon_low: c.epsilon_low,
             epsilon_high: c.epsilon_high,
             dual_clip: (c.dual_clip > 0.0).then_some(c.dual_clip),
-            // A teacher holds the policy already.
+            // The teacher already regularises the policy, so there is no KL penalty.
             beta: if c.distils() { 0.0 } else { c.beta },
             entropy_bonus: c.entropy_bonus,
             aggregation: c.loss_mean.into(),

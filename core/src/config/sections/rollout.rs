@@ -67,7 +67,7 @@ impl Default for RolloutSection {
             group_size: 10,
             train_size: 0,
             temperature: 0.7,
-            // The reference samples with 0.99 and ignores it in its log-probs; the paper names none.
+            // The reference implementation samples with 0.99 but ignores that in its log-probs; the paper gives no value.
             top_p: 1.0,
             top_k: 0,
             max_new_tokens: 2048,

@@ -1,4 +1,4 @@
-//! `[run]`, `[model]`, `[template]`, `[checkpoint]`: what is trained, for how long, and what is kept.
+//! `[run]`, `[model]`, `[template]`, `[checkpoint]`: the model to train, the run's length, and checkpoint retention.
 
 use serde::{Deserialize, Serialize};
 

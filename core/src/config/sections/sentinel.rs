@@ -1,4 +1,4 @@
-//! `[sentinel]`: what becomes of a run that collapses.
+//! `[sentinel]`: what to do when a run collapses.
 
 use serde::{Deserialize, Serialize};
 

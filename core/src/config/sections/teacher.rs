@@ -1,4 +1,4 @@
-//! `[teacher]`: who votes on what the policy is paid for.
+//! `[teacher]`: the models that produce pseudo-labels for the policy.
 
 use serde::{Deserialize, Serialize};
 
@@ -60,7 +60,7 @@ impl Default for TeacherSection {
 }
 
 impl TeacherSection {
-    /// Whether there is one.
+    /// Whether the run has a teacher.
     pub fn votes(&self) -> bool {
         self.samples > 0 || self.scores || self.has_voters()
     }
@@ -70,7 +70,7 @@ impl TeacherSection {
         !self.voters.is_empty()
     }
 
-    /// Whether it has weights of its own: a moving average of the policy's.
+    /// Whether the teacher has its own weights, a moving average of the policy's.
     pub fn averages(&self) -> bool {
         self.votes() && self.rate < 1.0
     }
