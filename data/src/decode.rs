@@ -1,5 +1,5 @@
 //! Encoded bytes to RGB, under limits that are checked before anything is allocated; they bound the work too, and no clock decides, so that every machine refuses the same images.
-//! The result follows Pillow with transformers: 16-bit grey cut at 255, the high byte of other 16-bit samples, alpha composited on white, turned as EXIF or XMP say.
+//! The result matches Pillow with transformers: 16-bit grey clipped at 255, the high byte of other 16-bit samples, alpha composited on white, EXIF or XMP orientation applied.
 
 mod orientation;
 mod png;
@@ -51,7 +51,7 @@ const MAX_SCANS: u64 = 16;
 /// Decodes a PNG, JPEG, WebP, GIF or BMP file; of an animation the first frame.
 ///
 /// # Errors
-/// Says which limit was passed, or what the decoder did not like; never panics on damaged bytes.
+/// A limit is exceeded or the decoder fails, and the error names which. Never panics on damaged bytes.
 pub fn decode(bytes: &[u8], limits: &Limits) -> Result<RgbImage, DecodeError> {
     decode_noting(bytes, limits).map(|(image, _)| image)
 }

@@ -1,4 +1,4 @@
-//! Errors that concern a whole file. A single bad record is no error: it is set aside (`dataset::SetAside`).
+//! Errors that concern a whole file. A single bad record is not an error: it is skipped (`SkippedRow`).
 
 use quorum_core::words::count;
 use std::path::PathBuf;
@@ -85,7 +85,7 @@ pub enum DataError {
     SeveralImageColumns { path: PathBuf, columns: String },
 }
 
-/// The candidate with the smallest edit distance to `wanted`, if it is near enough to be a likely misspelling.
+/// The candidate with the smallest edit distance to `requested`, if it is near enough to be a likely misspelling.
 pub(crate) fn nearest<'a>(wanted: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<String> {
     let wanted = wanted.to_lowercase();
     candidates

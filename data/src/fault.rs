@@ -5,7 +5,7 @@ use serde::Serialize;
 use std::fmt;
 use std::path::PathBuf;
 
-/// Records set aside that are remembered one by one; all are counted.
+/// How many skipped rows are stored with their details. All of them are counted.
 pub const SET_ASIDE_KEPT: usize = 10_000;
 
 /// Characters of a reason.
@@ -38,7 +38,7 @@ impl Fault {
     pub const IMAGE_DECODE: &'static str = "image_decode";
     /// Too much text.
     pub const TOO_LONG: &'static str = "too_long";
-    /// Found unusable after reading, by [`crate::Dataset::set_aside_where`].
+    /// Found unusable after reading, by [`crate::Dataset::skip_where`].
     pub const UNFIT: &'static str = "unfit";
 
     /// A fault whose reason is one line of bounded length, whatever it quotes.

@@ -9,11 +9,11 @@ pub fn order(seed: u64, epoch: u64, n: usize) -> Vec<usize> {
     Stream::named("data order", &[seed, epoch]).permutation(n)
 }
 
-/// Indices (into the usable records) of the prompts of `step`, counted from 0: `per_step` places of the endless sequence of epochs.
+/// Indices (into the usable records) of the prompts of `step`, counted from 0: `per_step` consecutive items of the endless sequence of epochs.
 /// A step may straddle two epochs; every record comes once an epoch. Empty if `n` is 0.
 ///
-/// A prompt that came twice in a step would get the same samples twice, and count twice. Unless `repeats` says so (as older runs did), the records
-/// that would are moved back inside the later epoch, so that no step of up to `n` prompts holds one twice; all other places stay as they are drawn.
+/// A prompt that came twice in a step would get the same samples twice, and count twice. Unless `repeats` is set (as in older runs), such records
+/// are moved back within the later epoch, so that no step of up to `n` prompts has a duplicate. All other positions stay as shuffled.
 pub fn prompts_of_step(seed: u64, step: u64, per_step: usize, n: usize, repeats: bool) -> Vec<usize> {
     let start = u128::from(step) * per_step as u128;
     prompts_at(seed, start..start + per_step as u128, per_step, n, repeats)
@@ -25,7 +25,7 @@ pub fn prompts_of_steps(seed: u64, steps: Range<u64>, per_step: usize, n: usize,
     prompts_at(seed, at(steps.start)..at(steps.end), per_step, n, repeats)
 }
 
-/// What stands in these places of the endless sequence.
+/// The record indices at these positions of the endless sequence.
 fn prompts_at(seed: u64, places: Range<u128>, per_step: usize, n: usize, repeats: bool) -> Vec<usize> {
     if n == 0 {
         return Vec::new();
@@ -88,13 +88,13 @@ impl Walk {
         walked
     }
 
-    /// Places of the epoch before `epoch` that lie in the step that straddles into it.
+    /// How many records at the end of the previous epoch share a step with the start of `epoch`.
     fn tail(&self, epoch: u64) -> usize {
         (u128::from(epoch) * self.n as u128 % self.per_step as u128) as usize
     }
 
-    /// An epoch at or before `epoch` whose end is as it is drawn, whatever came before. With two steps of data or more there is always room between
-    /// the ends of an epoch, so it is the one before; with less, the last one that begins with a step.
+    /// An epoch at or before `epoch` whose end is unchanged by swaps, whatever came before. With at least two steps of data, swaps always fit between
+    /// an epoch's head and tail, so this is the previous epoch. With less, it is the last epoch that starts on a step boundary.
     fn settled(&self, epoch: u64) -> u64 {
         if self.n / 2 >= self.per_step {
             return epoch.saturating_sub(1);
@@ -102,7 +102,7 @@ impl Walk {
         (0..=epoch).rev().find(|e| self.tail(*e) == 0).unwrap_or(0)
     }
 
-    /// Swaps what lies in the first `head` places and in `before` with the next places that are not; the last `tail` places come last.
+    /// Swaps each of the first `head` records that is in `before` with the next later record that is not. The last `tail` positions are used last.
     fn part(&self, order: &mut [usize], before: &HashSet<usize>, head: usize, tail: usize) {
         let mut free = head..self.n - tail.min(self.n - head);
         let mut late = free.end..self.n;

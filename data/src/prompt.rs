@@ -13,7 +13,7 @@ pub const METHOD_SUFFIX: &str = "\nPlease reason step by step, and put your fina
 /// The question with one placeholder for each of `images` images.
 ///
 /// # Errors
-/// `Fault::IMAGE_COUNT`, which says what to do, when the numbers differ.
+/// `Fault::IMAGE_COUNT`, with a suggested fix, if the numbers of placeholders and images differ.
 pub fn place_images(question: &str, images: usize, placement: ImagePlacement) -> Result<String, Fault> {
     let found = question.matches(IMAGE_PLACEHOLDER).count();
     let before = |text: &str| IMAGE_PLACEHOLDER.repeat(images) + text;
@@ -32,8 +32,8 @@ pub fn place_images(question: &str, images: usize, placement: ImagePlacement) ->
     }
 }
 
-/// Numbered places (`<image1>`, `<image_1>`, `<image 1>`) as placeholders, with the images in the order in which they are named, again where one is named
-/// again; images that are not named come first. Nothing changes where a number has no image, or the question has placeholders without numbers.
+/// Turns numbered markers (`<image1>`, `<image_1>`, `<image 1>`) into placeholders and orders the images to match, repeating any that is named twice.
+/// Images that are not named come first. Nothing changes if a number has no image, or the question has unnumbered placeholders.
 pub fn number_images<T: Clone>(question: &str, images: Vec<T>) -> (String, Vec<T>) {
     let found = numbered(question);
     let fits = |(_, n): &(std::ops::Range<usize>, usize)| (1..=images.len()).contains(n);
@@ -54,7 +54,7 @@ pub fn number_images<T: Clone>(question: &str, images: Vec<T>) -> (String, Vec<T
     (text, unnamed.into_iter().chain(in_order).collect())
 }
 
-/// Numbered places with their numbers, in order.
+/// The byte range and number of each numbered image marker, in order.
 fn numbered(text: &str) -> Vec<(std::ops::Range<usize>, usize)> {
     let at = |(start, _): (usize, &str)| {
         let rest = text.get(start + "<image".len()..)?;
@@ -72,7 +72,7 @@ pub fn prompt(question: &str, suffix: &str) -> String {
     format!("{question}{suffix}")
 }
 
-/// The user's turn in the words that view `view` reads: those of `data.paraphrases` take turns, view 0 reads it as it is. Images that stand before it stay there.
+/// The user's turn for one augmentation: 0 leaves it unchanged, the others cycle through `data.paraphrases`. Leading image placeholders stay in front.
 pub fn paraphrase<'a>(text: &'a str, view: u32, paraphrases: &[String]) -> Cow<'a, str> {
     let turn = (view as usize).checked_sub(1).and_then(|i| paraphrases.get(i % paraphrases.len().max(1)));
     let Some(words) = turn else { return Cow::Borrowed(text) };

@@ -53,7 +53,7 @@ impl ImageBytes {
 /// One prompt of a data set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Record {
-    /// Row in the data set as read, counted from 0 over all its files; rows that were set aside keep their number.
+    /// Row in the data set as read, counted from 0 over all its files. Skipped rows count too.
     pub row: u64,
     pub id: Option<String>,
     /// Holds one `<image>` for each image.
@@ -62,7 +62,7 @@ pub struct Record {
     pub images: Vec<ImageBytes>,
     /// Reference answer, or several as [`quorum_core::answer::Label`] joins them; unlabelled data has none.
     pub answer: Option<String>,
-    /// Worked solution to imitate (SFT).
+    /// Worked solution, the target of supervised fine-tuning (SFT).
     pub response: Option<String>,
     /// The row's own system message.
     pub system: Option<String>,
@@ -77,7 +77,7 @@ impl Record {
     }
 }
 
-/// The words of a question, without the placeholders of its images.
+/// The text of a question without its image placeholders.
 pub fn without_images(question: &str) -> String {
     question.replace(IMAGE_PLACEHOLDER, "").trim().to_owned()
 }

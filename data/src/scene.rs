@@ -1,4 +1,4 @@
-//! A prompt as the samples of a step see it: its images, and the words of its question. Workers and learner make them here, so that a sample is trained on what it was drawn from.
+//! A prompt's augmented images and question text for one step. Workers and the learner share this code, so a sample is trained on the input it was drawn from.
 
 use crate::decode::{DecodeError, Limits, decode};
 use crate::prompt::paraphrase;
@@ -9,7 +9,7 @@ use quorum_core::purpose::Purpose;
 use quorum_core::seed::views_of_step;
 use std::borrow::Cow;
 
-/// Decoded images and what their views are made with.
+/// A prompt's decoded images and its augmentation settings.
 #[derive(Debug)]
 pub struct Scene {
     images: Vec<RgbImage>,
@@ -19,7 +19,7 @@ pub struct Scene {
 }
 
 impl Scene {
-    /// Decodes the images of the prompt in data row `row`, asked in `step` of a run with `seed`.
+    /// Decodes the images of the prompt in data row `row`, for `step` of a run with `seed`.
     ///
     /// # Errors
     /// An image that is none, or beyond the limits of `[data]`.
@@ -39,12 +39,12 @@ impl Scene {
         })
     }
 
-    /// All images in one view; view 0 is the images as they are.
+    /// All images under one augmentation. Augmentation 0 leaves them unchanged.
     pub fn view(&self, view: u32) -> Vec<RgbImage> {
         self.images.iter().map(|image| view::apply(image, view, &self.settings, self.seed)).collect()
     }
 
-    /// The text of the prompt in the words of a view; view 0 reads it as it is.
+    /// The prompt's text, paraphrased for one augmentation. Augmentation 0 leaves it unchanged.
     pub fn text<'a>(&self, text: &'a str, view: u32) -> Cow<'a, str> {
         paraphrase(text, view, &self.paraphrases)
     }

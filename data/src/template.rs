@@ -54,7 +54,7 @@ impl Template {
         open.first().map_or(Ok(()), |from| alone(from, "is never closed"))
     }
 
-    /// Reads a template. `{name}` is a column if `is_column` says so, or if it could be one and is no argument of LaTeX (`\boxed{x}`);
+    /// Parses a template. `{name}` is a column if `is_column` accepts it, or if it is a valid column name and not a LaTeX argument (`\boxed{x}`);
     /// `{{` and `}}` are braces; any other brace stands for itself.
     pub fn parse(text: &str, is_column: impl Fn(&str) -> bool) -> Self {
         Self(text.split('\n').map(|line| parse_line(line, &is_column)).collect())
@@ -193,7 +193,7 @@ fn parse_line(line: &str, is_column: &impl Fn(&str) -> bool) -> Vec<Part> {
     parts
 }
 
-/// Could be the name of a column, or alternatives: letters, digits and what stands between words.
+/// Whether `name` could be a column name or a list of alternatives: only letters, digits and word separators.
 fn is_name(name: &str) -> bool {
     let mut chars = name.chars();
     let letter = |c: char| c.is_alphanumeric() || matches!(c, '_' | ' ' | '-' | '.' | '|' | '[' | ']');

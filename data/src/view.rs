@@ -1,15 +1,15 @@
-//! Light augmentations of an image, so that a group can vote across views. Pure: the same (image, view, config, seed) gives the same pixels on every machine, which is why no libm call is made.
+//! Light image augmentations, so that a group can vote across them. The same (image, index, config, seed) gives the same pixels on every machine, so libm is never called.
 
 use image::RgbImage;
 use quorum_core::config::ViewSection;
 use quorum_core::seed::Stream;
 use serde::{Deserialize, Serialize};
 
-/// What a view k > 0 may change; every value is the largest amount, drawn uniformly in ±amount.
+/// The strength of augmentations other than 0. Each value is a maximum: the amount is drawn uniformly in ±value.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ViewConfig {
-    /// Views an image has; 1 = only the image as it is.
+    /// Augmentations per image, including the original: 1 means the original only.
     pub count: u32,
     /// Shift, as a share of the side.
     pub shift: f32,
@@ -42,12 +42,12 @@ impl From<&ViewSection> for ViewConfig {
     }
 }
 
-/// The seed of all views of one prompt: of `run.seed` and the prompt's row.
+/// The seed of all augmentations of one prompt, derived from `run.seed` and the prompt's row.
 pub fn seed_of(run_seed: u64, row: u64) -> u64 {
     Stream::named("view seed", &[run_seed, row]).bits(0)
 }
 
-/// View `view` of `image`, of the same size. View 0 is the image as it is; the others are an affine change (bilinear, edges repeated), then contrast, brightness and noise.
+/// Returns an augmented `image` of the same size. Augmentation 0 is the original. The others apply an affine transform (bilinear, edges repeated), then contrast, brightness and noise.
 pub fn apply(image: &RgbImage, view: u32, config: &ViewConfig, seed: u64) -> RgbImage {
     if view == 0 {
         return image.clone();
@@ -120,7 +120,7 @@ fn sin_cos(x: f64) -> (f64, f64) {
     (series(x, 2), series(1.0, 1))
 }
 
-/// Interpolated RGB at a place between pixels; outside, the nearest edge pixel.
+/// Interpolates RGB at a fractional position. Outside the image, uses the nearest edge pixel.
 fn bilinear(image: &RgbImage, x: f64, y: f64) -> [f64; 3] {
     let x = x.clamp(0.0, f64::from(image.width() - 1));
     let y = y.clamp(0.0, f64::from(image.height() - 1));

@@ -16,7 +16,7 @@ const LEVELS: usize = 3;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Available {
     pub name: String,
-    /// Its type or name says that it holds images.
+    /// Whether the column's type or name suggests that it holds images.
     pub looks_like_images: bool,
     /// Dotted names of the fields inside.
     pub fields: Vec<String>,

@@ -19,7 +19,7 @@ use crate::template::{QUESTION, Shown};
 use quorum_core::answer::Label;
 use std::path::Path;
 
-/// A `solution` of more words is a worked solution and not a label.
+/// A `solution` longer than this many words is a worked solution, not a label.
 const LABEL_WORDS: usize = 4;
 
 #[derive(Default)]
@@ -254,7 +254,7 @@ impl Builder<'_> {
                 if !self.row.column(column).parsed().is_scalar() {
                     return Err(wrong(column, "holds earlier turns; a prompt of several turns is not read"));
                 }
-            // Beside an image, one name may only tell which video the frame is from.
+            // Next to an image, a single file name may just identify the video that the frame comes from.
             } else if images.is_empty() || medium.is_some() || kind.ends_with('s') {
                 return Err(wrong(column, &format!("holds {} ({name}); {only}", kind.get(..5).unwrap_or_default())));
             }

@@ -1,4 +1,4 @@
-//! The `configs` in the front matter of a data set card, which say which files make up each subset and split.
+//! The `configs` in a data set card's front matter, which list the files of each subset and split.
 
 use globset::{GlobBuilder, GlobMatcher};
 use std::path::Path;

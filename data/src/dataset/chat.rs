@@ -10,7 +10,7 @@ use crate::prompt::IMAGE_PLACEHOLDER;
 const ROLE: [&str; 2] = ["role", "from"];
 const CONTENT: [&str; 3] = ["content", "value", "text"];
 
-/// What a conversation says of one record.
+/// The fields of one record, extracted from a conversation.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Conversation {
     pub system: String,
@@ -18,7 +18,7 @@ pub(super) struct Conversation {
     pub question: String,
     /// Images that stand in the turns themselves, in order.
     pub images: Vec<Cell>,
-    /// What the assistant says to it.
+    /// The assistant's reply to the question.
     pub response: Option<String>,
     /// Questions after the first, which are not read.
     pub more: usize,

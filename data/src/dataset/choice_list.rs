@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// A larger file is not a list of answers.
 const MOST_BYTES: u64 = 1 << 20;
-/// Commas, and what spreadsheets and Chinese keyboards write in their place.
+/// The comma, and the separators that spreadsheets and Chinese keyboards use instead.
 const SEPARATORS: [char; 4] = [',', ';', '\t', '，'];
 
 /// The names on each line that has any. A name in double quotes may hold separators.
@@ -51,7 +51,7 @@ fn names(line: &str) -> Option<Vec<String>> {
             '"' if quoted && chars.next_if_eq(&'"').is_some() => name.push(c),
             '"' if quoted || name.trim().is_empty() => quoted = !quoted,
             _ if !quoted && SEPARATORS.contains(&c) => {
-                // A no-break or double space would be scored and taught as other tokens than the model writes.
+                // With a no-break or double space, scoring and pseudo-labels would use other tokens than the model generates.
                 names.push(Vec::from_iter(std::mem::take(&mut name).split_whitespace()).join(" "));
             }
             _ => name.push(c),

@@ -84,7 +84,7 @@ impl Chosen {
         Ok(chosen)
     }
 
-    /// An unread column whose name or type says that it holds images, if none is chosen.
+    /// If no image column is chosen, finds an unused column whose name or type suggests images.
     fn likely_images(&self, options: &OpenOptions, available: &[Available], missing: &[Missing]) -> Option<Missing> {
         let spec = &options.columns.image;
         let wanted = self.images.is_empty() && spec.trim() != "none" && !missing.iter().any(|m| m.role == "image");

@@ -26,7 +26,7 @@ impl Field {
     }
 }
 
-/// The columns of a table that were asked for.
+/// The requested columns of a table.
 #[derive(Debug, Clone)]
 pub struct Fields<const N: usize> {
     /// Each one's name in the file, if it is there.

@@ -1,4 +1,4 @@
-//! A folder of images with one question for all of them: which other files in it are ignored, and what the user is told about those.
+//! A folder of images with one question for all of them: which other files are ignored, and the notes that report them.
 
 use super::OpenOptions;
 use super::kinds::{Kind, is_unsupported_image};

@@ -1,4 +1,4 @@
-//! Columns that no key names, but whose names tell their role in published data sets and other trainers' files.
+//! Columns that no setting names, but whose names imply their role in published data sets and other trainers' files.
 
 use super::OpenOptions;
 use super::available::Available;

@@ -33,7 +33,7 @@ pub(super) fn rendered(text: &str) -> Option<Vec<Cell>> {
 
 fn turns(text: &str, opens: &[&str; 3], closes: &[&str]) -> Option<Vec<Cell>> {
     let [system, user, assistant] = *opens;
-    // Plain words may also be a dialogue that the question quotes.
+    // Plain-text role markers (ending in `:`) may also come from a dialogue that the question quotes.
     let is_certain = || {
         !user.ends_with(':')
             || text.trim_end().ends_with(assistant)

@@ -1,4 +1,4 @@
-//! A data set: its usable records. A bad record is set aside with its reason and changes nothing for the rest; a bad file is one error.
+//! A data set's usable records. A bad record is skipped, with its reason, and does not affect the others. A bad file is one error.
 //!
 //! `source` finds the files, `formats` turns each into rows of cells, `columns` gives the columns their roles, and `build` makes a record of a row.
 
@@ -117,13 +117,13 @@ impl Dataset {
         SetAside { file: file.path.clone(), line, row, row_in_file, kind, reason }
     }
 
-    /// Where a record stands, and what is wrong with it, in words for users.
+    /// Formats a user-facing message with the location of `row` and `reason`.
     pub fn told(&self, row: u64, reason: &str) -> String {
         self.located(row, Fault::UNFIT, reason.to_owned()).to_string()
     }
 
-    /// Sets aside the records that `unfit` has a reason against (a prompt that is too long, say), as if they had been bad from the start. Returns how many.
-    /// None may be left: the caller decides what that means.
+    /// Skips the records for which `unfit` returns a reason (e.g. a prompt that is too long), as if they had been bad from the start.
+    /// Returns how many were skipped. The data set may end up empty, which the caller must handle.
     pub fn set_aside_where(&mut self, mut unfit: impl FnMut(&Record) -> Option<String>) -> usize {
         self.digests.take();
         let before = self.records.len();
@@ -141,7 +141,7 @@ impl Dataset {
         before - self.records.len()
     }
 
-    /// Leaves out the records that are not `wanted`, without counting them as bad.
+    /// Drops the records for which `keep` returns false, without counting them as bad.
     pub fn retain(&mut self, wanted: impl FnMut(&Record) -> bool) {
         self.digests.take();
         self.records.retain(wanted);
@@ -176,7 +176,7 @@ impl Dataset {
         self.records.is_empty()
     }
 
-    /// The record at a place of the training order (an index into the usable records).
+    /// The record at `index` among the usable records, which is what the training order refers to.
     pub fn get(&self, index: usize) -> Option<&Record> {
         self.records.get(index)
     }
@@ -187,7 +187,7 @@ impl Dataset {
         self.records.get(at)
     }
 
-    /// Records that cannot be used, in the order of the files: the first [`SET_ASIDE_KEPT`].
+    /// The first [`MAX_SKIPPED_ROWS_STORED`] unusable records, in file order.
     pub fn set_aside(&self) -> &[SetAside] {
         &self.set_aside
     }

@@ -35,7 +35,7 @@ pub(super) fn is_inner(name: &str) -> bool {
     head(name).len() < name.len()
 }
 
-/// A name without regard to case and to what separates its words.
+/// Normalises a name by lowercasing it and removing word separators.
 pub(super) fn folded(name: &str) -> String {
     name.to_lowercase().replace([' ', '-', '_', '\u{a0}'], "")
 }

@@ -1,4 +1,4 @@
-//! What the user is told about how rows were read, counted over a data set.
+//! Notes for the user about how rows were interpreted, counted over a data set.
 
 use quorum_core::words::count;
 use std::collections::BTreeMap;

@@ -88,7 +88,7 @@ impl Gathered {
         Ok(())
     }
 
-    /// Each image is a file of one row, with the words of the template as its question.
+    /// Reads each image as a file of one row, with the template's fixed text as its question.
     fn read_images(&mut self, source: &Source, options: &OpenOptions) -> Result<(), DataError> {
         let question = Template::fixed_words(&options.template);
         if question.trim().is_empty() {

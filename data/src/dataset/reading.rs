@@ -33,7 +33,7 @@ pub(super) struct FileReader<'a> {
     loader: Loader<'a>,
     pub table: Box<dyn Table>,
     pub header: Header,
-    /// `None` if the file has no columns; its rows say why.
+    /// `None` if the file has no columns. The errors of its rows then give the reason.
     pub chosen: Option<Chosen>,
 }
 

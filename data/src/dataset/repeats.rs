@@ -3,7 +3,7 @@
 use crate::record::Record;
 use std::collections::HashSet;
 
-/// How many records say what an earlier one said.
+/// Counts the records that repeat an earlier record's question, system message and images.
 pub(super) fn count(records: &[Record]) -> usize {
     let mut seen = HashSet::with_capacity(records.len());
     let shown = |record: &Record| {

@@ -1,4 +1,4 @@
-//! Rows that are set aside, with what identifies them, for output that has a row for every input row.
+//! Skipped rows and their identifying fields, for output that has a row for every input row.
 
 use crate::record::Record;
 

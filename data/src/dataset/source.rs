@@ -67,7 +67,7 @@ pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataErr
     Ok(Source { root: place, files, notes: folder::skipped(&stray, &found.others, &found.too_deep) })
 }
 
-/// The data set's directory and card, and the subset if `place` is `DIR/SUBSET` by the card in `DIR`.
+/// Returns the data set's directory and card, and the subset if `location` is `DIR/SUBSET` according to the card in `DIR`.
 fn described(place: PathBuf) -> (PathBuf, Card, Option<String>) {
     let card = |dir: &Path| {
         let text = super::stored::read_file(&dir.join(CARD), 16 << 20).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Splits and subsets as the names of files and directories tell them. Nothing here touches the disk.
+//! Infers splits and subsets from file and directory names. Nothing here touches the disk.
 
 use super::kinds::Kind;
 use super::rules::Rules;
@@ -13,7 +13,7 @@ const LISTED: usize = 5;
 /// Files of no split that are named.
 const NAMED: usize = 20;
 
-/// Names by which files and directories tell their split, with the split's usual name.
+/// Words in file and directory names that identify a split, each with the split's usual name.
 const SPLIT_WORDS: [(&str, &str); 10] = [
     ("train", "train"),
     ("training", "train"),
@@ -27,7 +27,7 @@ const SPLIT_WORDS: [(&str, &str); 10] = [
     ("evaluation", "test"),
 ];
 
-/// The files of the wanted split; without a wanted one there must be only one.
+/// Returns the files of the requested split. If none is requested, there must be only one split.
 pub(super) fn one_split(
     dir: &Path,
     files: Vec<Input>,
@@ -86,7 +86,7 @@ fn by_split(dir: &Path, files: Vec<Input>, rules: Rules) -> BTreeMap<String, Vec
     splits
 }
 
-/// The name that tells a file's split, if any, and whether `datasets` wrote it, which makes all of it the split's name.
+/// Returns the name that identifies a file's split, if any, and whether `datasets` wrote it (then the whole name is the split).
 fn name_of<'a>(dir: &Path, file: &'a Input, rules: Rules) -> (&'a str, bool) {
     let (stem, parents) = (if file.kind == Kind::Image { "" } else { stem(file) }, parents(dir, file));
     let folder = parents.iter().rev().copied().find(|name| split_word(name).is_some());
@@ -163,7 +163,7 @@ pub(super) fn whole(dir: &Path, files: &[Input]) -> Result<(), DataError> {
     Ok(())
 }
 
-/// The first of a name's words that stands for a split.
+/// The first word in `name` that identifies a split.
 fn split_word(name: &str) -> Option<&'static str> {
     let mut words = name.split(|c: char| !c.is_ascii_alphanumeric());
     words.find_map(|w| SPLIT_WORDS.iter().find(|(word, _)| w.eq_ignore_ascii_case(word)).map(|(word, _)| *word))

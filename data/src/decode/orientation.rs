@@ -23,7 +23,7 @@ pub(super) fn of_file(bytes: &[u8]) -> Orientation {
     told.and_then(Orientation::from_exif).unwrap_or(Orientation::NoTransforms)
 }
 
-/// Blocks of a file that may tell.
+/// The metadata blocks of a file that may contain its orientation.
 #[derive(Default)]
 struct Found<'a> {
     exif: Option<Cow<'a, [u8]>>,

@@ -124,10 +124,10 @@ fn case(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/data_decode").join(name)
 }
 
-/// `make.py` beside the files says what each is; those without an expectation are refused by Pillow.
+/// `make.py`, next to the files, describes each one. Those without an expected result are the ones Pillow rejects.
 #[test]
 fn unusual_files_are_as_pillow_with_transformers_has_them() {
-    // Pillow leaves a missing row black and takes text whose checksum is wrong for no PNG at all; a wrong sum over the pixels it refuses, and we cannot tell it from a missing one.
+    // Pillow leaves a missing row black and rejects a text chunk with a bad checksum. It also rejects a bad pixel checksum, which we cannot distinguish from a missing one.
     let differ = ["one_row_short.png", "badcrc_ancillary_before.png", "bad_adler.png"];
     let mut wrong = Vec::new();
     let mut seen = 0;

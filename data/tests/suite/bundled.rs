@@ -1,4 +1,4 @@
-//! The bundled data set is what its README says: sizes, labels, no shared image, digests, and small enough.
+//! The bundled data set matches its README (sizes, labels, no shared image, digests) and is small enough.
 
 use quorum_data::{Dataset, OpenOptions};
 use std::collections::HashSet;

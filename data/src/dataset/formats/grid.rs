@@ -50,7 +50,7 @@ impl Names {
         self.0.iter().enumerate().map(column).collect()
     }
 
-    /// Refuses a wanted column that appears twice.
+    /// Rejects a requested column that appears twice.
     pub fn check(&self, path: &Path, wanted: &Projection) -> Result<(), DataError> {
         let twice = |name: &str| self.0.iter().filter(|n| *n == name).count() > 1;
         match wanted.iter().find(|(name, role)| ![super::SAMPLED, super::IMPLIED].contains(role) && twice(name)) {

@@ -88,7 +88,7 @@ impl<R: BufRead> Items<R> {
             }
         }
         self.done = true;
-        // The list is never closed: what is left is no whole item, and says so.
+        // The list was never closed. Return the incomplete last item, so that parsing it reports the error.
         Ok(start.map(|line| (line, Some(item).filter(|_| length <= self.max))))
     }
 }

@@ -56,7 +56,7 @@ pub(super) const IMPLIED: &str = "implied";
 
 /// An open data file.
 pub(super) trait Table {
-    /// Hands over the rows in order, with at least the wanted columns.
+    /// Passes the rows to `sink` in order, with at least the requested columns.
     fn scan(&self, wanted: &Projection, sink: &mut Sink) -> Result<(), DataError>;
 
     /// Bytes of the file that scanning it held in memory at once, if that is more than a row.
@@ -70,7 +70,7 @@ pub(super) trait Table {
     }
 }
 
-/// What opening a file tells about it.
+/// The metadata found when a file is opened.
 #[derive(Default)]
 pub(super) struct Header {
     pub columns: Vec<Available>,

@@ -1,4 +1,4 @@
-//! `NaN` and `Infinity`, which Python writes into JSON and no standard knows: made into text that reads as no number, so that columns that nobody reads may hold them.
+//! Python's non-standard `NaN` and `Infinity` in JSON. They become non-numeric text, so that unused columns may contain them.
 
 use super::object::{Object, Wanted};
 
@@ -8,7 +8,7 @@ const STAND_IN: &[u8] = b"\"\\u0000NaN\"";
 /// Reads one object as Python would.
 ///
 /// # Errors
-/// As [`Wanted::read`].
+/// As [`Keys::read`].
 pub(super) fn read(wanted: Wanted, text: &[u8]) -> Result<Object, serde_json::Error> {
     wanted.read(text).or_else(|first| match replaced(text) {
         Some(text) => wanted.read(&text),

@@ -1,4 +1,4 @@
-//! Parses the wanted keys of a JSON object.
+//! Parses the requested keys of a JSON object.
 
 use crate::dataset::name::{self, head};
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Visitor};
@@ -26,7 +26,7 @@ impl Wanted<'_> {
     /// Reads one object.
     ///
     /// # Errors
-    /// What the text is instead, or the wanted key that stands twice.
+    /// The text is not a JSON object, or a requested key appears twice.
     pub fn read(self, text: &[u8]) -> Result<Object, serde_json::Error> {
         let mut from = serde_json::Deserializer::from_slice(text);
         let object = self.deserialize(&mut from)?;

@@ -1,5 +1,5 @@
-//! A JSON file that is one object: no list of records, but often one that holds such a list. If it holds nothing else it is read as that list; else a
-//! message says how to take the list out.
+//! A JSON file that is one object, often a wrapper around a list of records. If the list is all it holds, the list is read.
+//! Otherwise the error explains how to extract the list.
 
 use super::encoding::TextFile;
 use super::items::Items;

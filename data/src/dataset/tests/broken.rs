@@ -1,4 +1,4 @@
-//! Broken inputs: each ends in one clear error or a record that is set aside with its reason; none panics.
+//! Broken inputs: each gives one clear error or a skipped row with its reason, and none panics.
 
 use super::*;
 

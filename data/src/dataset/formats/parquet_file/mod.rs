@@ -1,4 +1,4 @@
-//! Parquet. Only the wanted columns are read.
+//! Parquet. Only the requested columns are read.
 
 mod group;
 mod leaf;
@@ -38,7 +38,7 @@ enum RowsError {
     Int96,
 }
 
-/// A file that notes the size of its largest page, which the footer does not tell.
+/// A file that records the size of its largest page, which the footer does not contain.
 struct Measured(File, Arc<AtomicU64>);
 
 impl Length for Measured {

@@ -10,7 +10,7 @@ use std::path::Path;
 /// A primitive column of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Leaf {
-    /// Its place among the file's primitive columns.
+    /// Index among the file's primitive columns.
     pub index: usize,
     /// Definition level of a value.
     pub value_level: i16,
@@ -38,11 +38,11 @@ pub(super) enum Shape {
 /// A column that is read row by row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Nested {
-    /// Its place among the top-level columns.
+    /// Index among the top-level columns.
     pub field: usize,
     /// The name, plain or dotted, of the value that is read.
     pub name: String,
-    /// Places of its primitive columns.
+    /// Indices of its primitive columns.
     pub indices: Vec<usize>,
 }
 
@@ -55,7 +55,7 @@ impl Shape {
         }
     }
 
-    /// Places of all primitive columns that are read.
+    /// Indices of all primitive columns that are read.
     pub fn indices(&self) -> Vec<usize> {
         match self {
             Self::Nested(nested) => nested.indices.clone(),
@@ -139,7 +139,7 @@ fn may_be_nested(columns: &[(usize, &ColumnDescriptor)], all: &[(usize, &ColumnD
     }
 }
 
-/// In words, what a column that cannot be used is.
+/// Describes the type of an unusable column, for the error message.
 fn found(schema: &SchemaDescriptor, columns: &[(usize, &ColumnDescriptor)], name: &str) -> String {
     let is_group = |f: &Type| f.name() == name && f.is_group() && !f.get_fields().is_empty();
     let group = schema.root_schema().get_fields().iter().find(|f| is_group(f));
