@@ -5,7 +5,7 @@ use crate::kernels::isa::instruction_set;
 use std::fmt;
 use std::str::FromStr;
 
-/// A place to compute, as `--device` names it: `cpu`, `candle-cpu`, `cuda:N`; `cuda` is the device of this rank on its machine.
+/// A compute device as `--device` names it: `cpu`, `candle-cpu` or `cuda:N`. Plain `cuda` is this rank's device on its machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Device {
     /// Our own kernels: exact, whatever the batch and the threads.
@@ -29,7 +29,7 @@ impl Device {
     /// Refuses what this executable or this machine cannot do.
     ///
     /// # Errors
-    /// Says which build has the backend, or what is missing on the machine.
+    /// The error names the build that has the backend, or what the machine lacks.
     pub fn check(self) -> Result<(), EngineError> {
         let missing = |reason: String| Err(EngineError::Unavailable { device: self.to_string(), reason });
         match self {
@@ -76,7 +76,7 @@ impl Device {
         Err(self.unusable(&reason))
     }
 
-    /// The first line of what CUDA said, with the fix.
+    /// Builds an error from the first line of CUDA's message and a suggested fix.
     #[cfg(feature = "candle")]
     fn unusable(self, said: &str) -> EngineError {
         let said = said.lines().next().unwrap_or_default();
@@ -133,7 +133,7 @@ impl Devices {
     /// Refuses what this executable or this machine cannot do.
     ///
     /// # Errors
-    /// Says which build has the backend, or what is missing on the machine.
+    /// The error names the build that has the backend, or what the machine lacks.
     pub fn check(&self) -> Result<(), EngineError> {
         if self.count() > 1 && self.is_cuda() {
             self.check_nccl()?;
@@ -239,7 +239,7 @@ impl fmt::Display for Device {
     }
 }
 
-/// This process's number on its machine, as mpirun or srun says; 0 without them.
+/// This process's rank on its machine, as set by mpirun or srun. 0 without them.
 fn local_rank() -> usize {
     let names = ["OMPI_COMM_WORLD_LOCAL_RANK", "MPI_LOCALRANKID", "SLURM_LOCALID"];
     names.into_iter().find_map(|n| std::env::var(n).ok()?.parse().ok()).unwrap_or(0)

@@ -81,7 +81,7 @@ impl Engine {
         &self.devices
     }
 
-    /// The table of the trainable slab: weights, gradients and moments are slabs of it.
+    /// The layout of the trainable parameters, shared by the flat buffers of weights, gradients and moments.
     pub fn layout(&self) -> &Arc<Layout> {
         &self.parts.trainable
     }
@@ -103,7 +103,7 @@ impl Engine {
     /// Bytes of the weights that each of its devices holds: the frozen ones, and `weights` as they are held for computing. Empty on `cpu`.
     ///
     /// # Errors
-    /// A slab of another length, or a device that fails.
+    /// `weights` has the wrong length, or a device fails.
     #[cfg(feature = "candle")]
     pub fn device_bytes(&self, weights: &[f32]) -> Result<Vec<usize>, EngineError> {
         match &self.backend {
@@ -118,7 +118,7 @@ impl Engine {
     }
 
     /// Samples all groups in one ragged batch; every row is independent of what else is in the batch (bit for bit).
-    /// `cancel` is asked once a token.
+    /// `cancel` is polled once per token.
     ///
     /// # Errors
     /// A request that does not fit the model, logits that are not finite, or [`EngineError::Cancelled`].
@@ -149,7 +149,7 @@ impl Engine {
     /// [`Engine::generate`] token by token, with the same bits, for callers who bring new prompts while others are decoded.
     ///
     /// # Errors
-    /// A slab of another length, or a device that takes whole batches only.
+    /// `weights` has the wrong length, or the device only supports whole batches.
     pub fn decoder<'a>(&'a self, weights: &'a [f32]) -> Result<Decoder<'a>, EngineError> {
         if !self.batches_continuously() {
             return Err(EngineError::Request("this device decodes whole batches only".into()));

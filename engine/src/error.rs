@@ -1,4 +1,4 @@
-//! What can go wrong in the engine. Every message names the thing and says what to do.
+//! The engine's errors. Every message names the cause and suggests a fix.
 
 use thiserror::Error;
 
@@ -13,7 +13,7 @@ pub enum EngineError {
     /// A shape that the kernels do not support.
     #[error("unsupported model shape: {0}")]
     Shape(String),
-    /// The slab handed in does not belong to the layout.
+    /// A flat buffer's length does not match the layout.
     #[error("{what} has {found} elements but the layout has {expected}; load it with the same checkpoint")]
     SlabLength { what: &'static str, found: usize, expected: usize },
     /// A prompt, completion or sampling setting that cannot be used.
@@ -24,7 +24,7 @@ pub enum EngineError {
         "not a finite number in {0}; the weights are damaged or training diverged: go back to an older checkpoint or lower the learning rate"
     )]
     NotFinite(String),
-    /// The caller's cancel function said so.
+    /// The caller's cancel function returned true.
     #[error("cancelled by the caller")]
     Cancelled,
     /// A processor without the needed instructions.
@@ -56,7 +56,7 @@ const FATAL: [&str; 10] = [
 ];
 
 impl EngineError {
-    /// Whether the device is lost to this process, whatever it is asked next.
+    /// Whether the device is unusable for the rest of this process.
     pub fn is_fatal(&self) -> bool {
         matches!(self, Self::Device(text) if FATAL.iter().any(|name| text.contains(name)))
     }

@@ -6,7 +6,7 @@ use quorum_core::types::{Finish, Sampling, Span};
 
 /// One response.
 pub struct Row {
-    /// Its prompt's place in the request.
+    /// The index of its prompt in the request.
     #[cfg_attr(not(feature = "candle"), allow(dead_code))]
     pub group: usize,
     pub tokens: Vec<u32>,

@@ -37,7 +37,7 @@ simd! {
 #[derive(Default)]
 pub struct DrawScratch {
     weights: Vec<f32>,
-    /// Weight and place of each candidate, see [`ranked`].
+    /// Weight and index of each candidate, see [`ranked`].
     ranks: Vec<u64>,
     sums: Vec<f64>,
 }
@@ -118,7 +118,7 @@ fn passing(weights: impl Iterator<Item = f64>, mut sum: f64, goal: f64) -> (usiz
     found
 }
 
-/// A positive weight and its place as one number. The greater stays longer: the heavier, of equal ones the earlier.
+/// Packs a positive weight and its index into one sort key. Greater keys are filtered out last: larger weights, then lower indices.
 fn ranked(place: usize, weight: f32) -> u64 {
     u64::from(weight.to_bits()) << 32 | u64::from(!(place as u32))
 }
@@ -127,7 +127,7 @@ fn weight_of(rank: u64) -> f64 {
     f64::from(f32::from_bits((rank >> 32) as u32))
 }
 
-/// Zeroes the weights that top-k and then top-p remove, as transformers' warpers do (ties at the k-th place stay). Nothing is sorted.
+/// Zeroes the weights that top-k and then top-p remove, as transformers' warpers do (ties with the k-th weight stay). Nothing is sorted.
 fn filter(top_k: usize, top_p: f32, scratch: &mut DrawScratch) {
     let DrawScratch { weights, ranks, .. } = scratch;
     if (top_k == 0 || top_k >= weights.len()) && top_p >= 1.0 {

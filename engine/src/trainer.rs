@@ -30,11 +30,11 @@ pub struct Trainer {
     optim: AdamW,
     checkpointing: bool,
     sharing: Sharing,
-    /// Gradient slab of each lane.
+    /// The flat gradient buffer of each lane.
     lanes: Vec<Buffer>,
     /// Lanes from the first on that may hold something.
     used: usize,
-    /// The stretch of the slab that the moments are of.
+    /// The range of the flat parameters that the moments cover.
     owned: Range<usize>,
     m: Vec<f32>,
     v: Vec<f32>,
@@ -48,8 +48,8 @@ impl Trainer {
         Self::sharded(engine, lanes, optim, 0..n)
     }
 
-    /// The trainer of one rank of a group: `lanes` counts those of this rank, and moments exist for the stretch `owned` alone (cut to the slab).
-    /// Whoever adds the ranks' gradients steps with [`Trainer::update`].
+    /// The trainer of one rank of a group. `lanes` counts this rank's lanes, and moments exist only for the range `owned` (clamped to the parameters).
+    /// The caller sums the ranks' gradients and steps with [`Trainer::update`].
     pub fn sharded(engine: Engine, lanes: usize, optim: AdamW, owned: Range<usize>) -> Self {
         let n = engine.layout().total();
         let owned = owned.start.min(n)..owned.end.clamp(owned.start.min(n), n);
@@ -67,7 +67,7 @@ impl Trainer {
         self
     }
 
-    /// Whether the exact backend computes once what completions of a pack begin with alike, as it does unless told. The gradient's last bits depend on it.
+    /// Sets whether the exact backend computes the common prefixes of a pack's completions once (the default). The gradient's last bits depend on it.
     pub fn with_shared_prefixes(mut self, on: bool) -> Self {
         self.sharing = if on { Sharing::Stems } else { Sharing::Prompt };
         self
@@ -180,7 +180,7 @@ impl Trainer {
     /// A gradient that is not finite changes neither weights nor moments (`finite: false`) and is dropped.
     ///
     /// # Errors
-    /// A weights slab of another length, a learning rate that is negative or not finite; a trainer that owns a part only.
+    /// `weights` has the wrong length, the learning rate is negative or not finite, or the trainer owns only part of the parameters.
     pub fn step(&mut self, weights: &mut [f32], learning_rate: f32) -> Result<StepStats, EngineError> {
         self.fold();
         let mut gradient = self.lanes.first_mut().map(std::mem::take).unwrap_or_default();
@@ -201,7 +201,7 @@ impl Trainer {
     /// stretch of `weights`. A norm that is not finite changes nothing (`finite: false`).
     ///
     /// # Errors
-    /// Slabs of another length, a learning rate that is negative or not finite.
+    /// A buffer has the wrong length, or the learning rate is negative or not finite.
     pub fn update(
         &mut self,
         weights: &mut [f32],
@@ -233,7 +233,7 @@ impl Trainer {
         Ok(StepStats { grad_norm, clipped, finite: true })
     }
 
-    /// The stretch of the slab whose moments are held.
+    /// The range of the flat parameters whose moments this trainer holds.
     pub fn owned(&self) -> Range<usize> {
         self.owned.clone()
     }
@@ -246,7 +246,7 @@ impl Trainer {
     /// Puts a checkpoint's moments back and drops accumulated gradients.
     ///
     /// # Errors
-    /// Slabs of another length; nothing is changed then.
+    /// `m` or `v` has the wrong length. Nothing is changed then.
     pub fn restore(&mut self, m: Vec<f32>, v: Vec<f32>, t: u64) -> Result<(), EngineError> {
         let expected = self.owned.len();
         for (what, found) in [("the first-moment buffer", m.len()), ("the second-moment buffer", v.len())] {
@@ -254,7 +254,7 @@ impl Trainer {
                 return Err(EngineError::SlabLength { what, found, expected });
             }
         }
-        // Not copied into the slabs that are there, which would hold both for a while.
+        // Move instead of copying into the existing buffers, which would hold both in memory for a while.
         advise_huge_pages(&m);
         advise_huge_pages(&v);
         (self.m, self.v, self.t) = (m, v, t);
@@ -263,7 +263,7 @@ impl Trainer {
     }
 }
 
-/// Adds the first `used` lanes to the first, in order, and zeroes the others of them. Lanes that nobody touched would only add zeros: one does.
+/// Adds lanes `1..used` to the first, in order, and zeroes them. Unused lanes hold only zeros, so adding 0.0 once gives the same bits as adding them all.
 fn fold(lanes: &mut [Buffer], used: usize, threads: usize) {
     let idle = used < lanes.len();
     let Some((first, rest)) = lanes.split_first_mut() else { return };

@@ -24,7 +24,7 @@ impl PolicyDist {
     }
 }
 
-/// One prompt and the samples wanted of it.
+/// One prompt and the samples requested for it.
 #[derive(Debug, Clone)]
 pub struct GenRequest<'a> {
     /// Image and prompt tokens; encoded and prefilled once.
@@ -101,9 +101,9 @@ pub struct StepStats {
 /// Borrowed optimiser state, for checkpoints.
 #[derive(Debug, Clone, Copy)]
 pub struct OptimState<'a> {
-    /// First moments, a slab.
+    /// First moments, as a flat buffer.
     pub m: &'a [f32],
-    /// Second moments, a slab.
+    /// Second moments, as a flat buffer.
     pub v: &'a [f32],
     /// Steps taken.
     pub t: u64,

@@ -79,7 +79,7 @@ pub fn attend_backward(
     Ok((dq, dk, dv))
 }
 
-/// One decoding step: q `[slots, heads, hd]` over each group's prefix and each slot's own keys. Result `[slots, heads, hd]`.
+/// One decoding step: q `[rows, heads, hd]` attends to its group's prefix and its row's own keys. Returns `[rows, heads, hd]`.
 pub fn attend_step(q: &Tensor, kv: &StepKv, scale: f64) -> Result<Tensor> {
     let (slots, heads, hd) = q.dims3()?;
     let (groups, kv_heads) = (kv.groups, kv.kv_heads);

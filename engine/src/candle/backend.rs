@@ -108,7 +108,7 @@ impl Backend {
         first.ok_or_else(|| EngineError::Device("an engine without devices".into()))
     }
 
-    /// Bytes in use on the devices, if they are GPUs that say so.
+    /// Bytes in use on the devices, if they are GPUs that report it.
     pub fn gpu_memory(&self) -> Option<u64> {
         #[cfg(feature = "cuda")]
         {

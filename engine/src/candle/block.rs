@@ -36,7 +36,7 @@ impl Kept {
     }
 }
 
-/// What is kept of each block between the passes.
+/// What one block saves between the forward and backward passes.
 pub enum Tape {
     Nothing,
     /// The input; the forward pass is done again.
@@ -44,7 +44,7 @@ pub enum Tape {
     All(Box<Kept>),
 }
 
-/// What is kept of a block on the way up.
+/// How much of a block the forward pass saves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Keeping {
     Nothing,

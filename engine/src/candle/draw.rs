@@ -12,14 +12,14 @@ type Result<T> = std::result::Result<T, EngineError>;
 /// Tokens of one block.
 const BLOCK: usize = 512;
 
-/// One token wanted: from which row, with which uniform number.
+/// A request for one token: the row of logits and the uniform random number to sample with.
 #[derive(Debug, Clone, Copy)]
 pub struct Wanted {
     pub row: usize,
     pub u: f64,
 }
 
-/// Tokens and their log-probs, in the order wanted.
+/// Samples tokens and returns them with their log-probs, in request order.
 pub fn tokens(rows: &PolicyRows, wanted: &[Wanted], s: &Sampling, inverse_temperature: f32) -> Result<Vec<(u32, f32)>> {
     let stats = Tensor::cat(&[&rows.max, &rows.sum.log()?], 1)?.to_vec2::<f32>()?;
     if wanted.iter().any(|w| stats[w.row].iter().any(|x| !x.is_finite())) {
@@ -77,7 +77,7 @@ fn total(weights: &[f32]) -> f64 {
     weights.iter().map(|&x| f64::from(x)).sum()
 }
 
-/// Where the running sum passes `goal`, and what of the goal is left there; never a place of weight zero, unless all are.
+/// Returns the index where the running sum passes `goal`, and the remainder of `goal` there. Never picks a zero weight, unless all are zero.
 fn reach(weights: &[f32], goal: f64) -> (usize, f64) {
     let (mut sum, mut last) = (0.0, (0, 0.0));
     for (i, &x) in weights.iter().enumerate().filter(|(_, x)| **x > 0.0) {

@@ -1,5 +1,5 @@
-//! Sampling on the device: prompts prefilled in parts, then all rows of all groups decoded together on a grid of slots that shrinks as
-//! rows finish.
+//! Sampling on the device: prompts are prefilled in chunks, then the responses of all groups are decoded together on a grid
+//! that shrinks as they finish.
 
 use super::draw::{Wanted, tokens};
 use super::head::DevicePolicy;
@@ -29,7 +29,7 @@ pub struct Job<'a> {
     pub cancel: &'a (dyn Fn() -> bool + Sync),
 }
 
-/// The grid: `rows[slot]` is the response decoded there.
+/// The decoding batch, a grid of groups × `width`. `row_indices` maps each cell to the response decoded there.
 struct Grid {
     /// Of the job.
     groups: Vec<usize>,
@@ -58,7 +58,7 @@ impl OnDevice<'_> {
         Ok(job.groups.iter().map(|g| samples.by_ref().take(g.samples.len()).collect()).collect())
     }
 
-    /// All shards stop at the same place.
+    /// Checks for cancellation collectively, so that all shards stop at the same point.
     fn go_on(&self, job: &Job) -> Result<()> {
         self.share(|| if (job.cancel)() { Err(EngineError::Cancelled) } else { Ok(()) })?;
         Ok(())
@@ -81,7 +81,7 @@ impl OnDevice<'_> {
         let mut kv: Vec<Vec<PromptKv>> = runs.iter().map(|_| Vec::new()).collect();
         let passed = self.forward(&batch, Reach::NONE, &mut |_, p| {
             for (kv, run) in kv.iter_mut().zip(&runs) {
-                // Copies: a view would keep the whole batch alive.
+                // Copy, because a tensor view would keep the whole batch alive.
                 let own = |x: &Tensor| x.narrow(0, run.start, run.len)?.force_contiguous();
                 kv.push((own(&p.k)?, own(&p.v)?));
             }
@@ -183,7 +183,7 @@ impl OnDevice<'_> {
         Ok(())
     }
 
-    /// The newest token of every slot, number `t` of its response.
+    /// The newest token of every grid cell, which is token `t` of its response.
     fn newest(&self, job: &Job, t: usize, grid: &Grid, rows: &[Row]) -> Newest {
         let last = |slot: &Option<usize>| slot.and_then(|i| rows[i].tokens.last().copied()).unwrap_or(0);
         let mut newest = Newest { ids: grid.slots.iter().map(last).collect(), cos: Vec::new(), sin: Vec::new(), t };
@@ -210,7 +210,7 @@ impl Grid {
         Some(Self { groups: groups.iter().map(|g| g.0).collect(), width, slots })
     }
 
-    /// Leaves finished rows behind once the grid halves by it, and says whether it did. `None`: nothing is left to decode.
+    /// Drops finished rows if that at least halves the grid, and returns whether it did. `None` if nothing is left to decode.
     fn shrink(&mut self, rows: &[Row], cache: &mut Cache) -> Result<Option<bool>> {
         let Some(smaller) = Self::of(rows) else { return Ok(None) };
         if smaller.slots.len() * 2 > self.slots.len() {

@@ -53,7 +53,7 @@ impl Recorder for Graphs {
         &self.enabled
     }
 
-    /// Shapes and strides that kernels read from the device are sent and kept there: nothing can be sent while recording.
+    /// Uploads and caches the shapes and strides that kernels read on the device, since nothing can be uploaded while recording.
     fn prepare(&self, work: &dyn Fn() -> Result<()>) -> Result<()> {
         let _kept = self.device.enable_cuda_graph_htod_cache();
         work()
@@ -64,7 +64,7 @@ impl Recorder for Graphs {
         let stream = self.device.cuda_stream();
         stream.begin_capture(CU_STREAM_CAPTURE_MODE_RELAXED).w()?;
         let worked = catch_unwind(AssertUnwindSafe(work));
-        // The recording must end in any case, or the stream runs nothing ever again; an error kept from a drop would be in the way.
+        // The capture must always end, or the stream never runs again. Take any error deferred from a drop first, as it would prevent that.
         let freed = stream.context().check_err().w();
         let graph = stream.end_capture(CUgraphInstantiate_flags::CUDA_GRAPH_INSTANTIATE_FLAG_AUTO_FREE_ON_LAUNCH).w();
         worked.unwrap_or_else(|panic| resume_unwind(panic))?;

@@ -50,7 +50,7 @@ struct State {
     ended: Option<EngineError>,
 }
 
-/// A shard's place in a call.
+/// One shard's handle to its group during a call.
 #[derive(Clone, Copy)]
 pub struct Peer<'a> {
     group: &'a Group,
@@ -268,7 +268,7 @@ mod tests {
         Tensor::new(&[x, 1.0], &Device::Cpu).unwrap()
     }
 
-    /// Many short sums and words of the first shard, in turn.
+    /// Alternates many short all-reduces with broadcasts from the first shard.
     fn talk(peer: Peer) -> Result<f32> {
         let mut at = 1.0;
         for round in 0..200u32 {
@@ -300,7 +300,7 @@ mod tests {
         });
         let error = panics.unwrap_err().to_string();
         assert!(error.contains("shard 3 of") && error.contains("a defect"), "{error}");
-        // What the first one refuses is nobody's fault, and the next call begins anew.
+        // An error that the first shard broadcasts does not break the group: the next call starts afresh.
         let refused = group.run(|peer| peer.share(|| Err::<(), _>(EngineError::Cancelled)).map(|_| ()));
         assert_eq!(refused.unwrap_err(), EngineError::Cancelled);
         assert_eq!(group.run(talk).unwrap(), [4.0; 4]);

@@ -153,7 +153,7 @@ impl OnDevice<'_> {
             let d_normed = self.weights.linear_input(&self.plan.head, &dz)?;
             pieces.push(self.weights.norm_backward(&self.plan.norm, &x, &d_normed, grads)?);
         }
-        // Row → its place among the predicting rows; the row behind the last is zero.
+        // Maps each row to its index among the predicting rows. The other rows map to an extra row of zeros.
         let mut place = vec![n as u32; batch.len()];
         batch.head_rows.iter().enumerate().for_each(|(i, head)| place[head.row] = i as u32);
         let hidden = self.plan.hidden();

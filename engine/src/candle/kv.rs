@@ -1,5 +1,5 @@
-//! Keys and values of a decoding batch on the device: each group's prefix once, padded to the longest, and every slot's own tokens in a
-//! room of fixed size. Slots are a grid of groups × rows; slot = group · rows + row.
+//! The KV cache of a decoding batch on the device: each group's prefix once, padded to the longest, and each sequence's own tokens in a
+//! buffer of fixed capacity. Sequences form a grid of groups × rows: sequence = group · rows + row.
 
 use super::rows::NEVER;
 use crate::error::EngineError;
@@ -20,10 +20,10 @@ pub struct StepKv<'a> {
     pub prefix_v: &'a Tensor,
     /// 0, or never behind a group's prefix: `[groups, 1, longest prefix]`, f32.
     pub prefix_mask: &'a Tensor,
-    /// `[slots · kv_heads, room, hd]`.
+    /// `[sequences · kv_heads, capacity, hd]`.
     pub own_k: &'a Tensor,
     pub own_v: &'a Tensor,
-    /// 0, or never behind the newest token: `[room]`, f32.
+    /// Additive mask `[capacity]`, f32: 0 up to the newest token, `NEVER` after it.
     pub own_mask: &'a Tensor,
 }
 
@@ -41,12 +41,12 @@ pub struct Cache {
     prefix_mask: Tensor,
     pub groups: usize,
     kv_heads: usize,
-    /// Own tokens of a slot that there is room for.
+    /// How many generated tokens fit per sequence.
     pub room: usize,
 }
 
 impl Cache {
-    /// From each group's prompt, layer by layer; `rows` slots a group.
+    /// Builds the cache from each group's prompt, layer by layer, with `rows` sequences per group.
     pub fn new(prompts: &[&Vec<PromptKv>], rows: usize, dtype: DType, device: &Device) -> Result<Self> {
         let none = || EngineError::Device("decoding needs a prompt and a layer".into());
         let first = prompts.first().and_then(|p| p.first()).ok_or_else(none)?;
@@ -69,7 +69,7 @@ impl Cache {
         Ok(Self { layers, prefix_mask, groups: prompts.len(), kv_heads, room: GPU_TOKENS })
     }
 
-    /// Makes room for token `t` of every slot. True: the tensors are others now.
+    /// Grows the cache to fit token `t` of every sequence. Returns true if the tensors were reallocated.
     pub fn reserve(&mut self, t: usize) -> Result<bool> {
         if t < self.room {
             return Ok(false);
@@ -88,7 +88,7 @@ impl Cache {
         Ok(at.reshape((1, 1, 1))?.broadcast_as((rows, 1, hd))?.contiguous()?)
     }
 
-    /// Books keys and values `[slots, kv_heads, hd]` at `places`, and returns all that their token attends to.
+    /// Stores keys and values `[sequences, kv_heads, hd]` at `indices`, and returns everything that their token attends to.
     pub fn step<'a>(
         &'a self,
         layer: usize,
@@ -113,7 +113,7 @@ impl Cache {
         })
     }
 
-    /// Keeps these groups and slots (numbers of the present grid), in this order.
+    /// Retains only these groups and sequences (indices into the current grid), in this order.
     pub fn keep(&mut self, groups: &[u32], slots: &[u32]) -> Result<()> {
         let device = self.prefix_mask.device().clone();
         let kv = self.kv_heads as u32;

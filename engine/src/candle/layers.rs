@@ -116,7 +116,7 @@ impl Weights<'_> {
         Ok((self.linear_sum(&mlp.down, &activate(mlp.act, &hidden)?)?, hidden))
     }
 
-    /// Gradient of the MLP's input from its input, what [`Weights::mlp`] kept, and dy.
+    /// Gradient of the MLP's input, from that input, the activations that [`Weights::mlp`] saved, and dy.
     pub fn mlp_backward(
         &self,
         mlp: &Mlp,

@@ -1,8 +1,8 @@
 //! The engine on a candle device: the same plan, batches and objective as the `cpu` backend, on tensors that live on a GPU (or, for
-//! tests, on the CPU). Forward and backward are explicit; candle's automatic differentiation takes no part, so nothing is kept that the
-//! backward pass does not read, and frozen weights cost no gradient.
+//! tests, on the CPU). Forward and backward are explicit, without candle's autograd, so only what the backward pass reads
+//! is saved, and frozen weights cost no gradient.
 //!
-//! Several devices may compute one model: `slices` says what each of them holds, `group` runs them side by side, `all_reduce` adds their activations.
+//! Several devices may compute one model: `slices` assigns each its part, `group` runs them in parallel, `all_reduce` adds their activations.
 //!
 //! A decoding step (`step`) keeps its shapes and its memory from token to token; on a GPU it is recorded once and repeated (`recording`, `graphs`).
 //!

@@ -28,7 +28,7 @@ impl Reach {
     /// Forward only.
     pub const NONE: Self = Self { from: usize::MAX, vision: false, keep: Keeping::Nothing };
 
-    /// For a batch; with `checkpointing` only the blocks' inputs are kept.
+    /// Computes the reach for a batch. With `checkpointing`, only the blocks' inputs are saved.
     pub fn of(plan: &Plan, batch: &TokenBatch, checkpointing: bool) -> Self {
         let nothing = HostGrads::new(&mut []);
         let vision = !batch.images.is_empty() && plan.vision.as_ref().is_some_and(|v| v.trained(&nothing));
@@ -84,7 +84,7 @@ impl OnDevice<'_> {
         Ok(self.weights.get(&self.plan.embed)?.index_select(ids, 0)?)
     }
 
-    /// Runs the batch, keeping what `reach` says. `watch` sees each layer's keys and values.
+    /// Runs the batch, saving the activations that `reach` requires. `watch` receives each layer's keys and values.
     pub fn forward(
         &self,
         batch: &TokenBatch,

@@ -63,7 +63,7 @@ impl Ring {
         Ok(())
     }
 
-    /// The sum of the shards' tensors, in the memory of this shard's, which must be nobody else's.
+    /// Sums the shards' tensors in place in `x`, whose storage must not be shared with another tensor.
     pub fn sum(&self, peer: Peer, x: Tensor) -> Result<Tensor> {
         let x = x.contiguous()?;
         peer.meet(Arc::new(()))?;

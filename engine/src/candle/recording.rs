@@ -23,7 +23,7 @@ pub trait Recorder {
     fn enabled(&self) -> &AtomicBool;
 }
 
-/// How far the recording of one step is; what the step reads and writes must keep its place from run to run.
+/// The state of one step's recording. The step's inputs and outputs must stay at the same addresses from run to run.
 #[derive(Default)]
 pub enum Recording<R> {
     #[default]
@@ -37,7 +37,7 @@ impl<R> Recording<R> {
     /// from then on. Where it cannot be recorded or launched, it runs itself, and nothing more is recorded on this device.
     ///
     /// # Errors
-    /// Of `work`; and if the recording computed something else, which may have spoilt what `work` reads: nothing more is recorded then.
+    /// `work` fails, or the recording gives a different result, which may have corrupted the inputs of `work`. A mismatch disables recording.
     pub fn run<D>(&mut self, device: &D, out: &Tensor, work: &dyn Fn() -> Result<()>) -> Result<()>
     where
         D: Recorder<Recorded = R>,

@@ -45,7 +45,7 @@ pub struct PackIndex {
     pub(super) spans: Option<Tensor>,
     pub(super) runs: Vec<Rectangle>,
     pub(super) branches: Vec<Branches>,
-    /// Row → place among all rectangles, one below the other (runs, then branches).
+    /// Maps each row to its position in the concatenation of all rectangles (runs, then branches).
     pub(super) place: Tensor,
 }
 
@@ -60,7 +60,7 @@ pub struct Rectangle {
 }
 
 impl Rectangle {
-    /// 0 or never `[len, len]`; none where all is seen. Made when it is asked for first: a GPU's kernels do without, and it is large.
+    /// Additive mask `[len, len]`, or `None` if nothing is masked. Built on first use, because it is large and the GPU kernels do not need it.
     pub fn mask(&self) -> candle_core::Result<Option<&Tensor>> {
         if self.causal && self.mask.get().is_none() {
             let _ = self.mask.set(causal_mask(self.len, self.rows.device())?);

@@ -47,13 +47,13 @@ impl Shard {
         })
     }
 
-    /// The trainable weights on the device, sent again only if the slab's contents changed.
+    /// The trainable weights on the device, uploaded again only if their fingerprint changed.
     pub fn version(&self, slab: Slab) -> Result<Arc<Table>> {
         let mut kept = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
         let table = match kept.iter().position(|(p, _)| *p == slab.print) {
             Some(i) => kept.remove(i).1,
             None => {
-                // Room first.
+                // Evict first, to free memory for the upload.
                 while kept.len() >= if slab.weights.len() > GPU_LARGE_SLAB { 1 } else { 2 } {
                     kept.remove(0);
                 }
@@ -111,13 +111,13 @@ impl Shard {
 #[derive(Clone, Copy)]
 pub struct Slab<'a> {
     pub weights: &'a [f32],
-    /// Tells versions apart.
+    /// Fingerprint that distinguishes versions.
     pub print: u128,
     /// Whether the policy computes with weights rounded to bf16.
     pub bf16: bool,
 }
 
-/// Packs that [`Engine::check_packs`] has seen, of which those of `members` are wanted; `last` is their largest position.
+/// Packs validated by [`Engine::check_packs`]. `members` indexes the ones to compute, and `last` is their largest position.
 pub struct Call<'a> {
     pub engine: &'a Engine,
     pub packs: &'a [Pack<'a>],

@@ -1,5 +1,5 @@
 //! What one of several devices holds of a model: the heads and the hidden columns of the decoder's blocks that are its own. A shard has a
-//! plan of its own, whose blocks have its shapes; a parameter keeps its address in the slab, and [`Slices`] says which part of it is here.
+//! plan of its own, whose blocks have its shapes. A parameter keeps its offset in the flat buffer, and [`Slices`] records which part the shard holds.
 
 use crate::error::EngineError;
 use crate::kernels::attention::Heads;
@@ -34,13 +34,13 @@ impl Slice {
 #[derive(Debug, Default)]
 pub struct Slices {
     rank: usize,
-    /// By slab and start. What is not here is held whole by every shard, with the same gradient; what is here without a slice is held whole, and
-    /// the shards' gradients are parts of a sum.
+    /// Keyed by (trainable, start offset). A parameter without an entry is replicated on every shard, with the same gradient. One mapped to `None`
+    /// is replicated too, but the shards' gradients must be summed.
     parts: HashMap<(bool, usize), Option<Slice>>,
 }
 
 impl Slices {
-    /// Whether this shard's gradient of the parameter is wanted.
+    /// Whether this shard's gradient of the parameter contributes to the total.
     pub fn counts(&self, p: &Param) -> bool {
         p.trained() && (self.rank == 0 || self.parts.contains_key(&(true, p.range.start)))
     }
@@ -59,7 +59,7 @@ impl Slices {
         own.into()
     }
 
-    /// Adds this shard's `values` to a whole parameter `to` of the trainable slab.
+    /// Adds this shard's `values` to `to`, the whole parameter's range in a flat trainable buffer.
     pub fn add(&self, p: &Param, values: &[f32], to: &mut [f32]) {
         let add = |to: &mut [f32], from: &[f32]| to.iter_mut().zip(from).for_each(|(to, x)| *to += x);
         let Some(slice) = self.slice(p) else { return add(to, values) };

@@ -1,5 +1,5 @@
-//! One decoding step of all slots: from their newest tokens to the rows behind the last block. What it reads and writes keeps its place
-//! and its shape from token to token, so that a GPU can record the step once and repeat it by one launch.
+//! One decoding step of all sequences, from their newest tokens to the last block's output. Inputs and outputs keep their addresses
+//! and shapes from token to token, so that a GPU can record the step once and replay it with one launch.
 
 use super::kv::Cache;
 use super::model::OnDevice;
@@ -12,16 +12,16 @@ type Result<T> = std::result::Result<T, EngineError>;
 
 /// What a step reads and writes, for as long as grid and cache keep their shapes.
 pub struct Step {
-    /// Newest tokens `[slots]`.
+    /// Newest tokens `[sequences]`.
     ids: Tensor,
-    /// Rotary tables `[slots, head_dim / 2]`, f32.
+    /// Rotary tables `[sequences, head_dim / 2]`, f32.
     cos: Tensor,
     sin: Tensor,
     /// The tokens' number in their responses: `[1]`.
     at: Tensor,
-    /// Own tokens that are there: 0, or never behind them: `[room]`, f32.
+    /// Additive mask `[capacity]`, f32: 0 for the tokens generated so far, `NEVER` after them.
     own_mask: Tensor,
-    /// Rows behind the last block `[slots, hidden]`.
+    /// Output of the last block `[sequences, hidden]`.
     x: Tensor,
     #[cfg(feature = "cuda")]
     recording: super::recording::Recording<candle_core::cuda::cudarc::driver::CudaGraph>,
@@ -37,7 +37,7 @@ pub struct Newest {
 }
 
 impl Step {
-    /// For `slots` slots with room for `room` tokens each.
+    /// Allocates a step for `sequences` sequences of up to `capacity` generated tokens each.
     pub fn new(place: &OnDevice, slots: usize, room: usize) -> Result<Self> {
         let device = place.device;
         let table = || Tensor::zeros((slots, place.plan.config.text.head_dim / 2), DType::F32, device);
@@ -53,7 +53,7 @@ impl Step {
         })
     }
 
-    /// Rows `[slots, hidden]` behind the last block of the newest tokens, whose keys and values are booked.
+    /// Runs the newest tokens, caches their keys and values, and returns the last block's output `[sequences, hidden]`.
     pub fn run(&mut self, place: &OnDevice, cache: &Cache, newest: Newest) -> Result<&Tensor> {
         self.set(newest)?;
         #[cfg(feature = "cuda")]

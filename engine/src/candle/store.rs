@@ -1,4 +1,4 @@
-//! Weights on the device: tensors by the place of their parameter in its slab, and gradients summed in f32 by the same address. With
+//! Weights on the device and their gradients, summed in f32, both keyed by the parameter's offset in its flat buffer. With
 //! several devices, each has its own part of both.
 
 use super::group::Peer;
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 
 type Result<T> = std::result::Result<T, EngineError>;
 
-/// Tensors of one slab by the start of their parameter.
+/// The tensors of one flat buffer, keyed by their parameter's start offset.
 pub type Table = HashMap<usize, Tensor>;
 
 /// One version of the weights.
@@ -86,7 +86,7 @@ impl<'a> Grads<'a> {
         Ok(())
     }
 
-    /// Adds everything to a slab in the layout of the trainable parameters.
+    /// Adds all gradients to a flat buffer in the layout of the trainable parameters.
     pub fn into_slab(self, slab: &mut [f32]) -> Result<()> {
         let mut values = Vec::new();
         for (p, sum) in self.sums.into_values() {
@@ -153,7 +153,7 @@ fn block_norms<'a>(b: &'a Block, all: &mut Vec<(&'a Param, Vec<usize>)>) {
     all.extend(b.qk_norm.iter().flat_map(|n| [&n.q, &n.k]).chain(&b.scales).map(|p| (p, vec![p.len()])));
 }
 
-/// A shard's part of the trainable tensors of a slab, in the compute type; rounded through bf16 where the policy computes with bf16 weights.
+/// Uploads a shard's part of the trainable weights in the compute type, rounded through bf16 if the policy computes with bf16 weights.
 pub fn upload(plan: &Plan, slices: &Slices, slab: &[f32], bf16: bool, dtype: DType, device: &Device) -> Result<Table> {
     let mut table = Table::new();
     for (p, shape) in params(plan).into_iter().filter(|(p, _)| p.trained()) {

@@ -163,7 +163,7 @@ impl AttentionPool {
         self.qkv.forward(w, w.vector(&self.probe), 1, &mut probe);
         let qkv = qkv.room(rows.n * 3 * d);
         self.qkv.forward(w, x, rows.n, qkv);
-        // The probe's query takes the place of each image's last one, and only those rows are read.
+        // The probe's query replaces each image's last query, and only those rows are read.
         for end in &ends {
             qkv[end * 3 * d..][..d].iter_mut().zip(&probe).for_each(|(q, probe)| *q = probe * like.scale());
         }

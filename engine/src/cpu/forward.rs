@@ -33,13 +33,13 @@ pub struct Workspace {
     adapted: Buffer,
 }
 
-/// How far down a gradient goes, and what is kept for it on the way up.
+/// How far down the gradient goes, and what the forward pass saves for it.
 #[derive(Debug, Clone, Copy)]
 pub struct Reach {
     /// The lowest block of the decoder that the gradient enters; their number if it enters none.
     from: usize,
     vision: bool,
-    /// What is kept of the blocks that it enters.
+    /// What is saved of the blocks that the gradient enters.
     keep: Keep,
     /// Whether of the last block's output only the last row of each prompt is read.
     ends_only: bool,
@@ -71,7 +71,7 @@ impl Plan {
         self.projector_adapter.as_ref().filter(|_| !batch.image_rows.is_empty())
     }
 
-    /// How far down the gradient of `batch` must go. With `checkpointing` only the blocks' inputs are kept.
+    /// How far down the gradient of `batch` must go. With `checkpointing`, only the blocks' inputs are saved.
     fn reach(&self, batch: &TokenBatch, grads: &Grads, checkpointing: bool) -> Reach {
         let vision = !batch.images.is_empty() && self.vision.as_ref().is_some_and(|v| v.trained(grads));
         let below = vision || grads.wants(&self.embed) || self.adapter_of(batch).is_some();
@@ -80,7 +80,7 @@ impl Plan {
         Reach { from: if below { 0 } else { lowest }, vision, keep, ends_only: false }
     }
 
-    /// Runs the batch up to the last block, keeping what `reach` says. `after_block` sees each layer's keys, values and memories.
+    /// Runs the batch up to the last block, saving the activations that `reach` requires. `after_block` receives each layer's keys, values and memories.
     /// Returns the geometry of the vision rows, if images went through a tower that is trained.
     pub fn forward(
         &self,

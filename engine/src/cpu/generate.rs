@@ -27,7 +27,7 @@ const BURST: usize = 8;
 
 /// The responses to one prompt, in the making. Dropping it gives them up.
 pub struct Rollout {
-    /// Kept while a row lives.
+    /// Retained while any row is still decoding.
     prefix: Option<Prefix>,
     /// In the order of the keys; keys and values of those that live.
     rows: Vec<(Row, Option<OwnKv>)>,
@@ -189,7 +189,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Decodes all living rows of these rollouts, which a decoder of this engine began, in one batch: one token, or up to eight where the rows are many.
-    /// `cancel` is asked once a token.
+    /// `cancel` is polled once per token.
     ///
     /// # Errors
     /// Logits that are not finite, or [`EngineError::Cancelled`]. None of the rollouts can be used any more.

@@ -159,7 +159,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Gradient of Σ g · logp into `dx` (rows of the batch; other rows are not touched) and the slab.
+    /// Backpropagates Σ g · logp into `dx` (only this batch's rows are touched) and the parameter gradients.
     /// `gradient(pack, completion, at)` is dL/dlogp. Follows [`Plan::head_scores`] of the same batch with the same buffers.
     pub fn head_backward(
         &self,

@@ -7,7 +7,7 @@ use crate::kernels::gemm::{NR, Panels, padded};
 use crate::kernels::panels::{pack_rows, pack_transposed};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Tokens of responses stored, and room for them, in all batches that this process is decoding.
+/// Response tokens stored, and the capacity for them, over all batches that this process is decoding.
 static STORED: AtomicUsize = AtomicUsize::new(0);
 static ROOM: AtomicUsize = AtomicUsize::new(0);
 
@@ -24,7 +24,7 @@ pub(crate) struct KvCount {
 }
 
 impl KvCount {
-    /// Room for `tokens` tokens.
+    /// Registers a capacity of `tokens` tokens.
     pub fn new(tokens: usize) -> Self {
         ROOM.fetch_add(tokens, Ordering::Relaxed);
         Self { stored: 0, room: tokens }
@@ -85,14 +85,14 @@ impl PrefixKv {
     }
 }
 
-/// Tokens that a response has room for at first.
+/// Initial capacity of a response, in tokens.
 const PAGE: usize = 64;
 
-/// Keys and values of the tokens that one row generated. Its room is one page at first and doubles up to the longest response, so memory follows what is sampled.
+/// Keys and values of the tokens that one row generated. Capacity starts at one page and doubles up to the length limit, so memory follows what is sampled.
 pub struct OwnKv {
     heads: Heads,
     layers: usize,
-    /// Tokens: stored, room for them now, and at most.
+    /// In tokens: the number stored, the current capacity and the maximum.
     len: usize,
     capacity: usize,
     limit: usize,
@@ -118,7 +118,7 @@ impl OwnKv {
         }
     }
 
-    /// Makes room for one more token, which [`Self::set`] stores layer by layer.
+    /// Grows by one token, which [`Self::set`] then stores layer by layer.
     pub fn push(&mut self) {
         if self.len == self.capacity {
             self.grow((2 * self.capacity).max(PAGE).min(padded(self.limit)));

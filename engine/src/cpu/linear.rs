@@ -1,4 +1,4 @@
-//! A linear layer on slabs: forward, gradient of its input, gradient of its weights; low-rank adapters on ranges of its rows.
+//! A linear layer over flat parameters: forward, input gradient and weight gradient, with low-rank adapters on ranges of its rows.
 //! Weights are packed into panels once a version; the backward product reads the same ones.
 
 use crate::cpu::weights::{Grads, Weights};
@@ -126,7 +126,7 @@ impl Linear {
         }
     }
 
-    /// dW += dyᵀ·x, db += Σ dy and the adapters' gradients, into the gradient slab; nothing for what is frozen.
+    /// Accumulates dW += dyᵀ·x, db += Σ dy and the adapters' gradients into `grads`, skipping frozen parameters.
     pub fn backward_weights(&self, w: &Weights, x: &[f32], dy: &[f32], rows: usize, grads: &mut Grads, s: &mut Buffer) {
         let (no, ni) = (self.n_out, self.n_in);
         if let Some(dw) = grads.of(&self.weight.param) {

@@ -7,7 +7,7 @@ use crate::kernels::norm::{add_columns, rms_norm, rms_norm_again, rms_norm_backw
 use crate::plan::Norm;
 
 impl Norm {
-    /// Statistics kept for each row.
+    /// The number of statistics saved per row.
     fn stats(&self) -> usize {
         match self {
             Self::Rms { .. } => 1,

@@ -1,4 +1,4 @@
-//! The fused optimiser pass over a slab: gradient norm, clipping and AdamW as in torch (decay on all parameters).
+//! The fused optimiser pass over the flat parameters: gradient norm, clipping and AdamW as in torch (decay on all parameters).
 
 use crate::kernels::isa::simd;
 use crate::types::AdamW;
@@ -24,8 +24,8 @@ simd! {
     }
 }
 
-/// A running Σ g² in f64. Continued over the stretches of a slab in order, it has the bits of one pass over the whole, provided that every
-/// stretch but the last is a multiple of 8 elements long.
+/// A running Σ g² in f64. Summing a buffer's chunks in order gives the same bits as one pass over the whole, provided that every
+/// chunk but the last is a multiple of 8 elements long.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct SquareSum([f64; LANES]);
 

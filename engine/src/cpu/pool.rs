@@ -16,7 +16,7 @@ use quorum_model::Partition;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What the kernels read of one version of the trainable weights, besides the slab itself.
+/// The packed form of one version of the trainable weights, which the kernels read alongside the flat parameters.
 pub struct Panels {
     panels: Numbers,
     rounded: Option<Table>,
@@ -24,13 +24,13 @@ pub struct Panels {
 }
 
 impl Panels {
-    /// The weights view for a slab these panels were made of.
+    /// Pairs these panels with the flat parameters that they were packed from.
     pub fn weights<'a>(&'a self, slab: &'a [f32]) -> Weights<'a> {
         Weights { slab, panels: &self.panels, rounded: self.rounded.as_ref(), frozen: &self.frozen }
     }
 }
 
-/// Versions of the weights whose panels are kept: the policy and its frozen reference.
+/// How many weight versions have their panels cached: the policy and its frozen reference.
 const VERSIONS: usize = 2;
 
 /// Caches shared by the clones of an engine.
@@ -91,7 +91,7 @@ impl Pool {
         }
     }
 
-    /// Panels of `slab`, packed again only if its contents changed since the last call.
+    /// Returns the panels of `params`, packing them again only if the contents changed.
     pub fn panels(&self, plan: &Plan, slab: &[f32], threads: usize) -> Result<Arc<Panels>, EngineError> {
         let expected = plan.sizes.trainable;
         if slab.len() != expected {
@@ -102,7 +102,7 @@ impl Pool {
         let panels = match kept.iter().position(|(p, _)| *p == print) {
             Some(i) => kept.remove(i).1,
             None => {
-                // The least recently used buffers are reused when nobody reads them any more.
+                // Reuse the least recently used buffers if they have no other reader.
                 let versions = if plan.sizes.panels > LARGE_SLAB { 1 } else { VERSIONS };
                 let old = if kept.len() < versions { None } else { Some(kept.remove(0).1) };
                 let old = old.and_then(|p| Arc::try_unwrap(p).ok()).map(|p| p.panels);
@@ -150,7 +150,7 @@ fn fill<T: Element>(matrices: &[&Matrix], slab: &[f32], panels: &mut [T], thread
 }
 
 simd! {
-    /// Mixes the bits of every element into 32 words: any single change changes the result, others do but for a chance of 2⁻³² a lane.
+    /// Hashes every element into 32 lanes. A single change always alters the result, and several changes collide with probability 2⁻³² per lane.
     fn mix(slab: &[f32], lanes: &mut [u32; 32]) {
         let chunks = slab.chunks_exact(32);
         let rest = chunks.remainder();
@@ -168,7 +168,7 @@ simd! {
 /// Elements that one thread mixes.
 const PART: usize = 1 << 24;
 
-/// A 128-bit fingerprint of a slab's contents, for telling versions apart (not for security). Of a large one by all cores: it is asked at every call.
+/// A non-cryptographic 128-bit fingerprint that distinguishes weight versions. It is needed on every call, so large buffers use all cores.
 pub fn fingerprint(slab: &[f32]) -> u128 {
     if slab.len() <= PART {
         return mixed(slab);

@@ -7,7 +7,7 @@ use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
 use crate::plan::{Projector, Step};
 
-/// Buffers of one projector, kept for the backward pass.
+/// Buffers of one projector, saved for the backward pass.
 #[derive(Default)]
 pub struct ProjectorBuffers {
     /// The input of each step, then the output of the last.

@@ -1,4 +1,4 @@
-//! The frozen weights of a run in the one form they are kept in: linears as panels (bf16 or f32), vectors in f32. Filled tensor by tensor, so that
+//! A run's frozen weights, stored in one form only: linears as panels (bf16 or f32), vectors in f32. Filled tensor by tensor, so that
 //! nothing is held twice.
 
 use crate::error::EngineError;
@@ -10,16 +10,16 @@ use quorum_model::{Entry, Part, Partition, RawTensor};
 use std::collections::HashSet;
 use std::ops::Range;
 
-/// Small tensors by the start of their range in a slab.
+/// Small tensors, keyed by their start offset in the flat layout.
 #[derive(Debug, Default)]
 pub struct Table {
-    /// (start in the slab, start in `values`), ascending.
+    /// (start in the flat layout, start in `values`), ascending.
     places: Vec<(usize, usize)>,
     values: Vec<f32>,
 }
 
 impl Table {
-    /// Room for the tensors of these ranges, which ascend.
+    /// Allocates storage for the tensors with these ranges, which must be ascending.
     pub fn new(ranges: impl IntoIterator<Item = Range<usize>>) -> Self {
         let mut at = 0;
         let mut places = Vec::new();
@@ -46,7 +46,7 @@ impl Table {
         &mut self.values[at]
     }
 
-    /// Applies `f` to (start in the slab, values) of every tensor.
+    /// Calls `f` with every tensor's start offset in the flat layout and its values.
     pub fn fill(&mut self, mut f: impl FnMut(usize, &mut [f32])) {
         let ends: Vec<usize> = self.places.iter().skip(1).map(|p| p.1).chain([self.values.len()]).collect();
         for (&(start, at), end) in self.places.iter().zip(ends) {
@@ -55,7 +55,7 @@ impl Table {
     }
 }
 
-/// The frozen slab.
+/// The frozen parameters.
 #[derive(Debug, Default)]
 pub struct Frozen {
     vectors: Table,
@@ -63,7 +63,7 @@ pub struct Frozen {
     /// Rows of the token embedding where no linear layer shares it.
     rows: Numbers,
     embedding: Embedding,
-    /// Of the token embedding in the slab; empty if it is trained.
+    /// The token embedding's range in the frozen layout. Empty if the embedding is trained.
     tokens: Range<usize>,
 }
 
@@ -124,7 +124,7 @@ pub struct Filler {
 }
 
 impl Filler {
-    /// Room for everything frozen; matrices are held as bf16 if asked for.
+    /// Allocates storage for all frozen parameters, with matrices in bf16 if `bf16` is set.
     pub fn new(plan: &Plan, partition: &Partition, bf16: bool, threads: usize) -> Self {
         let mut linears: Vec<Matrix> = plan.matrices().filter(|m| m.param.part == Part::Frozen).cloned().collect();
         linears.sort_by_key(|m| m.param.range.start);

@@ -7,7 +7,7 @@ use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::buffer::Buffer;
 use crate::plan::Block;
 
-/// What is kept of one block.
+/// How much of one block the forward pass saves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Keep {
     /// For blocks that no gradient reaches.
@@ -23,7 +23,7 @@ pub enum Keep {
 #[derive(Default)]
 pub struct Tape {
     blocks: Vec<(Keep, Activations)>,
-    /// Buffers of a block of which not all is kept.
+    /// Scratch buffers for blocks whose activations are not all saved.
     passing: Activations,
     x: Buffer,
 }

@@ -36,7 +36,7 @@ impl Tree {
         std::iter::successors(Some(row), |&row| self.parents[row])
     }
 
-    /// The slot that a row's state is copied from.
+    /// The index of the state that a row's state is copied from, if the row starts a branch.
     fn fork(&self, row: usize) -> Option<usize> {
         self.parents[row].map(|parent| self.slots[parent]).filter(|&slot| slot != self.slots[row])
     }

@@ -100,7 +100,7 @@ impl VisionPlan {
         Rows { n: r.n, packs, cos: &r.cos, sin: &r.sin }
     }
 
-    /// Fills the projectors' outputs with the merged tokens of all images. `keep` says what is kept of each block.
+    /// Fills the projectors' outputs with the merged tokens of all images. `keep` selects what is saved of each block.
     pub fn forward(
         &self,
         w: &Weights,
@@ -163,7 +163,7 @@ impl VisionPlan {
     }
 
     /// Adds the tower's gradients, the projectors' buffers holding the gradients of the merged tokens. Follows [`VisionPlan::forward`]
-    /// of the same rows that kept something.
+    /// on the same rows, which must have saved activations.
     pub fn backward(
         &self,
         w: &Weights,

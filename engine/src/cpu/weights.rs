@@ -1,4 +1,4 @@
-//! Where a tensor lies among the two slabs, and views of weights and gradients by that address. No arithmetic.
+//! Access to weights and gradients by a tensor's range in the frozen or trainable parameters. No arithmetic.
 
 use crate::cpu::store::{Frozen, Table};
 use crate::kernels::numbers::{Numbers, through_bf16};
@@ -9,7 +9,7 @@ use std::borrow::Cow;
 /// One version of the weights, as the kernels read it.
 #[derive(Clone, Copy)]
 pub struct Weights<'a> {
-    /// The trainable slab, full precision.
+    /// The flat trainable parameters, in full precision.
     pub(crate) slab: &'a [f32],
     /// Panels of the trainable linears.
     pub(crate) panels: &'a Numbers,
@@ -47,13 +47,13 @@ impl<'a> Weights<'a> {
     }
 }
 
-/// The gradient slab of one lane.
+/// The flat gradient buffer of one lane.
 pub struct Grads<'a> {
     slab: &'a mut [f32],
 }
 
 impl<'a> Grads<'a> {
-    /// Over a slab in the layout of the trainable parameters.
+    /// Wraps a buffer in the layout of the trainable parameters.
     pub fn new(slab: &'a mut [f32]) -> Self {
         Self { slab }
     }

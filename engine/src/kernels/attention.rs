@@ -2,7 +2,7 @@
 //! vision tower all call it with the same segments in the same order, so a row's result is the same bits in each of them.
 //!
 //! Scores of segment s start at column Σ padded(len) of the earlier ones; a score is one chain over head_dim, the sum of
-//! exponentials runs in 16 fixed lanes by column, a value is a product of `gemm.rs` over the keys in order. Masked places hold exactly 0.
+//! exponentials runs in 16 fixed lanes by column, a value is a product of `gemm.rs` over the keys in order. Masked positions hold exactly 0.
 
 use super::buffer::Buffer;
 use super::gemm::{Init, Left, Panels, gemm, padded, thin};
@@ -40,7 +40,7 @@ pub struct Segment<'a> {
 }
 
 impl Segment<'_> {
-    /// Says that `next` is read soon after this one: decoding reads each key once, and would wait for memory.
+    /// Hints that `next` is read soon after this segment. Decoding reads each key once, and would otherwise stall on memory.
     pub fn then(self, next: Self) -> Self {
         Self { k: self.k.then(next.k), v: self.v.then(next.v), ..self }
     }
@@ -61,7 +61,7 @@ fn width(segments: &[Segment], m: usize) -> usize {
     segments.iter().map(|s| padded(s.visible(m))).sum()
 }
 
-/// S = Q·K for all segments, masked places −∞.
+/// S = Q·K for all segments, with −∞ at masked positions.
 fn scores(q: Left, m: usize, hd: usize, segments: &[Segment], s: &mut [f32], w: usize) {
     let mut at = 0;
     for seg in segments {
@@ -196,7 +196,7 @@ pub struct BackwardScratch {
     do_rows: Buffer,
 }
 
-/// Gradients of one tile: dQ is written at `dqkv[dq..]`, dK and dV are added at the segments' places (all rows `ld` apart).
+/// Gradients of one tile: dQ is written at `dqkv[dq..]`, dK and dV are added at the segments' offsets (all rows `ld` apart).
 /// `o` and `d_o` are the tile's output and its gradient, rows `ldo` apart; probabilities are recomputed from `stats`.
 pub fn attend_backward(
     q: Left,

@@ -67,7 +67,7 @@ impl<'a> Panels<'a> {
         Self { data, stride: k * NR, turned: false, then: None }
     }
 
-    /// Says that `next` is read soon after these. For products too small to fetch their own panels in time.
+    /// Hints that `next` is read soon after these panels. For products too small to prefetch their own panels in time.
     pub fn then(self, next: Self) -> Self {
         let at = match next.data {
             Values::F32(v) => v.as_ptr().addr(),
@@ -176,7 +176,7 @@ fn check(m: usize, n: usize, k: usize, a: Left, b: Panels, c: &[f32], ldc: usize
 /// C, of which several threads write a part each.
 struct Output(*mut f32);
 
-// SAFETY: it only hands out addresses; who writes to them says why nobody else does.
+// SAFETY: it only hands out addresses. Each writer must justify its exclusive access.
 unsafe impl Sync for Output {}
 
 impl Output {

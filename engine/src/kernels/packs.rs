@@ -102,7 +102,7 @@ fn pack_values(hd: usize, n: usize, src: &[f32], ld: usize, out: &mut Buffer) {
     pack_rows(n, hd, src, ld, out);
 }
 
-/// Buffers of attention over packs, kept by the caller.
+/// Scratch buffers for attention over packs, owned by the caller.
 #[derive(Default)]
 pub struct AttentionScratch {
     prefix: Packed,

@@ -86,7 +86,7 @@ fn turn_square<T: Load>(src: &[T], ld: usize, out: &mut Square) {
 /// Copies `tiles` × H rows of a matrix whose columns lie `cs` apart, so that each tile's lie in one stream, H elements a k.
 ///
 /// # Safety
-/// `a` holds these rows of `k` columns, `out` has room for them.
+/// `a` must hold these rows of `k` columns, and `out` must be large enough for them.
 pub unsafe fn side_by_side<const H: usize>(tiles: usize, k: usize, a: *const f32, cs: usize, out: *mut f32) {
     // A few k at a time: what is read of a line of A is read at once.
     const FEW: usize = 8;

@@ -31,7 +31,7 @@ fn largest(x: &[f32]) -> f32 {
 }
 
 simd! {
-    /// x ← exp(x − max x) in every row of `w`, masked places (−∞) becoming 0; `stats` receives (max, 1 / Σ) of each.
+    /// x ← exp(x − max x) in every row of width `w`, so masked positions (−∞) become 0. `stats` receives each row's (max, 1 / Σ).
     pub fn softmax_rows(x: &mut [f32], w: usize, stats: &mut [[f32; 2]]) {
         let rows = STRETCH.div_ceil(w);
         for (x, stats) in x.chunks_mut(rows * w).zip(stats.chunks_mut(rows)) {
@@ -116,7 +116,7 @@ pub struct PolicyRow {
     pub entropy: f32,
 }
 
-/// z ← z / temperature (`inverse` = 1 / temperature), forbidden places −∞.
+/// z ← z / temperature (`inverse` = 1 / temperature), with −∞ at the forbidden indices.
 pub fn temper(z: &mut [f32], inverse: f32, forbidden: &[usize]) {
     for &f in forbidden {
         z[f] = f32::NEG_INFINITY;
@@ -180,7 +180,7 @@ simd! {
     }
 }
 
-/// Policy softmax of one row of logits: z ← logits / temperature with forbidden places −∞, p ← exp(z − max) (not normalised).
+/// Policy softmax of one row of logits: z ← logits / temperature with −∞ at the forbidden indices, p ← exp(z − max) (not normalised).
 /// `None` if a logit that counts is not finite.
 pub fn policy_row(z: &mut [f32], p: &mut [f32], inverse_temperature: f32, forbidden: &[usize]) -> Option<PolicyRow> {
     temper(z, inverse_temperature, forbidden);

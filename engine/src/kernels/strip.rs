@@ -8,11 +8,11 @@ use super::panels::{side_by_side, turn_panel};
 use std::cell::RefCell;
 use std::ops::Range;
 
-/// Columns from which on it pays to copy A first: where its rows lie one after another, and where its columns do.
+/// The number of columns from which copying A first is faster, for row-major and for column-major A.
 const MANY: [usize; 2] = [80, 128];
 
 thread_local! {
-    /// Rows of A side by side, and turned panels of B, kept so that the hot loop allocates nothing.
+    /// Interleaved rows of A and transposed panels of B, reused so that the hot loop allocates nothing.
     static COPIES: RefCell<(Buffer, Buffer)> = RefCell::default();
 }
 
@@ -42,7 +42,7 @@ impl Strip<'_> {
         COPIES.with_borrow_mut(|(left, right)| {
             let copied = m >= MR && k > 1 && n >= MANY[usize::from(a.cs != 1)];
             let copy = if copied { left.room(m * k).as_mut_ptr() } else { std::ptr::null_mut() };
-            // SAFETY: the copy has room for all whole tiles; handed on from the caller.
+            // SAFETY: the copy is large enough for all whole tiles, and the caller guarantees the rest.
             unsafe {
                 if copied && a.cs != 1 {
                     let lay = if height == MR { side_by_side::<MR> } else { side_by_side::<{ MR / 2 }> };

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 thread_local! {
     static THREADS: Cell<usize> = const { Cell::new(1) };
-    /// This thread's helpers, from its first work that is shared on. Not rayon's global ones, which are one a core whatever was asked for.
+    /// This thread's helper pool, started on its first parallel job. Rayon's global pool would have one thread per core, whatever the requested count.
     static HELPERS: Cell<Option<ThreadPool>> = const { Cell::new(None) };
 }
 

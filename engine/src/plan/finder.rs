@@ -1,4 +1,4 @@
-//! Binds the parts of a model's description to places in the two slabs, with their adapters. It checks shapes and knows no tensor's name.
+//! Binds the parts of a model's description, and their adapters, to ranges of the frozen and trainable parameters. It checks shapes and knows no tensor's name.
 
 use crate::error::EngineError;
 use crate::kernels::attention::Heads;
@@ -6,10 +6,10 @@ use crate::plan::{Act, Adapter, Block, DeltaNet, Linear, Matrix, Mixer, Mlp, Nor
 use quorum_model::spec::{self, Tensor};
 use quorum_model::{Entry, Part, Partition};
 
-/// Elements of the slab and of the panels.
+/// Element counts of the flat parameters and of the panels.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Sizes {
-    /// The trainable slab.
+    /// The trainable parameters.
     pub trainable: usize,
     /// Panels of the trainable matrices.
     pub panels: usize,
@@ -23,7 +23,7 @@ pub struct Finder<'a> {
 }
 
 impl<'a> Finder<'a> {
-    /// In the slabs of a run.
+    /// Creates a finder over a run's frozen and trainable layouts.
     pub fn new(parts: &'a Partition) -> Self {
         Self { parts, sizes: Sizes { trainable: parts.trainable.total(), ..Sizes::default() } }
     }

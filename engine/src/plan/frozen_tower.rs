@@ -118,7 +118,7 @@ impl TowerLoader {
 
     pub fn finish(self) -> FrozenTower {
         let Self { config, cache, backend, tensors, .. } = self;
-        // A cache that came after some tensor cannot tell this tower from another.
+        // A cache attached after some tensors were loaded lacks their hashes, so it cannot distinguish this tower from another.
         let cache = cache.filter(|_| tensors.values().all(Option::is_some));
         let key = blake3::hash(format!("{ARITHMETIC} {backend} {config:?} {tensors:?}").as_bytes());
         FrozenTower { config, cache: cache.map(|cache| (cache, key)), passes: AtomicU64::new(0) }

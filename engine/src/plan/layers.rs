@@ -1,11 +1,11 @@
-//! The layers of a model as places in the slabs and shapes. They own no weights and do no arithmetic.
+//! A model's layers as shapes and ranges of the flat parameters. They own no weights and do no arithmetic.
 
 use crate::kernels::attention::Heads;
 use crate::kernels::gemm::padded;
 use quorum_model::{Activation, Part, VisionConfig};
 use std::ops::Range;
 
-/// One tensor, or several that lie side by side, of the model: a range of the slab it belongs to.
+/// One tensor of the model, or several adjacent ones, as a range of the frozen or trainable parameters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Param {
     pub part: Part,
@@ -24,7 +24,7 @@ impl Param {
     }
 }
 
-/// A matrix \[n_out, n_in\] of a slab and the place of its panels among those of its part.
+/// A matrix \[n_out, n_in\] in the flat parameters, and the offset of its panels among those of its part.
 #[derive(Debug, Clone)]
 pub struct Matrix {
     pub param: Param,

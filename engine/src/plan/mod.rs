@@ -1,4 +1,4 @@
-//! A model as layers in the slabs, and the rows that run through it. Every backend follows the same plan.
+//! A model as layers over the flat parameters, and the rows that run through it. Every backend follows the same plan.
 
 pub mod batch;
 pub mod contrast;

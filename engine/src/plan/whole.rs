@@ -1,4 +1,4 @@
-//! Where everything of a model lies in the slabs, found once and checked against the shapes.
+//! The location of every tensor of a model in the flat parameters, resolved once and checked against the shapes.
 
 use super::tower;
 use crate::error::EngineError;
@@ -30,7 +30,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Finds every tensor of `config` in the two slabs.
+    /// Finds every tensor of `config` in the frozen and trainable layouts.
     pub fn new(config: &ModelConfig, parts: &Partition) -> Result<Self, EngineError> {
         let mut f = Finder::new(parts);
         let t = &config.text;
@@ -64,7 +64,7 @@ impl Plan {
         self.linears().map(|linear| &linear.weight).chain(adapters.flat_map(|a| [&a.down, &a.up]))
     }
 
-    /// Those of the trainable slab.
+    /// The trainable matrices.
     pub fn trained_matrices(&self) -> impl Iterator<Item = &Matrix> {
         self.matrices().filter(|matrix| matrix.param.trained())
     }

@@ -159,7 +159,7 @@ fn samples_are_those_of_the_cpu_backend() {
             engine(Device::CandleCpu, m, &TrainSection::default(), 1),
         );
         for (temperature, top_p, top_k) in [(0.0, 1.0, 0), (0.9, 1.0, 0), (0.6, 1.0, 0), (0.9, 0.8, 0), (0.9, 1.0, 5)] {
-            // More tokens than the cache has room for at first; groups of several sizes and limits.
+            // More tokens than the cache's initial capacity, in groups of several sizes and limits.
             let mut groups = vec![m.request(0, 5, 40), m.request(1, 3, 80), m.request(2, 8, 25), m.request(3, 1, 33)];
             for g in &mut groups {
                 (g.sampling.temperature, g.sampling.top_p, g.sampling.top_k) = (temperature, top_p, top_k);

@@ -29,7 +29,7 @@ fn off(found: &[PackScores], expected: &[PackScores]) -> f32 {
     rows.map(|(f, e)| max_abs_diff(f, e)).fold(0.0, f32::max)
 }
 
-/// Everything an engine is asked for, on `count` devices and on one.
+/// Compares the engine's operations on `count` devices with those on one.
 fn compare(what: &str, m: &Model, train: &TrainSection, count: usize, checkpointing: bool) {
     let (one, many) = (engine(1, m, train), engine(count, m, train));
     let slab = m.slab(&one);

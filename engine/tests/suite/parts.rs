@@ -9,12 +9,12 @@ use quorum_engine::{AdamW, Device, Engine, Pack, PackScores, Trainer};
 use quorum_model::adapter::merged_but_projector;
 use quorum_model::{Layout, Part, Partition, RawTensor, SaveDtype};
 
-/// An engine of `train` with the frozen weights of `slab`, and the partition.
+/// An engine for `train` whose frozen weights come from `params`.
 fn engine(m: &Model, slab: &[f32], train: &TrainSection, bf16: bool, threads: usize) -> Engine {
     loaded(Device::Cpu, &m.checkpoint, slab, train, bf16, threads).unwrap()
 }
 
-/// The trainable slab cut out of a whole one.
+/// Extracts the trainable parameters from those of the whole model.
 fn cut(layout: &Layout, all: &Layout, slab: &[f32]) -> Vec<f32> {
     layout.entries().iter().flat_map(|e| slab[all.get(&e.name).unwrap().range.clone()].to_vec()).collect()
 }

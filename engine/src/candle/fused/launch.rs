@@ -193,7 +193,7 @@ fn run(
     let grid_dim = (u32::try_from(kernel.grid[0])?, u32::try_from(kernel.grid[1])?, 1);
     let config =
         LaunchConfig { grid_dim, block_dim: (kernel.threads as u32, 1, 1), shared_mem_bytes: kernel.shared as u32 };
-    // SAFETY: the arguments are of the kernel's types and lengths (`view`), in its order (each caller mirrors its signature).
+    // SAFETY: the arguments have the kernel's types and lengths (checked by `view`) and its order (each caller mirrors its signature).
     unsafe { builder.launch(config) }.w()?;
     Ok(())
 }

@@ -13,8 +13,8 @@ use launch::{BLOCK, File, Input, Kernel, Number, count, launch};
 use std::cell::Cell;
 use std::sync::OnceLock;
 
-/// Whether `x` goes to the kernels here: it is on a GPU, in f32 or bf16, and nobody asked for candle's operations, be it `without` or
-/// `QUORUM_FUSED=0` in the environment (both are there to compare).
+/// Whether `x` uses the fused kernels: it is on a GPU, in f32 or bf16, and they are not disabled by `without` or by
+/// `QUORUM_FUSED=0` in the environment (both exist for comparison with candle's operations).
 pub fn takes(x: &Tensor) -> bool {
     static ENABLED: OnceLock<bool> = OnceLock::new();
     x.device().is_cuda()

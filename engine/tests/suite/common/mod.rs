@@ -82,7 +82,7 @@ impl Model {
         Engine::new(&self.checkpoint.config, self.checkpoint.layout.clone(), threads).unwrap()
     }
 
-    /// The trainable slab of `e`: the model's own tensors, and adapters whose B is not zero.
+    /// The flat trainable parameters of `e`: the model's own tensors, and adapters whose B is not zero.
     pub fn slab(&self, e: &Engine) -> Vec<f32> {
         let mut slab = adapters(e);
         for entry in e.layout().entries() {
@@ -151,7 +151,7 @@ pub fn frozen(on: Device, checkpoint: &Checkpoint, weights: &[f32], cache: Optio
         .unwrap()
 }
 
-/// An engine for `train` with the frozen ones of `weights`, a slab of the whole checkpoint.
+/// An engine for `train` whose frozen tensors come from `weights`, the flat parameters of the whole checkpoint.
 pub fn loaded(
     on: impl Into<Devices>,
     checkpoint: &Checkpoint,
@@ -172,7 +172,7 @@ pub fn filled(mut loader: Loader, checkpoint: &Checkpoint, weights: &[f32]) -> R
     loader.finish()
 }
 
-/// A trainable slab with adapters whose B is not zero; all else is zero.
+/// Flat trainable parameters with adapters whose B is not zero. Everything else is zero.
 pub fn adapters(engine: &Engine) -> Vec<f32> {
     let mut slab = engine.partition().fresh_adapters(3);
     for e in engine.layout().entries().iter().filter(|e| e.name.contains("lora_B")) {

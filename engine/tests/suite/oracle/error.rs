@@ -5,7 +5,7 @@ use quorum_engine::EngineError;
 /// Errors of the candle models; the weights are never changed by a call, failed or not.
 #[derive(Debug, thiserror::Error)]
 pub enum CandleError {
-    /// The same complaints about layouts, slabs and requests as the `cpu` backend's.
+    /// The same errors about layouts, parameters and requests as the `cpu` backend's.
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// candle refused an operation or a device.

@@ -19,7 +19,7 @@ pub struct CandleModel {
 }
 
 impl CandleModel {
-    /// A model in f32 from a slab; fails if slab, layout and configuration do not belong together.
+    /// Builds an f32 model from flat parameters. Fails if they, the layout and the configuration do not match.
     pub fn new(config: &ModelConfig, layout: Arc<Layout>, slab: &[f32], device: &Device) -> Result<Self, CandleError> {
         Self::with_dtype(config, layout, slab, device, DType::F32)
     }
@@ -75,7 +75,7 @@ impl CandleModel {
         Ok(scores)
     }
 
-    /// Gradient of `Σ dlogp · logp` over a pack, a slab in layout order. `dlogp` has the shape of the log-probs.
+    /// Gradient of `Σ dlogp · logp` over a pack, as a flat buffer in layout order. `dlogp` has the shape of the log-probs.
     pub fn gradient(&self, pack: &Pack, policy: &PolicyDist, dlogp: &[Vec<f32>]) -> Result<Vec<f32>, CandleError> {
         let fits = dlogp.len() == pack.completions.len()
             && dlogp.iter().zip(&pack.completions).all(|(d, c)| d.len() == c.len());

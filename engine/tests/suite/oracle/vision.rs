@@ -18,7 +18,7 @@ struct Place {
     window: usize,
 }
 
-/// Places of all patches in the processor's order: frames, merge units in raster order, patches of a unit in raster order.
+/// Positions of all patches in the processor's order: frames, merge units in raster order, patches of a unit in raster order.
 fn places(grid: [usize; 3], config: &VisionConfig) -> Vec<Place> {
     let [frames, height, width] = grid;
     let merge = config.spatial_merge_size;

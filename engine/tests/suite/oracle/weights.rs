@@ -1,4 +1,4 @@
-//! A slab as candle variables under their hub names, and gradients back into a slab. No arithmetic.
+//! Converts flat parameters to candle variables under their hub names, and gradients back to a flat buffer. No arithmetic.
 
 use super::error::CandleError;
 use candle_core::backprop::GradStore;
@@ -14,7 +14,7 @@ pub(super) struct Weights {
 }
 
 impl Weights {
-    /// Copies `slab` to `device` as `dtype`; fails if slab and layout do not belong to `config`.
+    /// Copies `params` to `device` as `dtype`. Fails if they or the layout do not match `config`.
     pub fn new(
         config: &ModelConfig,
         layout: Arc<Layout>,
@@ -43,7 +43,7 @@ impl Weights {
         })?)
     }
 
-    /// Adds the gradients of all variables to `slab` (layout order); a variable the loss does not depend on adds nothing.
+    /// Adds the gradients of all variables to `flat`, in layout order. A variable that the loss does not depend on adds nothing.
     pub fn add_gradients(&self, gradients: &GradStore, slab: &mut [f32]) -> Result<(), CandleError> {
         check_length("the gradient slab", slab.len(), self.layout.total())?;
         for (entry, var) in self.layout.entries().iter().zip(&self.vars) {
