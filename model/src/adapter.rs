@@ -11,10 +11,10 @@ use crate::weights::save_safetensors;
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// The whole model with the trainable slab in place: tensors that learned replace those of the model, adapters are added (W + scale · B·A).
+/// The whole model's weights after training: trained tensors replace the originals, and adapters are added (W + scale · B·A).
 ///
 /// # Errors
-/// As for [`Checkpoint::load_weights`], or a slab of another length.
+/// As for [`Checkpoint::load_weights`], or `trainable` has the wrong length.
 pub fn merged(model: &Checkpoint, parts: &Partition, trainable: &[f32]) -> Result<Vec<f32>, ModelError> {
     let mut slab = merged_layers(model, parts, trainable)?;
     for (entry, values) in trained_projection(model, parts, trainable)? {
@@ -91,7 +91,7 @@ fn add(w: &mut [f32], lora: &Lora, a: &[f32], b: &[f32]) {
 /// `base` is where the adapter's user finds the model it belongs to.
 ///
 /// # Errors
-/// A run without adapters, a slab of another length, values that are not finite, or a directory that cannot be written.
+/// A run without adapters, weights of the wrong length, values that are not finite, or a directory that cannot be written.
 pub fn save_adapter(
     dir: &Path,
     model: &Checkpoint,
@@ -121,7 +121,7 @@ pub fn save_adapter(
     })
 }
 
-/// The language model's adapters, with which the trainable slab begins, under PEFT's names, and their `adapter_config.json`.
+/// The layout of the language model's adapters (the first trainable parameters) under PEFT's names, and their `adapter_config.json`.
 ///
 /// # Errors
 /// A run without adapters.

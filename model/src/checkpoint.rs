@@ -204,7 +204,7 @@ impl Checkpoint {
         }
     }
 
-    /// Reads the weights into a slab of [`Self::layout`].
+    /// Reads the weights into a flat buffer in [`Self::layout`] order.
     ///
     /// # Errors
     /// Names the file and the tensors that are missing, unexpected, duplicate, misshapen or not finite; or the damage to the file.
@@ -217,7 +217,7 @@ impl Checkpoint {
     /// The directory appears whole or not at all; it must not exist, or be empty.
     ///
     /// # Errors
-    /// The slab does not fit the layout, a value is not finite or does not fit the type, or the directory cannot be written.
+    /// `weights` does not fit the layout, a value is not finite or does not fit the type, or the directory cannot be written.
     pub fn save(&self, dir: &Path, weights: &[f32], dtype: SaveDtype) -> Result<(), ModelError> {
         self.save_with(dir, weights, &SaveOptions { dtype, ..SaveOptions::default() })
     }
@@ -241,7 +241,7 @@ impl Checkpoint {
     }
 }
 
-/// config.json with its dtype keys set; `None` where they already say so.
+/// config.json with its dtype keys set to `dtype`. `None` if they already match.
 fn config_with_dtype(bytes: &[u8], dtype: SaveDtype) -> Result<Option<Vec<u8>>, ModelError> {
     let mut map = parse_object(CONFIG, bytes)?;
     let mut changed = set_dtype(&mut map, dtype);

@@ -1,4 +1,4 @@
-//! What a checkpoint's `config.json` says about shapes, read from the flat hub form and from the nested form of transformers 5.
+//! The shapes in a checkpoint's `config.json`, read from the flat hub form or the nested form of transformers 5.
 
 mod parse;
 mod rope;

@@ -38,7 +38,7 @@ pub(crate) fn write_file(
         sync_directory(parent(path))
     });
     if result.is_err() {
-        // Best effort: the error that is returned says what went wrong.
+        // Best effort: the original error is the one to report.
         let _ = std::fs::remove_file(&temporary);
     }
     result

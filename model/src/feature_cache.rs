@@ -88,7 +88,7 @@ impl FeatureCache {
 
     /// The counter, locked until it is dropped; `None` if another writer holds it for too long.
     fn lock(&self) -> io::Result<Option<File>> {
-        // The entries tell what the user's images show.
+        // Owner-only, because the entries reveal the content of the user's images.
         DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
         let file = File::options().read(true).write(true).create(true).truncate(false).open(self.dir.join("size"))?;
         let began = Instant::now();

@@ -1,4 +1,4 @@
-//! The frozen slab as one stream of bytes, the same wherever it is made: tensors in layout order, matrices in bf16 or f32, vectors in f32,
+//! The frozen parameters as one byte stream, identical on every machine: tensors in layout order, matrices in bf16 or f32, vectors in f32,
 //! little-endian. It is read from the model's own files piece by piece and never held whole.
 
 use crate::error::ModelError;
@@ -23,7 +23,7 @@ fn total(layout: &Layout, bf16: bool) -> u64 {
     layout.entries().iter().map(|e| (e.range.len() * held(e, bf16).size()) as u64).sum()
 }
 
-/// The frozen slab in the files of a model.
+/// The frozen parameters in a model's files.
 pub struct FrozenSource {
     stored: StoredWeights,
     layout: Arc<Layout>,
@@ -67,7 +67,7 @@ impl FrozenSource {
     /// Hands every frozen tensor as it is stored to `sink`, in layout order, and lets its pages go again.
     ///
     /// # Errors
-    /// Values that are not finite, or what `sink` says.
+    /// Values that are not finite, or an error from `sink`.
     pub fn visit<E: From<ModelError>>(
         &self,
         mut sink: impl FnMut(&Entry, RawTensor<'_>) -> Result<(), E>,
@@ -173,7 +173,7 @@ impl FrozenSink {
     /// Takes the next bytes; every tensor that is complete goes to `put` with its name.
     ///
     /// # Errors
-    /// Bytes beyond the end, or what `put` says.
+    /// Bytes beyond the end, or an error from `put`.
     pub fn add<E: std::error::Error>(
         &mut self,
         mut bytes: &[u8],
@@ -189,7 +189,7 @@ impl FrozenSink {
             self.part.extend_from_slice(mine);
             if self.part.len() == size {
                 put(&e.name, RawTensor::new(dtype, &self.part)).map_err(FrozenError::Put)?;
-                // Not kept for the next: a table of embeddings can be half of a model.
+                // Free the buffer instead of reusing it: an embedding table can be half of a model.
                 self.part = Vec::new();
                 self.next += 1;
             }

@@ -30,7 +30,7 @@ pub(crate) fn parse_object(file: &str, bytes: &[u8]) -> Result<Map<String, Value
     }
 }
 
-/// What stands in a file's place when only its name was fetched.
+/// Returns an explanation if `bytes` is a Git LFS pointer or a web page instead of the real file.
 pub(crate) fn not_the_file(bytes: &[u8]) -> Option<&'static str> {
     let start = bytes.trim_ascii_start();
     if start.starts_with(b"version https://git-lfs") {

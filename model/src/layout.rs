@@ -1,18 +1,18 @@
-//! Name → range table of the flat f32 slabs (parameters, gradients, optimiser moments).
+//! Name → range table of the flat f32 buffers (parameters, gradients, optimiser moments).
 
 use crate::config::ModelConfig;
 use crate::partition::projector_tensors;
 use std::collections::HashMap;
 use std::ops::Range;
 
-/// One tensor inside a slab.
+/// One tensor in a flat buffer.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Entry {
     /// Hub name, e.g. `model.layers.0.self_attn.q_proj.weight`.
     pub name: String,
     /// Row-major shape as in the checkpoint.
     pub shape: Vec<usize>,
-    /// Elements of the slab.
+    /// Its element range in the flat buffer.
     pub range: Range<usize>,
 }
 
@@ -23,7 +23,7 @@ impl Entry {
     }
 }
 
-/// All tensors of a model, in slab order.
+/// All tensors of a model, in buffer order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Layout {
     entries: Vec<Entry>,
@@ -34,7 +34,7 @@ pub struct Layout {
 impl Layout {
     /// All tensors of a model: vision tower (if any), embedding, decoder layers, final norm, and `lm_head` if it is not tied.
     ///
-    /// Neighbours are chosen so that fused GEMM views are contiguous: q, k, v weights (then their biases), gate and up.
+    /// The order makes the operands of fused GEMMs contiguous: q, k, v weights (then their biases), gate and up.
     pub fn of(config: &ModelConfig) -> Self {
         if let Some(listed) = &config.listed {
             return Self::new(
@@ -60,7 +60,7 @@ impl Layout {
         Self { entries, index, total }
     }
 
-    /// Tensors in slab order.
+    /// Tensors in buffer order.
     pub fn entries(&self) -> &[Entry] {
         &self.entries
     }
@@ -70,7 +70,7 @@ impl Layout {
         self.index.get(name).map(|&i| &self.entries[i])
     }
 
-    /// Elements in a slab.
+    /// The total number of elements.
     pub fn total(&self) -> usize {
         self.total
     }

@@ -1,5 +1,5 @@
-//! Which tensors learn: the *trainable* slab holds what gradients, optimiser, checkpoints and broadcasts are about, the *frozen* slab the rest.
-//! Every tensor is in exactly one of them. Low-rank adapters are tensors of the trainable slab. A pure function of model and configuration.
+//! Splits a model's tensors into two flat buffers: *trainable* (what gradients, optimiser, checkpoints and broadcasts cover) and *frozen* (the rest).
+//! Every tensor is in exactly one of them. Low-rank adapters are trainable tensors. A pure function of model and configuration.
 
 use crate::config::ModelConfig;
 use crate::error::ModelError;
@@ -8,7 +8,7 @@ use quorum_core::config::{Precision, TrainSection};
 use quorum_core::seed::Stream;
 use std::sync::Arc;
 
-/// One of the two slabs.
+/// Which of the two flat buffers a tensor belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Part {
     Frozen,
@@ -33,7 +33,7 @@ impl Lora {
     }
 }
 
-/// The two slabs of a run.
+/// The layouts of a run's frozen and trainable parameters.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Partition {
     pub frozen: Arc<Layout>,
@@ -109,7 +109,7 @@ impl Partition {
         })
     }
 
-    /// The tensor of that hub name, and its slab.
+    /// Looks up a tensor by hub name, and returns its part and entry.
     pub fn get(&self, name: &str) -> Option<(Part, &Entry)> {
         let trainable = self.trainable.get(name).map(|e| (Part::Trainable, e));
         trainable.or_else(|| self.frozen.get(name).map(|e| (Part::Frozen, e)))

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The files of a tokenizer, and the one that takes their place: leases bring their captions as ids.
+/// A tokenizer's files, and the empty tokenizer that replaces them, since leases carry their captions as token ids.
 const TOKENIZER: [&str; 6] = [
     "tokenizer.json",
     "tokenizer_config.json",

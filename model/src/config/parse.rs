@@ -86,7 +86,7 @@ fn elements(config: &ModelConfig) -> u128 {
     config.spec().tensors().fold(0, |sum, tensor| sum.saturating_add(product(&tensor.shape)))
 }
 
-/// An id of a vision-language model. One that the vocabulary has no room for can only be a default, and then the model has no such token.
+/// Reads a special token id of a vision-language model. If the key is absent and its default is outside the vocabulary, the model has no such token.
 fn token(root: &Object, (key, default): (&str, u32), vocab_size: usize) -> Result<Option<u32>, ModelError> {
     match root.token(key)? {
         Some(id) if id as usize >= vocab_size => {

@@ -11,7 +11,7 @@ pub enum RopeScaling {
         factor: f64,
     },
     /// Llama 3.1: wavelengths beyond `original_max_positions / low_freq_factor` are stretched by `factor`, those below
-    /// `original_max_positions / high_freq_factor` are kept, those between are blended.
+    /// `original_max_positions / high_freq_factor` are unchanged, those between are blended.
     Llama3 {
         factor: f64,
         low_freq_factor: f64,
@@ -37,7 +37,7 @@ impl RopeScaling {
             Self::None => plain,
             Self::Linear { factor } => plain / factor,
             Self::Llama3 { factor, low_freq_factor: low, high_freq_factor: high, original_max_positions } => {
-                // Turns within the original context; above `high` kept, below `low` stretched.
+                // Rotations within the original context: above `high` the frequency is unchanged, below `low` it is stretched.
                 let turns = original_max_positions * plain / TAU;
                 let keep = ((turns - low) / (high - low)).clamp(0.0, 1.0);
                 (1.0 - keep) * plain / factor + keep * plain

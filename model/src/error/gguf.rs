@@ -6,10 +6,10 @@ pub enum GgufError {
     /// Bytes are missing, or a number that counts them is wrong.
     #[error("is truncated or damaged: {0}; download it again")]
     Truncated(String),
-    /// All bytes are there, but some say what cannot be.
+    /// The file is complete, but contains an impossible value.
     #[error("is damaged: {0}; download it again")]
     Damaged(String),
-    /// What one place of the file says does not fit the rest of it.
+    /// One part of the file contradicts the rest.
     #[error("has {0}; download it again")]
     Contradiction(String),
     /// A metadata key has a value that is none for it.

@@ -1,4 +1,4 @@
-//! The one error type of this crate. Messages name the file or key and say what to do.
+//! The one error type of this crate. Messages name the file or key and suggest a fix.
 
 mod gguf;
 

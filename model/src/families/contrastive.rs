@@ -1,5 +1,5 @@
 //! SigLIP (with SigLIP 2 at a fixed image size) and CLIP: an image encoder and a text encoder whose embeddings are compared. They generate
-//! nothing and are never trained; they vote. The text encoder takes the decoder's place in the description.
+//! nothing and are never trained; they vote. In the model's description, the text encoder stands in for the decoder.
 
 use super::vision::{MAX_PATCH, activation, read_tiled};
 use super::{Activation, Arithmetic, Decoder, Family, Tower, TowerDefaults, TowerMlp, VisionDesign, llama};

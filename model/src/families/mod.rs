@@ -47,7 +47,7 @@ pub struct Family {
     pub tower: Option<Tower>,
     /// `None` where llama.cpp has no files that map one to one.
     pub gguf: Option<Gguf>,
-    /// Every special token of the tokenizer is kept out of answers, not only those that all families know.
+    /// Whether answers exclude every special token of the tokenizer, not only those common to all families.
     pub forbids_special_tokens: bool,
     pub arithmetic: Arithmetic,
 }
@@ -117,7 +117,7 @@ pub struct Decoder {
 pub enum Bias {
     /// On q, k and v.
     Qkv,
-    /// On q, k, v and o if `attention_bias` says so.
+    /// On q, k, v and o if `attention_bias` is true.
     ByKey,
 }
 
@@ -264,6 +264,6 @@ pub struct Gguf {
     pub interleaved: bool,
     /// Switches that config.json has and that are off.
     pub off: &'static [&'static str],
-    /// config.json says `head_dim`.
+    /// Whether the generated config.json includes `head_dim`.
     pub says_head_dim: bool,
 }

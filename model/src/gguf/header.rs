@@ -31,7 +31,7 @@ pub(super) struct Stored<'a> {
 
 impl<'a> Gguf<'a> {
     /// # Errors
-    /// Says what is wrong with the file; the caller adds its name.
+    /// The error describes what is wrong with the file. The caller adds the file's name.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, GgufError> {
         let mut cursor = Cursor::new(bytes);
         if bytes.get(..4) != Some(MAGIC) {

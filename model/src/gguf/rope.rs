@@ -1,4 +1,4 @@
-//! Rope scaling: what the metadata, or Llama 3's tensor of frequency factors, says in the words of config.json.
+//! Translates rope scaling from the GGUF metadata, or Llama 3's tensor of frequency factors, into config.json's form.
 
 use super::header::Gguf;
 use crate::config::RopeScaling;
@@ -17,7 +17,7 @@ fn other_model(what: String) -> GgufError {
 /// `rope_scaling` of config.json; `None` without scaling. `name` is the prefix of the metadata keys.
 ///
 /// # Errors
-/// Names the key or tensor that asks for something config.json cannot say.
+/// Names the key or tensor whose scaling config.json cannot express.
 pub(super) fn scaling(gguf: &Gguf, name: &str, head_dim: usize, theta: f64) -> Result<Option<Value>, GgufError> {
     let m = &gguf.metadata;
     let prefix = format!("{name}.rope.scal");

@@ -1,4 +1,4 @@
-//! Architecture and sizes from the metadata, and the config.json that says the same. Not the tensors.
+//! Architecture and sizes from the metadata, and the equivalent config.json. Not the tensors.
 
 use super::header::Gguf;
 use super::rope;

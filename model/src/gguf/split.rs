@@ -1,4 +1,4 @@
-//! Models that lie in several GGUF files (`split.count`): all parts are read as one file, or the import says which are missing and how to merge them.
+//! Models split over several GGUF files (`split.count`). All parts are read as one file, or the error names the missing ones and how to merge them.
 
 use super::header::Gguf;
 use super::value::Metadata;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// Parts a model may have; the largest have some dozens.
 const MAX_PARTS: usize = 10_000;
 
-/// Place of a part among all: from 1 on, and how many there are. `None` for a whole model.
+/// Returns this part's number, counted from 1, and the number of parts. `None` if the model is not split.
 pub(super) fn place(metadata: &Metadata) -> Result<Option<(usize, usize)>, GgufError> {
     let count = metadata.integer("split.count", MAX_PARTS)?.unwrap_or(1);
     if count <= 1 {
@@ -24,7 +24,7 @@ pub(super) fn place(metadata: &Metadata) -> Result<Option<(usize, usize)>, GgufE
 /// The files of all parts, in order, by the name of one (`NAME-00001-of-00003.gguf`).
 ///
 /// # Errors
-/// Says which part this is, what is not there, and how to merge.
+/// The error names this part, what is missing, and how to merge the parts.
 pub(super) fn parts(file: &Path, (number, count): (usize, usize)) -> Result<Vec<PathBuf>, GgufError> {
     let name = file.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
     let end = format!("-of-{count:05}.gguf");

@@ -1,5 +1,5 @@
-//! JSON as Python's `json` writes it: NaN, Infinity and -Infinity are numbers there. They are kept as marked strings, so that a key nobody reads may
-//! hold them, a key that must be a number is refused by name, and a file that is written again says the same.
+//! JSON as Python's `json` writes it, where NaN, Infinity and -Infinity are numbers. They are stored as marked strings, so that unused keys may
+//! hold them, a key that must be a number is rejected by name, and rewriting the file preserves them.
 
 use serde_json::{Map, Value};
 
@@ -10,7 +10,7 @@ const NAMES: [&str; 3] = ["-Infinity", "Infinity", "NaN"];
 /// Parses JSON, with Python's three further numbers.
 ///
 /// # Errors
-/// What the strict parser says about the rest.
+/// The strict parser's error for anything else that is invalid.
 pub fn parse_json(bytes: &[u8]) -> Result<Value, serde_json::Error> {
     let strict = serde_json::from_slice(bytes);
     match (strict.is_err()).then(|| marked(bytes)).flatten() {

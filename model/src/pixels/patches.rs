@@ -47,7 +47,7 @@ impl EncodedImage {
     }
 }
 
-/// The numbers of an image's patches. Those of a processor are kept as its pixels, an eighth of their size: the learner holds every view of a step.
+/// The values of an image's patches. A processor's output is stored as pixels, an eighth of the size, because the learner holds every augmentation of a step.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Patches(Held);
 

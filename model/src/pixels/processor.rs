@@ -23,7 +23,7 @@ const CLIP: ([f32; 3], [f32; 3]) =
 pub struct Crops {
     /// Patches of each crop along time, height and width.
     pub grid: [usize; 3],
-    /// Rows and columns of tiles besides the view of the whole image.
+    /// Rows and columns of tiles, not counting the thumbnail of the whole image.
     pub tiles: [usize; 2],
 }
 
@@ -44,7 +44,7 @@ pub struct ImageProcessor {
     pub merge_size: usize,
     /// What each grey level of a channel is normalised to.
     pub(super) levels: Arc<[[f32; 256]; 3]>,
-    /// Takes the place of the pixel bounds.
+    /// If set, replaces the pixel bounds.
     pub(crate) tiling: Option<Tiling>,
 }
 
@@ -177,7 +177,7 @@ impl ImageProcessor {
         grid.iter().product::<usize>() / (self.merge_size * self.merge_size)
     }
 
-    /// The view of the whole image: the last of [`Self::encode_crops`], and the only one without tiles.
+    /// Encodes the whole image: the last result of [`Self::encode_crops`], and the only one when there are no tiles.
     ///
     /// # Errors
     /// As for [`smart_resize`].

@@ -1,4 +1,4 @@
-//! An image as square tiles and a view of the whole, with the sizes and roundings of transformers' image processors.
+//! An image as square tiles and a thumbnail of the whole, with the sizes and roundings of transformers' image processors.
 
 use super::resize::{BICUBIC, BILINEAR, LANCZOS, resize_with};
 use crate::config::VisionConfig;
@@ -29,7 +29,7 @@ pub(crate) struct Tiling {
     tile: usize,
     /// The part of a tile's edge that whole patches cover. The encoder does not see the rest.
     pub seen: usize,
-    /// Without it, the view of the whole image is the only one.
+    /// Whether to split into tiles. If false, only the thumbnail of the whole image is produced.
     pub split: bool,
 }
 
@@ -62,7 +62,7 @@ impl Tiling {
         Ok(Self { rule: Rule::Aspect(c.size_or("min_patches", most, 1)?, most), tile, seen: tile, split: most > 1 })
     }
 
-    /// The same for SigLIP, and for CLIP, which `crops` unless its settings say otherwise.
+    /// The same for SigLIP and CLIP. `crops` is the default for cropping (true for CLIP), which the settings may override.
     pub fn read_square(c: &Object, vision: &VisionConfig, crops: bool) -> Result<Self, ModelError> {
         let edge = |key: &str, of: &str| match c.object(key, "")? {
             None => Ok(224),

@@ -5,8 +5,8 @@ use crate::error::ModelError;
 use quorum_core::config::DataSection;
 
 impl Processor {
-    /// The same processor with `data.min_pixels` and `data.max_pixels` in place of its own bounds, where they are not 0, and without
-    /// tiles if `data.tiles` says so. A text model has neither.
+    /// The same processor with its bounds replaced by `data.min_pixels` and `data.max_pixels`, where they are not 0, and without
+    /// tiles if `data.tiles` disables them. A text model has neither.
     ///
     /// # Errors
     /// The lower bound is above the upper one, of which one may be the checkpoint's; or bounds are set for a model that sees tiles.

@@ -1,4 +1,4 @@
-//! The tokens that stand for an image: the chat template writes one, and the model's image layout says what it becomes.
+//! The tokens that stand for an image: the chat template writes one, and the model's image layout determines its expansion.
 
 use super::{EncodedPrompt, Processor, blind};
 use crate::error::ModelError;
@@ -47,7 +47,7 @@ impl Processor {
     pub fn unexpanded_ids(&self, prompt: &EncodedPrompt) -> Vec<u32> {
         let (mut out, mut rest) = (Vec::new(), &prompt.ids[..]);
         for image in &prompt.images {
-            // With or without tiles, an image begins with the first id of its whole view and ends with the others.
+            // With or without tiles, an image starts with the first id of its untiled form and ends with that form's remaining ids.
             let whole = self.image_ids(&Crops { grid: image.grid, tiles: [0, 0] }).unwrap_or_default();
             let Some(start) = rest.iter().position(|id| Some(id) == whole.first()) else { break };
             let end = &whole[usize::from(matches!(self.layout, ImageLayout::Tiled { .. }))..];

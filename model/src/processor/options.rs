@@ -1,4 +1,4 @@
-//! What a run may tell the chat template besides the conversation.
+//! The options that a run may pass to the chat template besides the conversation.
 
 use quorum_core::config::{TemplateSection, Thinking};
 use serde_json::{Map, Value};

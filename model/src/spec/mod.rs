@@ -1,5 +1,5 @@
 //! A model described by its parts. A family writes the description; the parameter layout, the engine's plan and the memory estimate are read
-//! from it, so a tensor's name and shape stand in one place.
+//! from it, so a tensor's name and shape are defined only once.
 
 mod contrast;
 mod layers;
@@ -56,7 +56,7 @@ impl ModelSpec {
 pub enum PositionKind {
     /// 0, 1, 2, …, image tokens included.
     Sequential,
-    /// Three axes; an image token takes its place in the image's grid.
+    /// Three axes. An image token's position comes from its coordinates in the image's grid.
     MRope,
 }
 
@@ -94,7 +94,7 @@ impl VisionSpec {
 pub enum ImageLayout {
     /// One grid of patches, as close to the image's own size as the pixel bounds allow.
     Dynamic,
-    /// Square tiles and a view of the whole image, each a pass of the encoder. `markup` writes the text of an image of so many rows and columns
+    /// Square tiles and a thumbnail of the whole image, each a pass of the encoder. `markup` writes the text of an image with the given rows and columns
     /// of tiles, with one image token for each pass. `by_aspect`: the grid is the one nearest to the image's aspect ratio, not the one that covers it.
     Tiled { markup: fn([usize; 2]) -> String, by_aspect: bool },
 }

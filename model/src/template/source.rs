@@ -15,7 +15,7 @@ const RAW: &str = "chat_template.jinja";
 /// chat_template.jinja, tokenizer_config.json, chat_template.json.
 ///
 /// # Errors
-/// Names the file that is damaged, or says that there is none.
+/// A file is damaged (the error names it), or no file has a template.
 pub(crate) fn template_source(files: &BTreeMap<String, Vec<u8>>, vision: bool) -> Result<String, ModelError> {
     let source = find(files, vision)?;
     if source.len() > MAX_SOURCE {

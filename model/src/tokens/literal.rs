@@ -66,7 +66,7 @@ fn holds_marks(value: &Value) -> bool {
     }
 }
 
-/// A tokenizer in which special spellings are ordinary text and stand-ins take their place.
+/// A tokenizer that treats the spellings of special tokens as ordinary text, and uses stand-ins for the real ones.
 pub(super) struct LiteralEncoder {
     tokenizer: Tokenizer,
     /// Special spelling, stand-in; longest spelling first.

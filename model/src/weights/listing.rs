@@ -7,7 +7,7 @@ use safetensors::{Dtype, SafeTensors};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Shapes by the family's hub names. `None` if the files cannot be read; opening them says why.
+/// Shapes by the family's hub names. `None` if the files cannot be read, in which case opening them reports the reason.
 pub(crate) fn list_tensors(dir: &Path, family: &Family) -> Option<BTreeMap<String, Vec<usize>>> {
     let prefixes = [Some(family.decoder.prefix), family.vision_prefix(), Some("lm_head.")];
     let mut listed = BTreeMap::new();

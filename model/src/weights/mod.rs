@@ -1,4 +1,4 @@
-//! Weights between safetensors files and flat f32 slabs. Not about what the tensors mean: that is the engine's.
+//! Moves weights between safetensors files and flat f32 buffers. Interpreting the tensors is the engine's job.
 
 mod files;
 mod init;

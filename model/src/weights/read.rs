@@ -39,7 +39,7 @@ pub fn load_safetensors(path: &Path, layout: &Layout) -> Result<Vec<f32>, ModelE
     StoredWeights::own(path, &[path.into()], layout, &[""])?.slab("", layout)
 }
 
-/// Loads a file written by [`super::save_slabs`] with the same prefixes; one slab a prefix.
+/// Loads a file written by [`super::save_buffers`] with the same prefixes. Returns one flat buffer per prefix.
 ///
 /// # Errors
 /// As for [`load_model`].
@@ -95,7 +95,7 @@ impl StoredWeights {
     }
 
     /// Whether the files of `dir` hold an output matrix whose values differ from the embedding's, although the model of `layout` ties them.
-    /// Both are read as far as they agree. Files that cannot be read say nothing here.
+    /// Both are read only up to the first difference. Returns false if the files cannot be read.
     pub(crate) fn heads_differ(dir: &Path, layout: &Layout) -> bool {
         let Some(embedding) = layout.entries().iter().find(|e| e.name.ends_with("embed_tokens.weight")) else {
             return false;
@@ -151,10 +151,10 @@ impl StoredWeights {
         self.tensor(&entry.name)
     }
 
-    /// A slab of `layout`, which may be a part of the one it was opened with; widened by several threads.
+    /// Loads a flat buffer for `layout`, which may be a subset of the layout it was opened with. Several threads convert to f32.
     ///
     /// # Errors
-    /// Values that are not finite, or a slab that does not fit in memory.
+    /// Values that are not finite, or a buffer that does not fit in memory.
     pub fn load(&self, layout: &Layout) -> Result<Vec<f32>, ModelError> {
         self.slab("", layout)
     }
@@ -234,7 +234,7 @@ impl StoredWeights {
         }
     }
 
-    /// Lets the memory of some elements of an entry go; they are read from the file again when asked for.
+    /// Releases the memory of some elements of an entry. They are read from the file again on the next access.
     pub fn release(&self, entry: &Entry, elements: Range<usize>) {
         let Some(found) = self.found.get(&entry.name) else { return };
         let bytes = elements.start * found.dtype.size()..elements.end * found.dtype.size();
@@ -257,9 +257,9 @@ impl StoredWeights {
         Some(RawTensor::new(found.dtype, self.files.get(found.file)?.1.get(found.bytes.clone())?))
     }
 
-    /// A slab of `layout`, all of whose tensors (after `prefix`) are here; widened by several threads.
+    /// Loads a flat buffer for `layout`, all of whose tensors must be present under `prefix`. Several threads convert to f32.
     fn slab(&self, prefix: &str, layout: &Layout) -> Result<Vec<f32>, ModelError> {
-        // The sizes are those of the files, so a slab that cannot be had is a matter of memory.
+        // The sizes match the files, so a failed allocation means too little memory, not a bad configuration.
         let bytes = layout.total().saturating_mul(size_of::<f32>());
         if Vec::<u8>::new().try_reserve_exact(bytes).is_err() {
             return Err(ModelError::weights(&self.place, format!("its {bytes} bytes in f32 do not fit in memory")));

@@ -1,4 +1,4 @@
-//! Maps safetensors files one after another, each claim of a header checked, and says at the end what is missing. Not the values.
+//! Maps safetensors files one after another, validates their headers, and finally reports missing tensors. Does not check the values.
 
 use super::SaveDtype;
 use super::files::{damage, reject_duplicate_keys};
@@ -15,7 +15,7 @@ use std::path::Path;
 
 /// Names a message lists.
 const SHOWN: usize = 3;
-/// The name under which an output matrix is kept that a tied model's files hold.
+/// The name under which the output matrix is stored when a tied model's files contain one.
 const HEAD: &str = "lm_head.weight";
 
 /// The layout's name and shape for a tensor with one of these names.

@@ -12,7 +12,7 @@ pub struct Shard<'a> {
     /// Such as `model-00002-of-00064.safetensors`.
     pub file: String,
     pub tensors: &'a [Entry],
-    /// Its elements in the slab.
+    /// Its element range in the flat buffer.
     pub range: Range<usize>,
 }
 
@@ -28,7 +28,7 @@ pub fn shards<'a>(stem: &str, layout: &'a Layout) -> Vec<Shard<'a>> {
     runs.iter().enumerate().map(shard).collect()
 }
 
-/// The digest that a slab has when it is published as shards.
+/// The digest of flat weights when they are published as shards.
 pub fn sharded_digest(layout: &Layout, slab: &[f32], precision: Precision) -> String {
     let of = |shard: &Shard| policy_digest(slab.get(shard.range.clone()).unwrap_or_default(), precision);
     combined(&each(&shards("", layout), of, String::new))

@@ -1,4 +1,4 @@
-//! Broken model directories: each gives one line that names the file and says what to do.
+//! Broken model directories: each gives a one-line error that names the file and suggests a fix.
 
 use crate::fixture;
 use crate::weights::{Tensors, copy_side_files, tensors, write};

@@ -23,7 +23,7 @@ fn use_all(dir: &Path) -> Result<(), ModelError> {
     checkpoint.processor.encode_prompt("What is 1 + 1?", &[]).map(|_| ())
 }
 
-/// The one line of error a directory gives, which must say each of `wanted`.
+/// Asserts that `result` is a one-line error containing each `|`-separated part of `expected`.
 fn expect(what: &str, result: Result<(), ModelError>, wanted: &str) {
     let error = result.expect_err(what).to_string();
     assert!(!error.contains('\n') && error.len() < 1000, "{what}: {error}");
@@ -39,7 +39,7 @@ fn raw(header: &str, data: usize) -> Vec<u8> {
     bytes
 }
 
-/// Weights files that are damaged or lie, with what the error must say.
+/// Damaged or inconsistent weights files, each with the expected error text.
 fn weights() -> Vec<(String, Vec<u8>, &'static str)> {
     let good = std::fs::read(fixture("qwen2_text/model.safetensors")).unwrap();
     let header = u64::from_le_bytes(*good.first_chunk().unwrap()) as usize;
@@ -112,7 +112,7 @@ fn weights() -> Vec<(String, Vec<u8>, &'static str)> {
 /// A change to a config.json.
 type Change = fn(&mut Value);
 
-/// Family, what is done to its config.json, what the error must say.
+/// (family, change to its config.json, expected error text).
 fn configs() -> Vec<(&'static str, Change, &'static str)> {
     vec![
         ("qwen2_text", |c| c["hidden_size"] = json!(0), "`hidden_size` is 0"),
@@ -188,7 +188,7 @@ fn configs() -> Vec<(&'static str, Change, &'static str)> {
     ]
 }
 
-/// Family, file, its new content, what the error must say.
+/// (family, file, its new content, expected error text).
 fn side_files() -> Vec<(&'static str, &'static str, Vec<u8>, &'static str)> {
     let tokenizer: Value =
         serde_json::from_slice(&std::fs::read(fixture("qwen2_text/tokenizer.json")).unwrap()).unwrap();
@@ -295,7 +295,7 @@ fn side_files() -> Vec<(&'static str, &'static str, Vec<u8>, &'static str)> {
     ]
 }
 
-/// Content of an index, what the error must say.
+/// (content of an index, expected error text).
 fn indexes() -> Vec<(&'static str, &'static str)> {
     vec![
         (r#"{"weight_map": {"a": "../x.safetensors"}}"#, "`weight_map.a` must be the name"),
@@ -360,7 +360,7 @@ fn a_config_that_promises_terabytes_costs_nothing() {
     let path = dir.path().join("config.json");
     let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
     (config["vocab_size"], config["hidden_size"]) = (json!(1 << 20), json!(1 << 18));
-    // Checked to be within bounds that a slab of 1.4 TB would satisfy.
+    // The config passes validation, although its weights would take 1.4 TB.
     assert!(ModelConfig::from_json(config.to_string()).is_ok());
     std::fs::write(&path, config.to_string()).unwrap();
     expect(

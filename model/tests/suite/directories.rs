@@ -20,7 +20,7 @@ fn copy(family: &str) -> TempDir {
     dir
 }
 
-/// What opening a directory and its weights says.
+/// The error from opening a directory and loading its weights.
 fn refusal(dir: &Path) -> String {
     let opened = Checkpoint::open(dir).and_then(|c| c.load_weights());
     let error = opened.expect_err("it must be refused").to_string();

@@ -1,4 +1,4 @@
-//! Special tokens and the text of users, other kinds of tokenizer, where templates are found, and what a run may tell them.
+//! Special tokens and the text of users, other kinds of tokenizer, where templates are found, and the options a run may pass to them.
 
 use crate::{FIXTURES, fixture, json, rgb};
 use quorum_model::{Checkpoint, TemplateOptions};

@@ -3,7 +3,7 @@
 use crate::error::ModelError;
 use crate::json::{Object, Value};
 
-/// Keys by which tools say that the weights beside the file are quantised: transformers, compressed-tensors, MLX.
+/// The keys that mark a checkpoint's weights as quantised, as written by transformers, compressed-tensors and MLX.
 const KEYS: [&str; 3] = ["quantization_config", "compression_config", "quantization"];
 
 /// Refuses a quantised model.

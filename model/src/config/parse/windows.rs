@@ -9,7 +9,7 @@ const SLIDING_WINDOW: usize = 4096;
 
 /// Refuses a decoder in which a token could fall out of a window: some layer slides, and its window is shorter than the model's positions.
 pub(super) fn refuse(c: &Object, decoder: &Decoder, num_layers: usize, max_positions: usize) -> Result<(), ModelError> {
-    // Modules without windows have none, whatever the file says.
+    // Decoders without sliding windows ignore the file's window settings.
     if !decoder.sliding_windows {
         return Ok(());
     }

@@ -7,12 +7,12 @@ use crate::error::GgufError;
 use serde_json::{Value, json};
 
 const MERGES: &str = "tokenizer.ggml.merges";
-/// GPT-2's words, as llama.cpp's fallback has them.
+/// GPT-2's pre-tokenizer pattern, as in llama.cpp's fallback.
 const GPT2_WORDS: &str = r"'s|'t|'re|'ve|'m|'ll|'d| ?\p{L}+| ?\p{N}+| ?[^\s\p{L}\p{N}]+|\s+(?!\S)";
-/// Qwen2's words: digits one by one.
+/// Qwen2's pre-tokenizer pattern: digits one by one.
 const QWEN2_WORDS: &str =
     r"(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+";
-/// Llama 3's words: digits in threes.
+/// Llama 3's pre-tokenizer pattern: digits in threes.
 const LLAMA3_WORDS: &str = r"(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}{1,3}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+";
 
 /// How text is cut into words before merging; `tokenizer.ggml.pre` names it.

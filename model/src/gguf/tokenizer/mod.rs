@@ -14,7 +14,7 @@ use vocabulary::Vocabulary;
 const ENDS: [&str; 8] =
     ["<|im_end|>", "<|endoftext|>", "<|eot_id|>", "<|end_of_text|>", "<|eom_id|>", "<|end|>", "<end_of_turn>", "<EOT>"];
 
-/// What the checkpoint's files say about text.
+/// The tokenizer data for the checkpoint's files, rebuilt from the GGUF metadata.
 pub(super) struct Rebuilt {
     /// tokenizer.json.
     pub tokenizer: Value,
@@ -50,7 +50,7 @@ struct Parts {
     pre_tokenizer: Value,
     decoder: Value,
     model: Value,
-    /// Whether a beginning-of-sequence token is put before every text if the file does not say.
+    /// Whether every text gets a beginning-of-sequence token when the file does not specify it.
     adds_bos: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Takes the place of `wide.rs` on ARM. Its types have no values, so every resize takes the plain loops.
+//! Replaces `wide.rs` on ARM. Its types are uninhabited, so every resize uses the plain loops.
 
 use super::Taps;
 

@@ -6,7 +6,7 @@ use quorum_core::seed::Stream;
 use quorum_model::{SaveDtype, gguf};
 use std::path::Path;
 
-/// What importing `bytes` says; the destination must not exist afterwards.
+/// Imports `bytes` and returns the error, if any. The destination must not exist afterwards.
 fn refusal(dir: &Path, bytes: &[u8]) -> Result<(), String> {
     let (file, target) = (dir.join("model.gguf"), dir.join("out"));
     std::fs::write(&file, bytes).unwrap();
@@ -23,7 +23,7 @@ fn refusal(dir: &Path, bytes: &[u8]) -> Result<(), String> {
 
 type Break = fn(&mut Builder);
 
-/// What is broken, how, and what the error has to say.
+/// (name of the case, how to break the file, expected error text).
 const CASES: [(&str, Break, &str); 45] = [
     ("magic", |b| b.magic = *b"GGML", "does not begin with \"GGUF\""),
     ("version 1", |b| b.version = 1, "GGUF version 1"),

@@ -1,4 +1,4 @@
-//! Makes small GGUF files, whole or broken on purpose.
+//! Builds small GGUF files, valid or deliberately broken.
 
 use std::path::Path;
 
@@ -49,7 +49,7 @@ impl Builder {
         Self { magic: *b"GGUF", version: 3, tensor_count: None, pair_count: None, pairs: vec![], tensors: vec![] }
     }
 
-    /// Sets a key, in its old place if it was there.
+    /// Sets a key. An existing key keeps its position.
     pub fn set(&mut self, key: &str, value: impl Into<Meta>) -> &mut Self {
         let value = value.into();
         match self.pairs.iter_mut().find(|(k, _)| k == key) {
