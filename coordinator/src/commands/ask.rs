@@ -36,7 +36,7 @@ pub(super) fn ask(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
     ensure!(run.data.is_none(), "ask takes one question; for --data use `coordinator answer`");
     let (run_dir, question) = run_and_question(&options.words, run.question.as_deref())?;
     let subject = Subject::new(run, run_dir, options.step)?;
-    // No bundled model by default, and the question as it was typed.
+    // By default, use no bundled model and add no suffix to the question.
     let mut config = subject.configuration(&["data.train=", "data.suffix="])?;
     ensure!(
         !config.model.path.is_empty(),
@@ -53,7 +53,7 @@ pub(super) fn ask(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
     super::print::show(&format!("{response}\n"))
 }
 
-/// Tells the run directory from the question, which may also come from `--question`.
+/// Splits the arguments into an optional run directory and the question, which may also come from `--question`.
 fn run_and_question<'a>(words: &'a [String], flag: Option<&'a str>) -> anyhow::Result<(Option<&'a Path>, &'a str)> {
     let run_dir = words.first().map(Path::new).filter(|dir| dir.join(LEDGER).is_file());
     let rest: Vec<&str> = words.iter().skip(usize::from(run_dir.is_some())).map(String::as_str).chain(flag).collect();
@@ -85,7 +85,7 @@ fn one_row(given: &DataSection, question: &str, images: &[PathBuf], dir: &Path) 
     Ok(written(given, &file, !images.is_empty()))
 }
 
-/// The bytes of an image that can be decoded.
+/// Reads an image file and checks that it decodes.
 fn read_image(path: &Path, limits: &Limits) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(limits.max_bytes.saturating_add(1)).read_to_end(&mut bytes)?;

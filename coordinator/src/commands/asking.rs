@@ -1,4 +1,4 @@
-//! Whom `coordinator status` asks, and how: a coordinator's HTTP page on this machine, or its gRPC address from anywhere.
+//! How `coordinator status` queries a coordinator: over HTTP on this machine, or over gRPC from anywhere.
 
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Largest answer that is read.
+/// Maximum response size, in bytes.
 const LARGEST: u64 = 16 << 20;
 
-/// Where a coordinator's page is if nothing else is said.
+/// Default HTTP address of a coordinator.
 const USUAL: &str = "127.0.0.1:7071";
 
 /// Whom to ask. Without any of them 127.0.0.1:7071.
@@ -44,12 +44,12 @@ pub struct StatusOptions {
     pub json: bool,
 }
 
-/// Whom to ask, and how.
+/// A status client for the coordinator that the options name.
 #[derive(Clone)]
 pub(super) struct Asking(pub(super) StatusOptions);
 
 impl Asking {
-    /// The status of now.
+    /// Fetches the current status.
     pub(super) fn ask(&self) -> anyhow::Result<Value> {
         match (&self.0.coordinator, &self.0.run_dir) {
             (Some(url), _) if self.0.http.is_none() => call(url, &self.0),
@@ -59,19 +59,19 @@ impl Asking {
     }
 }
 
-/// Asks by gRPC.
+/// Fetches the status over gRPC.
 fn call(url: &str, options: &StatusOptions) -> anyhow::Result<Value> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let reply = runtime.block_on(async {
         let link = Link::new(&options.credentials.link(url.to_owned()))?;
         link.call("Status", TIMEOUT, link.cluster().status(StatusRequest {})).await
     });
-    // A name server that does not answer holds its lookup for longer than the call may take.
+    // A DNS lookup can hang for longer than the call's timeout, so do not wait for it.
     runtime.shutdown_background();
     Ok(serde_json::from_str(&reply?.json)?)
 }
 
-/// Asks the coordinator of a run directory: where it has TLS and an authority to trust is given by gRPC, else by its page.
+/// Queries the coordinator of a run directory: over gRPC if it uses TLS and `--tls-ca` is given, otherwise over HTTP.
 fn found(dir: &Path, options: &StatusOptions) -> anyhow::Result<Value> {
     let endpoints = announced(dir)?;
     let text = |key: &str| endpoints.get(key).and_then(Value::as_str);
@@ -96,7 +96,7 @@ fn found(dir: &Path, options: &StatusOptions) -> anyhow::Result<Value> {
     parsed(&body, http)
 }
 
-/// Asks the HTTP page.
+/// Fetches the status over HTTP.
 fn page(http: &str) -> anyhow::Result<Value> {
     let body = get(http, "/status").with_context(|| {
         format!("no coordinator answers at {http}; give its run directory, or its HTTP address with --http")
@@ -113,7 +113,7 @@ fn parsed(body: &str, http: &str) -> anyhow::Result<Value> {
 #[error("{message}")]
 pub(super) struct Finished {
     message: String,
-    /// Whether the model got better; reports of older versions do not say.
+    /// Whether the model improved; `None` for reports written by older versions.
     pub outcome: Option<Outcome>,
     /// For `--json`: the report, and those fields of a live status that still apply.
     pub status: Value,
@@ -137,7 +137,7 @@ fn finished(dir: &Path) -> Finished {
     }
 }
 
-/// The addresses that the coordinator of a run directory wrote down.
+/// Reads the endpoints that the coordinator wrote to its run directory.
 fn announced(dir: &Path) -> anyhow::Result<Value> {
     RunDir::check(dir)?;
     let path = dir.join(ENDPOINTS);
@@ -154,7 +154,7 @@ fn announced(dir: &Path) -> anyhow::Result<Value> {
     serde_json::from_str(&text).with_context(|| path.display().to_string())
 }
 
-/// One HTTP/1.1 request. The page is our own, so nothing more than this is needed.
+/// A minimal HTTP/1.1 GET, which is enough for our own server.
 fn get(address: &str, path: &str) -> anyhow::Result<String> {
     let resolved = address.to_socket_addrs()?.next().ok_or_else(|| anyhow!("the name has no address"))?;
     let mut stream = TcpStream::connect_timeout(&resolved, TIMEOUT)?;

@@ -1,4 +1,4 @@
-//! Runs that nobody drives, as sub-commands read them.
+//! Read-only access to a run directory, without a running coordinator.
 
 use anyhow::ensure;
 use quorum_core::RunConfig;
@@ -6,7 +6,7 @@ use quorum_store::ledger::{History, Ledger};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
 use std::path::Path;
 
-/// What a run directory says of itself, without driving it.
+/// Reads a run's ledger history and resolved configuration.
 pub(super) fn opened(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
     RunDir::check(run_dir)?;
     let ledger = run_dir.join(LEDGER);

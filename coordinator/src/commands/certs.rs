@@ -1,5 +1,5 @@
-//! `coordinator certs`: an authority of its own, certificates for each role and a token, so that a run can leave the machine in one command.
-//! The authority's key is used here and forgotten: no file can make another certificate. To renew, make a new directory.
+//! `coordinator certs`: creates a private CA, a certificate per role and a token, which a multi-machine run needs.
+//! The CA's key is never saved, so no further certificate can be issued. To renew, create a new directory.
 
 use super::output::{Inputs, Output};
 use anyhow::{Context, ensure};
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio_rustls::rustls::pki_types::ServerName;
 
-/// Clocks of two machines may differ.
+/// Certificates are backdated by this much to allow for clock skew.
 const SKEW: Duration = Duration::from_secs(3600);
 const DAY: u64 = 24 * 3600;
 /// Bytes of randomness in a token.
@@ -55,10 +55,10 @@ struct Pair {
     key: String,
 }
 
-/// Somebody who gets a certificate.
+/// A recipient of a certificate.
 struct Side {
     folder: String,
-    /// The name that limits it to a role.
+    /// The subject alternative name that restricts the certificate to a role.
     role: Option<&'static str>,
 }
 
@@ -85,7 +85,7 @@ pub(super) fn certs(options: &CertsOptions) -> anyhow::Result<()> {
     sides.retain(|side| side.role.is_none() || !options.no_roles);
     let files =
         |side: &Side| ["ca.pem", "cert.pem", "key.pem", "token"].map(|f| options.dir.join(&side.folder).join(f));
-    // Directories that were made before there were roles serve as they are.
+    // Accept directories from older versions, which have no per-role folders.
     let needed = sides.iter().filter(|side| side.role.is_none() || side.folder.starts_with("worker-"));
     if options.keep && needed.flat_map(files).all(|f| f.is_file()) {
         return super::print::show(&format!("{} holds certificates and token already\n", options.dir.display()));
@@ -114,7 +114,7 @@ pub(super) fn certs(options: &CertsOptions) -> anyhow::Result<()> {
     super::print::show(&commands(&options.dir, hosts.first().map_or("localhost", String::as_str), !options.no_roles))
 }
 
-/// A name or address as clients check it; an IPv6 address may stand in brackets.
+/// Validates a host name or address as TLS clients do. An IPv6 address may be in brackets.
 fn host(text: &str) -> anyhow::Result<String> {
     let bare = text.strip_prefix('[').and_then(|t| t.strip_suffix(']')).filter(|t| t.parse::<Ipv6Addr>().is_ok());
     let host = bare.unwrap_or(text);
@@ -123,7 +123,7 @@ fn host(text: &str) -> anyhow::Result<String> {
     Ok(host.to_owned())
 }
 
-/// The authority's certificate, and one for each side; `names` are the coordinator's.
+/// Returns the CA certificate and a certificate and key per side. `names` are the coordinator's host names.
 fn make(sides: &[Side], names: &[String], days: u64) -> anyhow::Result<(String, Vec<Pair>)> {
     let mut params = CertificateParams::default();
     params.distinguished_name = name("Quorum run authority");
@@ -148,7 +148,7 @@ fn make(sides: &[Side], names: &[String], days: u64) -> anyhow::Result<(String, 
         match side.role {
             None if side.folder == COORDINATOR => signed(&who, names, std::slice::from_ref(&server)),
             Some(VIEWER_NAME) => signed(&who, &[VIEWER_NAME.into()], std::slice::from_ref(&client)),
-            // A member shows it to the coordinator, and serves its own page and its relay with it.
+            // A member uses it as a client of the coordinator, and as the server of its own HTTP page and relay.
             role => {
                 let names = [MEMBER_NAME, role.unwrap_or("localhost")].map(str::to_owned);
                 signed(&who, &names, &[client.clone(), server.clone()])
@@ -172,7 +172,7 @@ fn period(params: &mut CertificateParams, days: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Random bytes of the kernel, in hex.
+/// Returns a random token from `/dev/urandom`, in hex.
 pub(super) fn secret() -> anyhow::Result<String> {
     let mut bytes = [0u8; SECRET];
     let mut random = fs::File::open("/dev/urandom").context("/dev/urandom")?;
@@ -186,7 +186,7 @@ fn write(path: &Path, content: &str, mode: u32) -> anyhow::Result<()> {
     Output::fresh(path, &Inputs::default())?.with_mode(mode).write(content)
 }
 
-/// Commands for a shell that use the files.
+/// Example shell commands that use the generated files.
 fn commands(dir: &Path, host: &str, roles: bool) -> String {
     let (own, member) = (dir.join("coordinator"), dir.join("member"));
     let set =

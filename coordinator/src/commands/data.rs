@@ -20,7 +20,7 @@ use quorum_store::record::images;
 use serde::Serialize;
 use std::path::Path;
 
-/// Skipped rows that are listed, unless `--limit` asks for more.
+/// Maximum number of skipped rows listed, unless `--limit` is higher.
 const SKIPPED: usize = 20;
 
 #[derive(Debug, Clone, Subcommand)]

@@ -1,4 +1,4 @@
-//! `coordinator export`: a checkpoint that the ledger names, verified, as a model directory with a model card.
+//! `coordinator export`: verifies a checkpoint against the ledger and writes it as a model directory with a model card.
 
 use super::cli::ExportOptions;
 use crate::show::card::{Facts, card, rounding};
@@ -22,25 +22,25 @@ pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Who loads a model directory.
+/// The consumer of an exported model directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Audience {
-    /// Its files have the run's image, prompt and generation settings.
+    /// The files have the run's image, prompt and generation settings.
     User,
-    /// They have the base model's, so that `--set` can still change those.
+    /// The files have the base model's settings, so that `--set` can still change them.
     Server,
-    /// The same, and the vision tower stays as it was, so that its cache serves.
+    /// Like `Server`, but the vision tower is left unchanged, so that its feature cache stays valid.
     OwnEngine,
 }
 
-/// Writes the model directory; what was done, in one line.
+/// Writes the model directory and returns a one-line summary.
 pub(super) fn write(options: &ExportOptions, audience: Audience) -> anyhow::Result<String> {
     let (run, as_trained) = (&options.run_dir, audience == Audience::User);
     let (history, config) = super::at_rest::opened(run)?;
     let (row, dir) = choose(run, &history.checkpoints(), options.step)?;
     let to = super::output::directory(&options.to).context("--to")?;
     let mut checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;
-    // What was not trained comes from the base: another base would make another model than the one that was evaluated.
+    // Frozen weights come from the base model, so a changed base would give a different model from the one evaluated.
     check_base(run, &history, &config.model.path, &checkpoint, "export")?;
     let parts = Partition::of(&checkpoint.config, &checkpoint.layout, &config.train)?;
     let weights = weights(&history, &config, &row, &dir, &parts)?;
@@ -80,7 +80,7 @@ pub(super) fn write(options: &ExportOptions, audience: Audience) -> anyhow::Resu
     ))
 }
 
-/// Refuses to `verb` a run whose start model, the `checkpoint` at `path`, is not what it was.
+/// Fails if the start model (`checkpoint`, at `path`) has changed since the run began. `verb` is for the error message.
 pub(super) fn check_base(
     run: &Path,
     history: &History,
@@ -97,7 +97,7 @@ pub(super) fn check_base(
     Ok(())
 }
 
-/// What a checkpoint's run trained. Its digest in the ledger is the proof that it is whole, whatever else is damaged.
+/// Loads a checkpoint's trained weights. Only their digest is checked against the ledger, so damage to other files does not matter.
 fn weights(
     history: &History,
     config: &RunConfig,
@@ -126,12 +126,12 @@ fn weights(
     Ok(weights)
 }
 
-/// Digest of the version a checkpoint holds.
+/// The digest that the ledger records for a checkpoint's weights.
 pub(super) fn promised<'a>(history: &'a History, row: &CheckpointRow) -> &'a str {
     history.steps.iter().find(|s| s.version == row.steps).map(|s| s.digest.as_str()).unwrap_or_default()
 }
 
-/// The checkpoint asked for, or the newest that is there.
+/// Returns the checkpoint of `step`, or by default the newest one on disk.
 pub(super) fn choose(
     run: &Path,
     named: &[CheckpointRow],
@@ -153,7 +153,7 @@ pub(super) fn choose(
     }
 }
 
-/// What the card tells of the run.
+/// Collects the facts for the model card.
 fn facts(
     run: &Path,
     history: &History,
@@ -167,7 +167,7 @@ fn facts(
     let figures = |version: u64| evaluation(version).and_then(|e| e.figures(e.asked()));
     let meta = |key: &str| history.meta.get(key).cloned().unwrap_or_default();
     let gain = evaluation(0).zip(evaluation(row.steps)).and_then(|(before, after)| before.gain(after));
-    // Runs of older versions have the list alone, which is cut short.
+    // Runs from older versions record no count of skipped rows, only a list that may be truncated.
     let list = || std::fs::read_to_string(run.join(aside::FILE)).unwrap_or_default();
     let listed = |list: String| {
         list.lines().filter_map(|l| serde_json::from_str::<Aside>(l).ok()).filter(|a| a.step.is_none()).count()

@@ -1,4 +1,4 @@
-//! `coordinator extend`: gives a run more steps, in its own directory, and goes on with it if workers are asked for.
+//! `coordinator extend`: adds steps to a run in place, and resumes it if `--workers` is given.
 
 use super::options::RunOptions;
 use anyhow::{Context, anyhow, ensure};
@@ -42,7 +42,7 @@ pub(super) fn extend(run: RunOptions, options: &ExtendOptions) -> anyhow::Result
     }
 }
 
-/// Writes the longer run's configuration: in the ledger, where it counts, then in its file. Cut off between the two, the same command finishes it.
+/// Writes the extended configuration to the ledger, which is authoritative, then to its file. If interrupted in between, the same command finishes it.
 async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     let place = RunDir::open(dir)?;
     resume::behind(&resume::stored(dir)?)?;
@@ -52,7 +52,7 @@ async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
         .ok_or_else(|| anyhow!("run directory {} was interrupted before its run began", dir.display()))?;
     let (counts, file) = (config::from_toml(stored, "the ledger")?, dir.join("config.resolved.toml"));
     let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
-    // Places and addresses may have changed since.
+    // Start from the file, whose paths and addresses may be newer than the ledger's.
     let shown = config::from_toml(&text, &file.display().to_string())?;
     let half_done = counts.run.steps == steps && shown.run.steps < steps;
     let rows = meta.get("train_rows").and_then(|rows| rows.parse::<u64>().ok()).unwrap_or(0);
@@ -81,7 +81,7 @@ async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     Ok(longer)
 }
 
-/// The longer run, if it may be.
+/// Returns the extended configuration. Fails unless `steps` exceeds the current number.
 fn checked(config: &RunConfig, steps: u64, dir: &Path) -> anyhow::Result<RunConfig> {
     let now = config.run.steps;
     ensure!(
@@ -93,7 +93,7 @@ fn checked(config: &RunConfig, steps: u64, dir: &Path) -> anyhow::Result<RunConf
     Ok(config.extended(steps))
 }
 
-/// What was done, and what it means for the learning rate.
+/// Describes the extension and its effect on the learning rate.
 fn said(dir: &Path, longer: &RunConfig) -> String {
     let (steps, last) = (longer.run.steps, longer.run.extended_from.last().copied().unwrap_or(0));
     let rate = match longer.optim.schedule {

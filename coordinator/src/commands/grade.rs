@@ -1,16 +1,16 @@
-//! `coordinator grade`: the same decision that votes and evaluation make, on pairs of answers or on whole responses.
+//! `coordinator grade`: applies the equivalence check of votes and evaluation to pairs of answers or to whole responses.
 
 use super::lines::each;
 use quorum_core::answer;
 use quorum_core::vote::VoteRule;
 use std::path::Path;
 
-/// Each pair with the verdict.
+/// Prints each pair of answers and whether they are equivalent.
 pub(super) fn pairs(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
     each(file, |line| Ok(answer::grade_by(line, rule)?))
 }
 
-/// Each response with the answer taken out of it and the verdict.
+/// Prints each response, its extracted answer and whether that matches the reference.
 pub(super) fn responses(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
     each(file, |line| Ok(answer::grade_response_by(line, rule)?))
 }

@@ -93,11 +93,11 @@ fn settings(run: &RunOptions, workers: u32) -> anyhow::Result<RunConfig> {
     ensure!(config.teacher.has_voters(), "give at least one --voter, such as --voter google/siglip2-base-patch16-224");
     ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
     config.data.test.clear();
-    // Every row gets its label, and the confidence is there to select by.
+    // Label every row; users can filter by the confidence column.
     config.pool.keep = 1.0;
     let (cluster, usual) = (&config.cluster, ClusterSection::default());
     if workers > 0 && (&cluster.listen, &cluster.http) == (&usual.listen, &usual.http) {
-        // So that it can run beside a training run.
+        // Use free ports, so that the command can run alongside a training run.
         config.cluster = ClusterSection { insecure: cluster.insecure, ..scratch::cluster(cluster) };
     }
     Ok(config)
@@ -120,7 +120,7 @@ fn labelled(
 }
 
 fn write(output: &TableFile, rows: &[Labelling], fusion: &Fusion) -> anyhow::Result<()> {
-    // Parquet takes only plain names, and the number keeps them apart.
+    // Parquet needs plain column names; the number keeps them unique.
     let plain = |(v, name): (usize, &String)| {
         format!("voter{}_{}", v + 1, name.replace(|c: char| !c.is_ascii_alphanumeric(), "_"))
     };

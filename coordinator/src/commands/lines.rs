@@ -7,10 +7,10 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, ErrorKind, Write};
 use std::path::Path;
 
-/// Prints each line of the file (`-` = standard input) as `judge` completes it. A reader that has had enough (`| head`) is no error.
+/// Applies `judge` to each line of the file (`-` = stdin) and prints the result. A broken pipe (`| head`) is not an error.
 ///
 /// # Errors
-/// The file, with the number of the line that is wrong.
+/// Fails if the file cannot be read or a line is invalid. The error names the file and line.
 pub(super) fn each(file: &Path, judge: impl Fn(&Value) -> anyhow::Result<Value>) -> anyhow::Result<()> {
     let input: Box<dyn BufRead> = if file == Path::new("-") {
         Box::new(std::io::stdin().lock())
@@ -23,7 +23,7 @@ pub(super) fn each(file: &Path, judge: impl Fn(&Value) -> anyhow::Result<Value>)
     }
 }
 
-/// The lines of `input`, completed, to `output`; `name` is the file in messages.
+/// Applies `judge` to each line of `input` and writes the result to `output`. `name` is the file name for errors.
 pub(super) fn judged(
     input: impl BufRead,
     mut output: impl Write,

@@ -129,7 +129,7 @@ pub struct RunOptions {
     pub exec_on_step: Option<String>,
 }
 
-/// The file of `--choices`, read.
+/// The parsed `--choices` file.
 #[derive(Debug, Clone)]
 pub struct ChoiceFile {
     pub path: PathBuf,
@@ -146,12 +146,12 @@ fn question(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() { Err("the question is empty") } else { Ok(text.to_owned()) }
 }
 
-/// Every `--set` of a command line, in order. The parser keeps of a flag that may stand before and behind a sub-command only what stands behind it.
+/// Every `--set` value on a command line, in order. If a flag appears both before and after a sub-command, clap keeps only the later values.
 pub fn settings(line: impl IntoIterator<Item = String>) -> Vec<String> {
     values_of("--set", line)
 }
 
-/// The same for any repeatable flag.
+/// Every value of a repeatable `flag` on a command line, in order.
 pub fn values_of(flag: &str, line: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut line = line.into_iter();
     let mut found = Vec::new();
@@ -166,10 +166,10 @@ pub fn values_of(flag: &str, line: impl IntoIterator<Item = String>) -> Vec<Stri
 }
 
 impl RunOptions {
-    /// Whether the servers that are to sample fit the workers that are started here.
+    /// Checks that the inference server flags fit the local workers and the configuration.
     ///
     /// # Errors
-    /// Says what does not.
+    /// Describes the first mismatch.
     pub fn check_engines(&self, config: &RunConfig) -> anyhow::Result<()> {
         let (workers, engines) = (self.workers as usize, self.engine_url.len());
         ensure!(
@@ -198,11 +198,11 @@ impl RunOptions {
         Ok(())
     }
 
-    /// The configuration with its model and data on this machine, unless the command's backends cannot compute the model.
+    /// Downloads the model and data if needed, and returns the configuration with local paths. Fails if the backends do not support the model.
     pub(super) fn fetched(&self, config: RunConfig, trains: bool) -> Result<RunConfig, HubError> {
         let devices = self.devices();
         let learner = (trains && !config.learner.uses_torch()).then_some(&devices.learner[..]);
-        // Workers that are started elsewhere may have servers.
+        // Remote workers may sample through inference servers, so their backend is unknown.
         let sampler = (self.engine_url.is_empty() && (self.workers > 0 || !trains)).then_some(&devices.workers[..]);
         hub::fetched(config, Part::For(Backends::on(learner, sampler)))
     }
@@ -215,7 +215,7 @@ impl RunOptions {
         Devices { workers, learner: learner.clone() }
     }
 
-    /// The flags that say where processes compute, for commands that start them again.
+    /// The device and server flags, to pass on to commands that start the processes again.
     pub fn places(&self) -> Vec<String> {
         let flags = [
             ("--device", self.device.join(",")),
@@ -228,7 +228,7 @@ impl RunOptions {
         said.flat_map(|(flag, value)| [flag.to_owned(), value]).chain(self.engine_flags()).collect()
     }
 
-    /// The flags about servers that every worker gets as they are.
+    /// The inference server flags that are passed unchanged to every worker.
     pub fn engine_flags(&self) -> Vec<String> {
         let dir = self.engine_dir.as_ref().map(|dir| dir.display().to_string());
         let flags = [("--engine", &self.engine), ("--engine-nccl", &self.engine_nccl), ("--engine-dir", &dir)];
@@ -245,13 +245,13 @@ impl RunOptions {
         self.request_scoring("teacher.scores")
     }
 
-    /// The same, where `--choices` turns on this key.
+    /// Like `request`, but `--choices` enables `key`.
     pub(super) fn request_scoring(&self, key: &str) -> RunRequest {
         let environment = std::env::var("QUORUM_SET").unwrap_or_default();
         let mut set: Vec<String> =
             environment.split(';').map(str::trim).filter(|s| !s.is_empty()).map(str::to_owned).collect();
         let text = |key: &str, value: &str| format!("{key}={}", toml::Value::from(value));
-        // Weaker than every setting.
+        // Insert these first, so that every other setting overrides them.
         set.splice(0..0, self.recipe.iter().map(|name| text("recipe", name)).chain(self.short_answer_settings()));
         set.extend(self.preset.iter().map(|name| text("preset", name)));
         for (key, path) in [("model.path", &self.model), ("data.train", &self.data), ("data.test", &self.test)] {

@@ -1,4 +1,4 @@
-//! `coordinator plan`: prints what a run will need and what is wrong with it. Status 1 if anything keeps it from starting.
+//! `coordinator plan`: prints a run's resource needs and problems. Exits with 1 if the run could not start.
 
 use super::options::RunOptions;
 use crate::show::columns;
@@ -22,7 +22,7 @@ pub struct PlanOptions {
 
 pub(super) fn run(run: &RunOptions, options: &PlanOptions) -> anyhow::Result<ExitCode> {
     let workers = options.workers.unwrap_or(run.workers);
-    // A machine that is described is not this one.
+    // `--device` may describe another machine's GPUs instead of naming local ones.
     let described = run.device.first().and_then(|text| Gpus::read(text)).filter(|_| run.device.len() == 1);
     let mut devices = run.devices();
     if let Some(gpus) = &described {

@@ -1,4 +1,4 @@
-//! What sub-commands say on stdout.
+//! Printing sub-command results to stdout.
 
 use std::io::Write;
 
@@ -7,7 +7,7 @@ pub(super) fn show(text: &str) -> anyhow::Result<()> {
     styled(&quorum_cluster::foreign::inert(text))
 }
 
-/// Prints text with colours of our own. A reader that has had enough (`| head`) is no error.
+/// Prints text unescaped, so that our own colour codes work. A broken pipe (`| head`) is not an error.
 pub(super) fn styled(text: &str) -> anyhow::Result<()> {
     match std::io::stdout().lock().write_all(text.as_bytes()) {
         Err(e) if e.kind() != std::io::ErrorKind::BrokenPipe => Err(e.into()),

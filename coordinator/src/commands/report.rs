@@ -1,4 +1,4 @@
-//! `coordinator report`: the page as one file with its data inside.
+//! `coordinator report`: the dashboard as a self-contained HTML file.
 
 use super::output::{Inputs, Output};
 use super::view::source;

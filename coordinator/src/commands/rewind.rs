@@ -1,4 +1,4 @@
-//! `coordinator rewind`: takes back the steps behind the newest checkpoint, where a learner cannot replay them to the same bits.
+//! `coordinator rewind`: discards the steps after the newest checkpoint, for when a learner cannot replay them bit for bit.
 
 use super::at_rest::opened;
 use anyhow::anyhow;
@@ -23,11 +23,11 @@ pub(super) fn rewind(dir: &Path, older: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Makes the run in `dir` end with its newest checkpoint or the `older` one before it; without such, at its start. Returns the steps that stay and those that went. The groups of the
-/// first that went stay: they were sampled by weights that are still the run's.
+/// Rewinds the run in `dir` to its newest checkpoint, the one before it if `older`, or its start if there is none. Returns the numbers of steps
+/// retained and discarded. The first discarded step keeps its groups, because the weights that sampled them are still part of the run.
 ///
 /// # Errors
-/// There is no run, a coordinator drives it, that checkpoint is damaged or gone, or its ledger cannot be written.
+/// Fails if there is no run, a coordinator is running it, the checkpoint is damaged or missing, or the ledger cannot be written.
 pub async fn take_back(dir: &Path, older: bool) -> anyhow::Result<(u64, u64)> {
     let place = RunDir::open(dir)?;
     let (history, _) = opened(dir)?;
@@ -41,7 +41,7 @@ pub async fn take_back(dir: &Path, older: bool) -> anyhow::Result<(u64, u64)> {
     let kept = to.map_or(0, |row| row.steps);
     let gone = history.committed() - kept;
     if gone > 0 {
-        // Later ones would be taken for a sign that the ledger is an old copy.
+        // Remove later checkpoints, which would make the ledger look like a stale copy.
         place.remove_unnamed_checkpoints(named.get(usize::from(older)..).unwrap_or_default());
         place.remove(REPORT);
         place.rewrite_metrics(history.steps.get(..kept as usize).unwrap_or_default())?;

@@ -32,13 +32,13 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Exit status after SIGUSR1: the batch system starts the job again.
 const AGAIN: u8 = 75;
-/// Exit status of a run that its sentinel ended; that of `coordinator probe` where a run could not learn.
+/// Exit status of a run halted by its sentinel. `coordinator probe` uses the same status for hopeless training.
 pub(super) const HALTED: u8 = 3;
-/// In place of the number of a signal: `--answers-only` has stopped the run.
+/// A pseudo signal number, meaning that `--answers-only` stopped the run.
 const ANSWERED: u8 = u8::MAX;
 const PARTIAL: &str =
     "rollout.partial: responses continue with the newest weights available, so the run is not bitwise reproducible";
-/// Between two looks at how far the run is.
+/// Interval between polls of the run's status.
 const GLANCE: Duration = Duration::from_millis(200);
 
 pub(super) fn run(options: RunOptions) -> anyhow::Result<ExitCode> {
@@ -50,7 +50,7 @@ pub(super) fn block_on<T>(run: impl Future<Output = anyhow::Result<T>>) -> anyho
     let runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(run);
-    // Whatever still waits on a lost connection must not hold the process.
+    // Tasks still waiting on a lost connection must not keep the process alive.
     runtime.shutdown_timeout(Duration::from_millis(500));
     result
 }
@@ -64,7 +64,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         request.resume = begun(&request)?;
     }
     from_mirror(options, &mut request).await?;
-    // From the very start: by default the signal would end the process.
+    // Install the handler early, because SIGUSR1 terminates the process by default.
     let mut give_back = signal(SignalKind::user_defined1())?;
     let config = configuration(&request)?;
     if let Some(line) = lacking(&config) {
@@ -79,7 +79,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     let place = mirror::wanted(&config.run.mirror).context("run.mirror")?;
     let config = options.fetched(config, true)?;
     let mut sockets = bind(&config.cluster)?;
-    // A voter that cannot be used is no reason to begin a run.
+    // Validate the voters before creating the run.
     let is_new = config.teacher.has_voters() && request.resume.is_none();
     let panel = is_new.then(|| Panel::of(&config, options)).transpose()?;
     let mut prepared = prepare(&request, config).await?;
@@ -146,7 +146,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     cut_short(end, signal, &dir, &resuming(&dir, options))
 }
 
-/// `notice`: the seconds that a preempted run has left.
+/// Timeout for the final copy to the mirror. `notice` is the time that a preempted run has left, in seconds.
 fn time_for_last_copy(over: bool, notice: Option<f64>) -> Duration {
     match notice {
         Some(seconds) => Duration::try_from_secs_f64(seconds).unwrap_or_default().max(FAREWELL),
@@ -155,7 +155,7 @@ fn time_for_last_copy(over: bool, notice: Option<f64>) -> Duration {
     }
 }
 
-/// Ends this process if the run's owner stalls; `again` goes on with the run.
+/// Starts a watchdog that ends this process if the run's owner task stalls. `again` is the command to resume with.
 pub(super) fn watch_over(run: &Handle, config: &RunConfig, again: &str) -> anyhow::Result<Watchdog> {
     let seconds = config.cluster.stall_seconds;
     let error = format!(
@@ -165,7 +165,7 @@ pub(super) fn watch_over(run: &Handle, config: &RunConfig, again: &str) -> anyho
     Watchdog::start(run.ticks(), seconds, error).context("cannot start the watchdog")
 }
 
-/// Whether the flags fit the run, and the processes that are to be started here.
+/// Checks the flags against the configuration and the local processes to be started.
 fn check_flags(options: &RunOptions, config: &RunConfig) -> anyhow::Result<()> {
     options.check_engines(config)?;
     ensure!(
@@ -182,7 +182,7 @@ fn check_flags(options: &RunOptions, config: &RunConfig) -> anyhow::Result<()> {
     }
 }
 
-/// Says how a run ended that is not complete; `again` goes on with it. Of one that was given up the report has said it.
+/// Reports why a run ended early and returns the exit code. `again` is the command to resume with. A halt is already explained in the report.
 fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Result<ExitCode> {
     match end {
         RunEnd::Complete => Ok(ExitCode::SUCCESS),
@@ -207,7 +207,7 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
     }
 }
 
-/// The command that goes on with the run, with processes of its own if it had them.
+/// The command to resume the run, with the same worker and device flags.
 fn resuming(dir: &RunDir, options: &RunOptions) -> String {
     let only = if options.answers_only { " --answers-only" } else { "" };
     let word = |word: &String| if word.starts_with("--") { word.clone() } else { shell::word(word).into_owned() };
@@ -215,7 +215,7 @@ fn resuming(dir: &RunDir, options: &RunOptions) -> String {
     format!("coordinator resume {} --workers {}{places}{only}", shell::path(dir.path()), options.workers)
 }
 
-/// The directory of the run that `--continue` goes on with; none if it must be started.
+/// The directory of the run that `--continue` resumes; `None` if the run has not started yet.
 pub(super) fn begun(request: &RunRequest) -> anyhow::Result<Option<PathBuf>> {
     let config = configuration(request)?;
     let dir = PathBuf::from(&config.run.dir);
@@ -244,13 +244,13 @@ async fn from_mirror(options: &RunOptions, request: &mut RunRequest) -> anyhow::
     Ok(())
 }
 
-/// The copy in a bucket.
+/// Starts mirroring the run to a bucket.
 async fn mirror_to(place: Bucket, prepared: &Prepared) -> anyhow::Result<Mirror> {
     let keep = prepared.material.config.checkpoint.keep;
     Ok(Mirror::start(place, &prepared.dir, &prepared.run_id, prepared.epoch, keep).await?)
 }
 
-/// The last words of a finished run: a table, or one more line for programs.
+/// Prints a finished run's report as a table, or as a JSON line.
 fn conclude(report: &Report, style: Style) {
     match style {
         Style::Json => say(&serde_json::json!({"event": "report", "report": report}).to_string()),
@@ -264,7 +264,7 @@ pub(super) fn complete(prepared: &Prepared) -> bool {
     state.phase() == quorum_scheduler::Phase::Complete
 }
 
-/// Waits for the end of the run, a signal, or with `answers_only` for the teacher's answers; with the signal's number and the time of SIGUSR1.
+/// Waits for the run's end, a signal or, with `answers_only`, the teacher's answers. Also returns the signal number and the time of SIGUSR1.
 async fn wait(
     handle: &Handle,
     give_back: &mut Signal,
@@ -288,7 +288,7 @@ async fn wait(
     Ok((handle.ended().await, number, None))
 }
 
-/// Returns once the run's status says that it is enough.
+/// Polls the run's status until `enough` returns true.
 async fn until(run: &Handle, enough: impl Fn(&Value) -> bool) {
     while !enough(&run.status().await.unwrap_or_default()) {
         tokio::time::sleep(GLANCE).await;

@@ -25,23 +25,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time for children to leave by themselves after the run, and for the last copy of one that is not complete.
+/// Grace period for children to exit after the run, and the timeout for the final mirror copy of an incomplete run.
 pub(super) const FAREWELL: Duration = Duration::from_secs(5);
-/// Bytes a second.
+/// Assumed write speed of a slow disk, in bytes per second.
 const SLOW_DISK: u64 = 50_000_000;
 
-/// What runs beside the run's owner.
+/// The services that run alongside the run's owner task.
 pub(super) struct Running {
     pub handle: Handle,
     server: Server,
     launcher: Option<Launcher>,
     trace: Option<Arc<Trace>>,
     hook: Option<Arc<Hook>>,
-    /// Whether workers stay for another run, so that those started here do not end by themselves.
+    /// Whether another run follows, in which case local workers do not exit by themselves.
     followed: bool,
 }
 
-/// Starts everything.
+/// Starts the run, its servers, its observers and its child processes.
 pub(super) fn begin(
     options: &RunOptions,
     traces: &trace::Wanted,
@@ -55,7 +55,7 @@ pub(super) fn begin(
     show_start(&progress, &prepared, grpc, http);
     let Prepared { material, ledger, dir, recovery, run_id, epoch, .. } = prepared;
     let weights = WeightStore::new(material.config.rollout.max_lag);
-    // Children are found before the run starts: a missing one is no reason to begin.
+    // Locate the child executables first, so that a missing one fails before the run starts.
     let launches = match options.workers {
         0 => Vec::new(),
         n if material.sample_only.is_some() => launcher::plan_workers(&wanted(options, &material, grpc, n))?,
@@ -120,7 +120,7 @@ fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: 
     }
 }
 
-/// Processes of other machines find the run by this file: it is there once nothing else can fail.
+/// Writes the endpoints file, through which remote processes find the run. Called last, once startup can no longer fail.
 fn announce(dir: &RunDir, material: &Material, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
     let cluster = &material.config.cluster;
     let endpoints = serde_json::json!({
@@ -129,14 +129,14 @@ fn announce(dir: &RunDir, material: &Material, grpc: SocketAddr, http: SocketAdd
         "url": url(cluster, grpc, &quorum_cluster::os::hostname()),
         "pid": std::process::id(),
     });
-    // Of a run that goes on although its sentinel had ended it.
+    // Remove the stale report of a run that resumes after its sentinel halted it.
     dir.remove(REPORT);
     material.within.iter().try_for_each(|whole| replace(whole, ENDPOINTS, &format!("{endpoints}\n")))?;
     Ok(dir.write(ENDPOINTS, &format!("{endpoints}\n"))?)
 }
 
 impl Running {
-    /// Lets members hear of the end and leave, ends the children, stops the servers.
+    /// Gives members time to learn that the run ended and leave, then stops the children and the servers.
     pub async fn end(self, end: &RunEnd) {
         let told = matches!(end, RunEnd::Complete | RunEnd::Failed(_) | RunEnd::Halted(_));
         let patience = if told { FAREWELL } else { Duration::ZERO };
@@ -209,7 +209,7 @@ fn wanted(options: &RunOptions, material: &Material, grpc: SocketAddr, workers: 
     }
 }
 
-/// Children write files that nobody has to look at: they say more than the coordinator's default.
+/// Children log to files rather than the terminal, so they default to `info` instead of `warn`.
 fn child_log(own: &LogSpec) -> LogSpec {
     let filter = own.filter.as_deref().filter(|f| *f != "warn").unwrap_or("info");
     LogSpec { filter: Some(filter.to_owned()), ..own.clone() }
@@ -228,7 +228,7 @@ fn url(cluster: &ClusterSection, grpc: SocketAddr, any: &str) -> String {
     format!("{scheme}://{host}:{}", grpc.port())
 }
 
-/// Shows events, and has children killed that are not heard of any more.
+/// Forwards events to the progress display, mirror, trace and hook, and has unresponsive children killed.
 struct Watch {
     progress: Arc<Progress>,
     tell: Hung,
@@ -259,7 +259,7 @@ impl Observer for Watch {
     }
 }
 
-/// Tells the run what happens to its children.
+/// Returns a callback that forwards child process events to the run.
 fn reporter(handle: Handle, observer: Arc<dyn Observer>) -> impl Fn(ChildEvent) + Send + 'static {
     let runtime = tokio::runtime::Handle::current();
     move |event| match event {

@@ -18,7 +18,7 @@ use quorum_store::rundir::ENDPOINTS;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Least default deadline of a lease. The usual one counts generated tokens, but the time of a short answer goes into its images.
+/// Minimum default lease deadline. The normal default scales with generated tokens, but short answers spend their time on the images.
 const LEASE_SECONDS: f64 = 3600.0;
 
 pub(super) fn sample(options: &RunOptions, kind: SampleOnly, within: Option<PathBuf>) -> anyhow::Result<()> {
@@ -64,7 +64,7 @@ async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
     let end = running.handle.ended().await;
     running.end(&end).await;
     dir.remove(ENDPOINTS);
-    // Whoever looks there waits for the next address.
+    // Remove the parent's endpoints file too, so that members wait for the next run's address.
     let _ = material.within.as_ref().map(|whole| std::fs::remove_file(whole.join(ENDPOINTS)));
     progress.close();
     match end {
@@ -74,7 +74,7 @@ async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
     }
 }
 
-/// The last line of each log, because the logs go with their directory.
+/// The last line of each log, for the error message, because the logs are deleted with their directory.
 fn last_words(logs: &Path) -> String {
     let mut files: Vec<PathBuf> = std::fs::read_dir(logs).into_iter().flatten().flatten().map(|e| e.path()).collect();
     files.sort();

@@ -11,13 +11,13 @@ use quorum_core::config::{
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// A directory that goes with the process's interest in it.
+/// A temporary directory that is removed on drop.
 pub(super) struct Scratch(pub PathBuf);
 
 impl Scratch {
-    /// Of the command `name`. It is not made yet.
+    /// Chooses a path for the command `name`, without creating the directory.
     pub fn new(name: &str) -> Self {
-        // Containers give the same process number again, and what was killed may have left its directory.
+        // Add the time, because containers reuse pids and a killed process may have left its directory behind.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         Self(std::env::temp_dir().join(format!("quorum-{name}-{}-{now}", std::process::id())))
     }
@@ -25,7 +25,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // What cannot be removed lies where temporary files do.
+        // Best effort: anything left over is in the system's temporary directory.
         for _ in 0..50 {
             // An interrupted export may still be writing.
             if std::fs::remove_dir_all(&self.0).is_ok() || !self.0.exists() {
@@ -36,7 +36,7 @@ impl Drop for Scratch {
     }
 }
 
-/// Addresses of its own on this machine, and the deadlines that were asked for.
+/// Cluster settings with free loopback ports, and the deadlines and limits of `given`.
 pub(super) fn cluster(given: &ClusterSection) -> ClusterSection {
     ClusterSection {
         listen: "127.0.0.1:0".into(),
@@ -51,12 +51,12 @@ pub(super) fn cluster(given: &ClusterSection) -> ClusterSection {
     }
 }
 
-/// What a run in `dir` is called by, with the seed that was asked for.
+/// The `run` section for a run in `dir`, with the seed of `given`.
 pub(super) fn section(given: &RunConfig, dir: &Path, steps: u64) -> RunSection {
     RunSection { seed: given.run.seed, steps, epochs: 0.0, dir: dir.display().to_string(), ..RunSection::default() }
 }
 
-/// The data of prompts that `write_parquet` wrote as they are to be shown; limits, suffix and paraphrases are those given.
+/// Data settings for fully rendered prompts written by `write_parquet`. Limits, suffix and paraphrases come from `given`.
 pub(super) fn written(given: &DataSection, data: &Path, images: bool) -> DataSection {
     DataSection {
         train: data.display().to_string(),
@@ -66,7 +66,7 @@ pub(super) fn written(given: &DataSection, data: &Path, images: bool) -> DataSec
         response_column: "none".into(),
         id_column: "none".into(),
         image_placement: ImagePlacement::AsWritten,
-        // Questions are written as the template shows them.
+        // The template was applied before the questions were written.
         template: "{question}".into(),
         answer_form: AnswerForm::AsWritten,
         train_labels: String::new(),
@@ -84,7 +84,7 @@ pub(super) fn without_learning(given: &RunConfig, dir: &Path, steps: u64) -> Run
     c.rollout = RolloutSection {
         max_new_tokens: given.rollout.max_new_tokens,
         max_prompt_tokens: given.rollout.max_prompt_tokens,
-        // The deadline of a program that reads answers.
+        // Also the timeout of the answer extraction program.
         reward_seconds: given.rollout.reward_seconds,
         ..RolloutSection::default()
     };
@@ -96,14 +96,14 @@ pub(super) fn without_learning(given: &RunConfig, dir: &Path, steps: u64) -> Run
     c.train.freeze.clear();
     c.train.lora = LoraSection::default();
     c.checkpoint = CheckpointSection::default();
-    // Nothing collapses where nothing is learned.
+    // Without training, there is no collapse to detect.
     c.sentinel = SentinelSection::default();
     c.learner.ranks = 1;
     c.cluster = cluster(&given.cluster);
     c
 }
 
-/// The same for a run that asks each question as an evaluation does, and has no steps.
+/// Like `without_learning`, for a run that has no steps and only evaluates.
 pub(super) fn without_steps(given: &RunConfig, dir: &Path) -> RunConfig {
     let mut c = without_learning(given, dir, 0);
     c.data.train_labels.clear();
@@ -111,16 +111,16 @@ pub(super) fn without_steps(given: &RunConfig, dir: &Path) -> RunConfig {
     c
 }
 
-/// The configuration as text. Members would refuse what does not fit together: it is found out here.
+/// Serialises the configuration to TOML and validates it, so that errors surface here rather than in the members.
 ///
 /// # Errors
-/// Every mistake.
+/// Lists every invalid setting.
 pub(super) fn checked(config: &RunConfig) -> Result<String, ConfigError> {
     let text = to_toml(config)?;
     from_toml(&text, "the run that asks").map(|_| text)
 }
 
-/// Does a long piece of work; a signal ends the wait for it, so that what lies in the scratch directory is removed.
+/// Runs blocking `work`, but returns early on a stop signal, so that scratch directories are still cleaned up.
 pub(super) fn unless_stopped<T: Send + 'static>(
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
@@ -137,7 +137,7 @@ pub(super) fn unless_stopped<T: Send + 'static>(
     done
 }
 
-/// What a part has written.
+/// Reads a JSON file, naming its path in errors.
 pub(super) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     serde_json::from_slice(&text).with_context(|| path.display().to_string())

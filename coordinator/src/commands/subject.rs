@@ -16,7 +16,7 @@ pub(super) struct Subject {
     request: RunRequest,
     choices: Option<PathBuf>,
     run_dir: Option<PathBuf>,
-    /// Of the run's checkpoint; the newest by default.
+    /// The step of the run's checkpoint; `None` for the newest.
     step: Option<u64>,
     audience: Audience,
 }
@@ -93,7 +93,7 @@ impl Subject {
     }
 }
 
-/// The run's configuration, with what is said of test data and evaluation.
+/// The run's configuration, with the request's overrides for test data and evaluation.
 fn of_run(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunConfig> {
     RunDir::check(run_dir)?;
     let set: Vec<String> = request.set.iter().flat_map(|set| laid_out(set)).collect();
@@ -107,11 +107,11 @@ fn of_run(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunConfig> {
     Ok(config)
 }
 
-/// A setting; a layout of data as the keys that it stands for, because a run has them all already.
+/// Expands `data.preset=NAME` into its keys, because a resolved configuration already sets them all. Other settings pass through.
 fn laid_out(set: &str) -> Vec<String> {
     let layout = set.strip_prefix("data.preset=").map(|name| preset(name.trim()));
     let Some(layout) = layout.filter(|keys| !keys.is_empty()) else { return vec![set.to_owned()] };
-    // What the new layout does not name is not that of the run's data, either.
+    // Keys that the preset does not set revert to their defaults, not to the run's values.
     let usual = DataSection::default();
     let before = [
         ("question_column", usual.question_column),

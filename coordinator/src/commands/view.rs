@@ -1,4 +1,4 @@
-//! `coordinator view`: the page over a run directory, without a coordinator.
+//! `coordinator view`: serves the dashboard for a run directory, without a coordinator.
 
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::listen::{Listener, Purpose};
@@ -12,21 +12,21 @@ use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Runs on one page: more colours cannot be told apart.
+/// Maximum runs on one page, limited by the number of distinguishable colours.
 const MOST: usize = 6;
 
-/// What a run directory holds, and the questions of the run as far as they are there.
+/// The contents of a run directory, and the run's questions if they are available.
 pub(super) struct Looked {
     pub history: History,
     pub recovery: Recovery,
-    /// With the votes of the teacher, if the run has one.
+    /// Includes the teacher's votes, if the run has a teacher.
     pub material: Arc<Material>,
     /// Why questions and images are not shown.
     pub note: Option<String>,
 }
 
-/// Looks at a run directory with its data, which is at `data` or where the run had it; without it, that is said. `labels`: answers of the training
-/// questions, if they are in another file than the run says.
+/// Loads a run directory and its training data, printing a note if the data is missing. `data` and `labels` override the run's
+/// `data.train` and `data.train_labels`.
 pub(super) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -> anyhow::Result<Looked> {
     let (history, mut config) = super::at_rest::opened(run_dir)?;
     if let Some(data) = data {
@@ -36,7 +36,7 @@ pub(super) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -
         config.data.train_labels = labels.display().to_string();
     }
     let mut recovery = recover(&history, supervised_per_step(&config))?;
-    // Records that the run set aside are not known here, and would be in the digest.
+    // The digest is comparable only if the run skipped no rows, because those are not known here.
     let whole = history.meta.get("set_aside").is_some_and(|n| n == "0");
     let seen = history.meta.get("data_shown").filter(|_| whole);
     let (material, gone) = looked_at(config, seen.map(String::as_str))?;
@@ -50,12 +50,12 @@ pub(super) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -
     Ok(Looked { history, recovery, material: Arc::new(material), note })
 }
 
-/// A run directory as the page wants it. Without its data everything but questions and images is shown.
+/// Loads a run directory as a dashboard source. If its data is missing, everything but questions and images is shown.
 pub(super) fn source(run_dir: &Path, data: Option<&Path>) -> anyhow::Result<Arc<Source>> {
     source_of(run_dir, look(run_dir, data, None)?)
 }
 
-/// The same of a directory that was looked at.
+/// Like `source`, for a directory that is already loaded.
 pub(super) fn source_of(run_dir: &Path, looked: Looked) -> anyhow::Result<Arc<Source>> {
     let Looked { history, recovery, material, note } = looked;
     let questions: u32 = history.meta.get("test_rows").and_then(|n| n.parse().ok()).unwrap_or(0);

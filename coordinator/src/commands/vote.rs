@@ -1,4 +1,4 @@
-//! `coordinator vote`: the vote that a run would take, on groups of responses of your own.
+//! `coordinator vote`: applies a run's majority vote to user-supplied groups of responses.
 
 use super::lines::each;
 use anyhow::{Context, bail};
@@ -7,12 +7,12 @@ use quorum_core::vote::{VoteRule, vote_with};
 use serde_json::Value;
 use std::path::Path;
 
-/// Each group with the answers taken out of its responses and the record of their vote.
+/// Prints each group with its extracted answers and vote record.
 pub(super) fn groups(file: &Path, rule: &VoteRule) -> anyhow::Result<()> {
     each(file, |line| voted(line, rule))
 }
 
-/// The line with `extracted` (one entry a response, null where there is no answer) and `vote`.
+/// Adds `extracted` (one entry per response, null if it has no answer) and `vote` to the line.
 fn voted(line: &Value, rule: &VoteRule) -> anyhow::Result<Value> {
     let mut out =
         line.as_object().context("the line is not a JSON object; write one object with \"responses\" a line")?.clone();

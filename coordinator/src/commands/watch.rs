@@ -1,5 +1,5 @@
-//! `coordinator status --watch`: the run once a second until it ends. On a terminal a screen that is redrawn in place; in a pipe a line when something
-//! changed.
+//! `coordinator status --watch`: polls the run once a second until it ends. It redraws the screen on a terminal; in a pipe it prints a line when something
+//! changes.
 
 use super::asking::Asking;
 use crate::show::{news, screen, sentence};
@@ -11,9 +11,9 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// Questions without an answer, one after the other, after which the coordinator is gone.
+/// Number of consecutive failed polls after which the coordinator is considered gone.
 const TRIES: u32 = 3;
-/// Size of a terminal that does not tell it.
+/// Fallback terminal size, in rows and columns.
 const USUAL: (u16, u16) = (24, 80);
 
 /// Whether stdout can be redrawn.
@@ -21,7 +21,7 @@ pub(super) fn on_terminal() -> bool {
     std::io::stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|t| t != "dumb")
 }
 
-/// The screen as it fits the terminal.
+/// Renders the status to fit the terminal.
 pub(super) fn fitting(status: &Value) -> Vec<String> {
     let (rows, columns) = console::Term::stdout().size_checked().unwrap_or(USUAL);
     screen(status, columns.into(), usize::from(rows).saturating_sub(1))
@@ -30,7 +30,7 @@ pub(super) fn fitting(status: &Value) -> Vec<String> {
 pub(super) fn watch(asking: &Asking) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let result = runtime.block_on(follow(asking.clone()));
-    // A question may still wait for its answer.
+    // Do not wait for a status request that is still in flight.
     runtime.shutdown_background();
     result
 }
@@ -76,7 +76,7 @@ async fn follow(asking: Asking) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// What was shown, and where.
+/// The output mode and the last status shown.
 struct View {
     terminal: bool,
     last: Option<Value>,
@@ -86,13 +86,13 @@ impl View {
     fn open() -> Self {
         let terminal = on_terminal();
         if terminal {
-            // The alternate screen without a cursor: what stood there comes back.
+            // Switch to the alternate screen and hide the cursor. The original content is restored on drop.
             print(b"\x1b[?1049h\x1b[?25l");
         }
         Self { terminal, last: None }
     }
 
-    /// Shows a status. False if nobody reads any more.
+    /// Shows a status. Returns false if stdout is closed.
     fn show(&mut self, status: Value) -> bool {
         let shown = if self.terminal {
             let lines = fitting(&status).iter().map(|line| format!("{line}\x1b[K\r\n")).collect::<String>();
@@ -111,7 +111,7 @@ impl View {
     }
 
     fn state(&self) -> &str {
-        // A coordinator that says nothing of it is an older one, and runs.
+        // Older coordinators report no state, so assume that they are running.
         match self.text("state") {
             "" => "running",
             state => state,
@@ -121,7 +121,7 @@ impl View {
     fn ended(&self, state: &str) -> String {
         let dir = quorum_core::shell::word(self.text("run_dir"));
         match self.text("reason") {
-            // It says itself how to go on.
+            // The reason for a halt already explains how to resume.
             reason if state == "halted" => reason.to_owned(),
             "" => format!("the run was {state}; resume with: coordinator resume {dir}"),
             reason => format!("the run {state}: {reason}; resume with: coordinator resume {dir}"),
@@ -133,14 +133,14 @@ impl Drop for View {
     fn drop(&mut self) {
         if self.terminal {
             print(b"\x1b[?25h\x1b[?1049l");
-            // What was seen last stays in sight.
+            // Reprint the last status, so that it stays visible.
             let lines = self.last.as_ref().map(fitting).unwrap_or_default();
             print(lines.iter().map(|line| format!("{line}\n")).collect::<String>().as_bytes());
         }
     }
 }
 
-/// False if nobody reads any more.
+/// Writes to stdout. Returns false if it is closed.
 fn print(bytes: &[u8]) -> bool {
     let mut out = std::io::stdout().lock();
     out.write_all(bytes).and_then(|()| out.flush()).is_ok()

@@ -20,7 +20,7 @@ use rows::Row;
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
-/// In the work directory.
+/// Name of the run directory inside the work directory.
 const RUN: &str = "run";
 
 #[derive(Debug, Clone, Args)]
@@ -50,7 +50,7 @@ pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Resul
     ensure!(!config.model.path.is_empty(), "give a model: --model MODEL, or coordinator answer RUN_DIR");
     ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
     config.data.test.clear();
-    // Answers have a column of questions, so they would look like another split of the folder.
+    // The output has a question column, so inside the data folder it would be read as another split.
     let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
     let output = TableFile::new(&options.to, &subject.inputs(&config).data(folder))?;
     let config = run.fetched(config, false)?;
@@ -82,7 +82,7 @@ pub(super) fn rows_of(subruns: &Subruns, given: &RunConfig, samples: u32, work: 
     rows::load(&dir)
 }
 
-/// Makes and locks the work directory of a `command`. It is removed in the end, so it must not hold anything of the user's.
+/// Creates and locks the work directory of `command`. It is deleted afterwards, so it must not contain user files.
 pub(super) fn claim(work: &Path, command: &str) -> anyhow::Result<File> {
     let mark = work.join(format!("{command}.lock"));
     let foreign = !mark.exists() && fs::read_dir(work).is_ok_and(|mut entries| entries.next().is_some());

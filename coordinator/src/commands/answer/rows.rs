@@ -1,4 +1,4 @@
-//! One result for each input row. The run that holds the data joins it with the ledger, and leaves the rows in its directory for the command.
+//! One result per input row. The sample-only run joins its data with the ledger and saves the rows in its directory for the command to load.
 
 use crate::commands::output::table::Column;
 use crate::commands::scratch::read_json;
@@ -20,7 +20,7 @@ const FILE: &str = "answers.json";
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Row {
-    /// In the input, counted from 0.
+    /// Zero-based index in the input.
     pub row: u64,
     pub id: Option<String>,
     /// Names of the images, separated by `; `.
@@ -33,14 +33,14 @@ pub(crate) struct Row {
     /// The most frequent sampled answer, unless there is a tie, and its share of all samples.
     pub vote: Option<String>,
     pub agreement: Option<f64>,
-    /// Where choices were scored: the probability of the answer, and those of the likeliest choices by name.
+    /// If choices were scored: the answer's probability, and the probabilities of the likeliest choices by name.
     pub probability: Option<f64>,
     pub probabilities: Option<serde_json::Value>,
     /// Why the response or the vote is missing.
     pub error: Option<String>,
 }
 
-/// The columns that say which row of the input a result is about.
+/// The columns that identify a result's input row.
 pub(crate) fn input_columns<R: AsRef<Row>>() -> Vec<(&'static str, Column<'static, R>)> {
     vec![
         ("row", Column::Whole(|r| r.as_ref().row)),
@@ -56,7 +56,7 @@ impl AsRef<Self> for Row {
     }
 }
 
-/// Those of the file that `answer` writes.
+/// The columns of the file that `answer` writes.
 pub(super) fn columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Column<'static, Row>)> {
     let text = |of: fn(&Row) -> &Option<String>| Column::text(move |row| of(row).clone());
     let mut columns = input_columns();
@@ -72,7 +72,7 @@ pub(super) fn columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Column<'s
     columns
 }
 
-/// By way of the text, so that no digits are made up.
+/// Converts to `f64` via the decimal text, to avoid spurious digits.
 pub(crate) fn wide(p: f32) -> Option<f64> {
     p.to_string().parse().ok()
 }
@@ -87,7 +87,7 @@ pub(crate) fn save(material: &Material, history: &History, dir: &RunDir) -> anyh
         let row = rows.get_mut(&answered.row).with_context(|| format!("the data has no row {}", answered.row))?;
         let graded: Graded = serde_json::from_str(&answered.outcome)?;
         if graded.tokens == 0 {
-            // The stand-in for a prompt that failed.
+            // Placeholder for a failed prompt.
             continue;
         }
         if answered.purpose == Purpose::EvalGreedy.name() {

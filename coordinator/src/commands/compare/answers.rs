@@ -1,4 +1,4 @@
-//! A model's answers as a file with the columns of `coordinator answer`: made once, given by the user, or taken from the pseudo-labels.
+//! A model's answers as a file in the format of `coordinator answer`: generated once, supplied by the user, or taken from the pseudo-labels.
 
 use super::{read_lines, write_lines};
 use crate::commands::answer::rows::Row;
@@ -13,10 +13,10 @@ use std::fs;
 use std::path::Path;
 
 const FORMAT: &str = "a line of `coordinator answer --to FILE.jsonl`";
-/// Columns of votes and scores, which free greedy answers lack.
+/// Vote and score columns, which free-form greedy answers lack.
 const OPTIONAL: [&str; 4] = ["vote", "agreement", "probability", "probabilities"];
 
-/// The first pseudo-label of each training row that has one. In a run that `pools`, the teacher's own answers are none.
+/// The first pseudo-label of each training row that has one. If the run `pools`, the teacher's raw answers do not count.
 pub(super) fn pseudo_labels(history: &History, pools: bool) -> anyhow::Result<BTreeMap<u64, String>> {
     let mut labels = BTreeMap::new();
     for row in history.lessons().filter(|row| row.version == 0) {
@@ -28,7 +28,7 @@ pub(super) fn pseudo_labels(history: &History, pools: bool) -> anyhow::Result<BT
     Ok(labels)
 }
 
-/// The answers in `file`. If it does not exist, `answer` makes them in a work directory that stays until they are complete.
+/// Loads the answers in `file`. If it is missing, `answer` generates them in a work directory that is kept until they are complete.
 pub(super) fn kept(file: &Path, answer: impl FnOnce(&Path) -> anyhow::Result<Vec<Row>>) -> anyhow::Result<Vec<Row>> {
     if file.is_file() {
         return read_lines(file, FORMAT).context("remove the damaged file to answer again");
@@ -64,7 +64,7 @@ pub(super) fn unanswered(record: &Record, root: &Path) -> Row {
     Row { row: record.row, id: record.id.clone(), image, question, ..Row::default() }
 }
 
-/// The user's file, if it answers these records. Which model answered cannot be checked.
+/// Loads the user's file and checks that it answers these records. Which model answered cannot be checked.
 pub(super) fn given(file: &Path, records: &[Record], root: &Path, rule: &VoteRule) -> anyhow::Result<Vec<Row>> {
     let rows: Vec<Row> = read_lines(file, FORMAT)?;
     let (by_row, file): (HashMap<u64, &Row>, _) = (rows.iter().map(|row| (row.row, row)).collect(), file.display());
@@ -77,7 +77,7 @@ pub(super) fn given(file: &Path, records: &[Record], root: &Path, rule: &VoteRul
             root.display()
         );
     }
-    // They would all count as wrong, and flatter the trained model.
+    // Responses without an extracted answer would all count as wrong and inflate the trained model's gain.
     let unread =
         |row: &&Row| row.answer.is_none() && row.response.as_ref().is_some_and(|text| rule.answer(text).is_some());
     ensure!(

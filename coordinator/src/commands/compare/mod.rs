@@ -1,4 +1,4 @@
-//! `coordinator compare`: whether a run's model got better, without labels. Both models answer, and somebody judges a random sample of the rows on
+//! `coordinator compare`: measures without labels whether a run's model improved. Both models answer, and a judge grades a random sample of the rows on
 //! which they differ. The statistics are in [`quorum_labels::comparison`].
 
 mod answers;
@@ -81,7 +81,7 @@ enum Source {
 }
 
 impl Source {
-    /// Finds out what is wrong with it before anything is answered.
+    /// Validates the source before any model answers.
     fn new(options: &CompareOptions, sides: &Sides) -> anyhow::Result<Self> {
         Ok(match (&options.csv, options.judge_url.as_ref().zip(options.judge_model.clone())) {
             (Some(path), _) => Self::Sheet(Sheet::new(path, &sides.inputs())?),
@@ -99,7 +99,7 @@ impl Source {
         }
     }
 
-    /// The sample with as many judgements as can be had now.
+    /// Returns the sample with all judgements that this source can provide now.
     fn judge(self, sample: Sample, conclude: Conclude) -> anyhow::Result<Sample> {
         match self {
             Self::Sheet(sheet) => sheet.exchange(sample),
@@ -125,7 +125,7 @@ pub(super) fn compare(run: &RunOptions, options: &CompareOptions) -> anyhow::Res
     super::print::show(&if options.json { serde_json::to_string_pretty(&result)? + "\n" } else { result.text() })
 }
 
-/// Makes and locks the folder of the run's comparisons.
+/// Creates and locks the run's comparisons folder.
 fn claim(run_dir: &Path) -> anyhow::Result<File> {
     let dir = run_dir.join(COMPARE);
     let lock = fs::create_dir_all(&dir).and_then(|()| File::create(dir.join("lock")));
@@ -137,12 +137,12 @@ fn claim(run_dir: &Path) -> anyhow::Result<File> {
     Ok(lock)
 }
 
-/// A name for whatever these parts determine.
+/// A short hash of `parts`, for use in file names.
 fn key(parts: &serde_json::Value) -> String {
     format!("{:.16}", blake3::hash(parts.to_string().as_bytes()).to_hex())
 }
 
-/// Replaces a file with JSON lines, whole or not at all.
+/// Atomically replaces a file with JSON lines.
 fn write_lines(path: &Path, lines: impl IntoIterator<Item = serde_json::Value>) -> anyhow::Result<()> {
     let (dir, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
     fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
@@ -150,7 +150,7 @@ fn write_lines(path: &Path, lines: impl IntoIterator<Item = serde_json::Value>) 
     Ok(quorum_store::rundir::replace(dir, &name, &text.concat())?)
 }
 
-/// Reads JSON lines, each of which is `what`.
+/// Reads JSON lines. `what` describes the expected line in error messages.
 fn read_lines<T: serde::de::DeserializeOwned>(path: &Path, what: &str) -> anyhow::Result<Vec<T>> {
     let text = fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let lines = text.trim_start_matches('\u{feff}').lines().enumerate().filter(|(_, line)| !line.trim().is_empty());

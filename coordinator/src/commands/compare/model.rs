@@ -1,4 +1,4 @@
-//! `eval`'s judge model in place of a person. It grades each answer alone, so their order cannot sway it.
+//! Judging with `eval`'s judge model instead of a person. Each answer is graded separately, so there is no position bias.
 
 use super::pairs::Pair;
 use super::sample::Sample;
@@ -12,7 +12,7 @@ use quorum_core::words::count;
 use quorum_labels::comparison::Judgement;
 use serde_json::{Value, json};
 
-/// For rows without a label. docs/compare.md publishes it.
+/// The judge's prompt for rows without a label, as published in docs/compare.md.
 fn unlabelled(question: &str, answer: &str) -> String {
     format!(
         "Question:\n{question}\n\nProposed answer:\n{answer}\n\nIs the proposed answer correct? Reply with one word: Yes or No."
@@ -41,7 +41,7 @@ fn ask(judge: &Judge, pair: &Pair) -> anyhow::Result<Result<Judgement, Undecided
     Ok(start.and_then(|start_right| Ok(Judgement { start_right, candidate_right: candidate? })))
 }
 
-/// Finishes the sample. A few rows without a verdict count as ties, which is said.
+/// Judges the remaining rows. A few rows without a verdict count as ties, with a warning.
 pub(super) fn judge(judge: Judge, mut sample: Sample) -> anyhow::Result<Sample> {
     let open: Vec<Pair> = sample.open_pairs().cloned().collect();
     tell(&format!("{} judges {}", judge.model, count(open.len() as u64, "row")));

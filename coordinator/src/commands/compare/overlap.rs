@@ -5,7 +5,7 @@ use quorum_core::config::DataSection;
 use quorum_data::{DataError, Dataset, ImageCheck, OpenOptions, Record};
 use std::collections::HashSet;
 
-/// The rows of `records` that share an image file with a training row or, if they have none, their question.
+/// The rows of `records` that share an image with a training row or, for text-only rows, the question.
 pub(super) fn trained_on(run: &RunConfig, records: &[Record]) -> Result<HashSet<u64>, DataError> {
     let questions = DataSection { answer_column: "none".into(), response_column: "none".into(), ..run.data.clone() };
     let options = OpenOptions { check: ImageCheck::Header, ..OpenOptions::from(&questions).lazy() };

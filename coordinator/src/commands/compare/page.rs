@@ -1,4 +1,4 @@
-//! The judging page: a loopback server that shows one row at a time. Nothing that it sends tells which side is which model.
+//! The judging page: a loopback server that shows one row at a time. No response reveals which model is on which side.
 
 use super::pairs::Choice;
 use super::sample::Sample;
@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 const USUAL: &str = "127.0.0.1:7079";
-/// The page closes when nobody has used it for so long.
+/// The server shuts down after this long without a request.
 const IDLE: Duration = Duration::from_secs(4 * 3600);
 /// Time for the result to reach the browser.
 const FAREWELL: Duration = Duration::from_secs(3);
@@ -35,7 +35,7 @@ const FILES: [(&str, &str, &str); 4] = [
     ("/app.css", "text/css; charset=utf-8", include_str!("../../../web/app.css")),
 ];
 
-/// Records a finished sample, and says what it shows.
+/// Records a finished sample and returns its outcome.
 pub(super) type Conclude = Box<dyn Fn(&Sample) -> anyhow::Result<Value> + Send + Sync>;
 
 /// What the page posts.
@@ -47,15 +47,15 @@ enum Action {
         choice: Choice,
     },
     Undo,
-    /// Asks for the result, after which nothing can be undone.
+    /// Requests the result. Nothing can be undone afterwards.
     Finish,
 }
 
 struct Shared {
-    /// With the result, once it was shown.
+    /// The sample, and its result once that has been shown.
     sample: Mutex<(Sample, Option<Value>)>,
     conclude: Conclude,
-    /// Of the token. Hashes are compared in constant time.
+    /// Hash of the token. Hashes are compared in constant time.
     secret: blake3::Hash,
     used: Notify,
     closing: watch::Sender<bool>,
@@ -72,7 +72,7 @@ impl Page {
             address.ip().is_loopback(),
             "--http {given} is not a loopback address: use one, and an SSH tunnel from elsewhere"
         );
-        // The usual port may serve another run's comparison.
+        // The default port may be in use by another run's comparison.
         let listener = TcpListener::bind(address)
             .or_else(|e| if http.is_none() { TcpListener::bind((address.ip(), 0)) } else { Err(e) });
         listener
@@ -80,7 +80,7 @@ impl Page {
             .with_context(|| format!("cannot listen on {address}; choose another with --http 127.0.0.1:0"))
     }
 
-    /// Serves until the result was shown, a stop signal comes, or nobody judges any more.
+    /// Serves until the result has been shown, a stop signal arrives, or the idle timeout expires.
     pub fn serve(self, sample: Sample, conclude: Conclude) -> anyhow::Result<Sample> {
         let (token, open) = (crate::commands::certs::secret()?, sample.open_pairs().count() as u64);
         let (secret, used, closing) = (blake3::hash(token.as_bytes()), Notify::new(), watch::Sender::new(false));
@@ -113,7 +113,7 @@ impl Shared {
         self.sample.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Does what is posted, and returns what the page shows next.
+    /// Applies the posted action and returns the page's next state.
     fn act(&self, action: Option<Action>) -> anyhow::Result<Value> {
         let (sample, result) = &mut *self.lock();
         let shown = sample.open_pairs().next().cloned();
@@ -126,7 +126,7 @@ impl Shared {
                 *result = Some((self.conclude)(sample)?);
                 self.closing.send_replace(true);
             }
-            // A second tab, or a repeated request, is about another row than the one that is due.
+            // Ignore stale actions from a second tab or a repeated request.
             _ => {}
         }
         let row = sample.open_pairs().next().map(|pair| {

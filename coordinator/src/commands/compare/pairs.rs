@@ -1,4 +1,4 @@
-//! The rows on which two sets of answers differ, and how each is shown to a judge who must not know whose answer is whose.
+//! The rows on which two sets of answers differ, and how each is presented for blind judging.
 
 use crate::commands::answer::rows::Row;
 use anyhow::{Context, ensure};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// A media type and bytes.
 pub(super) type TypedImage = (&'static str, Arc<[u8]>);
 
-/// No spreadsheet takes a word of these for a number or a date.
+/// The alphabet of item ids, chosen so that no spreadsheet parses an id as a number or a date.
 const LETTERS: &[u8; 16] = b"bcdfghkmnpqrstvz";
 const ITEM_LETTERS: usize = 12;
 
@@ -35,12 +35,12 @@ pub(super) enum Choice {
 /// A row with two different answers.
 #[derive(Debug, Clone)]
 pub(super) struct Pair {
-    /// Names this row with these answers, in this comparison alone.
+    /// Id of this row with these answers, specific to this comparison.
     pub item: String,
     pub record: Record,
     /// The start model's, then the candidate's.
     pub answers: [Option<String>; 2],
-    /// What the label says, if there is one.
+    /// The judgement according to the row's label, if it has one.
     pub labelled: Option<Judgement>,
     start_is_left: bool,
 }
@@ -57,7 +57,7 @@ impl Pair {
         without_images(&self.record.question)
     }
 
-    /// Left and right. A final full stop is dropped, because only one of the models may write it.
+    /// The left and right answers. A final full stop is dropped, because it could reveal the model.
     pub fn shown(&self) -> [&str; 2] {
         let [start, candidate] = self.answers.each_ref().map(|answer| match answer.as_deref().map(str::trim) {
             Some(text) => {
@@ -97,7 +97,7 @@ impl Pair {
 /// Two sets of answers to the same rows.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
-    /// Where it is kept, and the same below the run's folder of comparisons.
+    /// The comparison's directory; `folder` is the same path relative to the run's comparisons folder.
     pub dir: PathBuf,
     pub folder: String,
     pub data: String,
@@ -105,19 +105,19 @@ pub(super) struct Comparison {
     pub files: [PathBuf; 2],
     /// None for pseudo-labels.
     pub checkpoint: Option<Weights>,
-    /// Rows that both answered, and those of them that the training data holds.
+    /// Number of rows that both sides answered; `trained_on` counts those that are also in the training data.
     pub rows: usize,
     pub trained_on: usize,
-    /// Rows that one of them could not be asked.
+    /// Number of rows for which either side has no response.
     pub skipped: usize,
-    /// What the labels say of the rows that have one.
+    /// Label-based judgements of the rows that have a label.
     pub labelled: Vec<Judgement>,
     /// The rows that differ, in order.
     pub pairs: Vec<Pair>,
 }
 
 impl Comparison {
-    /// With the start model's and the candidate's `answers` to `records`.
+    /// Pairs the start model's and the candidate's `answers` to `records`.
     pub fn paired(
         mut self,
         material: &Material,

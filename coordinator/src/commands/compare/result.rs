@@ -1,4 +1,4 @@
-//! What a sample shows, for people and for programs. A finished one becomes the outcome of its checkpoint.
+//! The result of a sample, as text and JSON. A finished sample's result becomes the outcome of its checkpoint.
 
 use super::pairs::Comparison;
 use super::sample::{Judged, Sample};
@@ -23,7 +23,7 @@ const WIDTH: usize = 80;
 #[derive(Debug, Serialize)]
 pub(super) struct Found {
     pub outcome: Outcome,
-    /// None, as are the next two, until the sample is finished: stopping at a good moment would bias them.
+    /// `None`, like `wins` and `losses`, until the sample is finished, because optional stopping would bias them.
     gain: Option<Gain>,
     wins: Option<u64>,
     losses: Option<u64>,
@@ -48,7 +48,7 @@ pub(super) struct Found {
     judgements: PathBuf,
 }
 
-/// Sums the sample up and, if it is finished, adds it to the run's comparisons, once however often this is called.
+/// Summarises the sample and, if it is finished, adds it to the run's comparisons. Idempotent.
 pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyhow::Result<Found> {
     let tally = Tally::of(of.rows, of.pairs.len(), sample.judgements());
     let look = sample.is_finished().then(|| record(run_dir, of, sample, tally)).transpose()?;
@@ -92,7 +92,7 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
     })
 }
 
-/// Makes a finished sample the run's newest result. Returns which look at these answers it is: a repeated result keeps its number.
+/// Saves a finished sample as the run's newest result. Returns its look number (for repeated testing), which an identical result keeps.
 fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) -> anyhow::Result<u32> {
     let mut all = Comparisons::read(run_dir)?;
     let (judge, mut seed) = (sample.judged.name(), sample.seed);
@@ -120,7 +120,7 @@ fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) ->
     Ok(look)
 }
 
-/// Gives a finished run's report.json the outcome that it would get if it were written now.
+/// Recomputes the outcome in a finished run's report.json.
 fn refresh_report(run_dir: &Path, all: &Comparisons) -> anyhow::Result<()> {
     if !run_dir.join(REPORT).is_file() {
         return Ok(());
@@ -149,7 +149,7 @@ fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome
     let by = match judged {
         Judged::Person => "by a person".to_owned(),
         Judged::Labels => "by labels".to_owned(),
-        // The line goes into Markdown as it is.
+        // Sanitise the name, because the line is inserted into Markdown unescaped.
         Judged::Model(model) => {
             format!("by {} (model-labelled)", model.replace(|c: char| !c.is_alphanumeric() && !"./:-".contains(c), "-"))
         }

@@ -1,4 +1,4 @@
-//! The rows that one judge is asked about, and the judgements so far. Each is on disk before it counts.
+//! The rows sampled for one judge, and the judgements so far. A judgement is saved to disk before it counts.
 
 use super::pairs::{Comparison, Pair};
 use super::{key, read_lines, write_lines};
@@ -18,7 +18,7 @@ pub(super) enum Judged {
 }
 
 impl Judged {
-    /// In file names and results. Each judge has judgements of its own.
+    /// The judge's name in file names and results. Judgements are stored separately per judge.
     pub fn name(&self) -> String {
         match self {
             Self::Person => "person".into(),
@@ -28,7 +28,7 @@ impl Judged {
     }
 }
 
-/// What is fixed before the first judgement.
+/// The sample size and seed, fixed before the first judgement.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct Plan {
     judgements: usize,
@@ -54,13 +54,13 @@ pub(super) struct Sample {
     /// All differing rows in the order of the draw, of which the first `size` are the sample.
     pairs: Vec<Pair>,
     size: usize,
-    /// Oldest first; also those of other samples.
+    /// All saved judgements, oldest first, including those of other samples.
     lines: Vec<Line>,
     by_item: HashMap<String, Judgement>,
 }
 
 impl Sample {
-    /// Size and seed are the last ones of this judge, unless they are given.
+    /// Opens a judge's sample. `size` and `seed` default to the values last used for this judge.
     pub fn open(comparison: &Comparison, judged: Judged, size: Option<u32>, seed: Option<u64>) -> anyhow::Result<Self> {
         let (dir, name, all) = (&comparison.dir, judged.name(), comparison.pairs.len());
         let (plan_file, file) = (dir.join(format!("sample-{name}.json")), dir.join(format!("judgements-{name}.jsonl")));
@@ -107,12 +107,12 @@ impl Sample {
         self.open_pairs().next().is_none()
     }
 
-    /// Those of the sample.
+    /// The judgements of the rows in the sample.
     pub fn judgements(&self) -> impl Iterator<Item = Judgement> {
         self.pairs().iter().filter_map(|pair| self.by_item.get(&pair.item).copied())
     }
 
-    /// Saves judgements, in place of earlier ones of their rows.
+    /// Saves judgements, replacing earlier ones for the same rows.
     pub fn record<'a>(&mut self, new: impl IntoIterator<Item = (&'a Pair, Judgement)>) -> anyhow::Result<()> {
         let line = |(pair, judgement): (&Pair, Judgement)| {
             let [start, candidate] = pair.answers.clone();
@@ -128,7 +128,7 @@ impl Sample {
         self.by_item.insert(pair.item.clone(), Judgement { start_right: false, candidate_right: false });
     }
 
-    /// Takes back the sample's newest judgement, if it has one.
+    /// Removes the sample's newest judgement, if any.
     pub fn undo(&mut self) -> anyhow::Result<()> {
         let mut lines = self.lines.clone();
         if let Some(at) = lines.iter().rposition(|line| self.pairs().iter().any(|pair| pair.item == line.item)) {

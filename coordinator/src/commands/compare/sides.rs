@@ -29,7 +29,7 @@ enum Candidate {
     PseudoLabels(BTreeMap<u64, String>),
 }
 
-/// Everything that can be checked before a model answers.
+/// The two sides of a comparison, validated as far as possible before any model answers.
 pub(super) struct Sides {
     run_dir: PathBuf,
     history: History,
@@ -91,7 +91,7 @@ impl Sides {
         bail!("--by-labels: {}; {fix}, or leave the option out", self.data.told(record.row, "no label"))
     }
 
-    /// Has both sides answer, unless they have, and pairs their answers.
+    /// Generates both sides' answers unless they are cached, and pairs them.
     pub fn answered(mut self) -> anyhow::Result<Comparison> {
         let asked = without_steps(&self.config, Path::new(""));
         let rows = Vec::from_iter(self.records.iter().map(|record| record.row));
@@ -180,7 +180,7 @@ fn questions(config: &RunConfig, history: &History, candidate: &Candidate, by_la
     }
     let moved = "if the training data has moved, give --set data.train=PATH";
     let mut data = opened.context(moved)?;
-    // Records that the run set aside are not known here, and would be in the digest.
+    // The digest is comparable only if the run skipped no rows, because those are not known here.
     let whole = history.meta.get("set_aside").is_some_and(|n| n == "0");
     ensure!(
         !whole || history.meta.get("data_shown").is_none_or(|seen| *seen == data.shown_digest()),

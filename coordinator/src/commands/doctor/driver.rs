@@ -6,7 +6,7 @@ use std::process::Command;
 const FIX: &str =
     "install NVIDIA's driver 580 or newer and reboot; in a container, pass the GPUs in, as with --gpus all";
 
-/// With the devices to try, at least one: those that were `asked` for, else all GPUs, else the CPU.
+/// Also returns the devices to test, at least one: the `requested` ones, else all GPUs, else the CPU.
 pub(super) fn check(asked: Vec<String>, deadline: Deadline) -> (Check, Vec<String>) {
     let query = ["--query-gpu=name,memory.total,driver_version", "--format=csv,noheader"];
     let listed = deadline.ask(Command::new("nvidia-smi").args(query));

@@ -5,9 +5,9 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
-/// Of the loss, and relative of the gradient's norm.
+/// Absolute tolerance for the loss, and relative tolerance for the gradient norm.
 const TOLERANCE: f64 = 1e-3;
-/// The worker samples on the CPU, so every learner gets the same batch. The loss of the second gradient batch shows the direction of the first.
+/// The worker samples on the CPU, so every learner gets the same batch. The second gradient batch's loss checks the first update's direction.
 const STEP: [&str; 10] = [
     "run.steps=1",
     "rollout.prompts_per_step=16",
@@ -24,7 +24,7 @@ const STEP: [&str; 10] = [
 pub(super) struct Trial<'a> {
     pub backend: &'static str,
     pub devices: &'a [String],
-    /// Those that the user asked for.
+    /// The number of ranks that the user requested.
     pub ranks: u32,
     pub dir: &'a Path,
     pub deadline: Deadline,
@@ -37,7 +37,7 @@ impl Trial<'_> {
         let ranks = match self.devices[0].starts_with("cuda") {
             _ if self.ranks > 1 => self.ranks as usize,
             true => self.devices.len(),
-            // Native ranks need MPI there, which few builds have.
+            // On the CPU, multiple native ranks need MPI, which few builds have.
             false => 1 + usize::from(backend == "torch"),
         };
         let devices = self.devices.join(",");
@@ -56,7 +56,7 @@ impl Trial<'_> {
         vec![alone, all]
     }
 
-    /// The loss and the gradient's norm.
+    /// Trains one step and returns its loss and gradient norm.
     fn step(&self, (name, backend, devices, ranks): (&str, &str, &str, usize)) -> Result<[f64; 2], String> {
         let dir = self.dir.join(format!("{}-{name}", self.backend));
         let own = [
@@ -76,7 +76,7 @@ impl Trial<'_> {
         ]);
         command.args(STEP.into_iter().chain(own.iter().map(String::as_str)).flat_map(|setting| ["--set", setting]));
         self.deadline.ask(command.env_remove("QUORUM_SET")).map_err(|said| {
-            // The logs go with the scratch directory, and the learner knows best.
+            // Prefer the learner's own error, since its log is deleted with the scratch directory.
             let log = std::fs::read_to_string(dir.join("logs/learner-0.log")).unwrap_or_default();
             log.lines().find_map(|line| line.strip_prefix("error: ")).map_or(said, str::to_owned)
         })?;

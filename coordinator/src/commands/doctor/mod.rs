@@ -1,4 +1,4 @@
-//! `coordinator doctor`: tries what a run will need of this machine, and names the fix for each failure.
+//! `coordinator doctor`: checks that this machine has what a run needs, and suggests a fix for each failure.
 
 mod driver;
 mod gradient;
@@ -24,7 +24,7 @@ pub struct DoctorOptions {
     pub json: bool,
 }
 
-/// What was found, or what is wrong and its fix.
+/// A check's result: details on success, or the problem and its fix.
 type Finding = Result<String, String>;
 
 #[derive(serde::Serialize)]
@@ -103,7 +103,7 @@ pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Resul
             tell(Trial { backend, devices: &devices, ranks: config.learner.ranks, dir: &scratch.0, deadline }.checks());
         }
     }
-    // Last and alone, because a server that starts measures the free GPU memory.
+    // Run this last and on its own, because a starting server measures the free GPU memory.
     tell(engines(run, deadline));
     if options.json {
         say(&serde_json::to_string_pretty(&serde_json::json!({"checks": checks}))?);
@@ -113,7 +113,7 @@ pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Resul
     Ok(ExitCode::SUCCESS)
 }
 
-/// With the backends that are there. One that is not installed is a failure only if it was asked for, or if there is no other.
+/// Also returns the usable backends. A missing backend is a failure only if it was requested or there is no other.
 fn libraries(wants_torch: bool, device: &str, deadline: Deadline) -> (Vec<Check>, Vec<&'static str>) {
     let (native, torch) = (deadline.computes("native", device), deadline.computes("torch", "cpu"));
     let absent = |found: &Finding| {
@@ -154,7 +154,7 @@ fn engines(run: &RunOptions, deadline: Deadline) -> Vec<Check> {
     })
 }
 
-/// `one` of each item, all at once.
+/// Applies `one` to all items in parallel, one thread each.
 fn together<T: Sync, R: Send>(items: &[T], one: impl Fn(&T) -> R + Sync) -> Vec<R> {
     std::thread::scope(|scope| {
         let threads: Vec<_> = items.iter().map(|item| scope.spawn(|| one(item))).collect();

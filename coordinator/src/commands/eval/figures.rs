@@ -1,4 +1,4 @@
-//! What was answered, question by question, and the figures over all of them. Pure but for its files.
+//! Per-question evaluation results and their aggregate metrics. Pure, except for reading result files.
 
 use super::metric::Metric;
 use anyhow::{Context, ensure};
@@ -15,7 +15,7 @@ pub(in crate::commands) struct Answered {
     pub row: u64,
     pub greedy: bool,
     pub greedy_answer: Option<String>,
-    /// Of `samples` responses at `eval.temperature`.
+    /// Number of correct responses among `samples` at `eval.temperature`.
     pub correct: u32,
     /// The same at `eval.cool_temperature`.
     pub correct_cool: u32,
@@ -24,19 +24,19 @@ pub(in crate::commands) struct Answered {
     pub vote_answer: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub category: Option<String>,
-    /// Digest of its images and label; its words may be others in another evaluation.
+    /// Digest of the images and label. The text is excluded, because another evaluation may word it differently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub question_digest: Option<String>,
     /// End of the greedy response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub greedy_tail: Option<String>,
-    /// Whether the judge found it right; where it has no verdict, that of the rules counts.
+    /// Whether the judge found the greedy response correct. If `None`, the rule-based grade counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub judged: Option<bool>,
     /// The model that judged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub judge: Option<String>,
-    /// Scores of the greedy answer by the metrics that were asked for.
+    /// Scores of the greedy answer by the requested metrics.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub metrics: BTreeMap<Metric, f64>,
 }
@@ -47,7 +47,7 @@ impl Answered {
     }
 }
 
-/// Names of the figures, each with what one question adds to it.
+/// A metric's name and its value for one question.
 pub(in crate::commands) type Figure = (&'static str, fn(&Answered) -> f64);
 
 pub(in crate::commands) const FIGURES: [Figure; 5] = [
@@ -58,24 +58,24 @@ pub(in crate::commands) const FIGURES: [Figure; 5] = [
     ("pass", |a| f64::from(u8::from(a.correct > 0))),
 ];
 
-/// One more, where a judge was asked.
+/// The additional metric when a judge is used.
 const JUDGED: Figure = ("judged", |a| f64::from(u8::from(a.judged.unwrap_or(a.greedy))));
 
-/// One more for each `--metric`.
+/// The additional metric for each `--metric`.
 const METRICS: [(Metric, Figure); 3] = [
     (Metric::Vqa, ("vqa", |a| a.score(Metric::Vqa))),
     (Metric::Anls, ("anls", |a| a.score(Metric::Anls))),
     (Metric::Relaxed, ("relaxed", |a| a.score(Metric::Relaxed))),
 ];
 
-/// A mean over questions with its 95 % interval; shares of 1, or differences of them.
+/// A mean over questions with its 95 % interval. Values are fractions, or differences of fractions.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(in crate::commands) struct Mean {
     pub mean: f64,
     pub interval: [f64; 2],
 }
 
-/// The figures of some questions, by name.
+/// The metrics of a subset of the questions, by name.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(in crate::commands) struct Part {
     pub n: usize,
@@ -87,7 +87,7 @@ pub(in crate::commands) struct Part {
 pub(in crate::commands) struct Seen {
     pub model: String,
     pub test: String,
-    /// Responses a question behind `mean`, `mean_cool`, `vote` and `pass`.
+    /// Responses per question used for `mean`, `mean_cool`, `vote` and `pass`.
     pub samples: u32,
     pub temperature: f32,
     pub cool_temperature: f32,
@@ -95,7 +95,7 @@ pub(in crate::commands) struct Seen {
     pub judge: Option<String>,
     pub all: Part,
     pub categories: BTreeMap<String, Part>,
-    /// This minus the other evaluation, over the same questions.
+    /// Paired difference: this evaluation minus the `--against` one.
     pub change: Option<Part>,
 }
 
@@ -138,7 +138,7 @@ impl Seen {
 /// `answers` minus those of another evaluation, question by question.
 ///
 /// # Errors
-/// The other evaluation asked other questions.
+/// Fails if the other evaluation has different questions.
 pub(in crate::commands) fn change(answers: &[Answered], other: &[Answered]) -> anyhow::Result<Part> {
     let before: HashMap<u64, &Answered> = other.iter().map(|a| (a.row, a)).collect();
     ensure!(
@@ -149,7 +149,7 @@ pub(in crate::commands) fn change(answers: &[Answered], other: &[Answered]) -> a
     );
     let all: Vec<&Answered> = answers.iter().collect();
     let mut change = part(&all, DIFFERENCE, |a, of| of(a) - before.get(&a.row).map_or(0.0, |b| of(b)));
-    // Two judges differ by more than most models.
+    // Scores from different judges are not comparable: judges differ by more than most models do.
     if answers.iter().zip(other).any(|(a, b)| a.judge != b.judge) {
         change.figures.remove(JUDGED.0);
     }

@@ -1,5 +1,5 @@
-//! A language model behind an OpenAI-compatible endpoint says whether greedy responses are right. It sees the question: without it, it cannot know
-//! that "B" and "12 cm" are one answer.
+//! Grades greedy responses with a language model behind an OpenAI-compatible endpoint. The judge gets the question, without which it cannot know
+//! that "B" and "12 cm" are the same answer.
 
 use super::figures::Answered;
 use crate::commands::chat::{Chat, RETRIES, Unanswered};
@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Holds the bearer token, if the endpoint wants one. Not `OPENAI_API_KEY`, which would go to whatever address is given.
+/// Environment variable for the optional bearer token. Not `OPENAI_API_KEY`, which would leak to whatever URL is given.
 const KEY: &str = "QUORUM_JUDGE_KEY";
-/// One response in so many may stay without a verdict.
+/// At most one in this many responses may be left without a verdict.
 pub(in crate::commands) const UNDECIDED: usize = 10;
 
 #[derive(Debug, Clone, Args)]
@@ -32,7 +32,7 @@ pub struct JudgeOptions {
     judge_calls: u8,
 }
 
-/// docs/evaluation.md publishes it: figures of two versions of Quorum compare only while it stays.
+/// The judge's prompt, as published in docs/evaluation.md. Changing it makes metrics incomparable across Quorum versions.
 pub(in crate::commands) fn prompt(question: &str, label: &str, tail: &str) -> String {
     format!(
         "Grade a response against the reference answer. Do not solve the question yourself.
@@ -52,7 +52,7 @@ Reply with one word: Yes or No."
     )
 }
 
-/// After any thinking: the word that stands alone at the end (`Answer: Yes`), or else at the start (`No, it …`, not `No unit is …`).
+/// Parses yes or no after any thinking: a lone word at the end (`Answer: Yes`), or else at the start (`No, it …`, not `No unit is …`).
 fn verdict(reply: &str) -> Option<bool> {
     let said = reply.rsplit("</think>").next()?.trim().to_lowercase();
     let of = |word: &str| match word.trim_matches(|c: char| !c.is_alphanumeric()) {
@@ -63,7 +63,7 @@ fn verdict(reply: &str) -> Option<bool> {
     of(said.rsplit(['\n', ':']).next()?).or_else(|| of(said.split(['\n', ',', '.']).next()?))
 }
 
-/// Why the judge, who can be reached, has no verdict on one response: a content filter, a reply in prose.
+/// Why a reachable judge gave no verdict on a response, e.g. a content filter or a reply in prose.
 pub(in crate::commands) struct Undecided(pub String);
 
 pub(in crate::commands) struct Judge {
@@ -73,13 +73,13 @@ pub(in crate::commands) struct Judge {
 }
 
 impl Judge {
-    /// The judge that is named, if any, once it has told a right response from a wrong one.
+    /// Returns the judge that the options name, if any, after checking that it can tell a right response from a wrong one.
     pub fn tried(options: &JudgeOptions) -> anyhow::Result<Option<Self>> {
         let named = options.judge_url.as_ref().zip(options.judge_model.clone());
         named.map(|(url, model)| Self::at(url, model, options.judge_calls)).transpose()
     }
 
-    /// The same of the `model` at `url`, which takes so many `calls` at a time.
+    /// Creates and checks a judge for `model` at `url`, with up to `calls` concurrent requests.
     pub fn at(url: &str, model: String, calls: u8) -> anyhow::Result<Self> {
         ensure!(
             url.starts_with("http://") || url.starts_with("https://"),
@@ -99,7 +99,7 @@ impl Judge {
         Ok(judge)
     }
 
-    /// Gives the answers their verdicts. A few may stay without one, which is said.
+    /// Adds the judge's verdicts to `answers`. A few may be left without one, with a warning.
     pub(super) fn grade(self, questions: &[Record], answers: &mut [Answered]) -> anyhow::Result<()> {
         let by_row: HashMap<u64, &Record> = questions.iter().map(|record| (record.row, record)).collect();
         let of = |answered: &Answered| {
@@ -111,7 +111,7 @@ impl Judge {
         let verdicts = unless_stopped(move || {
             let failed = AtomicBool::new(false);
             let one = |i: usize| {
-                // A question that could not be asked is wrong in every way.
+                // A question without a response counts as wrong, as in every other metric.
                 let Some((row, prompt)) = prompts[i].as_ref().filter(|_| !failed.load(Ordering::Relaxed)) else {
                     return Ok(Ok(false));
                 };
@@ -134,7 +134,7 @@ impl Judge {
         Ok(())
     }
 
-    /// Yes or no to a message whose content is `prompt`: text, or a list of parts.
+    /// Asks for a yes or no. `prompt` is the message content: text, or a list of parts.
     pub fn ask(&self, prompt: &Value, retries: u32) -> anyhow::Result<Result<bool, Undecided>> {
         let (url, request) = (&self.chat.url, json!({"messages": [{"role": "user", "content": prompt}]}));
         let answer = self.chat.ask(&request, retries).map_err(|why| match why {

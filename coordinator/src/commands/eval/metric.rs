@@ -18,13 +18,13 @@ pub(in crate::commands) enum Metric {
     Relaxed,
 }
 
-/// The metrics that were asked for, and the references of each row.
+/// The requested metrics, and each row's reference answers.
 pub(super) struct Scorer {
     metrics: Vec<Metric>,
     references: HashMap<u64, [Vec<String>; 2]>,
 }
 
-/// The label's answers with their repeats; an option counts by its letter and by its text.
+/// The label's answers, including repeats, in two forms: with option letters replaced by their text, and as written.
 fn references(record: &Record, notation: Notation) -> [Vec<String>; 2] {
     let written = Label::references(record.answer.as_deref().unwrap_or_default(), notation);
     let text = |answer: &String| {

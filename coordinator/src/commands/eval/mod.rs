@@ -1,4 +1,4 @@
-//! `coordinator eval`: how well a model, or a checkpoint of a run, answers labelled questions. A sample-only run does it, in a
+//! `coordinator eval`: the accuracy of a model or a run's checkpoint on labelled questions. It uses a sample-only run in a
 //! directory that is removed afterwards.
 
 pub(super) mod figures;
@@ -67,7 +67,7 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     );
     ensure!(!asked.data.test.is_empty(), "give labelled questions: --test PATH");
     let asked = run.fetched(asked, false)?;
-    // What can be wrong is found out before anything is sampled.
+    // Validate everything before sampling.
     let inputs = subject.inputs(&asked).data(&train).files(&options.against);
     let output = options.to.as_deref().map(|path| Output::new(path, &inputs)).transpose().context("--to")?;
     let test = test_data(&asked)?;
@@ -85,7 +85,7 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     let mut answers = answers(&dir, &rows, categories.as_ref())?;
     scorer.score(&mut answers);
     drop(place);
-    // Whatever becomes of the judge, what the rules say is kept and shown.
+    // Save and print the rule-based results even if the judge fails.
     let keep = |answers: &[Answered]| output.iter().try_for_each(|output| output.write(json_lines(answers)?));
     if judge.is_some() && !output.as_ref().is_some_and(Output::is_stream) {
         keep(&answers)?;
@@ -107,13 +107,13 @@ fn json_lines(answers: &[Answered]) -> serde_json::Result<String> {
     answers.iter().map(|answer| Ok(serde_json::to_string(answer)? + "\n")).collect()
 }
 
-/// What tells a question from one in the same row of other data.
+/// Hashes a question's images and label, to detect a different question in the same row of other data.
 fn digest(record: &Record) -> String {
     let parts: String = record.images.iter().map(|image| image.hash()).chain(record.answer.clone()).collect();
     format!("{:.16}", blake3::hash(parts.as_bytes()).to_hex())
 }
 
-/// What the run in `dir` answered to each question.
+/// Reads the per-question results of the run in `dir`.
 fn answers(
     dir: &Path,
     digests: &HashMap<u64, String>,
@@ -129,7 +129,7 @@ fn answers(
     evaluation.lines().lines().zip(evaluation.tails()).map(read).collect()
 }
 
-/// The evaluation to compare with, if one was named: it must be of the same questions, asked as often.
+/// Loads the `--against` evaluation, if any. It must have the same questions and number of samples.
 fn against(
     options: &EvalOptions,
     asked: &RunConfig,
@@ -154,7 +154,7 @@ fn against(
     Ok(other)
 }
 
-/// What a column of the test data says of each row.
+/// Maps each test row to its value in `column`.
 fn categories(config: &RunConfig, column: &str) -> anyhow::Result<HashMap<u64, String>> {
     let data = DataSection { id_column: column.to_owned(), ..config.data.clone() };
     let test = test_data(&RunConfig { data, ..config.clone() }).context("--by")?;

@@ -1,13 +1,13 @@
-//! The result for people.
+//! Formats an evaluation as human-readable text.
 
 use super::figures::{Mean, Part, Seen};
 use console::{Alignment, measure_text_width, pad_str};
 use quorum_cluster::foreign::printable;
 use std::fmt::Write as _;
 
-/// Least width of the column of category names.
+/// Minimum width of the category name column.
 const NAME: usize = 28;
-/// Widths of a number of questions, and of an accuracy with its interval.
+/// Widths of the question count column and of an accuracy cell with its interval.
 const COUNT: usize = 5;
 const CELL: usize = 19;
 
@@ -38,7 +38,7 @@ pub(super) fn text(seen: &Seen, columns: usize) -> String {
     if seen.categories.is_empty() { out } else { out + &categories(seen, columns) }
 }
 
-/// The figures by category, in as many tables as the terminal's width needs.
+/// The metrics by category, split into several tables if the terminal is too narrow.
 fn categories(seen: &Seen, columns: usize) -> String {
     let mut keys = vec!["greedy", "vote", "pass", "judged", "vqa", "anls", "relaxed"];
     keys.retain(|key| seen.all.figures.contains_key(key));

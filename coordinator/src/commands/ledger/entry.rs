@@ -1,4 +1,4 @@
-//! A group as the ledger has it, read.
+//! A group decoded from the ledger.
 
 use anyhow::{Context, anyhow};
 use prost::Message;
@@ -17,9 +17,9 @@ pub(super) struct Entry {
     pub version: u64,
     pub worker: String,
     pub vote: VoteRecord,
-    /// What was paid, one a response; none where a teacher's vote paid nobody.
+    /// One reward per response; empty if the teacher's vote rewarded no response.
     pub rewards: Vec<f32>,
-    /// None once they were pruned. Where a teacher is imitated all but one are blank.
+    /// `None` once pruned. In self-training, all but one are blank.
     pub responses: Option<Vec<Completion>>,
 }
 
@@ -31,7 +31,7 @@ impl Entry {
             Group::try_from(message).map(|group| group.completions).map_err(|e| anyhow!("{e}"))
         });
         let vote: VoteRecord = serde_json::from_str(&row.vote).context("its vote").with_context(place)?;
-        // Of a group that is imitated one response was kept.
+        // A self-training group stores only one response, so fill in blanks for the others.
         let whole = |said: Vec<Completion>| match said.len() == vote.pool() as usize {
             true => said,
             false => {
@@ -51,7 +51,7 @@ impl Entry {
         })
     }
 
-    /// The teacher's answers to a question, as the group that would imitate them.
+    /// Converts the teacher's answers to a question into the equivalent self-training group.
     pub fn of_teacher(row: &EvalRow) -> anyhow::Result<Self> {
         let Lesson { vote, response, .. } =
             serde_json::from_str(&row.outcome).with_context(|| format!("the teacher's answers to row {}", row.row))?;
@@ -68,14 +68,14 @@ impl Entry {
         Ok(Self { step: version, slot, row, version, worker: String::new(), vote, rewards, responses: Some(responses) })
     }
 
-    /// What response `i` was paid; nothing where nobody was.
+    /// The reward of response `i`; 0 if the group has no rewards.
     pub fn reward(&self, i: usize) -> f32 {
         self.rewards.get(i).copied().unwrap_or(0.0)
     }
 
-    /// Response `i`, if it was kept.
+    /// Response `i`, if it was stored.
     pub fn response(&self, i: usize) -> Option<&Completion> {
-        // No response is without a token.
+        // A real response has at least one token, so an empty one is a blank.
         self.responses.as_ref()?.get(i).filter(|c| !c.tokens.is_empty())
     }
 }

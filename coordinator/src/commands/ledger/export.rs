@@ -9,14 +9,14 @@ use quorum_data::table::{Cells, Table};
 use std::collections::HashSet;
 use std::path::Path;
 
-/// Groups that are written at once.
+/// Number of groups written per batch.
 const PORTION: usize = 1024;
 
 /// One response.
 struct Row<'a> {
     entry: &'a Entry,
     sample: usize,
-    /// Whether it has a step and a slot.
+    /// Whether the response belongs to a training step, and so has a step number and prompt index.
     in_step: bool,
     record: Option<&'a Record>,
     image: Option<String>,
@@ -25,11 +25,11 @@ struct Row<'a> {
     votes: Option<u64>,
     /// None once it was pruned.
     said: Option<&'a Completion>,
-    /// By the policy. The log-probs of a teacher's responses are not kept.
+    /// Whether the policy sampled it. Log-probs are not stored for a teacher's responses.
     sampled: bool,
 }
 
-/// Writes the groups of all steps, then the teacher's answers that no step repeats. Returns a summary.
+/// Writes the groups of all steps, then the teacher's answers that appear in no step. Returns a summary.
 pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
     let imitates = books.material.config.imitates();
     let mut table = Table::create(to, &columns(&[]))?;
@@ -81,7 +81,7 @@ fn rows<'a>(books: &'a Books, entry: &'a Entry, in_step: bool) -> impl Iterator<
     })
 }
 
-/// The table of these rows.
+/// Converts rows into table columns.
 fn columns(rows: &[Row<'_>]) -> [(&'static str, Cells); 17] {
     let whole = |of: fn(&Row<'_>) -> Option<u64>| {
         Cells::Whole(rows.iter().map(|r| of(r).and_then(|n| i64::try_from(n).ok())).collect())

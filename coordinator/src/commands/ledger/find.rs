@@ -1,4 +1,4 @@
-//! `coordinator ledger … find`: groups, one a line.
+//! `coordinator ledger … find`: lists matching groups, one per line.
 
 use super::{Books, FindOptions};
 use anyhow::ensure;
@@ -9,7 +9,7 @@ use quorum_server::web::search::Needle;
 use serde::Serialize;
 use std::fmt::Write;
 
-/// Characters of a question in a line.
+/// Maximum length of an excerpt, in characters.
 const EXCERPT: usize = 80;
 const MORE: &str = "there are more: raise --limit, or choose a step with --step";
 
@@ -21,7 +21,7 @@ struct Found<'a> {
     row: u64,
     outcome: &'static str,
     agreement: f32,
-    /// The most frequent one.
+    /// The most frequent answer.
     answer: Option<String>,
     /// None if the training data is unavailable.
     question: Option<&'a str>,
@@ -86,7 +86,7 @@ fn search<'a>(books: &'a Books, wanted: &FindOptions) -> anyhow::Result<(Vec<Fou
     Ok((found, false))
 }
 
-/// A text in one line, cut where it is long.
+/// Collapses `text` to one line and truncates it.
 pub(super) fn excerpt(text: &str) -> String {
     printable(&text.split_whitespace().collect::<Vec<_>>().join(" "), EXCERPT)
 }

@@ -1,4 +1,4 @@
-//! `coordinator ledger`: what a run paid and why, from its run directory. Read-only: it works beside a coordinator, and after it.
+//! `coordinator ledger`: inspects a run's rewards and the votes behind them. It is read-only, so it works during and after a run.
 
 mod entry;
 mod export;
@@ -96,7 +96,7 @@ fn outcome(text: &str) -> Result<Outcome, String> {
     Outcome::ALL.into_iter().find(|o| o.label() == text).ok_or_else(|| format!("there are {}", labels()))
 }
 
-/// `10..20` or `7`, counted from 1, as the ledger counts them: from 0, without the last.
+/// Parses a one-based inclusive range (`10..20` or `7`) into the ledger's zero-based, half-open range.
 fn steps(text: &str) -> Result<Range<u64>, String> {
     let (from, to) = text.split_once("..").unwrap_or((text, text));
     let number = |part: &str| part.trim_start_matches('=').trim().parse::<u64>().ok();
@@ -106,7 +106,7 @@ fn steps(text: &str) -> Result<Range<u64>, String> {
     }
 }
 
-/// A run as its ledger tells it.
+/// A run's ledger and inputs, opened for reading.
 struct Books {
     browser: Browser,
     history: History,
@@ -130,7 +130,7 @@ impl Books {
         Ok(Self { browser: Browser::new(&run_dir.join(LEDGER)), history, material, steps })
     }
 
-    /// The groups of a step, whole, in slot order; prompts that were given up have none.
+    /// A step's groups with their responses, by prompt index. Skipped prompts are omitted.
     fn groups(&self, step: u64) -> anyhow::Result<Vec<Entry>> {
         let entries = self.browser.whole_groups(step)?.into_iter().map(Entry::read);
         entries.filter(|e| e.as_ref().map_or(true, |e| e.vote.pool() > 0)).collect()

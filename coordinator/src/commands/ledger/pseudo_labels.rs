@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 struct Count {
     rows: u64,
     kept: u64,
-    /// Of the rows that have a label: all, and the kept ones.
+    /// Accuracy on labelled rows: `all_right` over all of them, `selected_right` over those selected for training.
     all_right: Right,
     kept_right: Right,
 }
@@ -26,7 +26,7 @@ pub(super) struct Relabelled {
     pub votes: Votes,
     was: Count,
     would: Count,
-    /// Rows that would be taught something else, or nothing.
+    /// Number of rows whose pseudo-label would be added, changed or dropped.
     changed: u64,
 }
 
@@ -58,7 +58,7 @@ impl Count {
 }
 
 impl Relabelled {
-    /// Under `rule`. If that is the `same` as the run's, every recorded pseudo-label must follow from it.
+    /// Recomputes the pseudo-labels under `rule`. If it is the `same` as the run's, they must match the recorded ones.
     pub fn of(books: &Books, rule: &RunConfig, same: bool) -> anyhow::Result<Self> {
         let (votes, was, would) = Default::default();
         let mut this = Self { votes, was, would, changed: 0 };

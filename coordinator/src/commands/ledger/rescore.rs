@@ -1,4 +1,4 @@
-//! `coordinator ledger … rescore`: what the recorded groups would have been paid under another rule, and whether they were paid by the run's own.
+//! `coordinator ledger … rescore`: recomputes the recorded groups' rewards under another rule, or verifies them under the run's own.
 
 use super::entry::Entry;
 use super::pseudo_labels::Relabelled;
@@ -20,7 +20,7 @@ use std::fmt::Write;
 use std::ops::Range;
 use std::path::Path;
 
-/// The run's configuration with the rule that is asked about.
+/// The run's configuration with the requested reward, vote and pool settings applied.
 pub(super) fn rule(run_dir: &Path, set: &[String], asked: &RescoreOptions) -> anyhow::Result<RunConfig> {
     for item in set {
         let key = item.split('=').next().unwrap_or_default().trim();
@@ -45,20 +45,20 @@ pub(super) fn rule(run_dir: &Path, set: &[String], asked: &RescoreOptions) -> an
     Ok(rule)
 }
 
-/// What both rules paid.
+/// Totals under the recorded rule (`was`) and the requested one (`would`).
 #[derive(Default)]
 struct Sums {
     was: Tally,
     would: Tally,
-    /// Responses with another reward.
+    /// Number of responses whose reward changes.
     changed: u64,
-    /// Groups that cannot be judged without their responses.
+    /// Number of groups that cannot be rescored because their responses were pruned.
     pruned: u64,
     /// Groups whose question has a label.
     labelled: u64,
 }
 
-/// Whether answers are read anew for the rule that is asked for; an error where the ledger cannot say what it would have paid.
+/// Returns whether the requested rule needs answers to be extracted again. Fails if the ledger lacks what the rule needs.
 fn answerable(own: &RunConfig, asked: &RunConfig) -> anyhow::Result<bool> {
     let read = |c: &RunConfig| {
         let vote = &c.vote;
@@ -145,7 +145,7 @@ pub(super) fn rescore(books: &Books, asked: &RunConfig, options: &RescoreOptions
     Ok(relabelled.map(|r| r.text(same)).into_iter().chain(groups).collect())
 }
 
-/// The sums for programs; null where nothing is known.
+/// The totals as JSON, with null for unknown values.
 fn told(tally: &Tally) -> Value {
     json!({
         "groups": tally.groups,
@@ -158,13 +158,13 @@ fn told(tally: &Tally) -> Value {
     })
 }
 
-/// Compares the answers to a question under a rule.
+/// The grader for a row's answers under `rule`.
 fn grader(books: &Books, rule: &RunConfig, row: u64) -> Grader {
     let choices = books.material.training_record(row).map(|record| books.material.choices(record));
     rule.vote.grader().with_choices(choices.unwrap_or_default())
 }
 
-/// Vote and rewards of a group under a rule, and with that rule's `pooled` lessons if it has any.
+/// Computes a group's vote and rewards under `rule`, using that rule's `pooled` pseudo-labels if given.
 fn paid(
     books: &Books,
     rule: &RunConfig,
@@ -204,16 +204,16 @@ fn paid(
     Ok((vote, rewards))
 }
 
-/// The same of a group that is imitated: one of the teacher's responses is paid, that which was kept or another with as good an answer.
+/// Vote and rewards of a self-training group. At most one response is rewarded: the stored one if it is among the best, else the first best.
 fn imitated(books: &Books, rule: &RunConfig, entry: &Entry, label: Option<&str>) -> (VoteRecord, Vec<f32>) {
     let vote = entry.vote.recounted(&rule.vote);
     let responses = blanks(rule, Purpose::Teach, vote.pool());
-    // It was paid when the teacher answered.
+    // Rewards were computed at the version at which the teacher answered.
     let (step, row) = (entry.version, entry.row);
     let due = Due { step, row, responses: &responses, vote: &vote, taught: None, label };
     let same = rule.rollout.reward == books.material.config.rollout.reward;
     if same && entry.rewards.is_empty() && entry.vote.outcome.pays() {
-        // Whoever gave that answer was cut off.
+        // Every response with the winning answer was truncated.
         return (vote, Vec::new());
     }
     let amounts = pay_teacher(rule, &due);
@@ -225,9 +225,9 @@ fn imitated(books: &Books, rule: &RunConfig, entry: &Entry, label: Option<&str>)
     (vote, rewards)
 }
 
-/// Whether a group was paid what its own rule pays.
+/// Checks that the recomputed `rewards` match the recorded ones.
 fn verify(entry: &Entry, rewards: &[f32]) -> anyhow::Result<()> {
-    // By way of the text, as those of the ledger came.
+    // Round-trip through JSON, as the ledger's values did.
     let rewards: Vec<f32> = serde_json::from_str(&serde_json::to_string(rewards)?)?;
     if rewards == entry.rewards {
         return Ok(());
@@ -247,13 +247,13 @@ fn verify(entry: &Entry, rewards: &[f32]) -> anyhow::Result<()> {
     }
 }
 
-/// Whether the answer that pays is the label's; none where either is missing.
+/// Whether the rewarded answer matches the label; `None` if either is missing.
 fn right(grader: &Grader, label: Option<&str>, vote: &VoteRecord, rewards: &[f32]) -> Option<bool> {
     let (truth, key) = (grader.label(label?)?, paying(vote, rewards)?);
     Some(vote.clusters.iter().any(|cluster| cluster.key == key && truth.accepts_cluster(cluster)))
 }
 
-/// The sums as a table: what was paid, and what would have been if that is another rule.
+/// The totals as a table: the recorded values, and the recomputed ones if the rule differs.
 fn text(sums: &Sums, steps: &Range<u64>, same: bool, asked: &RunConfig) -> String {
     let (was, would) = (&sums.was, &sums.would);
     let percent = |share: f64| format!("{:.1} %", 100.0 * share);
@@ -287,7 +287,7 @@ fn text(sums: &Sums, steps: &Range<u64>, same: bool, asked: &RunConfig) -> Strin
     out
 }
 
-/// What stands below the table.
+/// Appends the notes below the table.
 fn remarks(out: &mut String, sums: &Sums, same: bool, asked: &RunConfig) {
     let _ = match same {
         true => writeln!(out, "rescored by the run's own rule: every reward matches the ledger"),

@@ -1,4 +1,4 @@
-//! `coordinator ledger … show`: one group for people.
+//! `coordinator ledger … show`: prints one group as human-readable text.
 
 use super::Books;
 use super::entry::Entry;
@@ -49,14 +49,14 @@ pub(super) fn group(books: &Books, step: u64, slot: u32) -> anyhow::Result<Strin
     }
     for (i, answer) in entry.vote.answers().into_iter().enumerate() {
         let said = entry.response(i);
-        // The log-prob of a response that is imitated was not kept.
+        // Self-training does not store log-probs.
         let logprob = said.filter(|_| !books.material.config.imitates()).map(Completion::logprob);
         response(&mut out, (i, answer), entry.reward(i), said, logprob);
     }
     Ok(out)
 }
 
-/// The clusters, and who decided what was paid.
+/// Writes the answer clusters, and which vote or rule determined the rewards.
 fn votes(out: &mut String, books: &Books, entry: &Entry) {
     let config = &books.material.config;
     let truth = books.material.training_label(entry.row);
@@ -98,7 +98,7 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
     }
 }
 
-/// What the pool stage made of the teacher's answers.
+/// Writes the pseudo-label that the pool stage derived from the teacher's answers.
 fn pseudo_label(out: &mut String, lesson: &Lesson, reason: &str) {
     line!(out, "\npseudo-label: {}, {reason}", excerpt(lesson.answer().unwrap_or("none")));
     let Some(label) = lesson.pseudo_label() else { return };
@@ -133,7 +133,7 @@ fn response(
     lines(out, "  | ", &said.text);
 }
 
-/// A text as it is, each line behind `margin`.
+/// Writes `text` verbatim, prefixing each line with `margin`.
 fn lines(out: &mut String, margin: &str, text: &str) {
     for part in text.lines() {
         line!(out, "{margin}{part}");

@@ -1,9 +1,9 @@
-//! What groups were paid, added up. Pure.
+//! Reward totals over groups. Pure.
 
 use quorum_core::vote::VoteRecord;
 use quorum_labels::pay::Use;
 
-/// How often something was right, of those where that is known.
+/// An accuracy counter: `right` out of `of` cases with a label.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Right {
     pub right: u64,
@@ -25,22 +25,22 @@ impl Right {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Tally {
     pub groups: u64,
-    /// Their rewards differ.
+    /// Groups whose rewards differ, so that some advantage is non-zero.
     pub teaching: u64,
-    /// Nobody is paid.
+    /// Groups dropped without rewards.
     pub dropped: u64,
     pub responses: u64,
-    /// All rewards.
+    /// Sum of all rewards.
     pub paid: f64,
-    /// Whether the answer that pays is right, in all groups that pay, and in those that teach.
+    /// Accuracy of the rewarded answer over all rewarded groups; `teaching_right` covers only those with non-zero advantage.
     pub paying_right: Right,
     pub teaching_right: Right,
-    /// The latter by thirds of the steps.
+    /// `teaching_right` for each third of the steps.
     pub thirds: [Right; 3],
 }
 
 impl Tally {
-    /// Adds a group; `right`: whether the answer that pays is the label's, where both are known.
+    /// Adds a group. `right` is whether the rewarded answer matches the label, if both are known.
     pub fn add(&mut self, third: usize, used: Use, rewards: &[f32], responses: u32, right: Option<bool>) {
         self.groups += 1;
         self.responses += u64::from(responses);
@@ -69,7 +69,7 @@ impl Tally {
     }
 }
 
-/// Key of the answer that pays: the one whose responses are paid most on average, more than nothing; of equals the one with more votes.
+/// Key of the answer with the highest mean reward, if that is positive. Ties go to the answer with more votes.
 pub(super) fn paying<'a>(vote: &'a VoteRecord, rewards: &[f32]) -> Option<&'a str> {
     let mut best: Option<(f64, &str)> = None;
     for cluster in &vote.clusters {

@@ -1,4 +1,4 @@
-//! What a command reads, and so must not write over.
+//! A command's input files, which its output must not overwrite.
 
 use super::{identity, resolved};
 use anyhow::{bail, ensure};
@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 
 /// Extensions of results that would be read as rows in a data folder.
 const TABLES: &[&str] = &["jsonl", "json", "csv", "tsv", "parquet"];
-/// Extensions of a model's files. Results that users keep beside them may be replaced.
+/// Extensions of a model's files. Other files in its directory, such as results, may be replaced.
 const MODEL: &[&str] = &["safetensors", "json", "jinja", "txt", "model", "md", ""];
 const IMAGES: &[&str] = &["png", "jpg", "jpeg", "webp", "gif", "bmp", "tif", "tiff"];
-/// Bytes within which an image states its size.
+/// Number of bytes read to find an image's dimensions.
 const IMAGE_HEADER: u64 = 1 << 20;
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Inputs {
         self.files(model).data(&config.data.train).data(&config.data.test).data(&config.data.train_labels)
     }
 
-    /// A run's own files, and what it was trained from.
+    /// Adds a run's own files, and the model and data it was trained from.
     pub fn run(self, dir: &Path) -> Self {
         let inputs = self.files(entries(dir).filter(|path| is_of_a_run(path)));
         // The command itself reports a run that cannot be read.
@@ -53,7 +53,7 @@ impl Inputs {
         self
     }
 
-    /// A file, a folder, or `DIR#SPLIT`.
+    /// Adds a data source: a file, a folder, or `DIR#SPLIT`.
     pub fn data(mut self, source: &str) -> Self {
         let parts = source.rsplit_once('#').filter(|_| !Path::new(source).exists());
         let (place, split) = parts.unwrap_or((source, ""));
@@ -71,7 +71,7 @@ impl Inputs {
             if let Some(input) = self.find(&real) {
                 bail!("cannot write {shown}: it is the input {}; choose another file", input.display());
             }
-            // Rows can name images anywhere, and no command writes one.
+            // Rows can refer to images anywhere, and no command outputs an image, so never overwrite one.
             ensure!(!is_image(&real), "cannot write {shown}: it is an image, and may be an input; choose another file");
         }
         if let Some(run) = real.ancestors().find(|path| is_of_a_run(path)).and_then(Path::parent) {
@@ -96,7 +96,7 @@ impl Inputs {
                 return Some(path);
             }
             if path.is_dir() && visited.insert(found) {
-                // Reports and figures are not data, wherever they are kept.
+                // HTML reports and SVG charts are never data, even inside an input folder.
                 pending.extend(entries(&path).filter(|entry| !has_extension(entry, &["html", "svg"])));
             }
         }

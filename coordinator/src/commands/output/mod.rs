@@ -1,4 +1,4 @@
-//! The files that commands write: checked before any work is done, never one of the inputs, and complete or absent.
+//! Output files of commands. They are validated before any work starts, never overwrite an input, and are written atomically.
 
 mod inputs;
 pub(super) mod table;
@@ -14,11 +14,11 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
 use tempfile::NamedTempFile;
 
-/// As many symbolic links in a row as Linux follows.
+/// Linux's limit on consecutive symbolic links.
 const MAX_LINKS: usize = 40;
 
 pub(super) struct Output {
-    /// As the user gave it.
+    /// The path as the user gave it.
     path: PathBuf,
     target: Target,
     replaces: bool,
@@ -26,7 +26,7 @@ pub(super) struct Output {
 }
 
 enum Target {
-    /// With links resolved, so that they stay links.
+    /// The path with symbolic links resolved, so that writing does not replace a link.
     File(PathBuf),
     Stdout,
     /// A pipe, a device or an open descriptor.
@@ -51,7 +51,7 @@ impl Output {
         Ok(output)
     }
 
-    /// A file that replaces nothing. Its directory is created.
+    /// A file that must not overwrite existing content. Creates its parent directory.
     pub fn fresh(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
         inputs.protect(path)?;
         path.parent().map_or(Ok(()), fs::create_dir_all).with_context(|| unwritable(path))?;
@@ -59,12 +59,12 @@ impl Output {
         output.check_free().map(|()| output)
     }
 
-    /// With at most these permissions, from the moment that the file is created.
+    /// Limits the file's permissions to `mode` from the moment it is created.
     pub fn with_mode(self, mode: u32) -> Self {
         Self { mode, ..self }
     }
 
-    /// Whether a second write would follow the first instead of replacing it.
+    /// Whether a second write would append to the first instead of replacing it.
     pub fn is_stream(&self) -> bool {
         !matches!(self.target, Target::File(_))
     }
@@ -73,7 +73,7 @@ impl Output {
         self.write_with(|draft| Ok(fs::write(draft, content)?))
     }
 
-    /// Has `fill` write a temporary file, which becomes the output if all goes well.
+    /// Calls `fill` to write a temporary file, which becomes the output on success.
     pub fn write_with<T>(&self, fill: impl FnOnce(&Path) -> anyhow::Result<T>) -> anyhow::Result<T> {
         let failed = || unwritable(&self.path);
         let draft = self.draft().with_context(failed)?;
@@ -85,7 +85,7 @@ impl Output {
         }
     }
 
-    /// Prints what was written: on stderr if stdout is the output.
+    /// Prints a message about the output, on stderr if the output itself is stdout.
     pub fn announce(&self, text: &str) -> anyhow::Result<()> {
         match self.target {
             Target::Stdout => quorum_cluster::logging::tell(text),
@@ -125,7 +125,7 @@ impl Output {
     }
 }
 
-/// Checks the place of a new model directory, which `quorum_model` then writes whole or not at all. Returns it with links resolved.
+/// Validates the path of a new model directory, which `quorum_model` then writes atomically. Returns it with links resolved.
 pub(super) fn directory(path: &Path) -> anyhow::Result<PathBuf> {
     Inputs::default().protect(path)?;
     let (place, shown) = (resolved(path), path.display());
@@ -142,12 +142,12 @@ fn unwritable(path: &Path) -> String {
     format!("cannot write {}", path.display())
 }
 
-/// What all names of a file share. The file is not opened: that would block on a pipe.
+/// A file's device and inode. The file is not opened, because that would block on a pipe.
 fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
 }
 
-/// The absolute path without links and `..`, also where its end does not exist yet.
+/// The absolute path with links and `..` resolved, even if its last components do not exist yet.
 fn resolved(path: &Path) -> PathBuf {
     let start = std::path::absolute(path).ok();
     let links = std::iter::successors(start, |link| Some(link.parent()?.join(fs::read_link(link).ok()?)));

@@ -1,4 +1,4 @@
-//! A table of one result a row, as JSON lines, CSV or parquet: the same columns in each format.
+//! Writes one result per row as JSON lines, CSV or Parquet, with the same columns in each format.
 
 use super::{Inputs, Output};
 use anyhow::{Context, bail};
@@ -20,12 +20,12 @@ enum Format {
 
 type TextOf<'a, R> = Box<dyn Fn(&R) -> Option<String> + 'a>;
 
-/// How a column's cell is found for a row.
+/// A column's type and the function that extracts its value from a row.
 pub enum Column<'a, R> {
     Whole(fn(&R) -> u64),
     Real(fn(&R) -> Option<f64>),
     Text(TextOf<'a, R>),
-    /// An object in JSON lines, and its text elsewhere.
+    /// Nested JSON in JSON lines, and a JSON string in the other formats.
     Json(fn(&R) -> Option<Value>),
 }
 

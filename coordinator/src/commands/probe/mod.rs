@@ -1,5 +1,5 @@
-//! `coordinator probe`: what label-free training will do to a data set, from one look at what the model answers. The look is a sample-only run in a directory
-//! that is removed afterwards: the groups of some questions, then the same questions without their images.
+//! `coordinator probe`: forecasts how label-free training will go on a data set, from a sample of the model's answers. A sample-only run
+//! in a temporary directory samples groups for some questions, then for the same questions with blank images.
 
 mod rehearsal;
 mod seen;
@@ -18,7 +18,7 @@ use quorum_preflight::prepare::{RunRequest, configuration, fit::lacking};
 use rehearsal::Rehearsal;
 use std::process::ExitCode;
 
-/// Exit status where training is hopeless; 1 is an error, 2 a wrong command line.
+/// Exit status if training is hopeless. Status 1 is an error and 2 a usage error.
 const HOPELESS: u8 = 3;
 
 #[derive(Debug, Clone, Args)]
@@ -35,7 +35,7 @@ pub struct ProbeOptions {
 }
 
 pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<ExitCode> {
-    // Of a run that is there nothing but its directory would be taken.
+    // Ignore `--resume`: only the existing run's directory would be used.
     let request = RunRequest { resume: None, ..run.request() };
     let config = configuration(&request)?;
     if let Some(line) = lacking(&config) {
@@ -61,7 +61,7 @@ pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<
     } else {
         text::text(&seen, columns(&console::Term::stdout()))
     })?;
-    // The verdict may blame the length limit alone.
+    // The forecast's reasons may mention only the length limit, so add this hint if it is missing.
     let named = seen.forecast.reasons.iter().any(|reason| reason.text.contains("--short-answers"));
     if seen.forecast.missing > 0.5 && !named && !config.vote.extract.whole && !config.vote.by_program() {
         logging::tell("most responses have no boxed answer; if the model answers in a few words, pass --short-answers");

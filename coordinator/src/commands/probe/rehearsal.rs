@@ -1,4 +1,4 @@
-//! The run that `probe` looks at: its questions, written as a data set of their own, and its configuration.
+//! Builds the sample-only run of `probe`: a temporary data set of its questions, and its configuration.
 
 use crate::commands::scratch::{cluster, section, written};
 use anyhow::Context;
@@ -11,34 +11,34 @@ use quorum_data::{Record, blank, order, prompts_of_step};
 use quorum_preflight::prepare::{fit::fit, training_data};
 use std::path::Path;
 
-/// The run's directory, in the probe's.
+/// Name of the run directory inside the probe's scratch directory.
 pub(super) const RUN: &str = "run";
 const DATA: &str = "questions.parquet";
 
-/// A question of the rehearsal, by its row.
+/// One row of the probe's data set.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Asked {
-    /// Which question it is; the same number with and without images.
+    /// Index of the question, shared by its original and blank-image rows.
     pub question: usize,
     pub blind: bool,
-    /// The reference answer, if the data has one: it judges and changes nothing.
+    /// The reference answer, if any. It is used only to measure accuracy.
     pub label: Option<String>,
 }
 
 pub(super) struct Rehearsal {
     pub config: RunConfig,
-    /// What a run on all of the data would have.
+    /// The configuration of a real run on all of the data.
     pub real: RunConfig,
     /// By row.
     pub asked: Vec<Asked>,
-    /// Questions that are no more than their images.
+    /// Number of questions that have images but no text.
     pub wordless: usize,
-    /// Questions of all of the data.
+    /// Number of questions in the full data set.
     pub questions: u64,
 }
 
 impl Rehearsal {
-    /// Writes the first `prompts` questions that a run would ask into `dir`, and, behind them, those with images once more without.
+    /// Writes to `dir` the first `prompts` questions that a run would use, plus a blank-image copy of each one that has images.
     pub fn of(config: &RunConfig, prompts: u32, dir: &Path) -> anyhow::Result<Self> {
         let mut train = training_data(config)?;
         if !config.data.train_labels.is_empty() {
@@ -63,7 +63,7 @@ impl Rehearsal {
     }
 }
 
-/// The questions, then those without images, each in the row from which its place in the run's order is filled.
+/// Builds the rows, permuted so that the run's shuffled order yields the original questions first and the blank-image copies second.
 fn arranged(records: &[&Record], config: &RunConfig) -> anyhow::Result<(Vec<Asked>, Vec<Record>)> {
     let limits = Limits::from(&config.data);
     let mut wanted = Vec::new();
@@ -84,10 +84,10 @@ fn arranged(records: &[&Record], config: &RunConfig) -> anyhow::Result<(Vec<Aske
     Ok(by_row.into_iter().map(|(_, one)| one).unzip())
 }
 
-/// The configuration of the rehearsal: all that decides what is sampled is the run's.
+/// The probe's configuration. All settings that affect sampling come from the real run.
 fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images: bool) -> RunConfig {
     let mut c = config.clone();
-    // The second step is that of the blind questions.
+    // The second step samples the blank-image questions.
     c.run = section(config, dir, 1 + u64::from(images));
     c.checkpoint = CheckpointSection::default();
     (c.rollout.max_lag, c.rollout.partial) = (0, false);
@@ -96,7 +96,7 @@ fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images
     c.rollout.repeats = false;
     (c.rollout.refill, c.rollout.blind_share, c.objective.blind_weight) = (0, 0.0, 1.0);
     c.rollout.anchor_share = 0.0;
-    // As most of the run will see the images.
+    // Skip the augmentation ramp, since most of the real run uses full strength.
     c.view.ramp_steps = 0;
     if c.rollout.reward.rule().needs_labels {
         c.rollout.reward = RewardSource::Majority;
@@ -104,16 +104,16 @@ fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images
     if config.imitates() && config.teacher.samples > 0 {
         as_the_teacher(&mut c);
     }
-    // Groups vote on themselves, and every step is sampled from the same weights.
+    // No teacher: each group is rewarded by its own vote, and every step samples from the same weights.
     (c.teacher, c.pool) = (TeacherSection::default(), Default::default());
-    // Whoever learns from the votes: here groups vote on themselves.
+    // Use GRPO whatever the real objective is, so that groups vote on their own responses.
     c.objective.kind = ObjectiveKind::Grpo;
     c.eval.enabled = false;
     c.cluster = cluster(&config.cluster);
     c
 }
 
-/// Where a teacher alone answers, its answers are the groups.
+/// Applies the teacher's sampling settings, because in self-training only the teacher samples.
 fn as_the_teacher(c: &mut RunConfig) {
     let teacher = &c.teacher;
     let views = Purpose::Teach.views(c, 0);
@@ -185,12 +185,12 @@ mod tests {
         assert_eq!((c.rollout.group_size, c.rollout.prompts_per_step, c.data.suffix.as_str()), (6, 3, "ask"));
         assert_eq!((c.run.dir.as_str(), c.run.mirror.as_str(), c.run.steps), ("/t/run", "", 2));
         assert!(!c.teacher.votes() && !c.eval.enabled && c.cluster.listen.ends_with(":0"));
-        // Where a teacher alone answers, it is asked as the teacher is.
+        // Self-training is probed with the teacher's sampling settings.
         let own = config(&["preset=digits"]);
         let c = rehearsed(&own, Path::new("/t/q.parquet"), Path::new("/t/run"), 3, true);
         assert_eq!((c.rollout.group_size, c.view.count, c.rollout.temperature), (16, 16, 0.7));
         assert!((c.view.rotate - 6.0).abs() < 1e-6, "half of the policy's: {}", c.view.rotate);
-        // Workers and learner read it as text, checked.
+        // Workers and the learner parse and validate the configuration from TOML.
         let weighed = config(&["rollout.blind_share=1", "objective.blind_weight=0.5"]);
         for c in [c, rehearsed(&weighed, Path::new("/t/q.parquet"), Path::new("/t/run"), 3, true)] {
             let text = quorum_core::config::to_toml(&c).unwrap();

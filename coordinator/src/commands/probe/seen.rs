@@ -1,4 +1,4 @@
-//! What the rehearsal's ledger says, judged.
+//! Reads the probe run's ledger and computes the forecast.
 
 use super::rehearsal::Rehearsal;
 use anyhow::{Context, anyhow, ensure};
@@ -25,14 +25,14 @@ pub(super) struct Seen {
     #[serde(flatten)]
     pub forecast: Forecast,
     pub group_size: u32,
-    /// Share of majorities in groups that teach that are right, where labels are known.
+    /// Accuracy of the majority answer in labelled groups with non-zero advantage.
     pub right: Option<f64>,
-    /// Of a run on all of the data.
+    /// Number of steps in a real run on all of the data.
     pub steps: u64,
     pub prompts_per_step: u32,
-    /// What it would take here, without evaluation: a rough estimate.
+    /// Rough estimate of the real run's duration on this machine, excluding evaluation.
     pub seconds: f64,
-    /// The part of it that is sampling, extrapolated from the measured rate.
+    /// The part of `seconds` spent sampling, extrapolated from the measured rate.
     pub sampling_seconds: f64,
 }
 
@@ -70,7 +70,7 @@ pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<Seen
     })
 }
 
-/// Groups that the real run samples, and groups that it trains on.
+/// Returns how many groups the real run would sample and how many it would train on.
 fn workload(rehearsal: &Rehearsal, images: bool) -> (f64, f64) {
     let real = &rehearsal.real;
     let (steps, per_step) = (real.run.steps, u64::from(real.rollout.prompts_per_step));
@@ -81,13 +81,13 @@ fn workload(rehearsal: &Rehearsal, images: bool) -> (f64, f64) {
     if !real.imitates() {
         return (trained + beside, trained);
     }
-    // Each generation answers what is trained until the next; of a group one response is learned.
+    // Each teacher generation answers the prompts trained on until the next one. Only one response per group is trained on.
     let asked: u64 = real.lessons().into_iter().map(|s| (s.end - s.start) * per_step).sum();
     let asked = asked.min(real.lessons().len() as u64 * rehearsal.questions);
     (asked as f64 + beside, trained / f64::from(real.teacher.samples.max(1)))
 }
 
-/// The forecast, and how often the majorities that teach are right.
+/// Returns the forecast, and the majority's accuracy in groups that give a training signal.
 fn judged(
     seen: &BTreeMap<usize, (Group, Option<&str>)>,
     blind: &BTreeMap<usize, Group>,
@@ -111,6 +111,6 @@ fn judged(
     let step = Point::of(&serde_json::from_str(&line)?);
     let right: Vec<bool> = sampled.iter().filter_map(|s| s.right).collect();
     let share = right.iter().filter(|r| **r).count() as f64 / right.len().max(1) as f64;
-    // The advice is for the run, whose reward may be another.
+    // Base the advice on the real run's configuration, whose reward may differ from the probe's.
     Ok((forecast(&step, &sampled, &rehearsal.real), (!right.is_empty()).then_some(share)))
 }

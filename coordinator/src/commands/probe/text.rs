@@ -1,4 +1,4 @@
-//! The result of a probe for people.
+//! Formats a probe's result as human-readable text.
 
 use super::seen::Seen;
 use quorum_core::probe::Outlook;
@@ -9,7 +9,7 @@ use std::fmt::Write;
 /// Widest bar of the histogram.
 const BAR: u32 = 40;
 
-/// In lines of at most `width` columns. Writing to a String cannot fail.
+/// Formats the result, wrapping prose at `width` columns. Writing to a String cannot fail.
 pub(super) fn text(seen: &Seen, width: usize) -> String {
     let f = &seen.forecast;
     let mut out =

@@ -1,4 +1,4 @@
-//! `coordinator chaos`: the same run twice, once left alone and once with its processes killed, stopped and slowed. Both must end with the same bits.
+//! `coordinator chaos`: trains twice, once undisturbed and once with processes killed, paused and slowed. The results must be bitwise identical.
 
 use crate::commands::options::RunOptions;
 use crate::commands::scratch::{Scratch, cluster, unless_stopped};
@@ -21,16 +21,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode};
 use std::time::{Duration, Instant};
 
-/// Exit status where the two runs end apart.
+/// Exit status if the two runs' results differ.
 const APART: u8 = 4;
-/// Between two looks at the run.
+/// Interval between polls of the run.
 const GLANCE: Duration = Duration::from_millis(20);
-/// The coordinator gives a child up that dies more often within a minute, which would end the run: it is killed itself then.
+/// A child that dies more often than this within a minute fails the run, so beyond this count the coordinator is killed instead.
 const DEATHS: u32 = 3;
-/// Heartbeats for which a process is stopped, at most; after five it is lost.
+/// Maximum pause, in heartbeats. A process counts as lost after five.
 const STOPPED: f64 = 8.0;
 
-/// What is done to a process.
+/// A fault injected into a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Blow {
     Killed,
@@ -38,7 +38,7 @@ enum Blow {
     Slowed,
 }
 
-/// Each is as likely.
+/// Faults are drawn uniformly from this list.
 const BLOWS: [Blow; 6] = [Blow::Killed, Blow::Killed, Blow::Killed, Blow::Killed, Blow::Stopped, Blow::Slowed];
 
 #[derive(Debug, Clone, Args)]
@@ -73,7 +73,7 @@ pub fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCod
     let dir = options.to.clone().unwrap_or_else(|| scratch.0.clone());
     let dir = std::path::absolute(dir)?;
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
-    // Another run may have the usual ports.
+    // Another run may be using the default ports.
     (config.cluster, config.run.mirror) = (cluster(&config.cluster), String::new());
     let test = Test {
         subruns: Subruns::new(run, None),
@@ -98,14 +98,14 @@ struct Test {
     config: RunConfig,
     dir: PathBuf,
     kills: u32,
-    /// Longest stop, seconds.
+    /// Maximum pause, in seconds.
     pause: f64,
     random: Stream,
     drawn: u64,
 }
 
 impl Test {
-    /// Whether both end alike; says how they ended.
+    /// Executes both runs, prints their results and returns whether they are identical.
     fn run(mut self) -> anyhow::Result<bool> {
         let (alone, hit) = (self.dir.join("undisturbed"), self.dir.join("disturbed"));
         say(&format!("the undisturbed run; to watch it: coordinator status {} --watch", shell::path(&alone)));
@@ -136,7 +136,7 @@ impl Test {
         self.random.uniform(self.drawn)
     }
 
-    /// The run in `dir`, which takes `seconds` when it is left alone; how often each thing was done to it.
+    /// Trains in `dir` while injecting faults, and returns the count of each. `seconds` is the undisturbed run's duration.
     fn disturbed(&mut self, dir: &Path, seconds: f64) -> anyhow::Result<BTreeMap<String, u32>> {
         let (mut done, mut deaths) = (BTreeMap::new(), BTreeMap::<String, u32>::new());
         let mut coordinator = self.start(dir)?;
@@ -150,7 +150,7 @@ impl Test {
             let of = (self.uniform() * (family.len() + 1) as f64) as usize;
             let (pid, mut name) = family.into_iter().nth(of).unwrap_or((coordinator.id(), "coordinator".to_owned()));
             let blow = BLOWS[(self.uniform() * BLOWS.len() as f64) as usize];
-            // Who is stopped for long is killed by the coordinator.
+            // Any fault may be a death, because the coordinator kills a process that is paused for long.
             let died = deaths.entry(name.clone()).or_default();
             *died += 1;
             let time = Duration::from_secs_f64(self.pause.min(seconds) * self.uniform());
@@ -173,20 +173,20 @@ impl Test {
         Ok(done)
     }
 
-    /// Begins the run in `dir`, or goes on with it.
+    /// Starts or resumes the run in `dir`.
     fn start(&self, dir: &Path) -> anyhow::Result<Child> {
         let log = File::options().create(true).append(true).open(self.dir.join("disturbed.log"))?;
         let mut command = self.command(dir)?;
-        // Also while it is stopped.
+        // SIGKILL ends the child even while it is paused.
         dies_with_us(&mut command, libc::SIGKILL);
         command.stdout(log.try_clone()?).stderr(log);
         command.spawn().context("cannot start this program again")
     }
 
-    /// Whether the run is over, with a report; none if it goes on after so long.
+    /// Waits for the run to exit and returns whether it wrote a report; `None` if it is still running after `within`.
     fn ended(&self, run: &mut Child, dir: &Path, within: Option<Duration>) -> anyhow::Result<Option<bool>> {
         let began = Instant::now();
-        // Every wait of the run itself has a deadline.
+        // Waiting without a limit is safe, because every wait inside the run has a deadline.
         while within.is_none_or(|limit| began.elapsed() < limit) {
             if let Some(status) = run.try_wait()? {
                 let said = last_line(&self.dir.join("disturbed.log"));
@@ -205,7 +205,7 @@ fn stop(pid: u32, time: Duration) {
     signal(pid, libc::SIGCONT);
 }
 
-/// To a twentieth of its speed.
+/// Slows a process to a twentieth of its speed for `time`.
 fn slow(pid: u32, time: Duration) {
     let (began, slice) = (Instant::now(), Duration::from_millis(5));
     while began.elapsed() < time {
@@ -222,10 +222,10 @@ fn members(coordinator: u32) -> Vec<(u32, String)> {
     found
 }
 
-/// To a child of the run; one that has ended meanwhile is no matter.
+/// Signals one of the run's processes, ignoring one that has already exited.
 fn signal(pid: u32, signal: i32) {
     if let Ok(pid) = i32::try_from(pid) {
-        // SAFETY: plain numbers; the process was found as the run's own a moment ago.
+        // SAFETY: `kill` takes only integers, and the pid was identified as one of the run's processes a moment ago.
         unsafe { libc::kill(pid, signal) };
     }
 }
@@ -235,12 +235,12 @@ fn told(done: &BTreeMap<String, u32>) -> String {
     if each.is_empty() { "nothing: it was over before".into() } else { each.join(", ") }
 }
 
-/// What must not differ.
+/// The results that must be identical in both runs.
 #[derive(PartialEq)]
 struct End {
     steps: u64,
     weights: String,
-    /// metrics.jsonl, whole.
+    /// The contents of metrics.jsonl.
     figures: String,
 }
 

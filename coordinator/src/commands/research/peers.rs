@@ -1,5 +1,5 @@
-//! `coordinator peers`: two models that teach each other. In each generation both answer the questions to come, and each then learns from what the other
-//! answered (`teacher.run`). Every part is a run of its own, so the same command goes on after whatever ended it.
+//! `coordinator peers`: two models that teach each other. In each generation both answer the upcoming questions, and each then trains on the other's
+//! answers (`teacher.run`). Every stage is a separate run, so the same command resumes after any interruption.
 
 use crate::commands::options::RunOptions;
 use crate::commands::run::HALTED;
@@ -24,7 +24,7 @@ pub struct PeersOptions {
     pub to: PathBuf,
 }
 
-/// What the parts of the two are called.
+/// The two models' names in directories and messages.
 const NAMES: [&str; 2] = ["first", "second"];
 
 pub fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
@@ -47,7 +47,7 @@ pub fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
     for (before, steps) in (0..).zip(&generations) {
         let dir = to.join(format!("generation-{}", before + 1));
         let mut config = config.clone();
-        // Another order of the data, other views and samples.
+        // A new seed gives each generation a different data order, augmentations and samples.
         config.run.seed = config.run.seed.wrapping_add(before);
         (config.run.steps, config.teacher.every) = (steps.end - steps.start, 0);
         let title = format!("generation {} of {}", before + 1, generations.len());
@@ -74,7 +74,7 @@ fn check(config: &RunConfig) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// How many questions both are asked.
+/// Checks that both models can use the same questions, and returns their number.
 fn common_questions(first: &RunConfig, second: &RunConfig) -> anyhow::Result<u64> {
     let (first, second) = (usable_training_data(first)?, usable_training_data(second).context("the model of --with")?);
     ensure!(
@@ -87,18 +87,18 @@ fn common_questions(first: &RunConfig, second: &RunConfig) -> anyhow::Result<u64
     Ok(first.len() as u64)
 }
 
-/// Steps in which both models learn from the same answers of the other.
+/// A range of steps in which each model trains on one fixed set of the other's answers.
 struct Generation<'a> {
     subruns: &'a Subruns,
     config: RunConfig,
     dir: PathBuf,
     title: String,
-    /// As they are before it.
+    /// The two models at the start of the generation.
     models: [PathBuf; 2],
 }
 
 impl Generation<'_> {
-    /// Does what is not done yet; returns the two models after it.
+    /// Runs the unfinished stages and returns the paths of the two trained models.
     fn learn(&self) -> anyhow::Result<[PathBuf; 2]> {
         let of = |kind: &str| NAMES.map(|name| self.dir.join(format!("{name}{kind}")));
         let (answers, runs, models) = (of("-answers"), of(""), of("-model"));
@@ -117,7 +117,7 @@ impl Generation<'_> {
         Ok(models)
     }
 
-    /// Begins a run of one of the models or goes on with it. Without a `teacher` it only answers.
+    /// Starts or resumes a run of one of the models. Without a `teacher`, it only generates answers.
     fn run(&self, model: usize, dir: &Path, teacher: Option<&Path>) -> anyhow::Result<()> {
         let mut config = self.config.clone();
         config.model.path = self.models[model].display().to_string();

@@ -1,4 +1,4 @@
-//! A voter behind an OpenAI-compatible chat endpoint. It is asked by the coordinator, so that its key and its rate limit are in one place.
+//! A voter behind an OpenAI-compatible chat endpoint. Only the coordinator calls it, which keeps the key and the rate limit in one process.
 
 use super::stored::{Replies, Said};
 use crate::commands::chat::{Chat, RETRIES, Reply, Unanswered};
@@ -21,20 +21,20 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// Holds the bearer token. Not `OPENAI_API_KEY`, which would go to whatever address is given.
+/// Environment variable for the bearer token. Not `OPENAI_API_KEY`, which would leak to whatever URL is given.
 const KEY: &str = "QUORUM_VOTER_KEY";
 /// Endpoints scale larger images down themselves, or refuse them.
 const LONGEST_EDGE: u32 = 2048;
 const JPEG_QUALITY: u8 = 95;
-/// Room for a reasoning model's thoughts, which count as output.
+/// Minimum output token limit, because a reasoning model's thinking counts as output.
 const LEAST_TOKENS: u32 = 2048;
-/// If so many requests fail before any succeeds, the fault is not that of their rows.
+/// If this many requests fail before any succeeds, the endpoint is at fault rather than the rows.
 const FIRST_FAILURES: usize = 5;
 
 pub(super) struct Endpoint {
     chat: Chat,
     model: String,
-    /// The variable that holds its key.
+    /// Name of the environment variable that holds the API key.
     key: String,
 }
 
@@ -63,7 +63,7 @@ impl Endpoint {
         Ok(Self { chat: Chat::new(url, model, std::env::var(&key).ok()), model: model.to_owned(), key })
     }
 
-    /// Asks what is not stored in the cache, or without one in `work`.
+    /// Collects ballots, sending only uncached requests. Replies are stored in the cache directory, or in `work` if there is none.
     pub fn ballots(&self, material: &Material, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
         let dir = material.config.cache.root().unwrap_or_else(|| work.to_owned()).join("answers");
         let replies = Replies::open(&dir, &self.chat.url, &self.model)?;
@@ -98,7 +98,7 @@ impl Endpoint {
         Ok(hashes.iter().zip(records).map(ballot).collect())
     }
 
-    /// Stores each reply as it comes. Returns why some requests got none; those are asked again by a later command.
+    /// Sends the requests and stores each reply on arrival. Returns the errors of failed requests, which a later command retries.
     fn ask_all<'a>(
         &self,
         material: &Material,
@@ -173,7 +173,7 @@ fn refusal(reply: &Reply) -> Option<&str> {
     choice["message"]["refusal"].as_str().filter(|why| !why.is_empty()).or(filtered)
 }
 
-/// The fields of the request about a record, with each image as `shown`. A list of answers follows the question; a row's own options are in it.
+/// Builds the request for a record, encoding images with `shown`. `data.choices` is appended; a row's own options are already in its question.
 fn request(
     material: &Material,
     record: &Record,
@@ -198,7 +198,7 @@ fn request(
     Ok(json!({"messages": messages, "max_completion_tokens": config.rollout.max_new_tokens.max(LEAST_TOKENS)}))
 }
 
-/// The pixels that Quorum's own models see, encoded anew: the file's metadata, such as where it was taken, stays here.
+/// Re-encodes the pixels that Quorum's own models see, so that file metadata such as the GPS location is never sent.
 fn data_url(image: &ImageBytes, limits: &Limits) -> anyhow::Result<String> {
     let mut pixels = quorum_data::decode(&image.load()?, limits)?;
     let longest = pixels.width().max(pixels.height());

@@ -24,14 +24,14 @@ use quorum_store::rundir::LEDGER;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-/// Images of a contrastive voter's lease. They are quick, so with fewer the cores would wait for the next one.
+/// Minimum prompts per lease for a contrastive voter. They are fast, so smaller leases would leave cores idle.
 const IMAGES_A_LEASE: u32 = 64;
 
 /// A model that is on this machine. Its weights are read only by its own run.
 pub(super) struct Local {
     voter: Voter,
     dir: PathBuf,
-    /// Whether it has a size of its own for images.
+    /// Whether the model has a fixed image size.
     fixed_size: bool,
     /// Whether the CUDA backend computes it.
     on_gpus: bool,
@@ -67,7 +67,7 @@ impl Local {
         self.contrastive
     }
 
-    /// What it answered in an earlier run that asked in the same way.
+    /// Returns this voter's ballots from an earlier run, if that run used the same settings.
     pub fn reused(&self, material: &Material, earlier: &mut Earlier) -> Ballots {
         let asked = |config: &RunConfig| {
             (
@@ -88,7 +88,7 @@ impl Local {
         ballots
     }
 
-    /// `others` has the ballots of the voters that were asked before it. `turn` is its place, its number, and whether another run follows.
+    /// `others` holds the earlier voters' ballots. `turn` is the voting setup, this voter's index, and whether another run follows.
     pub fn ballots(
         &self,
         material: &Material,
@@ -115,7 +115,7 @@ impl Local {
             proposals.retain(|name| model.encode_caption(&config.teacher.caption.replace("{}", name)).is_ok());
         }
         let proposed = Some(proposals.lists()).filter(|lists| lists.len() > 1).unwrap_or_default();
-        // Where a row's own answers are not among them, it could only choose those of other rows.
+        // Skip rows whose own answers are not among the proposals, since the voter could only pick other rows' answers.
         let is_covered =
             |record: &Record| said(record).iter().filter_map(|b| b.answer()).any(|a| proposals.has(record, a));
         let asked =
@@ -144,7 +144,7 @@ impl Local {
         Ok(ballots)
     }
 
-    /// The configuration of its run in `dir`. It listens where the whole run does, so that the same workers and scrapers find it.
+    /// The configuration of the voter's run in `dir`. It listens on the parent run's addresses, so that the same workers and scrapers find it.
     fn config(&self, given: &RunConfig, dir: &Path) -> RunConfig {
         let (mut c, teacher) = (without_steps(given, dir), &given.teacher);
         c.cluster = given.cluster.clone();

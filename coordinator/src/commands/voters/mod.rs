@@ -1,4 +1,4 @@
-//! Asks the voters, one after another, for their ballots on some rows. What a voter has answered is kept, so the same command resumes.
+//! Collects each voter's ballots in turn. Answers are saved, so the same command resumes.
 
 mod endpoint;
 mod local;
@@ -25,7 +25,7 @@ use quorum_store::rundir::LEDGER;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// In the order in which they are asked: what is quick or likely to fail first, and contrastive models last, which need the others' answers.
+/// Voter kinds in polling order: fast or failure-prone ones first, and contrastive models last, because they need the others' answers.
 enum Kind {
     File,
     Run,
@@ -48,11 +48,11 @@ pub(super) struct Panel {
     voters: Vec<(Voter, Kind)>,
 }
 
-/// Where the voters' runs are, and what follows them.
+/// The directories and worker settings for the voters' runs.
 pub(super) struct Place {
-    /// Holds what is not finished.
+    /// Directory for unfinished work.
     pub work: PathBuf,
-    /// The directory of the whole, where members look for the coordinator's address.
+    /// The parent run's directory, where members look for the coordinator's address.
     pub within: PathBuf,
     /// Whether the workers are needed after the last voter.
     pub trains: bool,
@@ -60,7 +60,7 @@ pub(super) struct Place {
 }
 
 impl Panel {
-    /// Fails now if any voter cannot be used, and not after the others have answered.
+    /// Opens all voters up front, so that an unusable one fails before the others have answered.
     pub fn of(config: &RunConfig, options: &RunOptions) -> anyhow::Result<Self> {
         let voters = Voter::all(config).map_err(anyhow::Error::msg)?;
         let kind = |voter: &Voter| {
@@ -76,7 +76,7 @@ impl Panel {
         Ok(Self { voters: voters.into_iter().zip(kinds).collect() })
     }
 
-    /// One lesson with all ballots for each of `records`.
+    /// Returns one `TeacherAnswer` per record, holding every voter's ballot.
     pub fn consult(
         &self,
         material: &Material,
@@ -129,7 +129,7 @@ fn unasked() -> Ballot {
     Ballot::abstention("it has no answer for this row")
 }
 
-/// What a voter did. One that was asked and answered nothing is a mistake.
+/// Summarises a voter's ballots. Fails if it was queried but answered no row.
 fn answered(ballots: &Ballots, records: &[&Record], began: Instant) -> anyhow::Result<String> {
     let of = |record: &Record| ballots.get(&record.row);
     let missing = Vec::from_iter(records.iter().filter(|record| of(record).and_then(Ballot::answer).is_none()));

@@ -16,7 +16,7 @@ use quorum_store::rundir::LEDGER;
 use std::collections::HashMap;
 use std::path::Path;
 
-/// The columns that may hold the answer, the likeliest to be a model's first.
+/// Candidate answer columns, with the one most likely to hold a model's output first.
 const ANSWER: [&str; 4] = ["prediction", "label", "answer", "response"];
 
 /// The pseudo-labels of a run on the same data.
@@ -31,7 +31,7 @@ pub(super) fn of_run(dir: &Path, material: &Material) -> anyhow::Result<Ballots>
         "that run had other questions; {instead}"
     );
     let mut ballots = Ballots::new();
-    // Later generations come later.
+    // Rows are in generation order, so later pseudo-labels overwrite earlier ones.
     for row in history.lessons() {
         let (lesson, Some(record)) = (row.read::<Lesson>()?, material.training_record(row.row)) else { continue };
         let said = match lesson.pseudo_label() {
@@ -74,7 +74,7 @@ impl Earlier {
         Ok(Some(Self { config, ballots }))
     }
 
-    /// Those of the voter with this source, if it had one.
+    /// Takes the ballots of the voter with this `source`; empty if the run had no such voter.
     pub fn take(&mut self, source: &str) -> Ballots {
         let found = self.ballots.iter_mut().find(|(voter, _)| voter.source == source);
         found.map(|(_, ballots)| std::mem::take(ballots)).unwrap_or_default()
@@ -87,7 +87,7 @@ const ID: usize = 0;
 const IMAGE: usize = 1;
 const QUESTION: usize = 2;
 const ROW: usize = 3;
-/// From here on: the answer, its confidence, and the probabilities of all answers.
+/// Index of the first answer field: the answer, then its confidence and the probabilities of all answers.
 const SAID: usize = 4;
 
 /// The answers of `FILE` or `FILE#COLUMN`.
@@ -111,7 +111,7 @@ pub(super) fn of_file(source: &str, material: &Material) -> anyhow::Result<Ballo
             let share = text.replace(',', ".").parse::<f32>().ok().filter(|p| (0.0..=1.0).contains(p));
             share.with_context(|| format!("the answer to row {} has the probability `{text}`; give 0 to 1", record.row))
         };
-        // They belong to the usual column.
+        // These fields describe the default answer column, so ignore them if another is named.
         let (confidence, all) =
             if named.is_some() { (None, &[][..]) } else { (confidence.text.as_deref(), &probabilities.entries[..]) };
         let said = all.iter().map(|(name, p)| Ok((name.clone(), share(p)?))).collect::<anyhow::Result<Vec<_>>>()?;
@@ -131,7 +131,7 @@ fn base_name(path: &str) -> String {
     path.rsplit(['/', '\\']).next().unwrap_or(path).to_owned()
 }
 
-/// Each record with its line, by the first key that tells rows apart on both sides.
+/// Matches records to lines by the first key that is unambiguous on both sides. Also returns the key's name.
 fn matched<'a>(
     lines: &'a [Line],
     material: &'a Material,
@@ -163,7 +163,7 @@ fn matched<'a>(
         let found =
             Vec::from_iter(data.records().iter().filter_map(|record| Some((record, by_key.get(&of_record(record)?)?))));
         let mut keys = HashMap::new();
-        // Rows that are the same in the data may share a line, and lines that say the same may share a row.
+        // Identical records may share a line, and lines with identical answers may share a record.
         let ambiguous = found.iter().find(|(record, same)| {
             let first = *keys.entry(of_record(record)).or_insert(*record);
             (&first.question, &first.images) != (&record.question, &record.images)

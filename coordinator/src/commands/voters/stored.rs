@@ -1,4 +1,4 @@
-//! The replies of an endpoint, kept so that no question is paid for twice: one JSON line each, synced before the next is asked.
+//! Caches an endpoint's replies so that no request is billed twice: one JSON line each, synced to disk on arrival.
 
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
@@ -8,12 +8,12 @@ use std::io::{Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// What an endpoint made of a question.
+/// An endpoint's reply to a question.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Said {
     Response(String),
-    /// Why it will not answer.
+    /// The reason for refusing.
     Refusal(String),
 }
 
@@ -29,7 +29,7 @@ impl Replies {
     pub fn open(dir: &Path, url: &str, model: &str) -> anyhow::Result<Self> {
         let path = dir.join(format!("{}.jsonl", &blake3::hash(format!("{url}#{model}").as_bytes()).to_hex()[..16]));
         let unusable = || format!("cannot keep its answers in {}; set cache.dir", path.display());
-        // They tell what the user's images show.
+        // The directory is private, because replies reveal the content of the user's images.
         DirBuilder::new().recursive(true).mode(0o700).create(dir).with_context(unusable)?;
         let mut file = File::options().read(true).append(true).create(true).open(&path).with_context(unusable)?;
         if let Err(TryLockError::WouldBlock) = file.try_lock() {
@@ -37,7 +37,7 @@ impl Replies {
         }
         let mut text = Vec::new();
         file.read_to_end(&mut text).with_context(unusable)?;
-        // A kill may have torn the last line, which must not run into the next.
+        // Terminate a line torn by a crash, so that it does not corrupt the next one.
         if text.last().is_some_and(|&byte| byte != b'\n') {
             file.write_all(b"\n").with_context(unusable)?;
         }

@@ -8,7 +8,7 @@ use quorum_preflight::prepare::Prepared;
 use quorum_store::ledger::Write;
 use std::time::Instant;
 
-/// In the run directory, until the ledger has the ballots.
+/// The voters' work directory inside the run directory. Removed once the ballots are in the ledger.
 const WORK: &str = "voters";
 
 /// The questions that the voters have still to answer.
@@ -19,7 +19,7 @@ pub(in crate::commands) fn unanswered(prepared: &Prepared) -> Vec<Task> {
     tasks.filter(|task| !prepared.recovery.recovered.done.contains(task)).collect()
 }
 
-/// The same run once they have. `panel` is there if it was opened before the run was.
+/// Collects and commits the ballots, then reopens the run. `panel` is `Some` if the voters were opened before the run.
 pub(in crate::commands) async fn consulted(
     mut prepared: Prepared,
     panel: Option<Panel>,
@@ -29,7 +29,7 @@ pub(in crate::commands) async fn consulted(
     let (within, began) = (std::path::absolute(prepared.dir.path())?, Instant::now());
     let work = within.join(WORK);
     let place = Place { work: work.clone(), within, trains: true, workers: options.workers };
-    // What is said of the settings is of no use after the longest part of the run.
+    // Print notes about the settings now, since voting is the longest part of the run.
     prepared.notes.drain(..).for_each(|note| quorum_cluster::logging::tell(&note));
     let ask = move || {
         let panel = panel.map_or_else(|| Panel::of(&material.config, &options), Ok)?;

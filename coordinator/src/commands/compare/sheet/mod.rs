@@ -1,4 +1,4 @@
-//! Judging in a spreadsheet: a CSV file of the open rows is written, filled in and read back. It is never written over.
+//! Judging in a spreadsheet: the unjudged rows are written to a CSV file, filled in and read back. The file is never overwritten.
 
 mod read;
 
@@ -29,7 +29,7 @@ impl Sheet {
         Ok(Self::Filled(path.to_owned(), read::entries(&bytes).with_context(|| format!("--csv {}", path.display()))?))
     }
 
-    /// Writes the sample's open rows, or saves the file's judgements.
+    /// Writes the sample's unjudged rows to a new file, or imports the judgements from a filled-in one.
     pub fn exchange(self, mut sample: Sample) -> anyhow::Result<Sample> {
         match self {
             Self::New(path, _) if sample.is_finished() => {
@@ -53,7 +53,7 @@ impl Sheet {
     }
 }
 
-/// Its images are copied to `images`, because the data may hold them inside a file.
+/// Builds a pair's CSV row. Its images are copied to `images`, because they may be embedded in the data file.
 fn row(pair: &Pair, images: &Path) -> anyhow::Result<Vec<String>> {
     let mut files = Vec::new();
     for (at, (kind, bytes)) in pair.images()?.into_iter().enumerate() {

@@ -18,7 +18,7 @@ pub(in crate::commands::compare) struct Entry {
     pub choice: Option<Choice>,
 }
 
-/// A row's line and its cells, trimmed and in lower case.
+/// A row's line number and its cells, trimmed and in lower case.
 type Cells = (usize, Vec<String>);
 
 pub(super) fn entries(bytes: &[u8]) -> anyhow::Result<Vec<Entry>> {
@@ -55,7 +55,7 @@ fn choice(said: &str) -> anyhow::Result<Option<Choice>> {
     }))
 }
 
-/// UTF-16 as Excel's "Unicode Text", or anything that contains ASCII.
+/// Decodes UTF-16 (Excel's "Unicode Text") or, lossily, any ASCII-compatible encoding.
 fn decoded(bytes: &[u8]) -> String {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         String::from_utf16_lossy(&Vec::from_iter(bytes.as_chunks().0.iter().map(|pair| unit(*pair))))
@@ -84,7 +84,7 @@ fn rows(text: &str, delimiter: u8) -> Vec<Cells> {
     reader.into_records().flatten().map(row).collect()
 }
 
-/// The places of the two columns, and the rows below their header.
+/// Returns the indices of the item and judgement columns, and the rows below the header.
 fn below_header(mut rows: Vec<Cells>) -> Option<([usize; 2], Vec<Cells>)> {
     let places = |(at, (_, cells)): (usize, &Cells)| {
         let place = |names: &[&str]| cells.iter().position(|cell| names.contains(&cell.as_str()));

@@ -1,4 +1,4 @@
-//! What the model is asked for, and the questions that are read in what it says. The words are ours: the published ones are not known.
+//! Prompts for question generation, and parsing of the generated questions. The prompts are our own, because the papers' are not known.
 
 use super::sampled::Sampled;
 use clap::ValueEnum;
@@ -31,7 +31,7 @@ impl Mode {
         }
     }
 
-    /// What a run that learns from the result needs besides `--data`.
+    /// The flags, besides `--data`, needed to train on the result.
     pub fn learned(self) -> &'static str {
         match self {
             Self::InContext | Self::Direct | Self::Describe => "",
@@ -42,7 +42,7 @@ impl Mode {
 
 const SHORT: &str = "It must have one short answer, such as a number, a word or a letter. Write the question alone, in one line that ends with a question mark.";
 
-/// Shortest and longest question, characters.
+/// Allowed length of a question, in characters.
 const LENGTH: std::ops::RangeInclusive<usize> = 8..=800;
 
 /// The record that asks for a new question about `from`.
@@ -67,13 +67,13 @@ pub(super) fn prompt(from: &Record, mode: Mode, own: Option<&str>) -> Record {
     about(from, &text)
 }
 
-/// The record that says `text` about the images of another.
+/// Returns a record with the images of `record` and `text` as its question.
 pub(super) fn about(record: &Record, text: &str) -> Record {
     Record {
         id: None,
         answer: None,
         response: None,
-        // They belong to the question that is replaced.
+        // The system message and choices belong to the replaced question.
         system: None,
         choices: Vec::new(),
         question: IMAGE_PLACEHOLDER.repeat(record.images.len()) + text,
@@ -81,7 +81,7 @@ pub(super) fn about(record: &Record, text: &str) -> Record {
     }
 }
 
-/// What makes two questions the same: their images and words.
+/// The key for deduplicating questions: image hashes and normalised text.
 pub(super) fn identity(record: &Record, question: &str) -> (String, String) {
     (record.images.iter().map(ImageBytes::hash).collect(), words(question))
 }
@@ -89,10 +89,10 @@ pub(super) fn identity(record: &Record, question: &str) -> (String, String) {
 /// A question that the model wrote.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Written {
-    /// Row of the record that it started from, and its number among the new ones of that record.
+    /// Row of the source record; `number` is the index among that record's new questions.
     pub row: u64,
     pub number: usize,
-    /// Without places for images.
+    /// The text, without image placeholders.
     pub question: String,
     pub images: Vec<ImageBytes>,
 }
@@ -113,7 +113,7 @@ impl Written {
     }
 }
 
-/// Every question that was read in the responses to the prompts made `from` these records, each once for the same images, and none that was there before.
+/// Extracts the questions generated `from` these records, dropping repeats of an original or earlier question about the same images.
 pub(super) fn new_questions(from: &[&Record], said: &[Sampled]) -> Vec<Written> {
     let mut known: HashSet<(String, String)> = from.iter().map(|r| identity(r, &r.question)).collect();
     let mut of_row: HashMap<u64, usize> = HashMap::new();
@@ -131,13 +131,13 @@ pub(super) fn new_questions(from: &[&Record], said: &[Sampled]) -> Vec<Written> 
     new
 }
 
-/// Letters and digits in lower case.
+/// Normalises text to lower-case alphanumeric words separated by single spaces.
 fn words(text: &str) -> String {
     let plain = text.replace(IMAGE_PLACEHOLDER, " ").to_lowercase();
     plain.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
-/// The question in a response: behind a word that announces it, or the first line that ends as one.
+/// Extracts the first line that ends in a question mark, without markup or a prefix such as "Question:".
 pub(super) fn read(text: &str) -> Option<String> {
     let said = text.rsplit("</think>").next().unwrap_or_default();
     let bare = |line: &str| {

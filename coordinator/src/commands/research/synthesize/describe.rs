@@ -1,4 +1,4 @@
-//! Questions with a description of their images before them, in the model's own words: the second stage of STIC (2405.19716) learns from its answers to these.
+//! Prefixes questions with the model's own description of their images. The second stage of STIC (2405.19716) trains on its answers to these.
 
 use super::ask::about;
 use super::sampled::Asking;
@@ -12,14 +12,14 @@ use std::collections::HashMap;
 
 const ASK: &str = "Describe the image step by step: what it is, what it shows, all text, numbers and labels in it, and how its parts belong together.";
 
-/// Longest description, tokens: the question has to find room behind it.
+/// Maximum description length in tokens, which leaves space for the question.
 const LONGEST: u32 = 512;
 
 pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
     let Material { asker, from, options } = material;
     let prompts: Vec<Record> = from.iter().map(|r| about(r, options.ask.as_deref().unwrap_or(ASK))).collect();
     say(&format!("describing the images of {} …", count(from.len() as u64, "record")));
-    // The smallest group has two; the first one that came to an end is taken.
+    // The minimum group size is two. Use the first response that is not truncated.
     let asking = Asking { longest: Some(LONGEST), ..Asking::writing(2, options.temperature.unwrap_or(0.2)) };
     let said = asker.ask("describe", &prompts, &asking)?;
     let texts: HashMap<u64, &str> = said
@@ -42,7 +42,7 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summar
     Ok((from.iter().zip(0..).filter_map(made).collect(), summary))
 }
 
-/// The question behind its images and their description.
+/// Inserts the description between the image placeholders and the question text.
 fn described(question: &str, description: &str) -> String {
     let asked = question.trim_start_matches(IMAGE_PLACEHOLDER);
     let images = question.strip_suffix(asked).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! `coordinator synthesize`: data that the model makes of data it has. Runs that learn nothing do it: they lie beside the result until it is whole, so the same
-//! command goes on.
+//! `coordinator synthesize`: has the model generate new data from existing data. Its sample-only runs are kept next to the output until that is
+//! complete, so the same command resumes.
 
 mod ask;
 mod describe;
@@ -59,7 +59,7 @@ pub struct SynthesizeOptions {
     pub temperature: Option<f32>,
 }
 
-/// Least and largest agreement.
+/// Minimum and maximum agreement.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Band(f32, f32);
 
@@ -72,15 +72,15 @@ fn band(text: &str) -> Result<Band, String> {
         .ok_or_else(|| "give two shares between 0 and 1, the low one first, e.g. 0.5,0.95".into())
 }
 
-/// What a mode works with.
+/// The inputs that all modes share.
 struct Material<'a> {
     asker: Asker<'a>,
-    /// The records that are started from.
+    /// The source records.
     from: Vec<&'a Record>,
     options: &'a SynthesizeOptions,
 }
 
-/// A record of the new data set, and the line that stands beside it.
+/// A record of the new data set, and its line in the sources file.
 struct Made {
     record: Record,
     source: Value,
@@ -130,13 +130,13 @@ pub fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Resu
     Ok(())
 }
 
-/// The data set, and beside it its summary and a line for each question.
+/// Writes the data set, its summary and the sources file, which has one line per question.
 fn publish([data, sources, totals]: &[Output; 3], made: Vec<Made>, summary: &Summary) -> anyhow::Result<()> {
     let (records, lines): (Vec<Record>, Vec<String>) =
         made.into_iter().map(|made| (made.record, format!("{}\n", made.source))).unzip();
     sources.write(lines.concat())?;
     totals.write(serde_json::to_string_pretty(summary)? + "\n")?;
-    // Last: the file says that all is done.
+    // Write the data set last, because its presence marks completion.
     data.write_with(|draft| Ok(write_parquet(draft, &records)?))
 }
 

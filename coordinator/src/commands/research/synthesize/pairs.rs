@@ -1,5 +1,5 @@
-//! Questions with their answers, made from images alone (after Genixer, 2312.06731): the model writes both, is asked whether the answer is right, and pairs that it
-//! is sure of are kept. The words are ours.
+//! Generates question-answer pairs from images alone (after Genixer, 2312.06731). The model writes each pair and is asked whether the answer is right.
+//! Pairs that it is confident of are kept. The prompts are our own.
 
 use super::ask::{self, about, identity};
 use super::sampled::{Asking, Said, Sampled, counted};
@@ -18,10 +18,10 @@ Answer: …";
 const CHECK: &str =
     "{question}\nA student answers: {answer}\nIs that right? Look at the image, and say yes or no and nothing else.";
 
-/// Longest answer, characters.
+/// Maximum answer length, in characters.
 const LONGEST: usize = 200;
 
-/// A pair, and the record it was made from, counted in those that were asked about.
+/// A question-answer pair. `from` is an index into the source records.
 #[derive(Debug, Clone, PartialEq)]
 struct Pair {
     from: usize,
@@ -84,7 +84,7 @@ fn sureness(material: &Material<'_>, pairs: &[Pair]) -> anyhow::Result<HashMap<u
     Ok(asker.ask("check", &doubts, &asking)?.iter().map(|s| (s.row, yes(s))).collect())
 }
 
-/// Every pair in the responses, each question once for the same images.
+/// Extracts all pairs from the responses, dropping repeated questions about the same images.
 fn read_all(records: &[&Record], said: &[Sampled]) -> Vec<Pair> {
     let mut known = HashSet::new();
     let mut pairs = Vec::new();
@@ -101,12 +101,12 @@ fn read_all(records: &[&Record], said: &[Sampled]) -> Vec<Pair> {
     pairs
 }
 
-/// The pair in a response that came to its end: half an answer must not be learned.
+/// Extracts the pair unless the response was truncated, since a partial answer must not be trained on.
 fn whole(said: &Said) -> Option<(String, String)> {
     read(&said.text).filter(|_| !said.cut)
 }
 
-/// A question, and what stands behind "Answer:" after it.
+/// Parses a question and the text after the following "Answer:".
 fn read(text: &str) -> Option<(String, String)> {
     let question = ask::read(text)?;
     let rest = text.get(text.find(&question)? + question.len()..)?;
@@ -120,7 +120,7 @@ fn read(text: &str) -> Option<(String, String)> {
     fits.then_some((question, answer))
 }
 
-/// The probability of "yes", as the model said it; 0 where it never did.
+/// The highest probability of "yes" among the responses that start with it; 0 if none does.
 fn yes(sampled: &Sampled) -> f64 {
     let first = |text: &str| text.split(|c: char| !c.is_alphabetic()).find(|w| !w.is_empty()).map(str::to_lowercase);
     let said = sampled.said.iter().filter(|s| first(&s.text).as_deref() == Some("yes"));

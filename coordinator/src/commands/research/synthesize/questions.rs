@@ -1,4 +1,4 @@
-//! New questions: the model writes them, answers each several times, and those on whose answer it agrees with itself are kept.
+//! Generates new questions. The model writes them and answers each several times; those with agreement within `--band` are kept.
 
 use super::ask::{self, Written};
 use super::sampled::{Asking, Sampled, counted};
@@ -12,7 +12,7 @@ use quorum_data::Record;
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
 
-/// Agreement, and the answer that it is on.
+/// The agreement and the majority answer.
 type Majority = (f32, String);
 
 pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
@@ -63,7 +63,7 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summar
     Ok((kept.collect(), Summary { answerable, ..summary }))
 }
 
-/// What new questions end with. Where those of the data say themselves how to answer, new ones do not.
+/// The suffix for new questions. Unlike the source questions, they contain no answer format instruction, so one may have to be added.
 fn suffix(config: &RunConfig) -> &str {
     let extract = &config.vote.extract;
     let told = !config.template.system.is_empty()
@@ -74,8 +74,8 @@ fn suffix(config: &RunConfig) -> &str {
     if config.data.suffix.is_empty() && !told { "method" } else { &config.data.suffix }
 }
 
-/// Those with an answer that enough responses share, and not nearly all; with agreement and answer. Two from one record with the same answer are taken for one
-/// question in other words. The number counts both.
+/// Selects the questions with agreement within the band, each with its majority. Questions with the same source record and answer are
+/// dropped as paraphrases. Also returns the count before this deduplication.
 fn clear(new: Vec<Written>, answered: &[Sampled], Band(low, high): Band) -> (Vec<(Written, Majority)>, usize) {
     let votes: HashMap<u64, &VoteRecord> = answered.iter().map(|s| (s.row, &s.vote)).collect();
     let (mut kept, mut answerable, mut answers) = (Vec::new(), 0, HashSet::new());

@@ -1,4 +1,4 @@
-//! What the model says to prompts, in sample-only runs, read from their ledgers.
+//! Samples responses to prompts in sample-only runs, and reads them from the runs' ledgers.
 
 use super::Summary;
 use crate::commands::options::RunOptions;
@@ -19,13 +19,13 @@ use quorum_store::rundir::LEDGER;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
-/// Most prompts of a step. The step is part of the random key of a sample.
+/// Maximum prompts per step. The step is part of a sample's RNG key, so this value affects the results.
 const PROMPTS: usize = 64;
 
 /// The responses to one prompt.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Sampled {
-    /// Of the run's data.
+    /// Row in the sample-only run's data.
     pub row: u64,
     pub said: Vec<Said>,
     pub vote: VoteRecord,
@@ -35,9 +35,9 @@ pub(super) struct Sampled {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Said {
     pub text: String,
-    /// Probability of its tokens up to the first with a letter: in `**Yes**` the stars say nothing.
+    /// Joint probability of the tokens through the first one with a letter, since the stars in `**Yes**` carry no meaning.
     pub sure: f64,
-    /// It was cut off at the length limit.
+    /// Whether the response was truncated at the length limit.
     pub cut: bool,
 }
 
@@ -47,40 +47,40 @@ pub(super) fn counted(sampled: &[Sampled], valid: impl Fn(&Said) -> bool) -> Sum
     Summary { written: all().count(), valid: all().filter(|said| valid(said)).count(), ..Summary::default() }
 }
 
-/// Who is asked, and where that is written down.
+/// Samples from the model, using runs in a work directory.
 pub(super) struct Asker<'a> {
     pub options: &'a RunOptions,
     pub config: &'a RunConfig,
-    /// Holds a run for each round of questions until all is done.
+    /// Holds one run per round of prompts until the command finishes.
     pub work: PathBuf,
-    /// What those runs took.
+    /// Total duration of those runs.
     pub seconds: Cell<f64>,
 }
 
-/// How prompts are answered.
+/// Sampling settings for a round of prompts.
 pub(super) struct Asking<'a> {
     pub samples: u32,
     pub temperature: f32,
     pub suffix: &'a str,
-    /// Whether answers are read in the responses.
+    /// Whether answers are extracted from the responses.
     pub answers: bool,
-    /// Longest response, tokens, if that is not the run's.
+    /// Maximum response length in tokens, if shorter than the run's.
     pub longest: Option<u32>,
 }
 
 impl Asking<'_> {
-    /// Free text: nothing is asked of its form, and no answer is read in it.
+    /// Settings for free text: no suffix and no answer extraction.
     pub fn writing(samples: u32, temperature: f32) -> Self {
         Self { samples, temperature, suffix: "", answers: false, longest: None }
     }
 }
 
 impl Asker<'_> {
-    /// What the model says to each prompt, in the run `name`, which goes on where it was.
+    /// Samples responses to each prompt by starting or resuming the run `name`.
     pub fn ask(&self, name: &str, prompts: &[Record], asking: &Asking<'_>) -> anyhow::Result<Vec<Sampled>> {
         let dir = &self.work.join(name);
         let (data, images) = (dir.with_extension("parquet"), prompts.iter().any(|r| !r.images.is_empty()));
-        // Also when it resumes: the run then checks that these are the prompts that it began with.
+        // Write the prompts even when resuming, so that the run can check that they are unchanged.
         write_parquet(&data, prompts)?;
         let config = sampling(self.config, (&data, images), dir, prompts.len(), asking);
         run_visibly(&mut Subruns::new(self.options, None).sample(&config, SampleOnly::Rollouts)?)?;
@@ -92,7 +92,7 @@ impl Asker<'_> {
     }
 }
 
-/// A run that samples: its vote pays nobody, and nothing is learned.
+/// The configuration of a run that only samples: its votes give no reward signal, and nothing is trained.
 fn sampling(
     given: &RunConfig,
     (data, images): (&Path, bool),
@@ -105,7 +105,7 @@ fn sampling(
     c.data =
         DataSection { suffix: asking.suffix.to_owned(), paraphrases: Vec::new(), ..written(&given.data, data, images) };
     c.rollout.prompts_per_step = prompts.div_ceil(steps).max(1) as u32;
-    // The smallest group has two.
+    // The minimum group size is two.
     (c.rollout.group_size, c.rollout.temperature) = (asking.samples.max(2), asking.temperature);
     c.rollout.repeats = false;
     c.rollout.max_new_tokens = asking.longest.map_or(c.rollout.max_new_tokens, |n| n.min(c.rollout.max_new_tokens));
@@ -121,7 +121,7 @@ fn sampling(
     c
 }
 
-/// All prompts of a finished run by row, each as it was asked first.
+/// Reads a finished run's groups, sorted by row. Only the first group of each row is kept.
 fn read(dir: &Path, processor: &Processor) -> anyhow::Result<Vec<Sampled>> {
     let browser = Browser::new(&dir.join(LEDGER));
     let mut all: Vec<Sampled> = Vec::new();
@@ -142,13 +142,13 @@ fn read(dir: &Path, processor: &Processor) -> anyhow::Result<Vec<Sampled>> {
             all.push(Sampled { row: row.prompt, said, vote: serde_json::from_str(&row.vote)? });
         }
     }
-    // The last step may ask some again.
+    // The last step may repeat some rows.
     all.sort_by_key(|s| s.row);
     all.dedup_by_key(|s| s.row);
     Ok(all)
 }
 
-/// [`Said::sure`] of a response; `spelt`: the text of a token.
+/// Computes the `sure` probability of a response. `spelt` decodes a token.
 fn opening(response: &v1::CompletionMsg, spelt: impl Fn(u32) -> String) -> f64 {
     let word = response.tokens.iter().position(|token| spelt(*token).contains(char::is_alphabetic));
     word.map_or(0.0, |word| response.logprobs.iter().take(word + 1).map(|l| f64::from(*l)).sum::<f64>().exp())

@@ -1,20 +1,20 @@
-//! What became of all that the model wrote: `FILE.summary.json`, beside the data set.
+//! Counts of generated items that pass each filter, saved as `FILE.summary.json` next to the data set.
 
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
-/// Each count is a part of the one before.
+/// Each count is a subset of the previous one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::commands) struct Summary {
     pub written: usize,
-    /// Of the form that was asked for.
+    /// In the requested format.
     pub valid: usize,
-    /// Not asked before about the same images.
+    /// Not a repeat of a question about the same images.
     pub new: usize,
     /// With an answer within `--band`, or one that the model is `--sure` of.
     pub answerable: usize,
     pub kept: usize,
-    /// Of the runs that sampled it.
+    /// Total duration of the sampling runs.
     pub seconds: f64,
 }
 

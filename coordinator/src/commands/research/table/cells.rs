@@ -1,4 +1,4 @@
-//! What a cell comes to: figures over questions and seeds, against the start model, and what it cost.
+//! Aggregates cells: metrics over questions and seeds, the change from the start model, and the cost.
 
 use crate::commands::eval::figures::{Answered, FIGURES, Mean, mean_of};
 use crate::commands::research::synthesize::summary::Summary;
@@ -16,25 +16,25 @@ use std::path::Path;
 pub(super) struct Finished {
     pub runs: Vec<Cost>,
     pub made: Vec<Summary>,
-    /// One a set of questions.
+    /// One entry per evaluated data set.
     pub answers: Vec<Vec<Answered>>,
 }
 
-/// A method on training data.
+/// The results of one method on one training set, or on all of them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Row {
     pub method: String,
     pub train: String,
-    /// One a column of the table.
+    /// One entry per table column.
     pub cells: Vec<Figures>,
-    /// Cells that are finished.
+    /// Number of finished cells.
     pub runs: usize,
-    /// Mean of these.
+    /// Mean cost of the finished cells.
     pub cost: Cost,
     pub made: Vec<Summary>,
 }
 
-/// What rows are compared with, and in which columns: the test sets, their mean if there are several, the validation data.
+/// The baseline and the column layout: the test sets, their mean if there are several, then the validation data.
 pub(super) struct Columns {
     /// The start model's answers to the test sets, and then to the validation data.
     pub start: Vec<Option<Vec<Answered>>>,
@@ -42,7 +42,7 @@ pub(super) struct Columns {
 }
 
 impl Columns {
-    /// Puts a mean in its place among one entry a set of questions.
+    /// Given one entry per data set, inserts the test sets' mean after them if there are several.
     pub fn with_mean<T>(&self, mut each: Vec<T>, mean: impl Fn(&[T]) -> T) -> Vec<T> {
         if let Some(mean) = each.get(..self.tests).filter(|tests| tests.len() > 1).map(mean) {
             each.insert(self.tests, mean);
@@ -74,7 +74,7 @@ impl Columns {
     }
 }
 
-/// Responses and their tokens are those of training steps; what teachers, judges and synthesis sample is in the seconds alone.
+/// `samples` and `tokens` count training steps only. Sampling by teachers, judges and synthesis shows only in `seconds`.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct Cost {
     pub samples: f64,
@@ -83,7 +83,7 @@ pub(super) struct Cost {
 }
 
 impl Cost {
-    /// Of the finished run in `dir`.
+    /// Reads the cost of the finished run in `dir`.
     pub fn of(dir: &Path) -> anyhow::Result<Self> {
         let (report, path): (Value, _) = (read_json(&dir.join(REPORT))?, dir.join("metrics.jsonl"));
         let steps = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
@@ -94,22 +94,22 @@ impl Cost {
     }
 }
 
-/// One test set.
+/// The metrics on one test set.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Figures {
-    /// Evaluations that are there.
+    /// Number of finished evaluations, one per seed.
     pub seeds: usize,
     pub questions: usize,
-    /// By figure: its mean over questions and seeds.
+    /// Each metric's mean over questions and seeds.
     pub after: BTreeMap<&'static str, Mean>,
-    /// The same less what the start model had on the same questions.
+    /// Each metric's paired difference from the start model.
     pub change: BTreeMap<&'static str, Mean>,
     /// Greedy change of each seed.
     pub each: Vec<f64>,
 }
 
 impl Figures {
-    /// Of test sets that count alike, whatever their sizes. They are taken to be independent, so the squares of their intervals add up.
+    /// Unweighted mean over test sets. They are assumed independent, so their interval half-widths add in quadrature.
     fn mean(tests: &[Self]) -> Self {
         let n = tests.len() as f64;
         let over = |of: fn(&Self) -> &BTreeMap<&'static str, Mean>| {
@@ -128,7 +128,7 @@ impl Figures {
         Self { seeds, questions, after: over(|t| &t.after), change: over(|t| &t.change), each: each.collect() }
     }
 
-    /// Of one evaluation a seed. Intervals are over questions: each counts with its mean over seeds.
+    /// Aggregates one evaluation per seed. Intervals are over questions, each averaged over seeds first.
     pub fn of<'a>(
         seeds: impl IntoIterator<Item = &'a Vec<Answered>>,
         base: Option<&[Answered]>,

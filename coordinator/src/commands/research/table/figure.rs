@@ -1,11 +1,11 @@
-//! The greedy changes of a table as a picture: a bar a method and training data with its interval, a panel a test set.
+//! Charts the changes in greedy accuracy: one panel per test set, and one bar with its interval per method and training set.
 
 use super::cells::Row;
 use crate::commands::eval::figures::Mean;
 
 const NAMES: f64 = 150.0;
 const PANEL: f64 = 160.0;
-/// Of a panel's width, for the number behind a bar.
+/// The part of a panel's width reserved for the number after a bar.
 const NUMBER: f64 = 52.0;
 const LINE: f64 = 18.0;
 
@@ -41,7 +41,7 @@ fn text(x: f64, y: f64, style: &str, words: &str) -> String {
     format!("<text x=\"{x:.1}\" y=\"{y:.1}\"{style}>{words}</text>\n")
 }
 
-/// On the line of text at `y`.
+/// Draws a bar, its interval and its value on the text line at `y`.
 fn bar(Mean { mean, interval: [low, high] }: Mean, x: impl Fn(f64) -> f64, y: f64) -> String {
     let stroke = |from: f64, to: f64, colour: &str, width: u8| {
         format!(r#"<path d="M{:.1} {:.1}H{:.1}" stroke="{colour}" stroke-width="{width}"/>"#, x(from), y - 4.0, x(to))

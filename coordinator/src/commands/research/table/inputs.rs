@@ -1,4 +1,4 @@
-//! What the paths of a table hold, as digests: a model or a data set that was replaced under its name must not inherit the results of the old one.
+//! Digests of a table's models and data, so that one replaced at the same path does not inherit the old results.
 
 use super::plan::{evaluation, settings, training};
 use super::wanted::{Data, Wanted};
@@ -11,10 +11,10 @@ use quorum_preflight::prepare::{hash_model, test_data, training_data};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Lines that stand with the arguments of a result.
+/// Digest lines that are stored with a result's arguments.
 #[derive(Default)]
 pub(super) struct Inputs {
-    /// By the name of the data: its own line, and the start model's.
+    /// By data set name: the lines for the data and for the start model.
     train: BTreeMap<String, [String; 2]>,
     test: BTreeMap<String, [String; 2]>,
 }

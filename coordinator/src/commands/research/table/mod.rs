@@ -1,5 +1,5 @@
-//! `coordinator table`: methods × training data × seeds, each evaluated on every test set, as one table. Each cell is a run of its own; what is finished is read, not
-//! run again, so the same command goes on after whatever ended it.
+//! `coordinator table`: methods × training data × seeds, each evaluated on every test set, as one table. Each cell is a separate run, and finished
+//! ones are reused, so the same command resumes after any interruption.
 
 mod cells;
 mod figure;
@@ -72,7 +72,7 @@ pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Seed by seed, so that a table that is stopped has every row. A method that is not tuned yet has none.
+/// Lists the cells seed by seed, so that an interrupted table has every row. Methods that are not tuned yet are omitted.
 fn cells(wanted: &Wanted, seeds: u64, candidate: impl Fn(&str) -> Option<usize>) -> Vec<Cell<'_>> {
     let rows = || wanted.train.iter().flat_map(|train| wanted.method.iter().map(move |method| (method, train)));
     let all = (1..=seeds).flat_map(|seed| rows().map(move |row| (row, seed)));
@@ -80,7 +80,7 @@ fn cells(wanted: &Wanted, seeds: u64, candidate: impl Fn(&str) -> Option<usize>)
         .collect()
 }
 
-/// Runs the cells. One that fails is noted: the others are worth having all the same.
+/// Runs the cells. A failure is added to `failed` and does not stop the others.
 fn finished<'a>(
     program: &Program<'_>,
     cells: &[Cell<'a>],
@@ -98,14 +98,14 @@ fn finished<'a>(
     Ok(cells.iter().zip(results).filter_map(|(cell, result)| Some((*cell, result.ok()??))).collect())
 }
 
-/// A row for each method on each training set, and where there are several on all of them together.
+/// One row per method and training set, plus a combined row per method if there are several sets.
 fn rows(wanted: &Wanted, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> anyhow::Result<Vec<Row>> {
     let mut rows = Vec::new();
     let together = (wanted.train.len() > 1).then_some(None);
     for train in together.into_iter().chain(wanted.train.iter().map(Some)) {
         for method in &wanted.method {
             let all = || done.iter().filter(|(cell, _)| cell.method == method);
-            // Together, a seed counts once it has every set: methods are not compared on different ones.
+            // The combined row counts a seed only once it has finished on every set, so that all methods are compared on the same sets.
             let whole = |seed| all().filter(|(cell, _)| cell.seed == seed).count() == wanted.train.len();
             let its = all().filter(|(cell, _)| train.map_or_else(|| whole(cell.seed), |t| t == cell.train));
             let its: Vec<&Finished> = its.map(|(_, finished)| finished).collect();

@@ -6,7 +6,7 @@ use clap::Args;
 use quorum_core::config::{self, ConfigError, RunConfig};
 use std::path::{Path, PathBuf};
 
-/// The layout of what `synthesize` writes, whatever that of its source was.
+/// Data settings for the output of `synthesize`, whatever the layout of its source.
 const MADE: [&str; 10] = [
     "data.preset=",
     "data.question_column=problem",
@@ -20,7 +20,7 @@ const MADE: [&str; 10] = [
     "data.train_labels=",
 ];
 
-/// Test sets are asked afterwards, all in one way; endpoints are compared, so nothing ends a run early.
+/// Settings for every run. Test sets are evaluated afterwards, uniformly; final models are compared, so no run may stop early.
 const ALWAYS: [&str; 3] = ["eval.enabled=false", "run.mirror=", "sentinel.on_trip=note"];
 
 /// A method on training data with one seed.
@@ -28,9 +28,9 @@ const ALWAYS: [&str; 3] = ["eval.enabled=false", "run.mirror=", "sentinel.on_tri
 pub(super) struct Cell<'a> {
     pub method: &'a Method,
     pub train: &'a Data,
-    /// 0 = a trial of the tuning.
+    /// 0 for a tuning trial.
     pub seed: u64,
-    /// Which of `tuning.candidates` it has, if there are any.
+    /// Index into `tuning.candidates`, if there is tuning.
     pub candidate: usize,
 }
 
@@ -49,7 +49,7 @@ impl Cell<'_> {
         format!("{}-{}-{which}", self.method.name, self.train.name)
     }
 
-    /// Each with the newest model and data of those before it. Stronger than what all cells share is the data's layout, then the method, then its tuning.
+    /// Builds the stages, each using the latest model and data from earlier ones. Precedence: shared settings < data layout < method < tuning.
     pub fn parts(&self, wanted: &Wanted) -> Vec<Part> {
         let dir = wanted.out.join(self.name());
         let tuned = wanted.tuning.iter().flat_map(|tuning| tuning.candidates.get(self.candidate)).flatten();
@@ -79,7 +79,7 @@ impl Cell<'_> {
         parts
     }
 
-    /// Finds mistakes in settings and options before anything is begun.
+    /// Validates settings and options before any run starts.
     pub fn check(&self, wanted: &Wanted) -> anyhow::Result<()> {
         for part in self.parts(wanted) {
             settings(wanted, &part.arguments)?;
@@ -92,18 +92,18 @@ impl Cell<'_> {
     }
 }
 
-/// The configuration that these arguments come to.
+/// Resolves `arguments` into a configuration.
 pub(super) fn settings(wanted: &Wanted, arguments: &[String]) -> Result<RunConfig, ConfigError> {
     let sets = arguments.iter().filter_map(|a| Some(a.strip_prefix("--set=")?.to_owned()));
     config::load(wanted.config.as_deref(), &sets.collect::<Vec<_>>())
 }
 
-/// Arguments by which every model is asked these questions: of a run, only its weights are taken.
+/// Arguments for evaluating on `test`. They are the same for every model: a run contributes only its weights.
 pub(super) fn evaluation(wanted: &Wanted, test: &Data) -> Vec<String> {
     reading(wanted, test, "data.test")
 }
 
-/// Arguments by which training data is read, before any method has its say.
+/// Arguments for reading training data, without any method's settings.
 pub(super) fn training(wanted: &Wanted, train: &Data) -> Vec<String> {
     reading(wanted, train, "data.train")
 }
@@ -114,10 +114,10 @@ fn reading(wanted: &Wanted, data: &Data, key: &str) -> Vec<String> {
 
 /// What [`Wanted::first_rules`] adds to the arguments.
 pub(super) const FIRST_RULES: [&str; 2] = ["--set=data.rules=1", "--set=vote.rules=1"];
-/// And what [`Wanted::first_prior`] adds.
+/// The argument that `first_prior` adds.
 pub(super) const FIRST_PRIOR: &str = "--set=pool.rules=1";
 
-/// Arguments that all parts have. Without a model and settings of one's own they are those of the bundled run.
+/// Arguments shared by all stages. If the table names neither a model nor a config file, the bundled `preset` is used.
 fn shared(wanted: &Wanted, preset: &str) -> Vec<String> {
     let mut arguments = Vec::new();
     match (&wanted.model, &wanted.config) {
@@ -130,12 +130,12 @@ fn shared(wanted: &Wanted, preset: &str) -> Vec<String> {
     arguments.extend(FIRST_RULES.into_iter().filter(|_| wanted.first_rules).map(str::to_owned));
     arguments.extend(wanted.first_prior.then(|| FIRST_PRIOR.to_owned()));
     arguments.extend(sets(&wanted.set));
-    // Another run may have the usual ports.
+    // Another run may be using the default ports.
     arguments.extend(["cluster.listen", "cluster.http"].map(|key| format!("--set={key}=127.0.0.1:0")));
     arguments
 }
 
-/// `--set` for a path, whatever it is called.
+/// A `--set` argument for a path, quoted as TOML so that any name works.
 pub(super) fn set(key: &str, path: &Path) -> String {
     format!("--set={key}={}", toml::Value::from(path.display().to_string()))
 }
@@ -149,7 +149,7 @@ pub(super) fn model_of(run: &Path) -> PathBuf {
     suffixed(run, ".model")
 }
 
-/// Names may hold a dot, so they have no extension to replace.
+/// Appends `suffix`. Names may contain a dot, so `with_extension` would truncate them.
 pub(super) fn suffixed(path: &Path, suffix: &str) -> PathBuf {
     let mut longer = path.as_os_str().to_owned();
     longer.push(suffix);
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn a_mistake_in_any_stage_is_found_beforehand() {
-        // The labels of a data set are not those of the questions that were made of it.
+        // The source data's labels do not apply to questions synthesized from it.
         for (from, to, words) in
             [("lmsi", "grpo", "data.train_labels"), ("stic", "stick", "stick"), ("--mode", "--mood", "--mood")]
         {

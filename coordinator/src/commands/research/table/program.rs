@@ -1,5 +1,5 @@
-//! The parts of a table, each this program again: the start model's answers, runs, and the answers of what they trained. Beside each result stand the arguments and
-//! digests that made it, so that nothing old is taken for the result of other settings.
+//! Runs a table's stages as subprocesses: baseline evaluation, training and evaluation of the trained models. Each result is stored with its arguments
+//! and input digests, so that a stale result is never reused under other settings.
 
 use super::cells::{Cost, Finished};
 use super::inputs::Inputs;
@@ -19,17 +19,17 @@ pub(super) struct Program<'a> {
     pub wanted: &'a Wanted,
     pub inputs: Inputs,
     pub subruns: Subruns,
-    /// Nothing is run.
+    /// Only read finished results; run nothing.
     pub only_read: bool,
 }
 
 impl Program<'_> {
-    /// The start model's answers to a test set, if they are there.
+    /// The start model's answers to a test set; `None` with `only_read` if they are missing.
     pub fn start_model(&self, test: &Data) -> anyhow::Result<Option<Vec<Answered>>> {
         self.answers(None, test, &self.wanted.out.join(format!("start-{}.jsonl", test.name)))
     }
 
-    /// Begins a cell or goes on with it, and has its model answer `tests`. None: only read, and not finished.
+    /// Starts or resumes a cell and evaluates its model on `tests`. Returns `None` with `only_read` if it is unfinished.
     pub fn cell(&self, cell: Cell<'_>, tests: &[&Data]) -> anyhow::Result<Option<Finished>> {
         let dir = self.wanted.out.join(cell.name());
         let file = |test: &Data| suffixed(&dir, &format!("-on-{}.jsonl", test.name));
@@ -43,7 +43,7 @@ impl Program<'_> {
                 if self.only_read {
                     return Ok(None);
                 }
-                // What was made of a run that somebody removed is not of the new one.
+                // If the run was deleted, its old export and evaluations are stale.
                 self.wanted.evaluated().map(file).chain([model_of(&part.result)]).try_for_each(|old| remove(&old))?;
                 self.make(&part)?;
             }
@@ -73,13 +73,13 @@ impl Program<'_> {
         }
     }
 
-    /// The model of a finished run.
+    /// Exports a finished run and returns the model's path.
     fn exported(&self, run: &Path) -> anyhow::Result<PathBuf> {
         let model = model_of(run);
         self.subruns.export(run, &model).map(|()| model)
     }
 
-    /// Answers of the model of `run`, or of the start model, which are in `to` once they are complete.
+    /// Evaluates the model of `run`, or the start model, unless `to` already holds the answers.
     fn answers(&self, run: Option<&Path>, test: &Data, to: &Path) -> anyhow::Result<Option<Vec<Answered>>> {
         let arguments = evaluation(self.wanted, test);
         self.same(to, &[self.inputs.test(test), resolved(self.wanted, &arguments)?].concat())?;
@@ -90,7 +90,7 @@ impl Program<'_> {
         if to.exists() { figures::read(to).map(Some) } else { Ok(None) }
     }
 
-    /// Notes the arguments of a result beside it; once it is begun they must stay.
+    /// Saves a result's arguments next to it, or checks that they are unchanged if the result already exists.
     fn same(&self, result: &Path, arguments: &[String]) -> anyhow::Result<()> {
         let (beside, text) = (suffixed(result, ".args"), arguments.join("\n") + "\n");
         if let Some(before) = std::fs::read_to_string(&beside).ok().filter(|_| result.exists()) {
@@ -108,7 +108,7 @@ impl Program<'_> {
     }
 }
 
-/// The table's own arguments, and the digest of what they come to with the file `config`.
+/// The arguments without the implicit rule versions, plus the digest of the resolved configuration (including the `config` file).
 fn resolved(wanted: &Wanted, arguments: &[String]) -> anyhow::Result<Vec<String>> {
     let digest = config::digest(&settings(wanted, arguments)?);
     let own = arguments.iter().filter(|argument| !(wanted.first_rules && FIRST_RULES.contains(&argument.as_str())));
@@ -116,14 +116,14 @@ fn resolved(wanted: &Wanted, arguments: &[String]) -> anyhow::Result<Vec<String>
     Ok(own.cloned().chain([format!("configuration {digest:.16}")]).collect())
 }
 
-/// Whether the run in `dir` has the first prior correction without having asked for it.
+/// Whether the run in `dir` uses version 1 of the prior correction without setting `pool.rules` explicitly.
 fn has_first_prior(dir: &Path) -> bool {
     let pool = config::load_resolved(&dir.join(CONFIG), &[]).map(|config| config.pool);
     pool.is_ok_and(|pool| pool.prior > 0.0 && pool.rules == 1)
         && std::fs::read_to_string(suffixed(dir, ".args")).is_ok_and(|arguments| !arguments.contains("pool.rules"))
 }
 
-/// The table with the data and answer rules by which its start model was evaluated, and with the prior correction of its runs.
+/// Adopts the rule versions of existing results: the data and answer rules of the baseline evaluation, and the runs' prior correction.
 pub(super) fn with_stored_rules(mut wanted: Wanted) -> Wanted {
     wanted.first_prior =
         std::fs::read_dir(&wanted.out).into_iter().flatten().flatten().any(|run| has_first_prior(&run.path()));
@@ -136,7 +136,7 @@ pub(super) fn with_stored_rules(mut wanted: Wanted) -> Wanted {
     if begun { first } else { wanted }
 }
 
-/// A file or a directory, if it is there.
+/// Removes a file or directory if it exists.
 fn remove(path: &Path) -> anyhow::Result<()> {
     if !path.exists() {
         return Ok(());

@@ -28,7 +28,7 @@ pub(super) fn grid(
     [line(head), rule].into_iter().chain(rows.map(line)).collect()
 }
 
-/// Greedy accuracy: the start model first, then a row a method and training data.
+/// Greedy accuracy: the start model first, then one row per method and training set.
 pub(super) fn markdown(tests: &[&str], base: &[Figures], rows: &[Row]) -> String {
     let shown = |cell: &Figures| match (cell.after.get("greedy"), cell.change.get("greedy")) {
         (Some(after), Some(by)) => format!("{} ({})", points(after), change(by)),
@@ -49,7 +49,7 @@ pub(super) fn markdown(tests: &[&str], base: &[Figures], rows: &[Row]) -> String
     )
 }
 
-/// What became of the data that methods made; empty if none did.
+/// A table of how much synthesized data passed each filter; empty if no method synthesized any.
 pub(super) fn synthesized(rows: &[Row]) -> String {
     let line = |row: &Row| {
         let sum = |of: fn(&Summary) -> usize| row.made.iter().map(of).sum::<usize>();
@@ -66,7 +66,7 @@ pub(super) fn synthesized(rows: &[Row]) -> String {
     format!("\nData that the model made: % of what it wrote in all runs\n\n{}", grid(head, lines))
 }
 
-/// One line a cell and figure, with every seed's greedy change.
+/// One line per cell and metric, with every seed's greedy change.
 pub(super) fn csv(tests: &[&str], base: &[Figures], rows: &[Row]) -> String {
     let head =
         "method,trained_on,test,figure,seeds,questions,percent,low,high,change,change_low,change_high,change_by_seed";

@@ -1,4 +1,4 @@
-//! Which of `tuning.candidates` each method gets. Trials have a seed of their own, and answer no test set.
+//! Selects one of `tuning.candidates` for each method. Trials use a separate seed and never see a test set.
 
 use super::cells::Finished;
 use super::plan::Cell;
@@ -37,13 +37,13 @@ impl Scores {
         (0..self.candidates).map(|candidate| self.percent.get(&(method.to_owned(), candidate)).copied())
     }
 
-    /// The first of the best. None while a trial is missing: the choice must not depend on which ones failed.
+    /// Index of the first best candidate. `None` while any trial is missing, so that the choice does not depend on which ones failed.
     pub fn best(&self, method: &str) -> Option<usize> {
         let all: Vec<f64> = self.each(method).collect::<Option<_>>()?;
         Some(all.iter().position(|one| all.iter().all(|other| one >= other)).unwrap_or(0))
     }
 
-    /// Empty without tuning.
+    /// The tuning scores as a Markdown table; empty without tuning.
     pub fn markdown(&self, wanted: &Wanted) -> String {
         let Some(tuning) = &wanted.tuning else { return String::new() };
         let head = ["method".to_owned()].into_iter().chain(tuning.candidates.iter().map(|sets| sets.join(" ")));

@@ -1,4 +1,4 @@
-//! The file that says what is compared.
+//! The `TABLE.toml` file, which specifies what to compare.
 
 use anyhow::{Context, ensure};
 use quorum_core::config::methods;
@@ -100,7 +100,7 @@ pub(super) struct Data {
 }
 
 impl Method {
-    /// A row must not bear the name of a method that it is not.
+    /// Rejects a method whose name implies a recipe that it would not run.
     fn check(&self) -> anyhow::Result<()> {
         let (name, stages) = (&self.name, self.stages());
         let known: Vec<&str> = methods().map(|(name, _)| name).collect();
@@ -117,7 +117,7 @@ impl Method {
         Ok(())
     }
 
-    /// Its own run is the last.
+    /// The `before` stages, followed by the method's own run.
     pub fn stages(&self) -> Vec<Stage> {
         let known = methods().map(|(name, _)| name).find(|name| *name == self.name).map(str::to_owned);
         let own = Stage { recipe: self.recipe.clone().or(known), set: self.set.clone(), synthesize: None };
