@@ -1,4 +1,4 @@
-//! The model card of an exported model: what it is, what it was made from and how, what it reached and how much of that is what.
+//! The model card of an exported model: its origin, data, training method and results, and the source of any gain.
 
 mod method;
 mod usage;
@@ -17,15 +17,15 @@ use std::fmt::Write;
 use std::path::Path;
 use usage::usage;
 
-/// What the card tells besides the configuration.
+/// The model card's content, apart from the configuration.
 #[derive(Debug, Clone, Default)]
 pub struct Facts {
     /// Steps contained in the weights.
     pub steps: u64,
-    /// Those among them.
+    /// Rollbacks within those steps.
     pub rollbacks: Vec<Rollback>,
     pub samples: u64,
-    /// SHA-256 of the exported version's f32 slab, and of the start's.
+    /// SHA-256 of the exported version's flat f32 parameters; `start_sha256` is the same for the start model.
     pub weights_sha256: String,
     pub start_sha256: String,
     pub config_digest: String,
@@ -41,7 +41,7 @@ pub struct Facts {
     pub before: Option<Figures>,
     pub after: Option<Figures>,
     pub gain: Option<Gains>,
-    /// What `coordinator compare` found of these weights, the newest last.
+    /// Outcomes of `coordinator compare` for these weights, newest last.
     pub compared: Vec<Outcome>,
     /// How the voters were weighed, in a run that had any.
     pub fusion: Option<Fusion>,
@@ -51,9 +51,9 @@ pub struct Facts {
     pub adapter: bool,
     /// Element type of the weights beside the card.
     pub dtype: String,
-    /// Share of the update that is left, if the weights were rounded.
+    /// Share of the update that survives rounding, if the weights were rounded.
     pub update_kept: Option<f64>,
-    /// The first system message of the data's own, if it has any.
+    /// The first per-row system message in the data; empty if there is none.
     pub row_system: String,
     pub quorum_version: String,
 }
@@ -97,7 +97,7 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     out
 }
 
-/// What rounding costs and how to avoid it, if that is more than a tenth of the update.
+/// A warning with advice, if rounding to bf16 loses more than a tenth of the update.
 pub(crate) fn rounding(config: &RunConfig, facts: &Facts) -> Option<String> {
     let percent = 100.0 * facts.update_kept.filter(|kept| *kept < 0.9)?;
     let advice = match (config.train.lora.rank, config.train.precision) {
@@ -130,7 +130,7 @@ fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts)
         ObjectiveKind::Dpo => &["dpo", "label-free"],
         ObjectiveKind::Grpo => &["grpo", "label-free"],
     };
-    // Rewards that are no vote may have seen labels.
+    // Rewards that are not based on a vote may have used labels.
     let tags = tags.iter().filter(|tag| **tag != "label-free" || reward.by_vote || !kind.is_paid());
     tags.for_each(|tag| out.push_str(&format!("- {tag}\n")));
     let _ = writeln!(out, "---\n");
@@ -196,7 +196,7 @@ fn results(out: &mut String, config: &RunConfig, facts: &Facts) {
     );
 }
 
-/// How much of a gain is the model saying more often what it already believed.
+/// Explains how much of the gain is sharpening: sampling more often the answers that the model already preferred.
 pub fn sharpening(gains: &Gains) -> String {
     let (greedy, mean) = (100.0 * gains.greedy.change, 100.0 * gains.mean.change);
     let significant = gains.greedy.interval[0] > 0.0;
@@ -297,7 +297,7 @@ fn limits(out: &mut String, config: &RunConfig) {
     );
 }
 
-/// What a path is called: the repository's name in the hub's cache, else its last part.
+/// A path's display name: the repository name if it is in the hub cache, else its last component.
 fn last(path: &str) -> String {
     let name = || Path::new(path).file_name().map_or_else(|| path.to_owned(), |n| n.to_string_lossy().into_owned());
     quorum_hub::named(path).unwrap_or_else(name)

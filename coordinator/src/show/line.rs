@@ -1,11 +1,11 @@
-//! Lines that fit a terminal: a bar with figures behind it, and sentences broken between words.
+//! Text that fits the terminal width: a progress bar followed by metrics, and word wrapping.
 
 use console::{Term, measure_text_width, truncate_str};
 
-/// Columns of a terminal that does not tell, and of what is none.
+/// Fallback width if the output is not a terminal or its size is unknown.
 const USUAL: u16 = 80;
 
-/// Widest and narrowest bar, columns.
+/// Maximum and minimum bar width, in columns.
 const WIDEST: usize = 28;
 const NARROWEST: usize = 6;
 
@@ -14,7 +14,7 @@ pub(crate) fn columns(of: &Term) -> usize {
     usize::from(of.size_checked().map_or(USUAL, |(_, columns)| columns))
 }
 
-/// `head`, a bar of `done` of `all`, and as many of `parts`, the first of them first, as `width` columns hold. Nothing to count, no bar.
+/// Renders `head`, a bar at `done` of `all`, and as many leading `parts` as fit in `width` columns. There is no bar if `all` is 0.
 pub(super) fn bar(head: &str, done: u64, all: u64, parts: &[String], width: usize) -> String {
     let own = measure_text_width(head);
     for shown in (0..=parts.len()).rev() {
@@ -36,7 +36,7 @@ fn strokes(done: u64, all: u64, width: usize) -> String {
     format!("{}{}", "━".repeat(full), "╌".repeat(width - full))
 }
 
-/// A sentence in lines of at most `width` columns where its words allow it; all but the first are indented.
+/// Wraps `text` at `width` columns without splitting words. Continuation lines are indented.
 pub(super) fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split(' ') {
@@ -52,7 +52,7 @@ pub(super) fn wrapped(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// As [`wrapped`], for figures that two blanks separate: a line breaks within one only if that alone is too wide.
+/// Like [`wrapped`], for metrics separated by two spaces. A metric is split only if it is too wide on its own.
 pub(super) fn wrapped_figures(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for figure in text.split("  ") {

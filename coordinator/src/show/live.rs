@@ -1,4 +1,4 @@
-//! A running run as text, from the answer of `coordinator status`: a screen for people, one line for pipes. Pure; the figures are those of page and
+//! Renders the output of `coordinator status` as a terminal screen, or as one line for pipes. Pure. The metrics match those of the dashboard and the
 //! progress line.
 
 use super::line::{bar, wrapped, wrapped_figures};
@@ -12,7 +12,7 @@ use quorum_labels::outcome::Outcome;
 use quorum_store::record::words::thousands;
 use serde_json::Value;
 
-/// Column of the fleet table that gives way when the terminal is narrow, and its least width.
+/// Index of the fleet table column that shrinks on a narrow terminal; `NARROW` is its minimum width.
 const DEVICE: usize = 2;
 const NARROW: usize = 6;
 
@@ -59,7 +59,7 @@ pub(crate) fn sentence(status: &Value) -> String {
     console::strip_ansi_codes(&parts.join("  ")).into_owned()
 }
 
-/// What changes when something happened; rates and times always do.
+/// A fingerprint of the status for detecting changes. It excludes rates and times, which always change.
 pub(crate) fn news(status: &Value) -> String {
     let get = |key: &str| status.get(key).map(Value::to_string).unwrap_or_default();
     let level = status.pointer("/verdict/level").map(Value::to_string).unwrap_or_default();
@@ -133,7 +133,7 @@ fn step_bar(status: &Value, width: usize) -> String {
     bar(&format!("step {}", count(status)), number("committed"), number("steps"), &[doing(status)], width)
 }
 
-/// Who is waited for, since when and until when.
+/// Describes which processes the run is waiting for, for how long, and the deadline.
 fn waiting(status: &Value) -> Option<String> {
     status.pointer("/waiting/text")?.as_str().map(str::to_owned)
 }
@@ -157,7 +157,7 @@ fn newest_evaluation(status: &Value) -> Option<String> {
     Some(evaluated(newest.0, &figures))
 }
 
-/// The fleet, its head first.
+/// The table of members, header first.
 fn fleet(status: &Value, width: usize) -> Vec<String> {
     const HEAD: [&str; 8] = ["process", "role", "device", "version", "leases", "groups", "tokens/s", "last seen"];
     let mut rows = vec![HEAD.map(str::to_owned)];

@@ -1,4 +1,4 @@
-//! Progress on stderr: a bar on a terminal, plain lines otherwise, or JSON lines on stdout. A reader that goes away is no reason to stop.
+//! Progress on stderr: a bar on a terminal, plain lines otherwise, or JSON lines on stdout. A closed pipe does not stop the run.
 
 use super::line::{bar, columns, wrapped};
 use super::say::say;
@@ -24,26 +24,26 @@ pub enum Style {
     Json,
 }
 
-/// What is said when a run starts.
+/// The information printed when a run starts.
 #[derive(Debug, Clone)]
 pub struct Start<'a> {
     pub run_dir: &'a str,
     pub grpc: &'a str,
     pub http: &'a str,
-    /// Whether the page is HTTPS.
+    /// Whether the dashboard uses HTTPS.
     pub tls: bool,
-    /// Committed, and all of the run.
+    /// Committed and total steps.
     pub steps: (u64, u64),
     pub train: u64,
     pub train_aside: u64,
     pub questions: u64,
     pub questions_aside: u64,
-    /// What the run was given and what was filled in, one line each.
+    /// Notes on the given and derived settings, one line each.
     pub notes: &'a [String],
 }
 
 impl Style {
-    /// The style that fits where the output goes: a bar needs a terminal, and beside JSON logs everything is JSON.
+    /// Resolves the style for the current output. A bar needs a terminal, and JSON logs make `Auto` JSON too.
     pub fn resolved(self) -> Self {
         match self {
             Style::Auto if is_json() => Style::Json,
@@ -54,12 +54,12 @@ impl Style {
     }
 }
 
-/// Plain lines about a long phase come at least this far apart.
+/// Minimum interval between plain progress lines in a long phase.
 const QUIET: Duration = Duration::from_secs(15);
 
-/// A wait that is over sooner is not worth a line: processes that were started here need a moment.
+/// Waits shorter than this many seconds are not reported, because local processes need a moment to start.
 const PATIENT: f64 = 3.0;
-/// The bar follows answers no closer than this.
+/// Minimum interval between redraws of the bar as answers arrive.
 const FRAME: Duration = Duration::from_millis(100);
 
 struct Shown {
@@ -67,21 +67,21 @@ struct Shown {
     drawn: Option<Instant>,
     phase: Option<Phase>,
     last_line: Instant,
-    /// Begin of the phase and tokens since.
+    /// When the phase began; `tokens` counts the tokens generated since.
     phase_began: Instant,
     tokens: u64,
     /// Tasks of the phase: done, all.
     tasks: (usize, usize),
-    /// Tasks that were done before the phase's clock started, and tasks that count as one in what is shown.
+    /// Tasks done before the phase's clock started. `unit` is the number of tasks displayed as one.
     done_before: Option<usize>,
     unit: usize,
-    /// Seconds that a task of this phase has taken on average.
+    /// Mean seconds per task in this phase.
     each: Option<f64>,
-    /// Steps: committed, all; and the figures of the newest.
+    /// Committed and total steps. `step_metrics` holds the newest step's formatted metrics.
     steps: (u64, u64),
     figures: Vec<String>,
     waiting: Option<Waiting>,
-    /// What others dial.
+    /// The URL that members connect to.
     url: String,
 }
 
@@ -119,7 +119,7 @@ impl Progress {
         flush();
     }
 
-    /// Where the run is and what it works on; said once.
+    /// Prints the run's directory, addresses and data sizes. Called once.
     pub fn start(&self, start: &Start<'_>) {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         let Start { run_dir, grpc, http, tls, steps, train, train_aside, questions, questions_aside, notes } = start;
@@ -200,7 +200,7 @@ impl Progress {
         if done == all || shown.drawn.is_none_or(|at| at.elapsed() > FRAME) {
             self.draw(shown);
         }
-        // After they are shown: answers come in batches, and the first of a batch would be charged the time of all.
+        // Update the estimate after drawing: answers come in batches, and the first of a batch would be charged the time of all.
         shown.each = Some(shown.phase_began.elapsed().as_secs_f64() / done.saturating_sub(before).max(1) as f64);
     }
 
@@ -214,10 +214,10 @@ impl Progress {
         self.draw(shown);
     }
 
-    /// Who is waited for now; in lines when it lasts, and again from time to time.
+    /// Updates what the run is waiting for. A long wait is also printed as a line, repeated periodically.
     fn waiting(&self, shown: &mut Shown, waiting: Option<&Waiting>) {
         let same = waiting.map(|w| &w.whom) == shown.waiting.as_ref().map(|w| &w.whom);
-        // A bar seldom has room for what the user must do.
+        // The bar is usually too narrow for the instructions to the user.
         if let Some(now) = waiting.filter(|now| self.style == Style::Plain || (self.style == Style::Bar && !now.own)) {
             let said = shown.waiting.as_ref().is_some_and(|w| same && w.seconds >= PATIENT);
             if now.seconds >= PATIENT && (!said || shown.last_line.elapsed() > QUIET) {
@@ -276,7 +276,7 @@ fn rate(shown: &Shown) -> f64 {
     shown.tokens as f64 / shown.phase_began.elapsed().as_secs_f64().max(1e-3)
 }
 
-/// Columns of the terminal; the last stays free, where some of them break the line.
+/// The terminal width minus one, because some terminals wrap on writing to the last column.
 fn width() -> usize {
     columns(&console::Term::stderr()).saturating_sub(1)
 }
@@ -312,9 +312,9 @@ impl Observer for Progress {
     }
 }
 
-/// The figures of a step, from its line of metrics.jsonl, the most telling first; `left` in seconds.
+/// Formats a step's line of metrics.jsonl, most important metric first. `left` is in seconds.
 pub(super) fn figures(metrics: &Value, rate: f64, left: f64) -> Vec<String> {
-    // A step may have nothing of a figure.
+    // A step may have no value for a metric.
     let number = |key: &str, digits: usize| match metrics.get(key).and_then(Value::as_f64) {
         Some(value) => format!("{value:.digits$}"),
         None => "–".into(),
@@ -330,7 +330,7 @@ pub(super) fn figures(metrics: &Value, rate: f64, left: f64) -> Vec<String> {
     figures
 }
 
-/// Where the seconds of a step went: `[sampling, waiting, training]` are all of it.
+/// Formats the breakdown of a step's seconds; `[sampling, waiting, training]` sum to `step`.
 pub(super) fn spent(step: f64, [sampling, waiting, training]: [f64; 3]) -> String {
     format!("newest step {step:.1} s = sampling {sampling:.1} s + waiting {waiting:.1} s + training {training:.1} s")
 }

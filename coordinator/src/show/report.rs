@@ -1,4 +1,4 @@
-//! report.json: what a finished run reached, taken from the ledger and its comparisons alone, so that it can be made again at any time.
+//! report.json: a finished run's results. It is derived only from the ledger and the comparisons, so it can be regenerated at any time.
 
 use quorum_core::config::{self, RunConfig};
 use quorum_core::verdict::{Level, Point, Probe, verdict};
@@ -10,7 +10,7 @@ use quorum_store::rundir::compared::Comparisons;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Before and after.
+/// Held-out metrics before and after training.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct EvalReport {
     /// Absent when the run did not evaluate.
@@ -31,12 +31,12 @@ pub struct Report {
     /// How stable training was, in one line: the level and the first reason; the page shows all.
     #[serde(default)]
     pub verdict: String,
-    /// Why the sentinel ended the run, and how to go on; empty = it did not.
+    /// Why the sentinel halted the run and how to resume; empty if it did not.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub halted: String,
     /// Steps committed.
     pub steps: u64,
-    /// Numbers of steps that the run was of before it was extended.
+    /// The run's step count before each extension.
     #[serde(default)]
     pub extended_from: Vec<u64>,
     /// Wall seconds over all resumes.
@@ -53,7 +53,7 @@ pub struct Report {
     /// Times a coordinator was started for this run.
     pub epochs: u64,
     pub quarantined: u64,
-    /// Records that were not used, in the data and while running.
+    /// Rows skipped when loading the data or during the run.
     #[serde(default)]
     pub set_aside: AsideReport,
     /// Groups accepted from each worker, over all resumes.
@@ -110,7 +110,7 @@ pub fn report(
     })
 }
 
-/// The verdict in one line.
+/// The run's health in one line.
 fn judged(history: &History, evaluations: impl Iterator<Item = (u64, Figures)>, config: &RunConfig) -> String {
     let lines = history.steps.iter().filter_map(|s| serde_json::from_str(&s.metrics).ok());
     let points: Vec<Point> = lines.map(|line: serde_json::Value| Point::of(&line)).collect();

@@ -1,4 +1,4 @@
-//! Lines on stdout: those of `--progress json`, and the last words of a run.
+//! Line output on stdout, such as `--progress json` events and a run's final report.
 
 use quorum_cluster::outlet::Outlet;
 use quorum_core::words;
@@ -8,12 +8,12 @@ use std::sync::LazyLock;
 
 static STDOUT: LazyLock<Outlet> = LazyLock::new(|| Outlet::new(std::io::stdout(), missed));
 
-/// A line on stdout.
+/// Prints a line on stdout, with control characters escaped.
 pub fn say(text: &str) {
     STDOUT.line(&quorum_cluster::foreign::inert(text));
 }
 
-/// Waits for a moment until all lines are written; for the end of the process.
+/// Waits briefly for all lines to be written. Called before the process exits.
 pub fn flush() {
     STDOUT.flush();
 }

@@ -1,4 +1,4 @@
-//! The table at the end of a run: held-out accuracy before and after with 95 % intervals, and where everything lies.
+//! The table at the end of a run: held-out accuracy before and after with 95 % intervals, and the paths of the outputs.
 
 use super::line::wrapped;
 use super::report::Report;
@@ -7,7 +7,7 @@ use quorum_labels::evaluate::{Figures, Gain, Gains};
 use quorum_labels::outcome::Level;
 use std::fmt::Write;
 
-/// Columns of a sentence.
+/// Width at which prose is wrapped, in columns.
 const WIDTH: usize = 80;
 
 /// A measure: its name, its value with interval, and its change.
@@ -83,7 +83,7 @@ pub fn table(report: &Report) -> String {
     out
 }
 
-/// What was not used, and the first of it by name.
+/// Writes the counts of skipped rows and lists the first few.
 fn aside(out: &mut String, report: &Report) {
     let a = &report.set_aside;
     if a.count() == 0 {

@@ -2,7 +2,7 @@
 
 use quorum_core::config::{ObjectiveKind, RunConfig};
 
-/// What was done, in one paragraph.
+/// Describes the training method in one paragraph.
 pub(super) fn method(config: &RunConfig) -> String {
     if config.objective.kind.needs_responses() {
         return "Supervised fine-tuning on worked responses.".into();
@@ -43,7 +43,7 @@ pub(super) fn method(config: &RunConfig) -> String {
     )
 }
 
-/// The same where pseudo-labels were scored or pooled.
+/// Describes training on scored or pooled pseudo-labels.
 fn pseudo_labelled(config: &RunConfig) -> String {
     let (pool, samples, choices) = (&config.pool, config.teacher.samples, config.data.choices.len());
     let source = match config.teacher.scores {

@@ -1,4 +1,4 @@
-//! The card's section on who made the labels, and how each was weighed.
+//! The card's section on the voters and their weights.
 
 use quorum_labels::fusion::Fusion;
 use quorum_store::record::escape::markdown;
