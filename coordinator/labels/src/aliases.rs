@@ -7,7 +7,7 @@ use serde_json::Value;
 const ALIASES: [(&str, &str); 3] =
     [("mean_cool", "mean_t03"), ("mean_cool_interval", "mean_t03_interval"), ("correct_cool", "correct_t03")];
 
-/// The object with both names of each field that it has under one.
+/// Adds the missing name of each aliased field in `value`.
 pub(super) fn with_aliases(mut value: Value) -> Value {
     for (name, alias) in ALIASES {
         if let Some(field) = value.get(name).or_else(|| value.get(alias)).cloned() {

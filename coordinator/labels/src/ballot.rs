@@ -1,4 +1,4 @@
-//! What one voter says of one row, whatever kind of voter it is, and the answers that voters propose where there is no list. Pure.
+//! One voter's answers to one row, for any kind of voter, and the answers proposed for questions without choices. Pure.
 
 use super::evaluate::Graded;
 use super::material::Material;
@@ -7,12 +7,12 @@ use quorum_data::Record;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 
-/// Proposed answers that a contrastive voter chooses among. Each costs it a third of an image.
+/// Maximum number of proposed answers for a contrastive voter. Each costs a third as much as encoding an image.
 const PROPOSED: usize = 256;
-/// An answer that is no voter's first is proposed if its probabilities add up to this much over the rows.
+/// An answer that no voter ranks first is proposed if its probabilities over all rows sum to at least this.
 const SUPPORT: f32 = 0.25;
 
-/// One voter on one row.
+/// One voter's answers to one row.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Ballot {
     /// Answers with their probabilities, the likeliest first. Empty if the voter gave none.
@@ -20,7 +20,7 @@ pub struct Ballot {
     /// The image's features as base64 of bf16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub features: Option<String>,
-    /// The whole response, where a student imitates reasoning.
+    /// The full response, if the student is trained on reasoning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response: Option<String>,
     /// Why there is no answer.
@@ -33,12 +33,12 @@ impl Ballot {
         Self { error: Some(why.into()), ..Self::default() }
     }
 
-    /// The voter's own answer.
+    /// The voter's most likely answer.
     pub fn answer(&self) -> Option<&str> {
         self.answers.first().map(|(answer, _)| answer.as_str())
     }
 
-    /// From answers as a voter wrote them. Spellings of one answer add up, and with choices, only those count.
+    /// Builds a ballot from raw answers. Sums the spellings of one answer and, if there are choices, drops other answers.
     pub fn of(material: &Material, record: &Record, said: impl IntoIterator<Item = (String, f32)>) -> Self {
         let (grader, listed) = (material.grader(Some(record)), !material.choices(record).is_empty());
         let (mut answers, mut keys, mut unlisted) = (Vec::<(String, f32)>::new(), Vec::new(), None);
@@ -67,13 +67,13 @@ impl Ballot {
         }
     }
 
-    /// From one whole response.
+    /// Builds a ballot from one full response.
     pub fn of_response(material: &Material, record: &Record, text: &str) -> Self {
         let answer = material.config.vote.answer(text).map(|answer| (answer, 1.0));
         Self::of(material, record, answer).with_response(material, Some(text.to_owned()))
     }
 
-    /// From a voter's own run: its scores, or else the shares of its greedy and sampled answers.
+    /// Builds a ballot from a voter's run: its choice scores, or else the frequencies of its greedy and sampled answers.
     pub fn of_run(material: &Material, record: &Record, greedy: Graded, sampled: Option<Graded>) -> Self {
         let Graded { answers, scores, features, tail, truncated, .. } = greedy;
         let all = Vec::from_iter(answers.into_iter().chain(sampled.into_iter().flat_map(|sampled| sampled.answers)));
@@ -89,7 +89,7 @@ impl Ballot {
     }
 }
 
-/// Rows with the same key are one pool.
+/// System message, question and choices. Rows with the same key form one pool.
 pub(super) type Question<'a> = (&'a Option<String>, &'a String, &'a Vec<String>);
 
 pub(super) fn question(record: &Record) -> Question<'_> {
@@ -99,12 +99,12 @@ pub(super) fn question(record: &Record) -> Question<'_> {
 /// The answers that the other voters gave to questions without choices, for a contrastive voter to choose among.
 pub struct Proposals<'a> {
     grader: Grader,
-    /// By key: the spelling that came first, and the questions that it was proposed for.
+    /// By answer key: the first spelling seen, and the questions that the answer was proposed for.
     answers: BTreeMap<String, (String, Vec<Question<'a>>)>,
 }
 
 impl<'a> Proposals<'a> {
-    /// From the ballots of rows that have no choices. Of too many, those with the most support stay.
+    /// Collects the answers to rows without choices. If there are too many, keeps those with the most support.
     pub fn of(material: &Material, ballots: impl Iterator<Item = (&'a Record, &'a Ballot)>) -> Self {
         let grader = material.grader(None);
         let mut found: BTreeMap<(String, Question), (&str, f32, bool)> = BTreeMap::new();
@@ -127,12 +127,12 @@ impl<'a> Proposals<'a> {
         Self { grader, answers }
     }
 
-    /// Leaves out the answers that a voter cannot take.
+    /// Keeps only the answers for which `fits` returns true.
     pub fn retain(&mut self, fits: impl Fn(&str) -> bool) {
         self.answers.retain(|_, (name, _)| fits(name));
     }
 
-    /// As `data.choices`.
+    /// The answers in the format of `data.choices`.
     pub fn lists(&self) -> Vec<Vec<String>> {
         self.answers.values().map(|(name, _)| vec![name.clone()]).collect()
     }
@@ -143,7 +143,7 @@ impl<'a> Proposals<'a> {
         known.is_some_and(|(_, questions)| questions.contains(&question(record)))
     }
 
-    /// The same ballot without the answers that were proposed for other questions alone.
+    /// Drops the answers that were proposed only for other questions, and renormalises the ballot.
     pub fn restricted(&self, record: &Record, mut ballot: Ballot) -> Ballot {
         ballot.answers.retain(|(answer, _)| self.has(record, answer));
         let sum: f32 = ballot.answers.iter().map(|(_, p)| p).sum();

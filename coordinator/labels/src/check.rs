@@ -1,4 +1,4 @@
-//! Whether a submitted group is what its lease asked for, its vote recomputed, and what its samples are paid. Pure.
+//! Validates a submitted group against its lease, recounts its vote and computes its rewards. Pure.
 
 use crate::evaluate::Graded;
 use crate::lesson::{Lesson, Response};
@@ -18,17 +18,17 @@ use quorum_core::vote::{self, VoteRecord};
 use quorum_proto::v1;
 use quorum_proto::wire::WireError;
 
-/// Longest decoded text of one token; longer texts are not what the tokens decode to.
+/// Upper bound on the decoded bytes of one token. A longer text cannot have come from the response's tokens.
 const BYTES_A_TOKEN: usize = 256;
-/// Rounding above 0 that a log-prob may show.
+/// How far above 0 rounding may push a log-prob.
 const LOGPROB_SLACK: f32 = 1e-3;
-/// No sampler draws a token of e^-1000; log-probs below it would only spoil sums.
+/// No sampler draws a token with probability e^-1000, and lower log-probs would corrupt sums.
 const LEAST_LOGPROB: f32 = -1e3;
 
-/// (step, slot, row, version) of a group.
+/// (step, prompt index, row, version) of a group.
 type Address = (u64, u32, u64, u64);
 
-/// What is wrong with a group: its worker, the log and the user read it.
+/// Why a group is invalid. Reported to its worker, the log and the user.
 #[derive(Debug, thiserror::Error)]
 pub enum Wrong {
     #[error(transparent)]
@@ -59,17 +59,17 @@ pub enum Wrong {
     Token(#[from] Impossible),
 }
 
-/// A group that may be recorded.
+/// A validated group, ready to be recorded.
 #[derive(Debug, Clone)]
 pub enum Checked {
-    /// With the rewards that are paid.
+    /// A training group with its rewards.
     Train(Group),
     Eval(Graded),
-    /// What the teacher answered, or a vote on a prompt without its images, and the tokens of the answers.
+    /// A teacher answer, or the vote of a spelling, blind or anchor task, with the number of response tokens.
     Taught(Lesson, u64),
 }
 
-/// Checks `group` against the work it answers (INV-2): the answers that Quorum reads in its texts, whose vote it has.
+/// Validates `group` against its lease (INV-2), checks its vote, and returns the answers extracted from its texts.
 ///
 /// # Errors
 /// What is wrong with the group, naming the field.
@@ -86,7 +86,7 @@ pub fn read(material: &Material, task: Task, version: u64, group: &Group) -> Res
     Ok(answers)
 }
 
-/// The group as its vote is of answers that a program of the user's read in its texts.
+/// Recomputes the group's vote from answers that the user's program extracted.
 pub fn voted(
     material: &Material,
     task: Task,
@@ -97,7 +97,7 @@ pub fn voted(
     (Group { vote: vote::vote(&answers, &material.config.vote), ..group }, answers)
 }
 
-/// What a group comes to, by its vote, which is that of `answers` with the question's choices.
+/// Recounts the vote over `answers` with the question's choices, then rewards or grades the group by task kind.
 ///
 /// # Errors
 /// There is no such task.
@@ -147,10 +147,10 @@ pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option
     Ok(Checked::Train(Group { rewards, ..group }))
 }
 
-/// What the scores of a question's choices come to. An evaluation's responses are drawn from them.
+/// Turns the scores of a question's choices into a task result. An evaluation draws its responses from the scores.
 ///
 /// # Errors
-/// They are not those of the lease.
+/// The scores do not match the lease.
 pub fn scored(
     material: &Material,
     task: Task,
@@ -185,10 +185,10 @@ pub fn scored(
     })
 }
 
-/// Checks a group that the ledger holds for the open step: a learner must be able to train on it.
+/// Checks that the learner can train on a group that the ledger holds for the open step.
 ///
 /// # Errors
-/// What is wrong with it, naming the field.
+/// What is wrong with the group, naming the field.
 pub fn stored(material: &Material, task: Task, message: v1::GroupMsg) -> Result<(), Wrong> {
     let given_up = message.completions.is_empty() && message.worker.is_empty();
     let group = Group::try_from(message)?;
@@ -225,7 +225,7 @@ fn shape(material: &Material, task: Task, version: u64, row: u64, group: &Group)
     group.completions.iter().try_for_each(|c| response(material.vocabulary(), most, c))
 }
 
-/// Whether every token of a response is by a version from `oldest` to `newest` (INV-3), and every span has tokens.
+/// Whether every token was sampled by a version from `oldest` to `newest` (INV-3), and no span is empty.
 fn spans_fit(c: &Completion, oldest: u64, newest: u64) -> bool {
     let within =
         |span: &Span| oldest < span.version && span.version <= newest && (span.start as usize) < c.tokens.len();

@@ -12,17 +12,17 @@ use quorum_model::{ModelError, Processor};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// What a run knows of its choices.
+/// A run's state for scoring choices.
 pub(super) struct Scoring {
     /// `data.choices`.
     listed: Choices,
-    /// The questions that are answered freely: whether each is held out, and its index in its data.
+    /// The questions sampled to infer the spelling, as (is held out, index in its data set).
     spelled: Vec<(bool, usize)>,
-    /// Their responses, by slot.
+    /// Their responses, by prompt index.
     responses: Mutex<BTreeMap<u32, Response>>,
-    /// Made once all responses are in.
+    /// Built once all responses have arrived.
     speller: OnceLock<Speller>,
-    /// Those of `listed`.
+    /// Cached candidates for `listed`.
     candidates: OnceLock<Arc<Candidates>>,
 }
 
@@ -31,7 +31,7 @@ fn own(record: &Record) -> Choices {
     if record.choices.is_empty() { Choices::in_question(&record.question) } else { Choices::lettered(&record.choices) }
 }
 
-/// The tokens of all captions that a contrastive model is shown for `data`. A row with an option that is too long for it is set aside.
+/// The tokens of all captions that a contrastive model needs for `data`. Skips rows with an option that is too long.
 pub fn caption_tokens(config: &RunConfig, data: &mut Dataset, model: &Processor) -> Result<BTreeSet<u32>, ModelError> {
     let mut tokens = BTreeSet::new();
     let mut add = |lists: &[Vec<String>], lettered| {
@@ -69,23 +69,23 @@ impl Scoring {
 }
 
 impl Material {
-    /// The possible answers to a question. Every vote and every label gets them from here.
+    /// The possible answers to a question. The single source of choices for votes and labels.
     pub fn choices(&self, record: &Record) -> Choices {
         Some(own(record)).filter(|own| !own.is_empty()).unwrap_or_else(|| self.scoring.listed.clone())
     }
 
-    /// Questions that the start model answers freely before any is scored.
+    /// Number of questions that the start model answers freely, to infer its spelling before scoring begins.
     pub fn spelled(&self) -> u32 {
         self.scoring.spelled.len() as u32
     }
 
-    /// The one of them in this slot.
+    /// The spelling question at this index.
     pub(super) fn spelled_record(&self, slot: usize) -> Option<&Record> {
         let &(held_out, i) = self.scoring.spelled.get(slot)?;
         if held_out { self.test()?.get(i) } else { self.train().get(i) }
     }
 
-    /// Notes the response to one of them.
+    /// Records the response to a spelling question.
     pub fn add_spelled(&self, slot: u32, response: Response) {
         self.scoring.responses.lock().unwrap_or_else(PoisonError::into_inner).insert(slot, response);
     }
@@ -96,7 +96,7 @@ impl Material {
         Some(self.speller().ok()?.0.text(self.choices(record).synonyms().first()?.first()?))
     }
 
-    /// Must not be called before the phase that finds the spelling is over.
+    /// Must not be called before the spelling phase has finished.
     fn speller(&self) -> Result<(&Speller, &Processor), NoSuchTask> {
         let processor = self.processor().ok_or_else(|| NoSuchTask::new("there is no tokenizer to spell choices"))?;
         let find = || {
@@ -110,7 +110,7 @@ impl Material {
         Ok((self.scoring.speller.get_or_init(find), processor))
     }
 
-    /// What workers score for a task; `None` if they sample.
+    /// The candidates that workers score for a task, or `None` if they sample.
     ///
     /// # Errors
     /// There is no such task, or its choices cannot be tokenised.
@@ -140,7 +140,7 @@ impl Material {
     /// The response that gives a choice, as the model spells it.
     ///
     /// # Errors
-    /// It cannot be tokenised.
+    /// The response cannot be tokenised.
     pub fn spelled_response(&self, name: &str) -> Result<Response, NoSuchTask> {
         let (speller, processor) = self.speller()?;
         speller.response(name, processor).map_err(NoSuchTask::new)

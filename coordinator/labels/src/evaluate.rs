@@ -1,4 +1,4 @@
-//! Held-out accuracy: grading one question, and the figures over all of them with their intervals. Pure.
+//! Held-out accuracy: grades single questions and aggregates them into metrics with intervals. Pure.
 
 use super::aliases::with_aliases;
 use super::interval::{DIFFERENCE, SCORE, interval};
@@ -16,20 +16,20 @@ use std::sync::OnceLock;
 /// Characters at the end of a response that a judge sees.
 const TAIL: usize = 1000;
 
-/// How one lease of one question went.
+/// The graded result of one evaluation task.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Graded {
-    /// One entry a sample.
+    /// One entry per sample.
     pub correct: Vec<bool>,
     pub answers: Vec<Option<String>>,
-    /// The majority answer as it was written; none for a tie or without answers.
+    /// The majority answer as written. `None` for a tie or if there are no answers.
     pub vote: Option<String>,
     /// A tie, or no answer at all, is wrong.
     pub vote_correct: bool,
     /// Samples that hit the length limit.
     pub truncated: u32,
     pub tokens: u64,
-    /// End of the greedy response, for a judge; kept by runs that do nothing but evaluate.
+    /// End of the greedy response, for a judge. Stored only by evaluation-only runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tail: Option<String>,
     /// The probabilities of the choices, where they were scored for `answer`.
@@ -66,13 +66,13 @@ impl Graded {
         }
     }
 
-    /// With the end of the group's first response.
+    /// Stores the end of the group's first response.
     pub fn with_tail(self, group: &Group) -> Self {
         let tail = |text: &str| text.chars().skip(text.chars().count().saturating_sub(TAIL)).collect();
         Self { tail: group.completions.first().map(|c| tail(&c.text)), ..self }
     }
 
-    /// Share of the samples that are right.
+    /// Fraction of correct samples.
     fn share(&self) -> f64 {
         ratio(self.right(), self.correct.len())
     }
@@ -81,7 +81,7 @@ impl Graded {
         self.correct.iter().filter(|c| **c).count()
     }
 
-    /// A question that could not be asked: wrong in every way.
+    /// The result of a question that could not be sampled: every answer is missing and wrong.
     pub fn failed(samples: usize) -> Self {
         Self {
             correct: vec![false; samples],
@@ -97,7 +97,7 @@ impl Graded {
     }
 }
 
-/// All that is known of one question under one version.
+/// All results for one question under one version.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Question {
     pub row: u64,
@@ -105,21 +105,21 @@ pub struct Question {
 }
 
 impl Question {
-    /// How it went in one mode.
+    /// The result for one task kind.
     fn of(&self, purpose: Purpose) -> Option<&Graded> {
         self.outcomes.get(&purpose)
     }
 }
 
-/// Answers of one version, by slot.
+/// One version's results, by prompt index.
 #[derive(Debug, Clone, Default)]
 pub struct Evaluation {
     questions: BTreeMap<u32, Question>,
-    /// Kept once they are known: every look at the run asks for them.
+    /// Cached, because every status request reads them.
     figures: OnceLock<Figures>,
 }
 
-/// The figures of one version; all are ratios in 0..=1, the intervals are 95 % intervals over questions.
+/// One version's evaluation metrics. Ratios are in 0..=1, with 95 % intervals over questions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Figures {
@@ -137,7 +137,7 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// What a verdict looks at, if these are of `version`.
+    /// These metrics as input to the health assessment of `version`.
     pub fn probe(&self, version: u64) -> Probe {
         Probe { version, n: self.n as f64, greedy: self.greedy, mean: self.mean }
     }
@@ -158,7 +158,7 @@ impl std::fmt::Display for Gain {
     }
 }
 
-/// What changed between two versions.
+/// The change in each metric between two versions.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Gains {
@@ -171,7 +171,7 @@ pub struct Gains {
 impl Evaluation {
     /// Adds one graded lease.
     pub fn add(&mut self, slot: u32, row: u64, purpose: Purpose, outcome: Graded) {
-        // They are read from the ledger alone, and would be most of the memory of a large run.
+        // Scores and features are only read from the ledger, and would dominate the memory of a large run.
         let outcome = Graded { scores: None, features: None, ..outcome };
         self.figures.take();
         let q = self.questions.entry(slot).or_default();
@@ -179,12 +179,12 @@ impl Evaluation {
         q.outcomes.insert(purpose, outcome);
     }
 
-    /// Questions that have any answer.
+    /// Number of questions with at least one result.
     pub fn asked(&self) -> u32 {
         self.questions.len() as u32
     }
 
-    /// The figures, once every question was asked in all modes.
+    /// The metrics, or `None` until every question has a result for every evaluation kind.
     pub fn figures(&self, questions: u32) -> Option<Figures> {
         let complete = |q: &&Question| Purpose::EVALUATION.into_iter().all(|purpose| q.of(purpose).is_some());
         if questions == 0 || self.questions.values().filter(complete).count() != questions as usize {
@@ -216,7 +216,7 @@ impl Evaluation {
         }
     }
 
-    /// How much better `after` is, over the questions both have. None unless both are complete.
+    /// The gains of `after` on the shared questions. `None` if there are none, or one of them lacks a result.
     pub fn gain(&self, after: &Evaluation) -> Option<Gains> {
         let share = |o: Option<&Graded>| o.map(Graded::share);
         let vote = |q: &Question| q.of(Purpose::EvalSampled).map(|o| f64::from(u8::from(o.vote_correct)));
@@ -235,12 +235,12 @@ impl Evaluation {
         })
     }
 
-    /// The end of each greedy response, where it was kept, in slot order.
+    /// The end of each greedy response, if stored, in prompt order.
     pub fn tails(&self) -> impl Iterator<Item = Option<String>> {
         self.questions.values().map(|q| q.of(Purpose::EvalGreedy)?.tail.clone())
     }
 
-    /// One JSON line a question, in slot order.
+    /// One JSON line per question, in prompt order.
     pub fn lines(&self) -> String {
         let count = |o: Option<&Graded>| o.map(Graded::right);
         self.questions.values().fold(String::new(), |mut out, q| {
@@ -261,7 +261,7 @@ impl Evaluation {
     }
 }
 
-/// The figures of every complete evaluation, as JSON, by version. The newest also has its `gain` over the start model.
+/// The metrics of each complete evaluation as JSON, by version. The newest also has its `gain` over the start model.
 pub fn figures_by_version(evaluations: &BTreeMap<u64, Evaluation>, questions: u32) -> BTreeMap<u64, Value> {
     let of = |(version, e): (&u64, &Evaluation)| Some((*version, serde_json::to_value(e.figures(questions)?).ok()?));
     let mut figures: BTreeMap<u64, Value> = evaluations.iter().filter_map(of).collect();
@@ -279,7 +279,7 @@ pub fn average(values: &[f64]) -> f64 {
     if values.is_empty() { 0.0 } else { values.iter().sum::<f64>() / values.len() as f64 }
 }
 
-/// The mean over questions, with its 95 % interval. The values are taken for scores, or for differences if any is negative.
+/// The mean over questions with its 95 % interval. Treats the values as scores, or as differences if any is negative.
 pub fn mean_with_interval(values: &[f64]) -> (f64, [f64; 2]) {
     let largest = values.iter().fold(1.0, |largest, value| value.abs().max(largest));
     let range = if values.iter().any(|value| *value < 0.0) { DIFFERENCE } else { SCORE };

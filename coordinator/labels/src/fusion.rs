@@ -1,4 +1,4 @@
-//! From the voters' ballots to one scored lesson a row, by way of [`quorum_core::fusion`], and what is told of it. Pure.
+//! Fuses ballots into one scored teacher answer per row with [`quorum_core::fusion`], and summarises the result. Pure.
 
 use super::ballot::{Ballot, question};
 use super::lesson::Lesson;
@@ -15,32 +15,32 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, HashMap};
 
-/// Rows on which the voters differ that a summary names, for each question.
+/// Number of disagreeing rows that a summary lists per question.
 const EXAMPLES: usize = 3;
 
-/// Who voted and how they were weighed. The ledger holds it beside the pseudo-labels.
+/// The voters and their weights. Stored in the ledger with the pseudo-labels.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Fusion {
-    /// Their names, in the order of the ballots.
+    /// Voter names, in ballot order.
     pub voters: Vec<String>,
-    /// Whether each one's weight was set by hand.
+    /// Whether each voter's weight was set manually.
     pub by_hand: Vec<bool>,
-    /// The most frequent first.
+    /// The weights for each question, most frequent question first.
     pub questions: Vec<Weighed>,
 }
 
-/// The voters on the rows of one question, or on all those whose questions do not recur.
+/// Voter weights for the rows of one question, or for all rows whose questions do not recur.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Weighed {
     pub question: Option<String>,
     pub rows: usize,
     #[serde(flatten)]
     pub weighing: Weighing,
-    /// The first rows on which they differ, with each one's answer.
+    /// The first rows on which the voters disagree, with each voter's answer.
     pub examples: Vec<(u64, Vec<Option<String>>)>,
 }
 
-/// One lesson for each of `answered`, which is in the order of the rows.
+/// Returns one fused teacher answer for each entry of `answered`, which must be in row order.
 ///
 /// # Errors
 /// A row is not in the data, or its ballots are not those of the configured voters.
@@ -74,7 +74,7 @@ pub(super) fn fused(
     Ok((lessons, Fusion { voters: voters.into_iter().map(|voter| voter.name).collect(), by_hand, questions }))
 }
 
-/// Adds the lessons of rows that share their weights.
+/// Weighs the voters on one pool of rows and appends the fused teacher answers.
 fn of_pool(
     material: &Material,
     voters: &[Voter],
@@ -115,7 +115,7 @@ fn of_pool(
     Weighed { question, rows: rows.len(), weighing, examples }
 }
 
-/// The ballots with numbers for answers, and for each number the spelling that has the most support.
+/// Returns the ballots with answers replaced by ids, and the best-supported spelling of each id.
 fn numbered<'a>(material: &Material, rows: &[(&Record, &'a [Ballot])]) -> (Vec<Vec<fusion::Ballot>>, Vec<&'a str>) {
     let grader = material.grader(None);
     let (mut keys, mut spellings) = (HashMap::new(), BTreeMap::<&str, (usize, f64)>::new());
@@ -137,12 +137,12 @@ fn numbered<'a>(material: &Material, rows: &[(&Record, &'a [Ballot])]) -> (Vec<V
 }
 
 impl Fusion {
-    /// Who made the labels, for whatever holds them.
+    /// The attribution for outputs that contain these labels.
     pub fn credit(&self) -> String {
         format!("model-labelled by {}", self.voters.join(", "))
     }
 
-    /// The head and the rows of a table of the voters on one question.
+    /// The header and rows of the voter table for one question.
     pub fn table(&self, weighed: &Weighed) -> Vec<Vec<String>> {
         let (w, voters) = (&weighed.weighing, 0..self.voters.len());
         let head = ["voter", "weight", "consistency", "answered"].map(str::to_owned);
@@ -163,7 +163,7 @@ impl Fusion {
         std::iter::once(head.collect()).chain(voters.clone().map(row)).collect()
     }
 
-    /// Why the evidence cannot tell whom to trust, and what to do; `None` if it can.
+    /// A warning with advice if the evidence does not show which voter to trust.
     pub fn doubt(&self, weighed: &Weighed) -> Option<String> {
         let leader = self.voters.get(weighed.weighing.leader())?;
         let why = match weighed.weighing.doubt? {
@@ -184,7 +184,7 @@ impl Fusion {
 }
 
 impl Weighed {
-    /// Which rows these are, and what their weights rest on.
+    /// Describes the rows and the evidence behind their weights.
     pub fn heading(&self) -> String {
         let rows = count(self.rows as u64, "row");
         let of = self.question.as_ref().map_or("whose questions do not recur".into(), |q| format!("that ask “{q}”"));

@@ -1,4 +1,4 @@
-//! Asks a program of the user's about groups: each line once, whoever brings its group again. A program that fails is named with its key and what to do.
+//! Queries a user's program about groups, once per distinct request. Errors name its configuration key and the fix.
 
 use crate::program::Programs;
 use quorum_cluster::foreign::printable;
@@ -11,15 +11,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Characters of an answer or of last words that are shown.
+/// Maximum characters shown of the program's reply or log.
 pub(super) const SHOWN: usize = 200;
 
 /// The program's answer, or why there is none.
 type Said = Result<String, String>;
-/// One that is there, or under way.
+/// A completed or pending reply.
 type Answer = watch::Receiver<Option<Said>>;
 
-/// What a program is asked about: it tells the user where it failed.
+/// The subject of a request, for error messages.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct About {
     pub task: Task,
@@ -40,7 +40,7 @@ impl fmt::Display for About {
     }
 }
 
-/// A program, and what it was asked; cheap to clone.
+/// A user's program and its cached replies. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Inquiry(Arc<Inner>);
 
@@ -48,26 +48,26 @@ struct Inner {
     /// The setting that names the program.
     key: &'static str,
     command: String,
-    /// The program's own output, in RUN_DIR/logs.
+    /// Name of the program's log file in RUN_DIR/logs.
     log: &'static str,
     programs: Programs,
-    /// Answers that are there or under way, by step and digest of the line. Whoever brings a group again, after a call that took too long or from another
-    /// worker, waits for the same answer.
+    /// Completed and pending replies, by step and request digest. A group that is resubmitted, after a timeout or by
+    /// another worker, waits for the same reply.
     answers: Mutex<BTreeMap<(u64, [u8; 32]), Answer>>,
 }
 
 impl Inquiry {
-    /// `seconds` for an answer. Nothing is started before the first line.
+    /// `seconds` is the timeout for each reply. The program starts on the first request.
     pub fn new(key: &'static str, command: &str, seconds: f64, logs: &Path, log: &'static str) -> Self {
         let deadline = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
         let programs = Programs::new(command, deadline, &logs.join(log));
         Self(Arc::new(Inner { key, command: command.to_owned(), log, programs, answers: Mutex::default() }))
     }
 
-    /// What `read` makes of the program's answer to `line`.
+    /// Sends `line` to the program and parses the reply with `read`.
     ///
     /// # Errors
-    /// Why there is none, or why `read` does not take it, and what to do: the run cannot go on without.
+    /// There is no reply, or `read` rejects it. This is fatal to the run, and the message gives the fix.
     pub async fn ask<T>(
         &self,
         about: About,
@@ -78,7 +78,7 @@ impl Inquiry {
         let key = (step, *blake3::hash(line.as_bytes()).as_bytes());
         let mut answer = {
             let mut answers = self.0.answers.lock().unwrap_or_else(PoisonError::into_inner);
-            // Groups of earlier steps are not brought again.
+            // Groups of earlier steps are never resubmitted.
             answers.retain(|(of, _), _| *of >= step);
             answers.entry(key).or_insert_with(|| self.begin(line)).clone()
         };
@@ -87,7 +87,7 @@ impl Inquiry {
         said.and_then(|said| read(&said)).map_err(|why| self.0.complaint(about, &why))
     }
 
-    /// Asks in a task of its own: a caller that gives up takes no answer with it.
+    /// Runs the request in its own task, so that cancelling the caller does not lose the reply.
     fn begin(&self, line: String) -> Answer {
         let (done, answer) = watch::channel(None);
         let inquiry = self.0.clone();
@@ -100,7 +100,7 @@ impl Inquiry {
 }
 
 impl Inner {
-    /// Why it is silent, with the last thing that it said elsewhere.
+    /// Explains a missing reply, quoting the end of the program's log.
     fn silence(&self, silent: &str) -> String {
         match self.programs.last_words() {
             words if words.is_empty() => silent.to_owned(),

@@ -1,4 +1,4 @@
-//! 95 % intervals of means over questions that hold for few questions too.
+//! 95 % confidence intervals for means over questions, valid for small samples too.
 //!
 //! They are "plus four" intervals (Agresti and Coull, 1998): the normal interval after adding two observations at each end of the possible range.
 //! A bootstrap would give eight equal outcomes an interval of no width.

@@ -1,4 +1,4 @@
-//! What is kept of a teacher's answers to a question: their vote, and the response that stands for it. Pure.
+//! The stored form of a teacher's answers to a question: their vote and a representative response. Pure.
 
 use super::ballot::Ballot;
 use super::scores::Scores;
@@ -8,21 +8,21 @@ use quorum_core::vote::VoteRecord;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// One question, answered.
+/// The teacher's answer to one question.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Lesson {
     #[serde(flatten)]
     pub vote: VoteRecord,
-    /// What the policy imitates; kept only where it does.
+    /// The response to train on. Stored only in self-training.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response: Option<Response>,
-    /// Where choices were scored. The vote is then that of one response.
+    /// Set if choices were scored. The vote then has a single response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scores: Option<Scores>,
     /// The image's features as base64 of bf16, until the pool stage has used them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub features: Option<String>,
-    /// What each voter said, in a run with voters. After the pool stage, only each one's likeliest answer.
+    /// Each voter's ballot, in a run with voters. The pool stage keeps only each voter's most likely answer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ballots: Vec<Ballot>,
     /// Set by the pool stage, after which the vote's majority is the pseudo-label.
@@ -30,11 +30,11 @@ pub struct Lesson {
     pub pool: Option<Pooled>,
 }
 
-/// What the pool stage made of a lesson.
+/// The pool stage's result for a teacher answer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Pooled {
-    /// None of its steps is on.
+    /// Every step of the pool stage is disabled.
     Off,
     Skipped(Unpooled),
     Label(PseudoLabel<String>),
@@ -43,35 +43,35 @@ pub enum Pooled {
 /// A response as it was sampled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Response {
-    /// Its place among the answers.
+    /// Its sample index in the group.
     pub sample: u32,
     pub text: String,
-    /// The stop token included.
+    /// Includes the stop token.
     pub tokens: Vec<u32>,
-    /// Whether it is imitated; if not, it is kept to be shown.
+    /// Whether the policy trains on this response. If not, it is stored only for display.
     pub paid: bool,
-    /// Whether it was cut off at the length limit: then it is not.
+    /// Whether the response was truncated at the length limit. Truncated responses are not trained on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cut: bool,
 }
 
 impl Lesson {
-    /// A vote alone.
+    /// A teacher answer with only a vote.
     pub fn of(vote: VoteRecord) -> Self {
         Self { vote, response: None, scores: None, features: None, ballots: Vec::new(), pool: None }
     }
 
-    /// The evidence, if the pool chose its answer.
+    /// The pseudo-label with its evidence, if the pool stage chose one.
     pub fn pseudo_label(&self) -> Option<&PseudoLabel<String>> {
         if let Some(Pooled::Label(label)) = &self.pool { Some(label) } else { None }
     }
 
-    /// How sure the answer that it teaches is, from 0 to 1.
+    /// Confidence in the pseudo-label, from 0 to 1.
     pub fn confidence(&self) -> f32 {
         self.pseudo_label().and_then(|label| label.candidates.first()).map_or(self.vote.agreement, |c| c.confidence)
     }
 
-    /// The answer that it teaches, or would if it were kept.
+    /// The pseudo-label's answer, whether or not the row is selected for training.
     pub fn answer(&self) -> Option<&str> {
         let chosen = self.pseudo_label().and_then(|label| label.candidates.first()).map(|c| c.answer.as_str());
         chosen.or(self.vote.winner().or(self.vote.clusters.first()).map(|cluster| cluster.example.as_str()))
@@ -83,7 +83,7 @@ impl Lesson {
         scored.or(self.vote.clusters.first().map(|cluster| &cluster.example)).map(String::as_str)
     }
 
-    /// Why it is trained on or not, if the pool stage has seen it.
+    /// Why the row is or is not trained on. `None` before the pool stage.
     pub fn reason(&self) -> Option<String> {
         let why = match self.pool.as_ref()? {
             Pooled::Label(PseudoLabel { rank: 0, .. }) => "the filters of [vote] drop it".to_owned(),
@@ -109,14 +109,14 @@ impl Lesson {
         chosen.is_some_and(|chosen| chosen.own < self.vote.agreement - 1e-6)
     }
 
-    /// Whether the policy learns from it. Where a response is imitated it must have come to an end, too.
+    /// Whether the policy trains on this answer. In self-training, the response must also be complete.
     pub fn pays(&self) -> bool {
         self.response.as_ref().map_or(self.vote.outcome.pays(), |response| response.paid)
     }
 
-    /// A vote over `completions` and the response to imitate: of those that are paid most and came to an end the one that was given most often, and of
-    /// several the likeliest. Where none is paid another is kept to be shown, of the largest cluster if one came to an end. It does not depend on the
-    /// order of the samples, unless `any` of the paid ones will do: then it is the first.
+    /// Pairs a vote with the response to train on: among the complete responses with the highest reward, the most frequent,
+    /// then the most likely. This is independent of sample order, unless `any` is set, which takes the first of them.
+    /// If none is rewarded, stores one for display, preferably a complete one from the largest cluster.
     pub fn with_response(vote: VoteRecord, completions: &[Completion], rewards: &[f32], any: bool) -> Self {
         let reward = |c: &Completion| rewards.get(c.sample as usize).copied().unwrap_or(0.0);
         let ended = || completions.iter().filter(|c| c.finish == Finish::Stop);
@@ -142,7 +142,7 @@ impl Response {
     }
 }
 
-/// The one given most often, and of several the likeliest.
+/// The most frequent completion, with ties broken by likelihood.
 fn usual<'a>(among: impl Iterator<Item = &'a Completion>) -> Option<&'a Completion> {
     let mut given: BTreeMap<&[u32], (usize, f64, &Completion)> = BTreeMap::new();
     for completion in among {
@@ -163,7 +163,7 @@ mod tests {
         Completion { tokens, logprobs, finish, text, ..Completion::blank(0) }
     }
 
-    /// Of responses whose answer is their last letter, paid by their majority.
+    /// Uses each response's last character as its answer, and rewards the majority.
     fn lesson(completions: &[Completion]) -> Lesson {
         let numbered = |(i, c): (usize, &Completion)| Completion { sample: i as u32, ..c.clone() };
         let completions: Vec<Completion> = completions.iter().enumerate().map(numbered).collect();

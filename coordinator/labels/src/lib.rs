@@ -1,4 +1,4 @@
-//! The questions of a run: what they are asked with, checks of the groups that come back, grades of held-out answers.
+//! A run's questions and labels: builds prompts, validates and rewards submitted groups, and grades held-out answers.
 
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

@@ -1,4 +1,4 @@
-//! What a run is about: questions, images, labels and the model's side files. Which row stands in a slot is decided here, as a pure function of configuration and data.
+//! A run's inputs: questions, images, labels and the model's side files. Maps tasks to rows as a pure function of configuration and data.
 
 use crate::choices::Scoring;
 use crate::sample_only::SampleOnly;
@@ -16,21 +16,21 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Steps whose order is kept, so that a lease does not shuffle the data set again.
+/// Number of steps whose prompt order is cached, so that a lease does not reshuffle the data set.
 const ORDERS_KEPT: usize = 4;
 
-/// The model as far as the coordinator handles it.
+/// The parts of the model that the coordinator needs.
 #[derive(Default)]
 pub struct Model {
     /// Everything but the weights.
     pub side_files: BTreeMap<String, Vec<u8>>,
-    /// Bytes of a published version: the trainable slab.
+    /// Size of a published version (the trainable parameters) in bytes.
     pub slab_bytes: u64,
-    /// What does not learn, streamed from the model's files.
+    /// The frozen weights, streamed from the model's files.
     pub frozen: Option<Frozen>,
     /// Needed by SFT alone.
     pub processor: Option<Processor>,
-    /// What responses are held to; none where nobody submits any.
+    /// Used to validate responses. `None` if no responses are submitted.
     pub vocabulary: Option<Vocabulary>,
 }
 
@@ -42,14 +42,14 @@ pub struct Frozen {
     pub digest: String,
 }
 
-/// Everything workers and learner ask for.
+/// The configuration, data and model files that workers and the learner request.
 pub struct Material {
     pub config: RunConfig,
     pub config_toml: String,
     pub config_digest: String,
     /// None in a run that trains.
     pub sample_only: Option<SampleOnly>,
-    /// Of a voter's run that another run follows: the directory of the whole, where members look for the coordinator's address.
+    /// For a voter's run that precedes another run: the enclosing run's directory, where members find the coordinator's address.
     pub within: Option<PathBuf>,
     train: Dataset,
     test: Option<Dataset>,
@@ -58,30 +58,30 @@ pub struct Material {
     /// Images and side files by BLAKE3.
     blobs: HashMap<String, ImageBytes>,
     orders: Mutex<Vec<(u64, Arc<[usize]>)>>,
-    /// Indices into the training data of the questions of each lesson, by the version that is the teacher.
+    /// Training-data indices of the questions that the teacher answers, by teacher version.
     lessons: BTreeMap<u64, Vec<usize>>,
-    /// What it voted so far.
+    /// The teacher's votes so far.
     pub teacher: Votes,
     pub anchors: Anchors,
-    /// Their indices into the training data.
+    /// Training-data indices of the anchors.
     anchor_indices: Vec<usize>,
-    /// Grey images that were given out, by BLAKE3: one a size.
+    /// Grey images served so far, by BLAKE3. There is one per size.
     greys: Mutex<HashMap<String, ImageBytes>>,
     pub(super) scoring: Scoring,
 }
 
-/// The further prompts of a step are found in so many steps after it: they are a step of prompts at most, and as many can be passed over because they are the
-/// step's own, or because they came already.
+/// A step's refill prompts come from this many following steps. It needs at most one step's worth, and as many again
+/// can be skipped for being the step's own or for being duplicates.
 const AHEAD: u64 = 3;
 
-/// Further prompts that a step can have in place of groups that pay nobody.
+/// Maximum number of extra prompts per step that replace groups without a reward signal.
 fn refill(config: &RunConfig, train: usize) -> usize {
     let (rollout, sampled) = (&config.rollout, config.objective.kind.samples());
     let per_step = rollout.prompts_per_step as usize;
     if sampled { (rollout.refill as usize).min(per_step).min(train.saturating_sub(per_step)) } else { 0 }
 }
 
-/// Indices into the training data of the further prompts of `step`.
+/// Training-data indices of the refill prompts of `step`.
 fn further(config: &RunConfig, train: usize, step: u64) -> Vec<usize> {
     let (rollout, count) = (&config.rollout, refill(config, train));
     if count == 0 {
@@ -91,7 +91,7 @@ fn further(config: &RunConfig, train: usize, step: u64) -> Vec<usize> {
     quorum_data::prompts_after_step(config.run.seed, step, per_step, train, rollout.repeats, count)
 }
 
-/// The questions of each lesson: those of its steps, each once, in the order in which they are trained; those that may come in their place last.
+/// The questions of each teacher generation: those of its steps, deduplicated and in training order, then refill prompts.
 fn lessons(config: &RunConfig, train: usize) -> BTreeMap<u64, Vec<usize>> {
     let rollout = &config.rollout;
     let of = |steps: Range<u64>| {
@@ -106,7 +106,7 @@ fn lessons(config: &RunConfig, train: usize) -> BTreeMap<u64, Vec<usize>> {
     config.lessons().into_iter().map(of).collect()
 }
 
-/// A question that is asked for but is not there: a mistake of the caller.
+/// The requested task does not exist, which is the caller's error.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{0}")]
 pub struct NoSuchTask(String);
@@ -118,7 +118,7 @@ impl NoSuchTask {
 }
 
 impl Material {
-    /// Puts the parts together; `train` has labels already if the rewards need them.
+    /// `train` must already have labels if the reward needs them.
     pub fn new(config: RunConfig, config_toml: String, train: Dataset, test: Option<Dataset>, model: Model) -> Self {
         let mut blobs = HashMap::new();
         for data in std::iter::once(&train).chain(&test) {
@@ -135,7 +135,7 @@ impl Material {
         let config_digest = quorum_core::config::digest(&config);
         let lessons = lessons(&config, train.len());
         let anchors = Anchors::of(&config, train.len());
-        // Those that are trained last, if ever.
+        // Anchors are the rows that are trained on last, if at all.
         let anchor_indices = match anchors.all as usize {
             0 => Vec::new(),
             all => quorum_data::order(config.run.seed, 0, train.len()).into_iter().rev().take(all).collect(),
@@ -167,7 +167,7 @@ impl Material {
         self.blobs.get(hash).is_some_and(|blob| blob.stored.is_some())
     }
 
-    /// As [`Material::read_blob`], for what can do without the image: an error is logged.
+    /// Like [`Material::read_blob`], but logs an error and returns `None`.
     pub fn blob(&self, hash: &str) -> Option<Arc<[u8]>> {
         self.read_blob(hash).inspect_err(|error| tracing::warn!("{error}")).ok()?
     }
@@ -181,7 +181,7 @@ impl Material {
         self.blobs.get(hash).cloned().or_else(greys).map(|blob| blob.load()).transpose()
     }
 
-    /// The hash of a grey image of the same size, to be fetched as any other. One that cannot be read stands for itself: its worker says so.
+    /// Registers a grey image of the same size and returns its hash. An unreadable image keeps its own hash, so its worker reports the error.
     fn grey(&self, image: &ImageBytes) -> String {
         let Ok(grey) = quorum_data::blank(image, &Limits::from(&self.config.data)) else { return image.hash() };
         let hash = grey.hash();
@@ -194,27 +194,27 @@ impl Material {
         &self.model_files
     }
 
-    /// The weights that do not learn.
+    /// The frozen weights.
     pub fn frozen(&self) -> Option<&Frozen> {
         self.model.frozen.as_ref()
     }
 
-    /// Bytes of a published version.
+    /// Size of a published version in bytes.
     pub fn slab_bytes(&self) -> u64 {
         self.model.slab_bytes
     }
 
-    /// What a response can consist of, if it is known.
+    /// The tokens that a response may contain, if known.
     pub fn vocabulary(&self) -> Option<&Vocabulary> {
         self.model.vocabulary.as_ref()
     }
 
-    /// Positions of the model; as many as there can be where it is not known.
+    /// The model's context length, or `usize::MAX` if unknown.
     pub fn positions(&self) -> usize {
         self.model.processor.as_ref().map_or(usize::MAX, Processor::max_positions)
     }
 
-    /// The model's tokenizer and templates; none where a run is only looked at.
+    /// The model's tokenizer and templates. `None` if the run is opened only for viewing.
     pub fn processor(&self) -> Option<&Processor> {
         self.model.processor.as_ref()
     }
@@ -228,30 +228,30 @@ impl Material {
         self.train.len()
     }
 
-    /// The digest of what is shown of the training data: [`Dataset::shown_digest`].
+    /// Digest of the training data that the model sees: [`Dataset::shown_digest`].
     pub fn shown_digest(&self) -> String {
         self.train.shown_digest()
     }
 
-    /// Records of the data that are not used, with the name of their set.
+    /// The skipped rows, each with the name of its split.
     pub fn set_aside(&self) -> impl Iterator<Item = (&'static str, &SetAside)> {
         let train = self.train.set_aside().iter().map(|s| ("train", s));
         train.chain(self.test.iter().flat_map(|t| t.set_aside()).map(|s| ("test", s)))
     }
 
-    /// Set, sort of reason and number of the records that are not used.
+    /// Counts of skipped rows, as (split, kind of reason, count).
     pub fn set_aside_by_kind(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
         let of = |set, data: &Dataset| data.set_aside_by_kind().iter().map(move |(&kind, &n)| (set, kind, n)).collect();
         let train: Vec<_> = of("train", &self.train);
         train.into_iter().chain(self.test.iter().flat_map(move |test| of("test", test)))
     }
 
-    /// How many of the training and of the test data are not used.
+    /// Numbers of skipped training and test rows.
     pub fn set_aside_counts(&self) -> (u64, u64) {
         (self.train.set_aside_count(), self.test.as_ref().map_or(0, Dataset::set_aside_count))
     }
 
-    /// Where the questions of a purpose come from.
+    /// The data file that a task kind draws its questions from.
     pub fn file_of(&self, purpose: Purpose) -> &Path {
         match &self.test {
             Some(test) if purpose.grades() => test.path(),
@@ -259,29 +259,29 @@ impl Material {
         }
     }
 
-    /// How many questions the teacher answers, by the version that does.
+    /// Number of questions that the teacher answers, by teacher version.
     pub fn lessons(&self) -> BTreeMap<u64, u32> {
         self.lessons.iter().map(|(version, rows)| (*version, u32::try_from(rows.len()).unwrap_or(u32::MAX))).collect()
     }
 
-    /// The questions that are asked outside of steps.
+    /// The questions sampled outside of training steps.
     pub fn test(&self) -> Option<&Dataset> {
         self.test.as_ref()
     }
 
-    /// Questions of an evaluation; 0 = none.
+    /// Number of evaluation questions; 0 if there is no evaluation.
     pub fn questions(&self) -> u32 {
         let limit = self.config.eval.questions;
         let all = self.test.as_ref().map_or(0, |t| u32::try_from(t.len()).unwrap_or(u32::MAX));
         if limit == 0 { all } else { all.min(limit) }
     }
 
-    /// Further prompts that a step can have in place of groups that pay nobody.
+    /// Maximum number of extra prompts per step that replace groups without a reward signal.
     pub fn refill(&self) -> u32 {
         u32::try_from(refill(&self.config, self.train.len())).unwrap_or(u32::MAX)
     }
 
-    /// The first prompts of a step that are also asked without their images.
+    /// How many of a step's first prompts are also sampled without their images.
     pub fn blind(&self) -> u32 {
         let rollout = &self.config.rollout;
         if self.supervised() || rollout.blind_share <= 0.0 || self.train.records().iter().all(|r| r.images.is_empty()) {
@@ -290,7 +290,7 @@ impl Material {
         self.config.prompts_of_share(rollout.blind_share).min(rollout.prompts_per_step)
     }
 
-    /// Indices into the training data of the prompts of `step`, slot by slot; behind its own those that may come in their place.
+    /// Training-data indices of the prompts of `step`, in order, followed by its refill prompts.
     fn order(&self, step: u64) -> Arc<[usize]> {
         let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, order)) = orders.iter().find(|(s, _)| *s == step) {
@@ -308,10 +308,10 @@ impl Material {
         order
     }
 
-    /// The record in a slot.
+    /// The record for a task.
     ///
     /// # Errors
-    /// There is no such slot.
+    /// There is no such task.
     pub fn record(&self, task: Task) -> Result<&Record, NoSuchTask> {
         let slot = task.slot as usize;
         let found = match task.purpose {
@@ -329,20 +329,20 @@ impl Material {
         found.ok_or_else(|| NoSuchTask(format!("there is no slot {slot} in step {} for {:?}", task.step, task.purpose)))
     }
 
-    /// A training question by its row, which is how the ledger names it.
+    /// A training question by row number, as the ledger identifies it.
     pub fn training_record(&self, row: u64) -> Option<&Record> {
         self.train.by_row(row)
     }
 
-    /// Whether the training question of this row is no more than its images.
+    /// Whether this training row has images but no question text.
     pub fn asks_nothing(&self, row: u64) -> bool {
         self.training_record(row).is_some_and(Record::asks_nothing)
     }
 
-    /// The prompt in a slot as it goes over the wire.
+    /// A task's prompt in wire format.
     ///
     /// # Errors
-    /// There is no such slot.
+    /// There is no such task.
     pub fn prompt(&self, task: Task) -> Result<v1::PromptSpec, NoSuchTask> {
         let record = self.record(task)?;
         let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
@@ -355,7 +355,7 @@ impl Material {
         })
     }
 
-    /// The configuration for those who look at the run.
+    /// The configuration as shown to viewers of the run.
     pub fn published_toml(&self) -> String {
         match self.config.published() {
             config if config == self.config => self.config_toml.clone(),

@@ -16,7 +16,7 @@ pub enum Level {
 }
 
 impl Level {
-    /// Where the interval of a gain lies.
+    /// Classifies a gain by whether its interval is above, below or around zero.
     pub fn of(gain: Gain) -> Self {
         match gain.interval {
             [low, _] if low > 0.0 => Self::Improved,
@@ -26,7 +26,7 @@ impl Level {
     }
 }
 
-/// The answer, with its evidence or what to do next.
+/// Whether the model improved, with the evidence or a next step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
     pub level: Level,
@@ -41,7 +41,7 @@ impl Default for Outcome {
 }
 
 impl Outcome {
-    /// Of a model after `steps` steps, given its gains on `n` questions.
+    /// The outcome after `steps` steps, given the gains on `n` questions.
     pub fn of(steps: u64, gains: Option<Gains>, n: Option<u64>) -> Self {
         let Some((Gains { greedy, .. }, n)) = gains.zip(n) else { return Self::default() };
         let (steps, questions) = (count(steps, "step"), count(n, "held-out question"));
@@ -52,7 +52,7 @@ impl Outcome {
         }
     }
 
-    /// The last of several measurements of one model. It names an earlier one that decided otherwise, so that measuring again hides nothing.
+    /// The latest of several measurements of one model. Mentions an earlier one that disagrees, so remeasuring hides nothing.
     pub fn followed_by(self, later: &[Self]) -> Self {
         let Some((last, between)) = later.split_last() else { return self };
         let said = |level| between.iter().rev().chain([&self]).find(|one| one.level == level && level != last.level);
@@ -64,7 +64,7 @@ impl Outcome {
         }
     }
 
-    /// Of the evaluations that [`figures_by_version`](super::evaluate::figures_by_version) gives.
+    /// The outcome of the newest evaluation in the output of [`figures_by_version`](super::evaluate::figures_by_version).
     pub fn of_newest(evaluations: &Value) -> Self {
         let of = |(version, figures): (&String, &Value)| {
             Some(Self::of(
@@ -82,12 +82,12 @@ fn more_labels(gain: Gain, n: u64) -> String {
     format!("about {more:.0} more labels would show a change of {:.1} points", 100.0 * size)
 }
 
-/// How many more than `n` questions, in tens, would show a change four times in five, and its size: the observed one, or without any, half the
-/// present margin.
+/// Returns how many questions beyond `n` (rounded up to tens) would detect a change with 80 % power, and the size of
+/// that change: the observed one, or half the current margin if it is zero.
 pub(super) fn shortfall(Gain { change, interval: [low, high] }: Gain, n: u64) -> (f64, f64) {
     let margin = (high - low) / 2.0;
     let size = if change == 0.0 { margin / 2.0 } else { change.abs() };
-    // The margin shrinks with the square root of n, and that power takes twice the questions at which it equals the change.
+    // The margin shrinks with √n. 80 % power needs twice the n at which the margin equals the change.
     let more = (n as f64 * (2.0 * (margin / size).powi(2) - 1.0)).max(1.0);
     ((more / 10.0).ceil() * 10.0, size)
 }
@@ -115,7 +115,7 @@ mod tests {
     use crate::evaluate::{Evaluation, Graded, figures_by_version};
     use quorum_core::Purpose;
 
-    /// Of evaluations after 0, 1, … steps, in each of which the first `right` of 100 questions are right.
+    /// The outcome of evaluations after 0, 1, … steps, with the first `right` of 100 questions correct in each.
     fn of(right: &[u32]) -> Outcome {
         let evaluation = |&right: &u32| {
             let mut evaluation = Evaluation::default();

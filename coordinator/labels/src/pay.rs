@@ -1,5 +1,5 @@
-//! What the responses of a group are paid, and what the group is good for then. Pure: the coordinator pays by it, and `coordinator ledger` asks it what
-//! other settings would have paid.
+//! Computes a group's rewards and whether it has a learning signal. Pure. Used in training, and by
+//! `coordinator ledger` to recompute rewards under other settings.
 
 use quorum_core::advantage::{AdvantageRule, advantages};
 use quorum_core::config::{ObjectiveKind, RolloutSection, RunConfig};
@@ -9,7 +9,7 @@ use quorum_core::seed::Stream;
 use quorum_core::types::Completion;
 use quorum_core::vote::VoteRecord;
 
-/// A group of a training step that was voted on.
+/// The inputs to a training group's rewards.
 #[derive(Debug, Clone, Copy)]
 pub struct Due<'a> {
     pub step: u64,
@@ -17,13 +17,13 @@ pub struct Due<'a> {
     pub row: u64,
     pub responses: &'a [Completion],
     pub vote: &'a VoteRecord,
-    /// What the teacher voted on the question, if there is one and it has answered.
+    /// The teacher's vote on the question, if there is a teacher and it has answered.
     pub taught: Option<&'a VoteRecord>,
     /// The reference answer, if the record has one.
     pub label: Option<&'a str>,
 }
 
-/// One reward a response; none at all where a teacher votes and its vote pays nobody: such a group is dropped.
+/// One reward per response. Empty, which drops the group, if the teacher's vote is required but missing or rejected.
 pub fn pay(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
     match due.taught {
         _ if !config.teacher.votes() => amounts(config, due, due.vote),
@@ -32,18 +32,18 @@ pub fn pay(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
     }
 }
 
-/// One reward a response of the teacher itself, the best paid of which is imitated; none at all where its vote pays nobody.
+/// One reward per teacher response; the best is trained on. Empty if gates apply and reject the vote.
 pub fn pay_teacher(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
     let dropped = config.gates() && !due.vote.outcome.pays();
     if dropped { Vec::new() } else { amounts(config, due, due.vote) }
 }
 
-/// The answers that a vote was taken over; the same vote over them has the same clusters.
+/// Reconstructs a vote's answers. Voting on them again gives the same clusters.
 pub fn answers(vote: &VoteRecord) -> Vec<Option<String>> {
     vote.answers().into_iter().map(|answer| answer.map(str::to_owned)).collect()
 }
 
-/// The first `n` responses for a purpose without their texts: enough for all that looks at answers and views.
+/// The first `n` responses of a task kind, without text. Enough for code that reads only answers and augmentations.
 pub fn blanks(config: &RunConfig, purpose: Purpose, n: u32) -> Vec<Completion> {
     let samples = purpose.samples(config);
     let view = |i: u32| samples.get(i as usize).map_or(0, |(_, view)| *view);
@@ -51,7 +51,7 @@ pub fn blanks(config: &RunConfig, purpose: Purpose, n: u32) -> Vec<Completion> {
 }
 
 fn amounts(config: &RunConfig, due: &Due<'_>, votes: &VoteRecord) -> Vec<f32> {
-    // The coin of the random control: a function of (seed, step, row, sample).
+    // The random-reward control is a function of (seed, step, row, sample).
     let mut coin = Stream::named("random reward", &[config.run.seed, due.step, due.row]);
     let uniform = &mut |i| coin.uniform(u64::from(i)) as f32;
     let pool = Pool { record: due.vote, votes, rule: &config.vote, label: due.label, responses: due.responses };
@@ -66,29 +66,29 @@ fn amounts(config: &RunConfig, due: &Due<'_>, votes: &VoteRecord) -> Vec<f32> {
     bounded(due.vote, paid)
 }
 
-/// What a response of so many tokens is paid less (DAPO, eq. 13): 0 up to the buffer, 1 at the limit.
+/// The length penalty (DAPO, eq. 13): 0 up to the buffer, rising to 1 at the limit.
 fn overlong(rollout: &RolloutSection, tokens: usize) -> f32 {
     let (buffer, limit) = (rollout.overlong_buffer as f32, rollout.max_new_tokens as f32);
     if buffer > 0.0 { ((tokens as f32 - (limit - buffer)) / buffer).clamp(0.0, 1.0) } else { 0.0 }
 }
 
-/// What becomes of a group that was paid.
+/// How a rewarded group is used in training.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Use {
-    /// Rewards differ, or do not matter.
+    /// The rewards differ, or the objective ignores them.
     Teaches,
-    /// All responses are worth the same.
+    /// All advantages are zero.
     Flat,
-    /// Its vote, or the teacher's, pays nobody.
+    /// The group's vote, or the teacher's, was rejected.
     Dropped,
 }
 
-/// Whether a group pays nobody: its vote does not, or the teacher's, or it was given up.
+/// Whether a group is dropped: its vote or the teacher's was rejected, or its prompt was quarantined.
 pub fn pays_nobody(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> bool {
     rewards.is_empty() || (config.pays_by_own_vote() && !vote.outcome.pays())
 }
 
-/// What the learner makes of a group with this vote and these rewards; responses that are masked because they were cut off are taken for trained ones.
+/// Predicts how the learner uses a group with this vote and these rewards. Counts masked truncated responses as trained.
 pub fn use_of(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> Use {
     if pays_nobody(config, vote, rewards) {
         return Use::Dropped;
@@ -101,7 +101,7 @@ pub fn use_of(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> Use {
         n => rewards.get(..n).unwrap_or(rewards),
     };
     if config.objective.kind == ObjectiveKind::Dpo {
-        // Responses of one view are compared, unless the reward is about views.
+        // DPO pairs responses to the same augmentation, unless the reward compares augmentations.
         let views = if config.rollout.reward.rule().between_views { 1 } else { config.view.count.max(1) as usize };
         let differs = |view: usize| {
             let mut paid = trained.iter().skip(view).step_by(views);
@@ -123,7 +123,7 @@ mod tests {
         quorum_core::config::load(None, &set.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>()).unwrap()
     }
 
-    /// Rewards and use of a group with these answers, where the teacher gave those.
+    /// The rewards and use of a group with these answers, given the teacher's answers if any.
     fn paid(set: &[&str], answers: &[&str], taught: Option<&[&str]>) -> (Vec<f32>, Use) {
         let config = config(set);
         let votes = |answers: &[&str]| {

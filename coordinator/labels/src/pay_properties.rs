@@ -1,4 +1,4 @@
-//! What holds of `pay` for every reward, gate and teacher, from the texts of the responses on.
+//! Property tests from response texts to rewards, for every reward source, gate and teacher.
 
 use super::pay::{Due, pay};
 use proptest::prelude::*;
@@ -51,7 +51,7 @@ fn voted(c: &RunConfig, responses: &[Completion]) -> VoteRecord {
     vote(&answers(responses, &c.vote, c.rollout.truncated), &c.vote)
 }
 
-/// The user's program pays 1 a token here.
+/// Simulates a reward program that returns 1 per token.
 fn paid(c: &RunConfig, responses: &[Completion], taught: &VoteRecord) -> Vec<f32> {
     let vote = voted(c, responses);
     if c.rollout.reward == RewardSource::Command {
@@ -83,10 +83,10 @@ proptest! {
             let (a, b) = (paid(&c, &given, &taught), paid(&c, &moved, &taught));
             let (none, some): (Vec<usize>, Vec<usize>) = (0..a.len()).partition(missing);
             let least = some.iter().map(|i| a[*i]).fold(0.0, f32::min);
-            // Shaping must not make saying nothing, briefly, the better choice.
+            // Length shaping must not favour a short response without an answer.
             let most = if c.rollout.overlong_buffer > 0 { least } else { 0.0 };
             prop_assert!(none.iter().all(|i| a[*i] <= most), "{:?}: {:?}", reward, a);
-            // The coin is thrown for each place.
+            // Random rewards depend on the sample index.
             if reward != RewardSource::Random {
                 prop_assert_eq!(order.iter().filter_map(|i| a.get(*i).copied()).collect::<Vec<_>>(), b, "{:?}", reward);
             }

@@ -1,4 +1,4 @@
-//! `rollout.reward = "command"`: what the user's program is told of a group, and what its answer pays.
+//! `rollout.reward = "command"`: sends each group to the user's program and parses the rewards it returns.
 
 use crate::inquiry::{About, Inquiry, SHOWN};
 use quorum_cluster::foreign::printable;
@@ -12,15 +12,15 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// The program's own output, in RUN_DIR/logs.
+/// The program's log file in RUN_DIR/logs.
 const LOG: &str = "reward-command.log";
 
-/// Has groups paid by the user's program; cheap to clone.
+/// Computes rewards with the user's program. Cheap to clone.
 #[derive(Clone)]
 pub struct Payer(Inquiry);
 
 impl Payer {
-    /// None where rewards are not paid by a program.
+    /// `None` unless rewards come from a program.
     pub fn of(config: &RunConfig, logs: &Path) -> Option<Self> {
         let rollout = &config.rollout;
         let (command, seconds) = (&rollout.reward_command, rollout.reward_seconds);
@@ -28,10 +28,10 @@ impl Payer {
             .then(|| Self(Inquiry::new("rollout.reward_command", command, seconds, logs, LOG)))
     }
 
-    /// One reward a response of a group that was checked.
+    /// Returns one reward per response of a validated group.
     ///
     /// # Errors
-    /// Why the program does not pay it, and what to do: the run cannot go on without.
+    /// The program gave no valid rewards. This is fatal to the run, and the message gives the fix.
     pub async fn pay(&self, group: &Group, question: &str) -> Result<Vec<f32>, String> {
         let task = Task { purpose: Purpose::Train, step: group.step, slot: group.slot };
         let about = About { task, row: group.prompt };
@@ -41,7 +41,7 @@ impl Payer {
     }
 }
 
-/// What the program is told: a function of the group alone. Steps are counted from 1.
+/// The JSON request for a group, which depends on nothing else. Steps are counted from 1.
 fn told(group: &Group, question: &str) -> Value {
     let response = |(c, answer): (&Completion, Option<&str>)| {
         json!({
@@ -62,7 +62,7 @@ fn told(group: &Group, question: &str) -> Value {
     })
 }
 
-/// The rewards in an answer.
+/// Parses the rewards in the program's reply.
 fn read(answer: &str, responses: usize) -> Result<Vec<f32>, String> {
     #[derive(Deserialize)]
     struct Answer {

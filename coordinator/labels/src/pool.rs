@@ -1,4 +1,4 @@
-//! From the teacher's answers to all questions to the lessons that are trained on, by way of [`quorum_core::pool`]. Pure.
+//! Turns the teacher's answers to all questions into pseudo-labels with [`quorum_core::pool`]. Pure.
 
 use super::ballot::{Ballot, question};
 use super::fusion::{Fusion, fused};
@@ -14,10 +14,10 @@ use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// Scores that stay with a lesson, to be shown.
+/// Number of scores kept with each teacher answer, for display.
 const SHOWN: usize = 4;
 
-/// Features as the ledger holds them; `None` unless they are usable.
+/// Encodes features for the ledger. `None` if they are unusable.
 pub fn encoded(features: &[f32]) -> Option<String> {
     Features::new(features).map(|features| BASE64_STANDARD.encode(features.to_bytes()))
 }
@@ -36,17 +36,17 @@ pub(super) fn number<K: Hash + Eq>(numbers: &mut HashMap<K, usize>, key: K) -> u
     *numbers.entry(key).or_insert(next)
 }
 
-/// An answer to one question, over all of its rows.
+/// One distinct answer to a question, across all rows with that question.
 #[derive(Default)]
 struct Answer<'a> {
     name: &'a str,
-    /// As it was first voted for.
+    /// The first cluster that gave this answer.
     cluster: Option<&'a Cluster>,
     /// The sampled responses that give it.
     responses: Vec<&'a Response>,
 }
 
-/// The lessons of one generation under `config`, in the order given, which must be that of their rows.
+/// Pseudo-labels one teacher generation under `config`. `answered` must be in row order, which is preserved.
 ///
 /// # Errors
 /// A row is not in the data, or a choice cannot be tokenised.
@@ -58,14 +58,14 @@ pub fn pooled(
     pooled_and_fused(material, config, answered).map(|pooled| pooled.lessons)
 }
 
-/// What the stage makes of one generation.
+/// The pool stage's output for one generation.
 pub struct Labelled {
     pub lessons: Vec<(u64, Lesson)>,
     /// In a run with voters.
     pub fusion: Option<Fusion>,
 }
 
-/// As [`pooled`], with how the voters were weighed.
+/// Like [`pooled`], but also returns the voter weights.
 ///
 /// # Errors
 /// As for [`pooled`].
@@ -140,7 +140,7 @@ fn said_by(lesson: &Lesson) -> Vec<(&str, &str, Option<&Cluster>, f32)> {
     }
 }
 
-/// The lesson's response, if it is whole and gives this answer.
+/// The teacher's response, if it is not truncated and belongs to `cluster`.
 fn response_of<'a>(lesson: &'a Lesson, cluster: &Cluster) -> Option<&'a Response> {
     lesson.response.as_ref().filter(|response| !response.cut && cluster.samples.contains(&response.sample))
 }
@@ -153,7 +153,7 @@ impl Answer<'_> {
     }
 }
 
-/// The lesson whose vote names the `chosen` answer, if the pool chose one, and pays if the pool keeps it.
+/// Rewrites a teacher answer to vote for the pool's `chosen` answer, if any. It is trained on only if the pool selected it.
 fn taught(
     material: &Material,
     config: &RunConfig,
@@ -195,7 +195,7 @@ fn taught(
         },
         (None, None) => unpaid(),
         (None, Some(winner)) => {
-            // A response that is no more than its answer fits any image. One that reasons fits only its own.
+            // A bare answer can be reused for any image, but reasoning applies only to its own.
             let usual = chosen.filter(|_| config.vote.extract.whole).and_then(|(answer, _)| answer.responses.first());
             let sample = winner.samples.first().copied().unwrap_or(vote.pool());
             usual
@@ -210,8 +210,8 @@ fn taught(
     Ok(Lesson { response, scores, ballots, ..Lesson::of(vote) })
 }
 
-/// The response that teaches a fused label: the label as the model spells it, or, where responses reason, the first voter's that ends in it.
-/// It is not paid if it is too long, or if no voter reasoned its way to the label.
+/// The training response for a fused label: the label as the model spells it or, with reasoning, the first voter's
+/// response that gives the label. It is not trained on if it is too long, or if no voter's reasoning gives the label.
 fn voters_response(
     material: &Material,
     (record, ballots): (&Record, &[Ballot]),
@@ -228,7 +228,7 @@ fn voters_response(
     Ok(Response { paid, ..response })
 }
 
-/// With names for answers, and rows of the data for neighbours.
+/// Replaces answer ids with names, and neighbour indices with data rows.
 fn named(label: PseudoLabel, answers: &[Answer], row: impl Fn(u64) -> u64) -> PseudoLabel<String> {
     let PseudoLabel { candidates, neighbours, alone, uncorrected, rank, of, kept } = label;
     let name = |Candidate { answer, own, share, corrected, confidence }: Candidate<usize>| Candidate {

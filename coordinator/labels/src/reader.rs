@@ -1,5 +1,5 @@
-//! The user's own program takes the answers out of responses: `vote.extract_command`. It is told the question and the texts, and decides what is an answer;
-//! which answers are the same, and what a vote of them pays, is decided as ever.
+//! `vote.extract_command`: the user's program extracts the answers, given the question and the response texts.
+//! Answer matching, voting and rewards work as usual.
 
 use crate::inquiry::{About, Inquiry, SHOWN};
 use quorum_cluster::foreign::printable;
@@ -12,12 +12,12 @@ use std::path::Path;
 
 const LOG: &str = "extract-command.log";
 
-/// Has the answers of groups read by the user's program; cheap to clone.
+/// Extracts answers with the user's program. Cheap to clone.
 #[derive(Clone)]
 pub struct Reader(Inquiry);
 
 impl Reader {
-    /// None where answers are read by Quorum itself.
+    /// `None` if Quorum extracts the answers itself.
     pub fn of(config: &RunConfig, logs: &Path) -> Option<Self> {
         let command = config.vote.extract_command.as_str();
         config
@@ -26,10 +26,10 @@ impl Reader {
             .then(|| Self(Inquiry::new("vote.extract_command", command, config.rollout.reward_seconds, logs, LOG)))
     }
 
-    /// The answer of each response, in their order. `row` is that of the question.
+    /// Returns each response's answer, in order. `row` is the question's row.
     ///
     /// # Errors
-    /// Why the program does not say, and what to do: the run cannot go on without.
+    /// The program gave no valid answers. This is fatal to the run, and the message gives the fix.
     pub async fn answers(
         &self,
         task: Task,
@@ -42,13 +42,13 @@ impl Reader {
     }
 }
 
-/// What the program is told: a function of the question and its responses alone.
+/// The JSON request, which depends only on the question and its responses.
 fn told(question: &str, responses: &[Completion]) -> Value {
     let response = |c: &Completion| json!({ "text": c.text, "truncated": c.finish == Finish::Length });
     json!({ "question": question, "responses": responses.iter().map(response).collect::<Vec<_>>() })
 }
 
-/// The answers in an answer. A number is taken as it is written; nothing but spaces is no answer.
+/// Parses the answers in the program's reply. Numbers become text, and a blank string is a missing answer.
 fn read(answer: &str, responses: usize) -> Result<Vec<Option<String>>, String> {
     #[derive(Deserialize)]
     struct Answer {

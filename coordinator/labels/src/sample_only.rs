@@ -22,7 +22,7 @@ pub enum SampleOnly {
 }
 
 impl SampleOnly {
-    /// How each question is asked outside of steps.
+    /// The task kinds sampled for each question outside of steps.
     pub fn purposes(self) -> &'static [Purpose] {
         match self {
             Self::Evaluation => &Purpose::EVALUATION,

@@ -1,18 +1,18 @@
-//! The probabilities of a question's choices, and the answers and the vote that they stand for. Pure.
+//! The probabilities of a question's choices, and the answers and vote derived from them. Pure.
 
 use super::speller::Candidates;
 use quorum_core::answer::Grader;
 use quorum_core::vote::{Outcome, VoteRecord, VoteRule, vote_with};
 use serde::{Deserialize, Serialize};
 
-/// Choices that are kept of a longer list, so that a row of the ledger stays small.
+/// Maximum number of choices stored, so that ledger rows stay small.
 pub const KEPT: usize = 64;
 
-/// A voter's ballot leaves out what is less likely, and all but so many choices: a run holds one for each voter and row.
+/// A ballot omits choices below this probability and keeps at most `ON_BALLOT`, since a run holds one per voter and row.
 const NEGLIGIBLE: f32 = 1e-4;
 const ON_BALLOT: usize = 16;
 
-/// One question, scored.
+/// The scored choices of one question.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Scores {
     /// Names and their probabilities, normalised over the choices; the likeliest first, and at least one.
@@ -22,7 +22,7 @@ pub struct Scores {
 }
 
 impl Scores {
-    /// From the log-prob of each candidate. `None` unless each has one.
+    /// Builds scores from the candidates' log-probs. `None` unless each candidate has a valid one.
     pub fn of(candidates: &Candidates, logprobs: &[f32]) -> Option<Self> {
         if logprobs.len() != candidates.prefixes.len() || !logprobs.iter().all(|l| (f32::MIN..=0.1).contains(l)) {
             return None;
@@ -40,13 +40,13 @@ impl Scores {
         Some(Self { answers, coverage: (total * most.exp()).min(1.0) as f32 })
     }
 
-    /// As a voter's ballot has them.
+    /// Trims the scores for a voter's ballot.
     pub fn without_negligible(mut self) -> Self {
         self.answers.truncate(self.answers.partition_point(|(_, p)| *p >= NEGLIGIBLE).clamp(1, ON_BALLOT));
         self
     }
 
-    /// The choice that `uniform`, in [0, 1), draws at a temperature; the likeliest at 0.
+    /// Samples a choice using `uniform` in [0, 1). Temperature 0 gives the most likely choice.
     pub fn draw(&self, temperature: f32, uniform: f64) -> &str {
         let Some((first, most)) = self.answers.first() else { return "" };
         if temperature == 0.0 {

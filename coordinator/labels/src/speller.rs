@@ -4,24 +4,24 @@ use super::lesson::Response;
 use quorum_core::spelling::{Spelling, distinguishing, mode};
 use quorum_model::{ModelError, Processor};
 
-/// Questions that the start model answers freely.
+/// Number of questions that the start model answers freely.
 pub const SPELLED: usize = 16;
 
-/// A model's spelling with its tokenizer.
+/// How a model spells its answers and ends its responses.
 pub struct Speller {
     spelling: Spelling,
     /// The token that ends most responses.
     stop: Option<u32>,
 }
 
-/// What workers score for the choices of a question.
+/// The token sequences that workers score for a question's choices.
 #[derive(Debug, Default)]
 pub struct Candidates {
     /// The name of each choice.
     pub names: Vec<String>,
     /// The distinguishing tokens of each spelling, and its choice.
     pub prefixes: Vec<(Vec<u32>, usize)>,
-    /// Whether they are a contrastive model's captions, of which a choice's best one counts. The probabilities of spellings add up.
+    /// True for a contrastive model's captions, where each choice takes its best one. Otherwise spellings are summed.
     pub captions: bool,
 }
 
@@ -48,7 +48,7 @@ impl Candidates {
 }
 
 impl Speller {
-    /// From free responses, each with all names of its question's choices.
+    /// Infers the spelling from free responses, each paired with all names of its question's choices.
     pub fn of(responses: &[(&Response, Vec<String>)], processor: &Processor) -> Self {
         let texts: Vec<_> = responses.iter().map(|(response, names)| (response.text.as_str(), names.clone())).collect();
         let ends = responses.iter().filter(|(response, _)| !response.cut).filter_map(|(r, _)| r.tokens.last().copied());
@@ -61,10 +61,10 @@ impl Speller {
         self.spelling.spell(name)
     }
 
-    /// The whole response.
+    /// The full response that gives this name, with its tokens.
     ///
     /// # Errors
-    /// The tokenizer's.
+    /// Tokenisation failed.
     pub fn response(&self, name: &str, processor: &Processor) -> Result<Response, ModelError> {
         let text = self.text(name);
         Ok(Response { sample: 0, tokens: self.tokens(&text, processor)?, text, paid: true, cut: false })
@@ -73,7 +73,7 @@ impl Speller {
     /// The candidates of these lists of synonyms.
     ///
     /// # Errors
-    /// The tokenizer's.
+    /// Tokenisation failed.
     pub fn candidates(&self, lists: &[Vec<String>], processor: &Processor) -> Result<Candidates, ModelError> {
         let mut spellings = Vec::new();
         for (choice, names) in lists.iter().enumerate() {
@@ -82,7 +82,7 @@ impl Speller {
                 spellings.extend(variants.map(|(variant, text)| ((variant, synonym), text, choice)));
             }
         }
-        // A name goes before another choice's synonym or plural with the same tokens.
+        // A choice's name takes precedence over another choice's synonym or plural with the same tokens.
         spellings.sort_by_key(|(precedence, ..)| *precedence);
         let tokens = spellings.iter().map(|(_, text, choice)| Ok((self.tokens(text, processor)?, *choice)));
         let prefixes = distinguishing(tokens.collect::<Result<Vec<_>, ModelError>>()?);

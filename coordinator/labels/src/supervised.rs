@@ -1,4 +1,4 @@
-//! The groups of a run without rollouts, whose responses are the data's or the teacher's.
+//! Builds groups for runs without rollouts, where responses come from the data or the teacher.
 
 use super::lesson::{Lesson, Response};
 use super::material::{Material, NoSuchTask};
@@ -8,7 +8,7 @@ use quorum_core::types::{Completion, Finish};
 use quorum_core::vote;
 use quorum_model::{ModelError, Processor};
 
-/// The tokens of a response that came to its end.
+/// The tokens of `text`, followed by the stop token.
 fn ended(processor: &Processor, text: &str) -> Result<Vec<u32>, ModelError> {
     let mut tokens = processor.encode_text(text)?;
     tokens.extend(processor.stop_tokens().first());
@@ -16,16 +16,16 @@ fn ended(processor: &Processor, text: &str) -> Result<Vec<u32>, ModelError> {
 }
 
 impl Material {
-    /// Views take turns over slots and steps, so that a record is seen as it is and augmented.
+    /// Rotates augmentations over prompts and steps, so that a record is seen both unchanged and augmented.
     fn supervised_view(&self, task: Task) -> u32 {
         let count = u64::from(self.config.view.count.max(1));
         ((task.step + u64::from(task.slot)) % count) as u32
     }
 
-    /// The group that supervised training puts in a slot: one response to imitate, paid 1.
+    /// The supervised group for a task: one target response with reward 1.
     ///
     /// # Errors
-    /// The slot, its response or the tokenizer is missing.
+    /// The task, its response or the tokenizer is missing.
     pub fn supervised_group(&self, task: Task) -> Result<Group, NoSuchTask> {
         let record = self.record(task)?;
         if self.config.imitates() {
@@ -56,7 +56,7 @@ impl Material {
         })
     }
 
-    /// The tokens of a response that another model may have given: its own where they say the same here.
+    /// Tokens for a response that may come from another model. Reuses its tokens if they decode to the same text here.
     pub fn own_tokens(&self, response: &Response) -> Option<Vec<u32>> {
         let processor = self.processor()?;
         if processor.decode(&response.tokens, true).is_ok_and(|text| text == response.text) {
@@ -65,12 +65,12 @@ impl Material {
         self.tokens_of(&response.text)
     }
 
-    /// The tokens of a whole response with this text.
+    /// The tokens of a complete response with this text.
     pub(super) fn tokens_of(&self, text: &str) -> Option<Vec<u32>> {
         ended(self.processor()?, text).ok()
     }
 
-    /// The same from the teacher: its vote, and the response to imitate, if any is paid. Empty where it has no answer.
+    /// The self-training group: the teacher's vote and response, with reward 1 if selected. Empty if there is no answer.
     fn imitated_group(&self, task: Task, row: u64) -> Group {
         let (version, lesson) = self.teacher.newest(task.step, row).unzip();
         let lesson = lesson.map_or_else(|| Lesson::of(vote::vote(&[], &self.config.vote)), |lesson| (*lesson).clone());

@@ -1,10 +1,10 @@
-//! What the teacher voted: one vote a training question and generation. Filled as answers become known, and read when groups are paid.
+//! The teacher's votes, one per training question and generation. Filled as answers arrive, and read to compute rewards.
 
 use crate::lesson::Lesson;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// The lessons of one version, by row.
+/// One version's teacher answers, by row.
 pub type Generation = Vec<(u64, Arc<Lesson>)>;
 
 /// The votes of all generations.
@@ -21,17 +21,17 @@ impl Votes {
         generations.entry(version).or_default().insert(row, Arc::new(lesson));
     }
 
-    /// Adds votes that a ledger holds: version, row and vote.
+    /// Restores votes from the ledger, as (version, row, teacher answer).
     pub fn remember(&self, lessons: Vec<(u64, u64, Lesson)>) {
         lessons.into_iter().for_each(|(version, row, lesson)| self.add(version, row, lesson));
     }
 
-    /// The vote that pays the groups of `step` on this question: of the newest generation before the step.
+    /// The vote that rewards this row's groups in `step`, from the newest generation whose version is at most `step`.
     pub fn of(&self, step: u64, row: u64) -> Option<Arc<Lesson>> {
         self.newest(step, row).map(|(_, lesson)| lesson)
     }
 
-    /// The same with the version that answered.
+    /// Like `of`, but also returns the version that answered.
     pub fn newest(&self, step: u64, row: u64) -> Option<(u64, Arc<Lesson>)> {
         let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
         let (version, votes) = generations.range(..=step).next_back()?;
@@ -41,12 +41,12 @@ impl Votes {
     /// The generations that the pool stage has not seen, each by row.
     pub fn unpooled(&self) -> Vec<(u64, Generation)> {
         let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
-        // It replaces all lessons of a generation at once.
+        // The pool stage replaces a whole generation at once, so checking one entry is enough.
         let open = generations.iter().filter(|(_, votes)| votes.values().next().is_some_and(|l| l.pool.is_none()));
         open.map(|(version, votes)| (*version, Vec::from_iter(BTreeMap::from_iter(votes.clone())))).collect()
     }
 
-    /// The lessons of a generation that are `wanted`, by row.
+    /// A generation's teacher answers that match a predicate, by row.
     pub fn those(&self, version: u64, wanted: impl Fn(&Lesson) -> bool) -> Generation {
         let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
         let lessons = generations.get(&version).into_iter().flatten().filter(|(_, lesson)| wanted(lesson));
@@ -69,12 +69,12 @@ impl Votes {
         }
     }
 
-    /// Questions that `version` answered, those whose vote pays, and the mean agreement.
+    /// Returns the numbers of questions that `version` answered and of answers trained on, and the mean agreement.
     pub fn summary(&self, version: u64) -> Option<(usize, usize, f64)> {
         let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
         let votes = generations.get(&version).filter(|votes| !votes.is_empty())?;
         let paying = votes.values().filter(|lesson| lesson.pays()).count();
-        // Summed in whole votes: the order of a map must not show in the last digit.
+        // Sum integer counts, so that hash map order cannot affect rounding.
         let agreeing: u64 = votes.values().map(|l| l.vote.clusters.first().map_or(0, |c| c.samples.len() as u64)).sum();
         let all: u64 = votes.values().map(|l| u64::from(l.vote.pool())).sum();
         Some((votes.len(), paying, agreeing as f64 / all.max(1) as f64))

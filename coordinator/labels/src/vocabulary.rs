@@ -1,15 +1,15 @@
-//! What the model of a run can have sampled.
+//! Checks that a response could have been sampled by the run's model.
 
 use quorum_core::types::{Completion, Finish};
 
-/// What a response can consist of.
+/// The tokens that a response may contain.
 #[derive(Debug, Clone, Default)]
 pub struct Vocabulary {
-    /// Token ids are below it.
+    /// Exclusive upper bound on token ids.
     pub size: usize,
     /// Never sampled; ascending.
     pub forbidden: Vec<u32>,
-    /// Each ends a response.
+    /// Tokens that end a response.
     pub stop: Vec<u32>,
 }
 
@@ -26,7 +26,7 @@ pub enum Impossible {
 }
 
 impl Vocabulary {
-    /// Whether the model can have sampled these tokens, and ended where it did.
+    /// Checks that the model could have sampled these tokens and stopped where the response ends.
     pub(super) fn takes(&self, c: &Completion) -> Result<(), Impossible> {
         let impossible = |t: &&u32| **t as usize >= self.size || self.forbidden.binary_search(t).is_ok();
         if let Some(&token) = c.tokens.iter().find(impossible) {

@@ -1,5 +1,5 @@
-//! The gain of one model over another, from a judged sample of the rows on which their answers differ. Pure; `coordinator compare` gets the answers and
-//! the judgements.
+//! Estimates one model's gain over another from a judged sample of the rows where their answers differ. Pure.
+//! `coordinator compare` collects the answers and judgements.
 
 #[cfg(test)]
 mod simulation;
@@ -11,7 +11,7 @@ use quorum_core::answer::Grader;
 use quorum_core::seed::Stream;
 use serde::{Deserialize, Serialize};
 
-/// The size of a sample unless another is asked for.
+/// Default sample size.
 pub const JUDGEMENTS: usize = 60;
 
 /// Student's t² is about z² (1 + this / degrees of freedom).
@@ -25,7 +25,7 @@ pub fn differ(grader: &Grader, a: Option<&str>, b: Option<&str>) -> bool {
     }
 }
 
-/// Which of `differing` rows are judged, as indices in the order in which they are shown. With one seed, a larger sample begins with the smaller.
+/// Picks the rows to judge, as indices in display order. For a given seed, a smaller sample is a prefix of a larger one.
 pub fn draw(differing: usize, judgements: usize, seed: u64) -> Vec<usize> {
     let mut order = Stream::named("compared rows", &[seed]).permutation(differing);
     order.truncate(judgements);
@@ -43,11 +43,11 @@ pub struct Judgement {
 /// The counts of a finished sample.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tally {
-    /// Rows that both answered.
+    /// Rows that both models answered.
     pub rows: u64,
-    /// Those on which they differ.
+    /// Rows on which their answers differ.
     pub differing: u64,
-    /// Those of them that were judged.
+    /// Differing rows that were judged.
     pub judged: u64,
     /// Judged rows on which only the candidate is right.
     pub wins: u64,
@@ -56,7 +56,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Of the judgements of a random sample of the `differing` among `rows`.
+    /// Counts the judgements of a random sample of the `differing` rows, out of `rows` in total.
     pub fn of(rows: usize, differing: usize, sample: impl IntoIterator<Item = Judgement>) -> Self {
         let mut tally = Self { rows: rows as u64, differing: differing as u64, ..Self::default() };
         for Judgement { start_right, candidate_right } in sample {
@@ -67,20 +67,20 @@ impl Tally {
         tally
     }
 
-    /// Of one seeded draw from the judgements of all differing rows, in row order: what `compare --by-labels --judgements N --seed S` counts.
+    /// Counts a seeded sample of `differing` (all judgements, in row order), like `compare --by-labels --judgements N --seed S`.
     pub fn drawn(rows: usize, differing: &[Judgement], judgements: usize, seed: u64) -> Self {
         let sample = draw(differing.len(), judgements, seed).into_iter().map(|at| differing[at]);
         Self::of(rows, differing.len(), sample)
     }
 
-    /// Share that differ × (wins − losses) ÷ judged, with a 95 % interval for the gain on data like these rows. The sample's size must not depend on
-    /// its judgements.
+    /// Differing fraction × (wins − losses) ÷ judged, with a 95 % interval for the gain on similar data.
+    /// The sample size must not depend on the judgements.
     pub fn gain(&self) -> Gain {
         self.gain_at(1)
     }
 
-    /// The same for the `look`-th result, from 1, that somebody sees of one pair of models. Each look has half the error rate of the one before, so
-    /// that all of them together call an equal model improved at most 5 % of the time.
+    /// The gain at the `look`-th comparison (from 1) of one pair of models. Each look halves the error rate, so all
+    /// looks together report an equal model as improved at most 5 % of the time.
     ///
     /// This is a plus-four interval, equal to that of an evaluation when all differing rows are judged. The delta method adds the variances
     /// of the two factors.
@@ -95,7 +95,7 @@ impl Tally {
         // The normal tail beyond √(z² + 2 ln 2) is less than half of that beyond z.
         let z = (Z * Z + 2.0 * std::f64::consts::LN_2 * f64::from(look.saturating_sub(1))).sqrt();
         let margin = z * (of_sample + of_share).sqrt();
-        // Four added rows pull a small sample far towards zero, so the interval also spans the centre that judging all rows alike would give.
+        // The four added rows bias a small sample towards zero, so the interval also covers the centre extrapolated to all rows.
         let net = differing * (wins - losses) / judged.max(1.0);
         let (pulled, whole) = (share * mean, net / (rows + 4.0));
         let interval = [(pulled.min(whole) - margin).max(-1.0), (pulled.max(whole) + margin).min(1.0)];
@@ -107,7 +107,7 @@ impl Tally {
         Level::of(self.gain())
     }
 
-    /// What the next look would need to show the change that was seen.
+    /// How much more data the next look would need to confirm the observed change.
     pub fn advice(&self, look: u32) -> String {
         if self.differing == 0 {
             return "only other rows could show a change".into();

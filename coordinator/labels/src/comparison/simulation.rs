@@ -1,4 +1,4 @@
-//! Seeded simulations of comparisons: the interval's coverage, its false alarms and its power. `--nocapture` prints the figures.
+//! Seeded simulations of the comparison interval's coverage, false-alarm rate and power. `--nocapture` prints the results.
 
 use super::{JUDGEMENTS, Judgement, Level, Tally};
 use quorum_core::seed::Stream;
@@ -15,14 +15,14 @@ struct World {
 }
 
 impl World {
-    /// `ties` is the share of ties among the differing rows that the gain does not need. None if too few rows differ for the gain.
+    /// `ties` is the fraction of ties among the differing rows not needed for the gain. `None` if too few rows differ.
     fn new(gain: f64, differs: f64, ties: f64) -> Option<Self> {
         let net = gain / differs;
         let decided = 1.0 - ties * (1.0 - net.abs());
         (net.abs() <= 1.0).then_some(Self { differs, win: (decided + net) / 2.0, loss: (decided - net) / 2.0 })
     }
 
-    /// The judgements of the differing ones among `rows` random rows.
+    /// Draws `rows` random rows and returns the judgements of those that differ.
     fn rows(self, rows: u64, seed: u64) -> Vec<Judgement> {
         let mut stream = Stream::named("simulated rows", &[seed]);
         let places = (0..rows).map(|row| stream.uniform(row) / self.differs).filter(|place| *place < 1.0);
@@ -30,7 +30,7 @@ impl World {
     }
 }
 
-/// The binomial distribution functions of 0 to `most` tries.
+/// The binomial CDFs for 0 to `most` trials.
 fn binomials(most: usize, p: f64) -> Vec<Vec<f64>> {
     let next = |last: &Vec<f64>| {
         let at = |k: usize| last.get(k).copied().unwrap_or(1.0);
@@ -43,7 +43,7 @@ fn quantile(distribution: &[f64], u: f64) -> usize {
     distribution.partition_point(|below| *below <= u).min(distribution.len() - 1)
 }
 
-/// For each number of rows and of judgements, the shares of trials that cover `gain` and that say improved. Only counts are drawn, for speed.
+/// For each (rows, judgements), the fractions of trials that cover `gain` and that report improved. Draws only counts, for speed.
 fn cells(world: World, gain: f64, differing: &[Vec<f64>], stream: &mut Stream) -> Vec<([usize; 2], f64, f64)> {
     let wins = binomials(MOST_JUDGED, world.win);
     let losses = binomials(MOST_JUDGED, (world.loss / (1.0 - world.win).max(1e-12)).min(1.0));
