@@ -1,4 +1,4 @@
-//! The beginning of a ledger, and what is left of one that never was.
+//! Creates a ledger atomically, and detects and removes the remains of an interrupted start.
 
 use super::schema::{APPLICATION_ID, SCHEMA, TABLES, beside, check, explain};
 use super::write::apply;
@@ -8,10 +8,10 @@ use rusqlite::{Connection, OpenFlags};
 use std::fs::File;
 use std::path::Path;
 
-/// Makes a ledger with its first rows. It gets its name when all of it is durable: whenever this is cut off, there is a whole ledger at `path` or none.
+/// Creates a ledger with its first rows. It is renamed to `path` once durable, so a crash leaves a complete ledger or none.
 pub(super) fn make(path: &Path, first: &[Write]) -> Result<(), LedgerError> {
     let draft = beside(path, ".new");
-    // SQLite would take the log of a ledger that is gone for this one's.
+    // SQLite would apply a deleted ledger's stale log to the new one.
     for old in [draft.clone(), beside(path, "-wal"), beside(path, "-shm"), beside(path, "-journal")] {
         remove(&old)?;
     }
@@ -30,7 +30,7 @@ pub(super) fn make(path: &Path, first: &[Write]) -> Result<(), LedgerError> {
 fn fill(draft: &Path, first: &[Write]) -> rusqlite::Result<()> {
     let mut connection = Connection::open(draft)?;
     reached();
-    // Nobody sees the draft: it needs no way back.
+    // The draft has no readers and never needs a rollback.
     connection.pragma_update(None, "journal_mode", "OFF")?;
     connection.pragma_update(None, "synchronous", "OFF")?;
     let tx = connection.transaction()?;
@@ -41,10 +41,10 @@ fn fill(draft: &Path, first: &[Write]) -> rusqlite::Result<()> {
     tx.commit()
 }
 
-/// Whether the ledger at `path` is that of a run, and not what is left of a start that was cut off before.
+/// Whether the ledger at `path` belongs to a run, rather than being left by an interrupted start.
 pub(super) fn begun(path: &Path) -> Result<bool, LedgerError> {
     let wrap = |e: rusqlite::Error| explain(path, &e);
-    // It may have to finish what was cut off.
+    // Open for writing, because SQLite may have to recover an interrupted transaction.
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(path, flags).map_err(wrap)?;
     let tables = "SELECT COUNT(*) FROM sqlite_master";
@@ -56,9 +56,9 @@ pub(super) fn begun(path: &Path) -> Result<bool, LedgerError> {
     connection.query_row(row, [], |r| r.get(0)).map_err(wrap)
 }
 
-/// Removes a ledger with what SQLite keeps beside it.
+/// Removes a ledger and SQLite's auxiliary files.
 pub(super) fn discard(path: &Path) -> Result<(), LedgerError> {
-    // The ledger last: without it nobody would look for the others.
+    // Remove the ledger last, so that an interrupted cleanup is retried.
     ["-wal", "-shm", "-journal", ""].iter().try_for_each(|suffix| remove(&beside(path, suffix)))
 }
 

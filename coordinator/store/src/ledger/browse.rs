@@ -1,4 +1,4 @@
-//! Reading beside the writer, for the page and reports: a few read-only connections that never hold the writer up.
+//! A small pool of read-only connections for the dashboard and reports. They never block the writer.
 
 use super::read::{STEP, StepRow, step_row, uint};
 use super::seal::int;
@@ -27,13 +27,13 @@ pub struct GroupRow {
     /// JSON array.
     pub rewards: String,
     pub worker: String,
-    /// Encoded group; none once its tokens were pruned, or where they were not asked for.
+    /// The encoded group. `None` if its tokens were pruned or not requested.
     pub body: Option<Vec<u8>>,
     /// Whether the ledger still has its tokens.
     pub kept: bool,
 }
 
-/// Readers of one ledger.
+/// A pool of read-only connections to one ledger.
 #[derive(Debug)]
 pub struct Browser {
     path: PathBuf,
@@ -41,7 +41,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Readers of the ledger at `path`, opened when they are needed.
+    /// Connections to the ledger at `path` are opened on demand.
     pub fn new(path: &Path) -> Self {
         Self { path: path.to_path_buf(), idle: Mutex::default() }
     }
@@ -55,7 +55,7 @@ impl Browser {
         self.rows(&sql, params![int(from), int(limit as u64)], step_row)
     }
 
-    /// What the ledger holds under a meta key.
+    /// The value of a meta key.
     ///
     /// # Errors
     /// As for `steps`.
@@ -86,7 +86,7 @@ impl Browser {
         Ok(self.rows(&sql, params![int(step), slot], whole)?.pop())
     }
 
-    /// The groups of a step with their tokens, in slot order.
+    /// The groups of a step with their tokens, in prompt order.
     ///
     /// # Errors
     /// As for `steps`.
@@ -95,7 +95,7 @@ impl Browser {
         self.rows(&sql, params![int(step)], whole)
     }
 
-    /// (step, slot, prompt) of every group of steps from `from` on, in order.
+    /// (step, prompt index, data row) of every group from step `from` on, in order.
     ///
     /// # Errors
     /// As for `steps`.

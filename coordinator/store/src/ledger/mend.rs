@@ -1,15 +1,15 @@
-//! Damaged groups: those that are still to be learned from leave the ledger when it is opened, and are sampled again.
+//! Removes damaged groups that training still needs when the ledger is opened, so that they are resampled.
 
 use super::read::History;
 use super::seal::{GROUP, check_group};
 use super::write::forget;
 use rusqlite::Transaction;
 
-/// Removes the damaged groups of the first step that has some and needs them, or of all open steps, and returns their (step, slot): they can be sampled
-/// again. A learner begins with the newest checkpoint and replays the steps since.
+/// Removes the damaged groups of the first affected step since the newest checkpoint (the learner replays those steps),
+/// or of all open steps if that step is open. Returns their (step, prompt index) for resampling.
 ///
 /// # Errors
-/// One cannot be removed because its key is what was damaged.
+/// A group cannot be removed because its key is damaged.
 pub(super) fn drop_damaged(tx: &Transaction<'_>) -> rusqlite::Result<Vec<(u64, u32)>> {
     let learned = "SELECT COALESCE(MAX(version), 0) FROM steps WHERE checkpoint <> ''";
     let sql = format!("SELECT {GROUP}, body FROM groups WHERE step >= ({learned}) ORDER BY step, slot");
@@ -24,7 +24,7 @@ pub(super) fn drop_damaged(tx: &Transaction<'_>) -> rusqlite::Result<Vec<(u64, u
     let Some(first) = damaged.first().map(|(step, ..)| *step) else { return Ok(Vec::new()) };
     let committed = tx.query_row("SELECT COUNT(*) FROM steps", [], |r| r.get::<_, i64>(0))?.unsigned_abs();
     let mut dropped = Vec::new();
-    // Later steps go with a committed one.
+    // Reopening a committed step also removes all later steps.
     for (step, slot, error) in damaged.into_iter().take_while(|(step, ..)| *step == first || first >= committed) {
         if forget(tx, step, &[slot])? != 1 {
             return Err(error);
@@ -34,7 +34,7 @@ pub(super) fn drop_damaged(tx: &Transaction<'_>) -> rusqlite::Result<Vec<(u64, u
     Ok(dropped)
 }
 
-/// What is said of damaged groups when a run goes on.
+/// The notes about damaged groups that a resumed run prints.
 pub fn mended(history: &History) -> Vec<String> {
     let first = history.dropped_groups.first().map(|(step, _)| *step);
     let slot = |(step, slot): &(u64, u32)| match Some(*step) == first {

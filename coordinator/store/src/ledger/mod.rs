@@ -1,4 +1,4 @@
-//! The ledger: one SQLite file that says what happened. A step is committed when its row is in here, and not before.
+//! The ledger: one SQLite file that records a run. A step is committed exactly when its row is in the ledger.
 //!
 //! One thread owns the connection. Requests that are waiting together share one transaction (group commit); every reply comes after the commit.
 
@@ -53,7 +53,7 @@ pub enum LedgerError {
 }
 
 impl LedgerError {
-    /// Whether there is no room on the disk.
+    /// Whether the disk is full.
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Full { .. })
     }

@@ -1,4 +1,4 @@
-//! Opening a ledger, for its coordinator and for readers beside it.
+//! Opens a ledger for the coordinator or for concurrent readers.
 
 use super::LedgerError;
 use super::begin::make;
@@ -7,7 +7,7 @@ use super::schema::{SCHEMA, UNSEALED, UPGRADE, beside, check, explain, no_room_b
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 use std::path::{Path, PathBuf};
 
-/// The same for a connection that only reads: temporary views stand before the tables of the file.
+/// The read-only equivalent of `UPGRADE`: temporary views that shadow the file's tables.
 const READ_UNSEALED: &str = "
 PRAGMA temp_store = MEMORY;
 CREATE TEMP VIEW meta AS SELECT *, NULL AS hash FROM main.meta;
@@ -25,10 +25,10 @@ pub(super) fn open(path: &Path) -> Result<Connection, LedgerError> {
     }
     let mut connection = Connection::open(path).map_err(wrap)?;
     let found = check(&connection, path)?;
-    // Durable after every commit, readers beside the writer.
+    // WAL allows concurrent readers, and FULL makes every commit durable.
     connection.pragma_update(None, "journal_mode", "WAL").map_err(wrap)?;
     connection.pragma_update(None, "synchronous", "FULL").map_err(wrap)?;
-    // Pages; answers wait while they are copied.
+    // In pages. Replies wait while a WAL checkpoint copies them.
     connection.pragma_update(None, "wal_autocheckpoint", 1000).map_err(wrap)?;
     reached();
     if found == UNSEALED {
@@ -40,15 +40,15 @@ pub(super) fn open(path: &Path) -> Result<Connection, LedgerError> {
     Ok(connection)
 }
 
-/// Opens an existing ledger for reading only, beside a coordinator that may be writing.
+/// Opens an existing ledger read-only. A coordinator may be writing to it.
 pub(super) fn open_read_only(path: &Path) -> Result<Connection, LedgerError> {
     let connection = reader(path)?;
     check(&connection, path)?;
     Ok(connection)
 }
 
-/// A connection that only reads. Beside its write-ahead log SQLite wants a file of shared memory, which cannot be made in a directory that
-/// cannot be written; where the log is empty, the ledger is whole without either and is taken as it is.
+/// Opens a read-only connection. WAL mode needs a shared-memory file, which cannot be created in a read-only directory.
+/// In that case the ledger is opened as immutable, provided that its log is empty.
 pub(super) fn reader(path: &Path) -> Result<Connection, LedgerError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let open = |target: &Path, flags| {
@@ -74,7 +74,7 @@ pub(super) fn reader(path: &Path) -> Result<Connection, LedgerError> {
     }
 }
 
-/// `path` as a URI that says that nobody writes.
+/// `path` as a SQLite URI with `immutable=1`.
 fn immutable(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
     let path = path.to_string_lossy().replace('%', "%25").replace('?', "%3f").replace('#', "%23");

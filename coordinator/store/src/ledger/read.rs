@@ -1,14 +1,14 @@
-//! What a ledger says: read whole at a start, and by `export`, reports and tests.
+//! Reads a ledger's history, at start-up and for `export`, reports and tests.
 
 use super::seal::{BODY, Damaged, EVALS, GROUP, GROUPS, META, QUARANTINE, STEPS, check_group, int};
 use quorum_core::purpose::Purpose;
 use rusqlite::{Connection, Row, params};
 use std::collections::BTreeMap;
 
-/// What `eval_row` reads.
+/// Columns of `eval_row`.
 const EVAL: &str = "version, purpose, slot, row, outcome, hash";
 
-/// Slot and encoded group (`None` = its tokens were pruned), or how it is damaged.
+/// Each group's prompt index, with its encoding (`None` if its tokens were pruned) or its damage.
 pub type EncodedGroups = Vec<(u32, Result<Option<Vec<u8>>, Damaged>)>;
 
 /// A committed step.
@@ -21,7 +21,7 @@ pub struct StepRow {
     pub metrics: String,
     /// One line of timing.jsonl.
     pub timings: String,
-    /// Empty = none was made.
+    /// The checkpoint's name, or empty if the step has none.
     pub checkpoint: String,
     pub manifest: String,
 }
@@ -46,7 +46,7 @@ pub struct EvalRow {
     pub outcome: String,
 }
 
-/// A prompt that was set aside.
+/// A prompt that was quarantined during the run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuarantineRow {
     pub purpose: String,
@@ -63,13 +63,13 @@ pub struct History {
     pub steps: Vec<StepRow>,
     pub evals: Vec<EvalRow>,
     pub quarantine: Vec<QuarantineRow>,
-    /// Slots of groups of uncommitted steps.
+    /// (step, prompt index) of the groups of uncommitted steps.
     pub open_groups: Vec<(u64, u32)>,
-    /// Damaged ones that are gone, all of one step or of open ones: they are to be sampled again.
+    /// Damaged groups that were removed for resampling. All belong to one step, or to open steps.
     pub dropped_groups: Vec<(u64, u32)>,
-    /// Commits that went with them.
+    /// Number of committed steps that were reopened as a result.
     pub taken_back: u64,
-    /// Damaged groups of committed steps: nothing is learned from them any more, and they do not count.
+    /// Number of damaged groups in committed steps. Training no longer needs them, and the totals exclude them.
     pub damaged_groups: u64,
     /// Wall seconds of all epochs.
     pub seconds: f64,
@@ -95,14 +95,14 @@ impl History {
         self.steps.len() as u64
     }
 
-    /// Why the sentinel ended the run, if nothing came after that.
+    /// Why the sentinel halted the run, unless steps were committed since.
     pub fn halted(&self) -> Option<&str> {
         let (after, why) = self.meta.get("halted")?.split_once(' ')?;
         (after.parse() == Ok(self.committed())).then_some(why)
     }
 }
 
-/// What the ledger holds at `halted` when the sentinel ends a run after so many steps.
+/// The value of the `halted` meta key when the sentinel halts a run after `committed` steps.
 pub fn halted_after(committed: u64, why: &str) -> String {
     format!("{committed} {why}")
 }
@@ -164,7 +164,7 @@ fn quarantine_row(r: &Row<'_>) -> rusqlite::Result<QuarantineRow> {
     Ok(QuarantineRow { purpose: r.get(0)?, step: uint(r, 1)?, slot: r.get(2)?, row: uint(r, 3)?, reasons: r.get(4)? })
 }
 
-/// What the groups add up to, without their bodies.
+/// Adds the group totals to `history`, without reading bodies.
 fn count_groups(c: &Connection, history: &mut History) -> rusqlite::Result<()> {
     let committed = history.committed();
     let mut statement = c.prepare(&format!("SELECT {GROUP} FROM groups ORDER BY step, slot"))?;
@@ -189,7 +189,7 @@ fn count_groups(c: &Connection, history: &mut History) -> rusqlite::Result<()> {
     Ok(())
 }
 
-/// Encoded groups of a step in slot order, each as it could be read.
+/// A step's encoded groups in prompt order, with an error for each damaged one.
 pub(super) fn groups(c: &Connection, step: u64) -> rusqlite::Result<EncodedGroups> {
     let mut statement = c.prepare_cached(&format!("SELECT {GROUP}, body FROM groups WHERE step = ?1 ORDER BY slot"))?;
     let rows = statement.query_map(params![int(step)], |r| {
@@ -198,7 +198,7 @@ pub(super) fn groups(c: &Connection, step: u64) -> rusqlite::Result<EncodedGroup
     rows.collect()
 }
 
-/// The votes that a step took beside those of its groups.
+/// A step's auxiliary votes of one task kind, such as blind or anchor votes.
 pub(super) fn side_votes(c: &Connection, step: u64, purpose: Purpose) -> rusqlite::Result<Vec<EvalRow>> {
     let mut statement = c.prepare_cached(&format!("SELECT {EVAL} FROM evals WHERE version = ?1 AND purpose = ?2"))?;
     statement.query_map(params![int(step), purpose.name()], eval_row)?.collect()

@@ -1,4 +1,4 @@
-//! From what the ledger says to the state a coordinator starts with.
+//! Rebuilds the coordinator's start-up state from the ledger.
 
 use crate::ledger::{CheckpointRow, EvalRow, History};
 use quorum_core::config::{MOST_LAG, RunConfig};
@@ -15,19 +15,19 @@ pub const SAMPLE_ONLY: &str = "sample_only";
 /// Meta key of such a run: seconds from the first lease to the end of its last epoch.
 pub const SAMPLING_SECONDS: &str = "sampling_seconds";
 
-/// In place of a purpose, in the rows of `evals` that hold a generation's lessons after the pool stage. One transaction writes them all.
+/// Replaces the task kind in `evals` rows that hold a generation's pseudo-labels. One transaction writes them all.
 pub const POOLED: &str = "pool";
 
-/// Meta key of how the voters were weighed, which that transaction writes, too.
+/// Meta key of the voter weights, written in the same transaction.
 pub const FUSION: &str = "fusion";
 
 impl History {
-    /// How the voters were weighed, once they have been.
+    /// The voter weights, once computed.
     pub fn fusion(&self) -> Option<Fusion> {
         serde_json::from_str(self.meta.get(FUSION)?).ok()
     }
 
-    /// The rows of the lessons that are trained on: the pool stage's where it ran, else the teacher's own.
+    /// The rows of the teacher answers used for training: the pool stage's output if it ran, else the raw answers.
     pub fn lessons(&self) -> impl Iterator<Item = &EvalRow> {
         let pooled: BTreeSet<u64> = self.evals.iter().filter(|e| e.purpose == POOLED).map(|e| e.version).collect();
         let purpose = move |version| if pooled.contains(&version) { POOLED } else { Purpose::Teach.name() };
@@ -46,25 +46,25 @@ impl EvalRow {
     }
 }
 
-/// Everything the actor takes over from earlier epochs.
+/// The state that the actor recovers from earlier epochs.
 #[derive(Debug, Default)]
 pub struct Recovery {
     pub recovered: Recovered,
     pub evaluations: BTreeMap<u64, Evaluation>,
     /// Votes of the teacher: version, row and vote.
     pub taught: Vec<(u64, u64, Lesson)>,
-    /// The start model's free responses, by slot.
+    /// The start model's free responses, by prompt index.
     pub spelled: Vec<(u32, Response)>,
     /// Newest first.
     pub checkpoints: Vec<CheckpointRow>,
-    /// Figures of the committed steps.
+    /// Metrics of the committed steps.
     pub points: Vec<Point>,
     /// Steps of the last good checkpoint of a run that the sentinel ended.
     pub good_checkpoint: Option<u64>,
     pub seconds: f64,
     pub samples: u64,
     pub quarantined: u64,
-    /// Training rows that were given up, and the first step after that.
+    /// Quarantined training rows, each with the first step that skips it.
     pub bad_rows: BTreeMap<u64, u64>,
 }
 
@@ -84,10 +84,10 @@ pub fn supervised_per_step(config: &RunConfig) -> Option<u32> {
     config.objective.kind.needs_responses().then_some(config.rollout.prompts_per_step)
 }
 
-/// Reads the history.
+/// Rebuilds the coordinator's state from `history`.
 ///
 /// # Errors
-/// Rows that contradict each other, by name.
+/// The ledger's rows contradict each other.
 pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Recovery, Contradiction> {
     let mut recovered = Recovered { committed: history.committed(), epoch: history.epoch, ..Recovered::default() };
     if let Some(start) = history.meta.get("start_weights") {
@@ -141,7 +141,7 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
     })
 }
 
-/// The first step that does not ask for a prompt any more which was given up. What a teacher is asked comes before the step of its number.
+/// The first step that skips a prompt quarantined at `step`. Teacher tasks run before the step with their number.
 pub fn since(purpose: Purpose, step: u64) -> u64 {
     if purpose == Purpose::Teach { step } else { step + 1 }
 }

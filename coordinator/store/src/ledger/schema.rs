@@ -1,4 +1,4 @@
-//! The tables, and what is wrong with a file that has others.
+//! The ledger's schema, its validation, and the translation of SQLite errors.
 
 use super::LedgerError;
 use rusqlite::{Connection, ErrorCode};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// "Quor" in ASCII: tells our files from other SQLite files.
 pub(super) const APPLICATION_ID: i64 = 0x5175_6f72;
 pub(super) const SCHEMA: i64 = 2;
-/// Bytes that are written to find out whether there is room.
+/// Bytes written to test whether the disk is full.
 const PROBE: usize = 1 << 20;
 /// The schema before rows had hashes.
 pub(super) const UNSEALED: i64 = 1;
@@ -42,7 +42,7 @@ ALTER TABLE evals ADD COLUMN hash BLOB;
 ALTER TABLE quarantine ADD COLUMN hash BLOB;
 ";
 
-/// Whether this is a whole ledger that can be read; with its schema.
+/// Checks that this is an intact ledger with a supported schema, and returns the schema version.
 pub(super) fn check(connection: &Connection, path: &Path) -> Result<i64, LedgerError> {
     let number = |pragma: &str| {
         connection.pragma_query_value(None, pragma, |r| r.get::<_, i64>(0)).map_err(|e| explain(path, &e))
@@ -57,7 +57,7 @@ pub(super) fn check(connection: &Connection, path: &Path) -> Result<i64, LedgerE
     if version != SCHEMA && version != UNSEALED {
         return Err(LedgerError::Version { path: path.into(), found: version, expected: SCHEMA });
     }
-    // Not `quick_check`, which does not hold the index of `groups` against its rows.
+    // `quick_check` would not verify the index of `groups` against its rows.
     let verdict: String =
         connection.pragma_query_value(None, "integrity_check", |r| r.get(0)).map_err(|e| explain(path, &e))?;
     if verdict != "ok" {
@@ -66,12 +66,12 @@ pub(super) fn check(connection: &Connection, path: &Path) -> Result<i64, LedgerE
     Ok(version)
 }
 
-/// Whether SQLite could not make its shared memory, which is a file beside the ledger, larger: the disk is full, though it speaks of an I/O error.
+/// Whether SQLite failed to grow its shared-memory file. It reports an I/O error, but the disk is full.
 pub(super) fn no_room_beside(error: &rusqlite::Error) -> bool {
     error.sqlite_error().is_some_and(|e| e.extended_code == rusqlite::ffi::SQLITE_IOERR_SHMSIZE)
 }
 
-/// Whether another file finds no room either: SQLite speaks of an I/O error also where a quota is used up.
+/// Tests for a full disk by writing a probe file, because SQLite reports an exhausted quota as an I/O error.
 fn no_room(path: &Path) -> bool {
     let probe = beside(path, ".room");
     let written = File::create(&probe).and_then(|mut f| f.write_all(&vec![0; PROBE]).and_then(|()| f.sync_all()));
@@ -99,7 +99,7 @@ pub(super) fn explain(path: &Path, error: &rusqlite::Error) -> LedgerError {
     }
 }
 
-/// `path` with more at the end of its name.
+/// Appends `suffix` to the file name of `path`.
 pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);

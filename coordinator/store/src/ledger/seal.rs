@@ -1,9 +1,9 @@
-//! A BLAKE3 hash with every row but those of epochs. SQLite notices damage to its pages, not bits that flipped inside a value.
+//! BLAKE3 hashes for the rows of every table but `epochs`. SQLite detects damaged pages, but not flipped bits in a value.
 
 use rusqlite::types::{ToSqlOutput, Type, ValueRef};
 use rusqlite::{Row, Transaction, params_from_iter};
 
-/// A table whose rows carry hashes: its name, the columns of its key and all columns under the hash, in the order in which they are read.
+/// A table with row hashes: its name, and its numbers of leading key columns and hashed columns, in read order.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sealed {
     table: &'static str,
@@ -18,12 +18,12 @@ pub(super) const QUARANTINE: Sealed = Sealed { table: "quarantine", key: 3, colu
 /// Its last column is the hash of the body, so that the row can be checked without it, and after the body was pruned.
 pub(super) const GROUPS: Sealed = Sealed { table: "groups", key: 2, columns: 9 };
 
-/// Columns of `groups` as they are read: those under the hash, the hash.
+/// Columns of `groups` in read order: the hashed columns, then the hash.
 pub(super) const GROUP: &str = "step, slot, prompt, version, samples, vote, rewards, worker, body_hash, hash";
-/// Column of the body where it is read behind them.
+/// Index of the body column when it is selected after `GROUP`.
 pub(super) const BODY: usize = GROUPS.columns + 1;
 
-/// A row that is not what was written.
+/// A row that does not match its hash.
 #[derive(Debug, thiserror::Error)]
 #[error("table {table}, {key}: the row is not what was written")]
 pub(super) struct Flipped {
@@ -59,7 +59,7 @@ pub(super) fn int(v: u64) -> i64 {
     i64::try_from(v).unwrap_or(i64::MAX)
 }
 
-/// Adds a row: `values`, their hash, and what lies beside it.
+/// Inserts a row: `values`, their hash, then the unhashed columns `beside`.
 pub(super) fn insert(
     tx: &Transaction<'_>,
     sql: &str,
@@ -72,7 +72,7 @@ pub(super) fn insert(
 }
 
 impl Sealed {
-    /// Checks the values of a row against the hash behind them. Rows from before there were hashes have none.
+    /// Checks a row's values against the hash that follows them. Rows from the unsealed schema have no hash and pass.
     pub(super) fn check(self, row: &Row<'_>) -> rusqlite::Result<()> {
         let values = (0..self.columns).map(|i| row.get_ref(i)).collect::<rusqlite::Result<Vec<_>>>()?;
         match row.get_ref(self.columns)? {
@@ -106,7 +106,7 @@ pub(super) fn check_group(row: &Row<'_>) -> rusqlite::Result<()> {
     }
 }
 
-/// How a row is damaged, in words.
+/// A description of a row's damage.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Damaged(String);

@@ -1,4 +1,4 @@
-//! The ledger on real files: durability order, keys that bite, and files that are no ledgers.
+//! Tests the ledger on real files: durability, key constraints and invalid files.
 
 use super::*;
 use std::fs;
@@ -145,7 +145,7 @@ async fn a_damaged_ledger_is_found() {
         ledger.commit(vec![group(0, slot)]).await.unwrap();
     }
     drop(ledger);
-    // The thread leaves one file behind.
+    // Wait for the writer thread to truncate the WAL.
     for _ in 0..200 {
         if fs::metadata(path.with_extension("db-wal")).map_or(true, |m| m.len() == 0) {
             break;
@@ -315,7 +315,7 @@ async fn what_a_start_left_that_was_cut_off_is_told_from_a_run() {
     assert!(!Ledger::begun(&path).unwrap(), "without the identity of a run");
     fs::write(&path, "this is no database, it only looks like a file").unwrap();
     assert!(Ledger::begun(&path).is_err());
-    // What SQLite kept beside a ledger that is gone does not reach into the next one.
+    // A deleted ledger's stale WAL must not affect the next ledger.
     let other = tmp.path().join("other.db");
     let (ledger, _) = Ledger::open(&other).unwrap();
     ledger.commit(vec![group(0, 0)]).await.unwrap();
@@ -361,7 +361,7 @@ async fn on_a_full_disk_answers_wait_for_room_and_who_cannot_wait_is_told() {
     let (ledger, _) = Ledger::open(&tmp.path().join("ledger.db")).unwrap();
     ledger.commit(vec![group(0, 0)]).await.unwrap();
     assert_eq!(ledger.full(), None);
-    // SQLite answers as it does where the file system has no room.
+    // This makes SQLite return the same error as on a full disk.
     ledger.run("PRAGMA max_page_count = 1").await;
     let large = |slot| match group(0, slot) {
         Write::Group { step, slot, prompt, version, samples, vote, rewards, worker, .. } => {
@@ -385,7 +385,7 @@ async fn on_a_full_disk_answers_wait_for_room_and_who_cannot_wait_is_told() {
 fn an_error_of_the_disk_is_a_full_one_where_nothing_else_can_be_written_either() {
     let tmp = tempfile::tempdir().unwrap();
     let path = tmp.path().join("ledger.db");
-    // So SQLite answers where a quota is used up.
+    // SQLite returns this error when a quota is exhausted.
     let error = rusqlite::Error::SqliteFailure(rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_IOERR_WRITE), None);
     assert!(!schema::explain(&path, &error).is_full());
     assert_eq!(fs::read_dir(tmp.path()).unwrap().count(), 0);

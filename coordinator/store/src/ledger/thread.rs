@@ -1,4 +1,4 @@
-//! The handle to an open ledger, and what can be done with one that is not open.
+//! The handle to an open ledger, and operations on a closed one.
 
 use super::read::{self, EncodedGroups, EvalRow, History};
 use super::write::{self, Write};
@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 /// Requests waiting for the thread; senders wait when it is full.
 const QUEUE: usize = 4096;
-/// A disk that was found full counts as full for so long: whoever must write has tried again by then.
+/// How long the disk counts as full after a failed write. Pending writes are retried within this time.
 const FULL: Duration = Duration::from_secs(10);
 
 /// Handle to an open ledger; cheap to clone. The thread ends when the last handle is gone.
@@ -25,7 +25,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Makes a ledger with its first rows: there is a whole one at `path` afterwards, or none.
+    /// Atomically creates a ledger with its first rows.
     ///
     /// # Errors
     /// It cannot be written.
@@ -33,10 +33,10 @@ impl Ledger {
         begin::make(path, first)
     }
 
-    /// Whether the ledger at `path` is that of a run; if not, it is what a start left that was cut off, and can be discarded.
+    /// Whether the ledger at `path` belongs to a run. If not, an interrupted start left it and it can be discarded.
     ///
     /// # Errors
-    /// A file that is no ledger, of another schema, or damaged.
+    /// The file is not a ledger, has another schema, or is damaged.
     pub fn begun(path: &Path) -> Result<bool, LedgerError> {
         begin::begun(path)
     }
@@ -49,10 +49,10 @@ impl Ledger {
         begin::discard(path)
     }
 
-    /// Opens (or makes) the ledger, begins an epoch, drops damaged groups that are still to be learned from, and returns what it says.
+    /// Opens or creates the ledger, begins an epoch, drops damaged groups that training still needs, and returns the history.
     ///
     /// # Errors
-    /// A file that is no ledger, of another schema, damaged, or not writable.
+    /// The file is not a ledger, has another schema, is damaged, or is not writable.
     pub fn open(path: &Path) -> Result<(Self, History), LedgerError> {
         let (ledger, history, writer) = Self::open_with_writer(path)?;
         let write = move || match tokio::runtime::Builder::new_current_thread().enable_time().build() {
@@ -98,7 +98,7 @@ impl Ledger {
         read::history(&connection).map_err(|e| schema::explain(path, &e))
     }
 
-    /// Writes a consistent copy of the ledger at `path` to the new file `to`, beside a coordinator that may be writing.
+    /// Writes a consistent copy of the ledger at `path` to the new file `to`, even while a coordinator is writing.
     ///
     /// # Errors
     /// It cannot be read, or the copy not written.
@@ -111,7 +111,7 @@ impl Ledger {
             .map_err(|e| LedgerError::Sql { path: to.into(), reason: e.to_string() })
     }
 
-    /// Makes the next epoch of a ledger that is not open higher than `epoch`.
+    /// Ensures that a closed ledger's next epoch is higher than `epoch`.
     ///
     /// # Errors
     /// It cannot be written.
@@ -124,7 +124,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Hands the changes over; the receiver answers after they are durable, all or none, or that there is no room for them.
+    /// Queues `writes` as one atomic change. The receiver resolves once they are durable, or fails if the disk is full.
     pub async fn write(&self, writes: Vec<Write>) -> oneshot::Receiver<Result<(), LedgerError>> {
         let (reply, answer) = oneshot::channel();
         let note = Box::new(move |result| drop(reply.send(result)));
@@ -132,7 +132,7 @@ impl Ledger {
         answer
     }
 
-    /// Hands the changes over; `note` is told after they are durable, all or none. On a full disk they wait for room.
+    /// Queues `writes` as one atomic change and calls `note` once they are durable. Retries while the disk is full.
     pub async fn write_noted(&self, writes: Vec<Write>, note: Note) {
         self.hand_over(Change { writes, note, patient: true }).await;
     }
@@ -143,7 +143,7 @@ impl Ledger {
         }
     }
 
-    /// Writes and waits, but not for room on a full disk.
+    /// Writes and waits until the writes are durable. Does not retry on a full disk.
     ///
     /// # Errors
     /// The writer failed or has stopped.
@@ -151,7 +151,7 @@ impl Ledger {
         self.write(writes).await.await.unwrap_or_else(|_| Err(self.stopped()))
     }
 
-    /// The ledger's path while there is no room for what is to be written into it.
+    /// The ledger's path if its disk is currently full.
     pub fn full(&self) -> Option<String> {
         let found = *self.room.lock().unwrap_or_else(PoisonError::into_inner);
         found.filter(|at| at.elapsed() < FULL).map(|_| self.path.display().to_string())
@@ -163,7 +163,7 @@ impl Ledger {
         let _ = self.queue.send(Request::Sql(sql)).await;
     }
 
-    /// Groups of a step in slot order.
+    /// A step's groups in prompt order.
     ///
     /// # Errors
     /// The ledger cannot be read.
@@ -171,7 +171,7 @@ impl Ledger {
         self.ask(|reply| Request::Groups(step, reply)).await
     }
 
-    /// The votes that a step took beside those of its groups.
+    /// A step's auxiliary votes of one task kind, such as blind or anchor votes.
     ///
     /// # Errors
     /// The ledger cannot be read.

@@ -24,7 +24,7 @@ pub enum Write {
         worker: String,
         body: Vec<u8>,
     },
-    /// Groups that are not what they should be: they are sampled again, and a step that was committed is open again.
+    /// Removes invalid groups for resampling, and reopens their step if it was committed.
     Forget {
         step: u64,
         slots: Vec<u32>,
@@ -54,7 +54,7 @@ pub enum Write {
         checkpoint: String,
         manifest: String,
     },
-    /// Drops the bodies of groups of steps below this one, oldest first, as far as they are more than `keep` bytes; votes and rewards stay.
+    /// Drops group bodies of steps before `below`, oldest first, until at most `keep` bytes remain. Votes and rewards stay.
     Prune {
         below: u64,
         keep: u64,
@@ -104,7 +104,7 @@ pub(super) fn apply(tx: &Transaction<'_>, write: &Write) -> rusqlite::Result<()>
             insert(tx, sql, &[&numbers[..], &texts].concat(), &[])?;
         }
         Write::Checkpoint(CheckpointRow { name, steps, manifest }) => {
-            // Written anew, for the row's hash.
+            // Reinsert the row to recompute its hash.
             let sql = format!("DELETE FROM steps WHERE version = ?1 RETURNING {STEP}");
             let StepRow { step, version, digest, metrics, timings, .. } =
                 tx.query_row(&sql, [int(*steps)], step_row)?;
@@ -120,7 +120,7 @@ pub(super) fn apply(tx: &Transaction<'_>, write: &Write) -> rusqlite::Result<()>
     Ok(())
 }
 
-/// Removes groups; how many there were. If their step was committed it is open from now on, and nothing that followed from it has been.
+/// Removes groups and returns their number. If their step was committed, reopens it and deletes everything after it.
 pub(super) fn forget(tx: &Transaction<'_>, step: u64, slots: &[u32]) -> rusqlite::Result<usize> {
     let mut gone = 0;
     for slot in slots {
@@ -142,7 +142,7 @@ pub(super) fn forget(tx: &Transaction<'_>, step: u64, slots: &[u32]) -> rusqlite
     Ok(gone)
 }
 
-/// Only steps that were not pruned before are looked at.
+/// Scans only steps that have not been pruned yet.
 fn prune(tx: &Transaction<'_>, below: u64, keep: u64) -> rusqlite::Result<()> {
     let since = "SELECT CAST(value AS INTEGER) FROM meta WHERE key = 'pruned_below'";
     let since: i64 = tx.query_row(since, [], |r| r.get(0)).optional()?.unwrap_or(0);
@@ -155,7 +155,7 @@ fn prune(tx: &Transaction<'_>, below: u64, keep: u64) -> rusqlite::Result<()> {
         let (step, bytes): (i64, Option<i64>) = (row.get(0)?, row.get(1)?);
         total += bytes.unwrap_or(0).unsigned_abs();
         if total > keep {
-            // Written anew: rows that shrink in place would keep their pages.
+            // Rewrite the rows, because rows that shrink in place keep their pages.
             let sql = format!(
                 "REPLACE INTO groups ({GROUP}) SELECT {GROUP} FROM groups WHERE step >= ?1 AND step <= ?2 AND body IS NOT NULL"
             );
@@ -179,7 +179,7 @@ pub(super) fn begin_epoch(tx: &Transaction<'_>, now_unix: f64) -> rusqlite::Resu
     Ok(tx.last_insert_rowid().unsigned_abs())
 }
 
-/// Notes `epoch` as used by somebody who wrote elsewhere.
+/// Marks `epoch` as used by a coordinator that wrote to another copy of the ledger.
 pub(super) fn skip_to_epoch(connection: &rusqlite::Connection, epoch: u64) -> rusqlite::Result<()> {
     connection.execute("INSERT INTO epochs (epoch, started_unix) VALUES (?1, 0)", params![int(epoch)]).map(drop)
 }

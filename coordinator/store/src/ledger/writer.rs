@@ -1,4 +1,4 @@
-//! The thread that owns the connection. Changes that find the disk full wait for room, if whoever asked for them can wait.
+//! The thread that owns the connection. On a full disk, it retries the changes whose callers can wait.
 
 use super::read::{EncodedGroups, EvalRow};
 use super::write::{self, Write};
@@ -14,24 +14,24 @@ use tokio::time::Instant;
 
 /// Most requests that share one transaction.
 const BATCH: usize = 1024;
-/// Between two tries on a full disk.
+/// Retry interval on a full disk.
 const AGAIN: Duration = Duration::from_secs(3);
-/// Least time from one transaction to the next one of answers. On a quick disk each would else hold a few, and their fixed cost take a core.
+/// Minimum interval before a transaction of worker results. Without it, tiny transactions on a fast disk would use a core.
 const GATHER: Duration = Duration::from_millis(5);
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, LedgerError>>;
 
-/// Told, on the ledger's thread, once the changes are durable or cannot be made so. It must not wait for anything.
+/// Called on the ledger's thread once the changes are durable or have failed. Must not block.
 pub type Note = Box<dyn FnOnce(Result<(), LedgerError>) + Send>;
 
-/// When the disk was found full last; none once there was room again.
+/// When a write last found the disk full. `None` once there is space again.
 pub(super) type Room = Arc<Mutex<Option<Instant>>>;
 
 /// Changes that become durable together.
 pub(super) struct Change {
     pub(super) writes: Vec<Write>,
     pub(super) note: Note,
-    /// Waits for room on a full disk.
+    /// Whether to retry on a full disk instead of failing.
     pub(super) patient: bool,
 }
 
@@ -48,11 +48,11 @@ pub(super) struct Writer {
     epoch: u64,
     path: PathBuf,
     room: Room,
-    /// For room; no more than answers that are waited for.
+    /// Changes waiting for disk space. Bounded by the number of pending replies.
     waiting: Vec<Change>,
     /// Start of the last transaction.
     tried: Instant,
-    /// When those that wait are tried next.
+    /// When to retry the waiting changes.
     again: Instant,
 }
 
@@ -69,7 +69,7 @@ impl Writer {
         }
     }
 
-    /// Does what is asked until nobody can ask any more.
+    /// Serves requests until all senders are dropped.
     pub(super) async fn serve(mut self, mut requests: mpsc::Receiver<Request>) {
         while let Some(first) = self.next(&mut requests).await {
             if matches!(first, Request::Write(Change { patient: true, .. })) && self.tried.elapsed() < GATHER {
@@ -81,7 +81,7 @@ impl Writer {
                 match request {
                     Request::Write(change) => changes.push(change),
                     other => {
-                        // Reads see what was asked to be written before them.
+                        // Reads must see the writes queued before them.
                         self.flush(std::mem::take(&mut changes));
                         self.answer(other);
                     }
@@ -92,13 +92,13 @@ impl Writer {
         }
         let left = std::mem::take(&mut self.waiting);
         self.flush(left.into_iter().map(|change| Change { patient: false, ..change }).collect());
-        // Leaves one file behind a clean stop; after a crash SQLite does the same at the next opening.
+        // A clean stop leaves all data in the main file. After a crash, SQLite recovers the WAL on the next open.
         if let Err(e) = self.connection.pragma_update(None, "wal_checkpoint", "TRUNCATE") {
             tracing::debug!("ledger: final checkpoint: {e}");
         }
     }
 
-    /// The next request; meanwhile changes that wait for room are tried again.
+    /// Waits for the next request, meanwhile retrying changes that found the disk full.
     async fn next(&mut self, requests: &mut mpsc::Receiver<Request>) -> Option<Request> {
         while !self.waiting.is_empty() {
             tokio::select! {
@@ -151,7 +151,7 @@ impl Writer {
     }
 }
 
-/// Applies the changes, unless a newer epoch than `epoch` has begun: then nothing. Returns the newest epoch.
+/// Applies the changes unless an epoch newer than `epoch` has begun. Returns the newest epoch.
 fn transact(connection: &mut Connection, changes: &[Change], epoch: u64) -> rusqlite::Result<u64> {
     let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let newest = write::newest_epoch(&tx)?;

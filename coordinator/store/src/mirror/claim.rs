@@ -1,4 +1,4 @@
-//! Who may write below a prefix: the coordinator with the highest epoch. Each epoch is created once, so two coordinators never hold the same one.
+//! Fencing: only the coordinator with the highest epoch may write under a prefix. Each epoch can be claimed only once.
 
 use super::MirrorError;
 use super::store::Store;
@@ -24,7 +24,7 @@ pub(super) async fn claim(store: &Store, run_id: &str, epoch: u64) -> Result<(),
             return Err(MirrorError::Foreign { place: store.place.clone(), own, theirs });
         }
     }
-    // Differs from process to process: a repetition of the request finds its own words.
+    // The body is unique to this process, so a retried request can recognise its own claim.
     let started = std::time::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_nanos());
     let words =
         json!({"run_id": run_id, "epoch": epoch, "process": std::process::id(), "started": started.to_string()});

@@ -1,4 +1,4 @@
-//! What a complete copy consists of.
+//! The manifest that lists the files of a complete copy.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ pub(super) const FORMAT: u32 = 1;
 /// One file of a copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
-    /// Place in the run directory.
+    /// Path relative to the run directory.
     pub(super) path: String,
     pub(super) bytes: u64,
     pub(super) sha256: String,

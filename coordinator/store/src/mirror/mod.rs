@@ -1,6 +1,6 @@
-//! A copy of the run in an S3 bucket (`run.mirror = "s3://bucket/prefix"`): after the commit of a checkpoint its files, a consistent copy of the ledger,
-//! the configuration and the evaluations are uploaded, and a manifest last, which is only created and never replaced. What has no manifest is never
-//! read, so a torn upload cannot be used. A failed upload is a warning; the next checkpoint tries again.
+//! Mirrors a run to S3 (`run.mirror = "s3://bucket/prefix"`). After a checkpoint commits, uploads its files, a consistent
+//! copy of the ledger, the configuration and the evaluations, then a manifest, which is never overwritten. A copy without a
+//! manifest is ignored, so a torn upload is never used. A failed upload is a warning, and the next checkpoint tries again.
 //!
 //! Keys below the prefix: `epochs/EEEEEEEEEE` (who may write: the newest), `snapshots/SSSSSSSSSS-EEEEEEEEEE/…` and `snapshots/SSSSSSSSSS-EEEEEEEEEE.json`
 //! (S = steps, E = epoch). The network part is behind the cargo feature `s3`.
@@ -54,10 +54,10 @@ pub enum MirrorError {
     Local { path: String, reason: String },
 }
 
-/// The place that `run.mirror` names, if any.
+/// Parses `run.mirror`. `None` if it is empty.
 ///
 /// # Errors
-/// It is no place, or this build cannot write to one.
+/// The location is invalid, or this build lacks S3 support.
 pub fn wanted(text: &str) -> Result<Option<Bucket>, MirrorError> {
     match text {
         "" => Ok(None),
@@ -66,7 +66,7 @@ pub fn wanted(text: &str) -> Result<Option<Bucket>, MirrorError> {
     }
 }
 
-/// Without the feature there is none: `start` says how to build it.
+/// Uninhabited without the `s3` feature. The error from `start` explains how to enable it.
 #[cfg(not(feature = "s3"))]
 #[derive(Debug, Clone)]
 pub enum Mirror {}

@@ -15,7 +15,7 @@ impl Bucket {
     /// Reads `s3://bucket/prefix`.
     ///
     /// # Errors
-    /// It is something else.
+    /// The text is not a valid S3 location.
     pub fn parse(text: &str) -> Result<Self, MirrorError> {
         let rest = text.strip_prefix("s3://").ok_or_else(|| MirrorError::Address(text.to_owned()))?;
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
@@ -26,7 +26,7 @@ impl Bucket {
         Ok(Self { bucket: bucket.to_owned(), prefix: prefix.trim_matches('/').to_owned() })
     }
 
-    /// Whether the text means a place in a bucket and not a directory.
+    /// Whether the text is an S3 URL rather than a local path.
     pub fn looks_like(text: &str) -> bool {
         text.starts_with("s3://")
     }

@@ -1,4 +1,4 @@
-//! From a bucket into an empty run directory: the newest complete copy whose every digest is right.
+//! Restores the newest complete, verified copy from a bucket into an empty run directory.
 
 use super::manifest::Manifest;
 use super::store::Store;
@@ -7,10 +7,10 @@ use crate::ledger::Ledger;
 use crate::rundir::checkpoints;
 use std::path::Path;
 
-/// Where a copy arrives before it counts.
+/// Staging directory for a copy until it is verified.
 const ARRIVING: &str = ".arriving";
 
-/// Fills `dir`, which must hold no run, and returns the steps contained. The next coordinator on it has a higher epoch than any that wrote to `place`.
+/// Restores into `dir`, which must hold no run, and returns the step count. The next epoch exceeds all that wrote to `location`.
 ///
 /// # Errors
 /// There is no complete and undamaged copy, or the directory is taken or cannot be written.
@@ -76,7 +76,7 @@ async fn fetch(store: &Store, name: &str, to: &Path) -> Result<Manifest, MirrorE
     Ok(manifest)
 }
 
-/// Moves everything to its place, the ledger last: without it there is no run.
+/// Moves the files into `dir`. The ledger goes last, because it marks the directory as a run.
 fn settle(arriving: &Path, dir: &Path) -> std::io::Result<()> {
     let mut names: Vec<_> = std::fs::read_dir(arriving)?.flatten().map(|e| e.file_name()).collect();
     names.sort_by_key(|n| n == crate::rundir::LEDGER);

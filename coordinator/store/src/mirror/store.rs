@@ -1,4 +1,4 @@
-//! The bucket, as far as the mirror uses it. Every request has a deadline and bounded retries.
+//! The S3 operations that the mirror uses. Every request has a deadline and bounded retries.
 
 use super::{Bucket, MirrorError};
 use bytes::Bytes;
@@ -16,15 +16,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
-/// One request with all its repetitions.
+/// Timeout for one request, including retries.
 const REPEATED: Duration = Duration::from_secs(60);
 const REPETITIONS: usize = 6;
-/// S3 takes no more parts for one object.
+/// S3's limit on parts per object.
 const MOST_PARTS: u64 = 10_000;
-/// Smallest part of an upload, bytes; parts under way at once.
+/// Minimum size of an upload part in bytes. `PARTS` are in flight at once.
 const PART: u64 = 8 << 20;
 const PARTS: usize = 3;
-/// The same of a download.
+/// Size of a download piece in bytes. `PIECES` are in flight at once.
 const PIECE: u64 = 32 << 20;
 const PIECES: usize = 8;
 
@@ -38,7 +38,7 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// The bucket that the usual variables of the environment lead to.
+    /// Opens the bucket using the standard AWS environment variables.
     pub(super) fn open(place: &Bucket) -> Result<Self, MirrorError> {
         let endpoint = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"]
             .into_iter()
@@ -79,7 +79,7 @@ impl Store {
         failed(&self.place, &action, e)
     }
 
-    /// Creates an object. False = there is one already.
+    /// Creates an object. Returns false if it already exists.
     pub(super) async fn create(&self, name: &str, content: &[u8]) -> Result<bool, MirrorError> {
         let options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
         let content = Bytes::copy_from_slice(content);
@@ -90,7 +90,7 @@ impl Store {
         }
     }
 
-    /// Uploads a file; its bytes and SHA-256 as they were read.
+    /// Uploads a file, and returns the size and SHA-256 of the data read.
     pub(super) async fn upload(&self, name: &str, path: &Path) -> Result<(u64, String), MirrorError> {
         let local = |e: std::io::Error| MirrorError::Local { path: path.display().to_string(), reason: e.to_string() };
         let wrong = |e: Error| self.error(format!("writing {name}"), &e);
@@ -126,20 +126,20 @@ impl Store {
         }
     }
 
-    /// A small object.
+    /// Reads a small object into memory.
     pub(super) async fn read(&self, name: &str) -> Result<Bytes, MirrorError> {
         let wrong = |e: Error| self.error(format!("reading {name}"), &e);
         self.inner.get(&self.key(name)).await.map_err(wrong)?.bytes().await.map_err(wrong)
     }
 
-    /// Downloads an object to a new file and syncs it; its bytes and SHA-256.
+    /// Downloads an object to a new file and syncs it. Returns its size and SHA-256.
     pub(super) async fn download(&self, name: &str, path: &Path) -> Result<(u64, String), MirrorError> {
         let local = |e: std::io::Error| MirrorError::Local { path: path.display().to_string(), reason: e.to_string() };
         let wrong = |e: Error| self.error(format!("reading {name}"), &e);
         let mut file = tokio::fs::File::create(path).await.map_err(local)?;
         let key = self.key(name);
         let size = self.inner.head(&key).await.map_err(wrong)?.size;
-        // In pieces: each is a request of its own, with its own deadline and repetitions.
+        // Each piece is a separate request with its own deadline and retries.
         let pieces = (0..size).step_by(PIECE as usize).map(|from| {
             let (inner, key) = (self.inner.clone(), key.clone());
             async move { inner.get_range(&key, from..size.min(from + PIECE)).await }

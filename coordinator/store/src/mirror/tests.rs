@@ -1,4 +1,4 @@
-//! Copies in a bucket held in memory: what is torn is not used, what is damaged is passed over, and only the newest coordinator writes.
+//! Tests with an in-memory bucket: torn and damaged copies are skipped, and only the newest coordinator writes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -132,7 +132,7 @@ async fn only_the_newest_coordinator_writes() {
     assert!(!run.store.list("snapshots").await.unwrap().iter().any(|n| n.starts_with(&name(2, 1))));
 }
 
-/// A proxy in front of an S3 server that refuses every part, or never answers one; and the method, address and length of each request.
+/// A mock S3 proxy that rejects every part, or hangs on it. Also returns each request's method, URL and body length.
 async fn proxied(hangs: bool) -> (Store, tokio::sync::watch::Receiver<Vec<(String, u64)>>) {
     use axum::http::StatusCode;
     let (tell, seen) = tokio::sync::watch::channel(Vec::new());
@@ -167,7 +167,7 @@ async fn a_huge_file_fits_into_ten_thousand_parts_and_an_unfinished_upload_is_ab
         let large_part = seen.wait_for(|seen| seen.iter().any(|(_, bytes)| bytes * 10_000 >= SIZE));
         assert!(tokio::time::timeout(minute, large_part).await.is_ok());
         mirror.finish(minute * u32::from(!hangs)).await;
-        // Only requests to a proxy have whole addresses.
+        // Only proxied requests have absolute URLs.
         let aborts = |line: &str| line.starts_with("DELETE http://") && line.ends_with("uploadId=u1");
         assert!(seen.borrow().iter().any(|(line, _)| aborts(line)), "{:?}", *seen.borrow());
     }

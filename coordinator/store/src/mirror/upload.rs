@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Time to abort an upload that is given up.
+/// Timeout for aborting an abandoned upload.
 const ABORT: Duration = Duration::from_secs(5);
 /// Where an upload is prepared, in the run directory.
 const STAGE: &str = ".mirror";
@@ -20,7 +20,7 @@ const STAGE: &str = ".mirror";
 struct Wish {
     newest: Option<CheckpointRow>,
     closing: bool,
-    /// There is no time left for any copy.
+    /// The shutdown timeout has expired, so all uploads must stop.
     abandoned: bool,
 }
 
@@ -38,7 +38,7 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Claims the place for this epoch and starts the task. Complete copies beyond the newest `keep` are removed as new ones arrive.
+    /// Claims the location for this epoch and starts the upload task, which retains the newest `keep` copies (at least 2).
     ///
     /// # Errors
     /// The bucket cannot be used, belongs to another run, or a newer coordinator writes there.
@@ -62,12 +62,12 @@ impl Mirror {
         Self { wish, news }
     }
 
-    /// Asks for a copy of the run with this checkpoint; one that still waits is dropped for it.
+    /// Requests a copy of the run at this checkpoint, replacing any request that has not started.
     pub fn offer(&self, checkpoint: &CheckpointRow) {
         self.wish.send_modify(|w| w.newest = Some(checkpoint.clone()));
     }
 
-    /// Waits until a newer coordinator takes over; the reason for the user. For ever if none does.
+    /// Waits until a newer coordinator takes over, and returns a message for the user. Never resolves otherwise.
     pub async fn fenced(&self) -> String {
         let mut news = self.news.clone();
         let reason = news.wait_for(|n| n.fenced.is_some()).await.ok().and_then(|n| n.fenced.clone());
@@ -77,7 +77,7 @@ impl Mirror {
         }
     }
 
-    /// Waits for what was offered, at most so long; then the upload is aborted.
+    /// Waits up to `timeout` for the pending upload, then aborts it.
     pub async fn finish(&self, patience: Duration) {
         self.wish.send_modify(|w| w.closing = true);
         let mut news = self.news.clone();
@@ -180,7 +180,7 @@ impl Uploader {
         MirrorError::Local { path: self.dir.display().to_string(), reason: reason.to_owned() }
     }
 
-    /// Removes complete copies but the newest ones, manifests first, and what was never completed and is older than those kept.
+    /// Removes all copies, complete or not, that are older than the newest `keep` complete ones. Manifests go first.
     pub(super) async fn prune(&self) -> Result<(), MirrorError> {
         let names = self.store.list("snapshots").await?;
         let manifests: Vec<&String> =
@@ -198,7 +198,7 @@ impl Uploader {
     }
 }
 
-/// Puts the files of a copy aside, so that pruning and writing cannot reach them: (path in the run directory, file).
+/// Stages a copy's files so that pruning and writes cannot affect them. Returns (path in the run directory, staged file).
 fn stage(dir: &Path, row: &CheckpointRow) -> Result<Vec<(String, PathBuf)>, String> {
     let stage = dir.join(STAGE);
     let told = |path: &Path, e: std::io::Error| format!("{}: {e}", path.display());
@@ -220,7 +220,7 @@ fn stage(dir: &Path, row: &CheckpointRow) -> Result<Vec<(String, PathBuf)>, Stri
         let name = entry.file_name().to_string_lossy().into_owned();
         keep(format!("checkpoints/{}/{name}", row.name), &entry.path())?;
     }
-    // Files of the run directory are replaced, never changed in place: a second name keeps what was.
+    // Run files are replaced, never modified in place, so a hard link preserves their content.
     for entry in std::fs::read_dir(dir).map_err(|e| told(dir, e))?.flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         if name == "config.resolved.toml" || (name.starts_with("eval-") && name.ends_with(".jsonl")) {

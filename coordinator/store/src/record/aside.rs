@@ -1,5 +1,5 @@
-//! Records that a run does not use: found bad or too long before it starts, or set aside while it ran. Listed in RUN_DIR/set-aside.jsonl with
-//! file, row and reason; the file is made anew from data and ledger at every start.
+//! Skipped rows: invalid or too long at start-up, or quarantined during the run. RUN_DIR/set-aside.jsonl lists their
+//! file, row and reason, and is rebuilt from the data and ledger at every start.
 
 use crate::ledger::QuarantineRow;
 use quorum_core::purpose::Purpose;
@@ -11,7 +11,7 @@ pub const FILE: &str = "set-aside.jsonl";
 /// Records named in the report and at the end of a run; the file has all.
 const SHOWN: usize = 5;
 
-/// One record that is not used.
+/// One skipped row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Aside {
     /// `train` or `test`.
@@ -20,7 +20,7 @@ pub struct Aside {
     /// Row in the data set, from 0.
     pub row: u64,
     pub reason: String,
-    /// Step under which it failed, counted from 1, or version that was evaluated; absent for what was found before the start.
+    /// The step that failed (from 1) or the version being evaluated. `None` for rows skipped at start-up.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub step: Option<u64>,
 }
@@ -31,32 +31,32 @@ impl std::fmt::Display for Aside {
     }
 }
 
-/// How many were set aside, and the first of them.
+/// Counts of skipped rows, with the first few as examples.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AsideReport {
-    /// Before the start: bad or too long records.
+    /// Invalid or overlong training rows found at start-up. `test` counts the same for test rows.
     pub train: u64,
     pub test: u64,
-    /// While it ran.
+    /// Rows quarantined during the run.
     pub running: u64,
     pub first: Vec<Aside>,
 }
 
 impl AsideReport {
-    /// All of them.
+    /// Total number of skipped rows.
     pub fn count(&self) -> u64 {
         self.train + self.test + self.running
     }
 }
 
-/// A prompt that was quarantined while the run went on.
+/// Describes a prompt that was quarantined during the run.
 pub fn quarantined(material: &Material, row: &QuarantineRow) -> Aside {
     let reasons: Vec<String> = serde_json::from_str(&row.reasons).unwrap_or_else(|_| vec![row.reasons.clone()]);
     let purpose = Purpose::named(&row.purpose).unwrap_or(Purpose::Train);
     of_row(material, purpose, row.step, row.row, &reasons)
 }
 
-/// The same from its parts.
+/// Like `quarantined`, but from individual fields.
 pub fn of_row(material: &Material, purpose: Purpose, step: u64, row: u64, reasons: &[String]) -> Aside {
     let mut told: Vec<&str> = reasons.iter().map(String::as_str).collect();
     told.dedup();
@@ -66,7 +66,7 @@ pub fn of_row(material: &Material, purpose: Purpose, step: u64, row: u64, reason
     Aside { set: set.into(), file: material.file_of(purpose).display().to_string(), row, reason, step: Some(step) }
 }
 
-/// Everything set aside, data first, then what was quarantined.
+/// All skipped rows: those found at start-up, then the quarantined ones.
 pub fn all(material: &Material, quarantine: &[QuarantineRow]) -> Vec<Aside> {
     let before = material.set_aside().map(|(set, s)| Aside {
         set: set.into(),

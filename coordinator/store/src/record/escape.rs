@@ -1,4 +1,4 @@
-//! Users' text in Markdown and CSV, where it must stay text. For terminals see [`quorum_cluster::foreign`].
+//! Escapes untrusted text for Markdown and CSV. For terminals, see [`quorum_cluster::foreign`].
 
 use quorum_cluster::foreign::{inert, printable};
 use std::io::Write;
@@ -37,7 +37,7 @@ pub fn write_csv(out: impl Write, rows: impl IntoIterator<Item = Vec<String>>) -
     writer.flush()
 }
 
-/// The same as text.
+/// Like `write_csv`, but returns a string.
 pub fn csv(rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut bytes = Vec::new();
     // Writing to memory cannot fail.

@@ -1,14 +1,14 @@
-//! What a run tells whoever shows it: progress bars, plain lines, tests.
+//! The events that a run emits to its observers: progress bars, plain output and tests.
 
 use quorum_labels::evaluate::Figures;
 use quorum_scheduler::{Phase, Task, Waiting};
 use std::collections::HashMap;
 
-/// Something worth showing.
+/// A progress event.
 #[derive(Debug, Clone)]
 pub enum Event {
     Phase(Phase),
-    /// A task of the phase is durable: (done, all), and the tokens it brought.
+    /// A task became durable. `done` of the phase's `all` tasks are finished, and this one added `tokens`.
     Progress {
         done: usize,
         all: usize,
@@ -21,9 +21,9 @@ pub enum Event {
         metrics: serde_json::Value,
         seconds: f64,
         tokens_per_second: f64,
-        /// What the steps that are left will take, by the newest ones.
+        /// Estimated time for the remaining steps, based on recent ones.
         seconds_left: f64,
-        /// What the learner took for its parts of it, `<part>_seconds`.
+        /// The learner's timings, keyed by `<part>_seconds`.
         timings: HashMap<String, f64>,
     },
     /// A task was handed to a worker; only for observers that trace. `row`: its record in the data.
@@ -37,7 +37,7 @@ pub enum Event {
     LeaseEnded {
         lease: u64,
         outcome: &'static str,
-        /// As its worker says.
+        /// As reported by the worker.
         generate_seconds: Option<f64>,
     },
     /// The learner has uploaded a version.
@@ -51,13 +51,13 @@ pub enum Event {
         version: u64,
         figures: Figures,
     },
-    /// A member has not been heard of for too long; `pid` 0 = not told.
+    /// A member's heartbeat timed out. `pid` is 0 if unknown.
     Lost {
         id: String,
         pid: u32,
         seconds: f64,
     },
-    /// Who is waited for, once a second; none when nobody is any more.
+    /// The members that the run is waiting for, sent once a second. `None` when the wait ends.
     Waiting(Option<Waiting>),
     /// Anything else, as a sentence.
     Note(String),
@@ -67,7 +67,7 @@ pub enum Event {
 pub trait Observer: Send + Sync {
     fn event(&self, event: &Event);
 
-    /// Whether it wants to hear of every lease.
+    /// Whether this observer wants an event for every lease.
     fn traces(&self) -> bool {
         false
     }

@@ -1,4 +1,4 @@
-//! What users call the images of a row.
+//! Display names for a row's images.
 
 use quorum_data::Record;
 use std::path::Path;

@@ -4,18 +4,18 @@ use crate::ledger::Browser;
 use crate::rundir::{RunDir, RunDirError};
 use quorum_scheduler::Seconds;
 
-/// Between two tries to write the files anew.
+/// Interval between attempts to rewrite the files.
 const AGAIN: Seconds = 3.0;
 
-/// Whether both files hold what the ledger holds.
+/// Tracks whether both files are up to date with the ledger.
 #[derive(Debug, Default)]
 pub struct Lines {
-    /// They lack lines; tried last at this time.
+    /// Time of the last failed write, if the files are missing lines.
     behind: Option<Seconds>,
 }
 
 impl Lines {
-    /// Adds the lines of a committed step; where there is no room they follow later.
+    /// Appends a committed step's lines. On a full disk, `catch_up` writes them later.
     ///
     /// # Errors
     /// They cannot be written for another reason.
@@ -32,7 +32,7 @@ impl Lines {
         }
     }
 
-    /// Writes both files anew from the ledger, if lines are missing. What cannot be written, if they still are.
+    /// Rewrites both files from the ledger if lines are missing. Returns the path of metrics.jsonl while they still are.
     pub fn catch_up(&mut self, now: Seconds, dir: &RunDir) -> Option<String> {
         if self.behind.is_some_and(|tried| now - tried >= AGAIN) {
             let steps = Browser::new(&dir.ledger()).steps(0, usize::MAX);

@@ -1,4 +1,4 @@
-//! What is told of a run while it goes: events, the figures of its steps, and where both are written.
+//! A run's live output: events, step metrics and the files they are written to.
 
 pub mod aside;
 pub mod escape;

@@ -1,7 +1,7 @@
-//! What a step's groups say, as numbers. A pure function of the groups in slot order, so it cannot depend on who answered when.
+//! Step metrics. A pure function of the groups in prompt order, so they do not depend on workers or timing.
 //!
-//! What is said of responses is said of all of them, those of dropped groups too; what the learner says is said of the tokens it trained on.
-//! A figure of which a step has nothing is NaN here and null in the file, never 0.
+//! Response metrics cover all responses, including dropped groups. The learner's metrics cover only trained tokens.
+//! A metric without data in a step is NaN here and null in the file, never 0.
 
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
@@ -86,7 +86,7 @@ pub enum Responses {
     Rollouts,
     /// A teacher: they have votes, but their log-probs are not the policy's.
     Teacher,
-    /// The data: nobody voted on them.
+    /// The data set: they have no votes.
     Data,
 }
 
@@ -101,12 +101,12 @@ impl Responses {
     }
 }
 
-/// A mean; NaN of nothing.
+/// The mean, or NaN if `n` is 0.
 fn mean(sum: f64, n: f64) -> f64 {
     if n == 0.0 { f64::NAN } else { sum / n }
 }
 
-/// Deterministic figures of a step; they stand beside the learner's in metrics.jsonl. Empty groups (quarantined prompts) count only as such.
+/// A step's deterministic metrics for metrics.jsonl. Empty groups count only towards `groups_quarantined`.
 pub fn of_groups(groups: &[Group], from: Responses) -> BTreeMap<String, f64> {
     let full: Vec<&Group> = groups.iter().filter(|g| !g.completions.is_empty()).collect();
     let sum = |f: &dyn Fn(&Group) -> f64| full.iter().map(|g| f(g)).sum::<f64>();
@@ -150,7 +150,7 @@ fn votes(full: &[&Group], put: &mut dyn FnMut(&str, f64)) {
     }
 }
 
-/// Share of groups whose largest cluster is the answer that most groups of the step give: near 1, everything is answered alike.
+/// Fraction of groups whose top answer is the step's most common one. Near 1, all prompts get the same answer.
 fn common_answer(groups: &[&Group]) -> f64 {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for group in groups {
@@ -161,7 +161,8 @@ fn common_answer(groups: &[&Group]) -> f64 {
     mean(counts.values().copied().max().unwrap_or(0) as f64, groups.len() as f64)
 }
 
-/// One line of metrics.jsonl, for people: `step` (from 0) is written counted from 1. Keys are sorted; the coordinator's win where both have one. `blank`: prompts of the step that hold no question.
+/// One line of metrics.jsonl, with sorted keys and the 0-based `step` written 1-based. The coordinator's metrics
+/// override the learner's. `blank` counts the step's prompts that have no question text.
 pub fn line(
     step: u64,
     version: u64,
@@ -182,13 +183,13 @@ pub fn line(
     serde_json::Value::Object(object).to_string()
 }
 
-/// JSON has no NaN or infinity: null says that there is no such number.
+/// JSON has no NaN or infinity, so those become null.
 fn number(value: f64) -> serde_json::Value {
     serde_json::Number::from_f64(value).map_or(serde_json::Value::Null, Into::into)
 }
 
-/// How the time of a step divides: until the first lease went out, until its last group was durable, until its commit. Seconds; they add up
-/// to `step_seconds`.
+/// Splits a step's time at its first lease and at its last durable group, ending at its commit.
+/// The parts are in seconds and sum to `step_seconds`.
 pub fn parts_of_step(
     began: f64,
     leased: Option<f64>,
@@ -200,7 +201,7 @@ pub fn parts_of_step(
     [("wait_seconds", leased - began), ("sample_seconds", sampled - leased), ("train_seconds", committed - sampled)]
 }
 
-/// One line of timing.jsonl; steps likewise.
+/// One line of timing.jsonl, with the 0-based `step` written 1-based.
 pub fn timing_line(step: u64, timings: &HashMap<String, f64>, own: &[(&str, f64)]) -> String {
     let mut all: BTreeMap<&str, f64> = timings.iter().map(|(k, v)| (k.as_str(), *v)).collect();
     all.extend(own.iter().copied());
@@ -277,7 +278,7 @@ mod tests {
         }
         assert_eq!((line["agreement_mean"].as_f64(), line["answered_ratio"].as_f64()), (Some(0.0), Some(0.0)));
         assert_eq!((line["response_length_mean"].as_f64(), line["tokens"].as_f64()), (Some(3.0), Some(0.0)));
-        // Every prompt was set aside.
+        // Every prompt was quarantined.
         let line = read(&[group(0, &[])], &[]);
         for key in [
             "reward_mean",

@@ -1,4 +1,4 @@
-//! The figures of a run as a TensorBoard event file, `tensorboard/events.out.tfevents.*` in the run directory.
+//! Writes a run's metrics as a TensorBoard event file, `tensorboard/events.out.tfevents.*` in the run directory.
 //!
 //! Format: records of `length u64 LE, masked CRC-32C of it, protobuf Event, masked CRC-32C of it` (TFRecord), as TensorFlow documents them.
 //! The file follows the ledger: a restarted coordinator writes it anew, then adds to it.
@@ -14,7 +14,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Directory inside the run directory; `tensorboard --logdir RUN_DIR` finds it.
 const DIR: &str = "tensorboard";
-/// TensorBoard asks for `tfevents` in the name; a fixed one, so that a restart replaces the file.
+/// TensorBoard requires `tfevents` in the name. The name is fixed so that a restart replaces the file.
 const FILE: &str = "events.out.tfevents.0.quorum";
 /// Added to the rotated checksum.
 const MASK: u32 = 0xa282_ead8;
@@ -45,7 +45,7 @@ struct Scalar {
     simple_value: Option<f32>,
 }
 
-/// Writes the file anew with every step and evaluation (`Figures` by version) of the ledger.
+/// Rewrites the file with all of the ledger's steps and evaluations (`EvalMetrics` by version).
 ///
 /// # Errors
 /// It cannot be written.
@@ -77,7 +77,7 @@ pub fn add_step(run_dir: &Path, version: u64, metrics: &str, timings: &str) -> i
     append(run_dir, &of_step(unix(), version, metrics, timings))
 }
 
-/// Adds the figures of an evaluation.
+/// Appends an evaluation's metrics.
 ///
 /// # Errors
 /// The file cannot be written.

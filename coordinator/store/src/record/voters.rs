@@ -4,9 +4,9 @@ use quorum_cluster::foreign::printable;
 use quorum_core::words::count;
 use quorum_labels::fusion::Fusion;
 
-/// Questions that are told of. The dashboard has all.
+/// Maximum number of questions printed. The dashboard shows all.
 const SHOWN: usize = 5;
-/// Characters of a line.
+/// Maximum line length in characters.
 const WIDEST: usize = 400;
 
 pub fn lines(fusion: &Fusion) -> Vec<String> {

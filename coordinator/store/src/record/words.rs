@@ -1,10 +1,10 @@
-//! Events as JSON lines, and numbers and errors as people read them.
+//! Formats events as JSON lines, and numbers and errors for display.
 
 use super::Event;
 use quorum_scheduler::Phase;
 use serde_json::{Value, json};
 
-/// An event as a JSON line of `--progress json`; none where it is not told.
+/// An event as a JSON line for `--progress json`, or `None` if it is not reported.
 pub fn json_line(event: &Event) -> Option<Value> {
     Some(match event {
         Event::Phase(phase) => phase_line(*phase),
@@ -31,7 +31,7 @@ pub fn json_line(event: &Event) -> Option<Value> {
     })
 }
 
-/// What is done, and for which step (from 1) or version.
+/// The phase's name, and its step (from 1) or version.
 pub fn phase_fields(phase: Phase) -> Value {
     let (name, number) = phase.told();
     let mut fields = json!({ "phase": name });
@@ -68,7 +68,7 @@ pub fn millions(n: u64) -> String {
     }
 }
 
-/// Thousands apart.
+/// Formats `n` with thousands separators.
 pub fn grouped(n: u64) -> String {
     let digits = n.to_string();
     let mut out = String::new();

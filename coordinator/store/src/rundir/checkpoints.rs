@@ -1,4 +1,4 @@
-//! Checkpoints as they lie on disk, checked against their manifest and the ledger. Loading them is the learner's business.
+//! Verifies checkpoints on disk against their manifest and the ledger. The learner loads them.
 
 use crate::ledger::CheckpointRow;
 use quorum_core::digest::sha256_hex;
@@ -9,9 +9,9 @@ use std::path::Path;
 
 /// The file with the trained weights of full training.
 pub const MODEL: &str = "model.safetensors";
-/// The same where adapters are trained.
+/// The weights file when adapters are trained.
 pub const ADAPTER: &str = "adapter.safetensors";
-/// How the files with the weights begin where the torch backend wrote them.
+/// File name prefix of the weight shards that the torch backend writes.
 pub const SHARDS: &str = "model";
 pub(super) const MANIFEST: &str = "MANIFEST.json";
 
@@ -19,7 +19,7 @@ pub(super) const MANIFEST: &str = "MANIFEST.json";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
     pub reason: String,
-    /// Its weights are whole all the same: they can be exported.
+    /// Whether the weights are still intact and can be exported.
     pub weights_whole: bool,
 }
 
@@ -58,7 +58,7 @@ pub fn verify(dir: &Path, row: &CheckpointRow) -> Result<(), Fault> {
     })
 }
 
-/// Why a run whose groups were pruned cannot go on, checkpoint by checkpoint, and what can be done.
+/// The error message for a run that cannot resume because its groups were pruned: each checkpoint's fault, and the options.
 pub fn none_usable(run_dir: &Path, step: u64, kept: &[CheckpointRow]) -> String {
     let checked: Vec<(&CheckpointRow, Option<Fault>)> =
         kept.iter().map(|row| (row, verify(&run_dir.join("checkpoints").join(&row.name), row).err())).collect();

@@ -1,4 +1,4 @@
-//! The results of `coordinator compare`, and what they make of a run's outcome.
+//! The results of `coordinator compare`, and their effect on a run's outcome.
 
 use super::checkpoints::MANIFEST;
 use super::error::{RunDirError, io_error};
@@ -79,7 +79,7 @@ impl Comparisons {
         self.outcomes(|weights| weights.weights_sha256 == weights_sha256)
     }
 
-    /// The outcome of a run whose evaluations say `own`. Comparisons count if they are of its newest version or of its newest checkpoint.
+    /// Combines `own`, the outcome of the run's evaluations, with the comparisons of its newest version or checkpoint.
     pub fn of_run(&self, run_dir: &Path, weights_sha256: &str, own: Outcome) -> Outcome {
         let Some((last, weights)) = self.0.iter().rev().find_map(|one| Some((one, one.checkpoint.as_ref()?))) else {
             return own;

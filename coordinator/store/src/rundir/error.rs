@@ -24,7 +24,7 @@ pub enum RunDirError {
 }
 
 impl RunDirError {
-    /// Whether there is no room on the disk.
+    /// Whether the disk is full.
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if quorum_cluster::disk::is_full(source))
     }

@@ -1,4 +1,4 @@
-//! The files that a run directory is known by: nothing else may stand in their place, and they stay while a coordinator runs.
+//! A run directory's well-known files. They must be regular files, and must not disappear while a coordinator runs.
 
 use super::error::RunDirError;
 use std::fs::{self, FileType};
@@ -12,14 +12,14 @@ pub const ENDPOINTS: &str = "endpoints.json";
 pub const LEDGER: &str = "ledger.db";
 /// The whole configuration of the run.
 pub const CONFIG: &str = "config.resolved.toml";
-/// What a run reached; there once it is finished.
+/// The final report, written when the run finishes.
 pub const REPORT: &str = "report.json";
 /// Held by the coordinator that drives the run.
 pub const LOCK: &str = "lock";
 /// Names the coordinator that drives the run.
 pub(crate) const OWNER: &str = "owner.json";
 
-/// Refuses a directory in which something else stands in the place of a file.
+/// Fails if a well-known path exists but is not a regular file.
 pub(super) fn check(dir: &Path) -> Result<(), RunDirError> {
     for name in [LEDGER, LOCK, OWNER, CONFIG, ENDPOINTS] {
         let path = dir.join(name);
@@ -30,7 +30,7 @@ pub(super) fn check(dir: &Path) -> Result<(), RunDirError> {
     Ok(())
 }
 
-/// What it is, if not a file.
+/// Describes the file type, unless it is a regular file.
 fn strange(kind: FileType) -> Option<&'static str> {
     match kind {
         kind if kind.is_file() => None,
@@ -41,20 +41,20 @@ fn strange(kind: FileType) -> Option<&'static str> {
     }
 }
 
-/// Looks whether the files of a running coordinator are still there.
+/// Detects when a running coordinator's files disappear.
 #[derive(Debug, Default)]
 pub(crate) struct Presence {
     seen: Vec<&'static str>,
 }
 
 impl Presence {
-    /// The first file that was there before and is not any more.
+    /// The first previously seen file that is now missing.
     pub fn missing(&mut self, dir: &Path) -> Option<&'static str> {
         for name in [LOCK, LEDGER] {
             let known = self.seen.contains(&name);
             match fs::metadata(dir.join(name)) {
                 Ok(_) if !known => self.seen.push(name),
-                // Any other error may pass, as those of network file systems do.
+                // Other errors may be transient, as on network file systems.
                 Err(e) if known && e.kind() == ErrorKind::NotFound => return Some(name),
                 _ => {}
             }

@@ -1,4 +1,4 @@
-//! Which checkpoints stay in a run directory.
+//! Checkpoint retention.
 
 use super::RunDir;
 use crate::ledger::CheckpointRow;
@@ -7,22 +7,22 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-/// A checkpoint whose files are older is nobody's work any more.
+/// A temporary checkpoint counts as abandoned after this long without a write.
 const WRITING: Duration = Duration::from_secs(60);
 
-/// Which of the named checkpoints stay.
+/// The retention policy for checkpoints recorded in the ledger.
 #[derive(Debug, Clone)]
 pub struct Keep {
-    /// So many of the newest.
+    /// Number of newest checkpoints to keep.
     pub newest: usize,
-    /// Those of every so many steps; 0 = none.
+    /// Also keep those at multiples of this step count; 0 = none.
     pub every: u64,
-    /// Those of these steps.
+    /// Also keep those at these steps.
     pub chosen: Vec<u64>,
 }
 
 impl Keep {
-    /// The rows that stay and those that go.
+    /// Splits the rows into (retained, removed).
     pub fn part<'a>(&self, newest_first: &'a [CheckpointRow]) -> (Vec<&'a CheckpointRow>, Vec<&'a CheckpointRow>) {
         let lasting = |steps: u64| (self.every > 0 && steps.is_multiple_of(self.every)) || self.chosen.contains(&steps);
         let (mut stay, mut go) = (Vec::new(), Vec::new());
@@ -34,16 +34,16 @@ impl Keep {
 }
 
 impl RunDir {
-    /// Removes what a learner left that the ledger does not name (INV-10). What is being written stays: its learner may have outlived the coordinator before.
+    /// Removes checkpoints that the ledger does not record (INV-10), except those being written: a learner may outlive its coordinator.
     pub fn remove_unnamed_checkpoints(&self, named: &[CheckpointRow]) {
         let named: BTreeSet<&str> = named.iter().map(|c| c.name.as_str()).collect();
         self.remove_checkpoints(|name| !named.contains(name) && !self.in_the_making(name));
     }
 
-    /// Whether somebody has written to this checkpoint, which has no name of its own yet, within the last minute.
+    /// Whether this is a temporary checkpoint that was written to within the last minute.
     fn in_the_making(&self, name: &str) -> bool {
         let dir = self.path.join("checkpoints").join(name);
-        // A time to come is another machine's clock.
+        // A future timestamp comes from another machine's clock, and counts as fresh.
         let fresh = |path: &Path| {
             let written = fs::metadata(path).and_then(|m| m.modified());
             written.is_ok_and(|at| at.elapsed().map_or(true, |age| age < WRITING))
@@ -52,7 +52,7 @@ impl RunDir {
         name.starts_with(".tmp-") && (fresh(&dir) || files().any(|file| fresh(&file.path())))
     }
 
-    /// Removes the named checkpoints that are not to be kept. Unnamed ones may be in the making.
+    /// Removes recorded checkpoints that `keep` does not retain. Unrecorded ones stay, since they may still be in progress.
     pub fn prune_checkpoints(&self, newest_first: &[CheckpointRow], keep: &Keep) {
         let old: BTreeSet<&str> = keep.part(newest_first).1.into_iter().map(|c| c.name.as_str()).collect();
         self.remove_checkpoints(|name| old.contains(name));

@@ -1,4 +1,4 @@
-//! The run directory: its lock, its files, and writing them so that a reader never sees half of one.
+//! The run directory: its lock, its files and atomic writes to them.
 
 pub mod checkpoints;
 pub mod compared;
@@ -23,11 +23,11 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A locked run directory; cheap to clone. The lock goes with the last clone, or with the process.
+/// A locked run directory. Cheap to clone. The lock is released when the last clone is dropped or the process exits.
 #[derive(Debug, Clone)]
 pub struct RunDir {
     path: PathBuf,
-    /// Goes before the lock does.
+    /// Must be dropped before the lock.
     owned: Arc<Ownership>,
     _lock: Arc<File>,
 }
@@ -50,7 +50,7 @@ pub fn replace(dir: &Path, name: &str, content: &str) -> Result<(), RunDirError>
 }
 
 impl RunDir {
-    /// Makes a new run directory. What a start left in it that was cut off before its run began is cleaned up.
+    /// Creates a run directory, cleaning up after any interrupted start.
     ///
     /// # Errors
     /// It holds a run already, is locked, or cannot be written.
@@ -68,20 +68,20 @@ impl RunDir {
         Ok(dir)
     }
 
-    /// Whether the directory holds a run: one that was begun, and not only what a start left that was cut off.
+    /// Whether the directory holds a run, rather than the remains of an interrupted start.
     ///
     /// # Errors
-    /// Its ledger cannot be read, or something else stands in the place of a file.
+    /// The ledger cannot be read, or a well-known path is not a regular file.
     pub fn begun(path: &Path) -> Result<bool, RunDirError> {
         files::check(path)?;
         let ledger = path.join(LEDGER);
         Ok(ledger.is_file() && Ledger::begun(&ledger)?)
     }
 
-    /// Refuses a directory in which something else stands in the place of a file: a pipe would be waited for without end.
+    /// Checks that the well-known paths are regular files. Opening a named pipe would block forever.
     ///
     /// # Errors
-    /// What stands there.
+    /// A path exists with another file type.
     pub fn check(path: &Path) -> Result<(), RunDirError> {
         files::check(path)
     }
@@ -191,7 +191,7 @@ impl RunDir {
         added.map_err(io_error(&path, "write"))
     }
 
-    /// Makes metrics.jsonl and timing.jsonl say what the ledger says. Runs of older versions counted steps from 0 there.
+    /// Rewrites metrics.jsonl and timing.jsonl from the ledger, converting the 0-based steps of older runs.
     ///
     /// # Errors
     /// They cannot be written.

@@ -1,6 +1,6 @@
-//! Who drives a run directory. A file lock keeps two coordinators of one machine apart; this file keeps those of two machines apart, where the lock
-//! of a shared file system may not reach. The owner renews `owner.json` every few seconds; another machine takes over only what was not renewed for
-//! a while, and an owner that finds another name in the file stops.
+//! Ownership of a run directory across machines, since file locks may not work on a shared file system.
+//! The owner renews `owner.json` every few seconds. Another machine takes over only once the file is stale,
+//! and an owner stops if the file names another coordinator.
 
 use super::files::{OWNER, Presence};
 use quorum_cluster::os;
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-/// How often the file is renewed, and after how long without it the owner counts as dead.
+/// The renewal interval, and the time without renewal after which the owner counts as dead.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Pace {
     pub renew: Duration,
@@ -21,7 +21,7 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Stale is longer than a shared file system keeps attributes and shorter than a user's patience.
+    /// `stale` outlasts a shared file system's attribute cache, but is short enough for a user to wait.
     pub(crate) const USUAL: Self = Self { renew: Duration::from_secs(2), stale: Duration::from_secs(15) };
 }
 
@@ -30,9 +30,9 @@ impl Pace {
 pub(crate) struct Owner {
     pub host: String,
     pub pid: u32,
-    /// Of the kernel that runs: processes of one boot share file locks.
+    /// The kernel's boot id. Processes with the same one share file locks.
     boot: String,
-    /// Of this start of this process.
+    /// Unique to this process start.
     nonce: String,
     /// Rises with every renewal.
     beat: u64,
@@ -55,7 +55,7 @@ impl Owner {
     }
 }
 
-/// Why a directory cannot be had.
+/// Why a directory could not be acquired.
 #[derive(Debug)]
 pub(crate) enum Denied {
     Held(Owner),
@@ -80,7 +80,7 @@ impl Ownership {
             let before = settled(&path, &own, pace)?;
             replace(&path, &own).map_err(failed)?;
             if before {
-                // Two may have found it stale; the later writer wins.
+                // Two coordinators may have found the file stale. The later writer wins.
                 std::thread::sleep(pace.renew / 2);
             }
             match read(&path).map_err(failed)? {
@@ -97,7 +97,7 @@ impl Ownership {
         Ok(Self { lost, stop: Some(stop), thread: Some(thread) })
     }
 
-    /// Why the right is gone, if it is.
+    /// Why ownership was lost, if it was.
     pub fn lost(&self) -> Option<String> {
         self.lost.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -107,18 +107,18 @@ impl Drop for Ownership {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            // A panic of the thread has been reported by itself.
+            // The panic hook has already reported any panic.
             let _ = thread.join();
         }
     }
 }
 
-/// Waits until nobody renews the file. True if its owner was on another machine.
+/// Waits until the file is stale, and fails if it is renewed. Returns false only if its owner was on this machine.
 fn settled(path: &Path, own: &Owner, pace: Pace) -> Result<bool, Denied> {
     let failed = |e| Denied::Io(path.to_path_buf(), e);
     let Some(first) = read(path).map_err(failed)? else { return Ok(true) };
     if first.boot == own.boot {
-        // The file lock, which we hold, reaches whoever this was.
+        // We hold the file lock, so an owner on this machine must be gone.
         return Ok(false);
     }
     let began = Instant::now();
@@ -152,7 +152,7 @@ fn renew(dir: &Path, mut own: Owner, pace: Pace, stopped: &mpsc::Receiver<()>, l
             }
             Ok(_) => {
                 own.beat += 1;
-                // A full disk takes no other file, but this one in its place. What fails here is told by the ledger soon.
+                // A full disk may refuse a new file but allow an overwrite. If both fail, the ledger soon reports the problem.
                 let _ = replace(path, &own).or_else(|_| overwrite(path, &own));
             }
             Err(e) => tracing::warn!("{}: {e}", path.display()),
@@ -163,7 +163,7 @@ fn renew(dir: &Path, mut own: Owner, pace: Pace, stopped: &mpsc::Receiver<()>, l
     }
 }
 
-/// None: there is no such file, or it says nothing.
+/// Returns `None` if the file is missing or unparsable.
 fn read(path: &Path) -> io::Result<Option<Owner>> {
     match fs::read(path) {
         Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
@@ -172,7 +172,7 @@ fn read(path: &Path) -> io::Result<Option<Owner>> {
     }
 }
 
-/// False if there is one.
+/// Returns false if the file already exists.
 fn create(path: &Path, own: &Owner) -> io::Result<bool> {
     match OpenOptions::new().write(true).create_new(true).open(path) {
         Ok(mut file) => fill(&mut file, own).map(|()| true),
@@ -191,7 +191,7 @@ fn replace(path: &Path, own: &Owner) -> io::Result<()> {
     written
 }
 
-/// One write of no more bytes than the file has room for already.
+/// Overwrites the file in place with one write, which needs no new disk space.
 fn overwrite(path: &Path, own: &Owner) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
     let text = serde_json::to_string(own).map_err(io::Error::other)?;
@@ -235,7 +235,7 @@ mod tests {
     fn an_owner_on_a_full_disk_keeps_its_directory() {
         let tmp = tempfile::tempdir().unwrap();
         let own = Owner::elsewhere("a");
-        // No other file can be made in its place.
+        // Block the temporary file, as a full disk would.
         fs::create_dir(tmp.path().join(OWNER).with_extension(format!("{}.tmp", own.nonce))).unwrap();
         let held = Ownership::take(tmp.path(), own, QUICK).unwrap();
         assert_eq!(host(Ownership::take(tmp.path(), Owner::elsewhere("b"), QUICK).unwrap_err()), "a");
