@@ -1,38 +1,38 @@
-//! The arithmetic of a run: prompts, samples, tokens, gradient batches, epochs, leases. No divisibility rules: what does not divide is uneven. Pure.
+//! Counts a run's prompts, samples, tokens, gradient batches, epochs and leases. Sizes need not divide evenly. Pure.
 
 use quorum_core::anchor::Anchors;
 use quorum_core::config::RunConfig;
 use serde::Serialize;
 
-/// Figures that follow from the configuration and the number of questions.
+/// Counts derived from the configuration and the number of questions.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Amounts {
     pub prompts_per_step: u64,
     pub group_size: u64,
-    /// Responses a step.
+    /// Responses per step.
     pub samples_per_step: u64,
-    /// Responses a step that are trained on.
+    /// Responses trained on per step.
     pub trained_per_step: u64,
-    /// Tokens generated a step, at most.
+    /// Maximum tokens generated per step.
     pub generated_tokens_per_step: u64,
     /// Prompts of each gradient batch (one optimiser step each).
     pub gradient_batches: Vec<u64>,
     pub steps: u64,
     pub optimizer_steps: u64,
-    /// Times the training data are gone through.
+    /// Passes over the training data.
     pub epochs: f64,
-    /// Leases of training and of all evaluations.
+    /// Leases for training groups.
     pub training_leases: u64,
     pub anchor_leases: u64,
-    /// Questions that the teacher answers, over all its lessons.
+    /// Questions that the teacher answers, over all generations.
     pub teacher_leases: u64,
-    /// Questions of its largest lesson.
+    /// Questions in the largest teacher generation.
     pub most_taught: u64,
     pub evaluation_leases: u64,
     pub evaluations: u64,
 }
 
-/// Computes them for `train` usable training and `test` evaluation questions.
+/// Computes the counts for `train` usable training questions and `test` evaluation questions.
 pub fn batch(c: &RunConfig, train: u64, test: u64) -> Amounts {
     let supervised = !c.objective.kind.samples();
     let prompts = u64::from(c.rollout.prompts_per_step);

@@ -1,9 +1,9 @@
-//! Disk a run needs: checkpoints, ledger, export. Pure, but for the free space of a file system.
+//! Estimates a run's disk use: checkpoints, ledger and export. Pure.
 
 use super::batch::Amounts;
 use serde::Serialize;
 
-/// Bytes of a group's row beside its tokens: vote, rewards, indices.
+/// Bytes of a group's ledger row, excluding tokens: vote, rewards and indices.
 const GROUP: u64 = 700;
 /// Bytes of one sample's share of that row.
 const SAMPLE: u64 = 60;
@@ -12,16 +12,16 @@ const TOKEN: u64 = 12;
 /// Bytes of an answered evaluation question.
 const ANSWER: u64 = 300;
 
-/// Bytes by purpose.
+/// Disk use by category, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Disk {
-    /// One checkpoint: trained weights and Adam's moments, f32, and a teacher that is a moving average.
+    /// One checkpoint in f32: trained weights, Adam's moments and any moving-average teacher.
     pub checkpoint: u64,
-    /// Checkpoints at once: those kept, and the one being written.
+    /// All retained checkpoints, plus the one being written.
     pub checkpoints: u64,
     /// Published versions that are too large for the coordinator's memory, while it runs.
     pub published: u64,
-    /// Votes of all steps, tokens of those since the second newest checkpoint; at most.
+    /// Upper bound: the votes of all steps, and the tokens since the second newest checkpoint.
     pub ledger: u64,
     /// A model directory of `coordinator export` in bf16 (f32 takes twice as much); not part of the run directory.
     pub export: u64,
@@ -34,7 +34,7 @@ impl Disk {
     }
 }
 
-/// Computes them. `slabs`: as many arrays of the trained weights' size are in a checkpoint; `tokens` are those of a response at most.
+/// Estimates disk use. A checkpoint holds `copies` arrays of `trainable` elements, and a response at most `tokens` tokens.
 pub fn disk(
     elements: u64,
     (trainable, slabs): (u64, u64),
@@ -47,7 +47,7 @@ pub fn disk(
     let checkpoint = slabs * trainable * 4;
     let groups = batch.training_leases;
     let unpruned = (2 * every).min(batch.steps) * batch.samples_per_step;
-    // Where nobody but a teacher answers, one of its responses is kept to be imitated.
+    // In self-training, one teacher response is stored per question.
     let lessons = if batch.training_leases == 0 { batch.teacher_leases * tokens * TOKEN } else { 0 };
     let whole = if batch.training_leases > 0 { unpruned * tokens * TOKEN } else { 0 };
     Disk {

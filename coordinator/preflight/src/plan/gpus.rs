@@ -1,5 +1,5 @@
-//! Memory of GPUs: what a process takes on a device of its own, and what the processes that share one take together. One term for each kind of buffer in
-//! `engine/src/candle`; by its code, not by measurement.
+//! Estimates GPU memory per process and per device, with one term for each kind of buffer in `engine/src/candle`.
+//! Derived from the code, not measured.
 
 use super::memory::Demand;
 use super::remedies::Remedy;
@@ -19,16 +19,16 @@ pub(super) const DRIVER: u64 = 1 << 30;
 /// Bytes of an f32.
 const F32: u64 = 4;
 
-/// GPUs of a machine that is planned for: `8xH100-80GB`.
+/// The GPUs of a hypothetical machine, such as `8xH100-80GB`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gpus {
     pub count: u64,
-    /// Bytes of each.
+    /// Memory per GPU in bytes.
     pub room: u64,
 }
 
 impl Gpus {
-    /// None if it is no such word, but perhaps a list of devices.
+    /// Parses text such as `8xH100-80GB`. `None` for anything else, such as a device list.
     pub fn read(text: &str) -> Option<Self> {
         let (count, kind) = text.split_once(['x', '×'])?;
         let size = kind.rsplit(['-', ' ']).next()?;
@@ -43,25 +43,25 @@ impl Gpus {
     }
 }
 
-/// Where processes compute.
+/// The assignment of processes to devices.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Places {
     /// Devices of each worker, and of each rank of the learner; those joined with `+` are one.
     pub workers: Vec<Vec<String>>,
     pub learner: Vec<String>,
-    /// Bytes of a GPU, if they are known.
+    /// Memory per GPU in bytes, if known.
     pub room: Option<u64>,
 }
 
 impl Places {
-    /// As the launcher deals out `devices` to so many workers and ranks.
+    /// Assigns `devices` to workers and ranks as the launcher does.
     pub fn new(devices: &Devices, workers: u64, ranks: u32, room: Option<u64>) -> Self {
         let of = |i| devices.of_worker(workers as usize, i);
         Self { workers: (0..workers as usize).map(of).collect(), learner: devices.of_learner(ranks).to_vec(), room }
     }
 }
 
-/// Bytes of one process on one of its GPUs, by purpose.
+/// One process's memory on one of its GPUs by category, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct OnGpu {
     pub weights: u64,
@@ -69,47 +69,46 @@ pub struct OnGpu {
     pub kv: u64,
     /// Buffers of forward and backward passes.
     pub activations: u64,
-    /// What the driver and its libraries take.
+    /// Overhead of the driver and its libraries.
     pub driver: u64,
     /// Adam's moments, where they are not on the host.
     pub optimizer: u64,
 }
 
 impl OnGpu {
-    /// All of it.
     pub fn total(&self) -> u64 {
         let Self { weights, gradients, kv, activations, driver, optimizer } = *self;
         weights + gradients + kv + activations + driver + optimizer
     }
 }
 
-/// One GPU and who is on it.
+/// One GPU and the processes on it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Gpu {
     pub name: String,
     pub holds: Vec<String>,
     pub used: u64,
-    /// None: nobody said how much there is.
+    /// `None` if the GPU's capacity is unknown.
     pub fits: Option<bool>,
 }
 
 /// All GPUs of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GpuPlan {
-    /// On each of its devices; nothing if it computes elsewhere.
+    /// Memory on each of a worker's devices. Zero if it does not use a GPU.
     pub worker: OnGpu,
     pub learner: OnGpu,
     pub gpus: Vec<Gpu>,
-    /// Bytes of each.
+    /// Memory per GPU in bytes, if known.
     pub room: Option<u64>,
-    /// What would make it fit.
+    /// Suggested changes, if the run does not fit.
     pub remedy: Option<Remedy>,
-    /// Of a colocated run.
+    /// Memory by phase, in a colocated run.
     pub phases: Vec<Turn>,
 }
 
 impl GpuPlan {
-    /// Of the processes at `places`; none if nothing computes on a GPU.
+    /// Plans GPU memory for a placement. `None` if no process uses a GPU.
     pub fn of(s: &Shapes, d: &Demand, places: &Places) -> Option<Self> {
         let joined = |devices: &[String]| devices.first().map_or(1, |d| d.split('+').count() as u64);
         let (worker, learner) = (places.workers.first().map_or(&[][..], |w| w), &places.learner[..]);
@@ -159,12 +158,12 @@ impl GpuPlan {
         self.gpus.iter().map(|gpu| gpu.used).max().unwrap_or(0)
     }
 
-    /// Bytes beyond what there is, of all GPUs.
+    /// Bytes over capacity, summed over all GPUs.
     pub fn excess(&self) -> u64 {
         self.room.map_or(0, |room| self.gpus.iter().map(|gpu| gpu.used.saturating_sub(room)).sum())
     }
 
-    /// Whether every GPU has room; true where nobody knows.
+    /// Whether every GPU has enough memory. True if the capacity is unknown.
     pub fn fits(&self) -> bool {
         self.gpus.iter().all(|gpu| gpu.fits != Some(false))
     }
@@ -182,20 +181,20 @@ fn share(s: &Shapes, all: u64, joined: u64) -> u64 {
     (all as f64 * own as f64 / s.elements.max(1) as f64) as u64
 }
 
-/// Weights in the compute type, of which `d.panel_bytes` an element; while one tensor arrives, it is there in f32, too.
+/// Bytes of weights in the compute type (`d.panel_bytes` per element), plus one f32 tensor being loaded.
 fn weights(s: &Shapes, d: &Demand, joined: u64) -> u64 {
     let versions = if d.trainable > LARGE { 1 } else { 2 };
     let frozen = s.elements.saturating_sub(d.trainable);
     share(s, versions * d.trainable + frozen, joined) * d.panel_bytes + s.largest * F32
 }
 
-/// What a block's backward pass reads, elements a row: its input, q, k, v, the mixed values, the middle, and the MLP's first product.
+/// Elements per row saved for a block's backward pass: input, q, k, v, attention output, mid-block residual and first MLP product.
 fn kept(b: &Blocks) -> u64 {
     let raw = if b.qk_norm { (b.heads + b.kv_heads) * b.head_dim } else { 0 };
     2 * b.width + b.qkv() + raw + b.attended() + b.up
 }
 
-/// Temporaries of a block, elements a row.
+/// Elements per row of a block's temporaries.
 fn passing(b: &Blocks) -> u64 {
     2 * b.up + b.ffn + 3 * b.width + 2 * b.qkv() + 2 * b.attended()
 }
@@ -210,7 +209,7 @@ fn tower(b: &Blocks, n: u64, trained: bool, d: &Demand) -> u64 {
     n * ((held + kept(b)) * d.panel_bytes + passing(b) * F32)
 }
 
-/// Bytes of both towers and of the head on a batch whose largest pack has `rows` rows, where small packs go together up to `limit`.
+/// Bytes for both towers and the head. The largest pack has `rows` rows, and small packs are batched up to `limit` rows.
 pub(super) fn pass(s: &Shapes, d: &Demand, rows: u64, limit: u64, trained: bool) -> u64 {
     let n = rows.max(limit);
     let images = (limit / d.prompt.usual_tokens.max(1)).max(1) * d.prompt.usual_patches;
@@ -218,7 +217,7 @@ pub(super) fn pass(s: &Shapes, d: &Demand, rows: u64, limit: u64, trained: bool)
     let vision = s
         .vision
         .map_or(0, |v| tower(&v.blocks, super::memory::tower_rows(s, d, patches), trained && d.vision_trained, d));
-    // The model's logits, then scaled, as powers, without their bias, and their gradient.
+    // Copies of the logits: the model's, scaled, exponentiated, without bias, and their gradient.
     let copies = if trained { 4 } else { 3 };
     let logits = LOGITS.min(n * s.vocab) * (d.panel_bytes + copies * F32);
     tower(&s.text, n, trained, d) + vision + logits + n * s.text.width * F32
@@ -230,7 +229,7 @@ fn of_learner(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
     }
     OnGpu {
         weights: weights(s, d, joined),
-        // While one is added to its sum, both and the new sum are there.
+        // Accumulating a gradient holds the gradient, the old sum and the new sum at once.
         gradients: (share(s, d.trainable, joined) + 2 * s.largest.min(d.trainable)) * F32,
         kv: 0,
         activations: pass(s, d, d.prompt.longest_tokens + d.branch_rows(), ROWS, true)
@@ -246,7 +245,7 @@ fn of_worker(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
     let room = |tokens: u64| ROOM * tokens.div_ceil(ROOM).next_power_of_two();
     let sampled = d.answers * room(d.max_new_tokens);
     let evaluated = if d.eval_tokens > 0 { d.eval_samples.max(1) * room(d.eval_tokens) } else { 0 };
-    // Prefixes lie there by prompt at first, and then side by side.
+    // Prefixes are stored twice: first per prompt, then batched.
     let prefixes = 2 * d.asked_views.max(1) * d.prompt.longest_tokens;
     OnGpu {
         weights: weights(s, d, joined),

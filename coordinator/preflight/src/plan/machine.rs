@@ -2,16 +2,16 @@
 
 use serde::Serialize;
 
-/// What there is, bytes.
+/// A machine's resources. Memory is in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Machine {
     pub ram: u64,
-    /// What could be had now without swapping.
+    /// Memory available now without swapping.
     pub available: u64,
     pub cores: u64,
 }
 
-/// What this process may use: in a container, its limits count.
+/// The resources available to this process, respecting container limits.
 pub fn machine() -> Machine {
     let memory = quorum_cluster::os::memory();
     let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;

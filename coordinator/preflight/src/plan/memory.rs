@@ -1,15 +1,15 @@
-//! Peak memory of each process as a function of shapes and settings: what it allocates, by purpose. Pure; upper estimates where a run decides
-//! (lengths, how packs fall together). A benchmark compares it with measured peaks, so every term names the buffer it stands for.
+//! Estimates each process's peak memory from shapes and settings. Pure. Lengths and packing use upper bounds.
+//! A benchmark compares this with measured peaks, so every term names the buffer it models.
 
 use super::shapes::{Blocks, Shapes, padded};
 use quorum_core::footprint;
 use serde::Serialize;
 
-/// Bytes of a token of a response that is to be imitated: its id, and its share of the text.
+/// Bytes per token of a stored teacher response: its id and its share of the text.
 const LESSON_TOKEN: u64 = 9;
 /// Bytes of an f32.
 const F32: u64 = 4;
-/// Bounds that the processes allocate by.
+/// Allocation limits shared with the processes.
 const ROWS: u64 = footprint::ROWS as u64;
 const LOGITS: u64 = footprint::LOGITS as u64;
 const DEPTH: u64 = footprint::DEPTH as u64;
@@ -21,9 +21,9 @@ const LARGE: u64 = footprint::LARGE_SLAB as u64;
 const PRODUCT: u64 = footprint::BLOCK as u64;
 /// Fewest rows of logits that are held at once: those of the kernel's tile.
 const LEAST_LOGIT_ROWS: u64 = 12;
-/// The coordinator's larger executable, its ledger and its servers: measured.
+/// Measured overhead of the coordinator's larger executable, ledger and servers.
 const SERVICES: u64 = 20 << 20;
-/// Executable, runtime and thread stacks; and the tokenizer, by entry of the vocabulary: measured.
+/// Measured overhead of executable, runtime and thread stacks. `TOKEN` is the tokenizer's, per vocabulary entry.
 const BASE: u64 = 30 << 20;
 const TOKEN: u64 = 480;
 
@@ -39,29 +39,29 @@ pub struct PromptSize {
 /// Settings and data that memory depends on.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Demand {
-    /// Elements that learn, adapters included.
+    /// Trainable parameters, including adapters.
     pub trainable: u64,
-    /// Elements of the panels of their matrices, and bytes of one.
+    /// Elements in the panels of trainable matrices. `panel_bytes` is the size of one element.
     pub panels: u64,
     pub panel_bytes: u64,
-    /// Bytes of everything that does not learn, as it is held: matrices as panels, vectors in f32.
+    /// Bytes of frozen weights in memory: matrices as panels, vectors in f32.
     pub frozen_bytes: u64,
     /// Gradients reach the vision tower.
     pub vision_trained: bool,
     /// A reference policy is held (β > 0, a teacher of its own weights).
     pub reference: bool,
-    /// So is a moving average that votes, and it is published.
+    /// A moving-average teacher is held and published.
     pub average: bool,
-    /// Responses are scored before they are trained on, by whichever weights.
+    /// Responses get a forward pass, with any weights, before training.
     pub scored: bool,
-    /// Workers read their responses again, to say how certain they are.
+    /// Workers run a second forward pass over their responses to compute self-certainty.
     pub weighed: bool,
-    /// Of a group one pair is trained on, and always together.
+    /// One pair per group is trained on, always in the same pass.
     pub pairs: bool,
-    /// Optimiser steps a training step; with several, π_old is scored too.
+    /// Optimiser steps per training step. With several, π_old is scored too.
     pub gradient_batches: u64,
     pub lanes: u64,
-    /// Processes of the learner, which share lanes and moments out.
+    /// Learner processes, across which lanes and Adam's moments are sharded.
     pub ranks: u64,
     pub learner_threads: u64,
     pub worker_threads: u64,
@@ -69,16 +69,16 @@ pub struct Demand {
     pub checkpointing: bool,
     pub supervised: bool,
     pub prompts_per_step: u64,
-    /// Responses a prompt: sampled, trained, at most (a teacher's included), and in an evaluation.
+    /// Responses per prompt, in field order: sampled, trained on, maximum (including the teacher's), and in evaluation.
     pub group_size: u64,
     pub train_size: u64,
     pub answers: u64,
     pub eval_samples: u64,
-    /// Views of a prompt that the learner trains on.
+    /// Augmentations per prompt that the learner trains on.
     pub views: u64,
-    /// Views of a prompt that a worker answers from.
+    /// Augmentations per prompt that a worker samples from.
     pub asked_views: u64,
-    /// Responses of teachers that the coordinator keeps to have them imitated, tokens at most.
+    /// Maximum tokens of teacher responses that the coordinator holds for self-training.
     pub lesson_tokens: u64,
     pub prompts_per_lease: u64,
     pub max_new_tokens: u64,
@@ -89,29 +89,29 @@ pub struct Demand {
     pub prompt: PromptSize,
     /// Encoded training and test data, bytes.
     pub data_bytes: u64,
-    /// What computes on GPUs needs less here, and something there (`gpus.rs`).
+    /// The process computes on a GPU or server, so it needs less host memory (see `gpus.rs`).
     pub worker_elsewhere: bool,
     pub learner_elsewhere: bool,
-    /// Steps that are sampled ahead: so many more versions lie in the run directory.
+    /// Steps sampled ahead, which keeps extra versions in the run directory.
     pub max_lag: u64,
-    /// A worker fetches a version while it still samples by the one before.
+    /// A worker fetches a new version while still sampling with the previous one.
     pub partial: bool,
     /// The learner computes with PyTorch.
     pub torch: bool,
-    /// It takes turns with the servers on its GPUs.
+    /// The learner shares its GPUs with the inference servers, in turns.
     pub colocate: bool,
     /// Workers hand versions to their servers as files, without holding them.
     pub in_files: bool,
 }
 
-/// Bytes of one process by purpose.
+/// One process's memory by category, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Footprint {
-    /// Slabs of policy versions: what learns.
+    /// Flat trainable parameters of each policy version held.
     pub weights: u64,
-    /// Their matrices once more, in the order the matrix kernel reads.
+    /// A second copy of their matrices, packed for the matrix kernel.
     pub panels: u64,
-    /// What does not learn.
+    /// Frozen weights.
     pub frozen: u64,
     pub gradients: u64,
     /// Adam's two moments.
@@ -127,7 +127,6 @@ pub struct Footprint {
 }
 
 impl Footprint {
-    /// All of it.
     pub fn total(&self) -> u64 {
         let Self { weights, panels, frozen, gradients, optimizer, reference, kv, activations, data, base } = *self;
         [weights, panels, frozen, gradients, optimizer, reference, kv, activations, data, base].iter().sum()
@@ -144,7 +143,7 @@ impl Demand {
         self.trainable * self.panel_bytes
     }
 
-    /// Bytes of the run directory that published versions take while it runs.
+    /// Bytes that published versions occupy in the run directory during the run.
     pub fn spilled_bytes(&self) -> u64 {
         match self.max_lag {
             0 if self.wire_bytes() <= SPILLED && !self.torch => 0,
@@ -153,7 +152,7 @@ impl Demand {
         }
     }
 
-    /// Rows of the responses that a worker reads again at once.
+    /// Response rows in a worker's self-certainty pass.
     pub(crate) fn weighed_rows(&self) -> u64 {
         if self.weighed { self.group_size.div_ceil(self.asked_views.max(1)) * self.max_new_tokens } else { 0 }
     }
@@ -167,7 +166,7 @@ impl Demand {
         versions(self.panels) * self.panels * self.panel_bytes
     }
 
-    /// Rows of the responses of the largest training pack: those drawn from one view of a prompt.
+    /// Response rows in the largest training pack, which holds the responses to one augmentation of a prompt.
     pub(crate) fn branch_rows(&self) -> u64 {
         if self.pairs {
             return 2 * self.max_new_tokens;
@@ -193,18 +192,18 @@ impl Demand {
     }
 }
 
-/// Versions of a slab, or of its panels, that a process holds.
+/// Number of versions of the parameters, or of their panels, that a process holds.
 fn versions(elements: u64) -> u64 {
     if elements > LARGE { 1 } else { VERSIONS }
 }
 
-/// One block's own results on `n` rows: `block::Activations` without its input and middle.
+/// Elements of one block's activations on `n` rows: `block::Activations` without its input and middle.
 fn passing(b: &Blocks, n: u64) -> u64 {
     let raw = if b.qk_norm { n * (b.heads + b.kv_heads) * (b.head_dim + 1) } else { 0 };
     4 * n + n * b.qkv() + raw + 2 * b.heads * n + n * (b.attended() + b.gated + b.up)
 }
 
-/// Kept for the backward pass of a tower on `n` rows (`tape::Tape`): all of every block, or only its input, or nothing.
+/// Elements saved for a tower's backward pass on `n` rows (`tape::Tape`): all activations, only block inputs, or none.
 fn kept(b: &Blocks, n: u64, reached: bool, checkpointing: bool) -> u64 {
     let states = 2 * n * b.width;
     match (reached, checkpointing) {
@@ -214,7 +213,7 @@ fn kept(b: &Blocks, n: u64, reached: bool, checkpointing: bool) -> u64 {
     }
 }
 
-/// Of one block alone, on `n` rows: `block::BlockScratch`; the longest run of rows is packed once more for attention.
+/// Elements of one block's `block::BlockScratch` on `n` rows, including a packed copy of the longest sequence for attention.
 fn scratch(b: &Blocks, n: u64, backward: bool) -> u64 {
     let packed = 2 * padded(n) * b.head_dim;
     let forward = n * (b.width + b.ffn) + packed;
@@ -240,7 +239,7 @@ fn vision_buffers(s: &Shapes, n: u64, backward: bool) -> u64 {
     forward + if backward { n * v.blocks.width } else { 0 }
 }
 
-/// Head rows `m`: normed states, one chunk of logits and one row of probabilities.
+/// Elements for `m` rows of the head: normed states, one chunk of logits and one row of probabilities.
 fn head(s: &Shapes, m: u64, backward: bool) -> u64 {
     let chunk = (LOGITS / s.vocab.max(1)).max(LEAST_LOGIT_ROWS).min(m.max(1));
     let states = if backward { 4 } else { 2 };
@@ -272,7 +271,7 @@ fn scoring_workspace(s: &Shapes, d: &Demand, pack_rows: u64, head_rows: u64) -> 
     text + s.vision.map_or(0, |v| one(&v.blocks, patches)) + vision_buffers(s, patches, false)
 }
 
-/// Encoded images of `prompts` prompts in `views` views each, bytes: resized pixels.
+/// Bytes of resized pixels and tokens for `prompts` prompts, with `augmentations` each.
 fn encoded(s: &Shapes, d: &Demand, prompts: u64, views: u64) -> u64 {
     let views = views.max(1);
     let patch = s.vision.map_or(0, |v| v.patch_bytes);
@@ -280,7 +279,7 @@ fn encoded(s: &Shapes, d: &Demand, prompts: u64, views: u64) -> u64 {
     usual * patch * views + prompts * views * d.prompt.longest_tokens * 24
 }
 
-/// Keys and values of one lease batch, bytes: a prefix a (prompt, view), and each sample's own tokens.
+/// Bytes of KV cache for one lease batch: one prefix per (prompt, augmentation), plus each sample's own tokens.
 fn kv(s: &Shapes, d: &Demand) -> u64 {
     let b = &s.text;
     let prefix = padded(d.prompt.longest_tokens) * b.head_dim + padded(b.head_dim) * d.prompt.longest_tokens;
@@ -290,20 +289,20 @@ fn kv(s: &Shapes, d: &Demand) -> u64 {
     F32 * d.prompts_per_lease * (attention + b.memory * (d.asked_views.max(1) + d.answers.max(d.eval_samples)))
 }
 
-/// What every process needs before it has a model.
+/// Memory that every process needs before loading weights.
 fn base(s: &Shapes) -> u64 {
     BASE + s.vocab * TOKEN
 }
 
 /// The coordinator: data sets, published versions and the one being uploaded; never the model itself.
 pub fn coordinator(s: &Shapes, d: &Demand) -> Footprint {
-    // What does not learn is streamed from the model's files and never held.
+    // Frozen weights are streamed from the model's files and never held.
     let held = if d.spilled_bytes() > 0 { 0 } else { (VERSIONS + 1) * d.wire_bytes() };
     let data = d.data_bytes + 2 * d.samples() + d.lesson_tokens * LESSON_TOKEN;
     Footprint { weights: held, data, base: base(s) + SERVICES, ..Footprint::default() }
 }
 
-/// What is left in main memory of a process that computes on a GPU.
+/// The host memory of a process that computes on a GPU.
 fn beside_gpu(f: Footprint) -> Footprint {
     Footprint { panels: 0, frozen: 0, kv: 0, activations: 0, ..f }
 }
@@ -358,7 +357,7 @@ fn learner_here(s: &Shapes, d: &Demand) -> Footprint {
         weights: d.trainable_bytes(),
         panels: d.all_panels(),
         frozen: d.frozen_bytes,
-        // A rank gets the sum of its share beside its own lanes.
+        // Besides its lanes, a rank holds the reduced gradient of its shard.
         gradients: lanes * d.trainable_bytes() + if ranks > 1 { d.trainable_bytes() / ranks } else { 0 },
         optimizer: 2 * d.trainable_bytes() / ranks,
         reference: (u64::from(d.reference) + u64::from(d.average)) * d.trainable_bytes(),

@@ -1,4 +1,4 @@
-//! All that keeps a run from starting, each found on its own so that one mistake does not hide another.
+//! Finds every error that would stop a run from starting. Checks are independent, so one error does not hide another.
 
 use super::{Found, Model, Plan, Setting};
 use crate::prepare::fit::{fit_positions, lacking, unevaluated};
@@ -14,10 +14,10 @@ use quorum_server::service::addresses;
 use quorum_store::mirror;
 use std::path::Path;
 
-/// Bytes of the weights that are looked at for values that are not finite. A run reads them all.
+/// Bytes of weights sampled for non-finite values. A real run checks them all.
 const SAMPLED: u64 = 4 << 30;
 
-/// Looks at configuration, files and addresses; fills `plan.mistakes` and `plan.notes`.
+/// Checks configuration, files and addresses, and fills `plan.mistakes` and `plan.notes`.
 pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> Found {
     let Examined { config, recipe, mistakes, .. } = config::examine(request.config.as_deref(), &request.set);
     plan.mistakes.extend(mistakes);
@@ -64,13 +64,13 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> F
     found
 }
 
-/// `of_hub`: a run fetches the weights.
+/// `of_hub` is true if a run would download the weights.
 fn model(found: &mut Found, of_hub: bool, plan: &mut Plan) {
     let dir = Path::new(&found.config.model.path);
     let checkpoint = match Checkpoint::open(dir).and_then(|checkpoint| checkpoint.configured(&found.config)) {
         Ok(checkpoint) => checkpoint,
         Err(e) => {
-            // Shapes alone are worth a plan.
+            // The shapes alone are enough for a plan.
             let json = std::fs::read(dir.join("config.json")).ok();
             found.model =
                 json.and_then(|j| ModelConfig::from_json(&j).ok().map(|config| Model::new(config, says_bf16(&j))));
@@ -113,7 +113,7 @@ fn holds_weights(dir: &Path) -> bool {
     names.filter(|n| n != "training_args.bin").any(|n| forms.iter().any(|form| n.ends_with(form)))
 }
 
-/// What the run would refuse of the weights: every header against the shapes of config.json, and values as far as [`SAMPLED`] goes.
+/// Checks every tensor header against the shapes in config.json, and up to [`SAMPLED`] bytes of values.
 fn weights(checkpoint: &Checkpoint, plan: &mut Plan) {
     let looked = checkpoint.stored().and_then(|stored| {
         plan.notes.extend(stored.notes().iter().map(|note| format!("model.path: {note}")));
@@ -124,7 +124,7 @@ fn weights(checkpoint: &Checkpoint, plan: &mut Plan) {
     }
 }
 
-/// Whether a config.json says that the weights beside it are bf16.
+/// Whether a config.json declares bf16 weights.
 fn says_bf16(config: &[u8]) -> bool {
     let json = quorum_model::parse_json(config).unwrap_or_default();
     ["torch_dtype", "dtype"].iter().any(|key| json.get(key).and_then(serde_json::Value::as_str) == Some("bfloat16"))
@@ -144,7 +144,7 @@ fn data(found: &mut Found, plan: &mut Plan) {
     plan.notes.extend(of_data(found.train.as_ref(), found.test.as_ref()));
 }
 
-/// Addresses, secrets, executables, the run directory.
+/// Checks addresses, secrets, executables and the run directory.
 fn places(config: &RunConfig, setting: Setting, plan: &mut Plan) {
     let cluster = &config.cluster;
     plan.mistakes.extend(addresses(cluster).err().into_iter().flatten().map(|e| e.to_string()));

@@ -1,4 +1,4 @@
-//! `coordinator plan`: what a run will need and what is wrong with it, before anything starts. Nothing is written and nothing listens.
+//! `coordinator plan`: estimates a run's resources and finds its errors in advance. Writes no files and opens no ports.
 
 mod batch;
 mod disk;
@@ -43,39 +43,39 @@ use training::training;
 /// Prompt length assumed where no prompt can be measured.
 const ASSUMED_TOKENS: u64 = 1024;
 
-/// What the plan is made for besides the configuration.
+/// Inputs to the plan besides the configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Setting<'a> {
     /// Rollout workers on this machine.
     pub workers: u64,
-    /// Training records measured at most; 0 = all.
+    /// Maximum number of training records to measure; 0 = all.
     pub sample: usize,
-    /// Whether the executables of children must be there.
+    /// Whether the worker and learner executables must exist.
     pub launched: bool,
     pub devices: &'a Devices,
-    /// Bytes of a GPU, if they are known.
+    /// Memory per GPU in bytes, if known.
     pub room: Option<u64>,
-    /// Servers sample in the workers' place.
+    /// Inference servers sample instead of the workers.
     pub served: bool,
 }
 
-/// The model in numbers.
+/// The model's parameter counts.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct ModelPlan {
     pub path: String,
     pub family: &'static str,
-    /// Elements.
+    /// Total number of parameters.
     pub parameters: u64,
     pub parts: Parts,
     pub trainable: u64,
     pub frozen: u64,
 }
 
-/// Memory of all processes against the machine's.
+/// Memory of all processes, compared with the machine's.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct MemoryPlan {
     pub coordinator: Footprint,
-    /// Each of `workers`.
+    /// The footprint of one worker.
     pub worker: Footprint,
     pub workers: u64,
     pub learner: Footprint,
@@ -85,11 +85,11 @@ pub struct MemoryPlan {
     pub fits: bool,
     /// Changes that would help, cheapest first, each with the total it leads to.
     pub remedies: Vec<Remedy>,
-    /// What the estimate was made for.
+    /// The inputs to the estimate.
     pub demand: Demand,
 }
 
-/// Disk need against what is free.
+/// Required and free disk space.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct DiskPlan {
     pub need: Disk,
@@ -99,12 +99,12 @@ pub struct DiskPlan {
     pub fits: bool,
 }
 
-/// Everything `plan` says.
+/// The output of `plan`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Plan {
-    /// All that keeps a run from starting, one line each.
+    /// Errors that would stop the run from starting, one line each.
     pub mistakes: Vec<String>,
-    /// What is worth knowing and stops nothing.
+    /// Non-fatal notes.
     pub notes: Vec<String>,
     pub model: Option<ModelPlan>,
     pub prompts: Option<Prompts>,
@@ -121,7 +121,7 @@ pub struct Model {
     pub config: ModelConfig,
     pub layout: Arc<Layout>,
     pub shapes: Shapes,
-    /// Its files hold bf16.
+    /// Whether the weight files are bf16.
     pub stored_bf16: bool,
 }
 
@@ -133,18 +133,18 @@ impl Model {
     }
 }
 
-/// What was found of a run's model and data.
+/// The parts of a run's model and data that could be loaded.
 pub(crate) struct Found {
     pub config: RunConfig,
     pub model: Option<Model>,
     pub processor: Option<Processor>,
     pub train: Option<Dataset>,
     pub test: Option<Dataset>,
-    /// Whether model, data and settings are a bundled recipe's, which belong together.
+    /// Whether the model, data and settings all come from one bundled recipe.
     pub bundled: bool,
 }
 
-/// Makes the plan. It always succeeds; what is wrong is in it.
+/// Builds the plan. Never fails: errors go in `Plan::mistakes`.
 pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
     let mut plan = Plan::default();
     let mut found = mistakes::find(request, setting, &mut plan);
@@ -153,7 +153,7 @@ pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
         plan.prompts = Some(prompts::measure(config, processor, train, setting.sample));
     }
     let usable = train.as_ref().map_or(0, |t| t.len() as u64);
-    // Of those that a sample passed over it is not known whether they are too long.
+    // Only sampled records are known to be too long.
     let too_long = plan.prompts.as_ref().map_or(0, |p| p.too_long);
     let (mut config, fitted) = fit(config.clone(), usable.saturating_sub(too_long));
     plan.notes.extend(fitted);
@@ -201,7 +201,7 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
     if plan.prompts.is_none() {
         plan.notes.push(format!("no prompt could be measured: {ASSUMED_TOKENS} tokens are assumed"));
     }
-    // Of a machine that is described only its GPUs are known.
+    // For a hypothetical machine, only the GPUs are known.
     let machine = if setting.room.is_some() { Machine { ram: 0, available: u64::MAX, ..machine() } } else { machine() };
     let ranks = found.config.learner.ranks;
     if setting.room.is_some() && setting.devices.learner.len() < ranks as usize {
@@ -233,7 +233,7 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
         let c = &found.config;
         let (settings, every) = (&c.checkpoint, c.checkpoint.every);
         let lasting = batch.steps.checked_div(settings.keep_every).unwrap_or(0) + u64::from(settings.keep_best);
-        // Good ones, and the next that may become one.
+        // The sentinel retains known-good checkpoints and the next candidate.
         let guarded = match c.sentinel.on_trip {
             OnTrip::Note => 0,
             OnTrip::Stop => 2,
@@ -276,7 +276,7 @@ pub struct Processes {
 }
 
 impl Processes {
-    /// By the memory model.
+    /// Estimates the footprints with the memory model.
     pub fn of(shapes: &Shapes, demand: &Demand) -> Self {
         Self {
             coordinator: memory::coordinator(shapes, demand),
@@ -285,19 +285,19 @@ impl Processes {
         }
     }
 
-    /// Bytes of a machine that runs a coordinator, a learner of so many ranks and this many workers.
+    /// Total bytes for a coordinator, `ranks` learner ranks and `workers` workers on one machine.
     pub fn total(&self, ranks: u64, workers: u64) -> u64 {
         self.coordinator.total() + ranks.max(1) * self.learner.total() + workers * self.worker.total()
     }
 }
 
-/// Settings and data; what is trained is filled in by [`training::Training::apply`].
+/// Collects the settings and data sizes. [`training::Training::apply`] fills in the trainable sizes.
 fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
     let c = &found.config;
     let (r, t, sampled) = (&c.rollout, &c.teacher, c.objective.kind.samples());
     let (group, views) = if sampled { (r.group_size.max(1), c.view.count.max(1)) } else { (1, 1) };
     let group = u64::from(group);
-    // Of two generations the responses are needed at once.
+    // The responses of two teacher generations are held at once.
     let lessons = plan.batch.as_ref().filter(|_| c.imitates()).map_or(0, |b| b.teacher_leases.min(2 * b.most_taught));
     let assumed = PromptSize { longest_tokens: ASSUMED_TOKENS, usual_tokens: ASSUMED_TOKENS, ..PromptSize::default() };
     let sets = || [&found.train, &found.test].into_iter().flatten();
@@ -339,7 +339,7 @@ fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
     }
 }
 
-/// Bytes for an image that is left on disk: measured.
+/// Measured memory per image that stays on disk, in bytes.
 const INDEX_ENTRY: u64 = 800;
 
 /// Bytes of a data set in memory: texts, the index of its images, and the images that are too small to leave on disk.

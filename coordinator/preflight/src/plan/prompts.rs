@@ -7,10 +7,10 @@ use quorum_data::Dataset;
 use quorum_model::Processor;
 use serde::Serialize;
 
-/// Records listed by name.
+/// Number of skipped records listed individually.
 const LISTED: usize = 5;
 
-/// How a quantity is spread.
+/// Summary statistics of a distribution.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Spread {
     pub min: u64,
@@ -20,7 +20,7 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// Of some values; nearest rank. All 0 without any.
+    /// Computes nearest-rank quantiles. All are 0 if `values` is empty.
     pub fn of(mut values: Vec<u64>) -> Self {
         values.sort_unstable();
         let at = |q: f64| {
@@ -31,7 +31,7 @@ impl Spread {
     }
 }
 
-/// What was measured.
+/// Measured prompt lengths.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Prompts {
     /// Training records, and how many of them were measured.
@@ -40,18 +40,18 @@ pub struct Prompts {
     pub tokens: Spread,
     pub image_tokens: Spread,
     pub patches: Spread,
-    /// Positions the model has.
+    /// The model's context length.
     pub positions: u64,
-    /// Records a run will set aside: those that could not be read, and measured ones that the model cannot take.
+    /// Records that a run will skip: unreadable ones, and measured ones that the model cannot take.
     pub set_aside: u64,
-    /// Measured ones among them.
+    /// Measured records that the model cannot take.
     pub too_long: u64,
-    /// The first of them: file, row, reason.
+    /// The first skipped records, with file, row and reason.
     pub first: Vec<String>,
 }
 
 impl Prompts {
-    /// What memory depends on.
+    /// The lengths that the memory model needs.
     pub fn size(&self) -> PromptSize {
         PromptSize {
             longest_tokens: self.tokens.max,

@@ -1,4 +1,4 @@
-//! What to change when memory does not suffice: each remedy is tried on the memory model, so that its effect is a number.
+//! Suggests changes for a run that does not fit in memory, and estimates each one's effect with the memory model.
 
 use super::gpus::{GpuPlan, Places};
 use super::memory::Demand;
@@ -12,12 +12,12 @@ use std::collections::BTreeSet;
 /// Rank of the adapters that are suggested.
 const RANK: u32 = 16;
 
-/// A change of settings and where it leads.
+/// A change of settings and its effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Remedy {
     /// Settings, as they are written after `--set`.
     pub change: String,
-    /// Bytes of all processes with it.
+    /// Total bytes of all processes after the change.
     pub total: u64,
     pub fits: bool,
 }
@@ -82,17 +82,17 @@ pub(super) fn remedies(
     out
 }
 
-/// A way to set a run up: what is changed of it, and what it is then.
+/// A candidate setup and the changes that led to it.
 #[derive(Clone)]
 struct Setup {
-    /// By the flag or key.
+    /// (flag or key, value) pairs.
     changes: Vec<(&'static str, String)>,
     train: TrainSection,
     demand: Demand,
     places: Places,
 }
 
-/// The first changes, cheapest first, with which the GPUs have room; or all that help, if they do not suffice.
+/// Applies changes, cheapest first, until the run fits on the GPUs or no further change helps.
 pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, places: &Places) -> Option<Remedy> {
     let plan = |setup: &Setup| {
         let demand = training(&setup.train, &model.config, &model.layout, model.stored_bf16).ok()?.apply(&setup.demand);
@@ -101,7 +101,7 @@ pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, plac
     let (train, demand, places) = (train.clone(), demand.clone(), places.clone());
     let mut setup = Setup { changes: Vec::new(), train, demand, places };
     let mut found = plan(&setup)?;
-    // After each that helps, the cheapest may help once more.
+    // After each improvement, start again from the cheapest change.
     let changes = [apart, checkpointed, one_response, half_the_lease, narrow, adapted];
     let better = |setup: &Setup, found: &GpuPlan| {
         let tried = changes.iter().filter_map(|change| change(setup)).filter_map(|next| plan(&next).map(|p| (next, p)));
@@ -122,7 +122,7 @@ impl Setup {
     }
 }
 
-/// The learner's GPUs are its own.
+/// Moves the workers off the learner's GPUs.
 fn apart(s: &Setup) -> Option<Setup> {
     let mut others: Vec<String> = s.places.workers.concat();
     let before = others.len();

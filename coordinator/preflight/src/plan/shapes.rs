@@ -1,4 +1,4 @@
-//! A model's shapes as far as memory depends on them, taken from the description of its parts.
+//! The model dimensions that memory depends on, derived from its `ModelSpec`.
 
 use quorum_core::footprint::PANEL;
 use quorum_model::spec::{Attention, ImageLayout, Layer, Mixer, ModelSpec, Step};
@@ -20,14 +20,14 @@ pub struct Blocks {
     pub head_dim: u64,
     /// Columns of the first MLP product: gate and up together where the MLP is gated.
     pub up: u64,
-    /// Columns that enter the second one.
+    /// Input columns of the second MLP product.
     pub ffn: u64,
     /// q and k are normed head by head.
     pub qk_norm: bool,
-    /// How many of the blocks are Gated DeltaNet, and what they together remember of one sequence.
+    /// Number of Gated DeltaNet blocks. `memory` is their total state per sequence.
     pub recurrent: u64,
     pub memory: u64,
-    /// Columns that a gated mixer keeps besides those of plain attention, at most.
+    /// Maximum extra columns that a gated mixer saves, compared with plain attention.
     pub gated: u64,
 }
 
@@ -88,7 +88,7 @@ pub struct Vision {
     pub tile: Option<u64>,
 }
 
-/// Elements that a projector holds for a token that begins `width` wide: the input of each step, and the output in two orders.
+/// Elements that a projector holds per token of input width `width`: each step's input, and the output in two layouts.
 fn projected(steps: &[Step], width: usize) -> u64 {
     let (inputs, out) = steps.iter().fold((0, width), |(sum, width), step| match step {
         Step::Shuffle => (sum, width),
@@ -160,7 +160,7 @@ impl Shapes {
     }
 }
 
-/// Elements of the panels of a tensor that inputs are multiplied with; `None` for vectors and tables.
+/// Elements in a weight matrix's panels. `None` for vectors and lookup tables.
 pub(super) fn panel_elements(spec: &ModelSpec, entry: &Entry) -> Option<u64> {
     // Learned positions are added, not multiplied with; the embedding is a table unless it is the output matrix too.
     let table = spec.is_table(&entry.name) && spec.head.weights.iter().all(|head| head.name != entry.name);

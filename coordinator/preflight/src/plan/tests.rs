@@ -1,4 +1,4 @@
-//! The memory model on published shapes, and what depends on what.
+//! Tests the memory model on published model shapes, and the effect of each setting.
 
 use super::gpus::{GpuPlan, Places};
 use super::memory::{Demand, PromptSize, learner, worker};
@@ -53,7 +53,7 @@ fn published_models_have_their_published_sizes() {
         let found = s.elements as f64 / 1e6;
         assert!((found - millions).abs() < 0.001 * millions, "{name}: {found} M");
         assert_eq!(parts.vision + parts.embedding + parts.decoder + parts.head, s.elements);
-        // Everything but norms, biases and an untied embedding is multiplied with.
+        // Everything but norms, biases and an untied embedding is packed into panels.
         let table = if parts.head > 0 { parts.embedding } else { 0 };
         let spec = m.config.spec();
         let panels: u64 = m.layout.entries().iter().filter_map(|e| panel_elements(&spec, e)).sum();
@@ -160,7 +160,7 @@ fn a_gpu_holds_what_computes_on_it() {
     let (train, d) = paper(&m);
     let (s, elements) = (&m.shapes, m.shapes.elements);
     let plan = GpuPlan::of(s, &d, &places("cuda:1,cuda:2", "cuda:0", 1)).unwrap();
-    // bf16, and the largest tensor while it arrives; f32, and the largest twice while it is added.
+    // Weights in bf16, plus the largest tensor while loading. Gradients in f32, plus the largest twice while accumulating.
     assert_eq!(plan.worker.weights, 2 * elements + 4 * s.largest);
     assert_eq!((plan.learner.gradients, plan.learner.kv), (4 * elements + 8 * s.largest, 0));
     // 28 layers × 4 heads × 128 × 2 bytes, keys and values: 160 responses of 2,048 tokens, 16 prompts of 700 twice.
@@ -181,7 +181,7 @@ fn a_gpu_holds_what_computes_on_it() {
     println!("{text}");
     assert!(text.contains("cuda:0") && text.contains("does not fit (learner, worker 0)"), "{text}");
 
-    // In two halves.
+    // The model is split over two GPUs.
     let joined = GpuPlan::of(s, &d, &places("cuda:0+cuda:1", "cuda:0+cuda:1", 1)).unwrap();
     assert!(joined.gpus.len() == 2 && joined.learner.gradients < 3 * elements + 8 * s.largest);
     assert_eq!(GpuPlan::of(s, &d, &places("cpu", "cpu", 2)), None);

@@ -7,9 +7,9 @@ use quorum_core::words::{hanging, plural};
 use quorum_store::record::words::{grouped, millions};
 use std::fmt::Write;
 
-/// A purpose in the memory table, and how to get it.
+/// A row of the memory table: label and accessor.
 type Purpose = (&'static str, fn(&Footprint) -> u64);
-/// The same on a GPU.
+/// A row of the GPU memory table.
 type OfGpu = (&'static str, fn(&OnGpu) -> u64);
 
 const PURPOSES: [Purpose; 11] = [
@@ -36,15 +36,15 @@ const ON_GPU: [OfGpu; 7] = [
     ("total", OnGpu::total),
 ];
 
-/// Longest part of a mistake in the last line, characters.
+/// Maximum characters of each error in the summary line.
 const SHORT: usize = 120;
 /// Width of the first column.
 const NAME: usize = 26;
 
-/// Text whose long lines are broken.
+/// A text buffer that wraps long lines.
 struct Sheet {
     text: String,
-    /// Columns.
+    /// Line width in columns.
     width: usize,
 }
 
@@ -86,7 +86,7 @@ pub fn text(plan: &Plan, width: usize) -> String {
     out.text
 }
 
-/// All mistakes in one line, each as far as its first sentence goes; none if there are none.
+/// Summarises all errors in one line, using the first clause of each. `None` if there are no errors.
 pub fn in_short(plan: &Plan) -> Option<String> {
     let short = |text: &String| {
         let first = text.lines().next().unwrap_or_default().split("; ").next().unwrap_or_default();
@@ -109,7 +109,7 @@ fn list(out: &mut Sheet, indent: &str, items: &[String]) {
     for item in items {
         let mut lines = item.lines();
         out.text += &hanging(indent, lines.next().unwrap_or_default(), indent.len(), out.width);
-        // Quoted lines of a file stand below each other.
+        // Lines quoted from a file are not wrapped or indented.
         lines.for_each(|line| _ = writeln!(out, "{line}"));
     }
 }

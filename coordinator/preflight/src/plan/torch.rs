@@ -11,7 +11,7 @@ const F32: u64 = 4;
 const PYTHON: [u64; 2] = [1 << 30, 4 << 30];
 /// What a rank keeps on its GPU throughout: CUDA's context and NCCL's buffers.
 const IDLE_RANK: u64 = 2 * DRIVER;
-/// The same of a sleeping server, with its CUDA graphs.
+/// GPU memory of a sleeping server, including its CUDA graphs.
 const IDLE_SERVER: u64 = 3 * DRIVER;
 /// The `--gpu-memory-utilization` that colocated servers are planned with.
 pub(super) const SERVER_SHARE: f64 = 0.8;
@@ -25,7 +25,7 @@ pub struct Turn {
     pub learner: u64,
 }
 
-/// Both phases, for a rank that trains in `learner` bytes on a GPU of `room`.
+/// Memory in both phases, for a rank that needs `learner` bytes on a GPU with `capacity` bytes.
 pub(super) fn turns(s: &Shapes, d: &Demand, learner: u64, room: Option<u64>) -> [Turn; 2] {
     // vLLM fills its share with KV cache, and needs room for at least one sequence.
     let token = 2 * s.text.count * s.text.kv_heads * s.text.head_dim;
@@ -49,9 +49,9 @@ pub(super) fn on_device(s: &Shapes, d: &Demand) -> OnGpu {
     let usual = if d.learner_elsewhere { footprint::GPU_ROWS } else { footprint::TORCH_ROWS } as u64;
     let limit = if d.micro_batch_tokens > 0 { d.micro_batch_tokens } else { usual };
     OnGpu {
-        // As they arrive, and as tensors.
+        // Gathered weights exist twice: in the receive buffer and as tensors.
         weights: masters + frozen + 2 * gathered * d.panel_bytes,
-        // As they are computed, and in f32 for their reduction.
+        // Unsharded gradients exist in the compute type, and in f32 for the reduction.
         gradients: masters + gathered.min(d.trainable) * (d.panel_bytes + F32),
         optimizer: 2 * masters,
         kv: 0,
@@ -60,7 +60,7 @@ pub(super) fn on_device(s: &Shapes, d: &Demand) -> OnGpu {
     }
 }
 
-/// One rank in host memory, from what the `native` learner would take.
+/// One rank's host memory, derived from the `native` learner's footprint.
 pub(super) fn on_host(s: &Shapes, d: &Demand, native: Footprint) -> Footprint {
     let (masters, frozen) = shards(s, d);
     let device = if d.learner_elsewhere { OnGpu::default() } else { on_device(s, d) };

@@ -1,4 +1,4 @@
-//! What `[train]` means in numbers for one model: elements that learn and what each part costs.
+//! Applies `[train]` to one model: counts its trainable and frozen parameters and their memory.
 
 use super::memory::Demand;
 use super::shapes::panel_elements;
@@ -6,22 +6,22 @@ use quorum_core::config::{Precision, TrainSection};
 use quorum_model::{Layout, ModelConfig, Partition};
 use std::sync::Arc;
 
-/// Elements by their fate, and their cost.
+/// Trainable and frozen parameter counts, and their memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Training {
-    /// Elements.
+    /// Number of trainable parameters.
     pub trainable: u64,
     pub frozen: u64,
-    /// Elements of the panels of trained matrices, and bytes of one.
+    /// Elements in the panels of trainable matrices. `panel_bytes` is the size of one element.
     pub panels: u64,
     pub panel_bytes: u64,
-    /// Bytes of what is frozen, as it is held.
+    /// Bytes of frozen weights in memory.
     pub frozen_bytes: u64,
     pub vision_trained: bool,
     pub checkpointing: bool,
 }
 
-/// Reads the section as the engine does. `stored_bf16`: the model's files hold bf16, so that frozen matrices lose nothing in it.
+/// Interprets the section as the engine does. With `stored_bf16` files, frozen matrices are held losslessly in bf16.
 pub(super) fn training(
     train: &TrainSection,
     model: &ModelConfig,
@@ -51,7 +51,7 @@ pub(super) fn training(
 }
 
 impl Training {
-    /// The demand with this training instead of its own.
+    /// Returns `d` with these training sizes.
     pub fn apply(&self, d: &Demand) -> Demand {
         Demand {
             trainable: self.trainable,

@@ -5,7 +5,7 @@ use quorum_data::Dataset;
 use quorum_labels::material::Material;
 use quorum_labels::sample_only::SampleOnly;
 
-/// Room for what a model writes around a name, and its stop token.
+/// Tokens reserved for the text around a choice's name, and the stop token.
 const FRAME_TOKENS: usize = 4;
 
 /// # Errors

@@ -1,4 +1,4 @@
-//! A start that is killed, whenever that is, leaves a directory from which the same command goes on.
+//! Tests that the same command can continue after a kill at any point of start-up.
 
 use super::*;
 use quorum_store::ledger::moments::watch;

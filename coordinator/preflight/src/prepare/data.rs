@@ -1,4 +1,4 @@
-//! Training and test data as a run takes them: with the columns it needs, without what the model cannot take.
+//! Loads training and test data with the columns that a run needs, and skips rows that the model cannot take.
 
 use super::error::PrepareError;
 use super::fit::fit_positions;
@@ -16,7 +16,7 @@ fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
     Dataset::open(Path::new(path), &OpenOptions::from(section).lazy())
 }
 
-/// Sets aside what the model cannot take; something must be left.
+/// Skips rows that the model cannot take. Fails if none remain.
 pub(super) fn usable(key: &str, ruler: &Ruler<'_>, data: &mut Dataset, followed: Followed) -> Result<(), PrepareError> {
     ruler.narrow(data, followed);
     any_left(key, data)
@@ -38,7 +38,7 @@ pub fn usable_training_data(config: &RunConfig) -> Result<Dataset, PrepareError>
     Ok(train)
 }
 
-/// The usable questions of steps, and those that are asked outside of steps.
+/// The usable training questions, and those sampled outside of steps.
 pub(super) fn usable_datasets(
     config: &RunConfig,
     ruler: &Ruler<'_>,
@@ -61,7 +61,7 @@ pub(super) fn usable_datasets(
     Ok((train, test))
 }
 
-/// What errors call the input of `ask` and `answer`.
+/// The name of the input of `ask` and `answer` in error messages.
 pub(super) const QUESTIONS: &str = "input";
 
 /// The file beside a voter's run that lists the rows to ask, as JSON.
@@ -82,7 +82,7 @@ pub fn unlabelled_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     open(&config.data.train, &questions).map_err(|e| PrepareError::data(QUESTIONS, e))
 }
 
-/// Training data, and test data if it is evaluated on. What is wrong with either is told at once.
+/// Loads the training data and, if evaluation is on, the test data. Reports errors in both together.
 pub(super) fn datasets(config: &RunConfig) -> Result<(Dataset, Option<Dataset>), PrepareError> {
     let evaluated = config.eval.enabled && !config.data.test.is_empty();
     match (training_data(config), evaluated.then(|| test_data(config)).transpose()) {
@@ -127,7 +127,7 @@ pub fn training_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
 
 pub fn test_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     let key = "data.test";
-    // Held-out questions are answered, not imitated.
+    // Held-out questions need no reference responses.
     let questions = DataSection { response_column: "none".to_owned(), ..config.data.clone() };
     let test = open(&config.data.test, &questions).map_err(|e| PrepareError::data(key, e))?;
     match test.records().iter().find(|r| r.answer.is_none()) {

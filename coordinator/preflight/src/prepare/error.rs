@@ -23,7 +23,7 @@ pub enum PrepareError {
     Recovery(#[from] Contradiction),
     #[error("{0}")]
     Unfit(String),
-    /// Of training and test data.
+    /// Errors in both the training and the test data.
     #[error("{0}\n{1}")]
     Both(Box<PrepareError>, Box<PrepareError>),
 }

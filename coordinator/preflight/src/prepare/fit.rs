@@ -1,10 +1,10 @@
-//! A configuration against its data: what it lacks to be a run at all, and what depends on the number of questions. Pure.
+//! Checks a configuration for required settings, and fits it to the data and the model. Pure.
 
 use quorum_core::config::RunConfig;
 use quorum_core::shell::word;
 use quorum_core::words::count;
 
-/// What keeps a configuration from being a run, with the line to type; none if model and data are named.
+/// An error with a suggested command if the model or data path is missing.
 pub fn lacking(c: &RunConfig) -> Option<String> {
     let (model, data) = (c.model.path.as_str(), c.data.train.as_str());
     let (missing, given) = match (model.is_empty(), data.is_empty()) {
@@ -22,14 +22,14 @@ pub fn lacking(c: &RunConfig) -> Option<String> {
     ))
 }
 
-/// Said where nothing will be measured, though nobody asked for that.
+/// A note if evaluation is enabled but there is no test data.
 pub fn unevaluated(c: &RunConfig) -> Option<String> {
     let off = c.eval.enabled && c.data.test.is_empty();
     off.then(|| "evaluation is off: no data.test (--test PATH takes labelled questions)".to_owned())
 }
 
-/// Fills in what depends on the number of usable training questions: no more prompts a step than there are, no more gradient batches than prompts,
-/// and steps for epochs. With a line for each change.
+/// Caps prompts per step at the number of usable questions and gradient batches at the number of prompts, and
+/// converts epochs to steps. Returns a note for each change.
 pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
     let mut said = Vec::new();
     if questions == 0 {
@@ -54,7 +54,7 @@ pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
     }
     if c.run.epochs > 0.0 {
         let epochs = std::mem::replace(&mut c.run.epochs, 0.0);
-        // A little less, so that rounding up does not make a step of an inexact product.
+        // The epsilon stops floating-point error from rounding up to an extra step.
         let steps = (epochs * questions as f64 / f64::from(prompts) - 1e-9).ceil().max(1.0);
         c.run.steps = steps as u64;
         said.push(format!(
@@ -67,7 +67,7 @@ pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
     (c, said)
 }
 
-/// Halves a model's positions between prompt and response where a limit of the response leaves no room for any prompt. With a line for each change.
+/// Lowers any response limit that leaves no space for a prompt to half the context length. Returns a note for each change.
 pub fn fit_positions(mut c: RunConfig, positions: usize) -> (RunConfig, Vec<String>) {
     let room = u32::try_from(positions / 2).unwrap_or(u32::MAX).max(1);
     let limits = [

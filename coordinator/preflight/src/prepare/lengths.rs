@@ -1,4 +1,4 @@
-//! How long prompts will be, from text and image sizes alone, and which records a model cannot take: found before a run starts, not in its middle.
+//! Computes prompt lengths from text and image sizes, to find records that the model cannot take before a run starts.
 
 use quorum_core::config::RunConfig;
 use quorum_data::decode::DecodeError;
@@ -17,7 +17,7 @@ pub enum Followed {
 }
 
 impl Followed {
-    /// By the training objective.
+    /// The response kind that the training objective uses.
     pub fn of_training(config: &RunConfig) -> Self {
         if config.objective.kind.samples() { Self::Sampled } else { Self::Given }
     }
@@ -66,7 +66,7 @@ impl<'a> Ruler<'a> {
         let sizes = record.images.iter().map(size).collect::<Result<Vec<_>, _>>()?;
         let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
         let mut prompt = self.processor.prompt_length_with_system(record.system.as_deref(), &text, &sizes)?;
-        // Training reads it in other words, too.
+        // Training also uses paraphrases, so take the longest.
         let words = &self.config.data.paraphrases;
         let views = if followed == Followed::Evaluated { 0..0 } else { 1..1 + words.len() as u32 };
         for view in views {
@@ -97,7 +97,7 @@ impl<'a> Ruler<'a> {
         })
     }
 
-    /// Lengths of the records at `indices`, by all cores, in order.
+    /// Measures the records at `indices` in parallel, preserving order.
     pub fn lengths(&self, data: &Dataset, indices: &[usize], followed: Followed) -> Vec<Result<Length, Unmeasured>> {
         let one = |&i: &usize| match data.get(i) {
             Some(record) => self.length(record, followed),
@@ -106,7 +106,7 @@ impl<'a> Ruler<'a> {
         quorum_core::parallel::each(indices, one, || Err(Unmeasured::Failed))
     }
 
-    /// Sets aside every record that cannot be encoded or is too long for the model.
+    /// Skips every record that cannot be encoded or is too long for the model.
     pub fn narrow(&self, data: &mut Dataset, followed: Followed) {
         let all: Vec<usize> = (0..data.len()).collect();
         let mut lengths = self.lengths(data, &all, followed).into_iter();

@@ -1,4 +1,4 @@
-//! Everything that can be wrong with a run is found here, before anything starts: configuration, model, data, run directory, ledger.
+//! Opens and validates a run's configuration, model, data, directory and ledger before anything starts.
 
 mod choices;
 mod data;
@@ -39,19 +39,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Said when sampling and log-probs are of different distributions.
+/// Whether sampling is truncated, so that log-probs come from a different distribution than the samples.
 pub fn is_biased(c: &RunConfig) -> bool {
     c.objective.kind.samples() && (c.rollout.top_p < 1.0 || c.rollout.top_k > 0)
 }
 
-/// What is said then.
+/// The warning printed if `is_biased` is true.
 pub const BIASED: &str = "rollout.top_p or rollout.top_k cuts the sampling distribution, but log-probs are those of the whole one: the policy gradient is biased";
 
 /// What the user asked for.
 #[derive(Debug, Clone, Default)]
 pub struct RunRequest {
     pub config: Option<PathBuf>,
-    /// `key=value`, in order of rising strength.
+    /// `key=value` overrides. Later ones win.
     pub set: Vec<String>,
     pub resume: Option<PathBuf>,
     pub insecure: bool,
@@ -66,7 +66,7 @@ pub struct Prepared {
     pub history: History,
     pub run_id: String,
     pub epoch: u64,
-    /// What a new run was given and what was filled in, one line each.
+    /// Notes on a new run's given and derived settings, one line each.
     pub notes: Vec<String>,
 }
 
@@ -84,15 +84,15 @@ impl Prepared {
     }
 }
 
-/// The configuration asked for: that of the run to resume, or defaults and file, then `--set`.
+/// Loads the resumed run's configuration, or the defaults and the file, then applies `--set`.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The configuration is invalid.
 pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
     let stored = request.resume.as_ref().map(|dir| dir.join(CONFIG));
     if let (Some(dir), Some(file)) = (&request.resume, &stored) {
         RunDir::check(dir)?;
-        // An empty one is what a power cut can leave.
+        // A power cut can leave an empty file.
         if !std::fs::metadata(file).is_ok_and(|m| m.is_file() && m.len() > 0) {
             resume::restore_configuration(dir)?;
         }
@@ -109,7 +109,7 @@ pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
     Ok(placed(config, request))
 }
 
-/// The configuration with its places filled in: the run directory, and absolute paths. Names of the hub stay.
+/// Fills in the run directory and makes paths absolute. Hub names are unchanged.
 pub fn placed(config: RunConfig, request: &RunRequest) -> RunConfig {
     let is_given = |path: &str| request.config.is_some() || request.set.iter().any(|set| set.contains(path));
     bundled::warn_of_substitutes(&config, is_given);
@@ -143,7 +143,7 @@ pub fn file_of(voter: &str) -> &str {
 /// Opens model, data, run directory and ledger.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// The first problem found.
 pub async fn prepare(request: &RunRequest, config: RunConfig) -> Result<Prepared, PrepareError> {
     prepare_as(None, request, config).await
 }
@@ -205,7 +205,7 @@ pub async fn prepare_as(
     Ok(Prepared { material: Arc::new(material), ledger, dir, recovery, history, run_id, epoch, notes })
 }
 
-/// What a run is known by: the ledger begins with it.
+/// The metadata rows that identify a run and begin its ledger.
 fn first_rows(run_id: &str, material: &Material, hashes: Hashes) -> Vec<Write> {
     let (aside_train, aside_test) = material.set_aside_counts();
     let own = [
@@ -222,17 +222,17 @@ fn first_rows(run_id: &str, material: &Material, hashes: Hashes) -> Vec<Write> {
     own.into_iter().chain(hashes).map(|(key, value)| Write::Meta { key, value }).collect()
 }
 
-/// What a user may not expect of a new run.
+/// Notes on settings of a new run that may surprise the user.
 fn notes(request: &RunRequest, config: &RunConfig, fitted: Vec<String>, unusual: Vec<String>) -> Vec<String> {
     let preset = config::examine(request.config.as_deref(), &request.set).recipe;
     let misplaced = preset.and_then(|name| unusual::misplaced(name, config));
-    // What a preset sets belongs together; what was set beside it may do nothing there.
+    // A preset's own settings are consistent, so only report overrides that have no effect.
     let unusual = if preset.is_some() && misplaced.is_none() { unusual::without_effect(config) } else { unusual };
     let said = preset.map(config::said_of).into_iter().chain(misplaced).chain(implied(request, config));
     said.chain(fitted).chain(unevaluated(config)).chain(unusual).collect()
 }
 
-/// What `--recipe adapt` or `ensemble` has set besides its method, as far as that stands.
+/// A note on the extra settings that `--recipe adapt` or `ensemble` implies, unless they were overridden.
 fn implied(request: &RunRequest, config: &RunConfig) -> Option<String> {
     let short = config.vote.extract.whole && config.data.suffix.is_empty();
     let both =
@@ -253,7 +253,7 @@ struct Opened {
     row_system: Option<String>,
 }
 
-/// Opens them. A run that has begun keeps its configuration.
+/// Opens the model and data. A run that has already begun keeps its configuration.
 fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> Result<Opened, PrepareError> {
     let mut checkpoint = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?;
     if checkpoint.processor.is_contrastive() && !sample_only.is_some_and(SampleOnly::votes) {
@@ -309,8 +309,8 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
     Ok(Opened { material, hashes, fitted, unusual, row_system })
 }
 
-/// The questions of a run that is only looked at, and why there are none where the data is gone or is not what `seen`, the run's digest of it, says.
-/// Neither the model nor the test data is opened.
+/// Opens a run's training questions for viewing, without the model or test data. If the data is missing or its digest
+/// differs from `seen`, returns no questions and the reason.
 pub fn looked_at(config: RunConfig, seen: Option<&str>) -> Result<(Material, Option<String>), PrepareError> {
     let config = bundled::located(config);
     let toml = config::to_toml(&config)?;
@@ -325,7 +325,7 @@ pub fn looked_at(config: RunConfig, seen: Option<&str>) -> Result<(Material, Opt
             (Dataset::absent(path), Some(why))
         }
         Ok(mut train) => {
-            // Labels that are gone are no reason to show nothing.
+            // Missing labels should not prevent viewing.
             if !config.data.train_labels.is_empty() {
                 let _ = train.attach_labels(Path::new(&config.data.train_labels));
             }

@@ -1,4 +1,4 @@
-//! The model's files, each read once: whether its weights can be used, and by which hashes a resumed run knows them again.
+//! Validates the model's weights and hashes its files in one pass. A resumed run checks the hashes.
 
 use super::error::PrepareError;
 use quorum_core::config::RunConfig;
@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Names of what is hashed, with the hashes: (meta key, value).
+/// (ledger meta key, hash) pairs.
 pub type Hashes = Vec<(&'static str, String)>;
 
 /// Hashes of files that were read already.
 pub type Read = BTreeMap<PathBuf, blake3::Hash>;
 
-/// Bytes of the trainable slab as it is published, the frozen weights, and the hashes that identify the model. Every value is read once, so that
-/// damaged weights are named before anything starts. Unless the run `trains`, all weights are frozen, and their digest makes file hashes needless.
+/// Returns the size of a published version in bytes, the frozen weights and the model's hashes. Reads every value once
+/// to report damage early. Unless the run `trains`, all weights are frozen and their digest replaces the file hashes.
 pub(super) fn weights(
     config: &RunConfig,
     checkpoint: &Checkpoint,

@@ -1,4 +1,4 @@
-//! What must be the same when a run goes on: settings that determine the result, and the contents of model and data.
+//! Checks that a resumed run has the same model, data and result-affecting settings.
 
 use crate::prepare::error::PrepareError;
 use crate::prepare::fit::{fit, fit_positions};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
-/// What the ledger says the run began with.
+/// A run's initial settings and hashes, from its ledger.
 #[derive(Debug, Clone)]
 pub struct Stored {
     pub run_id: String,
@@ -39,7 +39,7 @@ impl Stored {
 pub(super) fn stored_as(sample_only: bool, dir: &Path) -> Result<Stored, PrepareError> {
     let mut stored = stored(dir)?;
     if sample_only {
-        // Runs that were started with an idle learner lack the mark.
+        // Runs that were started with an idle learner lack this key.
         stored.meta.insert(SAMPLE_ONLY.into(), true.to_string());
     } else if stored.is_sample_only() {
         let dir = dir.display();
@@ -48,7 +48,7 @@ pub(super) fn stored_as(sample_only: bool, dir: &Path) -> Result<Stored, Prepare
     Ok(stored)
 }
 
-/// Reads it.
+/// Reads a run's initial settings and hashes from its ledger.
 pub fn stored(dir: &Path) -> Result<Stored, PrepareError> {
     let path = dir.join(LEDGER);
     if !path.is_file() {
@@ -70,14 +70,14 @@ pub fn stored(dir: &Path) -> Result<Stored, PrepareError> {
     Ok(Stored { run_id, config, steps: steps.len() as u64, path: dir.to_path_buf(), meta })
 }
 
-/// Finds a ledger that is older than the rest of its directory, as one is that was copied without its write-ahead log; what is to be said of it.
+/// Returns a warning if the ledger is older than the rest of its directory, e.g. if copied without its write-ahead log.
 ///
 /// # Errors
-/// There are checkpoints of later steps, which going on would remove.
+/// There are checkpoints of later steps, which resuming would delete.
 pub fn behind(stored: &Stored) -> Result<Option<String>, PrepareError> {
     let (dir, steps) = (&stored.path, stored.steps);
     let names = std::fs::read_dir(dir.join("checkpoints")).into_iter().flatten().flatten();
-    // That of the open step is written before its commit.
+    // The open step's checkpoint is written before the step commits.
     let is_later = |name: &String| name.strip_prefix("step-").and_then(|n| n.parse().ok()) > Some(steps + 1);
     let mut later: Vec<String> =
         names.filter_map(|entry| entry.file_name().into_string().ok()).filter(is_later).collect();
@@ -93,12 +93,12 @@ pub fn behind(stored: &Stored) -> Result<Option<String>, PrepareError> {
     Ok((shown > steps).then(|| format!("{older}, metrics.jsonl at step {shown}; the steps between are done again")))
 }
 
-/// Writes the run's configuration anew from the ledger, which has it too.
+/// Rewrites the configuration file from the ledger's copy.
 pub(crate) fn restore_configuration(dir: &Path) -> Result<(), PrepareError> {
     Ok(replace(dir, CONFIG, &stored(dir)?.config)?)
 }
 
-/// The configuration to go on with: as given, or fitted to the run's data as it was when the run began. Fails with the keys that differ and matter.
+/// The configuration to resume with: as given, or fitted to the data as at the start. Fails with the relevant keys that differ.
 pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<RunConfig, PrepareError> {
     let mut then = config::from_toml(&stored.config, "the ledger")?;
     // A run that began before labels could be lists keeps its records.
@@ -116,7 +116,7 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
         return Ok(now);
     }
     let questions = stored.meta.get("train_rows").and_then(|n| n.parse().ok()).unwrap_or(0);
-    // Runs from before limits were fitted to the model's positions name none.
+    // Older runs did not store the model's context length.
     let positions = stored.meta.get("positions").and_then(|n| n.parse().ok()).unwrap_or(usize::MAX);
     let now = fit(fit_positions(now, positions).0, questions).0;
     if digest == config::digest(&now) {
@@ -235,7 +235,7 @@ mod tests {
         let (moments, there) = (seen.clone(), dir.clone());
         let look = move || moments.lock().unwrap().push(std::fs::read_to_string(there.join(CONFIG)).ok());
         watch(look, || restore_configuration(&dir)).unwrap();
-        // Under another name until it is durable.
+        // The file has a temporary name until it is durable.
         assert_eq!(*seen.lock().unwrap(), [None, Some("[run]\n".to_owned())]);
     }
 
@@ -270,7 +270,7 @@ mod tests {
         let fitted = fit(fit_positions(asked.clone(), 1024).0, 30).0;
         assert_eq!(same_configuration(&stored(&fitted), asked.clone()).unwrap(), fitted);
         assert_eq!(same_configuration(&stored(&fitted), fitted.clone()).unwrap(), fitted);
-        // A run of the time when a step could ask a question more than once goes on doing so.
+        // An older run that repeats questions within a step keeps doing so.
         let mut older = asked.clone();
         (older.run.steps, older.run.epochs) = (7, 0.0);
         assert_eq!(same_configuration(&stored(&older), older.clone()).unwrap(), older);

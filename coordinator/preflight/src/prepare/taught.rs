@@ -1,4 +1,4 @@
-//! `teacher.run`: what the teacher of another run answered stands in this one from its beginning. So a model of another seed, size or family teaches.
+//! `teacher.run`: imports another run's teacher answers, so that a model of another seed, size or family can teach.
 
 use super::error::PrepareError;
 use quorum_core::Task;
@@ -14,7 +14,7 @@ use quorum_store::rundir::{LEDGER, RunDir};
 use std::collections::HashMap;
 use std::path::Path;
 
-/// The first rows of a run's ledger with these answers, and what to say of them. Questions that it did not answer are asked as ever.
+/// Returns ledger writes for the imported answers, and a note. Questions without an answer are sampled as usual.
 ///
 /// # Errors
 /// There is no such run, or none of its answers can be used.
@@ -38,7 +38,7 @@ pub(super) fn taken_over(material: &Material) -> Result<(Vec<Write>, Option<Stri
     }
     let then = history.meta.get("config").and_then(|text| config::from_toml(text, "its ledger").ok());
     match (then.is_some_and(|then| then.teacher.has_voters()), config.teacher.has_voters()) {
-        // Their ballots are taken over when each voter's turn comes.
+        // Ballots are imported later, when each voter runs.
         (true, true) => return Ok((Vec::new(), None)),
         (false, false) => {}
         _ => {
@@ -92,7 +92,7 @@ fn is_scored_alike(material: &Material, row: u64, scores: &Scores) -> bool {
     material.config.teacher.scores && known && scores.answers.len() == lists.len().min(KEPT)
 }
 
-/// What the teacher of a run said last, by row.
+/// A run's newest teacher answer for each row.
 fn newest(history: &History) -> serde_json::Result<HashMap<u64, Lesson>> {
     let taught = history.evals.iter().filter(|e| Purpose::named(&e.purpose) == Some(Purpose::Teach));
     let mut rows: Vec<_> = taught.collect();
@@ -100,7 +100,7 @@ fn newest(history: &History) -> serde_json::Result<HashMap<u64, Lesson>> {
     rows.into_iter().map(|e| Ok((e.row, serde_json::from_str(&e.outcome)?))).collect()
 }
 
-/// The same answers under this run's rules, and in its tokens. None if a response is wanted and there is none.
+/// Converts a teacher answer to this run's vote rules and tokenizer. `None` if a response is needed but missing.
 fn own(material: &Material, row: u64, lesson: &Lesson) -> Option<Lesson> {
     let config = &material.config;
     let grader = material.grader(material.training_record(row));

@@ -1,4 +1,4 @@
-//! What a model that sees images as tiles costs on the user's data: a note, and deadlines that leave time for its vision tower.
+//! Accounts for image tiling: warns of its cost, and extends deadlines to leave time for the vision tower.
 
 use super::unusual::some;
 use quorum_core::config::RunConfig;
@@ -9,7 +9,7 @@ use quorum_model::Processor;
 const SAMPLE: usize = 64;
 /// Seconds that one pass of the tower may take, several times what a slow core needs.
 const SLOWEST_PASS: f64 = 20.0;
-/// What the learner computes of an image, in such passes: old and reference log-probs, forward and backward.
+/// The learner's cost per image, in tower passes: old and reference log-probs, forward and backward.
 const LEARNER_PASSES: f64 = 5.0;
 
 /// Lengthens the deadlines that are not set, which otherwise count generated tokens alone. Returns the note, if images are split.

@@ -1,5 +1,4 @@
-//! What is unusual about a configuration for its model and data: nothing that stops a run, but settings that are most likely not meant. Each line
-//! names the key to change.
+//! Warns of valid settings that are probably unintended for the model and data. Each warning names the key to change.
 
 mod origin;
 mod pictures;
@@ -17,10 +16,10 @@ use std::path::Path;
 const SAMPLE: usize = 64;
 /// Tokens below which reasoning step by step is cut off.
 const REASONING: u32 = 256;
-/// Limits of so many times the data's own responses are worth a word.
+/// Warn if the response limit exceeds the length of the data's responses by this factor.
 const GENEROUS: usize = 8;
 
-/// What is known of a run's model and data.
+/// The model and data that the checks inspect.
 #[derive(Clone, Copy)]
 pub struct Known<'a> {
     /// Parameters of the whole model.
@@ -30,7 +29,7 @@ pub struct Known<'a> {
     pub test: Option<&'a Dataset>,
 }
 
-/// One line for each thing that is unusual.
+/// Returns one warning per unusual setting.
 pub fn unusual(c: &RunConfig, known: &Known<'_>) -> Vec<String> {
     let mut found = Vec::new();
     if !c.objective.kind.needs_responses() {
@@ -51,12 +50,12 @@ pub fn unusual(c: &RunConfig, known: &Known<'_>) -> Vec<String> {
     found
 }
 
-/// A preset beside another model than its own.
+/// Warns if a preset is used with a different model or data set.
 pub fn misplaced(preset: &str, c: &RunConfig) -> Option<String> {
     let own = config::load(None, &[format!("preset={preset}")]).ok()?;
     let beside = |path| Path::new(path).parent().unwrap_or(Path::new(""));
     let model = Path::new(&c.model.path).ends_with(&own.model.path);
-    // Other files of its data are its own, too.
+    // Other files in the preset's data directory count as its data.
     let data = beside(&c.data.train).ends_with(beside(&own.data.train));
     let foreign = if model { (!data).then_some(&c.data.train) } else { Some(&c.model.path) };
     foreign.map(|now| {
@@ -68,13 +67,13 @@ pub fn misplaced(preset: &str, c: &RunConfig) -> Option<String> {
     })
 }
 
-/// Settings that do nothing as the others are.
+/// Warns of settings that have no effect given the others.
 pub fn without_effect(c: &RunConfig) -> Vec<String> {
     let found = unpaid_program(c).into_iter().chain(idle(c)).chain(unread(c)).chain(undistilled(c));
     found.chain(uncorrected(c)).chain(ungated(c)).collect()
 }
 
-/// Settings of gates and rewards that no group meets.
+/// Gate and reward settings that never apply.
 fn ungated(c: &RunConfig) -> Option<String> {
     let (vote, usual, reward) = (&c.vote, RunConfig::default().vote, c.rollout.reward);
     let margins = (vote.margin_share, vote.margin_lead) != (usual.margin_share, usual.margin_lead);
@@ -107,13 +106,13 @@ fn never_clear(c: &RunConfig) -> Option<String> {
     })
 }
 
-/// Blind votes on text.
+/// Blind votes on data without images.
 fn nothing_to_blank(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     (c.rollout.blind_share > 0.0 && known.train.records().iter().all(|r| r.images.is_empty()))
         .then(|| "rollout.blind_share and objective.blind_weight have no effect: no question has an image".into())
 }
 
-/// Samples of older weights that count like any others.
+/// Off-policy samples without importance correction.
 fn uncorrected(c: &RunConfig) -> Option<String> {
     let (lag, kind) = (c.rollout.max_lag, c.objective.kind);
     let weighs = c.objective.correction != Correction::None && kind != ObjectiveKind::Dpo;
@@ -124,7 +123,7 @@ fn uncorrected(c: &RunConfig) -> Option<String> {
     })
 }
 
-/// What training and test data say of themselves, each line with its key; what holds for both is said once.
+/// The notes of the training and test data, each prefixed with its key. A note shared by both appears once.
 pub fn of_data(train: Option<&Dataset>, test: Option<&Dataset>) -> Vec<String> {
     let skipped = |data: &Dataset| {
         let rows = quorum_core::words::count(data.set_aside_count(), "row");
@@ -137,7 +136,7 @@ pub fn of_data(train: Option<&Dataset>, test: Option<&Dataset>) -> Vec<String> {
     train.iter().map(|note| format!("data.train: {note}")).chain(own).collect()
 }
 
-/// A program that was meant to pay and is not asked.
+/// A reward command that is set but unused.
 fn unpaid_program(c: &RunConfig) -> Option<String> {
     let (reward, command) = (c.rollout.reward, &c.rollout.reward_command);
     (reward != RewardSource::Command && !command.trim().is_empty()).then(|| {
@@ -170,7 +169,7 @@ fn idle(c: &RunConfig) -> Option<String> {
     })
 }
 
-/// Other words for questions that no view reads.
+/// Paraphrases that no augmentation uses.
 fn unread(c: &RunConfig) -> Option<String> {
     let views = c.view.count.max(if c.teacher.votes() { c.teacher.views } else { 1 });
     (!c.data.paraphrases.is_empty() && views == 1).then(|| {
@@ -178,7 +177,7 @@ fn unread(c: &RunConfig) -> Option<String> {
     })
 }
 
-/// Settings of distillation in a run without, and of the reference policy in one with it.
+/// Settings that only apply to another objective, such as `objective.beta` with distillation.
 fn undistilled(c: &RunConfig) -> Option<String> {
     let (o, usual) = (&c.objective, RunConfig::default().objective);
     if o.distils() {
@@ -199,7 +198,7 @@ fn undistilled(c: &RunConfig) -> Option<String> {
     Some(format!("objective.{key} has no effect: it is for objective.kind = \"{kind}\""))
 }
 
-/// A teacher that sees no more than the policy that it teaches.
+/// Distillation in which the teacher sees the same input as the policy.
 fn blind_teacher(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     let images = some(known.train, SAMPLE).any(|r| !r.images.is_empty());
     (c.objective.distils() && !images && c.data.paraphrases.is_empty()).then(|| {
@@ -207,7 +206,7 @@ fn blind_teacher(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     })
 }
 
-/// A policy that learns from clearer images than its teacher answers from.
+/// Self-training on original images while the teacher sees augmented ones.
 fn seen_clearly(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     let images = some(known.train, SAMPLE).any(|r| !r.images.is_empty());
     (c.imitates() && images && c.view.count == 1 && c.teacher.views > 1).then(|| {
@@ -223,7 +222,7 @@ pub(super) fn some(data: &Dataset, n: usize) -> impl Iterator<Item = &Record> {
     (0..take).filter_map(move |i| data.get(i * all / take))
 }
 
-/// Whether what the prompts ask for is what is read as an answer.
+/// Checks that the prompts request the answer format that is extracted.
 fn answer_form(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     let train = known.train;
     let asks = |text: &str| text.contains("\\boxed") || text.contains("<answer>");
@@ -250,7 +249,7 @@ fn answer_form(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     })
 }
 
-/// The limit of a response against the worked responses of the data, or against what the suffix asks for.
+/// Checks the response limit against the data's worked responses and the suffix's instructions.
 fn response_limit(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     let limit = c.rollout.max_new_tokens;
     let reasons = quorum_data::prompt("", &c.data.suffix).contains("step by step");
@@ -294,7 +293,7 @@ fn label_form(c: &RunConfig, test: &Dataset) -> Option<String> {
     ))
 }
 
-/// The learning rate against the size of what learns.
+/// Checks the learning rate against the model's size, or the usual range for adapters.
 fn learning_rate(c: &RunConfig, parameters: u64) -> Option<String> {
     let rate = c.optim.learning_rate;
     let size = quorum_store::record::words::millions(parameters);

@@ -1,18 +1,18 @@
-//! Whether the held-out questions are of the kind that is trained on, and held out at all.
+//! Checks that the test questions resemble the training questions without duplicating them.
 
 use super::some;
 use quorum_data::{Dataset, IMAGE_PLACEHOLDER, ImageBytes, Record};
 use std::collections::HashSet;
 
-/// Questions whose words are compared.
+/// Maximum number of questions whose words are compared.
 const QUESTIONS: usize = 2000;
-/// Share of the words of held-out questions that the training questions have at least, where both ask for the same kind of thing.
+/// Minimum fraction of test words that occur in the training questions if both sets have the same task.
 const SHARED: f64 = 0.5;
 
-/// Words from which on their share says something.
+/// Minimum number of test words for that fraction to be meaningful.
 const ENOUGH: usize = 50;
 
-/// Said where accuracy on `test` will not tell how well `train` was learned.
+/// Warns if accuracy on `test` would not measure learning on `train`.
 pub(super) fn differs(train: &Dataset, test: &Dataset) -> Option<String> {
     let known = seen_before(train, test);
     if known > 0 {
@@ -47,7 +47,7 @@ fn seen_before(train: &Dataset, test: &Dataset) -> usize {
     test.records().iter().filter(|r| asked.contains(&key(r))).count()
 }
 
-/// Words without case; numbers are none, and characters of scripts without blanks are words of their own.
+/// Splits text into lowercase words, ignoring numbers. In scripts without spaces, each character is a word.
 fn words(text: &str) -> impl Iterator<Item = String> {
     let (latin, wide): (String, String) = text.chars().partition(|c| *c < '\u{2e80}');
     let word = |w: &str| w.to_lowercase();

@@ -1,15 +1,15 @@
-//! Whether views turn images that must stay upright.
+//! Checks whether augmentations rotate images that must stay upright.
 
 use super::some;
 use quorum_core::config::RunConfig;
 use quorum_data::{Dataset, Limits, decode};
 
-/// Images decoded.
+/// Number of images to decode.
 const IMAGES: usize = 16;
-/// Grey levels that count as one.
+/// Grey levels per histogram bin.
 const STEP: u8 = 8;
 
-/// Said where views rotate what looks like text or diagrams.
+/// Warns if augmentations rotate images that look like text or diagrams.
 pub(super) fn turned(c: &RunConfig, train: &Dataset) -> Option<String> {
     let view = &c.view;
     if view.count < 2 || view.rotate <= 0.0 {
@@ -28,7 +28,7 @@ pub(super) fn turned(c: &RunConfig, train: &Dataset) -> Option<String> {
     })
 }
 
-/// Whether one level fills half of an image, as paper does behind text; in photographs none does. `rgb`: three bytes a pixel.
+/// Whether one grey level covers over half the image, as with paper but not photographs. `rgb` has three bytes per pixel.
 fn drawn(rgb: &[u8]) -> bool {
     let mut levels = [0_usize; 256 / STEP as usize];
     let grey = |p: &[u8]| (u32::from(p[0]) + 2 * u32::from(p[1]) + u32::from(p[2])) / 4;

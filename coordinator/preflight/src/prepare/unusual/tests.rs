@@ -1,4 +1,4 @@
-//! Each rule on data of its own: when it speaks, which key it names, and when it is silent.
+//! Tests when each warning fires and which key it names.
 
 use super::*;
 use quorum_core::config::ObjectiveKind;
