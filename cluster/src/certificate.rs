@@ -1,4 +1,4 @@
-//! What the certificate of a caller says of it, once TLS has found it genuine: its roles, and whether its key was revoked.
+//! Authorization by client certificate, after TLS has verified it: the caller's roles, and whether its key is revoked.
 
 use crate::listen::Guest;
 use crate::member::ClientError;
@@ -13,12 +13,12 @@ use tokio_rustls::rustls::server::ParsedCertificate;
 use tonic::Extensions;
 use tonic::transport::server::TlsConnectInfo;
 
-/// DNS names that give a certificate a role. Any authority can sign names, so roles need none of Quorum's own.
+/// DNS names that give a certificate a role. Any CA can sign DNS names, so roles need no Quorum-specific CA.
 pub const WORKER_NAME: &str = "quorum-worker";
 pub const LEARNER_NAME: &str = "quorum-learner";
 pub const VIEWER_NAME: &str = "quorum-viewer";
 
-/// What a caller may do besides looking at the run; a viewer has neither.
+/// What a caller may do besides viewing the run. A viewer has neither role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Roles {
     pub worker: bool,
@@ -29,12 +29,12 @@ impl Roles {
     const ALL: Self = Self { worker: true, learner: true };
     const VIEWER: Self = Self { worker: false, learner: false };
 
-    /// Whether it may join, and fetch weights and images.
+    /// Whether the caller may join the run and fetch weights and images.
     pub fn take_part(self) -> bool {
         self.worker || self.learner
     }
 
-    /// In a word.
+    /// Returns a one-word name for this set of roles.
     pub fn name(self) -> &'static str {
         match (self.worker, self.learner) {
             (true, true) => "member",
@@ -45,17 +45,17 @@ impl Roles {
     }
 }
 
-/// Who holds a certificate.
+/// The holder of a client certificate.
 #[derive(Debug, Clone, Copy)]
 pub struct Holder {
-    /// All, where certificates are not asked for, or this one names none.
+    /// All roles if client certificates are not required, or if this certificate names no role.
     pub roles: Roles,
-    /// Hash of its public key. Not of the certificate: its holder can turn an ECDSA signature into another valid one.
+    /// Hash of the public key, not of the certificate, whose holder could turn its ECDSA signature into another valid one.
     pub key: Option<blake3::Hash>,
 }
 
 impl Holder {
-    /// The one who made a call.
+    /// Identifies the caller from a request's extensions.
     pub fn of(call: &Extensions) -> Self {
         let chain = call.get::<TlsConnectInfo<Guest>>().and_then(TlsConnectInfo::peer_certs);
         match chain.as_deref().and_then(|chain| chain.first()) {
@@ -73,7 +73,7 @@ impl Holder {
     }
 }
 
-/// Keys that are refused: those of the certificates in a file, to which more may be added at any time.
+/// Revoked keys: those of the certificates in a watched file, which may be appended to at any time.
 #[derive(Clone)]
 pub struct Revoked(Receiver<HashSet<blake3::Hash>>);
 
@@ -81,25 +81,25 @@ impl Revoked {
     /// Reads `cluster.tls_revoked`; the file may be empty.
     ///
     /// # Errors
-    /// It cannot be read, or holds something else than certificates.
+    /// The file cannot be read, or contains something other than certificates.
     pub fn read(path: &Path) -> Result<Self, ClientError> {
         watch("cluster.tls_revoked", path, revoke).map(Self)
     }
 
-    /// Whether the holder's key is among them.
+    /// Whether the holder's key is revoked.
     pub fn contains(&self, holder: &Holder) -> bool {
         holder.key.is_some_and(|key| self.0.borrow().contains(&key))
     }
 }
 
-/// Only ever adds: a file that is being written, or has a stray line, lets nobody in.
+/// Only adds keys, so a half-written or malformed file never readmits a revoked caller.
 fn revoke(keys: &mut HashSet<blake3::Hash>, text: &str) -> Result<(), &'static str> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     let mut sound = true;
     for block in text.split_inclusive("-----END CERTIFICATE-----") {
         let (before, pem) = block.split_at(block.rfind(BEGIN).unwrap_or(block.len()));
         let key = CertificateDer::from_pem_slice(pem.as_bytes()).ok().and_then(|c| Holder::named_in(&c)?.key);
-        // A key, a fingerprint or a CRL in this file revokes nobody, and must not do so in silence.
+        // A key, fingerprint or CRL in this file revokes nothing, so report it instead of ignoring it.
         sound &= lines(before).next().is_none() && (key.is_some() || pem.is_empty());
         keys.extend(key);
     }

@@ -1,20 +1,20 @@
-//! Disks without room.
+//! Free disk space and disk-full errors.
 
 use std::io::{Error, ErrorKind};
 use std::path::Path;
 
-/// Whether something could not be written because the disk, or what its owner may use of it, is full.
+/// Whether a write failed because the disk is full or the user's quota is exceeded.
 pub fn is_full(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
-/// Free bytes for this user where `path` will be; none if that cannot be told.
+/// Returns the bytes available to this user at `path`, which need not exist yet. `None` if unknown.
 pub fn free(path: &Path) -> Option<u64> {
     let path = std::path::absolute(path).ok()?;
     let there = path.ancestors().find(|p| p.exists())?;
     let name = std::ffi::CString::new(there.as_os_str().as_encoded_bytes()).ok()?;
     let mut stat = std::mem::MaybeUninit::<libc::statvfs>::uninit();
-    // SAFETY: a valid C string and a buffer of the right type, read only when the call says it was filled.
+    // SAFETY: a valid C string and a buffer of the right type, which is read only if the call succeeds.
     let stat = unsafe {
         if libc::statvfs(name.as_ptr(), stat.as_mut_ptr()) != 0 {
             return None;

@@ -1,14 +1,14 @@
-//! Text from users, models and other processes, made fit to stand in logs, errors and on terminals.
+//! Sanitizes untrusted text from users, models and other processes for logs, errors and terminals.
 
 use std::fmt::Write as _;
 
-/// Longest name of a process, bytes.
+/// Maximum length of a process id, in bytes.
 pub const LONGEST_ID: usize = 128;
-/// Characters of a reason that are kept.
+/// Maximum length of a reason message, in characters.
 pub const REASON: usize = 500;
 
-/// `text` on one line: characters that control a terminal, break a line, turn the direction of writing or are not seen are escaped, and what is
-/// beyond `most` characters is cut off and counted.
+/// Returns `text` on one line, with control, line-break, bidi and invisible characters escaped. Anything past `most`
+/// characters is replaced by a count.
 pub fn printable(text: &str, most: usize) -> String {
     let mut chars = text.chars();
     let mut out = String::with_capacity(text.len().min(most));
@@ -23,8 +23,8 @@ pub fn printable(text: &str, most: usize) -> String {
     out
 }
 
-/// Whole output, as it goes to stdout or stderr. Unlike [`printable`], which is for one field, it keeps lines, tabs and the joiners that scripts
-/// and emoji need. The escapes are those of JSON, so JSON keeps its value.
+/// Sanitizes a whole output for stdout or stderr. Unlike [`printable`], which is for one field, it keeps newlines, tabs and
+/// the joiners that scripts and emoji need. It uses JSON escapes, so JSON output keeps its value.
 pub fn inert(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.replace("\r\n", "\n").chars() {
@@ -37,7 +37,7 @@ pub fn inert(text: &str) -> String {
     out
 }
 
-/// Control characters, and those of Unicode that only steer how others are shown.
+/// Whether `c` is a control character or an invisible Unicode formatting character.
 fn is_unseen(c: char) -> bool {
     c.is_control()
         || matches!(c,
@@ -45,12 +45,12 @@ fn is_unseen(c: char) -> bool {
             | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
 }
 
-/// Whether a process may be called so: 1 to 128 ASCII letters, digits and `. _ - : @`.
+/// Whether `id` is a valid process id: 1 to 128 ASCII letters, digits and `. _ - : @`.
 pub fn is_id(id: &str) -> bool {
     (1..=LONGEST_ID).contains(&id.len()) && id.chars().all(of_id)
 }
 
-/// `name`, such as that of a host, as a part of a process's name.
+/// Converts `name`, such as a host name, into a valid part of a process id.
 pub fn to_id(name: &str) -> String {
     name.trim().chars().take(LONGEST_ID / 2).map(|c| if of_id(c) { c } else { '-' }).collect()
 }

@@ -1,9 +1,9 @@
-//! Which names a page without a token answers to. A foreign site whose name is made to point at this machine (DNS rebinding) reaches the port, but its
-//! name stands in the request; addresses and `localhost` cannot be made to point elsewhere.
+//! `Host` header check for pages without a token. With DNS rebinding, an external site can reach the port, but the request
+//! still carries that site's name. IP addresses and `localhost` cannot be rebound.
 
 use std::net::IpAddr;
 
-/// Whether `host`, with or without a port, is an address, `localhost` or `x.localhost`.
+/// Whether `host`, with or without a port, is an IP address, `localhost` or `x.localhost`.
 pub fn is_local(host: &str) -> bool {
     let name = match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or_default(),
@@ -13,7 +13,7 @@ pub fn is_local(host: &str) -> bool {
     name.parse::<IpAddr>().is_ok() || name == "localhost" || name.ends_with(".localhost")
 }
 
-/// What another host is told, in words for people.
+/// Returns the human-readable response for a rejected host.
 pub fn refusal(host: &str) -> String {
     let host: String = host.chars().take(100).collect();
     format!(

@@ -1,7 +1,7 @@
-//! What every process of a run shares: joining the coordinator and staying in touch, fetching weights, listening, logging. It knows no model and
-//! does no training.
+//! Code shared by every process of a run: joining the coordinator, heartbeats, weight transfer, listeners and logging.
+//! It has no model or training code.
 
-// They panic where nothing can be written; a process must outlive its readers.
+// The print macros panic if the write fails, and a process must survive a closed stdout or stderr.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod certificate;

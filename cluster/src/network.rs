@@ -1,4 +1,4 @@
-//! The network as a process sees it: TCP, unless a simulation has put its own in that place.
+//! The process's network: TCP, unless a simulation has replaced it.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,27 +15,27 @@ pub trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
 
-/// A socket that listens.
+/// A listening socket.
 #[tonic::async_trait]
 pub trait Socket: Send + Sync {
-    /// The next connection, and who made it.
+    /// Returns the next connection and its peer address.
     async fn accept(&self) -> io::Result<(Box<dyn Duplex>, SocketAddr)>;
 
-    /// Where it listens.
+    /// Returns the bound address.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
-/// What takes the place of TCP.
+/// A replacement for TCP.
 #[tonic::async_trait]
 pub trait Network: Send + Sync {
     /// Listens on `address`.
     async fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn Socket>>;
 
-    /// A channel that connects at its first call, and again whenever it must.
+    /// Returns a channel that connects on first use and reconnects as needed.
     fn channel(&self, endpoint: &Endpoint) -> Channel;
 }
 
-/// From now on the whole process uses `network`. The first one holds.
+/// Makes the whole process use `network`. Only the first call takes effect.
 pub fn simulate(network: impl Network + 'static) {
     let _ = SIMULATED.set(Box::new(network));
 }
@@ -43,7 +43,7 @@ pub fn simulate(network: impl Network + 'static) {
 /// Listens on `address`.
 ///
 /// # Errors
-/// It is in use, or not this machine's.
+/// The address is in use or does not belong to this machine.
 pub async fn bind(address: SocketAddr) -> io::Result<Box<dyn Socket>> {
     match SIMULATED.get() {
         Some(network) => network.bind(address).await,
@@ -55,10 +55,10 @@ pub(crate) fn channel(endpoint: &Endpoint) -> Channel {
     SIMULATED.get().map_or_else(|| endpoint.connect_lazy(), |network| network.channel(endpoint))
 }
 
-/// Does `work` on a thread that serves no calls. A simulation does it in place: another thread would race with it.
+/// Runs `work` on a blocking thread. In a simulation it runs inline, because another thread would race with the simulation.
 ///
 /// # Errors
-/// It panicked.
+/// `work` panicked.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
     if SIMULATED.get().is_some() { Ok(work()) } else { tokio::task::spawn_blocking(work).await }
 }
@@ -67,7 +67,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 impl Socket for TcpListener {
     async fn accept(&self) -> io::Result<(Box<dyn Duplex>, SocketAddr)> {
         let (stream, peer) = Self::accept(self).await?;
-        // Small answers must not wait for more; without it they are only slower.
+        // Send small replies without delay. A failure here only costs latency.
         let _ = stream.set_nodelay(true);
         Ok((Box::new(stream), peer))
     }

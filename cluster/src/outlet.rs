@@ -1,5 +1,5 @@
-//! Where the lines of a process go: a thread of its own writes them. A reader that does not read, or a terminal that was stopped with Ctrl-S, holds
-//! nobody up, and one that is gone, or a full disk, ends nothing.
+//! Non-blocking line output, written by a dedicated thread. A stalled reader or a terminal stopped with Ctrl-S never blocks
+//! the process, and a closed pipe or full disk never ends it.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,33 +7,33 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Lines that wait to be written; more are dropped.
+/// Maximum queued lines; further ones are dropped.
 const QUEUE: usize = 4096;
-/// Time for the last lines to be read when a process ends.
+/// How long to wait for the last lines to be written at exit.
 const LAST: Duration = Duration::from_secs(2);
-/// Takes the line away that the cursor stands on.
+/// Erases the terminal line under the cursor.
 const ERASE: &str = "\r\x1b[2K";
 
 enum Order {
     Write(Vec<u8>),
-    /// There is a new line for the foot.
+    /// The footer line has changed.
     Foot,
-    /// Answered once everything before it is written.
+    /// Acknowledged once everything queued before it is written.
     Flush(SyncSender<()>),
 }
 
-/// What is not written yet beside the orders.
+/// Pending state outside the queue: the count of dropped lines and the newest footer.
 #[derive(Default)]
 struct Left {
     lost: AtomicU64,
     foot: Mutex<Option<String>>,
 }
 
-/// One output. Nothing that happens to it is an error.
+/// An output stream that ignores all write errors.
 pub struct Outlet(SyncSender<Order>, Arc<Left>);
 
 impl Outlet {
-    /// `notice` says in a line how many were dropped because nobody read.
+    /// `notice` formats the line that reports how many lines were dropped because the reader stalled.
     pub fn new(to: impl Write + Send + 'static, notice: fn(u64) -> String) -> Self {
         let (send, orders) = sync_channel(QUEUE);
         let left = Arc::<Left>::default();
@@ -44,7 +44,7 @@ impl Outlet {
         Self(send, left)
     }
 
-    /// A line as it stands, in one write: lines of several processes do not mix.
+    /// Writes a line verbatim in a single write, so that lines from several processes do not interleave.
     pub fn line(&self, text: &str) {
         self.put(format!("{text}\n").into_bytes());
     }
@@ -55,26 +55,26 @@ impl Outlet {
         }
     }
 
-    /// The line that stays below all others, on a terminal; empty = none. Only the newest is drawn.
+    /// Sets the footer, which stays below all other lines on a terminal; empty = none. Only the newest is drawn.
     pub fn foot(&self, text: &str) {
         let before = self.1.foot.lock().unwrap_or_else(PoisonError::into_inner).replace(text.to_owned());
         if before.is_none() {
-            // With a full queue it is drawn after what waits there.
+            // If the queue is full, the footer is drawn with the next queued write.
             let _ = self.0.try_send(Order::Foot);
         }
     }
 
-    /// Waits until all lines are written, for a moment; for the end of a process.
+    /// Waits briefly for all queued lines to be written. Called before the process exits.
     pub fn flush(&self) {
         let (done, written) = sync_channel(1);
-        // With a full queue nobody reads.
+        // A full queue means that the reader has stalled, so do not wait.
         if self.0.try_send(Order::Flush(done)).is_ok() {
             let _ = written.recv_timeout(LAST);
         }
     }
 }
 
-/// For `tracing-subscriber`, which hands over whole lines, and panics where neither a line nor its complaint about it can be written.
+/// For `tracing-subscriber`, which writes whole lines and panics if it can write neither a line nor the resulting error.
 impl Write for &Outlet {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.put(bytes.to_vec());
@@ -86,14 +86,14 @@ impl Write for &Outlet {
     }
 }
 
-/// What is written to, and the line at its foot as it stands there.
+/// The destination and the footer currently shown on it.
 struct Sheet<W> {
     to: W,
     foot: String,
 }
 
 impl<W: Write> Sheet<W> {
-    /// Lines, and the foot again below them, in one write.
+    /// Writes `lines` and redraws the footer below them, in one write.
     fn put(&mut self, lines: &[u8], foot: Option<String>) {
         let erase = if self.foot.is_empty() { "" } else { ERASE };
         self.foot = foot.unwrap_or_else(|| std::mem::take(&mut self.foot));
@@ -117,7 +117,7 @@ fn serve(orders: &Receiver<Order>, mut sheet: Sheet<impl Write>, left: &Left, no
             0 => {}
             n => sheet.put(format!("{}\n", notice(n)).as_bytes(), None),
         }
-        // An error means that it was not waited for any longer.
+        // An error means that `flush` has stopped waiting.
         done.map(|done| done.send(()));
     }
 }

@@ -1,4 +1,4 @@
-//! TLS for pages and services that listen: PEM files to a server configuration, and a listener whose handshakes cannot hold each other up.
+//! Server-side TLS: a configuration from PEM files, and a listener whose handshakes cannot block each other.
 
 use crate::listen::{Connection, Listener};
 use std::net::SocketAddr;
@@ -15,10 +15,10 @@ use tokio_rustls::server::TlsStream;
 /// Finished handshakes that wait to be served.
 const QUEUE: usize = 64;
 
-/// The DNS name in every certificate of a worker or learner that `coordinator certs` makes: who dials one by its address checks this name.
+/// The DNS name in every worker or learner certificate from `coordinator certs`. Clients that connect by IP address verify this name.
 pub const MEMBER_NAME: &str = "quorum-member";
 
-/// Whether a socket may listen on `address`: on loopback always, beyond it with TLS and a token, or if `insecure` says so.
+/// Whether a socket may listen on `address`: always on loopback, elsewhere only with TLS and a token, or with `insecure`.
 pub fn may_listen(address: SocketAddr, tls: bool, token: bool, insecure: bool) -> bool {
     address.ip().is_loopback() || (tls && token) || insecure
 }
@@ -28,7 +28,7 @@ fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-/// Has the whole process compute TLS with ring, whatever else its packages brought along; without a choice tonic's servers would end it. The first choice holds.
+/// Makes ring the process's TLS provider, whichever others are linked in. Without a default, tonic's servers would crash. The first choice wins.
 pub fn choose_provider() {
     let _ = provider().install_default();
 }
@@ -44,7 +44,7 @@ pub struct PemError {
 /// A server configuration from a certificate chain and its key, without client certificates.
 ///
 /// # Errors
-/// By file: it cannot be read, holds no certificate or key, or the two do not belong together.
+/// A file cannot be read or has no certificate or key, or the two do not match. The error names the file.
 pub fn server_config(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, PemError> {
     let named = |path: &Path, e: &dyn std::fmt::Display| PemError { path: path.into(), reason: e.to_string() };
     let chain: Vec<CertificateDer> =
@@ -62,7 +62,7 @@ pub fn server_config(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, PemEr
     Ok(Arc::new(config))
 }
 
-/// A listener that hands out connections whose handshake is done. Stops when dropped.
+/// A listener that yields connections after their TLS handshake. Stops when dropped.
 pub struct TlsListener {
     local: SocketAddr,
     ready: mpsc::Receiver<(TlsStream<Connection>, SocketAddr)>,
@@ -89,7 +89,7 @@ impl TlsListener {
         }
     }
 
-    /// Where it listens.
+    /// Returns the bound address.
     pub fn local_addr(&self) -> SocketAddr {
         self.local
     }
@@ -109,7 +109,7 @@ async fn accept(
     loop {
         let (connection, peer) = listener.accept().await;
         let (acceptor, done) = (acceptor.clone(), done.clone());
-        // A handshake that does not come to its end is ended by its connection.
+        // The connection's own timeout ends a stalled handshake.
         tokio::spawn(async move {
             match acceptor.accept(connection).await {
                 Ok(stream) => drop(done.send((stream, peer)).await),

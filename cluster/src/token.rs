@@ -6,19 +6,19 @@ use std::path::Path;
 use tokio::sync::watch::Receiver;
 use tonic::metadata::AsciiMetadataValue;
 
-/// Shortest token that is accepted, bytes.
+/// Minimum token length, in bytes.
 const SHORTEST: usize = 16;
 const UNFIT: &str = "a token needs at least 16 visible ASCII characters, on a line of its own that does not begin with #; make one with `coordinator certs DIR` or `openssl rand -hex 32`";
 
-/// The secrets of which every caller must show one, as headers; cheap to clone. Never printed.
+/// The accepted tokens, as header values. Every caller must present one. Cheap to clone, and never printed.
 #[derive(Clone)]
 pub struct Token(Receiver<Vec<AsciiMetadataValue>>);
 
 impl Token {
-    /// Reads a token file, a token a line: the first is sent, all are accepted.
+    /// Reads a file with one token per line. The first is sent, and all are accepted.
     ///
     /// # Errors
-    /// It cannot be read, or a line is too short to be a secret; the message names `what` and the file.
+    /// The file cannot be read, or a line is not a valid token. The message names `what` and the file.
     pub fn read(what: &'static str, path: &Path) -> Result<Self, ClientError> {
         watch(what, path, update).map(Self)
     }
@@ -28,14 +28,14 @@ impl Token {
         self.0.borrow().first().cloned()
     }
 
-    /// Whether an `authorization` header carries one. Compares hashes: takes as long wherever the first difference is, and tells nothing about lengths.
+    /// Whether an `authorization` header has an accepted token. Compares hashes, so timing reveals neither the first difference nor the length.
     pub fn matches(&self, header: Option<&[u8]>) -> bool {
         let Some(given) = header.map(blake3::hash) else { return false };
         self.0.borrow().iter().any(|accepted| blake3::hash(accepted.as_bytes()) == given)
     }
 }
 
-/// A file that is half written shuts nobody out.
+/// Keeps the old tokens if the file is invalid, so a half-written file locks no one out.
 fn update(headers: &mut Vec<AsciiMetadataValue>, text: &str) -> Result<(), &'static str> {
     let header = |token: &str| {
         let fit = token.len() >= SHORTEST && token.bytes().all(|b| b.is_ascii_graphic());

@@ -1,4 +1,4 @@
-//! Ends a process whose owner task stands still, and says where each thread stood: no deadline passes while the one who looks at them hangs.
+//! Dumps all thread stacks and exits if the process's owner task stalls. That task checks the deadlines, so none fires while it hangs.
 
 use crate::{logging, os};
 use std::backtrace::Backtrace;
@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-/// Between two looks. Looks are counted, not seconds: a process that was stopped as a whole has not stalled.
+/// Interval between checks. Checks are counted instead of wall time, so a suspended process does not count as stalled.
 const LOOK: Duration = Duration::from_millis(250);
-/// Time for all threads to say where they are.
+/// How long threads get to capture their stacks.
 const ANSWER: Duration = Duration::from_secs(1);
-/// After so many seconds the kernel ends a process that hangs even while it says why.
+/// Seconds after which the kernel kills a process that also hangs while dumping its stacks.
 const LAST_WORDS: u32 = 30;
 
 /// Stacks by thread id.
@@ -23,10 +23,10 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Once `ticks` has not risen for `seconds`: logs all stacks, then `error`, and exits with status 1.
+    /// Starts the watchdog. If `ticks` does not advance for `seconds`, it logs all stacks and `error`, and exits with status 1.
     ///
     /// # Errors
-    /// The operating system gives no thread.
+    /// The thread cannot be spawned.
     pub fn start(ticks: Arc<AtomicU64>, seconds: f64, error: String) -> std::io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
         let watch = move || {
@@ -51,7 +51,7 @@ fn end(error: &str) -> ! {
         logging::tell(&format!("thread {}:\n{}", threads.join(", "), stack.trim_end()));
     }
     logging::fail(error);
-    // SAFETY: takes no pointers. Unlike `exit` it runs nothing that could wait for the thread that hangs.
+    // SAFETY: takes no pointers. Unlike `exit`, it runs no handlers that could wait for the hung thread.
     unsafe { libc::_exit(1) }
 }
 

@@ -1,4 +1,4 @@
-//! A small file that may change while the process runs. A thread of its own reads it: no call waits for a file system.
+//! A small file that may change while the process runs. A dedicated thread polls it, so requests never wait for the file system.
 
 use crate::member::ClientError;
 use std::path::Path;
@@ -7,13 +7,13 @@ use tokio::sync::watch;
 
 const EVERY: Duration = Duration::from_millis(500);
 
-/// Brings the content up to a file's text, as far as that can be used; the error says what is wrong with it.
+/// Applies the usable part of a file's text to the content. The error describes what is wrong with the text.
 type Update<T> = fn(&mut T, &str) -> Result<(), &'static str>;
 
-/// The content of a file, for as long as anybody holds the receiver; `what` names the file in messages.
+/// Reads a file and keeps its content up to date while a receiver exists. `what` names the file in messages.
 ///
 /// # Errors
-/// Anything is wrong with the file now. What is wrong later is logged.
+/// The file is unreadable or invalid at the first read. Later errors are only logged.
 pub(crate) fn watch<T: Default + Send + Sync + 'static>(
     what: &'static str,
     path: &Path,
@@ -41,7 +41,7 @@ pub(crate) fn watch<T: Default + Send + Sync + 'static>(
             last = now;
         }
     };
-    // A pipe, as of `<(command)`, can be read only once.
+    // A pipe, such as `<(command)`, can be read only once.
     if path.is_file() {
         std::thread::Builder::new().name("watched file".into()).spawn(follow).map_err(|e| wrong(e.to_string()))?;
     }
@@ -52,7 +52,7 @@ fn read(path: &Path) -> Result<String, String> {
     std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into()).map_err(|e| e.to_string())
 }
 
-/// The lines that say something: neither empty nor comments.
+/// Returns the lines that are neither empty nor comments.
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
 }

@@ -1,4 +1,4 @@
-//! One connection, which ends by itself when its caller asks for nothing, or is not heard of any more.
+//! A connection that closes itself if the caller sends no request or goes idle.
 
 use super::Listener;
 use super::permits::{Guest, Permit};
@@ -13,12 +13,12 @@ use tokio::time::{Instant, Sleep, sleep};
 use tokio_stream::Stream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// How long a caller may hold a connection for nothing.
+/// How long a caller may hold an unused connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Patience {
-    /// From the connection to its first request that may be served, TLS handshake and headers included.
+    /// From accept to the first authorized request, including the TLS handshake and headers.
     pub greeting: Duration,
-    /// Without a byte either way. gRPC sends pings far more often, and event streams signs of life.
+    /// With no traffic in either direction. gRPC pings and event-stream keepalives are far more frequent.
     pub idle: Duration,
 }
 
@@ -26,15 +26,15 @@ impl Patience {
     pub(super) const USUAL: Self = Self { greeting: Duration::from_secs(10), idle: Duration::from_secs(75) };
 }
 
-/// A stream of bytes with a caller at its end.
+/// An accepted connection.
 pub struct Connection {
     stream: Box<dyn Duplex>,
     permit: Permit,
-    /// Whether the caller has asked for nothing yet.
+    /// Whether the caller has yet to make an authorized request.
     stranger: bool,
     over: bool,
     idle: Duration,
-    /// Bytes went through.
+    /// Time of the last read or write.
     active: Instant,
     alarm: Pin<Box<Sleep>>,
 }
@@ -45,12 +45,12 @@ impl Connection {
         Self { stream, permit, stranger: true, over: false, idle: patience.idle, active: Instant::now(), alarm }
     }
 
-    /// Who is at its other end.
+    /// Returns the caller.
     pub fn guest(&self) -> Guest {
         self.permit.guest.clone()
     }
 
-    /// While nothing can be read or written: whether it has to end.
+    /// Whether the connection must be closed. Called when a read or write is pending.
     fn is_over(&mut self, context: &mut Context<'_>) -> bool {
         if self.stranger && !self.over {
             match Pin::new(&mut self.permit.word).poll(context) {
@@ -124,7 +124,7 @@ impl Connected for Connection {
     }
 }
 
-/// For interceptors, once a call may be served: its caller keeps the connection, and the call has its address as tonic's own listener gives it.
+/// Called by interceptors once a call is authorized. Lets the caller keep its connection, and attaches the peer address as tonic's listener does.
 pub fn welcome(call: &mut tonic::Request<()>) {
     if let Some(guest) = call.extensions().get::<Guest>().cloned() {
         guest.welcome();
@@ -134,7 +134,7 @@ pub fn welcome(call: &mut tonic::Request<()>) {
 
 type Next = Pin<Box<dyn Future<Output = (Listener, Connection)> + Send>>;
 
-/// The connections of a listener as tonic takes them; never ends.
+/// A listener's connections as an endless stream for tonic.
 pub struct Incoming(Next);
 
 impl Incoming {

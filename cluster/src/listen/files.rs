@@ -1,24 +1,24 @@
-//! File descriptors: the limit of the process, and how many of them may be connections.
+//! The process's file descriptor limit, and how much of it connections may use.
 
 use super::Purpose;
 
-/// More are never used, and some programs that a process starts close every number up to the limit.
+/// Quorum never needs more, and some child programs close every descriptor number up to the limit.
 const ENOUGH: libc::rlim_t = 65_536;
 /// Some versions of macOS refuse more than this, even though the hard limit is higher.
 const OPEN_MAX: libc::rlim_t = 10_240;
-/// Descriptors that are shared out among connections, at most: a silent one costs memory, too.
+/// Maximum descriptors for connections. Even an idle connection costs memory.
 const SHARED: usize = 16_384;
-/// Kept for files, the ledger, children and connections to others: a quarter, at most this many.
+/// A quarter of the descriptors, up to this many, is reserved for files, the ledger, child processes and outgoing connections.
 const KEPT: usize = 1024;
 
-/// The limit of open files of this process: what holds, and how far it can be raised.
+/// Returns the process's soft and hard limits on open files.
 fn limit() -> Option<libc::rlimit> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the pointer is valid for the call.
     (unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) } == 0).then_some(limit)
 }
 
-/// Raises the limit of open files as far as the system allows; 1,024 is the usual default, and a connection is a descriptor.
+/// Raises the open file limit as far as the system allows. The usual default is 1,024, and each connection takes a descriptor.
 pub fn raise_file_limit() {
     let Some(limit) = limit() else { return };
     for rlim_cur in [OPEN_MAX, ENOUGH].map(|wanted| wanted.min(limit.rlim_max)) {
@@ -29,7 +29,7 @@ pub fn raise_file_limit() {
     }
 }
 
-/// Connections that a listener may have.
+/// Returns the maximum number of connections for a listener of this kind.
 pub(super) fn permits(purpose: Purpose) -> usize {
     let files = limit().and_then(|l| usize::try_from(l.rlim_cur).ok()).unwrap_or(SHARED);
     share(files, purpose)

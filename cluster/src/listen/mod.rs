@@ -1,4 +1,4 @@
-//! How every server of Quorum takes connections in, gRPC and pages alike: never more than there are file descriptors for, and none that only sits there.
+//! The listener behind all of Quorum's gRPC and HTTP servers. It caps connections by the descriptor limit and closes idle ones.
 
 mod connection;
 mod files;
@@ -17,29 +17,29 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Time for others to close their descriptors when there is none left.
+/// Pause after a failed accept, so that descriptors can be freed.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What a listener is for; the descriptors of a process are shared out by it.
+/// What a listener serves, which determines its share of the process's descriptors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
     /// gRPC: three quarters.
     Calls,
-    /// People, probes and Prometheus: one quarter.
+    /// HTTP pages for browsers, probes and Prometheus: one quarter.
     Pages,
 }
 
-/// A listening socket that outlives any number of callers.
+/// A listening socket that keeps working under any number of callers.
 pub struct Listener {
     socket: Box<dyn Socket>,
     permits: Permits,
     patience: Patience,
-    /// Said once, however long it lasts.
+    /// Whether the overload warning has been logged. It is logged only once.
     complained: bool,
 }
 
 impl Listener {
-    /// Has as many permits as the limit of open files allows now: raise it before.
+    /// Sizes the permits from the current open file limit, so raise the limit first.
     pub fn new(socket: impl Into<Box<dyn Socket>>, purpose: Purpose) -> Self {
         Self::with(socket.into(), files::permits(purpose), Patience::USUAL)
     }
@@ -48,7 +48,7 @@ impl Listener {
         Self { socket, permits: Permits::new(permits), patience, complained: false }
     }
 
-    /// Where it listens.
+    /// Returns the bound address.
     ///
     /// # Errors
     /// The socket has no address.
@@ -56,8 +56,8 @@ impl Listener {
         self.socket.local_addr()
     }
 
-    /// The next connection. When all permits are taken, whoever has waited longest without a call makes room; if all have made one, the new caller is
-    /// turned away at once.
+    /// Accepts the next connection. If all permits are taken, evicts the oldest connection that has made no request. If there
+    /// is none, rejects the new caller immediately.
     pub async fn accept(&mut self) -> (Connection, SocketAddr) {
         loop {
             match self.socket.accept().await {
@@ -65,7 +65,7 @@ impl Listener {
                     Some(permit) => return (Connection::new(stream, permit, self.patience), peer),
                     None => self.complain(&format!("{peer} is turned away: every connection is taken")),
                 },
-                // The caller has left already.
+                // The caller has already disconnected.
                 Err(e) if matches!(e.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset) => {}
                 Err(e) => {
                     self.complain(&format!("callers wait: {e}"));

@@ -1,4 +1,4 @@
-//! Who may stay when every connection is taken: callers that were served, before strangers, who have asked for nothing yet.
+//! Connection permits. When all are taken, callers that have been served take priority over strangers, which have made no request yet.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-/// Time for a stranger to leave when its permit is wanted.
+/// How long to wait for an evicted stranger to release its permit.
 const LEAVING: Duration = Duration::from_secs(1);
 
-/// Strangers in the order in which they came. Each hears through its channel that it must go, or, when the sender is dropped, that it may stay.
+/// Strangers in arrival order. A message on the channel evicts one; dropping the sender lets it stay.
 #[derive(Clone, Default)]
 struct Strangers(Arc<Mutex<BTreeMap<u64, oneshot::Sender<()>>>>);
 
@@ -22,11 +22,11 @@ impl Strangers {
 pub(super) struct Permits {
     free: Arc<Semaphore>,
     strangers: Strangers,
-    /// Number of the next caller.
+    /// Sequence number of the next caller.
     next: u64,
 }
 
-/// A place among the connections; free again when dropped.
+/// A connection permit, released on drop.
 pub(super) struct Permit {
     pub guest: Guest,
     pub word: oneshot::Receiver<()>,
@@ -37,13 +37,12 @@ pub(super) struct Permit {
 #[derive(Clone)]
 pub struct Guest {
     number: u64,
-    /// Its address.
     pub peer: SocketAddr,
     strangers: Strangers,
 }
 
 impl Guest {
-    /// It made a request that may be served: from now on it keeps its connection.
+    /// Records that the caller made an authorized request, so it can no longer be evicted.
     pub fn welcome(&self) {
         self.strangers.held().remove(&self.number);
     }
@@ -60,13 +59,13 @@ impl Permits {
         Self { free: Arc::new(Semaphore::new(most)), strangers: Strangers::default(), next: 0 }
     }
 
-    /// A permit for `peer`: a free one, or that of the stranger who came first. None if all callers are known.
+    /// Returns a free permit for `peer`, or evicts the oldest stranger for one. `None` if every caller has been served.
     pub(super) async fn take(&mut self, peer: SocketAddr) -> Option<Permit> {
         let permit = match self.free.clone().try_acquire_owned() {
             Ok(permit) => permit,
             Err(_) => {
                 let (_, first) = self.strangers.held().pop_first()?;
-                // An error means that it is leaving already.
+                // An error means that the connection is already closing.
                 let _ = first.send(());
                 tokio::time::timeout(LEAVING, self.free.clone().acquire_owned()).await.ok()?.ok()?
             }

@@ -1,4 +1,4 @@
-//! Silent callers against real sockets.
+//! Tests of idle callers, on real sockets.
 
 use super::*;
 use std::time::Duration;
@@ -50,7 +50,7 @@ async fn who_asks_for_nothing_is_left_and_who_was_served_may_be_silent_for_longe
     served.guest().welcome();
     let (stranger, served) = (held(stranger), held(served));
     let dripping = tokio::spawn(async move {
-        // A byte now and then is no request either.
+        // Trickling bytes does not count as a request.
         while slow.write_all(b"G").await.is_ok() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

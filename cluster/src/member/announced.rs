@@ -1,26 +1,26 @@
-//! The file in which a coordinator says where it is: `endpoints.json` of its run directory, on a file system that all machines share. It is read again
-//! at every attempt, because a coordinator that a batch system starts again may come up elsewhere.
+//! Reads the coordinator's address from `endpoints.json` in its run directory, on a shared file system. The file is reread
+//! on every attempt, because a batch system may restart the coordinator on another host.
 
 use super::ClientError;
 use std::path::Path;
 
-/// How `LinkOptions::url` names such a file.
+/// Prefix that marks `LinkOptions::url` as the path of such a file.
 const SCHEME: &str = "file:";
 
-/// The address that stands for a file.
+/// Returns the `file:` address for `path`.
 pub(super) fn address_of(path: &Path) -> String {
     format!("{SCHEME}{}", path.display())
 }
 
-/// The file, if the address names one.
+/// Returns the path if `url` is a `file:` address.
 pub(super) fn file(url: &str) -> Option<&Path> {
     url.strip_prefix(SCHEME).map(Path::new)
 }
 
-/// The coordinator's present address.
+/// Reads the coordinator's current address.
 ///
 /// # Errors
-/// `Transient`: there is no such file (yet), or it does not name an address.
+/// `Transient` if the file does not exist yet or contains no address.
 pub(super) fn read(path: &Path) -> Result<String, ClientError> {
     let wait = |reason: String| ClientError::Transient { url: address_of(path), call: "Join", reason };
     let text = std::fs::read_to_string(path).map_err(|e| match e.kind() {

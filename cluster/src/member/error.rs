@@ -1,8 +1,8 @@
-//! What can go wrong between a process and its coordinator, sorted by what the process must do about it.
+//! Errors between a process and its coordinator, classified by how the process must react.
 
 use tonic::{Code, Status};
 
-/// Exit status of a worker or learner whose run has failed: not its own fault, and started again it waits for the run to go on.
+/// Exit status of a worker or learner whose run has failed. The process is not at fault; if restarted, it waits for the run to resume.
 pub const RUN_FAILED: u8 = 70;
 
 /// Every message names the coordinator's address or the file concerned.
@@ -14,39 +14,39 @@ pub enum ClientError {
     /// A token or CA file cannot be used.
     #[error("{what} {path}: {reason}")]
     File { what: &'static str, path: String, reason: String },
-    /// This executable or its GPU has no part in the fabric asked for.
+    /// This executable or its GPU cannot use the requested fabric.
     #[error("--fabric {name}: {reason}")]
     Fabric { name: String, reason: String },
-    /// Nobody answered in time.
+    /// The coordinator did not reply in time.
     #[error(
         "coordinator {url} did not answer {call} within {seconds:.0} s (last: {last}); is it running, and is this its gRPC address?"
     )]
     Unreachable { url: String, call: &'static str, seconds: f64, last: String },
-    /// The coordinator will never take this process.
+    /// The coordinator rejected this process permanently.
     #[error("coordinator {url} refused {call}: {reason}")]
     Refused { url: String, call: &'static str, reason: String },
-    /// The coordinator does not know the caller any more (it restarted, or gave the caller up): join again.
+    /// The coordinator no longer knows the caller (it restarted, or declared the caller dead). Join again.
     #[error("coordinator {url} does not know this process any more: {reason}")]
     Fenced { url: String, reason: String },
     /// The coordinator has ended the run with an error.
     #[error("the run at coordinator {url} has failed: {reason}")]
     RunFailed { url: String, reason: String },
-    /// The thing asked for is not there (any more).
+    /// The requested item does not exist, or no longer does.
     #[error("coordinator {url} has no {what}: {reason}")]
     Missing { url: String, what: String, reason: String },
-    /// A passing failure; trying again may help.
+    /// A temporary failure; a retry may succeed.
     #[error("{call} at coordinator {url} failed: {reason}")]
     Transient { url: String, call: &'static str, reason: String },
-    /// Bytes that do not have the promised digest.
+    /// The received bytes do not match the expected digest.
     #[error("{what} from coordinator {url} arrived damaged: {reason}")]
     Damaged { url: String, what: String, reason: String },
-    /// The coordinator speaks about something this build does not understand.
+    /// The coordinator sent a reply that this build does not understand.
     #[error("coordinator {url} sent an unusable answer to {call}: {reason}; run processes of one Quorum version")]
     Protocol { url: String, call: &'static str, reason: String },
 }
 
 impl ClientError {
-    /// Sorts a gRPC status by what the caller must do.
+    /// Classifies a gRPC status by how the caller must react.
     pub(crate) fn from_status(url: &str, call: &'static str, status: &Status) -> Self {
         let url = url.to_owned();
         let reason = describe(status);
@@ -54,7 +54,7 @@ impl ClientError {
             Code::FailedPrecondition => Self::Fenced { url, reason },
             Code::Aborted => Self::RunFailed { url, reason },
             Code::NotFound => Self::Missing { url, what: call.to_owned(), reason },
-            // It was good at Join: the token is being replaced, and the new file may reach one side a minute after the other.
+            // The token was valid at Join, so it is being rotated. The new file may reach one side a minute after the other.
             Code::Unauthenticated if !matches!(call, "Join" | "Status") => Self::Transient { url, call, reason },
             Code::Unauthenticated if reason.contains("--token-file") => Self::Refused { url, call, reason },
             Code::Unauthenticated => {
@@ -86,7 +86,7 @@ impl ClientError {
     }
 }
 
-/// The status's message with its innermost cause: tonic hides "connection refused" two sources down.
+/// Returns the status message with its innermost cause. tonic hides "connection refused" two sources down.
 fn describe(status: &Status) -> String {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = std::error::Error::source(status);
     let mut innermost = None;

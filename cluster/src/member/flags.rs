@@ -1,4 +1,4 @@
-//! Flags that the executables share: how a coordinator is found and convinced, how long it is waited for, where a process shows its metrics.
+//! Flags shared by the executables: the coordinator's address, credentials, timeouts and the metrics endpoint.
 
 use super::{ClientError, LinkOptions, PageOptions};
 use clap::Args;
@@ -25,7 +25,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// The way to the coordinator at `url`.
+    /// Returns the options for connecting to the coordinator at `url`.
     pub fn link(&self, url: String) -> LinkOptions {
         LinkOptions {
             url,
@@ -74,20 +74,20 @@ pub struct MemberFlags {
 }
 
 impl MemberFlags {
-    /// How to reach the coordinator.
+    /// Returns the options for connecting to the coordinator.
     pub fn link(&self) -> LinkOptions {
         self.credentials.link(LinkOptions::address(self.coordinator.as_deref(), self.coordinator_file.as_deref()))
     }
 
-    /// Where the page for Prometheus and probes listens.
+    /// Returns the options of the metrics and health endpoint.
     pub fn page(&self) -> PageOptions {
         PageOptions { listen: self.metrics.clone(), link: self.link(), insecure: self.insecure }
     }
 
-    /// Refuses a fabric that this executable, or CUDA device number `device` of this machine, cannot serve.
+    /// Checks that this executable and CUDA device `device` can use the fabric, if one is given.
     ///
     /// # Errors
-    /// Says what is missing.
+    /// The error names what is missing.
     pub fn check_fabric(&self, device: usize) -> Result<(), ClientError> {
         let Some(name) = &self.fabric else { return Ok(()) };
         #[cfg(feature = "nccl")]
@@ -108,7 +108,7 @@ impl MemberFlags {
     }
 }
 
-/// A flag in seconds; a minute for what is no length of time.
+/// Converts a flag in seconds to a duration. An invalid value becomes one minute.
 pub fn seconds(value: f64) -> Duration {
     Duration::try_from_secs_f64(value).unwrap_or(Duration::from_secs(60))
 }

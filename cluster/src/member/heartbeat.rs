@@ -1,4 +1,4 @@
-//! Heartbeats on a task of their own, so that a process busy with long arithmetic does not look dead; and what the coordinator says in return.
+//! Sends heartbeats and handles the replies on a separate task, so that a process busy with a long computation does not look dead.
 
 use super::{ClientError, Session};
 use quorum_proto::v1;
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Newest cancelled leases that are remembered: more than a worker holds at a time.
+/// How many of the newest cancelled leases are remembered. More than a worker holds at a time.
 const CANCELLED: usize = 4096;
 
 /// What a process reports about itself.
@@ -19,32 +19,32 @@ const CANCELLED: usize = 4096;
 pub struct Vitals {
     /// Policy version served.
     pub version: AtomicU64,
-    /// Leases that are being answered or submitted; the coordinator takes them back from a worker that says 0.
+    /// Leases being sampled or submitted. The coordinator reclaims the leases of a worker that reports 0.
     pub leases: AtomicU32,
     /// Tokens generated since the start of the process.
     pub tokens: AtomicU64,
-    /// What cannot be written because a disk is full; empty = nothing.
+    /// What cannot be written because a disk is full; empty otherwise.
     pub disk_full: Mutex<String>,
 }
 
-/// Standing with the coordinator.
+/// State of the session with the coordinator.
 #[derive(Debug, Clone)]
 pub enum Pulse {
     Beating,
-    /// Join again.
+    /// The process must join again.
     Fenced(String),
-    /// The run ended, or the coordinator wants this process gone.
+    /// The run ended, or the coordinator asked this process to stop.
     Stopped(String),
-    /// Nobody has answered for too long.
+    /// Heartbeats timed out or failed permanently.
     Lost(ClientError),
 }
 
-/// Leases that the coordinator took back. Cheap to clone.
+/// Leases that the coordinator has cancelled. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Cancellations(Arc<Mutex<BTreeSet<u64>>>);
 
 impl Cancellations {
-    /// Whether this lease was taken back.
+    /// Whether this lease was cancelled.
     pub fn contains(&self, lease: u64) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&lease)
     }
@@ -66,7 +66,7 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Starts beating at the interval the coordinator asked for. Gives up `patience` after the last answer.
+    /// Starts sending heartbeats at the coordinator's interval. Gives up `timeout` after the last reply.
     pub fn start(session: &Session, vitals: Arc<Vitals>, patience: Duration) -> Self {
         let (sender, pulse) = watch::channel(Pulse::Beating);
         let cancelled = Cancellations::default();
@@ -74,18 +74,18 @@ impl Heartbeat {
         let task = tokio::spawn(async move {
             let end = beater.run().await;
             let _ = sender.send(end);
-            // Keep the sender: a closed channel would look like an end of its own.
+            // Keep the sender alive, or receivers would take the closed channel for a crashed task.
             sender.closed().await;
         });
         Self { pulse, cancelled, task }
     }
 
-    /// The present standing.
+    /// Returns the current state.
     pub fn pulse(&self) -> Pulse {
         self.pulse.borrow().clone()
     }
 
-    /// Completes when the standing is no longer `Beating`. A task that ended abnormally counts as `Fenced`.
+    /// Completes when the state is no longer `Beating`. A task that ended abnormally counts as `Fenced`.
     pub fn watch(&self) -> impl Future<Output = Pulse> + Send + use<> {
         let mut pulse = self.pulse.clone();
         async move {
@@ -96,7 +96,7 @@ impl Heartbeat {
         }
     }
 
-    /// The leases that the coordinator took back so far, and from now on.
+    /// Returns a live handle to the set of cancelled leases.
     pub fn cancellations(&self) -> Cancellations {
         self.cancelled.clone()
     }

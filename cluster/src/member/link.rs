@@ -1,4 +1,4 @@
-//! One lazily connected channel to the coordinator, with keepalive, TLS, token and deadlines. It reconnects by itself; retrying is the caller's business.
+//! A lazily connected channel to the coordinator, with keepalive, TLS, token and deadlines. It reconnects automatically; callers do the retrying.
 
 use super::{ClientError, announced};
 use crate::tls::MEMBER_NAME;
@@ -19,43 +19,43 @@ use tonic::{Request, Response, Status};
 /// Without keepalive a call hangs for ever after a partition.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Message limit until Join tells the run's own.
+/// Message size limit until Join returns the run's limit.
 const FIRST_LIMIT: usize = 64 << 20;
 
 /// Where and how to connect.
 #[derive(Debug, Clone, Default)]
 pub struct LinkOptions {
-    /// `http://HOST:PORT` or `https://HOST:PORT`; a bare `HOST:PORT` is plain text; `file:PATH` is what the coordinator wrote into PATH.
+    /// `http://HOST:PORT` or `https://HOST:PORT`. A bare `HOST:PORT` is plaintext, and `file:PATH` reads the address from PATH.
     pub url: String,
     /// File whose first line is sent as bearer token.
     pub token_file: Option<PathBuf>,
-    /// PEM of the authority to trust; needed for `https`.
+    /// PEM file of the CA to trust; required for `https`.
     pub tls_ca: Option<PathBuf>,
-    /// PEM of the certificate this process shows; with `tls_key`.
+    /// PEM file of this process's certificate; requires `tls_key`.
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
 }
 
 impl LinkOptions {
-    /// Whether the coordinator is on this machine; of one that is not there yet, no.
+    /// Whether the coordinator is on this machine. False if its address file does not exist yet.
     pub fn is_loopback(&self) -> bool {
         self.found().is_ok_and(|found| loopback(&found.url))
     }
 
-    /// `--coordinator URL`, or what `--coordinator-file PATH` says.
+    /// Builds `url` from `--coordinator URL` or `--coordinator-file PATH`.
     pub fn address(url: Option<&str>, file: Option<&Path>) -> String {
         file.map_or_else(|| url.unwrap_or_default().to_owned(), announced::address_of)
     }
 
-    /// The file that says where the coordinator is, if one does.
+    /// Returns the coordinator's address file, if one is used.
     pub(super) fn file(&self) -> Option<&Path> {
         announced::file(&self.url)
     }
 
-    /// With the present address in place of a file.
+    /// Returns these options with a `file:` address resolved to the coordinator's current address.
     ///
     /// # Errors
-    /// `Transient` while the file is not there.
+    /// `Transient` until the file exists.
     pub(super) fn found(&self) -> Result<Self, ClientError> {
         match self.file() {
             Some(path) => Ok(Self { url: announced::read(path)?, ..self.clone() }),
@@ -93,12 +93,12 @@ impl Link {
     /// Prepares the channel. Needs a Tokio runtime; connects at the first call.
     ///
     /// # Errors
-    /// An unusable address, token file or CA file, by name.
+    /// The address, token file or CA file is unusable. The error names it.
     pub fn new(options: &LinkOptions) -> Result<Self, ClientError> {
         Self::open(options, None)
     }
 
-    /// `name` is what the certificate at the other end must say, if not the host of the address.
+    /// `name` is the name expected in the server's certificate. It defaults to the address's host.
     fn open(options: &LinkOptions, name: Option<&str>) -> Result<Self, ClientError> {
         let url = if options.url.contains("://") { options.url.clone() } else { format!("http://{}", options.url) };
         let address = |reason: String| ClientError::Address { url: options.url.clone(), reason };
@@ -123,11 +123,11 @@ impl Link {
         Ok(Self { url, options, channel: crate::network::channel(&endpoint), auth, limit: FIRST_LIMIT })
     }
 
-    /// A channel to another process of the run, a relay, with the same token and certificates. Beyond loopback it is as safe as the one to the
-    /// coordinator.
+    /// Opens a channel to a relay of this run with the same token and certificates. Beyond loopback it is as secure as the
+    /// channel to the coordinator.
     ///
     /// # Errors
-    /// An unusable address, or plain text beyond loopback where the coordinator speaks TLS.
+    /// The address is unusable, or is plaintext beyond loopback while the coordinator uses TLS.
     pub fn beside(&self, url: &str) -> Result<Self, ClientError> {
         let secure = url.starts_with("https://");
         let address = |reason: &str| ClientError::Address { url: url.to_owned(), reason: reason.to_owned() };
@@ -152,38 +152,38 @@ impl Link {
         self
     }
 
-    /// Membership, blobs and weights.
+    /// Client for membership, blobs and weights.
     pub fn cluster(&self) -> ClusterClient<Service> {
         ClusterClient::with_interceptor(self.channel.clone(), self.auth.clone())
             .max_decoding_message_size(self.limit)
             .max_encoding_message_size(self.limit)
     }
 
-    /// Leases and groups.
+    /// Client for leases and groups.
     pub fn rollout(&self) -> RolloutClient<Service> {
         RolloutClient::with_interceptor(self.channel.clone(), self.auth.clone())
             .max_decoding_message_size(self.limit)
             .max_encoding_message_size(self.limit)
     }
 
-    /// Batches and commits.
+    /// Client for batches and commits.
     pub fn learner(&self) -> LearnerClient<Service> {
         LearnerClient::with_interceptor(self.channel.clone(), self.auth.clone())
             .max_decoding_message_size(self.limit)
             .max_encoding_message_size(self.limit)
     }
 
-    /// Weights that a worker hands on.
+    /// Client for weights relayed by a worker.
     pub fn relay(&self) -> RelayClient<Service> {
         RelayClient::with_interceptor(self.channel.clone(), self.auth.clone())
             .max_decoding_message_size(self.limit)
             .max_encoding_message_size(self.limit)
     }
 
-    /// Awaits one call under its deadline and sorts its error.
+    /// Awaits one call with a deadline and classifies its error.
     ///
     /// # Errors
-    /// As `ClientError` sorts them; a missed deadline is transient.
+    /// The classified `ClientError`. A missed deadline is transient.
     pub async fn call<T>(
         &self,
         call: &'static str,

@@ -1,4 +1,4 @@
-//! The machine's cores, and the signals that ask a process to stop.
+//! Core count and shutdown signals.
 
 use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -8,7 +8,7 @@ pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// SIGTERM, SIGINT, and SIGHUP (its terminal is gone) unless the process was started with that one ignored, as `nohup` does.
+/// Listens for SIGTERM, SIGINT and SIGHUP (terminal closed). SIGHUP is skipped if it was ignored at startup, as under `nohup`.
 pub struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
@@ -16,17 +16,17 @@ pub struct StopSignals {
 }
 
 impl StopSignals {
-    /// From now on they do not end the process by themselves. Needs a Tokio runtime.
+    /// Installs the handlers, after which these signals no longer terminate the process. Needs a Tokio runtime.
     ///
     /// # Errors
-    /// The system refuses a handler.
+    /// A handler cannot be installed.
     pub fn watch() -> io::Result<Self> {
-        // Watching an ignored signal would end that.
+        // Installing a handler would stop the signal from being ignored.
         let hangup = if ignored(libc::SIGHUP) { None } else { Some(signal(SignalKind::hangup())?) };
         Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())?, hangup })
     }
 
-    /// Completes at the next one, with its number.
+    /// Waits for the next signal and returns its number.
     pub async fn next(&mut self) -> u8 {
         let hangup = async {
             match &mut self.hangup {
@@ -44,14 +44,14 @@ impl StopSignals {
 
 fn ignored(signal: libc::c_int) -> bool {
     let mut now = std::mem::MaybeUninit::<libc::sigaction>::zeroed();
-    // SAFETY: without a new action the call only fills in the present one, for which zeros are a valid value.
+    // SAFETY: with a null new action the call only writes the current one, for which all zeros is a valid value.
     unsafe {
         libc::sigaction(signal, std::ptr::null(), now.as_mut_ptr()) == 0
             && now.assume_init().sa_sigaction == libc::SIG_IGN
     }
 }
 
-/// Completes at the next signal that asks to stop. If signals cannot be watched it never completes.
+/// Completes on the next shutdown signal, or never if handlers cannot be installed.
 pub async fn shutdown_signal() {
     match StopSignals::watch() {
         Ok(mut signals) => drop(signals.next().await),
@@ -65,10 +65,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_lost_terminal_asks_to_stop_unless_that_was_to_be_ignored() {
-        // SAFETY: no other test of this process deals with the signal.
+        // SAFETY: no other test in this process uses the signal.
         unsafe { libc::signal(libc::SIGHUP, libc::SIG_IGN) };
         assert!(StopSignals::watch().unwrap().hangup.is_none());
-        // SAFETY: as above; the second one is sent once it is watched.
+        // SAFETY: as above; the signal is raised only after a handler is installed.
         unsafe { libc::signal(libc::SIGHUP, libc::SIG_DFL) };
         let mut signals = StopSignals::watch().unwrap();
         unsafe { libc::raise(libc::SIGHUP) };

@@ -1,5 +1,5 @@
-//! The page of a worker or learner for Prometheus and for probes. It answers one request a connection and closes; it is no web server.
-//! On loopback it is plain and answers to local names alone; beyond, it is HTTPS with the process's certificate and asks for the token; `--insecure` allows to leave out either.
+//! A worker's or learner's minimal HTTP endpoint for Prometheus and probes: one request per connection. On loopback it is plain HTTP and
+//! accepts only local host names. Elsewhere it uses HTTPS with the process's certificate and requires the token; `--insecure` makes both optional.
 
 use super::LinkOptions;
 use super::page::respond;
@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 /// Longest request head that is read before answering.
 const HEAD: usize = 8 << 10;
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Between two sweeps of the recorder's old samples.
+/// Interval between sweeps of the recorder's old samples.
 const UPKEEP: Duration = Duration::from_secs(5);
 
 /// Where the page listens, and what protects it.
@@ -27,7 +27,7 @@ const UPKEEP: Duration = Duration::from_secs(5);
 pub struct PageOptions {
     /// `HOST:PORT`; empty = a free port of 127.0.0.1.
     pub listen: String,
-    /// Certificate, key and token of the process, and the coordinator, towards which an unspecified host is announced.
+    /// The process's certificate, key and token, and the coordinator's address, used to pick the IP to announce for a wildcard bind.
     pub link: LinkOptions,
     /// Allows an address beyond loopback without TLS and token.
     pub insecure: bool,
@@ -36,7 +36,7 @@ pub struct PageOptions {
 struct Page {
     render: Box<dyn Fn() -> String + Send + Sync>,
     token: Option<Token>,
-    /// On loopback, where no token is asked for.
+    /// Whether the page is on loopback, where no token is required.
     local: bool,
 }
 
@@ -44,7 +44,7 @@ struct Page {
 /// recorder is installed (tests).
 ///
 /// # Errors
-/// The address cannot be bound, or reaches beyond loopback unprotected; certificate or token cannot be used.
+/// The address cannot be bound or is unprotected beyond loopback, or the certificate or token is unusable.
 pub async fn start_metrics(options: &PageOptions) -> io::Result<String> {
     let Some(handle) = recorder() else { return Ok(String::new()) };
     metric::describe();
@@ -98,7 +98,7 @@ async fn serve_metrics(
     Ok(announced(bound, &link.url))
 }
 
-/// What others dial: an unspecified host becomes this machine's address towards the coordinator, else its host name.
+/// Returns the address to announce. A wildcard host becomes the local IP on the route to the coordinator, or else the host name.
 fn announced(bound: SocketAddr, coordinator: &str) -> String {
     if !bound.ip().is_unspecified() {
         return bound.to_string();
@@ -170,7 +170,7 @@ async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, page: &Page) ->
 }
 
 impl Page {
-    /// Status and reason of a request that is not answered. Probes come from machines without the token, and learn nothing but yes or no.
+    /// Returns the status and reason if the request is rejected. Probes need no token: their machines lack it, and they learn only yes or no.
     fn refuses(&self, path: &str, head: &str) -> Option<(u16, String)> {
         let header = |name: &str| {
             let mut headers = head.lines().skip(1).filter_map(|line| line.split_once(':'));

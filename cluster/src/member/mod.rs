@@ -1,4 +1,4 @@
-//! A process as a member of a run: connecting, joining, heartbeats, its metrics page, the signals that end it.
+//! Membership in a run: connecting, joining, heartbeats, the metrics page and shutdown signals.
 
 mod announced;
 mod error;

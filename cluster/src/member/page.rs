@@ -1,11 +1,11 @@
-//! What a process answers on its metrics page.
+//! Routes of a process's metrics page.
 
 use super::ready::is_ready;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Status, content type and body for `path`: `/metrics`, `/healthz` (alive) or `/readyz` (at work).
+/// Returns the status, content type and body for `/metrics`, `/healthz` (liveness) or `/readyz` (readiness).
 pub(super) fn respond(path: &str, render: &dyn Fn() -> String) -> (u16, &'static str, String) {
     match path.split('?').next().unwrap_or_default() {
         "/metrics" => (200, METRICS, render()),

@@ -1,4 +1,4 @@
-//! Whether this process does its work, for probes: told by the process, asked by its metrics page.
+//! The readiness flag, set by the process and read by its `/readyz` probe.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,7 +9,7 @@ pub fn set_ready(ready: bool) {
     READY.store(ready, Ordering::Relaxed);
 }
 
-/// What was told last; false at first.
+/// Returns the last value set; initially false.
 pub fn is_ready() -> bool {
     READY.load(Ordering::Relaxed)
 }

@@ -1,4 +1,4 @@
-//! A joined process: who it is, which run it serves, and retries with backoff. Joining again gives a new session.
+//! A process's session with the coordinator: its identity, its run, and retries with backoff. Each join creates a new session.
 
 use super::{ClientError, Link, LinkOptions};
 use quorum_core::config::{self, RunConfig};
@@ -14,10 +14,10 @@ const SHORT: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// Between two lines about a coordinator that is not there.
+/// Interval between log lines while waiting for the coordinator.
 const REMINDER: Duration = Duration::from_secs(15);
 
-/// Who joins what.
+/// The joining process and the run it wants to join.
 #[derive(Debug, Clone)]
 pub struct JoinOptions {
     pub link: LinkOptions,
@@ -28,34 +28,34 @@ pub struct JoinOptions {
     pub run_id: String,
     /// Empty = any configuration.
     pub config_digest: String,
-    /// Of the numeric kernels, e.g. `avx512`: results are promised bit for bit inside one of them only.
+    /// Instruction set of the numeric kernels, e.g. `avx512`. Results are bitwise reproducible only within one set.
     pub instruction_set: String,
     /// Address of the process's own metrics page; empty = none.
     pub metrics_address: String,
-    /// URL of the process's own relay of weights; empty = it hands nothing on.
+    /// URL of the process's weight relay; empty = none.
     pub relay_address: String,
     pub rank: u32,
     pub world: u32,
-    /// How long an absent coordinator is waited for.
+    /// How long to wait for an unreachable coordinator.
     pub patience: Duration,
 }
 
-/// The answer to Join, and the link it came over. Cheap to clone.
+/// The reply to Join and the link to the coordinator. Cheap to clone.
 #[derive(Clone)]
 pub struct Session {
     pub link: Link,
     pub reply: Arc<v1::JoinReply>,
     pub config: Arc<RunConfig>,
     caller_id: Arc<str>,
-    /// Where the address came from, if from a file.
+    /// The original options, if the address was read from a file.
     source: Option<Arc<LinkOptions>>,
 }
 
 impl Session {
-    /// Joins, waiting for a coordinator that is not there yet.
+    /// Joins the run, waiting for the coordinator to come up.
     ///
     /// # Errors
-    /// `Unreachable` after `patience`, `Refused` at once, `Protocol` if the answer cannot be read or belongs to another configuration.
+    /// `Unreachable` after `options.patience`, `Refused` immediately, `Protocol` if the reply's configuration is unreadable or has another digest.
     pub async fn join(options: &JoinOptions) -> Result<Self, ClientError> {
         let fixed = if options.link.file().is_none() { Some(Link::new(&options.link)?) } else { None };
         let request = request(options);
@@ -63,7 +63,7 @@ impl Session {
         let start = Instant::now();
         let (link, reply) = retry(&url, "Join", &options.caller_id, options.patience, || {
             let (fixed, request) = (fixed.clone(), request.clone());
-            // A coordinator whose socket accepts and never answers is not waited for any longer than an absent one.
+            // A coordinator that accepts the connection but never replies gets the same timeout as an absent one.
             let deadline = SHORT.min(options.patience.saturating_sub(start.elapsed()));
             async move {
                 let link = fixed.map_or_else(|| options.link.found().and_then(|found| Link::new(&found)), Ok)?;
@@ -103,10 +103,10 @@ impl Session {
         }
     }
 
-    /// Repeats `attempt` while its error is transient, with jittered exponential pauses, until `patience` is over.
+    /// Retries `attempt` on transient errors, with jittered exponential backoff, until `timeout` has passed.
     ///
     /// # Errors
-    /// The first error that is not transient, `Fenced` if the coordinator has come up elsewhere, or `Unreachable` with the last error.
+    /// The first non-transient error, `Fenced` if the coordinator has moved to another address, or `Unreachable` with the last error.
     pub async fn retry<T, F, A>(&self, call: &'static str, patience: Duration, mut attempt: F) -> Result<T, ClientError>
     where
         F: FnMut() -> A,
@@ -125,7 +125,7 @@ impl Session {
         .await
     }
 
-    /// What to say if the coordinator has come up at another address.
+    /// Returns a `Fenced` error if the coordinator has moved to another address.
     fn moved(&self) -> Option<ClientError> {
         let found = self.source.as_ref()?.found().ok()?;
         let now = Link::new(&found).ok()?;
@@ -138,7 +138,7 @@ impl Session {
         Duration::from_secs_f64(self.config.cluster.relay_seconds.clamp(0.05, 600.0))
     }
 
-    /// Says goodbye; failing to is harmless, the coordinator then waits for the heartbeats to stop.
+    /// Leaves the run. Failure is harmless, because the coordinator notices when the heartbeats stop.
     pub async fn leave(&self, reason: &str) {
         let request = v1::LeaveRequest { caller: Some(self.caller("leave")), reason: reason.to_owned() };
         if let Err(error) = self.link.call("Leave", SHORT, self.link.cluster().leave(request)).await {
@@ -200,7 +200,7 @@ where
     Err(ClientError::Protocol { url: url.into(), call, reason: "retries exhausted".into() })
 }
 
-/// The deadline's own error; bytes that stay damaged are reported as such.
+/// Turns the last transient error into `Unreachable`. Other errors, such as `Damaged`, are returned unchanged.
 fn late(url: &str, call: &'static str, patience: Duration, last: ClientError) -> ClientError {
     match last {
         ClientError::Transient { reason, .. } => {
@@ -210,7 +210,7 @@ fn late(url: &str, call: &'static str, patience: Duration, last: ClientError) ->
     }
 }
 
-/// Doubling pause of attempt `round`, spread by ±25 % so that many processes do not come back together.
+/// Exponential backoff for attempt `round`, with ±25 % jitter so that processes do not all retry at once.
 fn pause(who: &str, round: u32) -> Duration {
     let doubled = FIRST_PAUSE.saturating_mul(1 << round.min(16)).min(LONGEST_PAUSE);
     let spread = RandomState::new().hash_one(who) as f64 / u64::MAX as f64;

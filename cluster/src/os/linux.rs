@@ -27,7 +27,7 @@ pub fn arguments(pid: u32) -> Vec<String> {
     String::from_utf8_lossy(&line).split_terminator('\0').map(str::to_owned).collect()
 }
 
-/// Has the process of `command` get `signal` when the thread that starts it ends, however that happens.
+/// Makes the process started by `command` receive `signal` when the spawning thread ends, for any reason.
 pub fn dies_with_us(command: &mut Command, signal: libc::c_int) {
     let parent = std::process::id();
     // SAFETY: prctl, getppid and _exit are async-signal-safe, and nothing else happens between fork and exec.
@@ -43,7 +43,7 @@ pub fn dies_with_us(command: &mut Command, signal: libc::c_int) {
     }
 }
 
-/// Has this process get `signal` when its parent ends.
+/// Makes this process receive `signal` when its parent ends.
 ///
 /// # Errors
 /// The kernel refuses the request.
@@ -55,7 +55,7 @@ pub fn die_with_parent(signal: libc::c_int) -> io::Result<()> {
     }
 }
 
-/// The kernel's counts so far.
+/// Returns the kernel's OOM kill counters.
 pub fn oom_kills() -> OomKills {
     let counted = |path: &str| count(&read(path)?);
     let group = places(&read("/proc/self/cgroup").unwrap_or_default()).iter().find_map(|place| counted(place));
@@ -72,7 +72,7 @@ pub(crate) fn thread_id() -> u32 {
     unsafe { libc::gettid() }.unsigned_abs()
 }
 
-/// Has every thread of this process run `handler`, and lists them.
+/// Runs `handler` on every thread of this process and returns the threads.
 ///
 /// # Safety
 /// `handler` runs as a signal handler.
@@ -82,7 +82,7 @@ pub(crate) unsafe fn interrupt_threads(handler: extern "C" fn(libc::c_int)) -> V
         Thread { id, name: of("comm").unwrap_or_default(), waits_in: of("wchan") }
     };
     let threads: Vec<Thread> = numbered("/proc/self/task").map(describe).collect();
-    // SAFETY: signals to threads of this process; the caller vouches for the handler.
+    // SAFETY: only threads of this process are signalled, and the caller guarantees that the handler is safe.
     unsafe {
         libc::signal(libc::SIGRTMIN(), handler as libc::sighandler_t);
         for thread in &threads {
@@ -101,7 +101,7 @@ fn numbered(dir: &str) -> impl Iterator<Item = u32> {
     std::fs::read_dir(dir).into_iter().flatten().flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
-/// `pid (name) state ppid …`; the name may hold blanks and brackets. Ticks are fields 14 and 15.
+/// Parses `pid (name) state ppid …`. The name may contain spaces and parentheses. CPU ticks are fields 14 and 15.
 fn parse_stat(stat: &str) -> Option<Process> {
     let (pid, rest) = stat.split_once(" (")?;
     let (name, rest) = rest.rsplit_once(')')?;
@@ -113,7 +113,7 @@ fn parse_stat(stat: &str) -> Option<Process> {
     Some(Process { pid: pid.parse().ok()?, parent, name: name.to_owned(), stopped, ticks })
 }
 
-/// Where the count of the control group stands, by the lines of /proc/self/cgroup: version 2 or 1, as the machine or as a container sees it.
+/// Returns candidate paths of the cgroup's OOM counter, given /proc/self/cgroup: for v2 or v1, as seen from the host or a container.
 fn places(own: &str) -> Vec<String> {
     let mut places = Vec::new();
     for line in own.lines() {
@@ -129,7 +129,7 @@ fn places(own: &str) -> Vec<String> {
     places
 }
 
-/// The number behind `oom_kill`.
+/// Parses the number after `oom_kill`.
 fn count(text: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix("oom_kill ")?.trim().parse().ok())
 }

@@ -1,4 +1,4 @@
-//! macOS: the calls that only it has. The rest is in `portable.rs`.
+//! macOS-specific calls. The rest is in `portable.rs`.
 
 use super::{OomKills, Thread};
 use std::ffi::CStr;
@@ -31,7 +31,7 @@ pub(crate) fn thread_id() -> u32 {
     unsafe { libc::pthread_mach_thread_np(libc::pthread_self()) }
 }
 
-/// Has every thread of this process run `handler`, and lists them. The kernel's list is leaked: this is for a process about to exit.
+/// Runs `handler` on every thread of this process and returns the threads. Leaks the kernel's list, so call it only just before exit.
 ///
 /// # Safety
 /// `handler` runs as a signal handler.

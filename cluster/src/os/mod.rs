@@ -24,7 +24,7 @@ pub struct Process {
     pub pid: u32,
     pub parent: u32,
     pub name: String,
-    /// By a signal or a debugger.
+    /// Whether a signal or a debugger has stopped the process.
     pub stopped: bool,
     /// CPU time of all its threads. The unit depends on the system, so only compare it.
     pub ticks: u64,
@@ -38,7 +38,7 @@ pub struct Memory {
     pub available: u64,
 }
 
-/// How many processes the kernel has killed for lack of memory; `None` where it does not say.
+/// How many processes the kernel has killed for lack of memory; `None` where the count is unavailable.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OomKills {
     /// In this control group, because its limit was reached.

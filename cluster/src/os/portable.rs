@@ -7,8 +7,8 @@ use std::os::unix::process::{CommandExt, parent_id};
 use std::process::Command;
 use sysinfo::{Pid, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
 
-/// Sends signal `$3` to process `$1` once its parent is no longer `$2`, and ends with it. A separate process works where a thread would
-/// not: for a program that is not ours, and for one that is stopped.
+/// Sends signal `$3` to process `$1` once its parent is no longer `$2`, and exits when `$1` does. Unlike a thread, a separate
+/// process also works for third-party programs and for stopped processes.
 const WATCHER: &CStr = cr#"exec </dev/null >/dev/null 2>&1
 trap '' HUP INT TERM
 PATH=/bin:/usr/bin:$PATH
@@ -34,14 +34,14 @@ pub fn arguments(pid: u32) -> Vec<String> {
     inspect(pid, ProcessRefreshKind::nothing().with_cmd(UpdateKind::Always), words).unwrap_or_default()
 }
 
-/// Has the process of `command` get `signal` about a second after this process ends, however that happens.
+/// Makes the process started by `command` receive `signal` about a second after this process ends, for any reason.
 pub fn dies_with_us(command: &mut Command, signal: libc::c_int) {
     let parent = std::process::id();
     // SAFETY: `watch` allocates nothing and calls only getpid, fork, execv and _exit.
     unsafe { command.pre_exec(move || watch(parent, signal)) };
 }
 
-/// Has this process get `signal` about a second after its parent ends.
+/// Makes this process receive `signal` about a second after its parent ends.
 ///
 /// # Errors
 /// The watching process cannot be started.
@@ -59,7 +59,7 @@ fn watch(parent: u32, signal: libc::c_int) -> io::Result<()> {
     let [own, parent, signal] = numbers.each_ref().map(|text| text.as_ptr().cast());
     let [shell, flag, script, name] = [c"/bin/sh", c"-c", WATCHER, c"quorum-watcher"].map(CStr::as_ptr);
     let words = [shell, flag, script, name, own, parent, signal, std::ptr::null()];
-    // SAFETY: `words` is a null-terminated list of C strings, and the new process does nothing but exec or exit.
+    // SAFETY: `argv` is a null-terminated list of C strings, and the new process does nothing but exec or exit.
     unsafe {
         match libc::fork() {
             -1 => Err(io::Error::last_os_error()),

@@ -8,7 +8,7 @@ struct Held {
     used: u64,
 }
 
-/// Blobs by content hash. A blob larger than the whole budget is not kept.
+/// Blobs by content hash. A blob larger than the whole budget is not cached.
 pub struct ByteCache {
     held: HashMap<String, Held>,
     budget: usize,
@@ -22,7 +22,7 @@ impl ByteCache {
         Self { held: HashMap::new(), budget, size: 0, clock: 0 }
     }
 
-    /// The blob, now the most recently used one.
+    /// Returns the blob and marks it as most recently used.
     pub fn get(&mut self, hash: &str) -> Option<Arc<[u8]>> {
         self.clock += 1;
         let held = self.held.get_mut(hash)?;
@@ -30,7 +30,7 @@ impl ByteCache {
         Some(held.bytes.clone())
     }
 
-    /// Keeps a blob and drops the least recently used ones beyond the budget.
+    /// Inserts a blob and evicts the least recently used ones until the cache fits its budget.
     pub fn put(&mut self, hash: String, bytes: Arc<[u8]>) {
         if bytes.len() > self.budget {
             return;
@@ -48,7 +48,7 @@ impl ByteCache {
         }
     }
 
-    /// Bytes held.
+    /// Returns the cached bytes.
     pub fn size(&self) -> usize {
         self.size
     }

@@ -1,17 +1,17 @@
-//! The difference of two weight slabs, without loss: bit patterns of neighbouring versions subtracted as integers, the bytes sorted by
-//! significance, zstd. Small steps leave the high bytes nearly constant; in bf16 most weights do not change at all.
+//! Lossless deltas between weight versions: bit patterns are subtracted as integers, split into byte planes and compressed
+//! with zstd. Small steps leave the high bytes nearly constant, and in bf16 most weights do not change at all.
 
 use quorum_core::config::Precision;
 use quorum_core::digest::weight_size;
 
-/// First bytes of a difference; the last one is the layout's version.
+/// First bytes of a delta. The last one is the format version.
 const MAGIC: [u8; 4] = *b"QWD\x01";
-/// Weights of one block; both sides work block by block, so that memory stays bounded.
+/// Weights per block. Both sides work block by block to bound memory.
 const BLOCK: usize = 1 << 18;
-/// Fast: the low bytes are noise that no level compresses.
+/// A fast zstd level, because the low bytes are noise that no level compresses.
 const LEVEL: i32 = 1;
 
-/// Why a difference cannot be used.
+/// Why a delta cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("weight difference: {0}")]
 pub struct DeltaError(String);
@@ -20,11 +20,11 @@ fn bad<T>(what: impl Into<String>) -> Result<T, DeltaError> {
     Err(DeltaError(what.into()))
 }
 
-/// What turns `old` into `new`: published bytes of the same length in `precision`, given piecewise as (offset, length) → bytes.
-/// `None` as soon as it takes more than `limit` bytes.
+/// Encodes the delta between two versions of `total` bytes in `precision`. `piece(offset, length)` returns their (old, new) bytes.
+/// Returns `None` as soon as the delta exceeds `limit` bytes.
 ///
 /// # Errors
-/// A piece cannot be read, or the compressor refuses.
+/// A piece cannot be read, or compression fails.
 pub fn encode(
     total: usize,
     precision: Precision,
@@ -53,10 +53,10 @@ pub fn encode(
     Ok(Some(out))
 }
 
-/// Rebuilds the new weights from `delta`: `old(from, len)` gives published bytes of the base, `sink` takes those of the result in order.
+/// Rebuilds the new weights from `delta`. `old(from, len)` returns published bytes of the base, and `sink` receives the result in order.
 ///
 /// # Errors
-/// `delta` is cut off, of another layout, or not for `total` bytes. What `sink` was given counts only if this returns Ok.
+/// `delta` is truncated, has another format, or is not for `total` bytes. The bytes given to `sink` are valid only on `Ok`.
 pub fn decode(
     delta: &[u8],
     total: usize,
@@ -115,7 +115,7 @@ fn pattern(bytes: &[u8]) -> u32 {
     bytes.iter().rev().fold(0, |all, byte| (all << 8) | u32::from(*byte))
 }
 
-/// Small differences of either sign become small numbers.
+/// Zigzag-encodes, so that small differences of either sign become small numbers.
 fn zigzag(difference: u32, size: usize) -> u32 {
     match size {
         2 => {

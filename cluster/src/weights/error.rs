@@ -1,8 +1,8 @@
-//! Why bytes that came are not the weights that were wanted. What goes wrong on the way is `member::ClientError`.
+//! Errors in the content of received weights. Transport errors are `member::ClientError`.
 
 use super::delta::DeltaError;
 
-/// Why what came is not what was wanted.
+/// Why the received bytes are not the expected weights.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum ContentError {
     #[error("it has {total} bytes but this model has {wanted}; does the coordinator use the same model?")]
@@ -11,12 +11,12 @@ pub enum ContentError {
     Incomplete { have: usize, wanted: usize },
     #[error("{what} has SHA-256 {found}, the coordinator states {stated}")]
     Digest { what: &'static str, found: String, stated: String },
-    /// A difference of no use here.
+    /// A delta whose base this process does not hold.
     #[error("it starts from other weights than are held here")]
     OtherBase,
     #[error(transparent)]
     Delta(#[from] DeltaError),
-    /// The words of a sink that puts the bytes to use.
+    /// The error message of a sink that rejected the bytes.
     #[error("{0}")]
     Refused(String),
 }

@@ -1,4 +1,4 @@
-//! Fetching blobs and weights as streams of chunks, every byte checked against its digest before use (INV-8). Weights come from relays, too.
+//! Fetches blobs and weights as chunk streams and verifies their digests before use (INV-8). Weights may also come from relays.
 
 use super::delta;
 use super::error::ContentError;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// Longest wait for the next chunk.
 const CHUNK: Duration = Duration::from_secs(30);
-/// Side files and images beyond this are refused.
+/// Maximum size of a side file or image, in bytes.
 const LARGEST_BLOB: u64 = 1 << 30;
 
 /// One published policy version, complete and verified.
@@ -27,7 +27,7 @@ pub struct PolicyVersion {
     pub digest: String,
 }
 
-/// A side file or image by its BLAKE3 hash.
+/// Fetches a side file or image by its BLAKE3 hash.
 ///
 /// # Errors
 /// `Missing` if the coordinator has no such blob, `Damaged` if the bytes do not have that hash.
@@ -66,28 +66,28 @@ pub async fn fetch_blob(session: &Session, hash: &str) -> Result<Arc<[u8]>, Clie
     Ok(bytes.into())
 }
 
-/// A version as it came.
+/// A fetched version and how it was delivered.
 #[derive(Debug, Clone)]
 pub struct Fetched {
     pub weights: Arc<PolicyVersion>,
-    /// The whole, or a difference.
+    /// Whether the full weights or a delta were transferred.
     pub stream: Stream,
     pub delivery: Delivery,
 }
 
 impl Fetched {
-    /// Tells the coordinator that this process holds the version since `seconds` after it asked.
+    /// Reports to the coordinator that this process holds the version, and that the fetch took `seconds`.
     pub async fn report(&self, session: &Session, seconds: f64) {
         let delta = matches!(self.stream, Stream::Delta(..));
         report(session, Some(self.weights.version), delta, &self.delivery, seconds).await;
     }
 }
 
-/// A policy version whose slab has `elements` values, as a difference from `base` where the coordinator has one. `also` sees the stream's bytes
-/// as they arrive.
+/// Fetches a policy version of `elements` weights, as a delta from `base` if the coordinator has one. `also` receives the
+/// stream's bytes as they arrive.
 ///
 /// # Errors
-/// `Missing` if the version is not (or no longer) published, `Damaged` if a chunk or the whole does not have its digest.
+/// `Missing` if the version is not (or no longer) published, `Damaged` if a chunk or the whole stream fails its digest check.
 pub async fn fetch_weights(
     session: &Session,
     version: u64,
@@ -115,8 +115,8 @@ pub async fn fetch_weights(
     }
 }
 
-/// Hands a whole version to `sink` as it was published, and keeps none of it: the slab of the result is empty. If it was published as files and `take`
-/// accepts their directory, nothing travels.
+/// Streams a full version into `sink` as published, without keeping it: the result's `slab` is empty. If the version was
+/// published as files and `take` accepts their directory, nothing is transferred.
 ///
 /// # Errors
 /// As for [`fetch_frozen`].
@@ -135,7 +135,7 @@ pub async fn fetch_into(
     Ok(Fetched { weights: PolicyVersion { version, slab: Vec::new(), digest }.into(), stream, delivery })
 }
 
-/// The `elements` weights of a teacher that has its own, as they are at `version`.
+/// Fetches the `elements` weights at `version` of a teacher that has separate weights.
 ///
 /// # Errors
 /// As for [`fetch_weights`].
@@ -146,10 +146,10 @@ pub async fn fetch_teacher(session: &Session, version: u64, elements: usize) -> 
     assembly.finish(&located, None).map_err(|error| damaged(session, located.stream, error.to_string()))
 }
 
-/// The weights that do not learn, handed to `sink` as they arrive. What it was given since its last `begin` counts only if this returns Ok.
+/// Streams the frozen weights into `sink`. The bytes since its last `begin` are valid only if this returns `Ok`.
 ///
 /// # Errors
-/// As for [`fetch_weights`], or what `sink` says.
+/// As for [`fetch_weights`], or an error from `sink`.
 pub async fn fetch_frozen(session: &Session, sink: &mut dyn Sink) -> Result<Delivery, ClientError> {
     let located = locate(session, Stream::Frozen, &[], &[], sink.passive()).await?;
     if located.digest != session.reply.frozen_digest {
@@ -159,7 +159,7 @@ pub async fn fetch_frozen(session: &Session, sink: &mut dyn Sink) -> Result<Deli
     transfer(session, located, &[], sink).await.map(|(_, delivery)| delivery)
 }
 
-/// Tells the coordinator that this process holds the frozen weights and hands them on.
+/// Reports to the coordinator that this process holds the frozen weights and can relay them.
 pub async fn report_frozen(session: &Session, delivery: &Delivery, seconds: f64) {
     report(session, None, false, delivery, seconds).await;
 }
@@ -183,7 +183,7 @@ impl Sink for Both<'_> {
     }
 }
 
-/// Nobody is interested.
+/// Discards the stream.
 impl Sink for () {
     fn begin(&mut self, _: Stream, _: u64, _: &str) -> Result<(), ContentError> {
         Ok(())
@@ -194,7 +194,7 @@ impl Sink for () {
     }
 }
 
-/// Puts a version together.
+/// Assembles a version from its stream.
 pub(super) struct Assembly {
     version: u64,
     elements: usize,
@@ -202,7 +202,7 @@ pub(super) struct Assembly {
     slab: Vec<f32>,
     /// Bytes of a weight that is not complete yet.
     rest: Vec<u8>,
-    /// Instead of the slab, if that is what comes.
+    /// The bytes received so far, if the stream is a delta.
     delta: Option<Vec<u8>>,
 }
 
@@ -258,7 +258,7 @@ impl Sink for Assembly {
                 self.slab.reserve_exact(self.elements);
                 Ok(())
             }
-            // A difference is offered only if it is less than the whole.
+            // A delta is offered only if it is smaller than the full weights.
             Stream::Delta(_, version) if version == self.version && total <= wanted => {
                 self.delta = Some(Vec::new());
                 Ok(())
@@ -277,7 +277,7 @@ impl Sink for Assembly {
 }
 
 impl Assembly {
-    /// The next bytes of the weights.
+    /// Appends the next bytes of the weights.
     pub(super) fn put(&mut self, mut part: &[u8]) {
         let size = weight_size(self.precision);
         if !self.rest.is_empty() {

@@ -1,4 +1,4 @@
-//! A version that comes by broadcast: put together as one from a stream is, and of use only with the digest that the coordinator states (INV-8).
+//! A version received by broadcast. It is assembled like a streamed one, and used only if it matches the coordinator's digest (INV-8).
 
 use super::error::ContentError;
 use super::fetch::{Assembly, Fetched};
@@ -8,7 +8,7 @@ use quorum_core::config::Precision;
 use quorum_core::digest::Sha256;
 use quorum_proto::v1;
 
-/// The version of a round, as far as it has come.
+/// The partly received version of a broadcast round.
 pub struct Incoming {
     assembly: Assembly,
     hash: Sha256,
@@ -20,7 +20,7 @@ impl Incoming {
     /// For a model of `elements` trainable weights that are published in `precision`.
     ///
     /// # Errors
-    /// The round brings another number of bytes.
+    /// The round's size in bytes does not match the model.
     pub fn new(round: &v1::BroadcastReply, elements: usize, precision: Precision) -> Result<Self, ContentError> {
         let stated = Located {
             stream: Stream::Whole(round.version),
@@ -37,21 +37,21 @@ impl Incoming {
         Ok(Self { assembly, hash: Sha256::new(), stated, learner: round.members.first().cloned().unwrap_or_default() })
     }
 
-    /// Bytes of the whole.
+    /// Returns the version's size in bytes.
     pub fn total(&self) -> u64 {
         self.stated.total
     }
 
-    /// The next bytes, whatever they are.
+    /// Appends the next bytes, unverified.
     pub fn add(&mut self, part: &[u8]) {
         self.hash.update(part);
         self.assembly.put(part);
     }
 
-    /// The version, if these are its bytes.
+    /// Verifies the received bytes and returns the version.
     ///
     /// # Errors
-    /// They have another digest than the coordinator states, or some are missing.
+    /// The digest differs from the coordinator's, or bytes are missing.
     pub fn finish(self) -> Result<Fetched, ContentError> {
         let (found, total) = (self.hash.finish_hex(), self.stated.total);
         if found != self.stated.digest {

@@ -1,11 +1,11 @@
-//! Asking the coordinator where weights are to be had, and telling it what is held.
+//! Asks the coordinator where to fetch weights from, and reports which weights this process holds.
 
 use crate::member::{ClientError, Session};
 use quorum_proto::v1;
 use std::time::Duration;
 
 const SHORT: Duration = Duration::from_secs(10);
-/// The first question may wait for a difference to be made.
+/// Longer, because the first request may wait for a delta to be computed.
 const LOCATE: Duration = Duration::from_secs(60);
 
 /// What is fetched.
@@ -13,14 +13,14 @@ const LOCATE: Duration = Duration::from_secs(60);
 pub enum Stream {
     Frozen,
     Whole(u64),
-    /// What leads from the first version to the second.
+    /// The delta from the first version to the second.
     Delta(u64, u64),
     /// A teacher's own weights at a version. No relay has them.
     Teacher(u64),
 }
 
 impl Stream {
-    /// The version that it brings; the frozen weights have none.
+    /// Returns the resulting version; `None` for the frozen weights.
     pub fn version(self) -> Option<u64> {
         match self {
             Self::Frozen => None,
@@ -40,20 +40,20 @@ impl std::fmt::Display for Stream {
     }
 }
 
-/// How the bytes came.
+/// How a stream was delivered.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Delivery {
-    /// Who sent the last ones; empty = the coordinator.
+    /// Id of the process that sent the last bytes; empty = the coordinator.
     pub source: String,
     /// Bytes from relays, and from the coordinator.
     pub relayed: u64,
     pub direct: u64,
     pub failed: Vec<v1::RelayFailure>,
-    /// By a broadcast of `source`.
+    /// Whether `source` broadcast the weights.
     pub broadcast: bool,
 }
 
-/// Where one stream is to be had.
+/// A stream's metadata and where to fetch it from.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Located {
     pub stream: Stream,
@@ -63,12 +63,12 @@ pub(super) struct Located {
     pub weights_digest: String,
     pub base_digest: String,
     pub relay: Option<v1::WeightSource>,
-    /// Of a version that was published as files: their sizes and directory.
+    /// The file sizes and directory of a version that was published as files.
     pub shard_bytes: Vec<u64>,
     pub directory: String,
 }
 
-/// Asks the coordinator for the sources of what `wanted` brings; `have` may be the base of a difference.
+/// Asks the coordinator where to fetch `requested` from. The versions in `have` can serve as the base of a delta.
 pub(super) async fn locate(
     session: &Session,
     wanted: Stream,
@@ -100,7 +100,7 @@ pub(super) async fn locate(
     Ok(Located { stream, total, digest, weights_digest, base_digest, relay, shard_bytes, directory })
 }
 
-/// Tells the coordinator what is held now, for others to be served from here. That it fails is no reason to stop.
+/// Reports held weights to the coordinator, so that others can fetch them from this process. A failure is only logged.
 pub(super) async fn report(session: &Session, version: Option<u64>, delta: bool, how: &Delivery, seconds: f64) {
     let request = v1::ReportWeightsRequest {
         caller: Some(session.caller("")),

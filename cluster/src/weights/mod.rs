@@ -1,4 +1,4 @@
-//! Policy versions on their way to a member: where they are to be had, streams that go on from another source, deltas, broadcasts.
+//! Weight transfer to a member: locating sources, streams that resume from another source, deltas and broadcasts.
 
 mod cache;
 pub mod delta;

@@ -1,4 +1,4 @@
-//! A version as safetensors files whose data, one file after another, is the stream of its weights.
+//! A version stored as safetensors files, whose concatenated data sections form its weight stream.
 
 use bytes::Bytes;
 use std::fs::File;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// The directory of a run that holds published versions.
 pub const WEIGHTS: &str = "weights";
 
-/// The open files. They can be read after their names are gone.
+/// The open files, which stay readable after they are unlinked.
 #[derive(Debug)]
 pub struct Shards {
     dir: PathBuf,
@@ -18,7 +18,7 @@ pub struct Shards {
 }
 
 impl Shards {
-    /// Where a learner puts the files of a version, once they are complete and hashed.
+    /// Returns the directory where a learner puts a version's files once they are complete and hashed.
     pub fn place(run_dir: &Path, version: u64, digest: &str) -> PathBuf {
         run_dir.join(WEIGHTS).join(format!("version-{version:06}-{digest:.16}"))
     }
@@ -26,7 +26,7 @@ impl Shards {
     /// Opens the files of `dir` in the order of their names.
     ///
     /// # Errors
-    /// They cannot be read, or do not hold `bytes` of data.
+    /// The files cannot be read, or their data does not add up to `bytes`.
     pub fn open(dir: &Path, bytes: u64) -> io::Result<Self> {
         let mut paths = std::fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
         paths.retain(|path| path.extension().is_some_and(|extension| extension == "safetensors"));
@@ -59,7 +59,7 @@ impl Shards {
         self.files.iter().map(|(.., length)| length).sum()
     }
 
-    /// A part of the stream.
+    /// Reads bytes `from..until` of the stream.
     ///
     /// # Errors
     /// A file cannot be read.

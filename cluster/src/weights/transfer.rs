@@ -1,5 +1,5 @@
-//! One stream of bytes, from relays and the coordinator in turn: what a source has sent stays when it fails, the next one goes on from there,
-//! and the whole must have the digest that the coordinator states (INV-8).
+//! Transfers one stream from relays and then the coordinator. When a source fails, the next one resumes at the same offset.
+//! The complete stream must match the coordinator's digest (INV-8).
 
 use super::error::ContentError;
 use super::locate::{Delivery, Located, Stream, locate};
@@ -12,24 +12,24 @@ use tokio::time::Instant;
 
 /// Longest wait for the coordinator's next chunk.
 const CHUNK: Duration = Duration::from_secs(30);
-/// Relays tried before the coordinator is left alone with the rest.
+/// Relays to try before falling back to the coordinator.
 const RELAYS: usize = 3;
 
-/// Takes the bytes in order.
+/// Receives a stream's bytes in order.
 pub trait Sink: Send {
-    /// A transfer of `total` bytes with this SHA-256 begins, or begins again: what came before does not count.
+    /// Starts or restarts a transfer of `total` bytes with this SHA-256. Any earlier bytes are invalid.
     ///
     /// # Errors
-    /// It is not what is expected.
+    /// The stream is not the expected one.
     fn begin(&mut self, stream: Stream, total: u64, digest: &str) -> Result<(), ContentError>;
 
-    /// The next bytes.
+    /// Receives the next bytes.
     ///
     /// # Errors
-    /// They cannot be used.
+    /// The bytes cannot be used.
     fn add(&mut self, part: &Bytes) -> Result<(), ContentError>;
 
-    /// Whether nobody can be served from here.
+    /// Whether this sink does not relay the stream to others.
     fn passive(&self) -> bool {
         true
     }
@@ -40,24 +40,24 @@ struct Progress {
     have: u64,
     hash: ShardedSha256,
     how: Delivery,
-    /// Failures that the coordinator has not been told of.
+    /// Failures not yet reported to the coordinator.
     untold: Vec<v1::RelayFailure>,
-    /// Relays that sent some of the bytes at hand.
+    /// Relays that sent some of the bytes received so far.
     from: Vec<String>,
 }
 
-/// Why a source was given up.
+/// Why a source was abandoned.
 enum Stopped {
-    /// It or the way to it: ask another.
+    /// The source or its connection failed; try another.
     Source(&'static str, String),
-    /// This process's own trouble.
+    /// An error that another source would not fix.
     Own(ClientError),
 }
 
-/// Fetches what `located` says into `sink`.
+/// Fetches the `located` stream into `sink`.
 ///
 /// # Errors
-/// The coordinator's own stream failed, or has another digest than it stated; relays only cost time.
+/// The coordinator's own stream failed or does not match its digest. A failed relay only costs time.
 pub(super) async fn transfer(
     session: &Session,
     mut located: Located,
@@ -105,7 +105,7 @@ pub(super) async fn transfer(
     }
 }
 
-/// Asks for another source; begins again if the coordinator speaks of other bytes now.
+/// Requests another source, and restarts the transfer if the coordinator now describes a different stream.
 async fn elsewhere(
     session: &Session,
     before: Located,
@@ -135,7 +135,7 @@ fn note(at: &mut Progress, id: &str, reason: &str) {
     at.how.failed.push(failure);
 }
 
-/// The digest of all that came.
+/// Verifies the length and digest of the complete stream.
 fn whole(session: &Session, located: &Located, at: &mut Progress) -> Result<(), ClientError> {
     let found = std::mem::take(&mut at.hash).finish_hex();
     if at.have == located.total && found == located.digest {
@@ -146,7 +146,7 @@ fn whole(session: &Session, located: &Located, at: &mut Progress) -> Result<(), 
     Err(damaged(session, located.stream, reason))
 }
 
-/// Takes what is missing from one source, until its stream ends.
+/// Reads the remaining bytes from one source.
 async fn pull(
     session: &Session,
     located: &Located,
@@ -156,7 +156,7 @@ async fn pull(
 ) -> Result<(), Stopped> {
     let silence = if relay.is_some() { session.relay_patience() } else { CHUNK };
     let mut stream = open(session, located.stream, relay, at.have, silence).await?;
-    // A relay that waits for its own source says so: it may take a little longer than silence may.
+    // A relay that is waiting for its own source sends empty chunks. It may go twice the silence timeout without progress.
     let (mut seen, mut moved) = (at.have, Instant::now());
     while at.have < located.total {
         let next = tokio::time::timeout(silence, stream.message()).await;
@@ -195,7 +195,7 @@ fn late(what: &str, after: Duration) -> Stopped {
     Stopped::Source("timeout", format!("{what} for {:.1} s", after.as_secs_f64()))
 }
 
-/// Checks that a chunk is whole and continues what is there.
+/// Checks that a chunk is intact and follows the bytes received so far.
 fn take(located: &Located, chunk: &v1::WeightChunk, at: &mut Progress) -> Result<(), Stopped> {
     let wrong = |reason: String| Err(Stopped::Source("checksum", reason));
     let version = located.stream.version().unwrap_or(0);
@@ -257,7 +257,7 @@ pub(super) fn damaged(session: &Session, stream: Stream, reason: String) -> Clie
     ClientError::Damaged { url: session.link.url().into(), what: stream.to_string(), reason }
 }
 
-/// The coordinator's own stream failed.
+/// Returns the error for a failure of the coordinator's own stream.
 fn broken(session: &Session, stream: Stream, kind: &str, reason: String) -> ClientError {
     quorum_core::metric::WEIGHT_SYNC_FAILURES.with([kind]).increment(1);
     if kind == "checksum" {
