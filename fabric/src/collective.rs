@@ -1,30 +1,30 @@
-//! How calls between processes of one group end: with a result, or with an error that names who is late. Which library carries them is others' business.
+//! Timeouts and errors of collective operations, independent of the transport library. An error names the late ranks.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Asks, while a call waits, whether it should go on; `Some` is why not.
+/// Polled while a call waits. `Some(reason)` aborts the call.
 pub type Interrupt = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
-/// How long one call may wait, and what else may end it.
+/// A call's deadline, and an interrupt that can end it earlier.
 #[derive(Clone)]
 pub struct Patience {
     /// Deadline of one call.
     pub deadline: Duration,
-    /// Looked at while waiting, several times a second.
+    /// Polled several times a second while waiting.
     pub interrupt: Interrupt,
 }
 
 impl Patience {
-    /// Waits for `deadline`, whatever happens elsewhere.
+    /// A timeout of `deadline` with no interrupt.
     pub fn new(deadline: Duration) -> Self {
         Self { deadline, interrupt: Arc::new(|| None) }
     }
 
-    /// `Ok` while a call that began at `start` may still wait. `late` names the ranks that have not come, where that is known.
+    /// Returns `Ok` while a call that began at `start` may keep waiting. `late` lists the missing ranks, if known.
     ///
     /// # Errors
-    /// The deadline is over, or the interrupt speaks.
+    /// The deadline has passed, or the interrupt fired.
     pub fn check(
         &self,
         operation: &str,
@@ -58,7 +58,7 @@ impl std::fmt::Display for Late {
     }
 }
 
-/// Why a call of the group failed. The group is of no use afterwards.
+/// Why a collective call failed. The group is unusable afterwards.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum CollectiveError {
     #[error("{operation}: waited {seconds:.1} s, {late}; the group must be rebuilt")]
@@ -72,7 +72,7 @@ pub enum CollectiveError {
 }
 
 impl CollectiveError {
-    /// `reason` ended an operation that began at `start`.
+    /// The error for an operation that began at `start` and failed with `reason`.
     pub fn failed(operation: &str, start: Instant, reason: impl std::fmt::Display) -> Self {
         let seconds = start.elapsed().as_secs_f64();
         Self::Failed { operation: operation.to_owned(), seconds, reason: reason.to_string() }

@@ -1,4 +1,4 @@
-//! Calls between the processes of one group, a rank each: how they end, and NCCL as what carries them between GPUs.
+//! Collective operations between the ranks of a group: timeouts, errors and the NCCL transport between GPUs.
 
 pub mod collective;
 #[cfg(feature = "nccl")]

@@ -1,23 +1,23 @@
-//! A long row of bytes from rank 0 to all others, in parts through two halves of one device buffer: while one part travels, the other half is
-//! filled or emptied. Nothing here says that the bytes are right.
+//! Broadcasts a large byte stream from rank 0 with double buffering: while one half of the device buffer is being sent, the
+//! other is filled or drained. The bytes are not verified here.
 
 use super::{BYTE, Communicator, at};
 use crate::collective::CollectiveError;
 use std::time::Instant;
 
-/// Bytes of a part.
+/// Bytes per part.
 const PART: usize = 32 << 20;
 const NAME: &str = "broadcast";
 
 /// What a rank does with the parts.
 pub enum Way<'a> {
-    /// Rank 0: gives the bytes from an offset on, as many as are asked for.
+    /// Rank 0: returns the bytes at (offset, length).
     Send(&'a mut dyn FnMut(u64, usize) -> Vec<u8>),
-    /// All others: takes the next bytes, in order.
+    /// All other ranks: receives the next bytes, in order.
     Take(&'a mut dyn FnMut(&[u8])),
 }
 
-/// Sends or takes `total` bytes; all ranks say the same number. `start` and the group's deadline bound all of it.
+/// Sends or receives `total` bytes, which must be the same on all ranks. The group's deadline, counted from `start`, covers the whole call.
 ///
 /// # Errors
 /// A rank is late or lost, or the device fails; the group has ended.
@@ -29,7 +29,7 @@ pub fn broadcast(group: &mut Communicator, start: Instant, total: u64, mut way: 
     let part = usize::try_from(total).map_or(PART, |total| total.clamp(1, PART));
     let buffer = group.prepare(NAME, start, 2 * part)?;
     let count = usize::try_from(total.div_ceil(part as u64)).map_err(|e| fail(&e))?;
-    // Bytes and place of part number i.
+    // Length and buffer offset of part i.
     let len = |i: usize| usize::try_from(total - i as u64 * part as u64).map_or(part, |rest| rest.min(part));
     let half = |i: usize| (i % 2) * part;
     let mut taken = Vec::new();

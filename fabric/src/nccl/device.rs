@@ -1,4 +1,4 @@
-//! One GPU as a group uses it: a stream for the group's operations, one for copies beside them, and one buffer that grows. Nothing here waits for
+//! A rank's GPU: one stream for collectives, one for concurrent copies, and a growable buffer. Nothing here waits for
 //! another rank.
 
 use super::error::GpuError;
@@ -6,9 +6,9 @@ use super::library::{Code, Driver, NOT_READY};
 use cudarc::driver::sys::{CUdeviceptr, CUstream};
 use std::ffi::c_void;
 
-/// The stream does not wait for the default stream, nor that for it.
+/// Stream flag: no implicit synchronization with the default stream.
 const NON_BLOCKING: u32 = 1;
-/// Longest copy between host and device.
+/// Timeout of a copy between host and device.
 const COPY: std::time::Duration = std::time::Duration::from_secs(600);
 
 /// The context of a device on this thread, its streams, and device memory.
@@ -43,7 +43,7 @@ impl Device {
         Ok(opened)
     }
 
-    /// For the group's operations.
+    /// Returns the stream for collectives.
     pub fn stream(&self) -> CUstream {
         self.stream
     }
@@ -51,7 +51,7 @@ impl Device {
     /// Device memory of at least `bytes`, whose contents are undefined. The streams must be idle.
     ///
     /// # Errors
-    /// The device has not that much.
+    /// The device is out of memory.
     pub fn reserve(&mut self, bytes: usize) -> Result<CUdeviceptr, GpuError> {
         if self.bytes < bytes {
             self.release();
@@ -64,16 +64,16 @@ impl Device {
         Ok(self.buffer)
     }
 
-    /// Bytes at offset `at` of the buffer become zero.
+    /// Zeroes `bytes` bytes at offset `at` of the buffer.
     ///
     /// # Errors
-    /// They are outside the buffer, or the driver's.
+    /// The range is outside the buffer, or the driver fails.
     pub fn zero(&self, at: usize, bytes: usize) -> Result<(), GpuError> {
         if bytes == 0 {
             return Ok(());
         }
         let to = self.inside(at, bytes)?;
-        // SAFETY: the stretch lies inside the buffer.
+        // SAFETY: the range lies inside the buffer.
         self.driver.check("cuMemsetD8Async", unsafe { (self.driver.fill)(to, 0, bytes, self.stream) })
     }
 
@@ -171,7 +171,7 @@ impl Device {
         Ok(self.buffer + at as CUdeviceptr)
     }
 
-    /// Leaves the buffer allocated for good: freeing it waits for whatever still runs on the device. Bytes of it.
+    /// Leaks the buffer and returns its size in bytes. Freeing it would wait for whatever still runs on the device.
     pub fn abandon(&mut self) -> usize {
         self.buffer = 0;
         std::mem::take(&mut self.bytes)

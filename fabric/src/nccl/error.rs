@@ -1,8 +1,8 @@
-//! What a GPU or its libraries can refuse to a group.
+//! Errors from a GPU, the CUDA driver or NCCL.
 
 use super::Code;
 
-/// Why a device, the CUDA driver or NCCL does not serve.
+/// Why a device, the CUDA driver or NCCL cannot be used.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum GpuError {
     #[error("{library} cannot be loaded ({reasons}); install it or add its folder to LD_LIBRARY_PATH")]
@@ -12,10 +12,10 @@ pub enum GpuError {
     NoFunction { library: &'static str, reason: String },
     #[error("NCCL {version} has no non-blocking communicators; install 2.14 or newer")]
     OldNccl { version: Code },
-    /// The CUDA driver refused a call; `name` is its own for the code.
+    /// A CUDA driver call failed. `name` is the driver's name for the error code.
     #[error("{call}: {name}")]
     Cuda { call: String, code: Code, name: String },
-    /// NCCL refused a call.
+    /// An NCCL call failed.
     #[error("NCCL{}", words.as_ref().map_or_else(|| format!(" error {code}"), |words| format!(": {words}")))]
     Nccl { code: Code, words: Option<String> },
     #[error("bytes {from}..{to} are outside the device buffer of {size}")]

@@ -1,4 +1,4 @@
-//! The functions of the CUDA driver and of NCCL that Quorum calls itself, looked up in the libraries of the machine at the first use.
+//! The CUDA driver and NCCL functions that Quorum calls directly, loaded from the system's libraries on first use.
 //! The types are cudarc's; its loader is not used, because it does not look for `libnccl.so.2` and panics where there is no library.
 
 use super::error::GpuError;
@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 /// What NCCL's and the driver's functions return; 0 is success.
 pub type Code = c_int;
 
-/// What was called goes on in the background.
+/// NCCL: the operation continues in the background.
 pub const IN_PROGRESS: Code = 7;
 /// cuStreamQuery: work of the stream is still under way.
 pub const NOT_READY: Code = 600;
@@ -23,10 +23,10 @@ macro_rules! table {
         }
 
         impl $table {
-            /// The machine's library, loaded at the first call and kept for ever.
+            /// Returns the system's library, which is loaded on the first call and never unloaded.
             ///
             /// # Errors
-            /// There is none, or one that is too old.
+            /// The library is missing or too old.
             pub fn get() -> Result<&'static Self, GpuError> {
                 static TABLE: OnceLock<Result<$table, GpuError>> = OnceLock::new();
                 TABLE.get_or_init(Self::load).as_ref().map_err(Clone::clone)
@@ -102,7 +102,7 @@ table!(
 );
 
 impl Driver {
-    /// `Ok` for success, else the driver's name of the error.
+    /// Converts a return code into a result, with the driver's name for the error.
     ///
     /// # Errors
     /// Any other code than 0.
@@ -121,7 +121,7 @@ impl Driver {
 }
 
 impl Functions {
-    /// `Ok` for success or "in progress", else NCCL's words.
+    /// Returns `Ok` for success or "in progress", and otherwise an error with NCCL's message.
     ///
     /// # Errors
     /// Any other code.

@@ -1,7 +1,7 @@
-//! Communicators of NCCL, one GPU a rank. They are non-blocking and every wait polls with a deadline, at which the communicator is aborted:
-//! a rank that is lost or never comes is an error, never a hang. The libraries are loaded at run time.
+//! NCCL communicators, with one GPU per rank. They are non-blocking: every wait polls until a deadline and then aborts, so a
+//! lost or missing rank causes an error instead of a hang. The libraries are loaded at run time.
 //!
-//! NCCL does not say who is late. With two ranks it is the other one; with more, the coordinator names them.
+//! NCCL does not report which rank is late. With two ranks it is the other one; with more, the coordinator names them.
 
 mod broadcast;
 mod device;
@@ -20,7 +20,7 @@ use std::ffi::{c_int, c_void};
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_micros(200);
-/// How long `ncclCommAbort` or `ncclCommDestroy`, which run on a thread of their own, are waited for.
+/// How long to wait for `ncclCommAbort` or `ncclCommDestroy`, which run on a separate thread.
 const END: Duration = Duration::from_secs(5);
 /// "Not set", in NCCL's configuration.
 const UNSET: c_int = c_int::MIN;
@@ -30,13 +30,13 @@ const OLDEST: c_int = 2_14_00;
 
 /// Bytes of a group's id.
 pub const ID: usize = 128;
-/// NCCL's numbers of types and operations.
+/// NCCL's codes for data types and reductions.
 pub const FLOAT: c_int = ncclDataType_t::ncclFloat32 as c_int;
 pub const BF16: c_int = ncclDataType_t::ncclBfloat16 as c_int;
 pub const BYTE: c_int = ncclDataType_t::ncclUint8 as c_int;
 pub const SUM: c_int = ncclRedOp_t::ncclSum as c_int;
 
-/// The address `offset` bytes behind `buffer`.
+/// Returns the address `offset` bytes into `buffer`.
 pub fn at(buffer: u64, offset: usize) -> *mut c_void {
     (buffer as usize + offset) as *mut c_void
 }
@@ -58,7 +58,7 @@ pub fn new_id() -> Result<Vec<u8>, CollectiveError> {
 /// Whether device number `device` and NCCL can be used by this process.
 ///
 /// # Errors
-/// Says what is missing.
+/// The error names what is missing.
 pub fn usable(device: usize) -> Result<(), GpuError> {
     Device::open(device)?;
     supported(Functions::get()?)
@@ -86,10 +86,10 @@ pub struct Communicator {
 }
 
 impl Communicator {
-    /// Forms the group of `id` as `rank` of `world` with CUDA device number `device`; returns when all ranks have come.
+    /// Joins group `id` as `rank` of `world`, on CUDA device `device`. Returns once all ranks have joined.
     ///
     /// # Errors
-    /// A rank has not come by the deadline, or library, device or id do not serve.
+    /// A rank has not joined by the deadline, or the library, device or id is unusable.
     pub fn form(
         id: &[u8],
         rank: usize,
@@ -133,10 +133,10 @@ impl Communicator {
         &self.device
     }
 
-    /// Device memory of `bytes` for an operation of a live group.
+    /// Reserves `bytes` of device memory for an operation.
     ///
     /// # Errors
-    /// The group has ended, or the device has not that much.
+    /// The group has ended, or the device is out of memory.
     pub fn prepare(&mut self, operation: &str, start: Instant, bytes: usize) -> Result<u64, CollectiveError> {
         if self.handle.is_null() {
             return Err(CollectiveError::failed(operation, start, "the group has ended"));
@@ -144,10 +144,10 @@ impl Communicator {
         self.device.reserve(bytes.max(1)).map_err(|e| CollectiveError::failed(operation, start, e))
     }
 
-    /// Starts one operation and waits until its results are there; after any failure the group has ended.
+    /// Starts one operation and waits for it to complete. Any failure ends the group.
     ///
     /// # Errors
-    /// A rank is late or lost by `start` and the deadline.
+    /// A rank is lost, or misses the deadline counted from `start`.
     pub fn call(
         &mut self,
         operation: &str,
@@ -158,7 +158,7 @@ impl Communicator {
         self.finish(operation, start)
     }
 
-    /// The first half of `call`: the operation is queued.
+    /// The first half of `call`: queues the operation.
     ///
     /// # Errors
     /// As for `call`.
@@ -172,7 +172,7 @@ impl Communicator {
         self.settle(operation, start, code).inspect_err(|_| self.abort())
     }
 
-    /// The second half of `call`: all that was queued is done.
+    /// The second half of `call`: waits for all queued operations.
     ///
     /// # Errors
     /// As for `call`.
@@ -180,7 +180,7 @@ impl Communicator {
         self.drain(operation, start).inspect_err(|_| self.abort())
     }
 
-    /// Waits until what the last call began in the background has been queued.
+    /// Waits until the last non-blocking call has queued its work.
     fn settle(&self, operation: &str, start: Instant, code: Code) -> Result<(), CollectiveError> {
         self.functions.check(code).map_err(|reason| CollectiveError::failed(operation, start, reason))?;
         while self.state(operation, start)? == IN_PROGRESS {
@@ -210,7 +210,7 @@ impl Communicator {
     fn wait(&self, operation: &str, start: Instant) -> Result<(), CollectiveError> {
         let late = || if self.world == 2 { vec![1 - self.rank] } else { Vec::new() };
         self.patience.check(operation, start, late)?;
-        // The first microseconds count in small sums; after a millisecond, so does the processor.
+        // Spin for the first millisecond, where latency matters for small reductions, then sleep to save CPU.
         if start.elapsed() > Duration::from_millis(1) {
             std::thread::sleep(POLL)
         } else {
@@ -219,8 +219,8 @@ impl Communicator {
         Ok(())
     }
 
-    /// Leaves a group whose work is done on all ranks, once what this rank still sends has gone out: an abort could take it from the others. `start` and
-    /// the group's deadline bound this, too.
+    /// Leaves a group whose work is done on all ranks, after flushing this rank's pending sends, which an abort could lose.
+    /// The group's deadline, counted from `start`, applies here too.
     ///
     /// # Errors
     /// As for `call`; the group has ended all the same.
@@ -229,7 +229,7 @@ impl Communicator {
         if self.handle.is_null() {
             return Err(CollectiveError::failed(CLOSE, start, "the group has ended"));
         }
-        // SAFETY: the communicator is alive, and nothing is called with it afterwards but its state and its end.
+        // SAFETY: the communicator is alive, and afterwards it is only polled and then destroyed or aborted.
         let code = unsafe { (self.functions.finalize)(self.handle) };
         self.settle(CLOSE, start, code).inspect_err(|_| self.abort())?;
         self.end(self.functions.destroy);
@@ -241,7 +241,7 @@ impl Communicator {
         self.end(self.functions.abort);
     }
 
-    /// Runs aside, because it may wait for threads of NCCL. What does not end in time may still use the buffer.
+    /// Runs `with` on a separate thread, because it may wait for NCCL's threads. On timeout the buffer is leaked, as it may still be in use.
     fn end(&mut self, with: unsafe extern "C" fn(ncclComm_t) -> Code) {
         let handle = std::mem::replace(&mut self.handle, std::ptr::null_mut()) as usize;
         if handle == 0 {
@@ -265,7 +265,7 @@ impl Communicator {
     }
 }
 
-/// All defaults but one: calls return at once.
+/// NCCL's default configuration, but non-blocking.
 fn configuration() -> ncclConfig_t {
     ncclConfig_t {
         size: size_of::<ncclConfig_t>(),
@@ -289,7 +289,7 @@ fn configuration() -> ncclConfig_t {
 }
 
 impl Drop for Communicator {
-    /// Waits for nobody.
+    /// Aborts without waiting for other ranks.
     fn drop(&mut self) {
         self.abort();
     }
