@@ -1,4 +1,4 @@
-//! Versions that come unasked: by broadcast from the learner, while the worker may still be sampling from the one before.
+//! Versions pushed by the learner's broadcast, possibly while the worker is still sampling from the previous one.
 
 use quorum_cluster::weights::Fetched;
 use std::sync::Arc;
@@ -6,28 +6,28 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// What may be waited for beyond a round's own deadline.
+/// Extra time to wait after a broadcast round's deadline.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// The newest that came.
+/// State of the newest broadcast.
 #[derive(Debug, Default)]
 #[cfg_attr(not(any(test, feature = "nccl")), expect(dead_code, reason = "only who follows a fabric makes them"))]
 pub(crate) enum Arrival {
     #[default]
     Nothing,
-    /// This version is coming; by then it is here or has failed.
+    /// This version is in transit, and will have arrived or failed by the deadline.
     Coming(u64, Instant),
     Here(Fetched),
 }
 
-/// Where versions arrive; dropped, nothing arrives any more.
+/// Receives broadcast versions until it is dropped.
 pub struct Arrivals {
     pub(crate) state: Arc<watch::Sender<Arrival>>,
     pub(crate) _follower: Box<dyn Send + Sync>,
 }
 
 impl Arrivals {
-    /// `version`, if it has come. One that is coming is waited for.
+    /// Takes `version` if it has arrived, waiting first if it is in transit.
     pub async fn take(&self, version: u64) -> Option<Fetched> {
         let mut changes = self.state.subscribe();
         let until = match &*changes.borrow_and_update() {

@@ -1,5 +1,5 @@
-//! The engine thread's loop. With continuous batching each lease is answered when its last response ends, and jobs join those that are under way; with
-//! partial rollouts also jobs of newer weights, by which all go on then.
+//! The engine thread's loop. With continuous batching, a lease is answered when its last response ends, and new jobs join the
+//! running batch. With partial rollouts, jobs with newer weights join too, and the whole batch continues with those weights.
 
 use crate::engine_actor::{Batching, Job, Task};
 use crate::error::PromptError;
@@ -15,23 +15,23 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use tokio::sync::mpsc::Receiver;
 
-/// Responses of at most so many tokens end about together: more calls and commits would cost more than the fuller batch gains.
+/// Responses up to this many tokens end at about the same time, so the extra calls and commits of continuous batching outweigh its gain.
 const SHORT: u32 = 64;
 
-/// A lease in our own engine. Its images are gone: keys and values are all that it needs of them.
+/// A lease being decoded by the built-in engine. Its images are dropped, because the KV cache has all that decoding needs.
 struct Decoding {
     task: Task,
     purpose: Purpose,
-    /// One a view.
+    /// One per augmentation.
     rollouts: Vec<Rollout>,
     /// Tokens of its prompts and of all responses at full length.
     whole: usize,
-    /// Version that drew the first tokens.
+    /// Version that sampled the first tokens.
     began: u64,
 }
 
 impl Generator {
-    /// Rewards that read responses once more need the memory of the batch for that, and so do scores and features.
+    /// Chooses the batching mode. Rewards that reread responses, scores and features all need the batch's memory, so they use whole batches.
     pub(crate) fn batching(&self) -> Batching {
         let reads_again = matches!(self.config.rollout.reward, RewardSource::Judge | RewardSource::SelfCertainty);
         let long = self.config.rollout.max_new_tokens.max(self.config.eval_tokens()) > SHORT;
@@ -48,18 +48,18 @@ impl Generator {
         }
     }
 
-    /// Whether newer weights than those of their leases may answer all of these tasks.
+    /// Whether all these tasks may be sampled with weights newer than their leases'.
     fn are_partial<'a>(&self, tasks: impl IntoIterator<Item = &'a Task>) -> bool {
         let partial = |task: &Task| wire::purpose(task.leased.grant.purpose).is_ok_and(|p| self.config.is_partial(p));
         self.batching() == Batching::Partial && tasks.into_iter().all(partial)
     }
 
-    /// The newest version that may answer all of these tasks, if newer ones than theirs may: the one that the first of their steps trains.
+    /// For partial rollouts, returns the newest version that may sample all these tasks: the one that their earliest step trains.
     fn newest(&self, tasks: &[Task]) -> Option<u64> {
         tasks.iter().map(|task| task.leased.grant.step).min().filter(|_| self.are_partial(tasks))
     }
 
-    /// Answers jobs until nobody can send any.
+    /// Processes jobs until the channel closes.
     pub(crate) fn serve(&self, mut inbox: Receiver<Job>) {
         std::thread::scope(|scope| {
             let (mut next, mut batch) = (None, Vec::new());
@@ -69,14 +69,14 @@ impl Generator {
                 match (if annotated { Batching::Whole } else { self.batching() }, &self.sampler) {
                     (Batching::Whole, _) => self.whole(&job.weights, job.tasks),
                     (_, Sampler::Own(engine)) => next = self.decode(engine, job, &mut batch, &mut inbox),
-                    // The server batches; the worker's room bounds these threads.
+                    // The server does the batching. The worker's lease capacity bounds the number of these threads.
                     (_, Sampler::Served(server)) => drop(scope.spawn(move || self.ask(server, job))),
                 }
             }
         });
     }
 
-    /// One batch from its beginning to its end. It finds the prompt that breaks a batch, so it also takes over after an error.
+    /// Runs one batch to completion. It isolates a prompt that breaks the batch, so it is also the fallback after an error.
     fn whole(&self, weights: &Arc<PolicyVersion>, mut tasks: Vec<Task>) {
         tasks.iter_mut().for_each(Task::begin);
         let work: Vec<_> = tasks.iter().map(|task| task.leased.clone()).collect();
@@ -84,7 +84,7 @@ impl Generator {
         tasks.into_iter().zip(answers).for_each(|(task, answer)| task.answer(answer));
     }
 
-    /// Decodes by the job's weights until nothing is left, or until those of another job may take the batch over. Returns that job, if one came meanwhile.
+    /// Decodes with the job's weights until the batch is empty or a newer job can take it over. Returns any job received but not admitted.
     fn decode(&self, engine: &Engine, job: Job, batch: &mut Vec<Decoding>, inbox: &mut Receiver<Job>) -> Option<Job> {
         let Job { weights, tasks } = job;
         let alone = |batch: &mut Vec<Decoding>| {
@@ -97,7 +97,7 @@ impl Generator {
             return None;
         };
         batch.iter_mut().flat_map(|d| &mut d.rollouts).for_each(|rollout| rollout.go_on_by(weights.version));
-        // A teacher's weights have a number, too.
+        // A teacher's weights also have a version number, so the number alone does not identify the policy.
         let of_policy = self.are_partial(&tasks);
         batch.extend(self.admit(&decoder, &weights, tasks));
         let joins = |job: &mut Job| {
@@ -141,7 +141,7 @@ impl Generator {
         tasks.into_iter().zip(prepared).map(begun).collect()
     }
 
-    /// Answers leases that are done or taken back, and frees the room of responses that have ended.
+    /// Answers finished and cancelled leases, and frees the capacity of responses that have ended.
     fn retire(&self, batch: &mut Vec<Decoding>) {
         batch.extract_if(.., |d| d.task.is_unwanted()).for_each(|d| d.task.answer(Generated::Cancelled));
         for done in batch.extract_if(.., |d| d.rollouts.iter().all(Rollout::is_done)) {
@@ -156,7 +156,7 @@ impl Generator {
         }
     }
 
-    /// Has a server answer a job.
+    /// Samples a job on an inference server.
     fn ask(&self, server: &Served, Job { weights, tasks }: Job) {
         let (tasks, prepared) = self.readable(tasks);
         let (mut asked, mut places) = (Vec::new(), Vec::new());
@@ -180,7 +180,7 @@ impl Generator {
         open.take().into_iter().flatten().for_each(|task| task.answer(why.clone()));
     }
 
-    /// The tasks whose prompts can be read; the others are answered with the reason.
+    /// Returns the tasks whose prompts can be prepared, and fails the others with the reason.
     fn readable(&self, mut tasks: Vec<Task>) -> (Vec<Task>, Vec<Prepared>) {
         tasks.iter_mut().for_each(Task::begin);
         let prepared = self.prepare_all(tasks.iter().map(|task| &task.leased));
@@ -194,7 +194,7 @@ impl Generator {
         tasks.into_iter().zip(prepared).filter_map(sort).unzip()
     }
 
-    /// Votes on the samples of all views and answers. `began` is the version that drew their first tokens.
+    /// Votes on the samples of all augmentations and answers the task. `began` is the version that sampled their first tokens.
     fn conclude(&self, task: Task, (purpose, began): (Purpose, u64), views: impl Iterator<Item = Answer>) {
         let views = views.collect::<Result<Vec<_>, SampleError>>().map_err(PromptError::from);
         let group = views.and_then(|views| self.group(&task.leased.grant, (purpose, began), views.concat()));

@@ -1,4 +1,4 @@
-//! `rollout.reward = "self_certainty"`: how sure the policy was of each token of a response, from a second pass over it.
+//! `rollout.reward = "self_certainty"`: the policy's confidence at each token of a response, from a second forward pass.
 
 use crate::error::PromptError;
 use crate::generator::{Generated, Generator, Prepared};
@@ -7,7 +7,7 @@ use quorum_core::group::Group;
 use quorum_engine::Pack;
 
 impl Generator {
-    /// Notes the mean self-certainty of each response that is paid, a group at a time.
+    /// Records the mean self-certainty of each response that gets a reward, one group at a time.
     pub(crate) fn weigh(
         &self,
         weights: &PolicyVersion,
@@ -41,6 +41,6 @@ impl Generator {
 
 fn mean(tokens: &[f32]) -> f32 {
     let sum: f64 = tokens.iter().map(|t| f64::from(*t)).sum();
-    // Rounding may leave a policy without any certainty below 0.
+    // Rounding can make the self-certainty of a uniform policy slightly negative.
     (sum / tokens.len().max(1) as f64).max(0.0) as f32
 }

@@ -7,14 +7,14 @@ use quorum_engine::{Engine, EngineError};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 
-/// Embeddings of captions that are kept from batch to batch. Rows with options of their own would add more without end.
+/// Caption embeddings cached across batches. Without a limit, rows with their own options would grow the cache forever.
 const KEPT: usize = 4096;
 
-/// Embeddings by tokens.
+/// Caption embeddings, keyed by token ids.
 pub(crate) type Captions = Mutex<HashMap<Vec<u32>, Vec<f32>>>;
 
 impl Generator {
-    /// One answer a lease: the candidates' logits less the largest, and the image's embedding as its features.
+    /// Returns one answer per lease: the candidates' logits minus their maximum, and the image's embedding as features.
     pub(crate) fn compare(&self, engine: &Engine, work: &[LeasedPrompt]) -> Vec<Generated> {
         let prepared = self.prepare_all(work);
         let failed = |error: EngineError| Generated::from(&PromptError::from(SampleError::from(error)));
@@ -40,7 +40,7 @@ impl Generator {
     }
 }
 
-/// The embeddings of the usable prompts' images. Those of their captions are added to `captions`.
+/// Returns the image embeddings of the usable prompts, and adds their caption embeddings to `captions`.
 fn embed(
     engine: &Engine,
     work: &[LeasedPrompt],

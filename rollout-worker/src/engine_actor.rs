@@ -1,4 +1,4 @@
-//! The engine on a thread of its own behind a bounded channel, so that long arithmetic never delays heartbeats or calls.
+//! Runs the engine on its own thread behind a bounded channel, so that long computations never delay heartbeats or RPCs.
 
 use crate::error::WorkerError;
 use crate::generator::{Generated, Generator, LeasedPrompt};
@@ -9,7 +9,7 @@ use quorum_cluster::weights::PolicyVersion;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
-/// Leases of one version that an engine is to answer.
+/// Leases of one version for an engine to sample.
 pub struct Job {
     pub weights: Arc<PolicyVersion>,
     pub tasks: Vec<Task>,
@@ -18,14 +18,14 @@ pub struct Job {
 /// One lease in an engine.
 pub struct Task {
     pub leased: LeasedPrompt,
-    /// What it takes of the engine's room, until it is answered.
+    /// The task's share of the engine's capacity, held until it is answered.
     pub share: Share,
     reply: oneshot::Sender<Generated>,
     cancelled: Cancellations,
     load: Counted,
 }
 
-/// Samples in [`LOAD`], for as long as it lives.
+/// Guard that counts a task's samples in [`LOAD`] until it is dropped.
 struct Counted {
     samples: usize,
     running: bool,
@@ -47,19 +47,19 @@ impl Drop for Counted {
 }
 
 impl Task {
-    /// A task and where its answer arrives. Dropping that cancels it.
+    /// Returns a task and the receiver of its answer. Dropping the receiver cancels the task.
     pub fn new(leased: LeasedPrompt, share: Share, cancelled: Cancellations) -> (Self, oneshot::Receiver<Generated>) {
         let ((reply, answer), samples) = (oneshot::channel(), leased.grant.samples.len());
         LOAD.queued(samples);
         (Self { leased, share, reply, cancelled, load: Counted { samples, running: false } }, answer)
     }
 
-    /// An engine has taken it up.
+    /// Marks the task as running.
     pub(crate) fn begin(&mut self) {
         self.load.begin();
     }
 
-    /// Whether nobody waits for its answer any more.
+    /// Whether the receiver was dropped or the lease was cancelled.
     pub fn is_unwanted(&self) -> bool {
         self.reply.is_closed() || self.cancelled.contains(self.leased.grant.lease_id)
     }
@@ -72,11 +72,11 @@ impl Task {
 /// When an engine takes further prompts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Batching {
-    /// Once it has answered all.
+    /// Only after the whole batch is done.
     Whole,
-    /// Whenever responses that have ended leave room.
+    /// Whenever finished responses free capacity.
     Continuous,
-    /// The same, and those of later steps, too: by their weights the responses under way go on (`rollout.partial`).
+    /// Like `Continuous`, but also prompts of later steps, whose weights then continue the running responses (`rollout.partial`).
     Partial,
 }
 
@@ -88,7 +88,7 @@ pub struct EngineHandle {
 }
 
 impl EngineHandle {
-    /// A handle whose jobs the caller answers.
+    /// Returns a handle and its job receiver, without starting a thread.
     pub fn with_inbox(batching: Batching) -> (Self, mpsc::Receiver<Job>) {
         let (jobs, inbox) = mpsc::channel(1);
         (Self { jobs, batching }, inbox)
@@ -97,7 +97,7 @@ impl EngineHandle {
     /// Starts the thread.
     ///
     /// # Errors
-    /// The operating system gives no thread.
+    /// The thread cannot be spawned.
     pub fn start(generator: Generator) -> Result<Self, WorkerError> {
         let (handle, inbox) = Self::with_inbox(generator.batching());
         std::thread::Builder::new()
@@ -107,7 +107,7 @@ impl EngineHandle {
         Ok(handle)
     }
 
-    /// Hands a job over.
+    /// Sends a job to the engine.
     ///
     /// # Errors
     /// The engine thread died.

@@ -1,4 +1,4 @@
-//! The engines of a worker. They outlast its sessions: a model takes minutes to load.
+//! A worker's engines. They are reused across sessions, because a model takes minutes to load.
 
 use crate::engine_actor::EngineHandle;
 use crate::error::WorkerError;
@@ -13,13 +13,13 @@ use std::sync::Arc;
 /// Engines that are ready for the leases of a session.
 pub struct Engines {
     pub handles: Vec<EngineHandle>,
-    /// Elements of a policy version.
+    /// Number of weights in a policy version.
     pub trainable: usize,
 }
 
 /// Where a worker gets its engines: from the run's model, or from a simulation.
 pub trait EngineSource {
-    /// Asked at the start of each session. Weights that are fetched for them are handed on through `shelf`.
+    /// Called at the start of each session. Weights fetched for the engines are relayed through `cache`.
     fn engines(
         &mut self,
         session: &Session,
@@ -33,7 +33,7 @@ pub trait EngineSource {
     }
 }
 
-/// Engines on the run's model, loaded again only for another one.
+/// Engines for the run's model, reloaded only when the model changes.
 #[derive(Default)]
 pub(crate) struct Loaded {
     ready: Option<(Model, Vec<EngineHandle>)>,
@@ -41,7 +41,7 @@ pub(crate) struct Loaded {
 }
 
 impl Loaded {
-    /// Leaves no adapter behind on any server.
+    /// Unloads this worker's adapters from all servers.
     pub async fn release(&mut self) {
         futures::future::join_all(self.servers.iter().map(|server| server.release())).await;
         self.servers.clear();

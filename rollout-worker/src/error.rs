@@ -1,4 +1,4 @@
-//! Why a worker ends, and why it leaves one prompt unanswered.
+//! Errors that end a worker, and errors that fail a single prompt.
 
 use crate::sampler::SampleError;
 use quorum_cluster::member::ClientError;
@@ -7,7 +7,7 @@ use quorum_engine::EngineError;
 use quorum_model::ModelError;
 use quorum_proto::wire::WireError;
 
-/// Ends the process with one line.
+/// A fatal error, printed as one line.
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
     #[error(transparent)]
@@ -31,7 +31,7 @@ pub enum WorkerError {
     Start { what: &'static str, source: std::io::Error },
 }
 
-/// What concerns one prompt alone: the coordinator is told, and the worker goes on.
+/// An error that affects only one prompt. It is reported to the coordinator, and the worker continues.
 #[derive(Debug, thiserror::Error)]
 pub enum PromptError {
     #[error("the lease has no {0}")]

@@ -1,5 +1,5 @@
-//! Follows the learner's broadcasts over a fabric: waits for a round, takes the version on a thread of its own, checks it. What fails is left to the
-//! stream of chunks.
+//! Receives the learner's weight broadcasts: waits for a round, receives the version on a blocking thread and verifies it.
+//! If a broadcast fails, the worker falls back to the chunk stream.
 
 use crate::arrivals::{Arrival, Arrivals};
 use crate::relay::Shelf;
@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Longest wait for a round, and what the call may take beyond it.
+/// Long-poll time for a round, and the extra time that the call may take.
 const POLL: Duration = Duration::from_secs(15);
 const GRACE: Duration = Duration::from_secs(10);
-/// After a call that failed.
+/// Pause after a failed call.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// What every round needs.
@@ -30,8 +30,8 @@ struct Member {
     stop: CancellationToken,
 }
 
-/// Takes part in the rounds of `fabric` with CUDA device number `device`, until the result is dropped. Versions have `elements` values, and are handed
-/// on from `shelf`.
+/// Joins the broadcast rounds of `fabric` on CUDA device `device` until the result is dropped. Versions have `elements`
+/// weights, and are relayed from `cache`.
 pub fn follow(session: &Session, fabric: &str, device: usize, elements: usize, shelf: Shelf) -> Arrivals {
     let state = Arc::new(watch::Sender::new(Arrival::Nothing));
     let stop = CancellationToken::new();
@@ -93,7 +93,7 @@ async fn rounds(member: Member, state: Arc<watch::Sender<Arrival>>, shelf: Shelf
 }
 
 impl Member {
-    /// The next round; without members if there is none yet.
+    /// Long-polls for the next round. The reply has no members if there is none yet.
     async fn wait(
         &self,
         holds: Option<u64>,
@@ -111,7 +111,7 @@ impl Member {
         link.call("BroadcastWeights", POLL + GRACE, link.cluster().broadcast_weights(request)).await
     }
 
-    /// One round; an error is the kind of failure and its words. Blocks.
+    /// Receives one round, blocking. An error is the failure's kind and message.
     fn take(
         &self,
         round: &v1::BroadcastReply,
@@ -137,7 +137,7 @@ impl Member {
         broadcast(&mut group, start, total, Way::Take(&mut |part| incoming.add(part))).map_err(lost)?;
         let fetched = incoming.finish().map_err(wrong);
         if let Err(error) = group.close(start) {
-            // Every byte is here: what the others still miss is theirs to say.
+            // This rank has every byte. Other ranks report their own failures.
             tracing::debug!(%error, version = round.version, "the broadcast's group ended early");
         }
         fetched

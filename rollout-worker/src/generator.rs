@@ -1,4 +1,4 @@
-//! From leased prompts to groups: decode images → views → encode → one engine batch → answers → vote. Synchronous and without I/O.
+//! From leased prompts to groups: decode images → augment → encode → one engine batch → answers → vote. Synchronous and without I/O.
 
 use crate::contrastive::Captions;
 use crate::error::PromptError;
@@ -29,7 +29,7 @@ pub struct LeasedPrompt {
     pub images: Vec<Arc<[u8]>>,
 }
 
-/// What became of it.
+/// The outcome of a leased prompt.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Generated {
     Group(v1::GroupMsg),
@@ -37,7 +37,7 @@ pub enum Generated {
     Failure(String),
     /// The batch was cancelled before it was done.
     Cancelled,
-    /// No prompt can be answered any more: why.
+    /// The engine can no longer answer any prompt, for this reason.
     Lost(String),
 }
 
@@ -51,20 +51,20 @@ impl From<&PromptError> for Generated {
     }
 }
 
-/// A group as the coordinator is told it.
+/// Converts a group to its wire message.
 pub(crate) fn told(group: Group) -> Generated {
     v1::GroupMsg::try_from(&group).map_or_else(|error| Generated::Failure(error.to_string()), Generated::Group)
 }
 
-/// The spans of a response that are by newer weights than its lease's.
+/// Returns the spans of a response that were sampled with weights newer than its lease's.
 fn spans(grant: &v1::LeaseGrant, began: u64, later: Vec<Span>) -> Result<Vec<Span>, SampleError> {
     let all = [Span { start: 0, version: began }].into_iter().chain(later);
     let newer: Vec<Span> = all.filter(|span| span.version > grant.version).collect();
-    // Such weights are there only once the step is trained: another worker's answer counted.
+    // Such weights exist only after the step is trained, so another worker's group was already accepted.
     if newer.iter().any(|span| span.version > grant.step) { Err(EngineError::Cancelled.into()) } else { Ok(newer) }
 }
 
-/// A lease read, its images decoded, augmented and encoded.
+/// A parsed lease, with its images decoded, augmented and encoded.
 pub(crate) struct Prepared {
     pub purpose: Purpose,
     pub scene: Scene,
@@ -73,16 +73,16 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
-    /// Of the prompts of all views.
+    /// Returns the total prompt tokens of all augmentations.
     pub fn tokens(&self) -> usize {
         self.views.values().map(|view| view.prompt.ids.len()).sum()
     }
 }
 
-/// A prompt as the samples of one view see it.
+/// A prompt under one augmentation, and the samples to draw from it.
 pub(crate) struct View {
     pub prompt: EncodedPrompt,
-    /// Kept for samplers that encode them themselves.
+    /// Retained only for samplers that encode images themselves.
     images: Vec<RgbImage>,
     /// Sample indices.
     samples: Vec<u32>,
@@ -95,19 +95,19 @@ pub struct Generator {
     pub(crate) config: Arc<RunConfig>,
     pub(crate) forbidden: Vec<u32>,
     pub(crate) stop: Vec<u32>,
-    /// Of a contrastive model.
+    /// Cached caption embeddings of a contrastive model.
     pub(crate) captions: Captions,
 }
 
 impl Generator {
-    /// A generator on an engine of the run's model, or a server that has it.
+    /// Creates a generator that samples the run's model on an engine or a server.
     pub fn new(checkpoint: Arc<Checkpoint>, config: Arc<RunConfig>, sampler: impl Into<Sampler>) -> Self {
         let sampler = sampler.into();
         let (forbidden, stop) = (checkpoint.processor.forbidden_tokens(), checkpoint.processor.stop_tokens().to_vec());
         Self { sampler, checkpoint, config, forbidden, stop, captions: Captions::default() }
     }
 
-    /// One answer a lease, in order. A prompt that breaks the batch is found by running the prompts one by one.
+    /// Returns one answer per lease, in order. A prompt that breaks the batch is found by running the prompts one by one.
     pub fn answer(
         &self,
         weights: &Arc<PolicyVersion>,
@@ -121,7 +121,7 @@ impl Generator {
         let good: Vec<&Prepared> = prepared.iter().filter_map(|p| p.as_ref().ok()).collect();
         let mut results = match self.generate(weights, work, &prepared, cancel) {
             Ok(groups) => groups,
-            // Not for one of them, but for all.
+            // These errors concern the whole batch, not one prompt.
             Err(error) if error.is_cancelled() || error.is_lost() => {
                 vec![Err(error); good.len()]
             }
@@ -148,7 +148,7 @@ impl Generator {
         answers
     }
 
-    /// By all cores: photographs take longer to decode than to sample an answer to.
+    /// Prepares prompts on all cores, because decoding a photograph takes longer than sampling an answer.
     pub(crate) fn prepare_all<'a>(
         &self,
         work: impl IntoIterator<Item = &'a LeasedPrompt>,
@@ -170,7 +170,7 @@ impl Generator {
         (0..work.len()).filter(|&i| prepared[i].is_ok()).map(single).collect()
     }
 
-    /// Samples of each usable prompt, views ascending, samples ascending inside a view.
+    /// Returns the samples of each usable prompt, ordered by augmentation and then by sample.
     fn generate(
         &self,
         weights: &Arc<PolicyVersion>,
@@ -197,7 +197,7 @@ impl Generator {
         Ok(views.into_iter().map(whole).collect())
     }
 
-    /// What the sampler is asked for a lease, views ascending.
+    /// Returns a lease's sampler requests, one per augmentation in ascending order.
     pub(crate) fn asked<'a>(&self, grant: &v1::LeaseGrant, prepared: &'a Prepared) -> impl Iterator<Item = Asked<'a>> {
         let row = grant.prompt.as_ref().map_or(0, |p| p.row);
         prepared.views.iter().map(move |(&view, View { prompt, images, samples })| {
@@ -219,7 +219,7 @@ impl Generator {
         })
     }
 
-    /// What may be sampled at a temperature.
+    /// Returns the policy's sampling distribution at a temperature.
     pub(crate) fn policy(&self, temperature: f32) -> PolicyDist {
         PolicyDist { temperature, forbidden: self.forbidden.clone(), stop: self.stop.clone() }
     }
@@ -248,7 +248,7 @@ impl Generator {
         Ok(Prepared { purpose, scene, sampling, views })
     }
 
-    /// Completions in sample order with their vote; rewards are the coordinator's. `began`: the version that drew tokens before any span.
+    /// Builds a group: completions in sample order, and their vote. The coordinator adds rewards. `began` is the version before the first span.
     pub(crate) fn group(
         &self,
         grant: &v1::LeaseGrant,
@@ -256,7 +256,7 @@ impl Generator {
         samples: Vec<Sample>,
     ) -> Result<Group, PromptError> {
         let mut keys = grant.samples.clone();
-        // As they were asked for.
+        // Match the order of the requests.
         keys.sort_by_key(|key| key.view);
         let mut completions = Vec::with_capacity(samples.len());
         for (v1::SampleSpec { sample, view }, s) in keys.into_iter().zip(samples) {

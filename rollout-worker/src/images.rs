@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long one image is asked for again.
+/// How long to retry fetching one image.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The worker's images.
@@ -22,10 +22,10 @@ impl Default for Images {
 }
 
 impl Images {
-    /// The images of one prompt. The inner error says why this prompt cannot be answered.
+    /// Returns the images of one prompt. An inner error fails only this prompt.
     ///
     /// # Errors
-    /// Only what concerns the whole session: fenced or unreachable.
+    /// Only errors that concern the whole session: fenced or unreachable.
     pub async fn of_prompt(
         &mut self,
         session: &Session,

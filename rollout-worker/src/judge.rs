@@ -1,4 +1,4 @@
-//! `rollout.reward = "judge"`: the policy reads its responses again, with the weights that gave them, and gives them points.
+//! `rollout.reward = "judge"`: the policy scores its own responses, with the weights that sampled them.
 
 use crate::error::PromptError;
 use crate::generator::{Generated, Generator, LeasedPrompt, Prepared};
@@ -14,10 +14,10 @@ use quorum_engine::{GenRequest, Sample};
 use quorum_model::EncodedPrompt;
 use std::sync::Arc;
 
-/// Judgements are samples of the group, too: this is the number of the first.
+/// Sample index of the first judgement. Judgements share the group's sample keys with its responses.
 const FIRST: u32 = 1 << 31;
 
-/// A response to judge: its group and its place there.
+/// A response to judge, identified by its group and its index in that group.
 struct Doubt<'a> {
     group: usize,
     response: usize,
@@ -27,7 +27,7 @@ struct Doubt<'a> {
 }
 
 impl Generator {
-    /// Notes what the policy thinks of each response. Our own engine takes a group at a time, as its memory is planned for that; a server takes all.
+    /// Records the policy's score for each response. The built-in engine has memory planned for one group at a time; a server takes all at once.
     pub(crate) fn judge(
         &self,
         weights: &Arc<PolicyVersion>,
@@ -79,7 +79,7 @@ impl Generator {
         });
         let said = self.sampler.generate(weights, asked.collect(), cancel)?;
         metrics::prefilled(doubts.iter().map(|d| d.prompt.ids.len()).sum());
-        // What was cut off may name a score that it only thinks about.
+        // A truncated judgement may mention a score that it was only considering.
         let score = |s: &Sample| {
             let text = self.checkpoint.processor.decode(&s.tokens, true).ok().filter(|_| s.finish == Finish::Stop)?;
             judge::score(rule, &text)
@@ -94,7 +94,7 @@ impl Generator {
         Ok(())
     }
 
-    /// The responses of a group that have an answer. One that is too long to be read again is left out.
+    /// Returns the judge prompts for the responses that have an answer, skipping those too long for the context.
     fn doubts<'a>(
         &self,
         work: &LeasedPrompt,
@@ -105,11 +105,11 @@ impl Generator {
     ) -> Vec<Doubt<'a>> {
         let rule = &self.config.judge;
         let text = work.grant.prompt.as_ref().map_or("", |p| &p.text);
-        // How to write an answer down is no business of a judge.
+        // The judge does not need the answer-format instruction.
         let question = text.strip_suffix(&quorum_data::prompt("", &self.config.data.suffix)).unwrap_or(text);
         let room = self.checkpoint.config.text.max_positions.saturating_sub(rule.max_new_tokens as usize);
         let answers = group.vote.answers();
-        // Where a program of the user's reads answers, nobody here knows them.
+        // If a user's program extracts the answers, the worker does not know them.
         let answered = |i: usize| self.config.vote.by_program() || answers.get(i).copied().flatten().is_some();
         let key = |response: usize, turn: u32| SampleKey {
             seed: work.grant.seed,

@@ -1,6 +1,6 @@
-//! The rollout worker: lease → generate → vote → submit, following the policy's versions. Training and the ledger are others' business.
+//! The rollout worker: lease → generate → vote → submit, following the policy's versions. It does no training and has no ledger.
 
-// They panic where nothing can be written; a process must outlive its readers.
+// The print macros panic if the write fails, and a process must survive a closed stdout or stderr.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod arrivals;

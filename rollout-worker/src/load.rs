@@ -1,10 +1,10 @@
-//! How busy the engines of this worker are, counted where the work passes.
+//! Load counters for this worker's engines.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Of this process, as the metrics it is shown by.
+/// Process-wide, like the metrics that report it.
 pub static LOAD: Load = Load::new();
 
 /// Counts of samples waiting and running, and the time in which anything ran.
@@ -17,7 +17,7 @@ pub struct Load {
 
 #[derive(Debug)]
 struct Busy {
-    /// Batches running now, and since when there is one.
+    /// Batches running now. `since` is when the current busy period began.
     batches: usize,
     since: Option<Instant>,
     before: Duration,
@@ -29,12 +29,12 @@ impl Load {
         Self { waiting: AtomicUsize::new(0), running: AtomicUsize::new(0), busy: Mutex::new(busy) }
     }
 
-    /// A batch of `samples` waits for an engine.
+    /// Records that a batch of `samples` is waiting for an engine.
     pub fn queued(&self, samples: usize) {
         self.waiting.fetch_add(samples, Ordering::Relaxed);
     }
 
-    /// An engine took it.
+    /// Records that an engine started the batch.
     pub fn began(&self, samples: usize) {
         self.waiting.fetch_sub(samples, Ordering::Relaxed);
         self.running.fetch_add(samples, Ordering::Relaxed);
@@ -43,7 +43,7 @@ impl Load {
         busy.since.get_or_insert_with(Instant::now);
     }
 
-    /// It is done, or was given up.
+    /// Records that the batch finished or was abandoned.
     pub fn ended(&self, samples: usize) {
         self.running.fetch_sub(samples, Ordering::Relaxed);
         let mut busy = self.busy.lock().unwrap_or_else(PoisonError::into_inner);
@@ -63,7 +63,7 @@ impl Load {
         self.running.load(Ordering::Relaxed)
     }
 
-    /// Time in which at least one batch ran, until now.
+    /// Returns the total time so far in which at least one batch was running.
     pub fn busy(&self) -> Duration {
         let busy = self.busy.lock().unwrap_or_else(PoisonError::into_inner);
         busy.before + busy.since.map_or(Duration::ZERO, |since| since.elapsed())

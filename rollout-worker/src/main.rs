@@ -1,6 +1,6 @@
 //! `rollout-worker`: command line, logging, signals, exit status. The work is in the library.
 
-// They panic where nothing can be written; a process must outlive its readers.
+// The print macros panic if the write fails, and a process must survive a closed stdout or stderr.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 use clap::Parser;

@@ -1,4 +1,4 @@
-//! The worker's metrics: names come from the catalogue in core, this file says when they move.
+//! Updates the worker's metrics, which are declared in core's catalogue.
 
 use crate::error::WorkerError;
 use crate::load::LOAD;
@@ -8,7 +8,7 @@ use quorum_proto::v1;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-/// How often gauges of the engine are shown anew.
+/// Update interval of the engine gauges.
 const SHOWN: Duration = Duration::from_secs(1);
 
 static NAME: OnceLock<String> = OnceLock::new();
@@ -21,7 +21,7 @@ pub async fn start(page: &PageOptions) -> Result<String, WorkerError> {
     start_metrics(page).await.map_err(|source| WorkerError::Start { what: "the metrics endpoint", source })
 }
 
-/// Names the worker in its series, shows what its engines do, and every count from zero: a counter that appears with its first event hides that event from rates.
+/// Sets the worker label, starts the engine gauges and initializes counters to zero. Otherwise rates would miss a counter's first event.
 pub fn of_worker(name: &str) {
     let _ = NAME.set(name.to_owned());
     metric::announce(&[("candle", cfg!(feature = "candle")), ("cuda", cfg!(feature = "cuda"))]);
@@ -52,23 +52,23 @@ pub fn group(group: &v1::GroupMsg) {
     metric::ROLLOUT_GENERATED_TOKENS.with([worker()]).increment(tokens);
 }
 
-/// Counts prompts that were run, each once for all its samples.
+/// Counts prefilled prompt tokens, once per prompt regardless of its number of samples.
 pub fn prefilled(tokens: usize) {
     metric::ROLLOUT_PROMPT_TOKENS.with([worker()]).increment(tokens as u64);
 }
 
-/// Counts completions that never came to be.
+/// Counts completions that failed or were cancelled.
 pub fn lost(reason: &'static str, samples: usize) {
     metric::ROLLOUT_COMPLETIONS.with([reason]).increment(samples as u64);
 }
 
-/// Shows the version that is served from now on.
+/// Records the version now being served and marks the worker ready.
 pub fn serves(version: u64) {
     metric::ROLLOUT_WEIGHT_VERSION.with([worker()]).set(version as f64);
     set_ready(true);
 }
 
-/// Shows what the engines do, every second, for ever.
+/// Updates the engine gauges every second, forever.
 async fn show() {
     let mut began = (Instant::now(), LOAD.busy());
     loop {

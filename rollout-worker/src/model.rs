@@ -1,4 +1,4 @@
-//! The run's model without the weights that learn: side files fetched by content hash, and the frozen weights, fetched once.
+//! The run's model without its trainable weights: side files fetched by content hash, and the frozen weights, fetched once.
 
 use crate::error::WorkerError;
 use crate::options::Options;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-/// Times `cluster.prompts_per_lease` that a server has at once: it tells of a prompt's responses only when the last has ended.
+/// Concurrent batches of `cluster.prompts_per_lease` per server, which returns a prompt's responses only when the last one has ended.
 const BATCHES: usize = 2;
 
 /// A model and the hashes it was made from.
@@ -41,7 +41,7 @@ impl Model {
         Ok(Self { checkpoint, files: hashes(session) })
     }
 
-    /// What answers: the servers that are named, or an engine of our own on each device.
+    /// Returns the samplers: the configured servers, or else a built-in engine on each device.
     ///
     /// # Errors
     /// As for [`Self::engines`].
@@ -52,7 +52,7 @@ impl Model {
         shelf: &Shelf,
     ) -> Result<Vec<Sampler>, WorkerError> {
         if self.checkpoint.processor.is_contrastive() {
-            // Neither servers nor the CUDA backend compute these.
+            // Neither servers nor the CUDA backend support contrastive models.
             let engines = self.engines(session, &[Device::Cpu.into()], options.threads(), shelf).await?;
             return Ok(engines.into_iter().map(Sampler::from).collect());
         }
@@ -86,7 +86,7 @@ impl Model {
         let versions = (!in_memory)
             .then(|| Arc::new(VersionFiles::new(model.clone(), &parts, copies.clone(), options.engine_dir.is_none())));
         let way = match options.engine_nccl {
-            // Adapters are small, and are taken as files only.
+            // Adapters are small, and servers load them only from files.
             #[cfg(feature = "nccl")]
             Some(device) if !adapters => Way::Nccl(device),
             _ => Way::Files(copies),
@@ -117,7 +117,7 @@ impl Model {
         Ok(samplers)
     }
 
-    /// An engine on each device with the frozen weights in place, which arrive once, tensor by tensor, and are handed on.
+    /// Builds an engine on each device. The frozen weights are fetched once, loaded tensor by tensor, and relayed.
     ///
     /// # Errors
     /// Weights that cannot be fetched, settings that do not fit the model, shapes the engine does not support.
@@ -139,7 +139,7 @@ impl Model {
         if parts.frozen.total() == 0 {
             return Ok(finish(new()?)?);
         }
-        // Shapes that do not fit are found before anything travels.
+        // Detect unsupported shapes before transferring anything.
         drop(new()?);
         let total = FrozenSink::new(parts, bf16).total();
         let passive = !shelf.keeps(Stream::Frozen, total);
@@ -160,7 +160,7 @@ impl Model {
         Ok(finish(loaders.map_or_else(new, Ok)?)?)
     }
 
-    /// Elements of the slab that learns.
+    /// Returns the number of trainable weights.
     ///
     /// # Errors
     /// Settings that do not fit the model.
@@ -178,13 +178,13 @@ impl Model {
         Ok(Partition::of(&model.config, &model.layout, train)?)
     }
 
-    /// Whether a new session is about the same model.
+    /// Whether a new session uses the same model.
     pub fn serves(&self, session: &Session) -> bool {
         self.files == hashes(session)
     }
 }
 
-/// Frozen weights on their way into the engines.
+/// A sink that loads frozen weights into the engines.
 struct Loading<'a> {
     parts: &'a Partition,
     bf16: bool,

@@ -66,7 +66,7 @@ pub struct Options {
     pub log: LogSpec,
 }
 
-/// This machine's name, as identifiers hold it.
+/// Returns the host name, sanitized for use in process ids.
 pub(crate) fn host() -> String {
     to_id(&quorum_cluster::os::hostname())
 }
@@ -85,19 +85,19 @@ fn cuda_device(text: &str) -> Result<usize, String> {
 }
 
 impl Options {
-    /// What the servers of `--engine-url` are.
+    /// Returns the kind of the `--engine-url` servers.
     pub fn server_kind(&self) -> ServerKind {
         let runs = |command: &String| command.contains("sglang serve") || command.contains("sglang.launch_server");
         self.engine.unwrap_or(if self.engine_launch.iter().any(runs) { ServerKind::Sglang } else { ServerKind::Vllm })
     }
 
-    /// How weights are handed on.
+    /// Returns the options of the weight relay.
     pub fn relay(&self) -> RelayOptions {
         let (listen, dir) = (self.relay.clone(), self.relay_dir.clone());
         RelayOptions { listen, dir, link: self.member.link(), insecure: self.member.insecure }
     }
 
-    /// `--id`, or host and process number.
+    /// Returns `--id`, or an id made of the host name and pid.
     pub fn caller_id(&self) -> String {
         self.id.clone().unwrap_or_else(|| format!("worker-{}-{}", host(), std::process::id()))
     }
@@ -113,7 +113,7 @@ impl Options {
         self.engine_launch.get(i).or(self.engine_launch.first())
     }
 
-    /// Where engines that are servers find their weights.
+    /// Returns the directory from which inference servers read weights.
     pub fn engine_dir(&self) -> PathBuf {
         self.engine_dir.clone().unwrap_or_else(std::env::temp_dir)
     }
@@ -139,7 +139,7 @@ impl Options {
         usable.map_err(|reason| EngineError::Unavailable { device: format!("cuda:{device} of --engine-nccl"), reason })
     }
 
-    /// Number of the first CUDA device, on which weights arrive by broadcast; 0 without any.
+    /// Returns the ordinal of the first CUDA device, which receives weight broadcasts; 0 if there is none.
     pub fn first_device(&self) -> usize {
         self.device.iter().flat_map(|devices| devices.all()).find_map(|device| device.ordinal()).unwrap_or(0)
     }

@@ -1,43 +1,43 @@
-//! An engine's credit for leases. It has memory for `cluster.prompts_per_lease` prompts with all their responses at full length; a prompt whose responses
-//! end gives its part back bit by bit, and what is free is leased anew. So the batch stays full, and the bound of `coordinator plan` holds.
+//! An engine's lease capacity: memory for `cluster.prompts_per_lease` prompts with all responses at full length. A prompt releases its share as
+//! its responses end, and free capacity is leased again. This keeps the batch full and within the bound of `coordinator plan`.
 
 use tokio::sync::watch;
 
-/// Units of a prompt whose responses all live.
+/// Units held by a prompt whose responses are all still running.
 const WHOLE: u64 = 1 << 10;
-/// Leases are asked for once this part of the room is free: a call for each prompt would cost the coordinator more than it gains.
+/// Leases are requested once 1/`PART` of the capacity is free. One call per prompt would cost the coordinator more than it gains.
 const PART: u32 = 8;
 
-/// The room of one engine.
+/// The capacity of one engine.
 pub struct Room {
     prompts: u32,
     taken: watch::Sender<u64>,
 }
 
-/// What one prompt holds of it, until it is dropped.
+/// One prompt's share of the capacity, released on drop.
 pub struct Share {
     units: u64,
     taken: watch::Sender<u64>,
 }
 
 impl Room {
-    /// Empty, for so many prompts.
+    /// Creates an unused capacity of `prompts` prompts.
     pub fn new(prompts: u32) -> Self {
         Self { prompts, taken: watch::Sender::new(0) }
     }
 
-    /// The share of a prompt that was leased.
+    /// Takes a full share for a newly leased prompt.
     pub fn take(&self) -> Share {
         self.taken.send_modify(|taken| *taken += WHOLE);
         Share { units: WHOLE, taken: self.taken.clone() }
     }
 
-    /// Ends when no prompt is left in it.
+    /// Waits until all shares are released.
     pub async fn emptied(&self) {
         let _ = self.taken.subscribe().wait_for(|taken| *taken == 0).await;
     }
 
-    /// Whole prompts that fit, once they are worth a call.
+    /// Waits until enough capacity is free for a lease request, and returns how many whole prompts fit.
     pub async fn credit(&self) -> u32 {
         let free = |taken: &u64| self.prompts.saturating_sub(taken.div_ceil(WHOLE) as u32);
         let mut taken = self.taken.subscribe();
@@ -47,12 +47,12 @@ impl Room {
 }
 
 impl Share {
-    /// Keeps `left` of the `all` tokens that the prompt could come to at first. It never grows.
+    /// Shrinks the share to `left` of the prompt's initial maximum of `all` tokens. A share never grows.
     pub fn shrink(&mut self, left: usize, all: usize) {
         let freed = self.units.saturating_sub((WHOLE * left as u64).div_ceil(all.max(1) as u64));
         if freed > 0 {
             self.units -= freed;
-            // The worker is woken for whole prompts only.
+            // Wake the worker only when another whole prompt fits.
             self.taken.send_if_modified(|taken| {
                 *taken -= freed;
                 taken.div_ceil(WHOLE) < (*taken + freed).div_ceil(WHOLE)

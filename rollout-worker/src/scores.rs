@@ -11,7 +11,7 @@ use quorum_model::EncodedPrompt;
 use quorum_proto::v1;
 
 impl Generator {
-    /// Adds both to the groups whose leases ask for them.
+    /// Adds scores and features to the groups whose leases request them.
     pub(crate) fn annotate(
         &self,
         weights: &PolicyVersion,
@@ -20,7 +20,7 @@ impl Generator {
         answers: &mut [Generated],
         cancel: &(dyn Fn() -> bool + Sync),
     ) {
-        // An evaluation asks each question for several purposes in a row, and scores do not depend on the purpose.
+        // An evaluation leases each question for several task kinds in a row, and scores do not depend on the kind.
         let mut last: Option<(&v1::LeaseGrant, Vec<f32>)> = None;
         for ((LeasedPrompt { grant, .. }, prepared), answer) in work.iter().zip(prepared).zip(answers) {
             let view = prepared.as_ref().ok().and_then(|prepared| prepared.views.get(&0));
@@ -46,7 +46,7 @@ impl Generator {
         }
     }
 
-    /// The log-prob of each candidate. The prompt, and tokens that candidates begin with alike, are computed once.
+    /// Returns the log-prob of each candidate. The prompt and shared candidate prefixes are computed once.
     fn scores(
         &self,
         weights: &PolicyVersion,
@@ -63,7 +63,7 @@ impl Generator {
         Ok(scored.iter().flat_map(|pack| &pack.logprobs).map(|tokens| tokens.iter().sum()).collect())
     }
 
-    /// The mean of the image tokens; empty without images, and from a server, which does not tell them.
+    /// Returns the mean image token embedding. Empty without images, or with a server, which does not expose embeddings.
     fn features(&self, weights: &PolicyVersion, prompt: &EncodedPrompt) -> Result<Vec<f32>, EngineError> {
         let (Sampler::Own(engine), false) = (&self.sampler, prompt.images.is_empty()) else { return Ok(Vec::new()) };
         let tokens = engine.image_features(&weights.slab, &Vec::from_iter(&prompt.images))?;

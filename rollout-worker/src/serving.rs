@@ -1,4 +1,4 @@
-//! One session at work: each engine's rounds of lease → weights → images → generate → submit.
+//! A session's main loop: each engine repeats lease → weights → images → generate → submit.
 
 use crate::engine_actor::{Batching, EngineHandle, Job, Task};
 use crate::engines::{EngineSource, Engines};
@@ -29,21 +29,21 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Longest poll for a lease, and what the call may take beyond it.
+/// Long-poll time for a lease, and the extra time that the call may take.
 const POLL: Duration = Duration::from_secs(15);
 const GRACE: Duration = Duration::from_secs(10);
-/// Once a lease has used this part of its time, its engine is topped up no more: long responses are quicker in a batch that empties.
+/// Top-ups stop once a lease has used this fraction of its deadline, because long responses decode faster in a shrinking batch.
 const HURRY: f64 = 1.0 / 3.0;
-/// Times a heartbeat that an engine with partial rollouts asks for prompts while there are none: they come with the learner's next version.
+/// Lease polls per heartbeat interval for a partial-rollout engine that got no prompts. They come with the learner's next version.
 const ASKS: f64 = 4.0;
 
 pub(crate) struct Serving {
     session: Session,
     patience: Duration,
-    /// Those that are idle together share their leases; none waits for another.
+    /// Engines that are idle at the same time split a set of leases. None waits for another.
     engines: Vec<EngineHandle>,
     servers: Vec<Arc<Served>>,
-    /// They were put to sleep, and no lease has come since.
+    /// Whether the servers were put to sleep and no lease has arrived since.
     asleep: AtomicBool,
     heartbeat: Heartbeat,
     pub vitals: Arc<Vitals>,
@@ -52,7 +52,7 @@ pub(crate) struct Serving {
     submissions: std::sync::Mutex<JoinSet<()>>,
 }
 
-/// Leases for an engine that is still sampling, and after which pause it asks for more; never, if there will be none for it.
+/// More leases for a running engine, and the pause before its next request (`None` = stop requesting).
 #[derive(Default)]
 struct TopUp {
     more: Vec<v1::LeaseGrant>,
@@ -84,7 +84,7 @@ impl Serving {
     }
 
     pub async fn until_end(&self, stop: &Stop) -> Result<End, WorkerError> {
-        // Whatever version is leased next will be fetched; until then nothing is missing.
+        // The next lease's version is fetched on demand, so the worker is ready until then.
         set_ready(true);
         let ended = {
             let pulse = self.heartbeat.watch();
@@ -112,7 +112,7 @@ impl Serving {
         ended
     }
 
-    /// Leases for engines that are idle until the run is complete or a drain was asked for; then waits for what is still being answered and submitted.
+    /// Leases work for idle engines until the run completes or a drain is requested, then waits for pending batches and submissions.
     async fn rounds(&self, stop: &Stop) -> Result<End, WorkerError> {
         let mut idle: Vec<&EngineHandle> = self.engines.iter().collect();
         let closing = stop.drain.child_token();
@@ -130,7 +130,7 @@ impl Serving {
                 () = stop.drain.cancelled(), if end.is_none() => (end, asks) = (Some(Ok(End::Drained)), None),
                 Some((engine, done)) = busy.next() => match done {
                     Ok(()) => idle.push(engine),
-                    // What the others answer counts; the rest is given back with the session.
+                    // Let the other engines finish and submit. The remaining leases are released with the session.
                     Err(lost @ WorkerError::Lost(_)) => {
                         closing.cancel();
                         (end, asks) = (Some(Err(lost)), None);
@@ -147,7 +147,7 @@ impl Serving {
                     } else if leases.is_empty() && busy.is_empty() && !sleep {
                         tracing::info!("no prompt to answer now; `coordinator status` says what the run waits for");
                     }
-                    // All that are idle by now share them.
+                    // Split the leases among all engines that are idle by now.
                     for part in leases.chunks(leases.len().div_ceil(idle.len()).max(1)) {
                         let (Some(engine), part, closing) = (idle.pop(), part.to_vec(), closing.clone()) else { break };
                         busy.push(async move { (engine, self.round(engine, part, &closing).await) });
@@ -176,7 +176,7 @@ impl Serving {
         self.session.config.cluster.prompts_per_lease
     }
 
-    /// Up to `capacity` prompts. A top-up is of the version given unless it is `partial`, and is not waited for.
+    /// Leases up to `capacity` prompts. A top-up does not wait, and is limited to the given version unless `partial` is set.
     async fn lease(&self, capacity: u32, top_up: Option<u64>, partial: bool) -> Result<v1::LeaseReply, ClientError> {
         let (session, asleep) = (&self.session, self.asleep.load(Ordering::Relaxed));
         let wait_seconds = if top_up.is_some() { 0.0 } else { POLL.as_secs_f64() };
@@ -195,8 +195,8 @@ impl Serving {
             .await
     }
 
-    /// Answers one set of leases, version by version; with partial rollouts those of steps at once. An engine that was given all it takes is topped up,
-    /// until `closing`; whoever was given less would hold up the others with more.
+    /// Samples one set of leases, version by version; with partial rollouts, training leases of all versions run together. An engine
+    /// that got a full batch is topped up until `closing`. Topping up one that got less would hold up the others.
     async fn round(
         &self,
         engine: &EngineHandle,
@@ -218,7 +218,7 @@ impl Serving {
         Ok(())
     }
 
-    /// Answers leases, oldest version first, and further ones as there is room until `closing`; without that, these alone.
+    /// Samples leases, oldest version first. With `closing`, also leases more as capacity frees up, until it is cancelled.
     async fn batches(
         &self,
         engine: &EngineHandle,
@@ -238,7 +238,7 @@ impl Serving {
             |version, pause| closing.map(|closing| Box::pin(self.top_up(&room, (version, partial), pause, closing)));
         let versions = first.chunk_by(|a, b| a.version == b.version);
         let mut batches: FuturesUnordered<_> = versions.map(|part| begin(part, received)).collect();
-        // When each batch that is under way was leased, oldest first.
+        // When each running batch was leased, oldest first.
         let (mut leased_at, mut asks) = (vec![received; batches.len()], ask(version, Duration::ZERO));
         loop {
             tokio::select! {
@@ -263,7 +263,7 @@ impl Serving {
         }
     }
 
-    /// Leases for the room that ended responses leave, after a pause. An engine that has run empty asks as an idle one instead.
+    /// After `pause`, leases prompts for the capacity freed by finished responses. An empty engine leases as an idle one instead.
     async fn top_up(
         &self,
         room: &Room,
@@ -284,7 +284,7 @@ impl Serving {
         Ok(TopUp { more, again })
     }
 
-    /// The weights that answer a lease; none if the coordinator no longer has them. A teacher's leases never come together with others.
+    /// Returns the weights for a lease; `None` if the coordinator no longer has them. Teacher leases are never mixed with others.
     async fn weights(&self, lease: &v1::LeaseGrant) -> Result<Option<Arc<PolicyVersion>>, WorkerError> {
         let (version, author) = (lease.version, Author::of(lease, &self.session.config));
         set_ready(self.vitals.version.load(Ordering::Relaxed) == version);
@@ -303,7 +303,7 @@ impl Serving {
         Ok(Some(weights))
     }
 
-    /// Has leases of one version answered, and submits each answer when it comes.
+    /// Sends leases of one version to the engine, and submits each answer as it arrives.
     async fn batch(
         &self,
         engine: &EngineHandle,
@@ -357,7 +357,7 @@ impl Serving {
         });
     }
 
-    /// Counts an answer; what the coordinator is told of it, if anything.
+    /// Records an answer in the metrics, and returns its submission unless it was cancelled or lost.
     fn submission(&self, grant: &v1::LeaseGrant, answer: Generated, seconds: f64) -> Option<v1::SubmitRequest> {
         let (group, failure) = match answer {
             Generated::Group(group) => {
@@ -387,7 +387,7 @@ impl Serving {
     }
 }
 
-/// What the heartbeats' end means.
+/// Maps the final heartbeat state to the session's outcome.
 fn standing(pulse: Pulse) -> Result<End, WorkerError> {
     match pulse {
         Pulse::Beating => Ok(End::Rejoin("the heartbeats stopped".into())),

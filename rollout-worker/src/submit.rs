@@ -1,4 +1,4 @@
-//! Submits groups and failures, again and again until they are answered or their leases are over. The coordinator makes it idempotent.
+//! Submits groups and failures, retrying until the coordinator replies or the leases expire. Submission is idempotent.
 
 use prost::Message;
 use quorum_cluster::member::{ClientError, Session};
@@ -7,20 +7,20 @@ use quorum_proto::v1::{SubmitBatchRequest, SubmitOutcome, SubmitReply, SubmitReq
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Bytes of submissions that share a call; beyond them a call more costs nothing worth saving.
+/// Maximum bytes of submissions per call. Above this, the overhead of another call is negligible.
 const SHARED: usize = 1 << 18;
 const CALL: Duration = Duration::from_secs(30);
-/// A lease that ran out is still worth one try: nobody else may have answered it.
+/// Minimum retry time. An expired lease is still worth one try, because no other worker may have answered it.
 const LEAST: Duration = Duration::from_secs(2);
 
-/// Delivers `submissions` before `deadline`. What becomes of each is logged; nothing here ends the worker.
+/// Delivers `submissions` before `deadline` and logs each outcome. Failures never end the worker.
 pub async fn submit(session: &Session, submissions: Vec<SubmitRequest>, deadline: Instant) {
     let patience = deadline.saturating_duration_since(Instant::now()).max(LEAST);
     let calls = calls(submissions, SHARED.min(session.config.cluster.max_message_bytes / 2));
     futures::future::join_all(calls.iter().map(|call| deliver(session, call, patience))).await;
 }
 
-/// The submissions in calls of at most `bytes`; one that is larger has a call of its own.
+/// Packs submissions into calls of at most `bytes`. A larger submission gets its own call.
 fn calls(submissions: Vec<SubmitRequest>, bytes: usize) -> Vec<SubmitBatchRequest> {
     let (mut calls, mut used) = (Vec::<SubmitBatchRequest>::new(), 0);
     for submission in submissions {

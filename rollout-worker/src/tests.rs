@@ -1,4 +1,4 @@
-//! What no call of a coordinator shows: how an engine batches, what a task counts for, which version arrives.
+//! Unit tests of what the coordinator cannot observe: batching modes, load accounting and version arrival.
 
 use crate::arrivals::{Arrival, Arrivals};
 use crate::engine_actor::{Batching, Task};
@@ -74,7 +74,7 @@ fn self_certainty_is_a_mean_over_tokens() {
     assert_eq!(said.judged, Some(tokens[0].midpoint(tokens[1])));
 }
 
-/// `LOAD` is one for the whole process: no other test here may make tasks.
+/// `LOAD` is process-wide, so no other test here may create tasks.
 #[test]
 fn a_task_waits_runs_and_is_unwanted_once_nobody_listens() {
     let (mut task, answer) = Task::new(leased(2), Room::new(1).take(), Default::default());

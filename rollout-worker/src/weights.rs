@@ -1,4 +1,4 @@
-//! The newest two versions of the policy or its teacher, each fetched whole and verified before it is used (INV-8), and handed on.
+//! Holds the newest two versions of the policy or its teacher. Each is fully fetched and verified before use (INV-8), and relayed.
 
 use crate::arrivals::Arrivals;
 use crate::error::WorkerError;
@@ -16,11 +16,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a damaged or interrupted transfer is repeated, besides the time that it takes at `SLOWEST` bytes a second.
+/// How long to retry a damaged or interrupted transfer, on top of its duration at `SLOWEST` bytes per second.
 const PATIENCE: Duration = Duration::from_secs(60);
 const SLOWEST: f64 = 50e6;
 
-/// Who answers a lease, at which version. In the order in which they make room: a policy may be the base of the next difference.
+/// The model and version that sample a lease. Sorted in eviction order: a policy goes last, as it may be the base of the next delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Author {
     Teacher(u64),
@@ -38,25 +38,25 @@ impl Author {
 pub struct WeightStore {
     elements: usize,
     held: BTreeMap<Author, Arc<PolicyVersion>>,
-    /// Those that made room; an engine may still sample by one, and be topped up.
+    /// Evicted versions, which an engine may still be sampling with and be topped up for.
     dropped: BTreeMap<Author, Weak<PolicyVersion>>,
     shelf: Shelf,
     arrivals: Option<Arrivals>,
 }
 
 impl WeightStore {
-    /// For slabs of `elements` values, which others get from `shelf`.
+    /// Creates a store for versions of `elements` weights, which are relayed from `cache`.
     pub fn new(elements: usize, shelf: Shelf) -> Self {
         Self { elements, held: BTreeMap::new(), dropped: BTreeMap::new(), shelf, arrivals: None }
     }
 
-    /// Takes what comes by broadcast, too.
+    /// Also accepts versions that arrive by broadcast.
     pub fn with(mut self, arrivals: Option<Arrivals>) -> Self {
         self.arrivals = arrivals;
         self
     }
 
-    /// The same over the worker's fabric, if it names one.
+    /// Follows broadcasts on the worker's fabric, if one is configured.
     #[cfg(feature = "nccl")]
     pub fn following(self, session: &Session, options: &Options) -> Self {
         let (device, elements, shelf) = (options.first_device(), self.elements, self.shelf.clone());
@@ -64,7 +64,7 @@ impl WeightStore {
         self.with(fabric.map(|fabric| crate::follow::follow(session, fabric, device, elements, shelf)))
     }
 
-    /// As it is: an executable without NCCL refuses `--fabric` at the start.
+    /// Does nothing, because an executable without NCCL rejects `--fabric` at startup.
     #[cfg(not(feature = "nccl"))]
     pub fn following(self, _: &Session, _: &Options) -> Self {
         self
@@ -78,7 +78,7 @@ impl WeightStore {
         self.of(session, Author::Policy(version)).await
     }
 
-    /// The same of policy or teacher, in the servers' `files` if they are given.
+    /// Like `get`, for the policy or the teacher. With `files`, the weights go to the servers' directory instead of memory.
     pub(crate) async fn placed(
         &mut self,
         session: &Session,
@@ -98,7 +98,7 @@ impl WeightStore {
         Ok(weights)
     }
 
-    /// The weights if they are here. Otherwise makes room for them: two old versions and a new one would be three.
+    /// Returns the weights if they are held. Otherwise evicts before the fetch, so that three versions are never held at once.
     fn held_or_room(&mut self, session: &Session, author: Author) -> Option<Arc<PolicyVersion>> {
         if session.reply.sample_only {
             let digest = session.reply.frozen_digest.clone();

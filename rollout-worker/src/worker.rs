@@ -1,4 +1,4 @@
-//! The worker's life: join and serve, session after session, until the run ends, the coordinator is gone for good, or it is asked to drain.
+//! The worker's outer loop: joins and serves sessions until the run ends, the coordinator is lost, or a drain is requested.
 
 use crate::engines::{EngineSource, Loaded};
 use crate::error::WorkerError;
@@ -12,16 +12,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Between being fenced and joining again, and after stale leases.
+/// Pause before rejoining after being fenced, and after stale leases.
 pub(crate) const PAUSE: Duration = Duration::from_millis(300);
-/// Between the end of a run and looking for the next, with `--stay`.
+/// With `--stay`, the pause before looking for the next run.
 const NEXT_RUN: Duration = Duration::from_secs(30);
-/// Between the end of a voter's run and joining the one that follows: time for its coordinator to go.
+/// Pause after a voter's run before joining the next, so that its coordinator can exit.
 const NEXT_VOTER: Duration = Duration::from_secs(1);
-/// Transfers that may be given up, with nothing sampled between them, before the worker ends.
+/// Failed transfers tolerated, with nothing sampled in between, before the worker exits.
 const CUT_OFF: u32 = 3;
 
-/// How the outside asks the worker to stop.
+/// Tokens for stopping the worker.
 #[derive(Debug, Clone, Default)]
 pub struct Stop {
     /// Finish and submit what is leased, then leave (SIGTERM).
@@ -37,7 +37,7 @@ pub(crate) enum End {
     Rejoin(String),
 }
 
-/// Serves until the run is over or `stop` says so.
+/// Serves until the run ends or `stop` is triggered.
 ///
 /// # Errors
 /// One line that names the coordinator, the model or the engine.
@@ -50,7 +50,7 @@ pub async fn run(options: Options, stop: Stop) -> Result<(), WorkerError> {
     end
 }
 
-/// As [`run`], with other engines than those of the run's model; `metrics_address` is announced, empty = none.
+/// Like [`run`], with a custom engine source. `metrics_address` is announced at Join; empty = none.
 ///
 /// # Errors
 /// As [`run`].
@@ -117,7 +117,7 @@ pub async fn run_on(
     }
 }
 
-/// Notes what was joined, so that the next join is to the same, or to whichever follows a voter's run.
+/// Pins later joins to this run and configuration, unless it is a voter's run, which another run follows.
 fn joined(session: &Session, join: &mut JoinOptions, options: &Options) {
     tracing::info!(run = session.reply.run_id, epoch = session.reply.epoch, coordinator = session.link.url(), "joined");
     if session.reply.followed {
@@ -128,7 +128,7 @@ fn joined(session: &Session, join: &mut JoinOptions, options: &Options) {
     join.config_digest.clone_from(&session.reply.config_digest);
 }
 
-/// One session, from Join to its end. `cut_off` counts transfers that were given up since anything was sampled.
+/// Serves one session. `cut_off` counts the failed transfers since anything was last sampled.
 async fn serve(
     session: Session,
     options: &Options,
@@ -146,7 +146,7 @@ async fn serve(
     }
     match ended {
         Err(WorkerError::Client(error)) if error.is_fenced() => Ok(End::Rejoin(error.to_string())),
-        // A transfer is given up long before a coordinator is: whether that is gone, the next join tells.
+        // A transfer times out long before the coordinator is considered lost. The next join shows whether it is.
         Err(WorkerError::Client(error)) if is_cut_off_transfer(&error) && *cut_off < CUT_OFF => {
             *cut_off += 1;
             tracing::warn!("{error}");

@@ -1,4 +1,4 @@
-//! Handing weights on to other workers: a small gRPC server under the same rules of safety as the coordinator's.
+//! Relays weights to other workers: a small gRPC server with the same security rules as the coordinator's.
 
 mod server;
 mod shelf;
@@ -23,15 +23,15 @@ use tonic::service::Interceptor;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
 use tonic::{Request, Status};
 
-/// Value of `--relay` that switches it off.
+/// Value of `--relay` that disables the relay.
 const OFF: &str = "off";
 
 /// How a relay listens.
 #[derive(Debug, Clone, Default)]
 pub struct RelayOptions {
-    /// HOST:PORT, or "off"; none = a free port on loopback if the coordinator is there, else off.
+    /// HOST:PORT or "off". `None` = a free loopback port if the coordinator is local, otherwise off.
     pub listen: Option<String>,
-    /// Where large streams are kept while they arrive.
+    /// Directory for buffering large streams while they arrive.
     pub dir: Option<PathBuf>,
     /// The worker's own link: its token and certificates guard the relay, too.
     pub link: LinkOptions,
@@ -40,7 +40,7 @@ pub struct RelayOptions {
 
 /// A relay: bound at the start, serving from the first session on, until it is dropped.
 pub struct Relay {
-    /// To announce at Join; empty = it hands nothing on.
+    /// The URL to announce at Join; empty if the relay is off.
     pub url: String,
     pub shelf: Shelf,
     options: RelayOptions,
@@ -48,7 +48,7 @@ pub struct Relay {
     server: Option<JoinHandle<()>>,
 }
 
-/// Refuses calls without the token, if there is one, and those of viewers.
+/// Rejects calls that lack the token, if one is configured, and calls from viewers.
 #[derive(Clone)]
 struct Guard(Option<Token>);
 
@@ -67,7 +67,7 @@ impl Interceptor for Guard {
 }
 
 impl Relay {
-    /// Binds what the options say. Needs a Tokio runtime.
+    /// Binds the configured address. Needs a Tokio runtime.
     ///
     /// # Errors
     /// An address that is unusable, in use, or open without protection.
@@ -98,7 +98,7 @@ impl Relay {
         Ok(Self { url, shelf, options, listener: Some(listener), server: None })
     }
 
-    /// Serves what this session will bring; starts listening at the first one.
+    /// Serves this session's weights. The first call starts the server.
     ///
     /// # Errors
     /// Token or certificates cannot be used.
@@ -141,7 +141,7 @@ fn address(listen: &str, wrong: &dyn Fn(String) -> WorkerError) -> Result<Socket
     found.next().ok_or_else(|| wrong("the name has no address".to_owned()))
 }
 
-/// The worker's own certificate; callers must show one of the same authority if the coordinator asks for them, too.
+/// Server TLS with the worker's certificate. If the coordinator requires client certificates, so does the relay, from the same CA.
 fn tls(link: &LinkOptions, asked: bool, wrong: &dyn Fn(String) -> WorkerError) -> Result<ServerTlsConfig, WorkerError> {
     choose_provider();
     let read = |what: &str, path: &Option<PathBuf>| {

@@ -1,4 +1,4 @@
-//! The Relay service: streams of what is on the shelf, read along while it arrives. It states no digest that anybody trusts.
+//! The Relay service: serves cached streams, even while they are still arriving. Clients trust only the coordinator's digest, not the relay's.
 
 use super::shelf::Shelf;
 use super::stash::{Read, Stash};
@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 
 type Chunks = BoxStream<'static, Result<v1::WeightChunk, Status>>;
 
-/// Children are told this often in their patience that the relay lives.
+/// Keepalives sent to a downstream worker per relay timeout.
 const SIGNS: u32 = 5;
 
 #[derive(Clone)]
@@ -50,7 +50,7 @@ impl RelayService {
             return Err(Status::permission_denied(format!("this relay serves run {run}")));
         }
         let served = Served(self.served.clone());
-        // A child that went elsewhere may not be gone yet.
+        // A downstream worker that has switched sources may not have disconnected yet.
         let most = 2 * self.shelf.fanout();
         if self.served.fetch_add(1, Ordering::Relaxed) >= most {
             return Err(Status::resource_exhausted(format!("this relay serves {most} others already")));
@@ -62,7 +62,7 @@ impl RelayService {
 }
 
 impl Reader {
-    /// The next chunk or sign of life, and the reader unless this was the end.
+    /// Returns the next chunk or keepalive, and the reader unless the stream has ended.
     async fn next(mut self) -> Option<(Result<v1::WeightChunk, Status>, Option<Self>)> {
         let patience = self.shelf.patience();
         let sign = Instant::now() + patience / SIGNS;
@@ -130,5 +130,5 @@ impl Relay for RelayService {
     }
 }
 
-/// HTTP/2 pings find children that are gone.
+/// Interval of the HTTP/2 pings that detect dead downstream workers.
 pub(super) const KEEPALIVE: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! What this process can hand on: at most the newest versions, their differences and the frozen weights of one session.
+//! The relay's cache: at most the newest versions, their deltas and the frozen weights of one session.
 
 use super::stash::{IN_MEMORY, Stash};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Streams kept: two versions, their differences, the frozen weights.
+/// Maximum cached streams: two versions, their deltas and the frozen weights.
 const KEPT: usize = 5;
 
 #[derive(Default)]
@@ -26,19 +26,19 @@ struct Inside {
     stashes: BTreeMap<Stream, Arc<Stash>>,
 }
 
-/// The streams at hand; cheap to clone.
+/// The streams available for relaying. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Shelf {
-    /// Where large streams are kept while they arrive.
+    /// Directory for buffering large streams while they arrive.
     dir: Option<PathBuf>,
-    /// A relay that nobody can reach keeps nothing.
+    /// Whether the relay listens. If not, nothing is cached.
     open: bool,
     inside: Arc<Mutex<Inside>>,
     changed: Arc<watch::Sender<()>>,
 }
 
 impl Shelf {
-    /// For a relay that listens; large streams are kept in `dir` while they arrive, if it is given.
+    /// Creates the cache of a listening relay. Large streams are buffered in `dir`, if given, while they arrive.
     pub fn new(dir: Option<PathBuf>) -> Self {
         Self { dir, open: true, ..Self::default() }
     }
@@ -47,7 +47,7 @@ impl Shelf {
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A new session: what was held belongs to the one before.
+    /// Starts a new session and discards the previous session's streams.
     pub fn serve(&self, session: &Session) {
         let old = std::mem::replace(
             &mut *self.inside(),
@@ -67,7 +67,7 @@ impl Shelf {
         self.inside().run_id.clone()
     }
 
-    /// Whether anybody can be served from here.
+    /// Whether the relay listens.
     pub fn listens(&self) -> bool {
         self.open
     }
@@ -77,7 +77,7 @@ impl Shelf {
         self.inside().fanout
     }
 
-    /// How long a child waits for a sign of life.
+    /// How long a downstream worker waits for data or a keepalive.
     pub fn patience(&self) -> Duration {
         self.inside().patience
     }
@@ -86,12 +86,12 @@ impl Shelf {
         self.inside().stashes.get(&stream).cloned()
     }
 
-    /// Wakes when a stream is put here.
+    /// Returns a receiver that is notified when a stream is added.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
-    /// Whether others can be served a stream of `total` bytes; versions always can, from their weights.
+    /// Whether a stream of `total` bytes can be relayed. Size never rules out a version, which can be served from its weights.
     pub fn keeps(&self, stream: Stream, total: u64) -> bool {
         let large = total > IN_MEMORY && self.dir.is_none();
         self.open && self.inside().fanout > 0 && !(large && stream == Stream::Frozen)
@@ -101,7 +101,7 @@ impl Shelf {
         let stash = Arc::new(stash);
         let mut inside = self.inside();
         if stash.stream != Stream::Frozen {
-            // A whole version holds its weights. Of large ones there is room for one, as in the worker itself.
+            // A cached version keeps its weights alive. If they are large, only one fits, as in the worker's own store.
             let kept = if stash.total > LARGE_VERSION as u64 { 1 } else { VERSIONS as u64 } + inside.lag;
             let new = newest(stash.stream);
             let stays = |stream: &Stream| *stream == Stream::Frozen || newest(*stream).saturating_add(kept) > new;
@@ -124,7 +124,7 @@ impl Shelf {
         stash
     }
 
-    /// Others can have these weights from now on, if any can be served from here.
+    /// Makes these weights available to other workers, if relaying is enabled.
     pub fn hold(&self, weights: &Arc<PolicyVersion>) {
         let precision = self.inside().precision;
         let stash = Stash::of(weights.clone(), precision);
@@ -133,7 +133,7 @@ impl Shelf {
         }
     }
 
-    /// A sink that keeps for others what a transfer brings.
+    /// Returns a sink that caches a transfer for other workers.
     pub fn tee(&self, passive: bool) -> Tee {
         Tee { shelf: self.clone(), passive, stash: None }
     }
@@ -143,7 +143,7 @@ fn newest(stream: Stream) -> u64 {
     stream.version().unwrap_or(u64::MAX)
 }
 
-/// Keeps what passes. Dropped before its transfer is finished, it sends its readers elsewhere.
+/// A sink that caches a stream. If it is dropped before the transfer finishes, its readers must switch to another source.
 pub struct Tee {
     shelf: Shelf,
     passive: bool,
@@ -151,10 +151,10 @@ pub struct Tee {
 }
 
 impl Tee {
-    /// A whole version is in these files, whether it passed here or not.
+    /// Finishes with a full version stored in `shards`, whether or not it was streamed through this sink.
     pub(crate) fn finish_in_files(mut self, weights: &PolicyVersion, shards: Shards) {
         if self.stash.is_none() {
-            // Others fall back to the coordinator.
+            // On failure, other workers fall back to the coordinator.
             let _ = self.begin(Stream::Whole(weights.version), shards.total(), &weights.digest);
         }
         if let Some(stash) = self.stash.take() {
@@ -162,7 +162,7 @@ impl Tee {
         }
     }
 
-    /// The transfer is complete and verified; `weights` are what it brought, unless it was the frozen ones.
+    /// Marks the transfer as complete and verified. `weights` is the resulting version, or `None` for the frozen weights.
     pub fn finish(mut self, weights: Option<&Arc<PolicyVersion>>) {
         let Some(stash) = self.stash.take() else { return };
         let precision = self.shelf.inside().precision;

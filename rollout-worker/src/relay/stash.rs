@@ -1,5 +1,5 @@
-//! The bytes of one stream while they arrive and after, for others to read along. The last chunk is held back until the whole has the right digest:
-//! nobody ever gets a complete stream of wrong bytes from an honest relay.
+//! One cached stream, readable while it arrives. The last chunk is withheld until the digest is verified, so an honest relay
+//! never serves a complete stream of wrong bytes.
 
 use bytes::Bytes;
 use quorum_cluster::weights::{PolicyVersion, Shards, Stream};
@@ -11,17 +11,17 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
-/// Bytes of a chunk that is sent.
+/// Maximum bytes per outgoing chunk.
 pub const CHUNK: u64 = 1 << 20;
-/// Streams of at most this many bytes are kept in memory while they arrive; larger ones in a file, if there is a directory for it.
+/// Streams up to this many bytes are buffered in memory while they arrive. Larger ones go to a file, if a directory is configured.
 pub const IN_MEMORY: u64 = 64 << 20;
 
 enum Store {
-    /// (offset, bytes), as they came.
+    /// (offset, bytes), in arrival order.
     Chunks(Vec<(u64, Bytes)>),
-    /// A file that no directory names.
+    /// An unlinked file.
     File(File),
-    /// Nowhere: readers wait for the finished weights.
+    /// Not buffered: readers wait for the finished weights.
     Nowhere,
     Slab(Arc<PolicyVersion>, Precision),
     Shards(Shards),
@@ -40,17 +40,17 @@ struct Inside {
     state: State,
 }
 
-/// What a reader finds.
+/// The result of a read.
 #[derive(Debug, PartialEq)]
 pub enum Read {
     Data(Bytes),
     /// Nothing yet; this many bytes have arrived.
     Wait(u64),
-    /// It will never be complete.
+    /// The stream will never complete.
     Gone,
 }
 
-/// One stream; shared between the transfer that fills it and those that read along.
+/// One stream, shared between the transfer that fills it and its readers.
 pub struct Stash {
     pub stream: Stream,
     pub total: u64,
@@ -61,10 +61,10 @@ pub struct Stash {
 }
 
 impl Stash {
-    /// For a stream that begins to arrive.
+    /// Creates an empty entry for an incoming stream.
     ///
     /// # Errors
-    /// The file cannot be made.
+    /// The buffer file cannot be created.
     pub fn arriving(stream: Stream, total: u64, digest: &str, dir: Option<&Path>) -> std::io::Result<Self> {
         let store = match dir {
             _ if total <= IN_MEMORY => Store::Chunks(Vec::new()),
@@ -74,7 +74,7 @@ impl Stash {
         Ok(Self::new(stream, total, digest, Inside { store, have: 0, state: State::Arriving }))
     }
 
-    /// For weights that are here, however they came.
+    /// Creates a complete entry from weights already in memory.
     pub fn of(weights: Arc<PolicyVersion>, precision: Precision) -> Self {
         let total = (weights.slab.len() * weight_size(precision)) as u64;
         let (stream, digest) = (Stream::Whole(weights.version), weights.digest.clone());
@@ -91,12 +91,12 @@ impl Stash {
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wakes at every change from now on.
+    /// Returns a receiver that is notified of every later change.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
-    /// The next bytes arrived. A full disk ends the stash, not the transfer.
+    /// Appends received bytes. A full disk fails the cached stream, but not the transfer.
     pub fn add(&self, part: &Bytes) {
         let mut inside = self.inside();
         let at = inside.have;
@@ -117,7 +117,7 @@ impl Stash {
         self.changed.send_replace(());
     }
 
-    /// The digest is right: from now on all of it is handed out, a version from its weights.
+    /// Marks the stream as verified, so all of it can be read. If `weights` is given, reads are served from it.
     pub fn complete(&self, weights: Option<(Arc<PolicyVersion>, Precision)>) {
         let mut inside = self.inside();
         if let Some((weights, precision)) = weights {
@@ -131,13 +131,13 @@ impl Stash {
         self.changed.send_replace(());
     }
 
-    /// The same for a version in files.
+    /// Like `complete`, for a version stored in files.
     pub(super) fn complete_in_files(&self, shards: Shards) {
         *self.inside() = Inside { store: Store::Shards(shards), have: self.total, state: State::Whole };
         self.changed.send_replace(());
     }
 
-    /// The transfer failed: readers are sent elsewhere.
+    /// Marks an incomplete stream as failed, so that readers switch to another source.
     pub fn fail(&self) {
         let mut inside = self.inside();
         if inside.state == State::Arriving {
@@ -147,7 +147,7 @@ impl Stash {
         self.changed.send_replace(());
     }
 
-    /// At most a chunk from `offset` on.
+    /// Reads at most one chunk at `offset`.
     pub fn read(&self, offset: u64) -> Read {
         let inside = self.inside();
         let free = match (inside.state, &inside.store) {
@@ -164,7 +164,7 @@ impl Stash {
     }
 }
 
-/// The bytes from `from` to at most `until`; none if they cannot be read.
+/// Returns the bytes from `from` to at most `until`; `None` if they cannot be read.
 fn read(store: &Store, from: u64, until: u64) -> Option<Bytes> {
     match store {
         Store::Chunks(chunks) => {
@@ -190,7 +190,7 @@ fn read(store: &Store, from: u64, until: u64) -> Option<Bytes> {
     }
 }
 
-/// A file that goes with its last handle.
+/// Creates an unlinked file, which is freed when its last handle closes.
 fn nameless(dir: &Path) -> std::io::Result<File> {
     let path = dir.join(format!(".quorum-relay-{}", std::process::id()));
     let file = File::options().read(true).write(true).create(true).truncate(true).open(&path)?;

@@ -1,4 +1,4 @@
-//! Which versions drew the tokens of a response, by the labels that a server tells of them.
+//! Maps the weight labels that a server reports to the versions that sampled a response's tokens.
 
 use super::dialect::{Labelled, Wrong};
 use quorum_core::config::MOST_LAG;
@@ -6,19 +6,19 @@ use quorum_core::types::Span;
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-/// Number and label of the versions that a server was handed last.
+/// Number and label of the versions most recently sent to a server.
 #[derive(Default)]
 pub(super) struct Handed(Mutex<VecDeque<(u64, String)>>);
 
 impl Handed {
-    /// Forgets those that no step is sampled by any more.
+    /// Records a version, and forgets those that no step can still be sampled with.
     pub fn add(&self, version: u64, label: &str) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|(known, _)| *known != version && known.abs_diff(version) <= 2 * u64::from(MOST_LAG));
         all.push_back((version, label.to_owned()));
     }
 
-    /// The first version after `version` with this label: equal weights have the same.
+    /// Returns the first version after `version` with this label. Identical weights share a label.
     fn after(&self, version: u64, label: &str) -> Option<u64> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.iter().filter(|(known, its)| *known > version && its == label).map(|(known, _)| *known).min()
@@ -30,12 +30,12 @@ impl Handed {
 pub(super) struct Authors<'a> {
     pub version: u64,
     pub label: &'a str,
-    /// Those that may take over from it.
+    /// Later versions that may take over mid-response.
     pub later: Option<&'a Handed>,
 }
 
 impl Authors<'_> {
-    /// The spans of a response that later versions drew.
+    /// Returns the spans of a response that later versions sampled.
     pub fn spans(&self, told: &[Labelled]) -> Result<Vec<Span>, Wrong> {
         if told.is_empty() {
             return Err(Wrong::Server("a response does not say by which weights it was sampled: it is too old".into()));

@@ -1,4 +1,4 @@
-//! Versions of the weights as files, for the servers of this worker: one copy for all of them, there for as long as one has that version.
+//! On-disk copies of weight versions. This worker's servers share one copy per version, which lasts while any of them uses it.
 
 use crate::options::host;
 use anyhow::Context;
@@ -7,20 +7,20 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-/// Names of directories that are ours.
+/// Name prefix of the directories that workers create.
 const OURS: &str = "quorum-engine-";
-/// Its owner has it locked for as long as it lives.
+/// Lock file that the owning worker holds while it is alive.
 const LOCK: &str = "owner";
 
-/// The files of one version; they go with the last who has it.
+/// The files of one version, removed on drop.
 pub struct Copy {
     dir: PathBuf,
-    /// Numbered: a version may be written anew while its last copy is being removed.
+    /// Numbered parent directory, because a version may be rewritten while its previous copy is being removed.
     around: PathBuf,
 }
 
 impl Copy {
-    /// Named after the version's digest.
+    /// Returns the directory, which is named after the version's digest.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -46,7 +46,7 @@ struct Inside {
     next: u64,
 }
 
-/// A directory that no other worker has, whatever shares the place.
+/// This worker's private directory, unique even if the parent directory is shared.
 struct Home {
     dir: PathBuf,
     _lock: File,
@@ -75,22 +75,22 @@ impl Drop for Home {
     fn drop(&mut self) {
         let _ = fs::remove_file(self.dir.join(LOCK));
         if fs::remove_dir(&self.dir).is_err() {
-            // A server still reads: the next worker clears it away.
+            // A server still uses a copy. Restore the lock file so that the next worker cleans up.
             let _ = File::create(self.dir.join(LOCK));
         }
     }
 }
 
 impl Copies {
-    /// Below `place`. Nothing is written yet.
+    /// Copies will be stored under `dir`. Nothing is written yet.
     pub fn new(place: &Path) -> Self {
         Self { place: place.to_owned(), inside: Mutex::default() }
     }
 
-    /// The version's files, which `write` makes in the directory given unless another server has them. Whoever asks meanwhile waits.
+    /// Returns the version's copy, calling `write` to create it unless it already exists. Concurrent callers wait.
     ///
     /// # Errors
-    /// They cannot be written.
+    /// The files cannot be written.
     pub fn of(&self, digest: &str, write: impl FnOnce(&Path) -> anyhow::Result<()>) -> anyhow::Result<Arc<Copy>> {
         let mut inside = self.inside.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(copy) = inside.there.get(digest).and_then(Weak::upgrade) {
@@ -103,7 +103,7 @@ impl Copies {
         };
         let around = home.dir.join(inside.next.to_string());
         (inside.home, inside.next) = (Some(home), inside.next + 1);
-        // Removed again if it stays unfinished.
+        // Dropping this removes the directory if writing fails.
         let copy = Arc::new(Copy { dir: around.join(digest), around });
         fs::create_dir_all(&copy.around).with_context(|| copy.around.display().to_string())?;
         write(copy.dir())?;
@@ -112,7 +112,7 @@ impl Copies {
     }
 }
 
-/// Removes what workers left that were killed: their locks are free.
+/// Removes directories left by killed workers, recognized by their free locks.
 fn sweep(place: &Path) {
     for left in fs::read_dir(place).into_iter().flatten().flatten() {
         let free = || File::open(left.path().join(LOCK)).is_ok_and(|lock| lock.try_lock().is_ok());

@@ -1,4 +1,4 @@
-//! What differs between kinds of servers: how they are asked, how they answer, how they take weights. What is checked is the same for all (`server.rs`).
+//! What differs between kinds of servers: request and response formats, and weight loading. Validation is shared (`server.rs`).
 
 use super::copies::Copy;
 use super::http::{CallError, Http};
@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest answer to a question that costs nothing.
+/// Timeout for cheap requests.
 pub(super) const SHORT: Duration = Duration::from_secs(30);
-/// Longest reading of weights, and longest wait for responses.
+/// Timeout for loading weights and for generation.
 pub(super) const LONG: Duration = Duration::from_secs(3600);
 
 /// Why there are no samples.
@@ -23,11 +23,11 @@ pub(super) const LONG: Duration = Duration::from_secs(3600);
 pub(super) enum Wrong {
     /// This prompt cannot be answered.
     Prompt(String),
-    /// Nothing will ever come from this server as it is.
+    /// The server is unusable as configured.
     Server(String),
-    /// It may have half of one version and half of another: it must be started again.
+    /// The server may hold a mix of two versions and must be restarted.
     Spoilt(String),
-    /// Another try may bring it.
+    /// A transient failure; a retry may succeed.
     Passing(String),
 }
 
@@ -46,7 +46,7 @@ impl ServerKind {
         }
     }
 
-    /// As on the command line, and as it calls itself.
+    /// Returns the name used on the command line, which is also the name that the server reports.
     pub fn name(self) -> &'static str {
         self.dialect().words().name
     }
@@ -55,51 +55,51 @@ impl ServerKind {
 /// One kind of server.
 pub(super) trait Dialect: Sync {
     fn words(&self) -> Words;
-    /// Flags and values that it must be started with, besides its address.
+    /// Returns the flags and values to start the server with, besides its address.
     fn flags(&self, needs: &Needs) -> Vec<(&'static str, String)>;
-    /// The request for samples, by the adapters of this name if there is one.
+    /// Builds a generation request, using the named adapter if given.
     fn request(&self, ask: &Ask, adapters: Option<&str>) -> Value;
-    /// Reads its answer.
+    /// Parses the reply to a generation request.
     fn responses(&self, answer: Value) -> serde_json::Result<Vec<Response>>;
-    /// Whether responses that are under way can go on by a new model.
+    /// Whether running responses can continue with new weights.
     fn goes_on(&self) -> bool;
-    /// Groups of projections whose adapters it only takes together.
+    /// Groups of projections whose adapters the server only accepts together.
     fn fused(&self) -> &'static [&'static [&'static str]] {
         &[]
     }
-    /// Whether, on a CPU, it keeps the tied output head that it started with.
+    /// Whether, on a CPU, the server keeps the tied output head that it started with.
     fn keeps_tied_head(&self) -> bool {
         false
     }
-    /// Has it take a version, and forget what it has cached of the one before.
+    /// Loads a version into the server and clears what it cached for the previous one.
     fn load<'a>(&self, http: &'a Http, version: &'a Version) -> BoxFuture<'a, Result<(), Wrong>>;
 }
 
-/// Its own names for things.
+/// A server kind's routes, flags and error hints.
 pub(super) struct Words {
     pub name: &'static str,
-    /// The route that samples, and what to do where it is not served.
+    /// The generation route, and the hint to show if it is missing.
     pub generate: (&'static str, &'static str),
-    /// The routes that load and unload an adapter, and what to do where they are not served.
+    /// The routes that load and unload an adapter, and the hint to show if they are missing.
     pub adapters: (&'static str, &'static str, &'static str),
-    /// The flag that bounds a prompt with its response, and the tokens of that bound which it keeps to itself.
+    /// The flag that limits prompt plus response length, and how many of those tokens the server reserves.
     pub length: (&'static str, usize),
     /// The flag that sizes images.
     pub pixels: &'static str,
-    /// What to do where log-probs are those at temperature 1.
+    /// The hint to show if log-probs ignore the temperature.
     pub raw: &'static str,
 }
 
-/// A prompt, and the samples wanted of it.
+/// A generation request for one prompt.
 pub(super) struct Ask {
-    /// With one mark an image.
+    /// Token ids, with one placeholder per image.
     pub ids: Vec<u32>,
     /// `data:` URLs.
     pub images: Vec<String>,
     pub samples: usize,
     pub sampling: Sampling,
     pub policy: PolicyDist,
-    /// Log-probs of so many likeliest tokens are wanted, too.
+    /// How many top log-probs to return as well.
     pub likeliest: u32,
 }
 
@@ -110,10 +110,10 @@ impl Ask {
     }
 }
 
-/// One response as the server tells it; nothing is checked yet.
+/// One response as reported by the server, not yet validated.
 #[derive(Default)]
 pub(super) struct Response {
-    /// The ids that it made of prompt and images.
+    /// The server's token ids for the prompt and its images.
     pub prompt: Vec<u32>,
     pub tokens: Vec<u32>,
     pub logprobs: Vec<f32>,
@@ -124,28 +124,28 @@ pub(super) struct Response {
     pub versions: Vec<Labelled>,
 }
 
-/// Tokens that weights of one label sampled.
+/// A span of tokens sampled with the weights of one label.
 #[derive(Deserialize)]
 pub(super) struct Labelled {
     pub version: String,
-    /// The first of them, counted from 0.
+    /// Zero-based index of the span's first token.
     #[serde(default)]
     pub start: u32,
 }
 
-/// Weights on their way to a server.
+/// Weights to load into a server.
 pub(super) struct Version {
     pub label: String,
-    /// Label of other weights that it has, if we know of any.
+    /// Label of the server's previous weights, if known and different.
     pub before: Option<String>,
-    /// It may have been started since it last answered us.
+    /// Whether the server may have restarted since its last reply.
     pub fresh: bool,
-    /// Responses that are under way go on by it.
+    /// Whether running responses continue with these weights.
     pub midway: bool,
     pub source: Source,
 }
 
-/// Where it gets them from.
+/// Where the server reads the weights from.
 pub(super) enum Source {
     Model(Arc<Copy>),
     Adapters(Arc<Copy>),
@@ -159,7 +159,7 @@ impl Wrong {
         reason
     }
 
-    /// Of a call to `path`. `missing`: what to do where there is no such route.
+    /// Classifies the error of a call to `path`. `missing` is the hint to show if the route does not exist.
     pub fn of(error: CallError, path: &str, missing: &str) -> Self {
         match error {
             CallError::Refused { status: 401, .. } => Self::Server(format!(
@@ -173,7 +173,7 @@ impl Wrong {
         }
     }
 
-    /// Of a call that changes weights: where the server says that it failed, half a model may be left, and reading once more may not mend it.
+    /// Reclassifies the error of a weight update: after a 5xx, the model may be half loaded, and loading again may not repair it.
     pub fn midway(self) -> Self {
         match self {
             Self::Passing(reason) if reason.contains("status 5") => Self::Spoilt(reason),
@@ -182,7 +182,7 @@ impl Wrong {
     }
 }
 
-/// A call, with [`Wrong::of`] its error.
+/// Sends a POST request and classifies its error with [`Wrong::of`].
 pub(super) async fn post(http: &Http, path: &str, body: Value, limit: Duration, missing: &str) -> Result<Value, Wrong> {
     http.post(path, &body, limit).await.map_err(|error| Wrong::of(error, path, missing))
 }

@@ -22,7 +22,7 @@ pub(super) fn begin(dir: &Path, model: &Checkpoint) -> anyhow::Result<()> {
     fs::create_dir_all(dir).and_then(side_files).with_context(|| dir.display().to_string())
 }
 
-/// Writes `slab` to `dir`. `fused` lists the groups of projections whose adapters the server only takes together.
+/// Writes `weights` to `dir`. `fused` lists the groups of projections whose adapters the server only takes together.
 pub(super) fn write(
     dir: &Path,
     model: &Checkpoint,
@@ -92,7 +92,7 @@ pub(super) fn header(layout: &Layout, bf16: impl Fn(&Entry) -> bool) -> Vec<u8> 
 pub(super) struct FileSink<'a> {
     path: PathBuf,
     header: &'a [u8],
-    /// A write error is kept here: returned, it would count as a damaged transfer and be retried.
+    /// A write error is stored here. If returned, it would count as a damaged transfer and be retried.
     file: Option<io::Result<File>>,
 }
 
@@ -101,7 +101,7 @@ impl<'a> FileSink<'a> {
         Self { path: dir.join(MODEL), header, file: None }
     }
 
-    /// Whether all that arrived was written.
+    /// Returns the stored write error, if any.
     pub fn finish(self) -> Result<(), WorkerError> {
         self.file.transpose().map(drop).map_err(|e| WorkerError::EngineDir(format!("{}: {e}", self.path.display())))
     }

@@ -1,4 +1,4 @@
-//! What answers prompts: our own engine, or a server that the worker drives (`--engine-url`).
+//! Samplers: the built-in engine, or an inference server that the worker drives (`--engine-url`).
 
 mod authors;
 mod copies;
@@ -31,21 +31,21 @@ use quorum_cluster::weights::PolicyVersion;
 use quorum_engine::{Engine, EngineError, GenRequest, Pack, PolicyDist, Sample};
 use std::sync::Arc;
 
-/// Why `--engine-nccl` does not go with SGLang.
+/// Error message for `--engine-nccl` with SGLang.
 pub const FILES_ONLY: &str = "SGLang takes weights as files only: remove --engine-nccl";
 
-/// One of the two.
+/// The built-in engine or an inference server.
 pub enum Sampler {
     /// Exact: its log-probs are those of the learner, bit for bit.
     Own(Engine),
-    /// Several samplers may share a server, which is given new prompts while it ends the old ones.
+    /// Several samplers may share a server, so that it gets new prompts while it finishes earlier ones.
     Served(Arc<Served>),
 }
 
-/// A prompt and the samples wanted of it.
+/// A prompt and the samples requested for it.
 pub struct Asked<'a> {
     pub request: GenRequest<'a>,
-    /// The images as the model sees them, for those who encode them themselves.
+    /// The images as the model sees them, for samplers that encode images themselves.
     pub images: &'a [RgbImage],
 }
 
@@ -57,13 +57,13 @@ pub type Answer = Result<Vec<Sample>, SampleError>;
 pub enum SampleError {
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// No prompt is to blame: nothing can be sampled there.
+    /// The server is unusable, whatever the prompt.
     #[error("engine at {url}: {reason}")]
     Server { url: String, reason: String },
 }
 
 impl SampleError {
-    /// Whether no prompt is to blame, and none will be answered.
+    /// Whether the sampler itself has failed, so that no prompt can be answered.
     pub fn is_lost(&self) -> bool {
         match self {
             Self::Engine(error) => error.is_fatal(),
@@ -71,7 +71,7 @@ impl SampleError {
         }
     }
 
-    /// Whether the caller no longer wanted it.
+    /// Whether the caller cancelled the request.
     pub fn is_cancelled(&self) -> bool {
         matches!(self, Self::Engine(EngineError::Cancelled))
     }
@@ -84,15 +84,15 @@ impl From<Engine> for Sampler {
 }
 
 impl Sampler {
-    /// Whether it needs [`Asked::images`].
+    /// Whether the sampler needs the `images` of a request.
     pub fn reads_images(&self) -> bool {
         matches!(self, Self::Served(_))
     }
 
-    /// An answer to each prompt, in the order asked. `cancel` is asked often.
+    /// Returns one answer per request, in order. `cancel` is polled frequently.
     ///
     /// # Errors
-    /// None has any: our own engine does not say which prompt it cannot answer, and a server may be of no use.
+    /// The whole batch failed: the built-in engine does not report which prompt caused an error, and a server may be unusable.
     pub fn generate(
         &self,
         weights: &Arc<PolicyVersion>,
@@ -112,10 +112,10 @@ impl Sampler {
         }
     }
 
-    /// Self-certainty at each token of a prompt's responses, nats.
+    /// Returns the self-certainty at each token of a prompt's responses, in nats.
     ///
     /// # Errors
-    /// The engine's; a server does not know it, and a run that asks for it starts with none.
+    /// An engine error, or the sampler is a server. Servers cannot compute it, so runs that need it refuse them at startup.
     pub fn certainty(
         &self,
         weights: &PolicyVersion,

@@ -1,4 +1,4 @@
-//! Servers that answer each call as the test says, and those that never answer.
+//! Tests against scripted servers and servers that never reply.
 
 use super::dialect::{Source, Version, Wrong};
 use super::*;
@@ -16,7 +16,7 @@ const GENERATE: &str = "/inference/v1/generate";
 
 type Calls = Arc<Mutex<Vec<(String, Value)>>>;
 
-/// `route` answers with `status` and what `answer` makes of the request; the others with as little as will do. It takes 9 tokens if it is SGLang.
+/// Starts a server whose `route` replies with `status` and `answer(request)`. Other routes give a minimal reply. As SGLang, its limit is 9 tokens.
 async fn scripted(
     (kind, adapters): (ServerKind, bool),
     (route, status): (&'static str, u16),
@@ -109,7 +109,7 @@ async fn what_differs_in_an_answer_is_named() {
     }
 }
 
-/// Asks by adapters of each of these versions, on a thread of its own as an engine does: what went wrong.
+/// Samples with the adapters of each version, on a separate thread as an engine does. Returns the error messages.
 async fn drive(server: Server, program: Option<Program>, versions: u64, prompt: Option<EncodedPrompt>) -> String {
     let (model, mut config, place) = (model(), RunConfig::default(), tempfile::tempdir().unwrap());
     config.train.lora.rank = 2;
@@ -145,7 +145,7 @@ async fn adapters_replace_each_other_and_each_image_has_one_mark() {
     assert_eq!(request["sampling_params"]["logit_bias"], json!({"5": -100}));
 }
 
-/// The clock stands still and jumps to each deadline, also to those of calls: hence the slack.
+/// The paused clock jumps to each deadline, including those of calls, hence the slack.
 #[tokio::test(start_paused = true)]
 async fn silence_is_borne_for_five_minutes_and_an_hour_more_from_one_that_starts() {
     let server = || Server::new(Vllm, NOWHERE, None, true);

@@ -1,4 +1,4 @@
-//! An engine that is a server of its own: it gets each version of the weights, and is asked for samples.
+//! Drives an external inference server: loads each weight version into it and requests samples.
 
 mod sleep;
 
@@ -24,40 +24,40 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, watch};
 use tokio::time::Instant;
 
-/// How long a server that does not answer is asked again: it may be starting.
+/// How long to retry an unresponsive server, which may be starting.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// Between two tries.
+/// Pause between retries.
 const PAUSE: Duration = Duration::from_secs(2);
-/// Between two looks at whether the samples are still wanted.
+/// Interval between cancellation checks.
 const GLANCE: Duration = Duration::from_millis(100);
 
 /// A server with the weights of a run.
 pub struct Served {
     runtime: Handle,
     server: Arc<Server>,
-    /// What serves there, if we started it.
+    /// The server's process, if this worker started it.
     program: Option<Arc<Program>>,
     checkpoint: Arc<Checkpoint>,
     parts: Partition,
     frozen: Option<FrozenFiles>,
     /// Where versions are fetched to, if not into memory.
     pub(crate) versions: Option<Arc<VersionFiles>>,
-    /// The version that was handed over last.
+    /// Files of the most recently loaded version.
     copy: Mutex<Option<Arc<Copy>>>,
     /// Dropped after the copies, whose parent directory it owns.
     way: Way,
-    /// The version that the server has, as far as we know. Whoever needs this very one reads, whoever changes it writes.
+    /// The server's last known version. Requests that need exactly this version hold the read lock; weight updates take the write lock.
     held: Arc<RwLock<Held>>,
-    /// Read instead by those whose responses may go on by newer weights; whoever brings older ones waits for them.
+    /// Read-locked instead of `held` by requests that may continue with newer weights. Any other weight update waits for them.
     partial: RwLock<()>,
-    /// Tells them to give up: a hand-over that failed may have left the server paused.
+    /// Signals those requests to give up, because a failed weight update may have left the server paused.
     stranded: watch::Sender<()>,
     handed: Handed,
-    /// Something went wrong since they were handed over: a server that was started again has others.
+    /// Set by any error since the last weight update: the server may have restarted with other weights.
     doubted: AtomicBool,
-    /// It may be asleep.
+    /// Whether the server may be asleep.
     asleep: AtomicBool,
-    /// Taken while `held` is waited for: who queues to write behind one that brings the same version would wait for all its responses.
+    /// Held while waiting for `held`. Otherwise a writer queued behind another with the same version would wait for all its responses.
     turn: tokio::sync::Mutex<()>,
 }
 
@@ -76,15 +76,15 @@ type Held = Option<Known>;
 struct Known {
     version: u64,
     digest: String,
-    /// Alive while they are the policy's of that number in this session: a teacher's have a number too, and a run may have been rewound since.
+    /// Alive while these weights are this session's policy at `version`. A teacher has versions too, and the run may have been rewound.
     policy: Weak<PolicyVersion>,
 }
 
-/// The weights that are to answer.
+/// The weights that a request must be sampled with.
 #[derive(Clone, Copy)]
 pub(crate) struct Wanted<'a> {
     pub weights: &'a Arc<PolicyVersion>,
-    /// Newer ones will do, too, up to this version, and may take over in the middle of a response.
+    /// Newer weights up to this version are also acceptable, and may take over mid-response.
     pub newest: Option<u64>,
 }
 
@@ -95,11 +95,11 @@ impl Wanted<'_> {
     }
 }
 
-/// What keeps the server's weights fit for responses that are under way.
+/// A guard that keeps the server's weights valid for running responses.
 type Claim<'a> = Either<OwnedRwLockReadGuard<Held>, RwLockReadGuard<'a, ()>>;
 
 impl Served {
-    /// Nothing is asked of the server yet.
+    /// Does not contact the server yet.
     pub fn new(
         server: Server,
         program: Option<Program>,
@@ -134,12 +134,12 @@ impl Served {
         Self { frozen, versions, ..self }
     }
 
-    /// Of a colocated run: an earlier worker may have left it asleep.
+    /// In a colocated run, assumes that the server is asleep, as an earlier worker may have left it.
     pub(crate) fn colocated(self, on: bool) -> Self {
         Self { asleep: on.into(), ..self }
     }
 
-    /// Whether responses that are under way can go on by new weights.
+    /// Whether running responses can continue with new weights.
     pub(crate) fn goes_on(&self) -> bool {
         self.server.goes_on()
     }
@@ -154,7 +154,7 @@ impl Served {
         let _ = tokio::time::timeout(PAUSE, unload).await;
     }
 
-    /// Gives `done` the number and the answer of each prompt, as they come. Blocks.
+    /// Calls `done` with each prompt's index and answer as it completes. Blocks.
     pub(crate) fn each(
         &self,
         wanted: Wanted<'_>,
@@ -169,7 +169,7 @@ impl Served {
         };
         self.runtime.block_on(async {
             tokio::select! {
-                // What is dropped here ends on the server, too.
+                // Dropping the requests also cancels them on the server.
                 () = unwanted => Err(EngineError::Cancelled.into()),
                 answers = self.answers(wanted, asked, done) => answers,
             }
@@ -215,7 +215,7 @@ impl Served {
         }
     }
 
-    /// How much longer the server may be silent because it is starting, if it is ours and does.
+    /// Returns the remaining startup time, if this worker launched the server and it is still starting.
     async fn starting(&self) -> Result<Option<Duration>, SampleError> {
         let Some(program) = &self.program else { return Ok(None) };
         if self.server.is_well().await {
@@ -228,7 +228,7 @@ impl Served {
         SampleError::Server { url: self.server.url().to_owned(), reason }
     }
 
-    /// Asks what has no answer yet. One that may have it at another try holds up no other.
+    /// Makes one attempt at every unanswered request. A transient failure of one does not hold up the others.
     async fn once(
         &self,
         wanted: Wanted<'_>,
@@ -268,7 +268,7 @@ impl Served {
         }
     }
 
-    /// The server has weights that will do for as long as the claim is held.
+    /// Ensures that the server has acceptable weights for as long as the returned claim is held.
     async fn holding(&self, wanted: Wanted<'_>) -> Result<Claim<'_>, Wrong> {
         let _turn = self.turn.lock().await;
         let mut held = self.held.clone().read_owned().await;
@@ -295,7 +295,7 @@ impl Served {
         midway: bool,
     ) -> Result<OwnedRwLockWriteGuard<Held>, Wrong> {
         let (began, version, label) = (Instant::now(), weights.version, weights.digest.clone());
-        // Nobody knows what it has until it says so.
+        // The server's weights are unknown until it confirms the update.
         let before = held.take().map(|known| known.digest);
         let fresh = self.doubted.swap(false, Ordering::Relaxed) || before.is_none();
         let before = before.filter(|before| *before != label);
@@ -368,7 +368,7 @@ impl Served {
         }
     }
 
-    /// The version's files. Those of the one before go first: they are large, and read no more.
+    /// Returns the version's files. The previous version's are released first, because they are large and no longer read.
     fn copy_of(&self, copies: &Copies, weights: &PolicyVersion) -> anyhow::Result<Arc<Copy>> {
         let mut copy = self.copy.lock().unwrap_or_else(PoisonError::into_inner);
         copy.take_if(|copy| !copy.dir().ends_with(&weights.digest));

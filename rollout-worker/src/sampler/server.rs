@@ -1,4 +1,4 @@
-//! A server of any kind: tokens in, tokens out. Nothing that it says is taken unchecked, and what it lacks is named.
+//! A token-level client for any kind of server. It validates every reply, and its errors name the missing server setting.
 
 use super::Asked;
 use super::authors::Authors;
@@ -18,12 +18,12 @@ pub struct Server {
     pub(super) http: Http,
     dialect: &'static dyn Dialect,
     adapters: bool,
-    /// Tokens that a prompt and its response may have together; 0 = not known yet.
+    /// Maximum tokens of a prompt plus its response; 0 = not known yet.
     longest: AtomicUsize,
 }
 
 impl Server {
-    /// At `url`, which is sent `key` as bearer token; `adapters`: it gets adapters for a model that it has.
+    /// A client for `url`, with `key` as bearer token. `adapters`: versions are loaded as adapters on top of the server's model.
     pub fn new(kind: ServerKind, url: &str, key: Option<&str>, adapters: bool) -> Self {
         Self { http: Http::new(url, key), dialect: kind.dialect(), adapters, longest: AtomicUsize::new(0) }
     }
@@ -32,7 +32,7 @@ impl Server {
         self.http.base()
     }
 
-    /// Whether responses that are under way can go on by new weights. A request is bound to its adapters.
+    /// Whether running responses can continue with new weights. Never with adapters, because a request is bound to its adapter.
     pub(super) fn goes_on(&self) -> bool {
         self.dialect.goes_on() && !self.adapters
     }
@@ -42,7 +42,7 @@ impl Server {
         self.dialect.fused()
     }
 
-    /// Loads weights, each on top of those before. It must go on to its end whatever becomes of the caller: a server that is left paused answers nobody.
+    /// Loads versions in order, each on top of the last. Must run to completion even if the caller is cancelled, or the server may stay paused.
     pub(super) async fn load(&self, versions: &[Version]) -> Result<(), Wrong> {
         let Some(last) = versions.last() else { return Ok(()) };
         self.identify().await?;
@@ -71,7 +71,7 @@ impl Server {
             Source::Nccl(_) => reason,
         };
         self.dialect.load(&self.http, version).await.map_err(|wrong| match wrong {
-            // It is no prompt that was refused.
+            // No prompt is involved, so a rejection is the server's fault.
             Wrong::Prompt(reason) | Wrong::Server(reason) => Wrong::Server(told(reason)),
             Wrong::Spoilt(reason) => Wrong::Spoilt(told(reason)),
             Wrong::Passing(reason) if reason.contains("status 5") => Wrong::Passing(told(reason)),
@@ -79,7 +79,7 @@ impl Server {
         })
     }
 
-    /// Learns how long a prompt may be there, and whether it is of the kind that we take it for.
+    /// Reads the server's context length and checks that it is the expected kind of server.
     async fn identify(&self) -> Result<(), Wrong> {
         let models = self.about("/v1/models").await?;
         let model = &models["data"][0];
@@ -91,7 +91,7 @@ impl Server {
         }
     }
 
-    /// The model whose tied output head it keeps whatever is loaded later, as vLLM does on CPUs.
+    /// Returns the path of the model whose tied output head the server keeps across reloads, as vLLM does on CPUs.
     pub(super) async fn keeps_head_of(&self) -> Result<Option<String>, Wrong> {
         if !self.dialect.keeps_tied_head() {
             return Ok(None);
@@ -109,7 +109,7 @@ impl Server {
         self.keeps_head_of().await?.map_or(Ok(()), |_| Err(Wrong::Server(reason.into())))
     }
 
-    /// What it tells of itself at `path`; null if it has no such route.
+    /// Fetches server information from `path`; null if the route does not exist.
     pub(super) async fn about(&self, path: &str) -> Result<serde_json::Value, Wrong> {
         match self.http.get(path, SHORT).await {
             Err(CallError::Failed(reason)) => Err(Wrong::Passing(reason)),
@@ -118,12 +118,12 @@ impl Server {
         }
     }
 
-    /// Whether it says that it is well.
+    /// Whether the server's health check passes.
     pub(super) async fn is_well(&self) -> bool {
         self.http.get("/health", SHORT).await.is_ok()
     }
 
-    /// Ends once it no longer says that it is well.
+    /// Completes after three consecutive failed health checks.
     pub(super) async fn until_sick(&self) -> Wrong {
         let mut silent = 0;
         loop {
@@ -139,7 +139,7 @@ impl Server {
     /// Log-probs of the likeliest tokens after a trivial prompt, descending.
     pub(super) async fn likeliest(&self, temperature: f32, label: &str) -> Result<Vec<f32>, Wrong> {
         let sampling = Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: 1 };
-        // Three: the sampled token may be among them, whatever its rank.
+        // Request three, because the sampled token may be included whatever its rank.
         let ask = Ask { likeliest: 3, ..trivial(1, sampling, PolicyDist::unmasked()) };
         let mut top = self.generate(&ask, label).await?.pop().unwrap_or_default().likeliest;
         top.sort_by(|a, b| b.total_cmp(a));
@@ -147,7 +147,7 @@ impl Server {
         Ok(top)
     }
 
-    /// Log-probs must be those of the distribution that is sampled from: colder, the two likeliest tokens are further apart.
+    /// Checks that log-probs come from the sampled distribution: the gap between the top two tokens must grow at a lower temperature.
     async fn check_log_probs(&self, label: &str) -> Result<(), Wrong> {
         let mut gaps = Vec::new();
         for temperature in [0.5, 2.0] {
@@ -155,7 +155,7 @@ impl Server {
             gaps.push(top.first().zip(top.get(1)).map_or(0.0, |(first, second)| first - second));
         }
         match gaps.as_slice() {
-            // Where both are as likely, nothing can be told.
+            // If the two are equally likely, the test is inconclusive.
             [cold, warm] if *warm < 1e-4 || *cold > 1.5 * warm => Ok(()),
             _ => Err(Wrong::Server(format!(
                 "its log-probs are not those that it samples by: {}",
@@ -164,7 +164,7 @@ impl Server {
         }
     }
 
-    /// The samples of one prompt, all by `authors`. `marked`: its ids with one mark an image.
+    /// Samples one prompt with the weights in `authors`. `marked` is its token ids with one placeholder per image.
     pub(super) async fn sample(
         &self,
         asked: &Asked<'_>,
@@ -174,7 +174,7 @@ impl Server {
         let (request, ids, label) = (&asked.request, &asked.request.prompt.ids, authors.label);
         let (samples, sampling) = (request.samples.len(), request.sampling);
         self.check_length(ids.len(), sampling.max_new_tokens as usize)?;
-        // Its own resizing would round differently from the learner's.
+        // The server's own resizing would round differently from the learner's.
         let resized = |i: usize| request.prompt.images.get(i)?.resized();
         let images = asked
             .images
@@ -216,7 +216,7 @@ impl Server {
         )))
     }
 
-    /// Whether a refusal is about this prompt, or about how all are sampled: then a trivial one is refused, too.
+    /// Decides whether a rejection is due to this prompt or to the sampling settings, in which case a trivial prompt is rejected too.
     async fn blame(&self, ask: Ask, reason: String, label: &str) -> Wrong {
         match self.generate(&trivial(ask.samples, ask.sampling, ask.policy), label).await {
             Ok(_) => Wrong::Prompt(reason),
@@ -229,7 +229,7 @@ impl Server {
         let (path, missing) = self.dialect.words().generate;
         let body = self.dialect.request(ask, self.adapters.then_some(label));
         let answer = post(&self.http, path, body, LONG, missing).await.map_err(|wrong| match wrong {
-            // It was started again, without the adapter.
+            // The server restarted and lost the adapter.
             Wrong::Server(reason) | Wrong::Prompt(reason) if reason.contains(label) && self.adapters => {
                 Wrong::Passing(reason)
             }
@@ -242,13 +242,13 @@ impl Server {
     }
 }
 
-/// One token after two that every model has.
+/// A request for one token after a two-token prompt that is valid for every model.
 fn trivial(samples: usize, sampling: Sampling, policy: PolicyDist) -> Ask {
     let sampling = Sampling { max_new_tokens: 1, ..sampling };
     Ask { ids: vec![1, 2], images: Vec::new(), samples, sampling, policy, likeliest: 0 }
 }
 
-/// An image as it is sent: without loss.
+/// Encodes an image losslessly as a `data:` URL.
 fn data_url(image: &RgbImage) -> Result<String, Wrong> {
     let mut png = Cursor::new(Vec::new());
     image.write_to(&mut png, ImageFormat::Png).map_err(|e| Wrong::Prompt(format!("an image cannot be sent: {e}")))?;
@@ -270,7 +270,7 @@ fn sample(response: Response, (stop, longest): (&[u32], usize), authors: Authors
     Ok(Sample { tokens, logprobs: logprobs.into_iter().map(|l| l.min(0.0)).collect(), finish, spans })
 }
 
-/// How it reads a prompt that we read otherwise.
+/// Describes how the server's tokenization of a prompt differs from ours.
 fn otherwise(ours: &[u32], its: &[u32], pixels: &str) -> String {
     let remedy = format!("does it serve the same model, and images of the same size ({pixels})?");
     match ours.iter().zip(its).position(|(a, b)| a != b) {

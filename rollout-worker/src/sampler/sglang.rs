@@ -1,4 +1,4 @@
-//! SGLang's routes, as of 1.0. Those that change weights ask for its admin key.
+//! SGLang's routes, as of 1.0. Those that change weights require its admin key.
 
 use super::dialect::{Ask, Dialect, LONG, Labelled, Response, SHORT, Source, Version, Words, Wrong, post};
 use super::http::Http;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 const ADMIN: &str =
     "start it with SGLANG_ADMIN_API_KEY=KEY or --admin-api-key KEY, and the worker with QUORUM_ENGINE_KEY=KEY";
 
-/// What it answers of one sample, as far as we read it.
+/// The fields that we use of SGLang's reply for one sample.
 #[derive(Deserialize)]
 struct Answer {
     output_ids: Option<Vec<u32>>,
@@ -67,7 +67,7 @@ impl Dialect for Sglang {
     }
 
     fn request(&self, ask: &Ask, adapters: Option<&str>) -> Value {
-        // Without `ignore_eos`: it would ignore our stop tokens, too.
+        // No `ignore_eos`, because SGLang would then ignore our stop tokens too.
         json!({
             "input_ids": ask.ids,
             "image_data": (!ask.images.is_empty()).then_some(&ask.images),
@@ -120,12 +120,12 @@ impl Dialect for Sglang {
 async fn load(http: &Http, Version { label, before, fresh, source, .. }: &Version) -> Result<(), Wrong> {
     let admin = |path, body, limit| post(http, path, body, limit, ADMIN);
     if *fresh {
-        // A worker that was killed may have left it paused. And it listens while it warms up, which a pause would cut off.
+        // A killed worker may have left the server paused. It also listens during warm-up, which a pause would interrupt.
         admin("/continue_generation", json!({}), SHORT).await?;
         http.get("/health", SHORT).await.map_err(|_| Wrong::Passing("it is not ready".into()))?;
     }
     match source {
-        // What it caches is kept apart by adapter.
+        // SGLang's cache is keyed by adapter, so it needs no flush.
         Source::Adapters(copy) => {
             Sglang.words().load_adapter(http, label, copy).await?;
             admin("/update_weight_version", json!({"new_version": label}), SHORT).await?;
@@ -139,7 +139,7 @@ async fn load(http: &Http, Version { label, before, fresh, source, .. }: &Versio
             let body =
                 json!({"model_path": copy.dir().to_string_lossy(), "weight_version": label, "flush_cache": true});
             admin("/update_weights_from_disk", body, LONG).await.map_err(|wrong| match wrong {
-                // It would go back to the version before, whose files are gone.
+                // SGLang would roll back to the previous version, whose files are gone.
                 Wrong::Prompt(reason) if reason.contains("Failed to update") => Wrong::Spoilt(reason),
                 other => other.midway(),
             })?;

@@ -1,5 +1,5 @@
-//! Weights to vLLM by NCCL in place of files (`--engine-nccl`). The worker is rank 0 of a group with the server's ranks, formed anew for each version, so
-//! that either side may have been started again. The order of calls is that of `vllm/distributed/weight_transfer/nccl_engine.py`.
+//! Sends weights to vLLM over NCCL instead of files (`--engine-nccl`). The worker is rank 0 of a group with the server's ranks, formed for each
+//! version so that either side may restart. The order of calls follows `vllm/distributed/weight_transfer/nccl_engine.py`.
 
 use super::dialect::{LONG, SHORT, Wrong, post};
 use super::http::Http;
@@ -18,10 +18,10 @@ use tokio_util::sync::CancellationToken;
 
 const SETUP: &str =
     r#"start it with --weight-transfer-config '{"backend":"nccl"}', on other GPUs than that of --engine-nccl"#;
-/// Longest wait for the server's ranks to come, and to take one tensor.
+/// Timeout for the server's ranks to join, and for sending each tensor.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// Groups that work on one GPU at once may wait for each other for ever.
+/// Serializes transfers, because concurrent groups on one GPU can deadlock.
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// A version, and the CUDA device that sends it.
@@ -34,7 +34,7 @@ pub(super) struct Transfer {
 }
 
 impl Transfer {
-    /// Sends it to a server that is paused.
+    /// Sends the version to a paused server.
     pub async fn to(&self, http: &Http) -> Result<(), Wrong> {
         const WORLD: &str = "/get_world_size";
         let _turn = TURN.lock().await;
@@ -45,7 +45,7 @@ impl Transfer {
         let _ends_the_sender = over.clone().drop_guard();
         let (transfer, group_id, runtime) = (self.clone(), id.clone(), tokio::runtime::Handle::current());
         let sender = tokio::task::spawn_blocking(move || {
-            // The group stays until the server has it all.
+            // Keep the group alive until the server has received everything.
             transfer.send(&group_id, world, over.clone()).map(|_group| runtime.block_on(over.cancelled()))
         });
         tokio::select! {
@@ -54,7 +54,7 @@ impl Transfer {
         }
     }
 
-    /// The server's half.
+    /// Drives the server's side of the transfer.
     async fn have_taken(&self, http: &Http, id: &[u8], world: usize) -> Result<(), Wrong> {
         let group = json!({"nccl_unique_id_b64": STANDARD.encode(id), "rank_offset": 1, "world_size": world});
         let formed = post(http, "/init_weight_transfer_engine", json!({"init_info": group}), LONG, SETUP).await;
@@ -70,7 +70,7 @@ impl Transfer {
             ("/finish_weight_update", json!({})),
             ("/shutdown_weight_transfer_engine", json!({})),
         ] {
-            // Whatever ends this early may leave it waiting for a tensor, with half a model.
+            // Any failure here may leave the server waiting for a tensor, with a half-loaded model.
             post(http, path, body, LONG, SETUP).await.map_err(|wrong| match wrong {
                 Wrong::Passing(reason) | Wrong::Prompt(reason) => Wrong::Spoilt(reason),
                 other => other,
@@ -79,7 +79,7 @@ impl Transfer {
         Ok(())
     }
 
-    /// Our half: the sum with which vLLM greets a group, then a broadcast a tensor. Blocks.
+    /// The sending side: the all-reduce that vLLM starts a group with, then one broadcast per tensor. Blocks.
     fn send(&self, id: &[u8], world: usize, over: CancellationToken) -> Result<Communicator, CollectiveError> {
         let interrupt = Arc::new(move || over.is_cancelled().then(|| "the server has given up".to_owned()));
         let mut group = Communicator::form(id, 0, world, self.device, Patience { deadline: PATIENCE, interrupt })?;

@@ -1,4 +1,4 @@
-//! Tries on a server what a run will ask of it, for `coordinator doctor`. The server reloads the model that it was started with.
+//! Tests a server with the calls that a run makes, for `coordinator doctor`. The server reloads the model that it was started with.
 
 use super::copies::Copies;
 use super::dialect::{Source, Version, Wrong};
@@ -7,14 +7,14 @@ use crate::options::Options;
 use std::path::Path;
 use std::time::Duration;
 
-/// Log-probs of the same weights differ by less, nats.
+/// Tolerance for log-probs from the same weights, in nats.
 const ALIKE: f32 = 0.05;
 const LABEL: &str = "doctor";
 
-/// What worked on the first server of `options`. Waits for a launched server as long as a run would.
+/// Tests the first server of `options` and returns a summary of what worked. Waits for a launched server as long as a run would.
 ///
 /// # Errors
-/// The first thing that did not, and its fix.
+/// The first failure, and how to fix it.
 pub async fn try_server(options: &Options) -> Result<String, String> {
     let (kind, url) = (options.server_kind(), options.engine_url.first().ok_or("give --engine-url")?);
     let needs = Needs { colocated: kind == ServerKind::Vllm, ..Needs::default() };
@@ -43,7 +43,7 @@ pub async fn try_server(options: &Options) -> Result<String, String> {
     if !needs.colocated {
         return Ok("sampled and reloaded; only vLLM can sleep".into());
     }
-    // As in a run, only a server of our own discards its weights.
+    // As in a run, only a server that we launched discards its weights.
     vllm::sleep(&server.http, program.is_some()).await.map_err(during("sleep, which --colocate needs"))?;
     let slept = is_asleep().await;
     vllm::wake(&server.http).await.map_err(during("wake"))?;
@@ -60,7 +60,7 @@ pub async fn try_server(options: &Options) -> Result<String, String> {
     }
 }
 
-/// Hands the server its own model through `--engine-dir`; its likeliest log-probs afterwards.
+/// Reloads the server's own model through `--engine-dir`, and returns its top log-probs afterwards.
 async fn reload(server: &Server, copies: &Copies) -> Result<Vec<f32>, Wrong> {
     let models = server.about("/v1/models").await?;
     let root = models["data"][0]["root"].as_str().unwrap_or_default();

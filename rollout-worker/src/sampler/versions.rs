@@ -1,4 +1,4 @@
-//! Versions that go straight to the servers' directory and never into this worker's memory. The learner's own files are linked where they can be seen.
+//! Fetches versions straight into the servers' directory, bypassing this worker's memory. The learner's files are linked if they are accessible.
 
 use super::copies::{Copies, Copy};
 use super::files::{self, FileSink};
@@ -25,7 +25,7 @@ pub(crate) struct VersionFiles {
     model: Arc<Checkpoint>,
     header: Vec<u8>,
     bytes: u64,
-    /// The servers see what this worker sees, so a symbolic link will do.
+    /// Whether the servers see the same file system as this worker, so that symbolic links work.
     same_view: bool,
     /// Owns the parent directory, so it is dropped last.
     copies: Arc<Copies>,
@@ -47,7 +47,7 @@ impl VersionFiles {
         self.held().iter().find(|(known, _)| known.as_ptr() == Arc::as_ptr(weights)).map(|(_, copy)| copy.clone())
     }
 
-    /// A version with an empty slab. Its files stay until the first fetch after it is dropped.
+    /// Fetches a version to disk; the result's `slab` is empty. The files remain until the first fetch after the result is dropped.
     pub async fn fetch(
         &self,
         session: &Session,

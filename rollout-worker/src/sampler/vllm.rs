@@ -1,4 +1,4 @@
-//! vLLM's routes, as of 0.32. It must be started as docs/engines.md says; what is missing is named.
+//! vLLM's routes, as of 0.32. The server must be started as in docs/engines.md; errors name any missing setting.
 
 use super::dialect::{Ask, Dialect, LONG, Labelled, Response, SHORT, Source, Version, Words, Wrong, post};
 use super::http::Http;
@@ -11,7 +11,7 @@ const DEV: &str = "start it with VLLM_SERVER_DEV_MODE=1 in its environment";
 const LORA: &str =
     "start it with --enable-lora, a --max-lora-rank that takes train.lora.rank, and VLLM_ALLOW_RUNTIME_LORA_UPDATING=1";
 
-/// What it answers, as far as we read it.
+/// The fields that we use of vLLM's reply.
 #[derive(Deserialize)]
 struct Answer {
     choices: Vec<Choice>,
@@ -56,7 +56,7 @@ impl Dialect for Vllm {
     fn flags(&self, needs: &Needs) -> Vec<(&'static str, String)> {
         let mut flags = vec![("--enable-scale-out", String::new()), ("--logprobs-mode", "processed_logprobs".into())];
         if let Some(rank) = needs.lora_rank {
-            // It takes powers of two from 8 on.
+            // vLLM accepts powers of two from 8 up.
             let rank = rank.next_power_of_two().max(8);
             flags.extend([("--enable-lora", String::new()), ("--max-lora-rank", rank.to_string())]);
         } else if needs.nccl {
@@ -68,7 +68,7 @@ impl Dialect for Vllm {
 
     fn request(&self, ask: &Ask, adapters: Option<&str>) -> Value {
         let images: Vec<Value> = ask.images.iter().map(|url| json!({"type": "image_url", "url": url})).collect();
-        // Without a seed: with one vLLM draws for each sample alone, which is slow on GPUs, and fails on processors where a prompt is read in parts.
+        // No seed: with one, vLLM draws each sample separately, which is slow on GPUs and fails on CPUs with chunked prefill.
         let mut body = json!({
             "token_ids": ask.ids,
             "content_parts": images,
@@ -122,9 +122,9 @@ impl Dialect for Vllm {
     }
 }
 
-/// Frees its GPU memory. Its weights go to host memory, or with `discard` nowhere.
+/// Frees the server's GPU memory. Its weights move to host memory, or are dropped if `discard` is set.
 pub(super) async fn sleep(http: &Http, discard: bool) -> Result<(), Wrong> {
-    // Without sleep mode it would say yes and free nothing.
+    // Without sleep mode, vLLM would report success and free nothing.
     let info = http.get("/server_info?config_format=json", SHORT).await.unwrap_or_default();
     let config = &info["vllm_config"];
     if config["model_config"]["enable_sleep_mode"] == false && config["device_config"]["device"] != "cpu" {
@@ -139,12 +139,12 @@ pub(super) async fn wake(http: &Http) -> Result<(), Wrong> {
 }
 
 async fn load(http: &Http, Version { label, before, midway, source, .. }: &Version) -> Result<(), Wrong> {
-    // Responses that are under way rest, or come to their end first.
+    // Running responses are suspended (`keep`) or finished first (`wait`).
     post(http, if *midway { "/pause?mode=keep" } else { "/pause?mode=wait" }, json!({}), LONG, DEV).await?;
     match source {
         Source::Adapters(copy) => {
             if let Err(wrong) = Vllm.words().load_adapter(http, label, copy).await {
-                // The model itself is whole.
+                // The base model is intact, so resume.
                 post(http, "/resume", json!({}), SHORT, DEV).await?;
                 return Err(wrong);
             }
@@ -159,7 +159,7 @@ async fn load(http: &Http, Version { label, before, midway, source, .. }: &Versi
         #[cfg(feature = "nccl")]
         Source::Nccl(transfer) => transfer.to(http).await?,
     }
-    // Those that rest are read again: else what they hold of the cache would serve new prompts.
+    // Suspended requests must be prefilled again, or their stale cache entries would serve new prompts.
     post(http, "/reset_prefix_cache?reset_running_requests=true", json!({}), SHORT, DEV).await?;
     post(http, "/update_weight_version", json!({"new_version": label}), SHORT, DEV).await?;
     post(http, "/resume", json!({}), SHORT, DEV).await.map(drop)

@@ -1,5 +1,5 @@
-//! Tokens and log-probs of whole leases against numbers made in Python (`tests/golden/make_golden.py`) by another implementation of model, policy, sampling
-//! and random numbers: seed, purpose, step, prompt and sampling settings of a lease all reach the draw.
+//! Compares the tokens and log-probs of whole leases with an independent Python implementation (`tests/golden/make_golden.py`) of the model,
+//! policy, sampler and RNG. This shows that a lease's seed, task kind, step, prompt and sampling settings all reach the sampler.
 
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::{RunConfig, Truncated};
@@ -88,7 +88,7 @@ fn punished_responses_have_no_vote() {
     let work = [work(&golden, &golden["leases"][2], 0)];
     let missing = |truncated| {
         let mut config = RunConfig::default();
-        // A digit stands in one of the responses.
+        // One of the responses contains a digit.
         config.vote.extract.last_number = true;
         config.rollout.truncated = truncated;
         let group = answers(config, &work).remove(0);

@@ -1,5 +1,5 @@
-//! What the policy thinks of its own responses (`rollout.reward = "judge"`, `"self_certainty"`): with the bundled model, which boxes a number here and there while responses are too short to
-//! disturb it.
+//! Tests of `rollout.reward = "judge"` and `"self_certainty"`. They use the bundled model, which sometimes outputs a boxed
+//! number as long as the responses are too short to confuse it.
 
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::load;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 const SAMPLES: u32 = 4;
 
-/// Groups of these rows, answered in one batch, for a purpose.
+/// Samples the groups of these rows in one batch, for one task kind.
 fn groups(purpose: v1::Purpose, rows: &[usize], set: &[&str]) -> Vec<v1::GroupMsg> {
     let assets = Path::new(env!("CARGO_MANIFEST_DIR")).join("../assets");
     let own = [
@@ -77,7 +77,7 @@ fn only_what_is_paid_is_judged() {
         (v1::Purpose::Anchor, &[]),
         (v1::Purpose::Teach, &[]),
         (v1::Purpose::Train, &["rollout.reward=soft"]),
-        // Three tokens hold no box.
+        // Three tokens are too few for a boxed answer.
         (v1::Purpose::Train, &["vote.extract.whole=false"]),
     ] {
         for group in groups(purpose, &[3, 8], set) {

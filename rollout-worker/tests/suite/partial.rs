@@ -1,4 +1,4 @@
-//! Partial rollouts in our own engine: responses that are under way go on by the weights of a later step's leases, and say from where.
+//! Partial rollouts in the built-in engine: running responses continue with a later step's weights and record where they switched.
 
 use crate::support;
 
@@ -13,7 +13,7 @@ use support::{checkpoint, config};
 
 const QUESTION: &str = "Why?";
 
-/// Versions differ in the last norm alone. So keys and values are the same in all, and a response's log-probs can be had by scoring it.
+/// Versions differ only in the final norm, so they share a KV cache and a response's log-probs can be checked by scoring it.
 fn weights(version: u64) -> Arc<PolicyVersion> {
     let model = checkpoint();
     let mut slab = model.load_weights().unwrap();
@@ -22,7 +22,7 @@ fn weights(version: u64) -> Arc<PolicyVersion> {
     Arc::new(PolicyVersion { version, slab, digest: format!("v{version}") })
 }
 
-/// What an engine makes of a lease each of (purpose, step, version), which come at once.
+/// Sends an engine one lease per (task kind, step, version), all at once, and returns the answers.
 async fn answered(partial: bool, leases: &[(Purpose, u64, u64)]) -> Vec<Generated> {
     let (model, mut config) = (Arc::new(checkpoint()), config());
     (config.rollout.max_lag, config.rollout.partial, config.rollout.max_new_tokens) = (2, partial, 400);
@@ -49,7 +49,7 @@ async fn answered(partial: bool, leases: &[(Purpose, u64, u64)]) -> Vec<Generate
     futures::future::try_join_all(answers).await.unwrap()
 }
 
-/// The versions that drew each response, once every log-prob was found to be that of the version named.
+/// Returns the distinct sequences of versions that sampled the responses, after checking every log-prob against its version.
 fn authors(answer: &Generated) -> Vec<Vec<u64>> {
     let Generated::Group(group) = answer else { panic!("{answer:?}") };
     let model = checkpoint();

@@ -38,10 +38,10 @@ fn files(name: &str) -> Files {
     Files { ca, cert: member.signed_by(&key, &issuer).unwrap().pem(), key: key.serialize_pem() }
 }
 
-/// An address of this machine that others could dial; none on a machine without a network.
+/// Returns a non-loopback address of this machine; `None` if it has no network.
 fn own_address() -> Option<IpAddr> {
     let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
-    // Sends nothing: it only asks which way packets would take.
+    // Sends nothing; it only looks up the route.
     socket.connect("192.0.2.1:9").ok()?;
     socket.local_addr().ok().map(|a| a.ip()).filter(|ip| !ip.is_loopback())
 }

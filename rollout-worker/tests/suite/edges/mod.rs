@@ -1,4 +1,4 @@
-//! The worker's rare branches: its relay, its sessions, its life as a process.
+//! Edge cases of the worker's relay, sessions and process lifecycle.
 
 mod process;
 mod relay;
@@ -10,7 +10,7 @@ use quorum_proto::v1;
 use quorum_rollout_worker::Options;
 use support::{Fake, Running, checkpoint, config, grant};
 
-/// With versions 0 to 2.
+/// Starts a fake coordinator with versions 0 to 2.
 async fn coordinator(change: impl FnOnce(&mut RunConfig)) -> (Fake, Running) {
     let (model, mut config) = (checkpoint(), config());
     change(&mut config);

@@ -1,4 +1,4 @@
-//! The executable against a coordinator that says what the test wants.
+//! Tests of the executable against a scripted coordinator.
 
 use crate::edges::{coordinator, in_time, lease, options};
 use crate::support::checkpoint;
@@ -36,7 +36,7 @@ async fn its_page_and_its_log_show_what_it_has_answered() {
         [cut, 8.0 - cut, 4.0]
     );
     let generated = said.iter().map(|c| c.tokens.len() as f64).sum();
-    // Two leases of two views.
+    // Two leases with two augmentations each.
     let read = 4.0 * checkpoint().processor.encode_prompt("Why?", &[]).unwrap().ids.len() as f64;
     let names = ["generated_tokens_total", "prompt_tokens_total", "weight_version", "queue_depth", "running_requests"];
     assert_eq!(names.map(|name| page.get(&format!("rollout_{name}"), "w")), [generated, read, 2.0, 0.0, 0.0]);

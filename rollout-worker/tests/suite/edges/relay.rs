@@ -1,4 +1,4 @@
-//! What a relay keeps, and what it says to those who read along.
+//! What a relay caches, and what its readers receive.
 
 use crate::edges::{coordinator, in_time};
 use bytes::Bytes;

@@ -14,7 +14,7 @@ use quorum_rollout_worker::worker::{Stop, run, run_on};
 use quorum_rollout_worker::{Options, WorkerError};
 use std::time::Duration;
 
-/// For each session the call that is given up, `fenced`, or `works`; the last one goes on.
+/// One entry per session: the name of a call that times out, `fenced` or `works`. The last entry repeats.
 struct Script(Vec<&'static str>, Vec<EngineHandle>);
 
 impl EngineSource for Script {
@@ -69,7 +69,7 @@ async fn only_a_full_continuous_engine_is_topped_up_and_only_for_its_last_versio
         tasks.remove(0).answer(Generated::Cancelled);
         assert!(tokio::time::timeout(Duration::from_millis(300), jobs.recv()).await.is_err());
         assert_eq!(fake.inside().leases.len(), 3, "{versions:?}");
-        // Not the prompt's fault, and not the run's: no farewell says so.
+        // Neither the prompt nor the run is at fault, so the worker sends no Leave.
         tasks.into_iter().for_each(|task| task.answer(Generated::Lost("the device is gone".into())));
         assert!(!in_time(worker).await.unwrap().unwrap_err().is_run_failed() && fake.inside().left.is_empty());
     };

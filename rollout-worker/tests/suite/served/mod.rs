@@ -20,17 +20,17 @@ use support::{Fake, Running, checkpoint, config, grant, image, prompt};
 
 const IMAGE: &str = "img_84x56.png";
 
-/// The run's weights of version `v`: not those that the server has by itself.
+/// The run's weights at version `v`, which differ from the server's initial ones.
 fn weights(v: u64) -> Vec<f32> {
     checkpoint().load_weights().unwrap().into_iter().map(|w| w * (1.1 + 0.2 * v as f32)).collect()
 }
 
-/// A worker of a run with leases of version 0 and 1, sampled at temperature 0.7, until all are answered or it ends.
+/// Runs a worker on leases of versions 0 and 1, at temperature 0.7, until all are answered or it exits.
 async fn answered(stub: &Stub, leases: u64) -> (Vec<v1::SubmitRequest>, Result<(), WorkerError>) {
     answered_by(&["--engine", stub.kind.name(), "--engine-url", &stub.serve().await], leases).await
 }
 
-/// With a lease of each of these versions.
+/// Starts a fake coordinator with one lease per version given.
 async fn coordinator(prompts_per_lease: u32, versions: impl IntoIterator<Item = u64>) -> (Fake, Running) {
     let model = checkpoint();
     let mut config = config();
@@ -69,7 +69,7 @@ async fn answered_by(engine: &[&str], leases: u64) -> (Vec<v1::SubmitRequest>, R
     (submissions, end)
 }
 
-/// Whether the group's log-probs are those that the run's weights give its tokens.
+/// Asserts that the group's log-probs match those of the run's weights.
 fn is_of_the_policy(group: &v1::GroupMsg) {
     let model = checkpoint();
     let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
@@ -217,11 +217,11 @@ async fn with_partial_rollouts_new_weights_do_not_wait_for_a_slow_response() {
     let (stub, slow) = overtaken(None).await;
     assert_eq!(stub.inside().pauses, ["mode=wait", "mode=keep"]);
     assert_eq!((slow.version, &slow.completions[0].spans[..]), (0, &[v1::SpanMsg { start: 0, version: 1 }][..]));
-    // What rested when a hand-over failed is asked anew.
+    // Requests that were suspended during a failed weight update are retried.
     overtaken(Some(Fault::Unnamed)).await;
 }
 
-/// The group of a prompt that the server does not answer before one of the next version, whose weights meet `fault`.
+/// Returns the group of a slow prompt that is overtaken by one of the next version. `fault` hits that version's weight update.
 async fn overtaken(fault: Option<Fault>) -> (Stub, v1::GroupMsg) {
     let stub = Stub::new(Vllm, checkpoint());
     stub.inside().faults.extend([Fault::Slow; 2]);
@@ -261,14 +261,14 @@ async fn weights_travel_by_nccl() {
     assert!(error.contains("--weight-transfer-config"), "{error}");
 }
 
-/// No test: the server of the next one, in a process of its own.
+/// Not a test: the next test runs this as its server process.
 #[tokio::test]
 #[ignore = "the_worker_starts_its_server_again_and_ends_it runs it"]
 async fn a_server_alone() {
     let port = std::env::var("STUB_PORT").unwrap().parse().unwrap();
     let stub = Stub::new(Sglang, checkpoint());
     stub.inside().key = Some(std::env::var("QUORUM_ENGINE_KEY").unwrap());
-    // The first one dies with a prompt in hand.
+    // The first server process dies while handling a prompt.
     if std::fs::File::create_new(std::env::var("STUB_DIED").unwrap()).is_ok() {
         stub.inside().faults.push_back(Fault::Dies);
     }

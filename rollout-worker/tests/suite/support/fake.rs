@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tonic::{Request, Response, Status, Streaming};
 
-/// What the test puts in and takes out.
+/// State that tests set up and inspect.
 #[derive(Default)]
 pub struct Inside {
     pub config: RunConfig,
@@ -37,17 +37,17 @@ pub struct Inside {
     pub submissions: Vec<v1::SubmitRequest>,
     pub commits: Vec<v1::CommitRequest>,
     pub refused: Vec<v1::RefuseRequest>,
-    /// Groups that take the place of those that are refused with a reason.
+    /// Replacements for groups that are refused with a reason.
     pub sampled_again: Vec<v1::BatchItem>,
     pub left: Vec<String>,
     pub heartbeats: u32,
     pub last_beat: v1::HeartbeatRequest,
-    /// Heartbeats are told to stop, or that the run has failed.
+    /// Make heartbeat replies request a stop, or report that the run has failed.
     pub stopped: bool,
     pub failed: bool,
     /// A step without a batch is pending, not the end of the run.
     pub open: bool,
-    /// Ranks that FormGroup says are missing; one comes with each call.
+    /// Ranks that FormGroup reports as missing. One of them joins on each call.
     pub missing: Vec<u32>,
     /// Bytes of the frozen weights.
     pub frozen: Vec<u8>,
@@ -94,7 +94,7 @@ impl Running {
         }
     }
 
-    /// That of a worker.
+    /// Joins as a worker.
     pub async fn session(&self) -> Session {
         Session::join(&self.join_options(v1::Role::RolloutWorker, "worker-a")).await.unwrap()
     }
@@ -163,7 +163,7 @@ impl Fake {
     }
 }
 
-/// Weights on their way; while `damage` lasts, with a bit flipped.
+/// Streams weights as chunks. While `damage` is positive, flips a bit and decrements it.
 fn chunks(bytes: &[u8], version: u64, damage: &mut u32) -> BoxStream<'static, Result<v1::WeightChunk, Status>> {
     let (digest, size, mut chunks) = (sha256_hex(bytes), 1 << 18, Vec::new());
     for (i, part) in bytes.chunks(size).enumerate() {

@@ -20,7 +20,7 @@ pub fn image(name: &str) -> Vec<u8> {
     std::fs::read(fixture("images").join(name)).unwrap()
 }
 
-/// A small configuration: 4 samples a prompt over 2 views, short answers.
+/// A small configuration: 4 samples per prompt over 2 augmentations, with short answers.
 pub fn config() -> RunConfig {
     let mut config = RunConfig::default();
     config.run.seed = 11;
@@ -71,7 +71,7 @@ pub fn grant(config: &RunConfig, lease_id: u64, slot: u32, step: u64, prompt: v1
     }
 }
 
-/// Freezes the vision tower: the coordinator has that, and the rest as version 0.
+/// Freezes the vision tower: the coordinator serves it as the frozen weights, and the rest as version 0.
 pub fn freeze(fake: &super::Fake) {
     let (model, mut inside) = (checkpoint(), fake.inside());
     inside.config.train.freeze = vec!["vision".into()];

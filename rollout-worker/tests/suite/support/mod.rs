@@ -1,4 +1,4 @@
-//! A coordinator in the test's own process: it hands out what the test put in and keeps what it gets. No ledger, no rules.
+//! An in-process fake coordinator that serves what the test sets up and records what it receives. It has no ledger or scheduling rules.
 //! Shared with the learner's tests by path.
 #![allow(dead_code, unused_imports)]
 

@@ -6,21 +6,21 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
-/// It is killed when dropped.
+/// Starts the executable as a member of the run. It is killed on drop.
 pub fn member(executable: &str, running: &Running, flags: &[&str]) -> Child {
     let mut command = Command::new(executable);
     command.args(["--coordinator", &running.url, "--threads", "1"]).args(flags);
     command.stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap()
 }
 
-/// Its exit status and what it has said.
+/// Waits for the process and returns its exit status and stderr.
 pub async fn end(child: Child) -> (i32, String) {
     let ended = tokio::time::timeout(Duration::from_secs(60), child.wait_with_output()).await;
     let output = ended.expect("it does not end").unwrap();
     (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
 }
 
-/// Whether it is still there after half a second.
+/// Whether the process is still running after half a second.
 pub async fn stays(child: &mut Child) -> bool {
     tokio::time::timeout(Duration::from_millis(500), child.wait()).await.is_err()
 }
@@ -35,7 +35,7 @@ impl Page {
         Self(text)
     }
 
-    /// The first series of `quorum_NAME` with a label of this value, unless that is empty.
+    /// Returns the value of the first `quorum_NAME` series with this label value. An empty `label` matches any series.
     pub fn get(&self, name: &str, label: &str) -> f64 {
         let series = self.0.lines().filter_map(|line| line.strip_prefix("quorum_")?.strip_prefix(name));
         let fits =

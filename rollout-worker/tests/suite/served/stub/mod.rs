@@ -1,4 +1,4 @@
-//! A server that speaks as vLLM 0.32 or SGLang 1.0 does, as far as workers ask, over our own engine; and does what the test has it do wrong.
+//! A stub of the vLLM 0.32 and SGLang 1.0 routes that workers use, backed by the built-in engine, with fault injection.
 
 #[cfg(feature = "nccl")]
 mod nccl;
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// What goes wrong with an answer to a prompt.
+/// A fault to inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// Status 500.
@@ -30,9 +30,9 @@ pub enum Fault {
     /// The connection ends in the middle.
     Torn,
     NoJson,
-    /// It gives the response up.
+    /// The server aborts the response.
     Aborted,
-    /// It was started again, with the weights that it had first.
+    /// The server restarts with its initial weights.
     Restarted,
     /// Status 400.
     TooLong,
@@ -42,13 +42,13 @@ pub enum Fault {
     CutOff,
     /// No answer comes until `Inside::slow` is cleared.
     Slow,
-    /// It does not say which weights answered.
+    /// The response has no weight label.
     Unlabelled,
-    /// It takes weights, but not their label.
+    /// The server loads weights but fails to set their label.
     Unnamed,
-    /// Its process ends.
+    /// The server process exits.
     Dies,
-    /// Weights do not fit its model.
+    /// The weights do not fit the server's model.
     OtherShape,
 }
 
@@ -56,15 +56,15 @@ pub struct Inside {
     weights: Vec<f32>,
     label: String,
     paused: bool,
-    /// How it was asked to pause, each time.
+    /// The query string of each pause request.
     pub pauses: Vec<String>,
-    /// What becomes of the next answers; then all is well.
+    /// Faults for the next replies, in order.
     pub faults: VecDeque<Fault>,
-    /// Routes that are not there.
+    /// Routes that return 404.
     pub missing: Vec<&'static str>,
     /// Log-probs are those at temperature 1.
     pub raw: bool,
-    /// Tokens that a prompt and its response may have together.
+    /// Maximum tokens of a prompt plus its response.
     pub longest: usize,
     /// Labels of all weights that were read.
     pub loaded: Vec<String>,
@@ -72,12 +72,12 @@ pub struct Inside {
     pub adapter: Vec<u8>,
     /// The directories of the loaded adapters, by name.
     pub adapters: BTreeMap<String, PathBuf>,
-    /// The directory that it says it was started with, on a CPU.
+    /// The model directory that the server reports. It always claims to run on a CPU.
     pub root: Option<String>,
     pub slow: bool,
-    /// The bearer token that it asks for.
+    /// The required bearer token.
     pub key: Option<String>,
-    /// The NCCL group that it was told to join.
+    /// The NCCL group to join.
     group: Value,
 }
 
@@ -90,7 +90,7 @@ pub struct Stub {
 }
 
 impl Stub {
-    /// With the weights of its own directory.
+    /// Creates a stub with the checkpoint's own weights.
     pub fn new(kind: ServerKind, checkpoint: Checkpoint) -> Self {
         let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), 1).unwrap();
         let inside = Inside {
@@ -117,12 +117,12 @@ impl Stub {
         self.inside.lock().unwrap()
     }
 
-    /// Serves on a free port until the runtime ends; its address.
+    /// Serves on a free port until the runtime ends, and returns the URL.
     pub async fn serve(&self) -> String {
         self.serve_on(0).await
     }
 
-    /// The same on a port that is named.
+    /// Like `serve`, on the given port.
     pub async fn serve_on(&self, port: u16) -> String {
         let listener = tokio::net::TcpListener::bind(("127.0.0.1", port)).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -188,7 +188,7 @@ impl Stub {
         let samples = (0..n).map(key).collect();
         let request = GenRequest { prompt: &prompt, samples, sampling, policy: policy.clone() };
         let samples = self.engine.generate(&inside.weights, &[request], &|| false).unwrap().remove(0);
-        // The two likeliest tokens stand beside the sampled one where they are asked for.
+        // If requested, return the top two tokens along with the sampled one.
         let likeliest: Vec<f32> =
             if s["logprobs"] == 3 { self.likeliest(&inside.weights, &prompt, &policy) } else { Vec::new() };
         let choice = |(index, s): (usize, Sample)| {
@@ -212,7 +212,7 @@ impl Stub {
             json!({"index": index, "token_ids": s.tokens, "finish_reason": end, "logprobs": logprobs, "weight_versions": span})
         };
         let mut choices: Vec<Value> = samples.into_iter().enumerate().map(choice).collect();
-        // In whatever order they came to an end.
+        // A real server may return choices in any order.
         choices.reverse();
         let mut ids = prompt.ids.clone();
         match fault {
@@ -235,11 +235,11 @@ impl Stub {
         let (token, best) = first(policy);
         let mut without = policy.clone();
         without.forbidden.push(token);
-        // Of what the first one leaves.
+        // Rescale by the probability mass that the first token leaves.
         vec![best, first(&without).1 + (-best.exp_m1()).ln()]
     }
 
-    /// As vLLM does it: every mark becomes as many tokens as its image needs.
+    /// Expands each image placeholder to the image's number of tokens, as vLLM does.
     fn prompt(&self, body: &Value) -> EncodedPrompt {
         let processor = self.checkpoint.processor.image_processor().unwrap();
         let image = |part: &Value| {
@@ -310,7 +310,7 @@ async fn answer(State(stub): State<Stub>, uri: Uri, headers: HeaderMap, body: St
 }
 
 async fn generate(stub: Stub, body: Value, tell: fn(Value) -> Value) -> Response {
-    // What is asked to look at log-probs is no prompt of a lease.
+    // The log-prob probe is not a leased prompt, so it consumes no fault.
     let fault = if body["sampling_params"]["logprobs"] == 3 { None } else { stub.inside().faults.pop_front() };
     let refused = |status, words: &str| (status, Json(json!({"error": {"message": words}}))).into_response();
     while fault == Some(Fault::Slow) && stub.inside().slow {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Joins the group, greets it, and takes the tensors that `update` names. Blocks.
+/// Joins the group, runs the initial all-reduce and receives the tensors that `update` names. Blocks.
 pub fn receive(stub: &Stub, update: &Value) {
     let init = stub.inside().group.take();
     let id = base64::engine::general_purpose::STANDARD.decode(init["nccl_unique_id_b64"].as_str().unwrap()).unwrap();
@@ -27,6 +27,6 @@ pub fn receive(stub: &Stub, update: &Value) {
         group.device().download(0, &mut stub.inside().weights[entry.range.clone()]).unwrap();
         group.finish("tensor", start).unwrap();
     }
-    // vLLM keeps it until it is told to shut it down.
+    // vLLM keeps the group until it gets a shutdown request.
     std::mem::forget(group);
 }

@@ -1,4 +1,4 @@
-//! The routes of SGLang 1.0, told to the stub in vLLM's words.
+//! The routes of SGLang 1.0, translated to the stub's vLLM format.
 
 use super::{Fault, Stub};
 use axum::Json;
