@@ -1,5 +1,5 @@
-//! How the ranks of a learner are started on this machine: one by itself, several under `mpirun`, or one process each that meet over NCCL or PyTorch. What
-//! cannot work is found before anything starts.
+//! Starts the learner's ranks on this machine: a single process, several under `mpirun`, or one process per rank connected by NCCL or PyTorch.
+//! Unsupported setups are rejected before anything starts.
 
 use super::launch::{Launch, LaunchError};
 use super::probe::{features, has_torch};
@@ -7,7 +7,7 @@ use quorum_core::parallel::parallel;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// What the learner must be built with, and how.
+/// Commands that build the learner with the required feature.
 const BUILD_MPI: &str =
     "apt-get install openmpi-bin libopenmpi-dev libclang-dev && cargo build --release -p quorum-learner --features mpi";
 const BUILD_NCCL: &str = "deploy/cuda/build.sh (features cuda and nccl)";
@@ -18,12 +18,12 @@ pub(super) enum Transport {
     One,
     Mpi,
     Nccl,
-    /// Through the Python process of each.
+    /// Through each rank's Python process.
     Torch,
 }
 
 impl Transport {
-    /// Of `ranks` ranks on `devices`.
+    /// Chooses the transport for `ranks` ranks on `devices`.
     pub(super) fn of(ranks: u32, devices: &[String]) -> Self {
         match ranks {
             0 | 1 => Self::One,
@@ -32,16 +32,16 @@ impl Transport {
         }
     }
 
-    /// Devices of the learner's ranks among those of the run.
+    /// The prefix of `devices` that the learner's ranks use.
     pub(super) fn devices(self, ranks: u32, devices: &[String]) -> &[String] {
         let n = if self == Self::Nccl { ranks as usize } else { 1 };
         &devices[..n.min(devices.len())]
     }
 
-    /// Whether this machine and this build can do it.
+    /// Checks that this machine and this learner build support the transport.
     ///
     /// # Errors
-    /// What is missing, and how to get it.
+    /// Names what is missing and how to get it.
     pub(super) fn check(self, learner: &Path, ranks: u32, devices: &[String]) -> Result<(), LaunchError> {
         let (feature, build) = match self {
             Self::One => return Ok(()),
@@ -63,7 +63,7 @@ impl Transport {
         Ok(())
     }
 
-    /// The processes of `ranks` ranks, from the arguments of one (without `--id` and `--threads`).
+    /// The processes to start for `ranks` ranks. `common` holds their shared arguments (without `--id` and `--threads`).
     pub(super) fn launches(
         self,
         learner: &Path,
@@ -82,7 +82,7 @@ impl Transport {
         let plain = |name: String, args| Launch { name, program: learner.to_path_buf(), args, group: false };
         match self {
             Self::One => {
-                // Inside a batch job the environment counts other tasks.
+                // Explicit, because inside a batch job the environment's rank and world size count other tasks.
                 let place = ["--rank", "0", "--world", "1"].map(str::to_owned);
                 vec![plain("learner-0".into(), rank("learner-0", devices.first(), &place))]
             }
@@ -96,11 +96,11 @@ impl Transport {
                 })
                 .collect(),
             Self::Mpi => {
-                // Threads of a rank share the machine as the launcher says, not as mpirun would bind them.
+                // The launcher decides how the ranks' threads share the machine, so mpirun must not bind them.
                 let mut args: Vec<String> =
                     ["-n", &ranks.to_string(), "--oversubscribe", "--bind-to", "none"].map(str::to_owned).into();
                 args.push(learner.display().to_string());
-                // Ranks add their number to the name.
+                // Each rank appends its number to the name.
                 args.extend(rank("learner", devices.first(), &[]));
                 vec![Launch { name: "learner".into(), program: "mpirun".into(), args, group: true }]
             }

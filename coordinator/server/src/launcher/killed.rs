@@ -1,8 +1,8 @@
-//! Who killed a child that ended by SIGKILL: the kernel counts what it kills when memory runs out.
+//! Explains why a child died of SIGKILL, using the kernel's count of out-of-memory kills.
 
 use quorum_cluster::os::OomKills;
 
-/// What most likely killed the child `name` between the counts `before` and `now`, and what helps.
+/// Describes the likely cause of child `name`'s death, and a remedy, from the OOM kill counts `before` and `now`.
 pub(super) fn explain(before: OomKills, now: OomKills, name: &str) -> String {
     let rose = |before: Option<u64>, now: Option<u64>| before.zip(now).map(|(before, now)| now > before);
     let cause = match (rose(before.group, now.group), rose(before.machine, now.machine)) {

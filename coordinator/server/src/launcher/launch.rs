@@ -1,4 +1,4 @@
-//! A process to start, and what keeps it from starting.
+//! A process to start, and launch errors.
 
 use std::path::PathBuf;
 
@@ -8,11 +8,11 @@ pub struct Launch {
     pub name: String,
     pub program: PathBuf,
     pub args: Vec<String>,
-    /// It is a starter such as mpirun, and the members of the run are its children.
+    /// Whether this is a wrapper such as mpirun, whose children are the run's members.
     pub group: bool,
 }
 
-/// Why nothing is started.
+/// Why the processes cannot be started.
 #[derive(Debug, thiserror::Error)]
 pub enum LaunchError {
     #[error("{program} is not beside {own}; keep all three executables in one folder, as `cargo build --release` and installing the package `quorum` do", program = .program, own = .own.display())]

@@ -1,5 +1,5 @@
-//! Starts workers and learner beside this executable and keeps them running. One plain thread owns the child processes, because a parent-death
-//! signal is tied to the thread that started the child. Nothing here knows the run; it reports deaths and gives up after too many.
+//! Starts the workers and the learner from this executable's directory and keeps them running. One OS thread owns the children, because a parent-death
+//! signal is tied to the thread that spawned the child. The launcher knows nothing of the run: it reports deaths and gives up after too many.
 
 mod child;
 mod group;
@@ -24,33 +24,33 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(20);
-/// Time for a child to leave by itself after SIGTERM.
+/// Time a child gets to exit after SIGTERM.
 const GRACE: Duration = Duration::from_secs(3);
 
 const RUNNING: u8 = 0;
-/// Children may end; none is started again.
+/// Children may exit and are not restarted.
 const FINISHING: u8 = 1;
 const STOPPING: u8 = 2;
 
 /// What happened to a child.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChildEvent {
-    /// Its process ended; its leases are free.
+    /// The child's process exited, so its leases can be released.
     Gone { pid: u32 },
-    /// A starter of learner ranks ended, and they with it.
+    /// A wrapper such as mpirun exited, and its learner ranks with it.
     GroupGone,
-    /// It died and is started again.
+    /// The child died and is being restarted.
     Restart { name: String, why: String },
-    /// It died too often.
+    /// The child died too often, or could not be started.
     GaveUp { reason: String },
 }
 
-/// Names and process ids of the children that run now; cheap to clone.
+/// Names and process ids of the running children; cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Roster(Arc<Mutex<BTreeMap<String, u32>>>);
 
 impl Roster {
-    /// (name, process id), by name.
+    /// Returns (name, process id) pairs, sorted by name.
     pub fn list(&self) -> Vec<(String, u32)> {
         self.held().iter().map(|(name, pid)| (name.clone(), *pid)).collect()
     }
@@ -60,14 +60,14 @@ impl Roster {
     }
 }
 
-/// Says that a process does not answer any more; cheap to clone.
+/// Reports unresponsive processes to the launcher; cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Hung(mpsc::Sender<u32>);
 
 impl Hung {
-    /// Ends the child with this process id if it does nothing any more, and starts it again as after any death. Other processes are left alone.
+    /// Kills the child with this process id if it shows no activity, and restarts it as after any death. Other process ids are ignored.
     pub fn process(&self, pid: u32) {
-        // Without a launcher there is no child.
+        // If the launcher is gone, so are its children.
         let _ = self.0.send(pid);
     }
 }
@@ -75,7 +75,7 @@ impl Hung {
 /// The receiving end, for the launcher.
 pub type HungInbox = mpsc::Receiver<u32>;
 
-/// Both ends.
+/// Creates the channel for reporting unresponsive processes.
 pub fn hung() -> (Hung, HungInbox) {
     let (sender, inbox) = mpsc::channel();
     (Hung(sender), inbox)
@@ -111,7 +111,7 @@ impl Launcher {
         Ok(Self { order, thread: Some(thread) })
     }
 
-    /// The run is over: waits for children to leave by themselves, then asks, then kills.
+    /// Called when the run is over: waits for the children to exit, then sends SIGTERM, then SIGKILL.
     pub fn finish(mut self, patience: Duration) {
         self.order.store(FINISHING, Ordering::Release);
         let deadline = Instant::now() + patience;
@@ -140,7 +140,7 @@ impl Drop for Launcher {
 fn supervise(mut children: Vec<Child>, order: &AtomicU8, hung: &HungInbox, report: &dyn Fn(ChildEvent)) {
     loop {
         for pid in hung.try_iter() {
-            // One that is stopped takes no other signal than SIGKILL; its end is seen below like any death.
+            // A stopped process reacts only to SIGKILL; its exit is handled below like any other death.
             children.iter_mut().for_each(|c| c.suspect(pid));
         }
         let order = order.load(Ordering::Acquire);

@@ -7,22 +7,22 @@ use quorum_core::RunConfig;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// What the plan depends on.
+/// Inputs of the launch plan.
 #[derive(Debug, Clone)]
 pub struct Wanted {
     pub workers: u32,
     /// Ranks of the learner.
     pub ranks: u32,
-    /// They compute with PyTorch.
+    /// Whether the learner uses the PyTorch backend.
     pub torch: bool,
-    /// How long they wait for each other.
+    /// How long the ranks wait for each other.
     pub group_seconds: u64,
     pub devices: Devices,
-    /// Servers that sample for the workers, likewise; empty = the workers themselves.
+    /// URLs of inference servers, assigned to the workers round-robin; empty if the workers sample by themselves.
     pub engines: Vec<String>,
-    /// What starts each of them, if it is ours to start.
+    /// The command that starts each server, if Quorum is to start them.
     pub engine_launch: Option<String>,
-    /// What else the workers are told of them.
+    /// Further worker flags that concern the servers.
     pub engine_flags: Vec<String>,
     pub url: String,
     pub cores: usize,
@@ -35,28 +35,28 @@ pub struct Wanted {
     pub log: String,
 }
 
-/// Devices of the processes that are started here; none = the processor.
+/// Devices for the processes launched here; empty means the CPU.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Devices {
-    /// Dealt out to the workers in turn.
+    /// Assigned to the workers round-robin.
     pub workers: Vec<String>,
-    /// One for each rank of the learner, in their order.
+    /// One per learner rank, in rank order.
     pub learner: Vec<String>,
 }
 
 impl Devices {
-    /// Of worker `i` of `n`: every n-th, or one that it shares.
+    /// The devices of worker `i` of `n`: every n-th one, or a shared one if there are too few.
     pub fn of_worker(&self, n: usize, i: usize) -> Vec<String> {
         dealt(&self.workers, n, i)
     }
 
-    /// Of the learner's ranks.
+    /// The devices of the learner's ranks.
     pub fn of_learner(&self, ranks: u32) -> &[String] {
         Transport::of(ranks, &self.learner).devices(ranks, &self.learner)
     }
 }
 
-/// The ranks of the learner and `workers` rollout workers. Workers share the cores, and so do the ranks, because workers idle while they work.
+/// Plans the learner's ranks and the rollout workers. Each side divides all the cores, because the workers idle while the learner trains.
 ///
 /// # Errors
 /// An executable is missing.
@@ -120,10 +120,10 @@ pub fn plan_workers(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
     Ok(launches)
 }
 
-/// Whether the executables are there, can run `ranks` learner ranks, and compute on `devices`, before anything begins.
+/// Checks before a run that the executables exist, can run `ranks` learner ranks, and can use `devices`.
 ///
 /// # Errors
-/// What is missing.
+/// Names what is missing.
 pub fn check(workers: u32, ranks: u32, devices: &Devices) -> Result<(), LaunchError> {
     let learner = executable("learner")?;
     Transport::of(ranks, &devices.learner).check(&learner, ranks, &devices.learner)?;
@@ -131,7 +131,7 @@ pub fn check(workers: u32, ranks: u32, devices: &Devices) -> Result<(), LaunchEr
     devices.of_learner(ranks).iter().try_for_each(|device| computes_on(&learner, device))
 }
 
-/// As [`check`], for the backend that the run has.
+/// As [`check`], for the run's learner backend.
 pub fn check_run(workers: u32, config: &RunConfig, devices: &Devices) -> Result<(), LaunchError> {
     if !config.learner.uses_torch() {
         return check(workers, config.learner.ranks, devices);
@@ -148,7 +148,7 @@ pub fn check_workers(workers: u32, devices: &Devices) -> Result<(), LaunchError>
     shares.iter().filter(|share| !share.is_empty()).try_for_each(|share| computes_on(&worker, share))
 }
 
-/// What worker `i` of `n` gets: every n-th, or one that it shares.
+/// The items of worker `i` of `n`: every n-th one, or a shared one if there are too few.
 fn dealt(devices: &[String], n: usize, i: usize) -> Vec<String> {
     let own: Vec<String> = devices.iter().skip(i).step_by(n.max(1)).cloned().collect();
     match devices.get(i % devices.len().max(1)) {
@@ -157,18 +157,18 @@ fn dealt(devices: &[String], n: usize, i: usize) -> Vec<String> {
     }
 }
 
-/// Cores of worker `i` of `n`: an even share, the first ones take the rest, at least 1.
+/// Cores of worker `i` of `n`: an even share and at least 1. The first workers get the remainder.
 fn share(cores: usize, n: usize, i: usize) -> usize {
     (cores / n + usize::from(i < cores % n)).max(1)
 }
 
-/// One of the executables beside this one.
+/// The path of `program` in this executable's directory.
 pub fn executable(program: &'static str) -> Result<PathBuf, LaunchError> {
     sibling(&std::env::current_exe().map_err(LaunchError::OwnPath)?, program)
 }
 
 fn sibling(own: &Path, program: &'static str) -> Result<PathBuf, LaunchError> {
-    // On macOS `own` may be the symbolic link that the program was started by.
+    // On macOS `own` may be the symbolic link that the program was started through.
     let path = own.canonicalize().as_deref().unwrap_or(own).with_file_name(program);
     if path.is_file() { Ok(path) } else { Err(LaunchError::NoSibling { program, own: own.to_path_buf() }) }
 }

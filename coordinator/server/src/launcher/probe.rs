@@ -1,30 +1,30 @@
-//! Asks the executables beside the coordinator what they can do, before a run begins: what they were built with, and whether they can compute on a
-//! device. The coordinator itself knows no engine.
+//! Queries the coordinator's sibling executables before a run: which features they were built with, and whether they can use a
+//! device. The coordinator itself does not link the engine.
 
 use super::launch::LaunchError;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// Time for an answer; opening a GPU takes seconds, and importing torch may take minutes.
+/// Timeout of a query. Opening a GPU takes seconds, and importing torch may take minutes.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// Followed by a device. The coordinator is never dialled.
+/// Flags for a device check; the device follows them. The coordinator address is never dialled.
 pub const CHECK: [&str; 4] = ["--check-device", "--coordinator", "http://127.0.0.1:1", "--device"];
 
-/// Cargo features of `program`: `learner 0.1.0 (features: mpi, nccl)`.
+/// Cargo features of `program`, parsed from output such as `learner 0.1.0 (features: mpi, nccl)`.
 ///
 /// # Errors
-/// It cannot be asked.
+/// Running `program --version` fails.
 pub(super) fn features(program: &Path) -> Result<Vec<String>, LaunchError> {
     let version =
         ask(program, &["--version"]).map_err(|reason| LaunchError::Probe { program: program.to_path_buf(), reason })?;
     Ok(named(&version))
 }
 
-/// Whether `program` can compute on `devices`, as its `--device` takes them.
+/// Checks that `program` can use `devices`, written as for its `--device`.
 ///
 /// # Errors
-/// What it says against it.
+/// The program's own error message.
 pub(super) fn computes_on(program: &Path, devices: &str) -> Result<(), LaunchError> {
     ask(program, &[&CHECK[..], &[devices]].concat()).map(drop).map_err(|reason| LaunchError::Device {
         devices: devices.to_owned(),
@@ -33,12 +33,12 @@ pub(super) fn computes_on(program: &Path, devices: &str) -> Result<(), LaunchErr
     })
 }
 
-/// Whether the learner's Python can compute on `device`.
+/// Checks that the learner's Python backend can use `device`.
 pub(super) fn has_torch(learner: &Path, device: &str) -> Result<(), LaunchError> {
     ask(learner, &[&CHECK[..], &[device, "--backend", "torch"]].concat()).map(drop).map_err(LaunchError::Backend)
 }
 
-/// What it prints, or its error.
+/// Runs `program` and returns its output or its error.
 fn ask(program: &Path, flags: &[&str]) -> Result<String, String> {
     quorum_cluster::process::ask(Command::new(program).args(flags), PATIENCE)
 }

@@ -71,7 +71,7 @@ fn a_child_that_somebody_killed_is_told_from_one_that_failed() {
             break why;
         }
     };
-    // What the kernel counts can be read here or not; both are said.
+    // The kernel's OOM counters may or may not be readable here; both messages mention memory.
     assert!(why.starts_with("signal 9 (") && (why.contains("memory")), "{why}");
     assert!(!why.contains("old news"), "{why}");
     drop(launcher);
@@ -80,7 +80,7 @@ fn a_child_that_somebody_killed_is_told_from_one_that_failed() {
 #[test]
 fn who_leaves_because_the_run_is_over_is_done_and_the_rest_is_stopped() {
     let tmp = tempfile::tempdir().unwrap();
-    // 70: the run has failed.
+    // Exit status 70 means that the run has failed.
     let leaving = [shell("done", "exit 0"), shell("told", "exit 70")];
     let (launcher, events) = start([&leaving[..], &[shell("stays", "exec sleep 600")]].concat(), tmp.path());
     for _ in leaving {
@@ -153,7 +153,7 @@ fn a_program_that_is_not_there_is_named() {
 #[test]
 fn what_a_child_leaves_behind_holds_nobody_up() {
     let tmp = tempfile::tempdir().unwrap();
-    // It holds the pipe of stderr for longer than the test waits.
+    // The grandchild holds the stderr pipe open for longer than the test waits.
     let script = "setsid sleep 60 & echo 'error: no such thing' >&2; exit 3";
     let (launcher, events) = start(vec![shell("w", script)], tmp.path());
     assert!(matches!(events.recv_timeout(WAIT).unwrap(), ChildEvent::Gone { .. }));

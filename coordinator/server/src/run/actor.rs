@@ -1,4 +1,4 @@
-//! The owner task: takes commands one by one, ticks, and announces changes. The decisions are in `state`, the durability in `ledger`.
+//! The task that owns the run: handles commands one at a time, ticks, and announces changes. `state` makes the decisions, `ledger` persists them.
 
 use super::answers::Answers;
 use super::command::{Command, Handle, RunEnd};
@@ -26,13 +26,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// Commands waiting for the actor; senders wait when it is full.
+/// Capacity of the command queue; senders wait when it is full.
 const QUEUE: usize = 4096;
 /// Commands taken from the queue at once.
 const BURST: usize = 256;
 pub(super) const TICK: Duration = Duration::from_millis(100);
 
-/// What a run is made of.
+/// Everything needed to start the actor.
 pub struct Parts {
     pub material: Arc<Material>,
     pub ledger: Ledger,
@@ -42,11 +42,11 @@ pub struct Parts {
     pub observer: Arc<dyn Observer>,
     pub run_id: String,
     pub epoch: u64,
-    /// Processes started beside the coordinator.
+    /// Child processes of the coordinator.
     pub children: Roster,
 }
 
-/// Owns the run. What decisions need is here; what is only seen of them is `observed`.
+/// Owns the run. Everything that decisions depend on is here; metrics and reporting are in `observed`.
 pub(super) struct Actor {
     pub(super) state: RunState,
     pub(super) epoch: Epoch,
@@ -58,12 +58,12 @@ pub(super) struct Actor {
     /// Newest first.
     pub(super) checkpoints: Vec<CheckpointRow>,
     pub(super) answers: Answers,
-    /// The start model's votes on the anchors by row, once they were needed.
+    /// The initial model's votes on the anchors, by row; loaded on first use.
     pub(super) start_votes: HashMap<u64, VoteRecord>,
     pub(super) given_up: GivenUp,
     /// The phase that was announced last.
     announced: Option<Phase>,
-    /// The open step, once all its groups were found usable.
+    /// The open step, once all its groups have passed validation.
     pub(super) sound: Option<u64>,
     pub(super) preempt: Preempt,
     pub(super) guard: Guard,
@@ -74,7 +74,7 @@ pub(super) struct Actor {
     pub(super) end: watch::Sender<Option<RunEnd>>,
 }
 
-/// What the state machine must know of a configuration and its data.
+/// Derives the state machine's parameters from the configuration and the data.
 pub fn terms_of(material: &Material) -> Terms {
     let c = &material.config;
     Terms {
@@ -96,7 +96,7 @@ pub fn terms_of(material: &Material) -> Terms {
     }
 }
 
-/// The state that follows from the ledger alone.
+/// Builds the run state from the ledger alone.
 pub fn state_of(material: &Material, recovered: Recovered) -> RunState {
     match material.sample_only {
         Some(kind) => RunState::sample_only(terms_of(material), recovered, kind.purposes()),
@@ -155,12 +155,12 @@ pub fn start(parts: Parts) -> Handle {
     handle
 }
 
-/// The state at a start, with the versions that are still sampled from and that an earlier coordinator kept.
+/// Builds the state at startup, and reloads the stored versions that are still sampled from.
 fn recalled(recovered: Recovered, material: &Material, dir: &RunDir, weights: &WeightStore) -> RunState {
     let (committed, digests) = (recovered.committed, recovered.digests.clone());
     let mut state = state_of(material, recovered);
     if material.samples_ahead() {
-        // A teacher's own weights are not kept: a learner brings them again, with the policy's of that version.
+        // A teacher's own weights are not stored: the learner publishes them again, with the policy's weights of that version.
         let end = committed + u64::from(!material.config.average_answers(committed));
         for version in material.config.sampled_by(committed)..end {
             let digest = digests.get(&version).map_or("", String::as_str);
@@ -187,7 +187,7 @@ impl Actor {
         self.end_if_lost().await;
         let arrivals = self.answers.arrivals();
         let (mut open, mut burst, mut heard) = (true, Vec::with_capacity(BURST), Vec::new());
-        // What is being written is answered before the actor ends.
+        // Pending ledger writes are acknowledged before the actor exits.
         while open || self.answers.under_way() {
             tokio::select! {
                 n = inbox.recv_many(&mut burst, BURST), if open => {
@@ -219,7 +219,7 @@ impl Actor {
             Command::Lease { caller, capacity, top_up, reply } => {
                 let granted = self.lease(&caller, capacity, top_up).await;
                 if let Err(Ok((grants, _))) = reply.send(granted) {
-                    // The call was given up while it waited: nobody knows of these leases.
+                    // The call was cancelled while queued, so no worker knows of these leases.
                     self.state.ungrant(&grants);
                     self.wake();
                 }
@@ -275,7 +275,7 @@ impl Actor {
         self.react().await;
     }
 
-    /// Whether the caller may speak: this run, this epoch, and it has neither failed nor been given up. Membership is the state's business.
+    /// Checks that the caller belongs to this run and epoch, and that the run has neither failed nor halted. The state machine checks membership.
     pub(super) fn known(&self, caller: &v1::Caller) -> Result<(), Refusal> {
         self.epoch.admit(caller)?;
         self.not_failed()
@@ -288,19 +288,19 @@ impl Actor {
         }
     }
 
-    /// Lets long polls look again.
+    /// Wakes the long polls.
     pub(super) fn wake(&self) {
         self.changes.send_modify(|n| *n += 1);
     }
 
-    /// Announces leases that ended without an answer.
+    /// Reports leases that ended without a submission.
     pub(super) fn tell_ended(&mut self) {
         for (lease, outcome) in self.state.take_ended() {
             self.observed.lease_ended(lease, outcome, None);
         }
     }
 
-    /// Announces a new phase, and the end.
+    /// Handles a phase change, including completion of the run.
     pub(super) async fn react(&mut self) {
         self.tell_ended();
         let phase = self.state.phase();
@@ -328,11 +328,11 @@ impl Actor {
         }
     }
 
-    /// The machine must be given back: ends the run as soon as its state is in a checkpoint.
+    /// Handles preemption: ends the run as soon as its state is in a checkpoint.
     async fn preempt(&mut self) {
         self.preempt.ask(self.epoch.now());
         let newest = self.checkpoints.first().map_or(0, |c| c.steps);
-        // Answers to questions are kept one by one: there is no step to wait for.
+        // In phases that only answer questions, each answer is stored as it arrives, so there is no step to wait for.
         if newest == self.state.committed() && self.state.phase().asks() {
             self.finish(RunEnd::Preempted).await;
         }
@@ -348,7 +348,7 @@ impl Actor {
         self.finish(RunEnd::Failed(reason)).await;
     }
 
-    /// The first end counts.
+    /// Ends the run. Only the first call has an effect.
     pub(super) async fn finish(&mut self, end: RunEnd) {
         if self.ended() {
             return;
@@ -358,7 +358,7 @@ impl Actor {
         self.end.send_replace(Some(end));
     }
 
-    /// Keeps the wall time, so that it adds up over resumes.
+    /// Stores the wall time, so that it accumulates across resumes.
     async fn note_time(&mut self) {
         let write = Write::Seconds { epoch: self.epoch.number, seconds: self.epoch.now() };
         let sampling = self.observed.tally.first_lease.filter(|_| self.material.sample_only.is_some());

@@ -1,4 +1,4 @@
-//! Answers on their way into the ledger, and who waits for each. One transaction of the ledger holds many, and the actor is woken once for all of them.
+//! Pending ledger writes of answers, and the callers waiting for each. One transaction holds many answers and wakes the actor once.
 
 use super::command::Reply;
 use quorum_core::Task;
@@ -8,17 +8,17 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Notify;
 
-/// Waiting for one task to become durable: (what to answer, whom).
+/// Callers waiting for one task's answer to become durable: (outcome to send, reply channel).
 pub(super) type Waiting = Vec<(SubmitOutcome, Reply<SubmitReply>)>;
 
-/// An answer that is durable, or cannot be made so.
+/// The result of writing one answer to the ledger.
 pub(super) struct Recorded {
     pub(super) task: Task,
     pub(super) tokens: u64,
     pub(super) result: Result<(), LedgerError>,
 }
 
-/// What the ledger's thread tells the actor. No more than answers that are waited for.
+/// Write results that the ledger thread passes to the actor. Bounded by the number of pending answers.
 #[derive(Clone, Default)]
 pub(super) struct Arrivals {
     recorded: Arc<Mutex<Vec<Recorded>>>,
@@ -26,28 +26,28 @@ pub(super) struct Arrivals {
 }
 
 impl Arrivals {
-    /// Waits until there is something to take.
+    /// Waits until a result has arrived.
     pub(super) async fn wait(&self) {
         self.arrived.notified().await;
     }
 }
 
-/// Answers that are not durable yet, or were not looked at since.
+/// Answers that are not durable yet, or whose write result has not been handled.
 #[derive(Default)]
 pub(super) struct Answers {
     waiting: HashMap<Task, Waiting>,
-    /// Handed to the ledger and not taken back from it.
+    /// Writes sent to the ledger whose results have not been taken.
     under_way: usize,
     arrivals: Arrivals,
 }
 
 impl Answers {
-    /// Somebody is to be told `outcome` when the answer to `work` is durable.
+    /// Registers `reply` to receive `outcome` once the answer to `task` is durable.
     pub(super) fn wait(&mut self, task: Task, outcome: SubmitOutcome, reply: Reply<SubmitReply>) {
         self.waiting.entry(task).or_default().push((outcome, reply));
     }
 
-    /// An answer is handed to the ledger, which calls this when it is durable.
+    /// Counts a pending write, and returns the callback that the ledger calls with its result.
     pub(super) fn hand_over(&mut self, task: Task, tokens: u64) -> Note {
         self.under_way += 1;
         let Arrivals { recorded, arrived } = self.arrivals.clone();
@@ -65,7 +65,7 @@ impl Answers {
         self.arrivals.clone()
     }
 
-    /// All that came back from the ledger, with those who wait for it.
+    /// Takes all write results, each with its waiting callers.
     pub(super) fn take(&mut self) -> Vec<(Recorded, Waiting)> {
         let all = std::mem::take(&mut *self.arrivals.recorded.lock().unwrap_or_else(PoisonError::into_inner));
         self.under_way -= all.len();

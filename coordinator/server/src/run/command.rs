@@ -1,4 +1,4 @@
-//! What the actor can be asked, and the handle that asks it. The channel never leaves this module and `actor`.
+//! The actor's commands, and the handle that sends them. The channel never leaves this module and `actor`.
 
 use super::leased::Leased;
 use crate::weights::Published;
@@ -16,16 +16,16 @@ use tonic::Status;
 pub enum RunEnd {
     Complete,
     Failed(String),
-    /// Ended by its sentinel, because it collapses or cannot learn: why, and how to go on.
+    /// Ended by the sentinel because the run collapses or cannot learn. Holds the reason and how to continue.
     Halted(String),
     /// Stopped from outside; can be resumed.
     Stopped,
-    /// Checkpointed (or at least durable) and ended, to be resumed: its members wait for it.
+    /// Checkpointed (or at least durable) and ended; members wait for the run to be resumed.
     Preempted,
 }
 
 impl RunEnd {
-    /// In one word.
+    /// A one-word name for the status.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Complete => "complete",
@@ -37,17 +37,17 @@ impl RunEnd {
     }
 }
 
-/// Answer to Join.
+/// The reply to Join.
 #[derive(Debug, Clone)]
 pub struct Joined {
     pub start_weights_digest: String,
     pub learner: Option<v1::LearnerStart>,
 }
 
-/// What a worker says about a lease.
+/// A worker's result for a lease.
 #[derive(Debug)]
 pub enum Delivery {
-    /// `row`: what the ledger keeps of a training group, made beside the actor.
+    /// `row` is the ledger write of a training group, prepared outside the actor.
     Group {
         checked: Box<Checked>,
         row: Option<Box<Write>>,
@@ -57,7 +57,7 @@ pub enum Delivery {
     Failure(String),
 }
 
-/// Head of the answer to NextBatch.
+/// The header of the reply to NextBatch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Head {
     Pending,
@@ -72,14 +72,14 @@ pub enum Head {
     },
 }
 
-/// A batch: its head and, when ready, the groups in slot order.
+/// A batch: its header and, when ready, the groups in prompt order.
 #[derive(Debug)]
 pub struct Batch {
     pub head: Head,
     pub groups: Vec<v1::GroupMsg>,
 }
 
-/// A commit as it came.
+/// A commit request as received.
 pub type Committing = v1::CommitRequest;
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
@@ -112,7 +112,7 @@ pub(super) enum Command {
 #[derive(Clone)]
 pub struct Handle {
     pub(super) commands: mpsc::Sender<Command>,
-    /// A queue of their own: behind thousands of submissions a member would look dead.
+    /// A separate queue: behind thousands of submissions, a heartbeat would be so late that its member looked dead.
     pub(super) heartbeats: mpsc::Sender<Command>,
     pub(super) ticked: Arc<AtomicU64>,
     pub(super) leased: Leased,
@@ -120,7 +120,7 @@ pub struct Handle {
     pub(super) end: watch::Receiver<Option<RunEnd>>,
 }
 
-/// A refusal as gRPC status: FAILED_PRECONDITION = join again, PERMISSION_DENIED = never, ABORTED = the run has failed, UNAVAILABLE = later.
+/// Maps a refusal to gRPC: FAILED_PRECONDITION = join again, PERMISSION_DENIED = do not retry, ABORTED = the run has failed, UNAVAILABLE = retry later.
 pub fn status_of(refusal: Refusal) -> Status {
     match refusal {
         Refusal::Rejoin(reason) => Status::failed_precondition(reason),
@@ -147,7 +147,7 @@ impl Handle {
         Ok(joined)
     }
 
-    /// What a member announced that it computes on; empty = not known.
+    /// The instruction set that a member reported when it joined; empty if unknown.
     pub fn instruction_set(&self, id: &str) -> String {
         self.leased.instruction_set(id)
     }
@@ -160,7 +160,7 @@ impl Handle {
         self.ask(|reply| Command::Leave { caller, reply }).await
     }
 
-    /// Leases, and whether the run is complete.
+    /// Returns new leases, and whether the run is complete.
     pub async fn lease(
         &self,
         caller: v1::Caller,
@@ -172,12 +172,12 @@ impl Handle {
         Ok((grants, complete))
     }
 
-    /// Notes whether a worker's servers are asleep, and says whether they must go to sleep now.
+    /// Records whether a worker's servers are asleep, and returns whether they must go to sleep now.
     pub async fn must_sleep(&self, caller: v1::Caller, asleep: bool) -> Result<bool, Status> {
         self.ask(|reply| Command::MustSleep { caller, asleep, reply }).await
     }
 
-    /// What a lease is for; it may have ended since.
+    /// The task of a lease, which may have ended since.
     pub async fn task_of(&self, caller: &v1::Caller, lease: u64) -> Result<Option<Task>, Status> {
         if let Some(task) = self.leased.of(lease) {
             return Ok(Some(task));
@@ -186,13 +186,13 @@ impl Handle {
         self.ask(|reply| Command::WorkOf { caller, lease, reply }).await
     }
 
-    /// The group of a lease has come, and is not recorded before a program was asked about it. False if nobody waits for it any more.
+    /// Keeps a lease alive while a user program processes its submitted group. Returns false if the group is no longer needed.
     pub async fn hold(&self, caller: &v1::Caller, lease: u64) -> Result<bool, Status> {
         let caller = caller.clone();
         self.ask(|reply| Command::Hold { caller, lease, reply }).await
     }
 
-    /// Answers once the group is durable.
+    /// Returns once the group is durable.
     pub async fn submit(
         &self,
         caller: v1::Caller,
@@ -203,12 +203,12 @@ impl Handle {
         self.ask(|reply| Command::Submit { caller, lease, fence, answer, reply }).await
     }
 
-    /// A submission was found invalid before it reached the state: its lease is over.
+    /// Ends the lease of a submission that failed validation before it reached the state machine.
     pub async fn invalid(&self, caller: v1::Caller, lease: u64, fence: u64, reason: String) -> Result<(), Status> {
         self.ask(|reply| Command::Invalid { caller, lease, fence, reason, reply }).await
     }
 
-    /// The group's generation, and where it stands.
+    /// Returns the learner group's generation and formation status.
     pub async fn form_group(&self, caller: v1::Caller, meeting: Meeting) -> Result<(u64, Formation), Status> {
         self.ask(|reply| Command::FormGroup { caller, meeting, reply }).await
     }
@@ -217,7 +217,7 @@ impl Handle {
         self.ask(|reply| Command::NextBatch { caller, step, reply }).await
     }
 
-    /// What will become of a version, if its bytes have this digest.
+    /// The outcome that publishing `version` with this digest would have.
     pub async fn judge_publish(
         &self,
         caller: v1::Caller,
@@ -227,7 +227,7 @@ impl Handle {
         self.ask(|reply| Command::JudgePublish { caller, version, digest, reply }).await
     }
 
-    /// The same for a teacher's weights.
+    /// Like `judge_publish`, for a teacher's weights.
     pub async fn judge_teacher(&self, caller: v1::Caller, version: u64) -> Result<PublishVerdict, Status> {
         self.ask(|reply| Command::JudgeTeacher { caller, version, reply }).await
     }
@@ -236,23 +236,23 @@ impl Handle {
         self.ask(|reply| Command::Publish { caller, published: Box::new(published), reply }).await
     }
 
-    /// Answers once the commit is durable.
+    /// Returns once the commit is durable.
     pub async fn commit(&self, request: Committing) -> Result<CommitVerdict, Status> {
         self.ask(|reply| Command::Commit { request: Box::new(request), reply }).await
     }
 
-    /// The learner cannot train on groups of the open step.
+    /// Reports groups of the open step that the learner cannot train on.
     pub async fn refuse(&self, request: v1::RefuseRequest) -> Result<(), Status> {
         self.ask(|reply| Command::Refuse { request, reply }).await
     }
 
-    /// A process of this machine is known to be dead.
+    /// Reports that a local process has died.
     pub fn process_gone(&self, pid: u32) {
-        // Heartbeats find it too, only later.
+        // If the queue is full, missed heartbeats reveal the death later.
         let _ = self.commands.try_send(Command::ProcessGone { pid });
     }
 
-    /// The learner ranks of this machine are known to be dead.
+    /// Reports that the local learner ranks have died.
     pub fn group_gone(&self) {
         // As above.
         let _ = self.commands.try_send(Command::GroupGone);
@@ -264,31 +264,31 @@ impl Handle {
         answer.await.ok()
     }
 
-    /// Ends the run with the next checkpoint; members wait for it to come back.
+    /// Ends the run at the next checkpoint; members wait for it to be resumed.
     pub async fn preempt(&self) {
         let _ = self.commands.send(Command::Preempt).await;
     }
 
-    /// Ends the run: nothing more is granted. Members of a run that failed are told why; others wait for it to come back.
+    /// Ends the run and stops granting leases. If it failed, members get the reason; otherwise they wait for it to be resumed.
     pub async fn stop(&self, end: RunEnd) {
         let _ = self.commands.send(Command::Stop { end }).await;
     }
 
-    /// Rises ten times a second while the owner is not held up.
+    /// A counter that increases ten times a second unless the actor is blocked.
     pub fn ticks(&self) -> Arc<AtomicU64> {
         self.ticked.clone()
     }
 
-    /// Rises whenever a long poll may have something new.
+    /// A counter that increases whenever a long poll may have a new result.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.clone()
     }
 
-    /// How the run stands, in one word: running, complete, failed, halted, stopped or preempted.
+    /// The run's status: running, complete, failed, halted, stopped or preempted.
     pub fn standing(&self) -> &'static str {
         match (&*self.end.borrow(), self.end.has_changed().is_err()) {
             (None, false) => "running",
-            // Its owner ended abnormally.
+            // The actor ended abnormally.
             (None, true) => "failed",
             (Some(end), _) => end.word(),
         }

@@ -1,4 +1,4 @@
-//! What is counted and measured of leases, submissions and groups. Every count begins at zero: a counter that appears with its first event hides that
+//! Metrics of leases, submissions and groups. Every counter is initialised to zero, because one that first appears with an event hides that
 //! event from rates.
 
 use quorum_core::group::Group;
@@ -10,10 +10,10 @@ use quorum_proto::v1::SubmitOutcome;
 use quorum_store::rundir::RunDir;
 use std::time::UNIX_EPOCH;
 
-/// What stands for the training data in metric labels.
+/// The metric label value for the training set.
 const TRAIN: &str = "train";
 
-/// Shows what is known at the start of a run.
+/// Initialises the metrics at the start of a run.
 pub(super) fn begin(material: &Material, dir: &RunDir, newest_checkpoint: Option<&str>) {
     let zero = |counter: metrics::Counter| counter.increment(0);
     for outcome in ["accepted", "duplicate", "stale_fence", "stale_version", "invalid"] {
@@ -46,7 +46,7 @@ pub(super) fn begin(material: &Material, dir: &RunDir, newest_checkpoint: Option
     }
 }
 
-/// A submission was judged.
+/// Counts a submission by outcome.
 pub(super) fn submission(outcome: SubmitOutcome) {
     let label = match outcome {
         SubmitOutcome::Accepted => "accepted",
@@ -58,12 +58,12 @@ pub(super) fn submission(outcome: SubmitOutcome) {
     metric::COORDINATOR_SUBMISSIONS.with([label]).increment(1);
 }
 
-/// Leases were taken back.
+/// Counts expired leases.
 pub(super) fn expired(reason: &'static str, leases: u64) {
     metric::COORDINATOR_LEASES_EXPIRED.with([reason]).increment(leases);
 }
 
-/// A training group was accepted, and paid by the reward `source`.
+/// Records the metrics of an accepted training group. `source` names the reward.
 pub(super) fn group(group: &Group, source: &'static str) {
     metric::VOTE_MAJORITY_FRACTION.with([TRAIN]).record(f64::from(group.vote.agreement));
     metric::VOTE_DISTINCT_ANSWERS.with([TRAIN]).record(f64::from(group.vote.distinct));
@@ -75,7 +75,7 @@ pub(super) fn group(group: &Group, source: &'static str) {
     metric::REWARD_GROUP_STD.with([]).record(deviation(&group.rewards));
 }
 
-/// Standard deviation over all of them.
+/// Population standard deviation.
 fn deviation(rewards: &[f32]) -> f64 {
     let n = rewards.len().max(1) as f64;
     let mean = rewards.iter().map(|r| f64::from(*r)).sum::<f64>() / n;

@@ -1,4 +1,4 @@
-//! One life of the coordinator on a run: who belongs to it, and its time.
+//! An epoch, which is one coordinator process's time on a run: its identity and its clock.
 
 use quorum_proto::v1;
 use quorum_scheduler::{Refusal, Seconds};
@@ -29,7 +29,7 @@ impl Epoch {
         self.earlier + self.now()
     }
 
-    /// Notes a tick, and says when it is.
+    /// Records a tick and returns its time.
     pub(super) fn tick(&mut self) -> Seconds {
         self.ticked = self.now();
         self.ticked
@@ -39,7 +39,7 @@ impl Epoch {
         self.now() - self.ticked
     }
 
-    /// Whether the caller is of this run and this epoch.
+    /// Checks that the caller belongs to this run and this epoch.
     pub(super) fn admit(&self, caller: &v1::Caller) -> Result<(), Refusal> {
         if caller.run_id != self.run_id {
             return Err(Refusal::Forbidden(format!("this is run {}, not {}", self.run_id, caller.run_id)));

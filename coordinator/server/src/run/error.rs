@@ -1,11 +1,11 @@
-//! Why a run cannot go on.
+//! Errors that stop a run from making progress.
 
 use quorum_labels::material::NoSuchTask;
 use quorum_proto::wire::WireError;
 use quorum_store::ledger::{Contradiction, Damaged, LedgerError};
 use quorum_store::rundir::RunDirError;
 
-/// Something that a step cannot do without.
+/// An error that keeps a step from completing.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RunError {
     #[error(transparent)]
@@ -22,24 +22,24 @@ pub(crate) enum RunError {
     Message(#[from] WireError),
     #[error(transparent)]
     Json(#[from] serde_json::Error),
-    /// The ledger did not take a step.
+    /// A ledger commit failed.
     #[error(transparent)]
     Uncommitted(LedgerError),
     #[error("groups of step {} were damaged before its commit", .step + 1)]
     Spoilt { step: u64 },
-    /// No checkpoint can be used from which the step could be learned: what is wrong with each.
+    /// No usable checkpoint exists from which to train the step. Lists what is wrong with each.
     #[error("{0}")]
     NoCheckpoint(String),
 }
 
 impl RunError {
-    /// Whether a step found no room in the ledger: it may be tried again.
+    /// Whether the commit failed on a full disk, and can be retried.
     pub(super) fn is_full(&self) -> bool {
         matches!(self, Self::Uncommitted(error) if error.is_full())
     }
 }
 
-/// Why the group of a slot cannot be read.
+/// Why a stored group cannot be read.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Unreadable {
     #[error("the ledger does not hold it")]

@@ -1,4 +1,4 @@
-//! Prompts that workers cannot answer: tried again, or set aside with an empty group in their place.
+//! Prompts that workers fail on: they are retried, or skipped and replaced with an empty group.
 
 use super::actor::Actor;
 use super::command::Reply;
@@ -60,7 +60,7 @@ impl Actor {
         }
     }
 
-    /// Counts a slot that is given up. When no slot of a step is left, the prompts are not to blame: the model or the machine is.
+    /// Counts a skipped prompt, and returns whether all of its step's prompts have failed. Then the model or the machine is at fault, not the data.
     fn whole_step_failed(&mut self, task: Task) -> bool {
         let slots = match task.purpose {
             Purpose::Train => self.material.config.rollout.prompts_per_step,
@@ -68,11 +68,11 @@ impl Actor {
             Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => return false,
             Purpose::Blind | Purpose::Anchor | Purpose::Spell => return false,
         };
-        // Further prompts in place of others are no more than that.
+        // Refill prompts do not count.
         task.slot < slots && self.given_up.count(task) >= slots && slots > 1
     }
 
-    /// A slot that is given up: an empty group, or a wrong answer, and the reason.
+    /// The ledger writes for a skipped prompt: an empty group or a wrong answer in its place, and the reasons.
     fn quarantine_writes(&mut self, task: Task, reasons: &[String]) -> Result<Vec<Write>, RunError> {
         let row = self.material.record(task)?.row;
         let stand_in = match task.purpose {
@@ -85,11 +85,11 @@ impl Actor {
                 self.given_up.add(row, task);
                 self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?
             }
-            // The others show the spelling, and the row fails again when it is scored.
+            // The other rows reveal the spelling, and this row fails again when it is scored.
             Purpose::Spell => {
                 return Ok(vec![self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?]);
             }
-            // The prompt itself is not to blame: it is not set aside.
+            // The prompt itself is not at fault, so it is not skipped.
             Purpose::Blind | Purpose::Anchor => {
                 let (step, why) = (task.step + 1, reasons.last().map_or("", String::as_str));
                 let blind = task.purpose == Purpose::Blind;
@@ -104,7 +104,7 @@ impl Actor {
         };
         let aside = aside::of_row(&self.material, task.purpose, task.step, row, reasons);
         self.observed.note(format!("skipped: {aside}"));
-        // Made anew at every start: one that lacks a line on a full disk is no reason to end.
+        // The file is regenerated at every start, so a line lost to a full disk need not end the run.
         let listed = self.dir.append(aside::FILE, aside::lines(&[aside]).trim_end());
         listed.or_else(|e| if e.is_full() { Ok(()) } else { Err(e) })?;
         let reasons_json = serde_json::to_string(reasons)?;
@@ -113,7 +113,7 @@ impl Actor {
         Ok(vec![stand_in, quarantine])
     }
 
-    /// Stands for a prompt without an answer.
+    /// The placeholder group for a prompt that has no responses.
     pub(super) fn empty_group(&self, task: Task, row: u64) -> Result<Write, RunError> {
         let vote = vote(&[], &self.material.config.vote);
         let empty = Group {

@@ -1,4 +1,4 @@
-//! The run as gauges: its prompts, steps and ledger, and how many processes there are by role and state.
+//! Gauges for the run's prompts, steps and ledger, and for its processes by role and state.
 
 use super::tally::Tally;
 use quorum_core::metric;
@@ -8,14 +8,14 @@ use quorum_scheduler::{MISSED_HEARTBEATS, RunState, Seconds};
 use quorum_store::rundir::RunDir;
 use std::collections::BTreeMap;
 
-/// Seconds between two settings of the gauges.
+/// Seconds between gauge updates.
 const EVERY: Seconds = 1.0;
 /// Seconds for which a process that went silent is shown as lost.
 const REMEMBERED: Seconds = 900.0;
 /// Missed heartbeats after which a process is suspect.
 const SUSPECT: f64 = MISSED_HEARTBEATS / 2.0;
 
-/// A role as metrics and status name it.
+/// A role's name in metrics and status.
 pub(super) fn role_name(role: Role) -> &'static str {
     match role {
         Role::Learner => "learner",
@@ -24,21 +24,21 @@ pub(super) fn role_name(role: Role) -> &'static str {
     }
 }
 
-/// What gauges need to know of the past.
+/// State carried between gauge updates.
 #[derive(Debug, Default)]
 pub(super) struct Gauges {
     set_at: Option<Seconds>,
-    /// Role of each process that was a member, and when it last was.
+    /// The role of each current or former member, and when it was last a member.
     seen: BTreeMap<String, (Role, Seconds)>,
 }
 
 impl Gauges {
-    /// A process left by itself, or is known to have ended: it is not lost.
+    /// Forgets a process that left or is known to have exited, so that it is not shown as lost.
     pub(super) fn forget(&mut self, id: &str) {
         self.seen.remove(id);
     }
 
-    /// How many processes there are by role and state. `members`: id, role, and whether a heartbeat is overdue.
+    /// Counts processes by role and state. `members`: id, role, and whether a heartbeat is overdue.
     fn count<'a>(
         &mut self,
         now: Seconds,

@@ -1,16 +1,16 @@
-//! Training prompts that nobody could answer: they are not asked for again, and a step without any other is no step.
+//! Tracks training prompts that no worker could answer, to skip them in later steps and to detect a step whose prompts all failed.
 
 use quorum_core::Task;
 use quorum_core::purpose::Purpose;
 use quorum_store::ledger::since;
 use std::collections::BTreeMap;
 
-/// What was given up.
+/// The skipped prompts.
 #[derive(Debug)]
 pub(super) struct GivenUp {
-    /// Rows of the training data, over all epochs, and the step after the first one that gave them up.
+    /// Maps each skipped training row, across all epochs, to the step after the one that first skipped it.
     rows: BTreeMap<u64, u64>,
-    /// What was asked last, and how many of its slots were given up since this start.
+    /// The task kind and step of the last skipped prompt, and how many of their prompts were skipped since startup.
     of: Option<(Purpose, u64)>,
     slots: u32,
 }
@@ -24,7 +24,7 @@ impl GivenUp {
         self.rows.is_empty()
     }
 
-    /// Whether `step` does not ask for a row. Steps that may have been sampled before the row was given up do, whenever that was: `max_lag` of them.
+    /// Whether `step` skips `row`. The first `max_lag` steps never do, whatever the timing, since they may have been sampled before the row failed.
     pub(super) fn spares(&self, row: u64, step: u64, max_lag: u64) -> bool {
         self.rows.get(&row).is_some_and(|since| step >= since + max_lag)
     }
@@ -34,7 +34,7 @@ impl GivenUp {
         self.rows.entry(row).and_modify(|first| *first = since.min(*first)).or_insert(since);
     }
 
-    /// Counts one more slot of a step, or of a lesson; how many there are now.
+    /// Counts one more skipped prompt of a step or of a teacher phase, and returns the total.
     pub(super) fn count(&mut self, task: Task) -> u32 {
         let of = Some((task.purpose, task.step));
         self.slots = if self.of == of { self.slots + 1 } else { 1 };

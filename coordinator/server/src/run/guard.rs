@@ -1,4 +1,4 @@
-//! The sentinel as a run keeps it: fed with its committed steps and evaluations. What its word leads to is in `sentinel`.
+//! Feeds the sentinel with the run's committed steps and evaluations. The module `sentinel` acts on its assessment.
 
 use quorum_core::config::RunConfig;
 use quorum_core::verdict::{Point, Probe, Sentinel};
@@ -7,15 +7,15 @@ use quorum_labels::material::Material;
 use quorum_store::ledger::Recovery;
 use std::collections::BTreeMap;
 
-/// The sentinel of a run, and what it did before.
+/// A run's sentinel, and the checkpoint it chose earlier.
 pub(super) struct Guard {
     pub sentinel: Sentinel,
-    /// Steps of the checkpoint that it named when it ended the run: it stays, whatever comes later.
+    /// The step count of the checkpoint that the sentinel recommended when it halted the run. That checkpoint is never pruned.
     pub named: Option<u64>,
 }
 
 impl Guard {
-    /// Follows the steps that are committed already.
+    /// Replays the committed steps into a new sentinel.
     pub fn begin(recovery: &Recovery, material: &Material) -> Self {
         let mut guard = Self { sentinel: Sentinel::default(), named: recovery.good_checkpoint };
         let probes = probes(&recovery.evaluations, material);
@@ -23,14 +23,14 @@ impl Guard {
         guard
     }
 
-    /// `step` (counted from 0) is committed. Evaluations of later versions are of no concern: when it was committed first there were none.
+    /// Adds the committed `step` (from 0). Evaluations of later versions are ignored, as they did not exist when it was first committed.
     pub fn add(&mut self, point: Point, step: u64, probes: &[Probe], config: &RunConfig) {
         let known: Vec<Probe> = probes.iter().filter(|probe| probe.version <= step).copied().collect();
         self.sentinel.add(point, &known, config);
     }
 }
 
-/// The evaluations that count, by version.
+/// The complete evaluations by version; empty unless evaluation is periodic.
 pub(super) fn probes(evaluations: &BTreeMap<u64, Evaluation>, material: &Material) -> Vec<Probe> {
     let c = &material.config.eval;
     if !c.enabled || c.every == 0 {

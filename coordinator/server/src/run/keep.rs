@@ -1,4 +1,4 @@
-//! Which checkpoints the run has, and which of them stay.
+//! Records checkpoints and decides which of them to retain.
 
 use super::actor::Actor;
 use super::command::RunEnd;
@@ -7,7 +7,7 @@ use quorum_store::ledger::{CheckpointRow, Write};
 use quorum_store::rundir::Keep;
 
 impl Actor {
-    /// Records a checkpoint of the newest version that was written in the background. Saying it again changes nothing.
+    /// Records a checkpoint of the newest version that was written in the background. Idempotent.
     pub(super) async fn name_checkpoint(&mut self, row: CheckpointRow) -> Result<(), RunError> {
         if row.steps != self.state.committed() || self.checkpoints.first().is_some_and(|c| c.steps == row.steps) {
             return Ok(());
@@ -22,13 +22,13 @@ impl Actor {
         Ok(())
     }
 
-    /// With a new checkpoint nobody goes back beyond the one before it.
+    /// The write that prunes old response texts: once there is a new checkpoint, no replay starts before the previous one.
     pub(super) fn prune_texts(&self) -> Option<Write> {
         let keep = self.material.config.checkpoint.texts_mb.saturating_mul(1_000_000);
         self.checkpoints.first().map(|second| Write::Prune { below: second.steps, keep })
     }
 
-    /// The ledger names it now. The teacher's responses go as the texts of groups do.
+    /// Adds a checkpoint that the ledger now lists, and drops the teacher's responses by the same rule as the texts of groups.
     pub(super) fn add_checkpoint(&mut self, row: &CheckpointRow) {
         if let Some(second) = self.checkpoints.first() {
             self.material.teacher.forget_responses_before(second.steps);
@@ -36,13 +36,13 @@ impl Actor {
         self.checkpoints.insert(0, row.clone());
     }
 
-    /// Once the sentinel has seen its step.
+    /// Prunes old checkpoints and reports the new one. Called after the sentinel has seen its step.
     pub(super) fn announce_checkpoint(&mut self, row: CheckpointRow) {
         self.dir.prune_checkpoints(&self.checkpoints, &self.keep());
         self.observed.checkpoint(row);
     }
 
-    /// Which checkpoints are not pruned.
+    /// The checkpoint retention policy.
     pub(super) fn keep(&self) -> Keep {
         let settings = &self.material.config.checkpoint;
         let best = if settings.keep_best { self.best_checkpoint() } else { None };
@@ -50,12 +50,12 @@ impl Actor {
         Keep { newest: settings.keep as usize, every: settings.keep_every, chosen }
     }
 
-    /// Checkpoints whose files are there, newest first.
+    /// Checkpoints that exist on disk, newest first.
     pub(super) fn there(&self) -> impl Iterator<Item = &CheckpointRow> {
         self.checkpoints.iter().filter(|c| self.dir.checkpoint(&c.name).is_dir())
     }
 
-    /// Steps of the checkpoint with the largest share of right greedy answers to the held-out questions; of equals the newest.
+    /// The step count of the checkpoint with the best greedy accuracy on the held-out questions; ties go to the newest.
     fn best_checkpoint(&self) -> Option<u64> {
         let questions = self.state.terms().questions;
         let rated =

@@ -1,11 +1,11 @@
-//! What leases of this coordinator are for, and what its members said of themselves, so that a submission need not ask the actor before its group
-//! is checked. A lease never changes its task, so nothing here can be wrong; whether the lease still counts is the state's business.
+//! Caches each lease's task and each member's instruction set, so that a submitted group can be validated without a call to the actor.
+//! A lease never changes its task, so the cache cannot be wrong. The state machine decides whether the lease is still valid.
 
 use quorum_scheduler::{Grant, Task};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Leases remembered before all are forgotten and the actor is asked again.
+/// Cache capacity. When it is exceeded, the cache is cleared and lookups fall back to the actor.
 const MOST: usize = 1 << 16;
 
 /// Tasks by lease, instruction set by caller id; cheap to clone.
@@ -13,7 +13,7 @@ const MOST: usize = 1 << 16;
 pub(super) struct Leased(Arc<Mutex<HashMap<u64, Task>>>, Arc<Mutex<HashMap<String, String>>>);
 
 impl Leased {
-    /// Notes what was granted.
+    /// Caches the tasks of `grants`.
     pub(super) fn remember(&self, grants: &[Grant]) {
         if grants.is_empty() {
             return;
@@ -25,7 +25,7 @@ impl Leased {
         leased.extend(grants.iter().map(|g| (g.lease, g.task)));
     }
 
-    /// Notes what a member computes on. Beyond as many as leases are remembered all are forgotten: then it counts as not known.
+    /// Caches a member's instruction set. At capacity all entries are dropped, and those instruction sets become unknown.
     pub(super) fn joined(&self, id: &str, instruction_set: &str) {
         let mut sets = self.1.lock().unwrap_or_else(PoisonError::into_inner);
         if sets.len() >= MOST && !sets.contains_key(id) {
@@ -34,12 +34,12 @@ impl Leased {
         sets.insert(id.to_owned(), instruction_set.to_owned());
     }
 
-    /// What a member computes on; empty = not known.
+    /// A member's instruction set; empty if unknown.
     pub(super) fn instruction_set(&self, id: &str) -> String {
         self.1.lock().unwrap_or_else(PoisonError::into_inner).get(id).cloned().unwrap_or_default()
     }
 
-    /// The task of a lease that was granted lately.
+    /// The task of a recently granted lease.
     pub(super) fn of(&self, lease: u64) -> Option<Task> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&lease).copied()
     }

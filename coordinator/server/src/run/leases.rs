@@ -1,4 +1,4 @@
-//! Leases and submissions: judge, make durable, answer. Writes of many submissions are under way together; each is answered after its own commit.
+//! Leases and submissions: admit, persist, reply. Many submissions are written concurrently, and each gets its reply after its own commit.
 
 use super::actor::Actor;
 use super::answers::Recorded;
@@ -33,7 +33,7 @@ impl Actor {
         }
         let now = self.epoch.now();
         let mut grants = Vec::new();
-        // Again only where all prompts were skipped: the first answer is the worker's part.
+        // Repeat only if every granted prompt was skipped: the first non-empty grant is the worker's whole share.
         while grants.is_empty() {
             let more = match top_up {
                 Some(engine) => self.state.top_up(now, &caller.caller_id, capacity, engine)?,
@@ -52,7 +52,7 @@ impl Actor {
         Ok((grants, complete))
     }
 
-    /// Whether the slot's row was given up in an earlier step: its group is empty again, and nobody is asked.
+    /// If the grant's row failed in an earlier step, records an empty group without leasing it to a worker, and returns true.
     async fn skip(&mut self, id: &str, grant: &Grant) -> bool {
         let task = grant.task;
         if !task.purpose.trains() || self.given_up.is_empty() {
@@ -164,18 +164,18 @@ impl Actor {
         self.write(task, tokens, vec![write]).await;
     }
 
-    /// Hands writes over; they come back through `recorded` when they are durable.
+    /// Sends writes to the ledger; `recorded` handles them once they are durable.
     pub(super) async fn write(&mut self, task: Task, tokens: u64, writes: Vec<Write>) {
         let note = self.answers.hand_over(task, tokens);
         self.ledger.write_noted(writes, note).await;
     }
 
-    /// Books everything that became durable, and answers those who wait for it.
+    /// Applies all answers that became durable, and replies to the callers waiting for them.
     pub(super) async fn recorded(&mut self) {
         self.forgive_stall();
         for (Recorded { task, tokens, result }, waiting) in self.answers.take() {
             if let Err(error) = result {
-                // Nothing is answered: the callers see the stream end and ask a later coordinator.
+                // No reply is sent: the callers see the stream end and retry with the next coordinator.
                 drop(waiting);
                 self.fail(error.to_string()).await;
                 continue;
@@ -183,7 +183,7 @@ impl Actor {
             let pending = self.state.counts().1;
             self.state.recorded(self.epoch.now(), task);
             if self.state.counts().1 > pending {
-                // There are further prompts, and workers that were told that there are none.
+                // New prompts are pending, so wake the workers that found none.
                 self.wake();
             }
             for (outcome, reply) in waiting {
@@ -203,7 +203,7 @@ impl Actor {
         self.react().await;
     }
 
-    /// The ledger's row of an answered question.
+    /// Adds an answered question to its evaluation, and returns the ledger write.
     pub(super) fn eval_write(&mut self, task: Task, outcome: Graded) -> Result<Write, RunError> {
         let row = self.material.record(task)?.row;
         let json = serde_json::to_string(&outcome)?;
@@ -212,7 +212,7 @@ impl Actor {
     }
 }
 
-/// What the ledger keeps of a training group that `worker` sampled on `instruction_set` (empty = not known).
+/// The ledger write for a training group that `worker` sampled on `instruction_set` (empty if unknown).
 ///
 /// # Errors
 /// The group cannot be encoded.

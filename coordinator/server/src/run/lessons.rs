@@ -1,4 +1,4 @@
-//! Votes that are taken beside those of a step's own groups: the teacher's, told when all of them are there, those on prompts without their images, and those on anchors.
+//! Votes other than those of a step's own groups: the teacher's (reported once all are in), blind votes (without images) and anchor votes.
 
 use super::actor::Actor;
 use super::error::RunError;
@@ -10,7 +10,7 @@ use quorum_labels::lesson::Lesson;
 use quorum_proto::v1;
 use quorum_store::ledger::Write;
 
-/// The ledger's row of a group that is imitated: its votes are the teacher's, one response is there, and what is paid is one reward a vote.
+/// The ledger write for a self-training group. It has the teacher's votes and one response, but stores one reward per vote.
 pub(super) fn imitated_row(group: &Group) -> Result<Write, RunError> {
     let sample = group.completions.first().map(|c| c.sample).filter(|_| !group.rewards.is_empty());
     let rewards = sample.map_or_else(Vec::new, |paid| (0..group.vote.pool()).map(|i| f32::from(i == paid)).collect());
@@ -22,7 +22,7 @@ pub(super) fn imitated_row(group: &Group) -> Result<Write, RunError> {
 }
 
 impl Actor {
-    /// The ledger's row of such a vote on a question.
+    /// Applies a teacher, spelling, blind or anchor vote on a question, and returns the ledger write.
     pub(super) fn lesson_write(&mut self, task: Task, lesson: Lesson) -> Result<Write, RunError> {
         let row = self.material.record(task)?.row;
         let json = serde_json::to_string(&lesson)?;
@@ -34,14 +34,14 @@ impl Actor {
         Ok(Write::Eval { version: task.step, purpose: task.purpose.name(), slot: task.slot, row, outcome: json })
     }
 
-    /// Slots of a step on whose questions the teacher agrees less than `objective.negative_below`.
+    /// Indices of the step's prompts on which the teacher's agreement is below `objective.negative_below`.
     pub(super) fn doubted(&self, step: u64, groups: &[v1::GroupMsg]) -> Vec<u32> {
         let below = self.material.config.objective.negative_below;
         let doubts = |row| self.material.teacher.of(step, row).is_some_and(|lesson| lesson.vote.agreement < below);
         groups.iter().filter(|group| doubts(group.prompt)).map(|group| group.slot).collect()
     }
 
-    /// Says how sure the teacher is, once it has answered everything.
+    /// Reports the teacher's agreement once it has answered all questions.
     pub(super) fn announce_lesson(&mut self, version: u64) {
         let Some((questions, paying, agreement)) = self.material.teacher.summary(version) else { return };
         self.observed.tally.pace.taught(self.epoch.now(), questions);

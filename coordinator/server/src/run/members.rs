@@ -1,14 +1,14 @@
-//! Members of the run: who joins, is heard of, meets the other ranks, and is gone.
+//! Membership: joining, heartbeats, forming the learner group, and leaving.
 
 use super::actor::Actor;
 use super::command::Joined;
 use quorum_proto::v1::{self, Role};
 use quorum_scheduler::{Beat, Formation, Meeting, Member, Refusal};
 
-/// Why a member that said goodbye is gone.
+/// The removal reason of a member that called Leave.
 const LEFT: &str = "left";
 
-/// What is said of a run whose workers drive vLLM or SGLang.
+/// The warning for a run whose workers use vLLM or SGLang.
 pub const SERVED: &str = "sampling on a server: objective.correction compensates for rounding differences in its log-probs, and the run is not bitwise \
                       reproducible";
 
@@ -17,7 +17,7 @@ impl Actor {
         self.not_failed()?;
         let now = self.epoch.now();
         let (role, rank) = (member.role, member.rank);
-        // Of workers that the launcher starts it was said at the start.
+        // For workers that the launcher starts, this was logged at startup.
         if member.pid == 0 && ["vllm", "sglang"].iter().any(|kind| member.instruction_set.contains(kind)) {
             static SAID: std::sync::Once = std::sync::Once::new();
             SAID.call_once(|| tracing::warn!(id, "{SERVED}"));
@@ -54,7 +54,7 @@ impl Actor {
         Ok(!asleep && self.state.is_learners_turn())
     }
 
-    /// A member says goodbye, of a run that has failed, too.
+    /// Handles Leave, even if the run has failed.
     pub(super) fn leave(&mut self, caller: &v1::Caller) -> Result<(), Refusal> {
         self.epoch.admit(caller)?;
         self.lose(&caller.caller_id, LEFT);
@@ -69,13 +69,13 @@ impl Actor {
         self.wake();
     }
 
-    /// Rank 0 speaks for all ranks.
+    /// Checks that the caller is rank 0, which acts for all ranks.
     pub(super) fn first_speaks(&mut self, caller: &v1::Caller) -> Result<(), Refusal> {
         self.known(caller)?;
         self.state.touch_first(self.epoch.now(), &caller.caller_id)
     }
 
-    /// A rank asks to meet the others of its group.
+    /// Handles a rank's request to form the learner group.
     pub(super) fn form_group(&mut self, caller: &v1::Caller, meeting: Meeting) -> Result<(u64, Formation), Refusal> {
         self.known(caller)?;
         let met = self.state.group_formed();

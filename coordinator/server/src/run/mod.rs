@@ -1,4 +1,4 @@
-//! The run actor: one task owns state and ledger handle; everything else talks to it through `Handle`.
+//! The run actor: one task owns the state and the ledger handle; everything else talks to it through `Handle`.
 
 mod actor;
 mod answers;

@@ -1,5 +1,5 @@
-//! What is seen of a run. The actor says here what happened; its numbers, metrics, metrics.jsonl, TensorBoard and whoever else listens follow. Nothing
-//! is decided here.
+//! Reporting. The actor passes its events here, and they update the totals, metrics, metrics.jsonl, TensorBoard and the observer.
+//! Nothing is decided here.
 
 use super::command::Committing;
 use super::counts;
@@ -19,19 +19,19 @@ use quorum_store::rundir::{RunDir, RunDirError};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Follows a run.
+/// The reporting state of a run.
 pub(super) struct Observed {
     observer: Arc<dyn Observer>,
     pub(super) tally: Tally,
     pub(super) lines: Lines,
     pub(super) complaints: Complaints,
     gauges: Gauges,
-    /// Whole seconds of a wait that was announced.
+    /// Duration of the last reported wait, in whole seconds.
     waiting: Option<u64>,
 }
 
 impl Observed {
-    /// Begins with what earlier epochs left.
+    /// Starts from the totals of earlier epochs.
     pub(super) fn begin(observer: Arc<dyn Observer>, recovery: &Recovery, material: &Material, dir: &RunDir) -> Self {
         counts::begin(material, dir, recovery.checkpoints.first().map(|c| c.name.as_str()));
         let tally = Tally { samples: recovery.samples, quarantined: recovery.quarantined, ..Tally::default() };
@@ -45,18 +45,18 @@ impl Observed {
         }
     }
 
-    /// Anything, as a sentence.
+    /// Reports a free-form message.
     pub(super) fn note(&self, text: impl Into<String>) {
         self.observer.event(&Event::Note(text.into()));
     }
 
-    /// Another phase begins.
+    /// Reports a new phase.
     pub(super) fn enter(&mut self, now: Seconds, phase: Phase) {
         self.tally.step.enter(now, phase);
         self.observer.event(&Event::Phase(phase));
     }
 
-    /// Who is waited for, told once a second.
+    /// Reports what the run is waiting for, once a second.
     pub(super) fn waiting(&mut self, waiting: Option<Waiting>) {
         let whole = waiting.as_ref().map(|w| w.seconds as u64);
         if whole != self.waiting {
@@ -65,18 +65,18 @@ impl Observed {
         }
     }
 
-    /// How the run stands, for gauges.
+    /// Updates the gauges.
     pub(super) fn look(&mut self, now: Seconds, state: &RunState, material: &Material, dir: &RunDir) {
         self.gauges.set(now, state, &self.tally, material, dir);
     }
 
-    /// A member is known to be gone; it held so many leases.
+    /// Records that a member holding `leases` leases is gone.
     pub(super) fn gone(&mut self, id: &str, reason: &'static str, leases: u64) {
         self.gauges.forget(id);
         counts::expired(reason, leases);
     }
 
-    /// Members were not heard of, and leases were taken back.
+    /// Reports timed-out members and expired leases.
     pub(super) fn expired(&self, expired: Expired, state: &RunState) {
         let seconds = MISSED_HEARTBEATS * state.terms().heartbeat_seconds;
         for (id, pid) in expired.members {
@@ -87,7 +87,7 @@ impl Observed {
         counts::expired("worker_lost", expired.lost);
     }
 
-    /// Leases went out.
+    /// Records granted leases.
     pub(super) fn leased(&mut self, now: Seconds, worker: &str, grants: &[Grant], material: &Material) {
         if !grants.is_empty() && self.tally.first_lease.is_none() {
             self.tally.first_lease = Some(now);
@@ -107,7 +107,7 @@ impl Observed {
         }
     }
 
-    /// A lease is over. `generate_seconds`: as its worker says.
+    /// Records the end of a lease. `generate_seconds` is as reported by the worker.
     pub(super) fn lease_ended(&self, lease: u64, outcome: &'static str, generate_seconds: Option<f64>) {
         if outcome == OVERTAKEN {
             counts::expired(OVERTAKEN, 1);
@@ -120,29 +120,29 @@ impl Observed {
         }
     }
 
-    /// A training group was accepted.
+    /// Records an accepted training group.
     pub(super) fn group(&mut self, group: &Group, material: &Material) {
         self.tally.samples += group.completions.len() as u64;
         counts::group(group, material.config.rollout.reward.rule().name);
     }
 
-    /// An answer is durable, and brought so many tokens.
+    /// Records a durable answer of `tokens` tokens.
     pub(super) fn progress(&mut self, state: &RunState, tokens: u64) {
         self.tally.step.tokens += tokens;
         let (all, _, _, open) = state.counts();
         self.observer.event(&Event::Progress { done: all - open, all, tokens });
     }
 
-    /// The learner has uploaded a version.
+    /// Records a version uploaded by the learner.
     pub(super) fn published(&self, version: u64, bytes: usize) {
         metric::WEIGHT_SYNC_BYTES.with(["publish"]).increment(bytes as u64);
         self.observer.event(&Event::Published { version });
     }
 
-    /// A step is committed: its lines go where they are read.
+    /// Writes a committed step to metrics.jsonl, timing.jsonl and TensorBoard.
     ///
     /// # Errors
-    /// metrics.jsonl or timing.jsonl cannot be written, and not for want of room.
+    /// metrics.jsonl or timing.jsonl cannot be written, for a reason other than a full disk.
     pub(super) fn write(
         &mut self,
         now: Seconds,
@@ -156,14 +156,14 @@ impl Observed {
         Ok(())
     }
 
-    /// A checkpoint is named in the ledger.
+    /// Reports a checkpoint that the ledger now lists.
     pub(super) fn checkpoint(&self, row: CheckpointRow) {
         let unix = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |d| d.as_secs_f64());
         metric::CHECKPOINT_LAST_SUCCESS_TIMESTAMP_SECONDS.with([]).set(unix);
         self.observer.event(&Event::Checkpoint(row));
     }
 
-    /// A step is committed, and all that belongs to it is done.
+    /// Reports a step once it is committed and all follow-up work is done.
     pub(super) fn step(&mut self, request: &Committing, record: &StepRecord, terms: &Terms) {
         let steps = terms.steps;
         if let Some(flat) = record.flat {
@@ -179,7 +179,7 @@ impl Observed {
             }
         }
         self.tally.last_step = Some(metrics.clone());
-        // The first step asks all anchors.
+        // The first step samples all anchors, so its duration is not typical.
         self.tally.pace.add(record.took, request.step > 0 || terms.anchors.all == 0);
         self.observer.event(&Event::Step {
             step: request.step,
@@ -195,7 +195,7 @@ impl Observed {
         });
     }
 
-    /// An evaluation is complete.
+    /// Reports a complete evaluation.
     pub(super) fn evaluated(&self, version: u64, figures: Figures, dir: &RunDir) {
         for (mode, value) in [
             ("greedy", figures.greedy),
@@ -214,7 +214,7 @@ impl Observed {
     }
 }
 
-/// A file that is only looked at is no reason to stop.
+/// Only logs a failed TensorBoard write, since the run does not depend on that file.
 fn extra(written: std::io::Result<()>) {
     if let Err(e) = written {
         tracing::warn!("the TensorBoard file cannot be written: {e}");

@@ -1,32 +1,32 @@
-//! A full disk pauses the run. Whoever cannot write tries again by itself; here it is said, nobody is held to be late meanwhile, and it has an end.
+//! Pauses the run while a disk is full. Writers retry by themselves; this module reports the pause, suspends deadlines and limits its length.
 
 use quorum_scheduler::{Seconds, Waiting};
 use std::collections::BTreeMap;
 
-/// After so long without room the run ends, to be resumed.
+/// After the disk has been full for this long, the run ends and must be resumed.
 const PATIENCE: Seconds = 3600.0;
 
-/// Since when something cannot be written, and what members say of their disks.
+/// When the current pause began, and which members report a full disk.
 #[derive(Debug, Default)]
 pub(super) struct Pause {
     since: Option<Seconds>,
-    /// By member, as its heartbeats say.
+    /// What each member cannot write, according to its heartbeats.
     members: BTreeMap<String, String>,
 }
 
-/// What follows from a look at the disks.
+/// The result of checking the disks.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Room {
-    /// There is some, as before.
+    /// There is free space, as before.
     Enough,
-    /// There is none, or again some: nobody is late. What is to be said of it, if it is new.
+    /// A disk is full or has just been freed, so deadlines are extended. Holds a message if the state changed.
     Short(Option<String>),
-    /// For too long: why the run ends.
+    /// A disk has been full for too long. Holds the reason for ending the run.
     GivenUp(String),
 }
 
 impl Pause {
-    /// Notes what a member says of its disk.
+    /// Records what a member cannot write; `full` is empty if its disk has space.
     pub(super) fn hear(&mut self, id: &str, full: String) {
         if full.is_empty() {
             self.members.remove(id);
@@ -35,13 +35,13 @@ impl Pause {
         }
     }
 
-    /// What one of the members cannot write; those that are none any more are forgotten.
+    /// Returns what one of the members cannot write, and forgets former members.
     pub(super) fn heard(&mut self, is_member: impl Fn(&str) -> bool) -> Option<String> {
         self.members.retain(|id, _| is_member(id));
         self.members.values().next().cloned()
     }
 
-    /// Begins, ends or gives up a pause. `full`: what cannot be written.
+    /// Starts, ends or times out a pause. `full` names what cannot be written.
     pub(super) fn look(&mut self, now: Seconds, full: Option<String>) -> Room {
         match (full, self.since) {
             (None, None) => Room::Enough,
@@ -63,7 +63,7 @@ impl Pause {
         }
     }
 
-    /// As a wait like others.
+    /// The pause as a `Waiting`, for status output.
     pub(super) fn waiting(&self, now: Seconds) -> Option<Waiting> {
         self.since.map(|since| Waiting {
             whom: Waiting::ROOM.to_owned(),

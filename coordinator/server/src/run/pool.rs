@@ -1,4 +1,4 @@
-//! The pool stage of a run: once the teacher has answered everything, its pseudo-labels are computed, recorded and told.
+//! The pool stage: once the teacher has answered all questions, computes, stores and reports its pseudo-labels.
 
 use super::actor::Actor;
 use super::error::RunError;
@@ -11,11 +11,11 @@ use quorum_scheduler::Phase;
 use quorum_store::ledger::{FUSION, POOLED, Write};
 use quorum_store::record::voters;
 
-/// Below this mean coverage, scores say little of what the model would answer.
+/// Below this mean coverage, choice scores are a poor guide to what the model would answer.
 const LOW_COVERAGE: f32 = 0.2;
 
 impl Actor {
-    /// Pools every generation that is complete and has no recorded pseudo-labels. No lease or batch is given out meanwhile.
+    /// Pools every complete teacher generation that has no stored pseudo-labels. No lease or batch is handed out meanwhile.
     pub(super) async fn pool(&mut self) -> Result<(), RunError> {
         let phase = self.state.phase();
         if !self.material.config.pools() || phase == Phase::Spell {
@@ -45,7 +45,7 @@ impl Actor {
     }
 }
 
-/// What the stage did, and where its steps turned themselves off.
+/// Messages that summarise the stage, and the rows for which parts of it were disabled.
 fn notes(version: u64, lessons: &[(u64, Lesson)]) -> Vec<String> {
     let rows = |is: &dyn Fn(&Lesson) -> bool| lessons.iter().filter(|(_, lesson)| is(lesson)).count() as u64;
     let labelled = |is: &dyn Fn(&PseudoLabel<String>) -> bool| rows(&|lesson| lesson.pseudo_label().is_some_and(is));

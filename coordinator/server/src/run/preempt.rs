@@ -1,17 +1,17 @@
-//! Giving the machine back: after SIGUSR1 the run makes a checkpoint with the next step that is learned and ends, to be resumed elsewhere.
+//! Preemption: after SIGUSR1 the run checkpoints the next step it trains and then ends, to be resumed elsewhere.
 
 use quorum_scheduler::Seconds;
 
-/// Whether the machine must be given back, and what the learner was told.
+/// Whether preemption was requested, and the last checkpoint decision sent to the learner.
 #[derive(Debug, Default)]
 pub(super) struct Preempt {
     since: Option<Seconds>,
-    /// The step handed out last and whether it makes a checkpoint: all ranks must be told the same.
+    /// The last step handed out and whether it is checkpointed. All ranks must get the same decision.
     handed: Option<(u64, bool)>,
 }
 
 impl Preempt {
-    /// The machine must be given back.
+    /// Requests preemption.
     pub(super) fn ask(&mut self, now: Seconds) {
         if self.since.is_none() {
             tracing::info!("preemption requested: stopping after the next checkpoint");
@@ -23,12 +23,12 @@ impl Preempt {
         self.since.is_some()
     }
 
-    /// Whether the next checkpoint was waited for longer than `patience`. Without it the ledger still has every group, and learned steps are replayed.
+    /// Whether the wait for the checkpoint has exceeded `timeout`. Without one, the ledger still has every group, and trained steps are replayed.
     pub(super) fn overdue(&self, now: Seconds, patience: Seconds) -> bool {
         self.since.is_some_and(|since| now - since > patience)
     }
 
-    /// Whether the open step makes a checkpoint, which is `due` or not by itself; the answer to one step never changes.
+    /// Whether to checkpoint `step`; `due` is whether the schedule calls for it. The decision for a step never changes.
     pub(super) fn checkpoint(&mut self, step: u64, due: bool) -> bool {
         let due = match self.handed {
             Some((handed, told)) if handed == step => told,

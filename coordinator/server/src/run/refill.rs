@@ -1,5 +1,5 @@
-//! `rollout.refill`: the groups of a step with those that were sampled in place of groups that pay nobody. How many there are follows from the step's own
-//! groups as the ledger has them, so a replay trains on the same ones.
+//! `rollout.refill`: extra groups sampled to replace those without a reward signal. Their number is derived from the step's original
+//! groups in the ledger, so a replay trains on the same ones.
 
 use super::actor::Actor;
 use super::unusable::Stored;
@@ -11,14 +11,14 @@ use quorum_proto::v1;
 use std::ops::Range;
 
 impl Actor {
-    /// The further slots of a step, given its own groups.
+    /// Indices of a step's refill prompts, given its original groups.
     pub(super) fn further(&self, own: &Stored) -> Range<u32> {
         let terms = self.state.terms();
         let unpaid = if terms.refill == 0 { 0 } else { self.unpaid(own).count() as u32 };
         terms.leased_slots..terms.leased_slots + unpaid.min(terms.refill)
     }
 
-    /// Tells the state at a start which groups of the open step pay nobody.
+    /// Restores the state machine's list of the open step's groups that have no reward signal. Called at startup and after a rewind.
     pub(super) async fn recall_unpaid(&mut self) {
         let step = self.state.committed();
         if self.state.terms().refill == 0 || step >= self.state.terms().steps {
@@ -34,7 +34,7 @@ impl Actor {
         }
     }
 
-    /// Slots whose groups pay nobody. What cannot be read is sampled again, and judged then.
+    /// Indices of the groups without a reward signal. Unreadable groups are resampled and classified then.
     fn unpaid<'a>(&'a self, stored: &'a Stored) -> impl Iterator<Item = u32> + 'a {
         let unpaid = move |group: &v1::GroupMsg| {
             let vote = serde_json::from_str::<VoteRecord>(&group.vote_json);

@@ -1,8 +1,8 @@
-//! Groups that the learner does not take. Those that nobody can train on are sampled again (`unusable`). Those that cannot be what their workers
-//! should have computed leave the ledger, and the run ends with who sampled them.
+//! Groups that the learner rejects. Untrainable ones are resampled (`unusable`). Those whose log-probs differ from the learner's are
+//! removed from the ledger, and the run fails with an error that names their workers.
 //!
-//! Why it ends and does not go on with the other workers: between processes that compute alike, a difference says that one of the two machines or
-//! builds is wrong, not which, and whatever else that one computed is in doubt. Nothing of the step is committed; a resumed run samples the groups again.
+//! The run does not continue with the other workers: a mismatch between bitwise-identical implementations shows that one machine or build
+//! is faulty, but not which, so all its other results are in doubt. Nothing of the step is committed; a resumed run resamples the groups.
 
 use super::actor::Actor;
 use quorum_proto::v1;
@@ -10,18 +10,18 @@ use quorum_scheduler::{Phase, Refusal, Unusable};
 use quorum_store::ledger::Write;
 use std::collections::BTreeSet;
 
-/// Workers named in the error.
+/// Maximum number of workers named in the error.
 const NAMED: usize = 3;
 
 impl Actor {
-    /// Drops groups of the open step, to go on or to end the run; of another step nothing is known any more, and nothing happens.
+    /// Drops groups of the open step, then resamples them or fails the run. Requests for any other step are ignored.
     pub(super) async fn refuse(&mut self, request: &v1::RefuseRequest) -> Result<(), Refusal> {
         self.first_speaks(&request.caller.clone().unwrap_or_default())?;
         let step = request.step;
         if self.state.phase() != (Phase::Train { step }) || request.groups.is_empty() {
             return Ok(());
         }
-        // Damaged ones are found when the batch is read.
+        // Damaged groups are detected when the batch is read.
         let stored: Vec<v1::GroupMsg> = match self.stored(step).await {
             Ok(stored) => stored.into_iter().filter_map(|(_, group)| group.ok()).collect(),
             Err(error) => {
@@ -47,7 +47,7 @@ impl Actor {
     }
 }
 
-/// What is wrong, who did it, and what to do.
+/// The error message: the mismatch, the workers involved, and what to do.
 fn sentence(step: u64, refused: &[v1::RefusedGroup], stored: &[v1::GroupMsg], dir: &str) -> String {
     let of = |slot: u32| stored.iter().find(|g| g.slot == slot);
     let workers: BTreeSet<&str> = refused.iter().filter_map(|g| of(g.slot)).map(|g| g.worker.as_str()).collect();

@@ -1,4 +1,4 @@
-//! Recovery for a learner that cannot replay steps to the same bits: the run returns to the checkpoint that it has loaded.
+//! Recovery for a learner that cannot replay steps bitwise: the run rewinds to the checkpoint that the learner loaded.
 
 use super::actor::Actor;
 use super::error::RunError;
@@ -11,7 +11,7 @@ use quorum_store::ledger::{Ledger, Write, recover, supervised_per_step};
 use quorum_store::record::{aside, tensorboard};
 
 impl Actor {
-    /// Takes back the steps after `loaded`, if `learner` cannot replay them. Only the newest checkpoint is gone back to: giving one up is the user's decision.
+    /// Undoes the steps after `loaded` if `learner` cannot replay them. Rewinds only to the newest checkpoint: discarding one is the user's decision.
     pub(super) async fn rewind_for(&mut self, learner: &str, loaded: &Published) -> Result<(), RunError> {
         let (to, committed) = (loaded.version, self.state.committed());
         let newest = self.checkpoints.first().map_or(0, |c| c.steps);
@@ -29,7 +29,7 @@ impl Actor {
         let Some(older) = (self.material.config.sampled_by(to + 1)..to).map(load).collect::<Option<Vec<_>>>() else {
             return Ok(());
         };
-        // Answers that are on their way into the ledger arrive before it is cut.
+        // Flush pending answers before the ledger is truncated.
         self.ledger.commit(Vec::new()).await.map_err(RunError::Uncommitted)?;
         self.recorded().await;
         if self.answers.under_way() {
@@ -54,13 +54,13 @@ impl Actor {
         Ok(())
     }
 
-    /// Whether the learner computes with our own CPU kernels.
+    /// Whether the learner uses Quorum's own CPU kernels, which are bitwise reproducible.
     fn is_exact(&self, learner: &str) -> bool {
         !self.material.config.learner.uses_torch()
             && self.state.members().any(|(id, member)| id == learner && !member.instruction_set.starts_with("candle"))
     }
 
-    /// Makes all that follows from the ledger follow from it again.
+    /// Rebuilds all state that is derived from the ledger.
     async fn reload(&mut self) -> Result<(), RunError> {
         let (history, material) = (Ledger::inspect(&self.dir.ledger())?, self.material.clone());
         let recovery = recover(&history, supervised_per_step(&material.config))?;

@@ -1,5 +1,5 @@
-//! What becomes of a run that collapses or cannot learn. Whether it does is the verdict's word (`quorum_core::verdict::Sentinel`), a function of the
-//! committed steps: whoever resumes the run hears the same.
+//! Acts on a run that collapses or cannot learn. `quorum_core::health::Sentinel` detects this from the committed steps alone,
+//! so a resumed run reaches the same conclusion.
 
 use super::actor::Actor;
 use super::command::{Committing, RunEnd};
@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::path::Path;
 
 impl Actor {
-    /// A step is committed; its line of metrics.jsonl.
+    /// Feeds a committed step to the sentinel. `metrics` is its line of metrics.jsonl.
     pub(super) fn follow(&mut self, step: u64, metrics: &Value) {
         let point = Point::of(metrics);
         let probes = probes(&self.evaluations, &self.material);
@@ -34,7 +34,7 @@ impl Actor {
         }
     }
 
-    /// What is done if it trips now.
+    /// The action to take if the sentinel trips now.
     fn on_trip(&self) -> OnTrip {
         let (config, sentinel) = (&self.material.config, &self.guard.sentinel);
         match config.sentinel.on_trip {
@@ -45,10 +45,10 @@ impl Actor {
         }
     }
 
-    /// The version that `step` (committed, or the open one) goes back to instead of learning.
+    /// The version that `step` (committed or open) rolls back to instead of training, if any.
     pub(super) fn rollback_to(&self, step: u64) -> Option<u64> {
         let (config, sentinel) = (&self.material.config, &self.guard.sentinel);
-        // Nothing is learned from what was sampled before a rollback.
+        // Groups sampled before a rollback are never trained on.
         let under_way =
             sentinel.rollbacks().all().iter().find(|r| (config.sampled_by(step)..=step).contains(&r.steps.start));
         let tripped = sentinel.bad().is_some_and(|(held, _)| held >= config.sentinel.patience);
@@ -60,7 +60,7 @@ impl Actor {
         self.guard.sentinel.rollbacks().all().iter().filter(|r| r.steps.start < step).count() as u32
     }
 
-    /// Holds a commit against the rollback that its step is to be, and puts that among its figures: they are its only record.
+    /// Checks a commit against the rollback planned for its step, and adds that rollback to the step's metrics, its only record.
     pub(super) fn book_rollback(&self, request: &mut Committing) -> CommitVerdict {
         request.metrics.remove("rollback_to");
         let Some(to) = self.rollback_to(request.step) else { return CommitVerdict::Fresh };
@@ -74,7 +74,7 @@ impl Actor {
         CommitVerdict::Fresh
     }
 
-    /// Ends a run that is lost, if it is to be ended and has steps left.
+    /// Halts the run if the sentinel has tripped, its action is to stop, and steps remain.
     pub(super) async fn end_if_lost(&mut self) {
         let (config, committed) = (&self.material.config, self.state.committed());
         let Some((held, reason)) = self.guard.sentinel.bad() else { return };
@@ -86,19 +86,19 @@ impl Actor {
         let why = sentence(self.dir.path(), config, (committed, held, self.rollbacks_before(committed)), reason, good);
         let mut writes = vec![Write::Meta { key: "halted", value: halted_after(committed, &why) }];
         writes.extend(good.map(|steps| Write::Meta { key: "good_checkpoint", value: steps.to_string() }));
-        // Without them the next coordinator says the same again.
+        // If these writes fail, the next coordinator reaches the same conclusion.
         if let Err(e) = self.ledger.commit(writes).await {
             tracing::warn!("{e}");
         }
         self.finish(RunEnd::Halted(why)).await;
     }
 
-    /// Steps of the newest checkpoint from before anything turned for the worse.
+    /// The step count of the newest checkpoint from before the run began to degrade.
     fn good_checkpoint(&self) -> Option<u64> {
         self.there().map(|c| c.steps).find(|steps| *steps <= self.guard.sentinel.sound())
     }
 
-    /// Where a rollback would go now. It follows from the steps alone, unless that checkpoint was removed, or the run had other settings when it was due.
+    /// The current rollback target. It depends only on the steps, unless that checkpoint was removed or the settings differed when it was due.
     fn way_back(&self) -> u64 {
         let wanted = self.guard.sentinel.last_good();
         if wanted == 0 || self.there().any(|c| c.steps == wanted) {
@@ -108,7 +108,7 @@ impl Actor {
         }
     }
 
-    /// Steps of the checkpoints that stay for the sentinel's sake: good ones, the next that may become one, and those that a replay may go back to.
+    /// Step counts of the checkpoints retained for the sentinel: good ones, the next candidate, and rollback targets that a replay may need.
     pub(super) fn guarded(&self) -> Vec<u64> {
         let sentinel = &self.guard.sentinel;
         let mut steps: Vec<u64> = sentinel.rollbacks().all().iter().map(|r| r.to).chain(self.guard.named).collect();
@@ -125,7 +125,7 @@ impl Actor {
     }
 }
 
-/// What the `n`-th rollback has changed.
+/// The message that describes the `n`-th rollback.
 fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String {
     let to = if done.to == 0 { "the start model".into() } else { format!("the checkpoint of step {}", done.to) };
     let gate = match config.pays_by_own_vote() {
@@ -138,7 +138,7 @@ fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String 
     )
 }
 
-/// Why the run ends, and how to go on. `at`: steps committed, for how many of them it has been so, and rollbacks.
+/// The halt message: the reason, and how to continue. `at`: committed steps, steps for which the condition has held, and rollbacks.
 fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32, u32), reason: &Reason, good: Option<u64>) -> String {
     let run = shell::path(dir);
     let tried = if at.2 == 0 { String::new() } else { format!(" and {}", count(at.2.into(), "rollback")) };
@@ -152,7 +152,7 @@ fn sentence(dir: &Path, config: &RunConfig, at: (u64, u32, u32), reason: &Reason
     let way = match good {
         Some(steps) => {
             let to = shell::path(Path::new(&format!("{}-step-{steps}", dir.display())));
-            // What the reason advises is in its words; a policy that was lost is led more slowly.
+            // The reason's text carries its own advice; a collapse also gets a lower learning rate.
             let slower = match reason.level {
                 Level::Collapsing => format!(
                     " --set optim.learning_rate={:e}",

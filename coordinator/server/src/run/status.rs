@@ -9,7 +9,7 @@ use quorum_store::record::words::phase_fields;
 use serde_json::{Value, json};
 
 impl Actor {
-    /// How the run stands, and why it failed or was given up.
+    /// The run's status, and the reason if it failed or was halted.
     fn standing(&self) -> (&'static str, Option<String>) {
         match &*self.end.borrow() {
             None => ("running", None),

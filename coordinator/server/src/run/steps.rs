@@ -1,4 +1,4 @@
-//! The learner's side: where to start, batches, published versions, commits, and what follows a commit on disk.
+//! The actor's learner-facing half: the starting point, batches, published versions, commits, and the files written after a commit.
 
 use super::actor::Actor;
 use super::command::{Batch, Committing, Head, RunEnd};
@@ -18,11 +18,11 @@ use quorum_store::rundir::checkpoints;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Groups as the ledger has them, by slot; none where a group's tokens were pruned.
+/// Encoded groups from the ledger, by prompt index; `None` if a group's tokens were pruned.
 type Rows = BTreeMap<u32, Result<Option<Vec<u8>>, Damaged>>;
 
 impl Actor {
-    /// Where a learner begins: the newest checkpoint that the ledger names, that is there, and from which all versions follow that are still sampled from.
+    /// Where a learner starts: the newest checkpoint in the ledger and on disk from which it can reproduce every version still sampled from.
     pub(super) fn learner_start(&self) -> v1::LearnerStart {
         let lacking = self.state.lacking().unwrap_or(u64::MAX);
         let mut there = self.there().filter(|c| c.steps <= lacking);
@@ -38,7 +38,7 @@ impl Actor {
         }
     }
 
-    /// A verified upload arrives.
+    /// Handles a verified upload.
     pub(super) async fn publish(
         &mut self,
         caller: &v1::Caller,
@@ -62,7 +62,7 @@ impl Actor {
                     && published.body.shards().is_none()
                     && let Err(e) = kept::keep(self.dir.path(), version)
                 {
-                    // Without it a later learner begins earlier.
+                    // A later learner then has to replay from an earlier checkpoint.
                     tracing::warn!("version {version} of the weights is not kept: {e}");
                 }
                 let bytes = published.body.size();
@@ -78,7 +78,7 @@ impl Actor {
         Ok(verdict)
     }
 
-    /// On a full disk the learner is told to ask again. Any other error ends the run, and is the reason for refusing.
+    /// On a full disk, asks the learner to retry. Any other error fails the run and is returned as the reason for refusing.
     async fn unwritten(&mut self, error: RunError) -> Result<String, Refusal> {
         if error.is_full() {
             return Err(Refusal::Later(error.to_string()));
@@ -123,14 +123,14 @@ impl Actor {
         })
     }
 
-    /// The groups of a step and what their blind votes say; none if some must be sampled again.
+    /// A step's groups and their comparison with the blind votes; `None` if some groups must be resampled.
     async fn complete(&mut self, step: u64) -> Result<Option<(Vec<v1::GroupMsg>, Unseen)>, RunError> {
         let Some(groups) = self.usable(step).await? else { return Ok(None) };
         let unseen = self.unseen(step, &groups).await?;
         Ok(Some((groups, unseen)))
     }
 
-    /// What there is for each slot of a step, the further ones included: from the ledger, or from the data itself.
+    /// Loads every group of a step, including refills: from the ledger, or from the data set in supervised training.
     pub(super) async fn stored(&self, step: u64) -> Result<Stored, RunError> {
         let slots = self.material.config.rollout.prompts_per_step;
         if self.material.supervised() {
@@ -147,7 +147,7 @@ impl Actor {
         Ok(stored)
     }
 
-    /// What the ledger has for these slots of a step.
+    /// Decodes the groups of a step at the given prompt indices.
     fn decoded(&self, step: u64, slots: Range<u32>, rows: &mut Rows) -> Result<Stored, RunError> {
         let decode = |slot| {
             let group = match rows.remove(&slot) {
@@ -189,7 +189,7 @@ impl Actor {
             CommitVerdict::Diverged(reason) => self.fail(reason.clone()).await,
             CommitVerdict::Fresh => {
                 match self.commit_fresh(&request).await {
-                    // Who waited for room on its disk has found some.
+                    // A successful commit shows that the learner's disk has space again.
                     Ok(()) => {
                         self.pause.hear(&caller.caller_id, String::new());
                         self.look_for_room().await;
@@ -214,7 +214,7 @@ impl Actor {
         let checkpoint = checkpoint_of(request);
         let mut writes = self.writes(request, &record);
         if self.material.config.imitates() {
-            // Nobody submitted them, but they are to be looked up like any others. Some may be there, of a step whose commit was taken back.
+            // No worker submitted these groups, but they must be browsable like any others. Some may remain from a commit that was undone.
             let slots = groups.iter().map(|group| group.slot).collect();
             writes.insert(0, Write::Forget { step, slots });
             writes.extend(groups.iter().map(imitated_row).collect::<Result<Vec<_>, _>>()?);
@@ -222,7 +222,7 @@ impl Actor {
         self.ledger.commit(writes).await.map_err(RunError::Uncommitted)?;
         checkpoint.iter().for_each(|row| self.add_checkpoint(row));
         self.state.commit(self.epoch.now(), step, &request.weights_digest);
-        // A run that is rewound to its checkpoint samples the steps behind it by the versions before it.
+        // After a rewind to the newest checkpoint, the following steps are sampled from versions before it, so those are retained.
         let (config, newest) = (&self.material.config, self.checkpoints.first().map_or(0, |c| c.steps));
         let spared = config.sampled_by(newest + 1)..newest;
         kept::forget_before(self.dir.path(), config.sampled_by(request.version), spared);
@@ -233,7 +233,7 @@ impl Actor {
         Ok(())
     }
 
-    /// What makes a step committed: one transaction.
+    /// The writes that commit a step, in one transaction.
     fn writes(&self, request: &Committing, record: &StepRecord) -> Vec<Write> {
         let mut writes = vec![
             Write::Commit {
@@ -251,7 +251,7 @@ impl Actor {
         writes
     }
 
-    /// Shows the figures of a finished evaluation and writes its per-question file.
+    /// Reports the metrics of a finished evaluation and writes its per-question file.
     pub(super) fn announce_evaluation(&mut self, version: u64) {
         let Some(evaluation) = self.evaluations.get(&version) else { return };
         let Some(figures) = evaluation.figures(self.state.terms().questions) else { return };

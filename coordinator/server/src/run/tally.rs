@@ -1,4 +1,4 @@
-//! The run in numbers: samples, prompts set aside, the newest step and the pace. Shown by `coordinator status` and the page; nothing is decided by them.
+//! Run totals: samples, skipped prompts, the newest step and the speed. Shown by `coordinator status` and the dashboard; no decision uses them.
 
 use super::command::Committing;
 use super::epoch::Epoch;
@@ -10,12 +10,12 @@ use quorum_labels::material::Material;
 use quorum_store::record::step_metrics::{self, Responses};
 use serde_json::Value;
 
-/// The numbers, over all epochs but for `last_step` and `pace`.
+/// Totals over all epochs, except for `last_step` and `pace`.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub(super) samples: u64,
     pub(super) quarantined: u64,
-    /// Returns to a checkpoint since this start.
+    /// Rewinds to a checkpoint since startup.
     pub(super) rewinds: u64,
     pub(super) step: OpenStep,
     /// The newest line of metrics.jsonl.
@@ -27,19 +27,19 @@ pub(super) struct Tally {
 
 /// A step as it is recorded with its commit.
 pub(super) struct StepRecord {
-    /// Its lines of metrics.jsonl and timing.jsonl, and the former as it was read.
+    /// The step's lines of metrics.jsonl and timing.jsonl, and the former as parsed JSON.
     pub(super) metrics: String,
     pub(super) figures: Value,
     pub(super) timings: String,
     pub(super) took: Took,
-    /// Share of groups whose responses are all paid alike; none where one response a question is learned.
+    /// Fraction of groups whose rewards are all equal; `None` in supervised training, which has one response per question.
     pub(super) flat: Option<f64>,
-    /// Samples that came from the data and were counted by nobody yet.
+    /// Supervised samples, which no submission has counted.
     pub(super) given: u64,
 }
 
 impl Tally {
-    /// The open step, if it is committed now with these groups.
+    /// Builds the record of the open step, as committed now with these groups.
     pub(super) fn record(
         &mut self,
         epoch: &Epoch,

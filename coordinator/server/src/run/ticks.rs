@@ -1,16 +1,16 @@
-//! What time brings: members that are silent, leases that are overdue, a disk that is full, waits that have lasted too long.
+//! Periodic checks: missed heartbeats, expired leases, full disks and timeouts.
 
 use super::actor::{Actor, TICK};
 use super::command::RunEnd;
 use super::pause::Room;
 use quorum_scheduler::{Seconds, Waiting};
 
-/// Seconds between two ticks beyond which the actor itself was held up.
+/// A tick that is more than this many seconds late means that the actor itself was stalled.
 const STALL: Seconds = 0.5;
 
 impl Actor {
-    /// A slow disk or SIGSTOP holds this task up, and nobody else is late for that. To be called before anything notes the time: what is noted after the
-    /// stall would be moved into the future with the rest.
+    /// Extends deadlines after a slow disk or SIGSTOP stalled this task, so that no member times out for it. Call it before recording any
+    /// time: a timestamp taken after the stall would be shifted into the future with the rest.
     pub(super) fn forgive_stall(&mut self) {
         let stood_still = self.epoch.since_tick() - TICK.as_secs_f64();
         if stood_still > STALL {
@@ -46,14 +46,14 @@ impl Actor {
         }
     }
 
-    /// Who is waited for at this moment.
+    /// What the run is currently waiting for.
     pub(super) fn waiting_for(&self) -> Option<Waiting> {
         let now = self.epoch.now();
         let waiting = self.pause.waiting(now).or_else(|| self.state.waiting(now, &self.children.list()));
         waiting.filter(|_| !self.ended())
     }
 
-    /// Begins, ends or gives up a pause for want of room on a disk.
+    /// Starts, ends or times out a pause caused by a full disk.
     pub(super) async fn look_for_room(&mut self) {
         if self.ended() {
             return;

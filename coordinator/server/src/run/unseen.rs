@@ -1,5 +1,5 @@
-//! Votes beside those of a step's groups: which groups vote as they do without their images, and which anchors stand. Read from the ledger, so
-//! that a replayed step learns what it learned before.
+//! Blind and anchor votes: which groups have the same majority without their images, and which anchors keep their answer. Read from the
+//! ledger, so that a replayed step gets the same results.
 
 use super::actor::Actor;
 use super::error::RunError;
@@ -10,17 +10,17 @@ use quorum_labels::lesson::Lesson;
 use quorum_proto::v1;
 use std::collections::{BTreeMap, HashMap};
 
-/// By slot, whether the majority is the same without the images. Groups that were not asked so, have no image or no answer that leads are not in it.
+/// By prompt index, whether the majority is the same without the images. Omits groups with no blind vote, no image or no leading answer.
 #[derive(Debug, Default)]
 pub(super) struct Unseen(BTreeMap<u32, bool>);
 
 impl Unseen {
-    /// Those whose majority is the same, ascending.
+    /// Indices of the groups whose majority is the same, ascending.
     pub(super) fn slots(&self) -> Vec<u32> {
         self.0.iter().filter(|(_, same)| **same).map(|(slot, _)| *slot).collect()
     }
 
-    /// Their share; none where no group was compared.
+    /// The fraction of such groups; `None` if no group was compared.
     pub(super) fn share(&self) -> Option<f64> {
         (!self.0.is_empty()).then(|| self.slots().len() as f64 / self.0.len() as f64)
     }
@@ -43,7 +43,7 @@ impl Actor {
         Ok(Unseen(same))
     }
 
-    /// Compares the anchors of a complete step with the start model's votes, which are those of the first.
+    /// Compares the anchor votes of a complete step with the initial model's, which were taken in the first step.
     pub(super) async fn anchors_kept(&mut self, step: u64) -> Result<Kept, RunError> {
         if step == 0 || self.material.anchors.all == 0 {
             return Ok(Kept::default());
@@ -55,7 +55,7 @@ impl Actor {
         Ok(Kept::of(now.iter().filter_map(|(row, now)| Some((self.start_votes.get(row)?, now)))))
     }
 
-    /// By row.
+    /// A step's votes of one task kind, by row.
     async fn side_votes(&self, step: u64, purpose: Purpose) -> Result<HashMap<u64, VoteRecord>, RunError> {
         let rows = self.ledger.side_votes(step, purpose).await?.into_iter();
         rows.map(|vote| Ok((vote.row, serde_json::from_str::<Lesson>(&vote.outcome)?.vote))).collect()

@@ -1,5 +1,5 @@
-//! Groups that nobody can train on, or that the ledger no longer holds as they were written; found when they are submitted, when the ledger is opened,
-//! when the batch is read, or by the learner. None is used, and its slot is sampled again: the run ends in the same bits as one without them.
+//! Groups that are untrainable or damaged in the ledger. They are detected on submission, when the ledger is opened, when the batch is read,
+//! or by the learner. Each is dropped and its prompt resampled, so the run's result is bitwise the same as without them.
 
 use super::actor::Actor;
 use super::counts;
@@ -11,11 +11,11 @@ use quorum_proto::v1::{self, SubmitOutcome};
 use quorum_scheduler::{ONE_BUILD, Refusal, Spoilt, Task, Unusable};
 use quorum_store::ledger::Write;
 
-/// Groups of a step by slot, each as it could be read.
+/// A step's groups by prompt index, each decoded or with its read error.
 pub(super) type Stored = Vec<(u32, Result<v1::GroupMsg, Unreadable>)>;
 
 impl Actor {
-    /// A submission that was found invalid before it reached the state: its lease is over.
+    /// Ends the lease of a submission that failed validation before it reached the state machine.
     pub(super) async fn invalid(
         &mut self,
         caller: &v1::Caller,
@@ -38,23 +38,23 @@ impl Actor {
         Ok(())
     }
 
-    /// Groups of a step in slot order; `None` if some cannot be used, which are gone then.
+    /// A step's groups in prompt order; `None` if some are unusable, in which case those are dropped for resampling.
     ///
     /// # Errors
-    /// Why the step cannot be had.
+    /// The step's groups cannot be loaded.
     pub(super) async fn usable(&mut self, step: u64) -> Result<Option<Vec<v1::GroupMsg>>, RunError> {
         let stored = self.stored(step).await?;
         let unusable = self.unusable(step, &stored);
         if unusable.is_empty() {
             return Ok(Some(stored.into_iter().map(|(_, group)| group).collect::<Result<_, _>>()?));
         }
-        // On a full disk they stay, and are found again.
+        // On a full disk they stay in the ledger, and are detected again next time.
         let _ = self.sample_again(step, unusable).await;
         Ok(None)
     }
 
-    /// What is wrong with groups of a step, by slot. The open one is looked through once; a learner may ask for it many times. A committed one was
-    /// learned from: it must only be there.
+    /// Finds a step's unusable groups, by prompt index. The open step is validated once, however often the learner requests it. A committed
+    /// step has been trained on, so its groups only need to be readable.
     fn unusable(&mut self, step: u64, stored: &Stored) -> Vec<(u32, Unusable)> {
         if self.material.supervised() {
             return Vec::new();
@@ -69,7 +69,7 @@ impl Actor {
                 }
                 Err(unreadable) => ("", unreadable.to_string()),
             };
-            // An older ledger took texts as they came.
+            // Older ledgers stored these texts unsanitised.
             let plain = |text: &str| printable(text, REASON);
             Some((*slot, Unusable { worker: plain(worker), reason: plain(&reason) }))
         };
@@ -78,10 +78,10 @@ impl Actor {
         found
     }
 
-    /// Drops groups of a step from the ledger and opens their slots again; those of a step that the weights have left behind when the run is resumed.
+    /// Drops groups from the ledger and reopens their prompts. If training has moved past the step, the run fails and resamples them on resume.
     ///
     /// # Errors
-    /// The disk is full: later.
+    /// The disk is full; retry later.
     pub(super) async fn sample_again(&mut self, step: u64, groups: Vec<(u32, Unusable)>) -> Result<(), Refusal> {
         let Some((slot, first)) = groups.first() else { return Ok(()) };
         let more = if groups.len() > 1 { format!(" (and {} more)", groups.len() - 1) } else { String::new() };
@@ -112,7 +112,7 @@ impl Actor {
         Ok(())
     }
 
-    /// Says who gets no more prompts; ends the run if nobody can be expected to do better.
+    /// Reports a worker that is barred from further prompts, or fails the run if a retry cannot be expected to help.
     async fn judge(&mut self, spoilt: Spoilt) {
         match spoilt {
             Spoilt::Again => {}

@@ -1,4 +1,4 @@
-//! Who may make which call, and how often. Decided by the head of a call, before its message is read.
+//! Authentication, authorisation and rate limiting. Decided from a call's headers, before its message is read.
 
 use super::error::ServeError;
 use super::observe::Method;
@@ -15,19 +15,19 @@ use std::sync::Arc;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// Allowances that are kept before the unused ones are forgotten.
+/// Number of rate-limit buckets above which idle ones are dropped.
 const ALLOWANCES: usize = 1 << 16;
 
-/// Whose calls count together.
+/// The key of a rate-limit bucket.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Allowance {
     address: IpAddr,
     key: Option<blake3::Hash>,
-    /// They count apart: a member that is slowed down is not to be lost for it.
+    /// Heartbeats have their own bucket, so that a throttled member is not declared lost.
     heartbeats: bool,
 }
 
-/// Refuses calls without the token, with a revoked certificate or one of another role, and those that are too many.
+/// Rejects calls that lack the token, have a revoked certificate or one of the wrong role, or exceed the rate limit.
 #[derive(Clone)]
 pub(super) struct Guard {
     pub token: Option<Token>,
@@ -48,7 +48,7 @@ impl Guard {
 
     fn is_used_up(&self, allowance: &Allowance) -> bool {
         let Some(rate) = &self.rate else { return false };
-        // The processes of this machine cannot be told apart, and nothing is kept from them.
+        // Without a token, local processes are indistinguishable and have full access anyway.
         if self.token.is_none() && allowance.address.is_loopback() {
             return false;
         }
@@ -87,7 +87,7 @@ impl Interceptor for Guard {
     }
 }
 
-/// A call that is not named here is the learner's, who is trusted most.
+/// Methods not listed here require the learner role, which is the most trusted.
 fn may_call(roles: Roles, method: &str) -> bool {
     match method {
         "Status" => true,
@@ -98,7 +98,7 @@ fn may_call(roles: Roles, method: &str) -> bool {
     }
 }
 
-/// The refusal of something that a certificate does not allow.
+/// The error for an action that the certificate's role does not allow.
 pub(super) fn not_its_role(roles: Roles, what: &str) -> Status {
     let reason =
         format!("a {}'s certificate may not {what}: give the process the --tls-cert of its role", roles.name());

@@ -1,4 +1,4 @@
-//! Membership, and what every process fetches.
+//! The Cluster service: membership, and the downloads that every process uses.
 
 use super::auth::not_its_role;
 use super::look::Look;
@@ -16,9 +16,9 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
-/// Bytes of a part of a blob.
+/// Chunk size of a blob, in bytes.
 const BLOB_PART: usize = 256 << 10;
-/// Images that are read from disk at once.
+/// Limits concurrent image reads from disk.
 static READS: Semaphore = Semaphore::const_new(8);
 
 #[derive(Clone)]
@@ -29,7 +29,7 @@ pub(super) struct ClusterService {
 }
 
 impl ClusterService {
-    /// An image that has changed ends the run, which can be resumed: skipping its prompt would change what is learned.
+    /// Reads a blob. A changed image fails the run, which can be resumed, because skipping its prompt would change what is learned.
     async fn blob(&self, hash: &str) -> Result<Arc<[u8]>, Status> {
         let (material, wanted) = (self.shared.material.clone(), hash.to_owned());
         let read = if material.is_on_disk(hash) {
@@ -156,7 +156,7 @@ impl Cluster for ClusterService {
         let hash = request.into_inner().hash;
         let blob = self.blob(&hash).await?;
         let total = blob.len();
-        // An empty blob is one empty part.
+        // An empty blob is sent as one empty chunk.
         let offsets = (0..total.max(1)).step_by(BLOB_PART);
         let parts = offsets.map(move |offset| {
             let data = Bytes::copy_from_slice(blob.get(offset..total.min(offset + BLOB_PART)).unwrap_or_default());

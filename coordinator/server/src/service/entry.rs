@@ -1,16 +1,16 @@
-//! What callers say, made harmless before anything else hears it: names are checked, texts printable and of bounded length, checkpoints those of their
-//! step. Every service reads its requests through here.
+//! Sanitises requests before anything else sees them: names are validated, texts are made printable and truncated, and checkpoint names must
+//! match their step. Every service reads its requests through here.
 
 use quorum_cluster::foreign::{LONGEST_ID, REASON, is_id, printable};
 use quorum_core::digest::is_sha256;
 use quorum_proto::v1;
 
-/// Relays that one call can complain of.
+/// Maximum relay failures reported in one call.
 const FAILURES: usize = 32;
-/// Figures of a step that a learner can tell.
+/// Maximum metrics that a learner can report for one step.
 const FIGURES: usize = 256;
 
-/// Who calls.
+/// Sanitises the caller's identity.
 pub(super) fn caller(caller: Option<v1::Caller>) -> v1::Caller {
     let caller = caller.unwrap_or_default();
     v1::Caller {
@@ -21,20 +21,20 @@ pub(super) fn caller(caller: Option<v1::Caller>) -> v1::Caller {
     }
 }
 
-/// A name or an address.
+/// Sanitises a name or an address.
 pub(super) fn name(text: &str) -> String {
     printable(text, LONGEST_ID)
 }
 
-/// A reason in words.
+/// Sanitises a free-form reason.
 pub(super) fn reason(text: &str) -> String {
     printable(text, REASON)
 }
 
-/// Whoever wants to take part.
+/// Validates and sanitises a join request.
 ///
 /// # Errors
-/// A name that no process can have.
+/// The caller id is invalid.
 pub(super) fn join(request: v1::JoinRequest) -> Result<v1::JoinRequest, String> {
     if !is_id(&request.caller_id) {
         return Err(format!(
@@ -53,16 +53,16 @@ pub(super) fn join(request: v1::JoinRequest) -> Result<v1::JoinRequest, String> 
     })
 }
 
-/// Relays that a worker complains of.
+/// Sanitises and truncates a worker's list of failed relays.
 pub(super) fn failures(failed: Vec<v1::RelayFailure>) -> Vec<v1::RelayFailure> {
     let one = |f: v1::RelayFailure| v1::RelayFailure { caller_id: name(&f.caller_id), reason: name(&f.reason) };
     failed.into_iter().take(FAILURES).map(one).collect()
 }
 
-/// The commit of a step. A checkpoint is a directory of the run that is named after the version it holds: no other name can come into the ledger.
+/// Validates a commit. Its checkpoint must be the run's directory named after the version, so that no other name can enter the ledger.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Describes what is invalid.
 pub(super) fn commit(request: v1::CommitRequest) -> Result<v1::CommitRequest, String> {
     let step = request.step.checked_add(1).ok_or("the commit names a step that no run has")?;
     let wrong = |what: String| Err(format!("the commit of step {step} {what}"));
@@ -94,7 +94,7 @@ pub(super) fn commit(request: v1::CommitRequest) -> Result<v1::CommitRequest, St
     }
 }
 
-/// Groups that a learner does not take.
+/// Sanitises a learner's rejection of groups.
 pub(super) fn refuse(request: v1::RefuseRequest) -> v1::RefuseRequest {
     let one = |g: v1::RefusedGroup| v1::RefusedGroup { reason: reason(&g.reason), ..g };
     v1::RefuseRequest {

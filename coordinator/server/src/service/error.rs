@@ -1,4 +1,4 @@
-//! What keeps the servers from starting.
+//! Errors in starting the servers.
 
 use quorum_cluster::member::ClientError;
 

@@ -1,4 +1,4 @@
-//! The HTTP page: Prometheus metrics and service discovery, health, status. Read-only.
+//! The HTTP endpoints: Prometheus metrics and service discovery, health and status. Read-only.
 
 use super::Shared;
 use super::look::Look;
@@ -18,7 +18,7 @@ struct Page {
     metrics: PrometheusHandle,
 }
 
-/// Routes of the page.
+/// Routes of these endpoints and of the dashboard.
 pub(super) fn router(shared: Shared, look: Look, metrics: PrometheusHandle) -> Router {
     let source = look.source.clone();
     tokio::spawn(source.clone().warm());
@@ -45,7 +45,7 @@ async fn health(State(page): State<Page>) -> Response {
     }
 }
 
-/// Ready from the recovered start of a run, when this page begins to answer, to its end.
+/// Ready from the end of recovery, when the server starts answering, until the run ends.
 async fn ready(State(page): State<Page>) -> Response {
     match page.shared.run.standing() {
         "running" => "ready\n".into_response(),

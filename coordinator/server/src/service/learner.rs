@@ -1,4 +1,4 @@
-//! Batches out, weights and commits in.
+//! The Learner service: serves batches, and receives weights and commits.
 
 use super::poll::Wait;
 use super::{Shared, entry};
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Longest silence inside an upload.
+/// Timeout between two messages of an upload.
 const UPLOAD_PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
@@ -49,7 +49,7 @@ impl LearnerService {
         Ok(parts)
     }
 
-    /// What would become of the upload that begins with this chunk.
+    /// The outcome that the upload starting with this chunk would have.
     async fn due(&self, caller: v1::Caller, first: &v1::WeightChunk, teacher: bool) -> Result<PublishVerdict, Status> {
         match teacher {
             true => self.0.run.judge_teacher(caller, first.version).await,
@@ -57,7 +57,7 @@ impl LearnerService {
         }
     }
 
-    /// What becomes of a whole one.
+    /// Publishes a complete upload.
     async fn take(&self, caller: v1::Caller, published: Published, teacher: bool) -> Result<PublishVerdict, Status> {
         if !teacher {
             return self.0.run.publish(caller, published).await;
@@ -69,7 +69,7 @@ impl LearnerService {
         Ok(verdict)
     }
 
-    /// The answer to an upload that is given up; on a full disk the learner says it again.
+    /// The reply to an abandoned upload. On a full disk it makes the learner retry.
     fn untaken(&self, why: Untaken) -> Result<Response<v1::PublishReply>, Status> {
         match why {
             Untaken::Wrong(reason) => Ok(Response::new(v1::PublishReply { accepted: false, reason })),
@@ -156,7 +156,7 @@ impl Learner for LearnerService {
             caller = caller.or(message.caller);
             let Some(chunk) = message.chunk else { return no("a message of the upload has no chunk".into()) };
             if upload.is_none() {
-                // Nobody else fills the memory, and nothing that is not due.
+                // Check before allocating, so that only the learner can use up memory, and only for an expected version.
                 teacher = message.teacher;
                 let due = self.due(entry::caller(caller.clone()), &chunk, teacher).await?;
                 if let PublishVerdict::Refused(reason) = due {
@@ -185,7 +185,7 @@ impl Learner for LearnerService {
             }
         }
         let Some(upload) = upload else { return no("the upload is empty".into()) };
-        // It may have to reach the disk first, and calls of others must not wait for that.
+        // Finishing may sync to disk, which must not block other calls.
         let finished = quorum_cluster::network::blocking(move || upload.finish()).await;
         let published = match finished.map_err(|e| Status::internal(format!("an upload ended abnormally: {e}")))? {
             Ok(published) => published,

@@ -1,4 +1,4 @@
-//! Binding: loopback unless the run is protected, and clear words when a port is taken.
+//! Binds the sockets: loopback only unless the run is secured, with a clear error when a port is in use.
 
 use quorum_cluster::network::Socket;
 use quorum_cluster::tls::may_listen;
@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpSocket};
 /// A thousand workers may connect at once.
 const BACKLOG: u32 = 4096;
 
-/// Why nothing listens.
+/// Why a socket cannot be bound.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
     #[error("{key} = \"{address}\" is no address: {reason}; give HOST:PORT, e.g. 127.0.0.1:7070")]
@@ -30,7 +30,7 @@ pub enum ListenError {
 }
 
 impl ListenError {
-    /// One for all, of which there is at least one.
+    /// Combines one or more errors.
     fn all(mut wrong: Vec<Self>) -> Self {
         if wrong.len() == 1 { wrong.swap_remove(0) } else { Self::Several(wrong) }
     }
@@ -45,7 +45,7 @@ pub struct Sockets {
 /// Binds both addresses. Needs a Tokio runtime.
 ///
 /// # Errors
-/// By key and address, both at once: unusable, unsafe, or in use.
+/// An address is invalid, unsafe or in use. Both addresses are reported together, each with its key.
 pub fn bind(cluster: &ClusterSection) -> Result<Sockets, ListenError> {
     let (grpc, http) = addresses(cluster).map_err(ListenError::all)?;
     match (listen("cluster.listen", grpc), listen("cluster.http", http)) {
@@ -57,7 +57,7 @@ pub fn bind(cluster: &ClusterSection) -> Result<Sockets, ListenError> {
 /// The gRPC and the HTTP address, without listening.
 ///
 /// # Errors
-/// Everything that is unusable or unsafe about them; at least one.
+/// A non-empty list of everything that is invalid or unsafe about them.
 pub fn addresses(cluster: &ClusterSection) -> Result<(SocketAddr, SocketAddr), Vec<ListenError>> {
     let mut wrong = Vec::new();
     let mut keep = |found: Result<SocketAddr, ListenError>| found.map_err(|e| wrong.push(e)).ok();
@@ -84,7 +84,7 @@ fn address(key: &'static str, text: &str) -> Result<SocketAddr, ListenError> {
 fn listen(key: &'static str, address: SocketAddr) -> Result<TcpListener, ListenError> {
     let bound = || {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        // A restarted coordinator must not wait for old connections to fade.
+        // A restarted coordinator must not wait for old connections in TIME_WAIT.
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
         socket.listen(BACKLOG)

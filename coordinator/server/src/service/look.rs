@@ -1,5 +1,5 @@
-//! How the run stands, for whoever asks by HTTP or gRPC (`coordinator status`): the run actor's word and the verdict. Who asks every second hears of the
-//! end too, because the servers stay for a moment.
+//! The run's status over HTTP or gRPC (`coordinator status`): the actor's status plus the run's health. The servers linger briefly after
+//! the run ends, so that a client that polls every second sees the end.
 
 use super::Shared;
 use crate::web::Source;
@@ -9,11 +9,11 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Who asked within this time before the end is watching.
+/// A status request within this time before the end means that a client is watching.
 const WATCHING: Duration = Duration::from_secs(3);
-/// How long the end can be seen by those who watch.
+/// How long the servers linger for watching clients.
 const FAREWELL: Duration = Duration::from_millis(1500);
-/// Time for the verdict, which reads the ledger; without it an answer has none.
+/// Timeout of the health assessment, which reads the ledger. After it, the reply omits the health.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -29,7 +29,7 @@ impl Look {
         Self { source, asked: Arc::default() }
     }
 
-    /// The status with the verdict; none when the run's owner is gone.
+    /// The status with the run's health; `None` if the actor is gone.
     pub(super) async fn status(&self) -> Option<Value> {
         let mut status = self.source.status().await;
         if status.get("state")?.as_str() == Some("running") {
@@ -39,7 +39,7 @@ impl Look {
         let judged = async { (self.source.judged(evaluations.clone()).await, self.source.outcome(&evaluations).await) };
         let (verdict, outcome) = match tokio::time::timeout(PATIENCE, judged).await {
             Ok((Ok((_, _, verdict)), Ok(outcome))) => (serde_json::to_value(verdict).unwrap_or_default(), outcome),
-            // A busy disk: the next answer has it again.
+            // The disk is busy; a later reply will include the health again.
             _ => (Value::Null, Outcome::of_newest(&evaluations)),
         };
         status.as_object_mut()?.insert("verdict".into(), verdict);
@@ -47,7 +47,7 @@ impl Look {
         Some(status)
     }
 
-    /// Lets those who watch see the end.
+    /// Waits briefly if a client is watching, so that it sees the end.
     pub(super) async fn farewell(&self) {
         let asked = *self.asked.lock().unwrap_or_else(PoisonError::into_inner);
         if asked.is_some_and(|at| at.elapsed() < WATCHING) {

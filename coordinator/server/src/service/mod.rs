@@ -1,4 +1,4 @@
-//! The network face of a run: gRPC services over the run actor, and the HTTP page. No decisions are made here.
+//! A run's network interface: gRPC services on top of the run actor, and the HTTP server. No decisions are made here.
 
 mod auth;
 mod cluster;
@@ -35,14 +35,14 @@ use tonic::Status;
 pub struct Shared {
     pub run: Handle,
     pub material: Arc<Material>,
-    /// The user's program, where one reads answers.
+    /// The user's answer extraction program, if configured.
     pub reader: Option<Reader>,
-    /// The user's program, where one pays.
+    /// The user's reward program, if configured.
     pub payer: Option<Payer>,
     pub weights: WeightStore,
     pub run_id: String,
     pub epoch: u64,
 }
 
-/// A streamed answer.
+/// A streamed response.
 type Parts<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;

@@ -1,4 +1,4 @@
-//! A member's name belongs to the certificate that it joined with: nobody else says goodbye for it, keeps it alive, or submits in its name.
+//! Binds a member's id to the certificate it joined with, so that no other caller can leave, send heartbeats or submit under that id.
 
 use super::auth::counted;
 use quorum_cluster::certificate::Holder;
@@ -7,10 +7,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tonic::{Request, Status};
 
-/// Names that are kept before those of former members are forgotten.
+/// Number of ids above which those of former members are dropped.
 const KEPT: usize = 1 << 16;
 
-/// Keys by name; cheap to clone. Empty where callers show no certificates.
+/// Certificate keys by member id; cheap to clone. Empty if callers present no certificates.
 #[derive(Clone, Default)]
 pub(super) struct Names(Arc<Mutex<HashMap<String, blake3::Hash>>>);
 
@@ -19,7 +19,7 @@ impl Names {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives `id` to one who joins. A worker with another certificate waits until that member is gone; a learner does not, or a worker could keep it out.
+    /// Binds `id` to a joining caller. A worker must wait while another certificate's member has the id; a learner need not, or a worker could lock it out.
     pub fn claim(&self, holder: &Holder, id: &str, is_member: impl Fn(&str) -> bool) -> Result<(), Status> {
         let (Some(key), mut keys) = (holder.key, self.keys()) else { return Ok(()) };
         if !holder.roles.learner && keys.get(id).is_some_and(|owner| *owner != key) && is_member(id) {
@@ -32,7 +32,7 @@ impl Names {
         Ok(())
     }
 
-    /// Refuses a call in the name of another.
+    /// Rejects a call that uses an id bound to another certificate.
     pub fn check<'a, T>(
         &self,
         call: &Request<T>,

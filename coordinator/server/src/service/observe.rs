@@ -1,4 +1,4 @@
-//! Counts and times every call, whatever becomes of it.
+//! Counts and times every gRPC call, whatever its outcome.
 
 use quorum_core::metric;
 use std::convert::Infallible;
@@ -19,7 +19,7 @@ impl<S: NamedService> NamedService for Observed<S> {
     const NAME: &'static str = S::NAME;
 }
 
-/// Name of the method that is called, for interceptors, which see no path.
+/// The name of the called method, for interceptors, which cannot see the path.
 #[derive(Clone)]
 pub(super) struct Method(pub &'static str);
 
@@ -45,7 +45,7 @@ where
         let answer = self.0.call(request);
         Box::pin(async move {
             let answer = answer.await?;
-            // Only an error known before the first message stands in the head; later ones of a stream are the caller's to count.
+            // The headers only carry errors raised before the first message; the caller counts later errors of a stream.
             let status = Status::from_header_map(answer.headers());
             let code = status.as_ref().map_or(Code::Ok, Status::code);
             let seconds = began.elapsed().as_secs_f64();
@@ -58,7 +58,7 @@ where
     }
 }
 
-/// Names of the methods that there are: a caller cannot make labels.
+/// Maps a path to a known method name, so that callers cannot create metric labels.
 fn name_of(path: &str) -> &'static str {
     const METHODS: [&str; 18] = [
         "Join",
@@ -84,7 +84,7 @@ fn name_of(path: &str) -> &'static str {
     METHODS.into_iter().find(|m| *m == last).unwrap_or("other")
 }
 
-/// Refusals that tonic makes before a handler runs. Missing tokens and foreign callers are counted where they are refused.
+/// Classifies the rejections that tonic makes before a handler runs. Missing tokens and untrusted callers are counted where they are rejected.
 fn rejection(status: &Status) -> Option<&'static str> {
     let said = |text: &str| status.message().contains(text);
     match status.code() {

@@ -1,4 +1,4 @@
-//! How the HTTP page is served: on loopback plain, to local names; beyond it over TLS and with the token, except for probes.
+//! Serves HTTP: on loopback in plain text and only to local host names; elsewhere over TLS, requiring the token except for health probes.
 
 use super::error::ServeError;
 use crate::web::{Caller, Plain, Secure, local_names, welcoming};
@@ -34,7 +34,7 @@ pub(super) fn serve(
         _ => None,
     };
     let app = welcoming(app);
-    // `listen` lets nothing else than --insecure open a page beyond loopback without both; what is set counts even then.
+    // Beyond loopback, `listen` requires both TLS and a token unless --insecure is given. Even then, whichever is set is enforced.
     let app = match token {
         Some(token) if beyond => guarded(app, token.clone(), config.is_some()),
         _ if beyond => app,
@@ -52,7 +52,7 @@ pub(super) fn serve(
     })
 }
 
-/// Every path but those of probes wants the token: as a bearer, or, for browsers, as a cookie, which a visit with `?token=…` sets.
+/// Requires the token on every path but the health probes: as a bearer token or, for browsers, as a cookie set by a visit with `?token=…`.
 fn guarded(app: Router, token: Token, tls: bool) -> Router {
     app.layer(from_fn(move |request: Request, next: Next| {
         let entry = entry(&request, &token, tls);
@@ -74,7 +74,7 @@ const COOKIE: &str = "quorum_token=";
 
 enum Entry {
     Open,
-    /// The token came in the address: it moves to a cookie, and the address forgets it.
+    /// The token was in the URL: store it in a cookie and redirect to the URL without it.
     Admit {
         cookie: String,
         to: String,
@@ -94,7 +94,7 @@ fn entry(request: &Request, token: &Token, tls: bool) -> Entry {
     }
     let query = request.uri().query().unwrap_or_default();
     match query.split('&').find_map(|pair| pair.strip_prefix("token=")) {
-        // Only an own path can follow: `//host` would be another site.
+        // Redirect only to a local path: `//host` would lead to another site.
         Some(given) if bearer(given) => Entry::Admit {
             // Over plain HTTP a browser would drop a secure cookie.
             cookie: format!("{COOKIE}{given}; Path=/; HttpOnly; SameSite=Strict{}", if tls { "; Secure" } else { "" }),

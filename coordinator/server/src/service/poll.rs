@@ -6,10 +6,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 
-/// Longest a call is held.
+/// Maximum duration of a long poll, in seconds.
 const LONGEST: f64 = 20.0;
 
-/// How long a caller that asks for `seconds` is let wait.
+/// Clamps a caller's requested wait of `seconds` to the allowed range.
 pub(super) fn patience(seconds: f64) -> Duration {
     Duration::from_secs_f64(if seconds.is_finite() { seconds.clamp(0.0, LONGEST) } else { 0.0 })
 }
@@ -21,14 +21,14 @@ pub(super) struct Wait {
 }
 
 impl Wait {
-    /// For `seconds`, at most 20. Changes after this call wake it.
+    /// Starts a wait of `seconds`, at most 20. Changes after this call wake it.
     pub(super) fn new(run: &Handle, seconds: f64) -> Self {
         let mut changes = run.changes();
         changes.borrow_and_update();
         Self { changes, deadline: Instant::now() + patience(seconds) }
     }
 
-    /// Waits for a change: true = ask again, false = the time is over.
+    /// Waits for a change. Returns true to poll again, and false on timeout.
     ///
     /// # Errors
     /// The coordinator is shutting down.

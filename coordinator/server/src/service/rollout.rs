@@ -1,4 +1,4 @@
-//! Leases out, groups in. A group is checked here, beside other calls; the actor only decides and records.
+//! The Rollout service: grants leases and receives groups. Groups are validated here, concurrently; the actor only admits and records them.
 
 use super::names::Names;
 use super::poll::Wait;
@@ -23,13 +23,13 @@ pub(super) struct RolloutService {
     pub names: Names,
 }
 
-/// Why a submission is not kept.
+/// Why a submission is rejected.
 enum Unfit {
-    /// The group is not what was asked for.
+    /// The group does not match its lease.
     Group(String),
-    /// A program of the user's does not read or pay it.
+    /// The user's answer extraction or reward program failed on the group.
     Program(String),
-    /// The run does not answer.
+    /// A call to the run actor failed.
     Call(Status),
 }
 
@@ -39,7 +39,7 @@ impl Unfit {
     }
 }
 
-/// No decoder is wider.
+/// Maximum length of the image features; no decoder has a larger hidden size.
 const MOST_FEATURES: usize = 1 << 15;
 
 impl RolloutService {
@@ -75,14 +75,14 @@ impl RolloutService {
             || purpose == Purpose::EvalGreedy && material.sample_only.is_some_and(SampleOnly::votes)
     }
 
-    /// A sampled group, checked and paid.
+    /// Validates a sampled group and computes its rewards.
     async fn sampled(&self, caller: &v1::Caller, task: Task, lease: u64, mut group: Group) -> Result<Checked, Unfit> {
         let material = &self.shared.material;
-        // The version is judged by the state: a stale one is no malformed group.
+        // The state machine checks the version: a stale group is not a malformed one.
         let mut answers = check::read(material, task, group.version, &group).map_err(Unfit::group)?;
         let question = material.record(task).map(|r| r.question.as_str()).unwrap_or_default();
         let payer = self.shared.payer.as_ref().filter(|_| task.purpose.trains());
-        // A program may take longer than the lease. It is not asked about a group that nobody waits for.
+        // A user program may outlast the lease, so hold it. The program is not run on a group that is no longer needed.
         let asks = (self.shared.reader.is_some() || payer.is_some())
             && self.shared.run.hold(caller, lease).await.map_err(Unfit::Call)?;
         if let Some(reader) = self.shared.reader.as_ref().filter(|_| asks) {
@@ -97,7 +97,7 @@ impl RolloutService {
         Ok(checked)
     }
 
-    /// The group of a submission, sampled or scored, as it is recorded.
+    /// Converts a submission's sampled or scored group into the form that is recorded.
     async fn answer(&self, caller: &v1::Caller, task: Task, submission: v1::SubmitRequest) -> Result<Delivery, Unfit> {
         let material = &self.shared.material;
         let mut message =
@@ -130,7 +130,7 @@ impl RolloutService {
         Ok(Delivery::Group { checked: Box::new(checked), row, version, generate_seconds })
     }
 
-    /// What becomes of a submission.
+    /// Processes one submission.
     async fn take(&self, mut r: v1::SubmitRequest) -> Result<v1::SubmitReply, Status> {
         let caller = entry::caller(r.caller.take());
         let (lease, fence) = (r.lease_id, r.fence);
@@ -145,7 +145,7 @@ impl RolloutService {
         let answered = match answer {
             Ok(answer) => self.shared.run.submit(caller, lease, fence, answer).await?,
             Err(Unfit::Program(reason)) => {
-                // The worker did its part. What it sampled is sampled again when the run goes on.
+                // The worker is not at fault. Its group is resampled when the run is resumed.
                 self.shared.run.stop(RunEnd::Failed(reason.clone())).await;
                 return Err(status_of(Refusal::Failed(reason)));
             }
@@ -205,7 +205,7 @@ impl Rollout for RolloutService {
     }
 }
 
-/// A caller that gives up takes no group with it that has come.
+/// Runs `taking` in its own task, so that a received group is not lost if the caller cancels.
 async fn to_its_end<T: Send + 'static>(
     taking: impl Future<Output = Result<T, Status>> + Send + 'static,
 ) -> Result<Response<T>, Status> {

@@ -1,4 +1,4 @@
-//! Runs both servers until they are told to stop.
+//! Runs the gRPC and HTTP servers until they are stopped.
 
 use super::Shared;
 use super::auth::Guard;
@@ -27,7 +27,7 @@ use tonic::transport::{Certificate, Identity, ServerTlsConfig};
 
 /// Without keepalive a call hangs for ever after a partition.
 const KEEPALIVE: Duration = Duration::from_secs(10);
-/// Largest message of the calls that carry neither groups nor weights, bytes.
+/// Maximum message size in bytes for calls that carry neither groups nor weights.
 const SMALL: usize = 1 << 20;
 
 /// Both servers, running.
@@ -38,12 +38,12 @@ pub struct Server {
 }
 
 impl Server {
-    /// Lets those who ask again and again how the run stands see its end; takes no time when there are none.
+    /// Lingers so that clients polling the status see the run end; returns at once if there are none.
     pub async fn farewell(&self) {
         self.look.farewell().await;
     }
 
-    /// Stops taking calls and waits for those under way, for a moment.
+    /// Stops accepting calls, and waits briefly for those in flight.
     pub async fn stop(self) {
         self.stop.send_replace(true);
         for task in self.tasks {

@@ -1,4 +1,4 @@
-//! Weights out: where they can be had, the coordinator's own streams of them, and who holds what.
+//! Weight distribution: locating sources, streaming from the coordinator, and tracking which worker holds which version.
 
 use super::{Parts, Shared, entry, poll};
 use crate::run::status_of;
@@ -11,12 +11,12 @@ use quorum_proto::v1;
 use quorum_scheduler::Refusal;
 use tonic::Status;
 
-/// Bytes of a part of the frozen weights.
+/// Chunk size of the frozen weights, in bytes.
 const FROZEN_PART: usize = 1 << 20;
 /// Longest name of a fabric.
 const LONGEST_NAME: usize = 128;
 
-/// The digest that counts, and the sources in the order to try.
+/// Returns the expected digest, and the sources in the order to try them.
 pub(super) async fn locate(
     shared: &Shared,
     request: v1::LocateWeightsRequest,
@@ -73,7 +73,7 @@ fn described(Published { digest, body, .. }: Published) -> v1::LocateWeightsRepl
     }
 }
 
-/// Notes who holds what, and who failed.
+/// Records that the caller holds the weights, and which relays failed it.
 pub(super) fn report(shared: &Shared, mut request: v1::ReportWeightsRequest) -> Result<v1::ReportWeightsReply, Status> {
     let id = known(shared, request.caller.take())?;
     let fanout = &shared.weights.fanout;
@@ -83,7 +83,7 @@ pub(super) fn report(shared: &Shared, mut request: v1::ReportWeightsRequest) -> 
     Ok(v1::ReportWeightsReply {})
 }
 
-/// A worker waits for a round of broadcast; the learner begins one, or says how the last one went for it.
+/// Lets a worker wait for a broadcast round, or the learner start one. Also records the caller's outcome of the last round.
 pub(super) async fn broadcast(shared: &Shared, request: v1::BroadcastRequest) -> Result<v1::BroadcastReply, Status> {
     let id = known(shared, request.caller)?;
     let (fabric, all) = (entry::name(&request.fabric), &shared.weights.broadcasts);
@@ -109,7 +109,7 @@ pub(super) async fn broadcast(shared: &Shared, request: v1::BroadcastRequest) ->
     }))
 }
 
-/// A version, or what leads to it, from `offset` on.
+/// Streams a version, or the delta to it, from `offset` on.
 pub(super) async fn version(
     shared: &Shared,
     request: v1::FetchWeightsRequest,

@@ -1,5 +1,5 @@
-//! Spans as a file of the Trace Event Format, which ui.perfetto.dev and chrome://tracing open: the run on one track, each worker's leases on as many
-//! as it holds at a time. One event a line, no closing bracket (the format allows it), so that a killed or resumed run leaves a whole file.
+//! Writes spans in the Trace Event Format, for ui.perfetto.dev and chrome://tracing: one track for the run, and one per concurrent lease of
+//! each worker. One event per line and no closing bracket (the format allows it), so that a killed or resumed run leaves a valid file.
 
 use super::tracer::{Sink, Span, Value};
 use anyhow::Context;
@@ -13,11 +13,11 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Name in the run directory.
+/// File name in the run directory.
 pub const FILE: &str = "trace.json";
-/// Spans waiting for the disk; more are lost.
+/// Capacity of the write queue; further spans are dropped.
 const QUEUE: usize = 8192;
-/// Size at which no more is written: viewers cannot load more.
+/// File size in bytes at which writing stops, since viewers cannot load more.
 const LARGEST: u64 = 512 << 20;
 const FLUSH: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ pub(super) struct File {
 }
 
 impl File {
-    /// Goes on with the file if it is there, behind its last whole line.
+    /// Opens the file for appending after its last complete line, creating it if needed.
     pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
         let name = || path.display().to_string();
         let mut file =
@@ -69,7 +69,7 @@ impl Sink for File {
     }
 }
 
-/// Bytes up to the end of the last whole line: who was killed may have left half of one behind it.
+/// The length up to the end of the last complete line. A killed process may have left a partial line after it.
 fn whole(file: &mut std::fs::File) -> std::io::Result<u64> {
     let mut end = file.metadata()?.len();
     let mut part = [0; 4096];
@@ -112,11 +112,11 @@ impl Out {
     }
 
     fn span(&mut self, span: &Span) -> std::io::Result<()> {
-        // A number for a name, the same after a resume.
+        // Derive the pid from the name, so that it is stable across resumes.
         let [a, b, c, ..] = *blake3::hash(span.by.as_bytes()).as_bytes();
         let pid = u32::from_le_bytes([a, b, c, 0]);
         let lanes = self.lanes.entry(span.by.clone()).or_default();
-        // Phases lie inside each other and share a track; leases that overlap cannot.
+        // Phases nest and can share a track; overlapping leases cannot.
         let free = if span.by.is_empty() { Some(0) } else { lanes.iter().position(|end| *end <= span.start) };
         let lane = free.unwrap_or(lanes.len());
         if lane >= lanes.len() {

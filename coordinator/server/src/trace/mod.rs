@@ -1,5 +1,5 @@
-//! Who waited for whom: the events of a run as spans, one trace a step, one span a lease. The spans go to a file for Perfetto (`--trace`), to an
-//! OpenTelemetry collector (`--otlp`), or to both. Neither can hold the run up: a sink that does not keep up loses spans and says so.
+//! Turns a run's events into spans: one trace per step, one span per lease. They go to a file for Perfetto (`--trace`), to an
+//! OpenTelemetry collector (`--otlp`), or to both. Neither can block the run: a slow sink drops spans and logs a warning.
 
 mod chrome;
 #[cfg(feature = "otel")]
@@ -14,17 +14,17 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
-/// Where spans are wanted.
+/// Where to send spans.
 #[derive(Debug, Clone, Default)]
 pub struct Wanted {
-    /// In `trace.json` of the run directory.
+    /// Whether to write `trace.json` in the run directory.
     file: bool,
-    /// At this collector's gRPC address.
+    /// The gRPC address of a collector.
     otlp: Option<String>,
 }
 
 impl Wanted {
-    /// `file`: of `--trace`; `otlp`: of `--otlp`, else the collector that the environment names.
+    /// Takes the values of `--trace` and `--otlp`. Without `otlp`, uses the collector named in the environment.
     ///
     /// # Errors
     /// This build cannot send to a collector.
@@ -33,14 +33,14 @@ impl Wanted {
     }
 }
 
-/// The tracer of a run, shared by those who tell it of events.
+/// A run's tracer, shared by all sources of events.
 pub struct Trace(Mutex<Tracer>);
 
 impl Trace {
-    /// Opens what is wanted; none if nothing is. To be called on the runtime that exports.
+    /// Opens the requested sinks; `None` if there are none. Must be called on the runtime that will export the spans.
     ///
     /// # Errors
-    /// The file cannot be written, or the collector's address is none.
+    /// The file cannot be written, or the collector's address is invalid.
     pub fn start(wanted: &Wanted, dir: &Path, run_id: &str, epoch: u64, steps: u64) -> anyhow::Result<Option<Self>> {
         let mut sinks: Vec<Box<dyn Sink>> = Vec::new();
         if wanted.file {
@@ -56,13 +56,13 @@ impl Trace {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).event(event, SystemTime::now());
     }
 
-    /// Ends what is open and hands over what is left; takes two seconds at most for each sink.
+    /// Ends open spans and flushes the sinks, taking at most two seconds for each.
     pub fn close(&self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).close(SystemTime::now());
     }
 }
 
-/// The collector's address: of the flag, else of the environment.
+/// The collector's address, from the flag or else the environment.
 fn collector(flag: Option<&str>) -> anyhow::Result<Option<String>> {
     const VARIABLE: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
     let found = std::env::var(VARIABLE).ok().filter(|url| !url.is_empty());

@@ -1,4 +1,4 @@
-//! Spans to an OpenTelemetry collector, by OTLP over gRPC. The queue is OpenTelemetry's own and bounded; batches leave on its thread.
+//! Exports spans to an OpenTelemetry collector by OTLP over gRPC, using OpenTelemetry's own bounded queue and export thread.
 
 use super::tracer::{Sink, Span, Value};
 use anyhow::Context;
@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tonic::transport::ClientTlsConfig;
 
-/// Spans waiting for the collector; more are lost.
+/// Capacity of the export queue; further spans are dropped.
 const QUEUE: usize = 8192;
 const BATCH: usize = 512;
 const DELAY: Duration = Duration::from_secs(1);
-/// Time for one batch, and for the last ones.
+/// Timeouts for exporting one batch, and for the final flush.
 const CALL: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -30,7 +30,7 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    /// Sends to `url` from now on. It need not be there yet.
+    /// Starts exporting to `url`. The collector need not be up yet.
     pub(super) fn dial(url: &str, run_id: &str) -> anyhow::Result<Self> {
         let mut builder = SpanExporter::builder().with_tonic().with_endpoint(url).with_timeout(CALL);
         if url.starts_with("https") {
@@ -88,7 +88,7 @@ impl Sink for Collector {
     }
 }
 
-/// Says once that the collector is away, and once that it is back.
+/// An exporter that logs once when the collector becomes unreachable, and once when it is back.
 #[derive(Debug)]
 struct Told {
     exporter: SpanExporter,

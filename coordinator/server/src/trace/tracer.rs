@@ -1,8 +1,8 @@
-//! From events to spans. Time is an argument; sinks get each span when it ends.
+//! Converts events to spans. Time is passed in; sinks get each span when it ends.
 //!
-//! A trace is a step: its root `step` lasts from the commit before to its own. Under it lie `evaluate` (when the step's start version is
-//! evaluated first), `sample` and `train`; under `evaluate` and `sample` one `lease` for each grant; under `train` what the learner did last:
-//! `checkpoint` and `publish`. The evaluation after the last step is the trace of a root named `end`.
+//! Each step is a trace, whose root `step` lasts from the previous commit to its own. Its children are `evaluate` (if the step's start version is
+//! evaluated first), `sample` and `train`. `evaluate` and `sample` have one `lease` per grant; `train` has the learner's last actions,
+//! `checkpoint` and `publish`. The evaluation after the last step is a trace whose root is named `end`.
 
 use quorum_scheduler::{Phase, Task};
 use quorum_store::record::Event;
@@ -18,19 +18,19 @@ pub enum Value {
     Number(f64),
 }
 
-/// Something that took time.
+/// A timed operation.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Span {
     pub trace: [u8; 16],
     pub id: [u8; 8],
     pub parent: Option<[u8; 8]>,
     pub name: &'static str,
-    /// Who did it: a worker's id, or nothing for the run itself.
+    /// The worker's id, or empty for the run itself.
     pub by: String,
     pub start: SystemTime,
     pub end: SystemTime,
     pub attributes: Vec<(&'static str, Value)>,
-    /// It did not come to a good end: its outcome.
+    /// The outcome, if the operation did not succeed.
     pub failed: Option<&'static str>,
 }
 
@@ -38,7 +38,7 @@ pub struct Span {
 pub trait Sink: Send {
     /// Must not block.
     fn span(&self, span: &Arc<Span>);
-    /// Hands over what is left, within two seconds.
+    /// Flushes the remaining spans within two seconds.
     fn close(&mut self);
 }
 
@@ -51,7 +51,7 @@ pub struct Tracer {
     root: Option<(u64, Span)>,
     phase: Option<Span>,
     leases: BTreeMap<u64, Span>,
-    /// Grants of each task of the phase.
+    /// How often each task of the phase has been granted.
     attempts: HashMap<Task, u64>,
     published: Option<SystemTime>,
     made: u64,
@@ -73,7 +73,7 @@ impl Tracer {
         }
     }
 
-    /// Something happened at `at`.
+    /// Handles an event that happened at `at`.
     pub fn event(&mut self, event: &Event, at: SystemTime) {
         match event {
             Event::Phase(phase) => self.enter(*phase, at),
@@ -104,7 +104,7 @@ impl Tracer {
         }
     }
 
-    /// Ends everything that is open, and the sinks.
+    /// Ends all open spans and closes the sinks.
     pub fn close(&mut self, at: SystemTime) {
         self.leave(at, true);
         for sink in &mut self.sinks {
@@ -132,7 +132,7 @@ impl Tracer {
         self.phase = under.map(|(trace, root)| self.span(trace, Some(root), name, at));
     }
 
-    /// Ends the phase, and with `whole` the step.
+    /// Ends the phase's span, and also the step's if `whole` is set.
     fn leave(&mut self, at: SystemTime, whole: bool) {
         for (_, mut lease) in std::mem::take(&mut self.leases) {
             lease.failed = Some("cut off");
@@ -165,7 +165,7 @@ impl Tracer {
         self.leases.insert(lease, span);
     }
 
-    /// The learner's last deeds before a commit: it writes its checkpoint, then uploads the version, which is complete at `published`.
+    /// Adds spans for the learner's last actions before a commit: writing the checkpoint, then the upload, which ends at `published`.
     fn learned(&mut self, timings: &HashMap<String, f64>, at: SystemTime) {
         let Some(train) = &mut self.phase else { return };
         let (trace, id, began) = (train.trace, train.id, train.start);
@@ -200,7 +200,7 @@ impl Tracer {
     }
 }
 
-/// Phases of the learner, shown at `train`; those of a step with several gradient batches are sums.
+/// Learner timings attached to the `train` span, summed over the step's gradient batches.
 const LEARNER: [&str; 9] = [
     "wait_batch_seconds",
     "encode_seconds",

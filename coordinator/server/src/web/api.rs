@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio_stream::{Stream, StreamExt};
 
-/// Time between two looks at the run for those who listen.
+/// Interval at which the run is polled for event stream clients.
 const BEAT: Duration = Duration::from_secs(1);
 
 type Served = Result<Json<Value>, ApiError>;
@@ -56,7 +56,7 @@ pub(super) async fn steps(State(source): State<Arc<Source>>, query: Result<Query
     source.read(found).await.map(Json)
 }
 
-/// All figures of all steps, for spreadsheets.
+/// All metrics of all steps, for spreadsheets.
 pub(super) async fn csv(State(source): State<Arc<Source>>) -> Result<Response, ApiError> {
     let name = format!("attachment; filename=\"{}-steps.csv\"", source.run_id);
     let text = source.read(|source| Ok(source.columns()?.csv())).await?;
@@ -85,7 +85,7 @@ pub(super) async fn voters(State(source): State<Arc<Source>>, query: Result<Quer
     source.read(move |source| weighed(source, &page)).await.map(Json)
 }
 
-/// An image by content hash, with the type that its first bytes tell.
+/// Serves an image by content hash, with the media type detected from its first bytes.
 pub(super) async fn image(
     State(source): State<Arc<Source>>,
     hash: Result<Path<String>, PathRejection>,
@@ -95,12 +95,12 @@ pub(super) async fn image(
     let bytes = source.read(move |source| Ok(source.material.blob(&wanted))).await?;
     let bytes = bytes.ok_or_else(|| ApiError::NotFound(format!("there is no image {hash}")))?;
     let kind = image_type(&bytes).ok_or_else(|| ApiError::NotFound(format!("{hash} is no image")))?;
-    // What is named by its content never changes.
+    // Content-addressed data never changes.
     let headers = [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "private, max-age=31536000, immutable")];
     Ok((headers, bytes.to_vec()).into_response())
 }
 
-/// Media type of an encoded image; none for anything else, such as a model's side file.
+/// Media type of an encoded image; `None` for anything else, such as a model's side file.
 pub fn image_type(bytes: &[u8]) -> Option<&'static str> {
     let starts = |magic: &[u8]| bytes.starts_with(magic);
     match () {
@@ -113,7 +113,7 @@ pub fn image_type(bytes: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// A listener, counted as long as its stream lives.
+/// Counts one event stream client until dropped.
 struct Seat;
 
 static TAKEN: AtomicUsize = AtomicUsize::new(0);
@@ -130,7 +130,7 @@ impl Drop for Seat {
     }
 }
 
-/// The overview as server-sent events named `run`, looked at once a second, and sent if more changed than clocks. Comments keep a quiet stream open.
+/// Streams the overview as server-sent events named `run`. Polled once a second, and sent if more than clocks changed. SSE comments keep it open.
 pub(super) async fn events(
     State(source): State<Arc<Source>>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
@@ -152,12 +152,12 @@ pub(super) async fn events(
     Ok(Sse::new(stream).keep_alive(KeepAlive::default()))
 }
 
-/// For paths that mean nothing.
+/// The handler for unknown paths.
 pub(super) async fn unknown(OriginalUri(uri): OriginalUri) -> ApiError {
     ApiError::NotFound(format!("there is nothing at {}; docs/api.md lists what there is", uri.path()))
 }
 
-/// For every method but GET.
+/// The handler for every method but GET.
 pub(super) async fn read_only() -> ApiError {
     ApiError::ReadOnly
 }

@@ -1,4 +1,4 @@
-//! The figures of all steps as columns, read from the ledger once and then only added to.
+//! The metrics of all steps as columns, read from the ledger once and then appended to.
 
 use quorum_core::verdict::Point;
 use quorum_store::ledger::StepRow;
@@ -7,25 +7,25 @@ use serde_json::{Map, Number, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
 
-/// One value a step and name; `None` where a step has none.
+/// One value per step and metric; `None` where a step lacks the metric.
 #[derive(Debug, Default)]
 pub struct Columns {
-    /// As the ledger counts them, from 0; from 1 wherever they are told.
+    /// Counted from 0, as in the ledger; the output counts from 1.
     steps: Vec<u64>,
     columns: BTreeMap<String, Vec<Option<f64>>>,
-    /// For the verdict.
+    /// Input of the health assessment.
     points: Vec<Point>,
     /// SHA-256 of the newest version.
     digest: String,
 }
 
 impl Columns {
-    /// Step that comes next, counted from 0.
+    /// The next step to add, counted from 0.
     pub fn next(&self) -> u64 {
         self.steps.last().map_or(0, |s| s + 1)
     }
 
-    /// Steps held.
+    /// Number of steps held.
     pub fn len(&self) -> usize {
         self.steps.len()
     }
@@ -38,7 +38,7 @@ impl Columns {
         &self.digest
     }
 
-    /// Adds a step; one that is there already, or is not a JSON object, is left out.
+    /// Appends a step, unless it is not the next one. A line that is not a JSON object contributes no values.
     pub fn push(&mut self, row: &StepRow) {
         if row.step != self.next() {
             return;
@@ -60,7 +60,7 @@ impl Columns {
         }
     }
 
-    /// Names that may be asked for: those of this version, and whatever a step has.
+    /// Valid column names: those that this Quorum version writes, and any others found in a step.
     pub fn names(&self) -> BTreeSet<&str> {
         let own = METRICS.into_iter().chain(TIMINGS).chain(["step", "version"]);
         own.chain(self.columns.keys().map(String::as_str)).collect()
@@ -85,7 +85,7 @@ impl Columns {
 }
 
 impl Columns {
-    /// Everything as comma-separated values, a step a line; an empty cell where a step has none.
+    /// All columns as CSV, one step per line; missing values are empty cells.
     pub fn csv(&self) -> String {
         let head = once("step".to_owned()).chain(self.columns.keys().map(ToString::to_string)).collect();
         let rows = self.steps.iter().enumerate().map(|(i, step)| {
@@ -97,7 +97,7 @@ impl Columns {
     }
 }
 
-/// A number with 6 significant digits.
+/// Rounds to 6 significant digits.
 fn short(value: f64) -> Value {
     if value == 0.0 || !value.is_finite() {
         return if value == 0.0 { Value::from(0) } else { Value::Null };

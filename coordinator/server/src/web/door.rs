@@ -1,4 +1,4 @@
-//! How axum takes connections from Quorum's own listener, plain or with TLS, and lets it know whose requests are served.
+//! Adapts Quorum's listener, plain or TLS, to axum, and notifies it of the connections whose requests are served.
 
 use axum::Router;
 use axum::extract::Request;
@@ -17,7 +17,7 @@ pub struct Plain(pub quorum_cluster::listen::Listener);
 /// HTTPS.
 pub struct Secure(pub TlsListener);
 
-/// Who sent a request: what `into_make_service_with_connect_info` wants.
+/// The sender of a request, for `into_make_service_with_connect_info`.
 #[derive(Clone)]
 pub struct Caller(Guest);
 
@@ -59,7 +59,7 @@ impl Connected<IncomingStream<'_, Secure>> for Caller {
     }
 }
 
-/// Whoever gets as far as `app` keeps the connection: layers that refuse requests belong around this.
+/// Marks the connection of every request that reaches `app` as accepted. Layers that reject requests must wrap this one.
 pub fn welcoming(app: Router) -> Router {
     app.layer(from_fn(|request: Request, next: Next| async move {
         if let Some(ConnectInfo(Caller(guest))) = request.extensions().get() {

@@ -1,4 +1,4 @@
-//! Groups for people: what was asked, what was answered, what the vote said, who was paid.
+//! Groups as the dashboard shows them: question, responses, vote and rewards.
 
 use super::search::Needle;
 use super::source::{ApiError, Source};
@@ -13,31 +13,31 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// Steps looked through when neither a step nor a text is asked for; those of a text are read so many at a time.
+/// Steps listed when the filter names neither a step nor a text; also the batch size of a text search.
 const STEPS: u64 = 16;
-/// Groups that a text is looked for in, and how long.
+/// Limits of a text search: groups scanned, and time.
 const SEARCHED: usize = 100_000;
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Groups in an answer, unless fewer are asked for.
+/// Default and maximum number of groups in a response.
 const LIMIT: usize = 100;
 const MOST: usize = 500;
-/// Characters of a question in a list.
+/// Maximum characters of a question in a list.
 const EXCERPT: usize = 160;
 
 /// Order of a list.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
-    /// Newest step first, then by slot.
+    /// Newest step first, then by prompt index.
     #[default]
     Newest,
     /// Least agreement first.
     Agreement,
-    /// Largest change of the votes since the question was asked before, first; questions asked once are left out.
+    /// Largest change in the votes since the question's previous visit first; questions visited only once are omitted.
     Change,
 }
 
-/// Which groups.
+/// Selects the groups to list.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Filter {
@@ -48,17 +48,17 @@ pub struct Filter {
     pub missing: bool,
     /// Only groups with at most this agreement.
     pub max_agreement: Option<f64>,
-    /// Only groups whose question or answers hold this text, or of the record with this id or row; looked for in the whole run.
+    /// Only groups whose question or answers contain this text, or whose record has this id or row. Searches the whole run.
     pub text: Option<String>,
     pub order: Order,
     pub limit: Option<usize>,
 }
 
 impl Filter {
-    /// Whether its numbers mean something.
+    /// Validates the parameters.
     ///
     /// # Errors
-    /// The parameter that does not, with what it may be.
+    /// Names the invalid parameter and its allowed values.
     pub fn check(&self) -> Result<(), ApiError> {
         let bad = |text: String| Err(ApiError::Bad(text));
         if self.step == Some(0) {
@@ -79,13 +79,13 @@ impl Filter {
     }
 }
 
-/// The list of groups that pass the filter. `from` and `to` are the steps looked through, `whole` says that none before them was left out.
+/// Lists the groups that pass the filter. `from` and `to` are the steps searched; `whole` is true if no earlier step was left out.
 ///
 /// # Errors
 /// The ledger cannot be read.
 pub fn list(source: &Source, filter: &Filter) -> Result<Value, ApiError> {
     let committed = source.columns()?.next();
-    // With the step under way, if there is one.
+    // Include the open step, if there is one.
     let open = (committed + 1).min(source.material.config.run.steps.max(committed));
     // Steps as the ledger counts them, from 0: the first that may be read, and the one after the last.
     let (least, until) = match (filter.step, &filter.text) {
@@ -103,12 +103,12 @@ pub fn list(source: &Source, filter: &Filter) -> Result<Value, ApiError> {
         searched += rows.len();
         pick(source, filter, needle.as_ref(), &rows, &mut found)?;
         from = next;
-        // Older ones would only come behind.
+        // Older groups would sort after the limit.
         if needle.is_some() && filter.order == Order::Newest && found.len() >= limit {
             break;
         }
     }
-    // Stable: equal ones stay newest first.
+    // The sort is stable, so ties stay newest first.
     found.sort_by(|a, b| a.0.total_cmp(&b.0));
     let matching = found.len();
     let groups: Vec<Value> = found.into_iter().take(limit).map(|(_, group)| group).collect();
@@ -117,7 +117,7 @@ pub fn list(source: &Source, filter: &Filter) -> Result<Value, ApiError> {
     }))
 }
 
-/// Adds those of `rows` that pass, with the key they are sorted by.
+/// Appends the `rows` that pass the filter to `found`, each with its sort key.
 fn pick(
     source: &Source,
     filter: &Filter,
@@ -147,7 +147,7 @@ fn pick(
     Ok(())
 }
 
-/// One group whole: the question, its images, every response with its answer, log-prob, length and reward. Steps are counted from 1.
+/// One group in full: the question, its images, and every response with its answer, log-prob, length and reward. Steps are counted from 1.
 ///
 /// # Errors
 /// There is no such group.
@@ -165,9 +165,9 @@ pub fn detail(source: &Source, step: u64, slot: u32) -> Result<Value, ApiError> 
     let responses: Vec<Value> = (0..vote.pool())
         .map(|i| {
             let at = i as usize;
-            // A group that is imitated has one response of those that were voted on.
+            // A self-training group holds only one of the responses that voted.
             let said = body.as_ref().and_then(|b| b.completions.iter().find(|c| c.sample == i));
-            // Those of a response that is imitated were not kept.
+            // The log-probs of a self-training response were not stored.
             let sampled = said.filter(|_| !source.material.config.imitates());
             let logprob: Option<f64> = sampled.map(|c| c.logprobs.iter().map(|p| f64::from(*p)).sum());
             json!({
@@ -201,7 +201,7 @@ pub fn detail(source: &Source, step: u64, slot: u32) -> Result<Value, ApiError> 
     Ok(group)
 }
 
-/// The same question under all versions that answered it, oldest first.
+/// The groups of one question, one per version that answered it, oldest first.
 ///
 /// # Errors
 /// The ledger cannot be read.
@@ -211,7 +211,7 @@ pub fn history(source: &Source, prompt: u64) -> Result<Value, ApiError> {
     let mut last = None;
     for (step, slot) in visits {
         let Some(row) = source.ledger.group(step, slot)? else { continue };
-        // What a teacher answered once is learned from many times.
+        // One teacher answer is trained on in many steps; list it once.
         if last.replace(row.version) == Some(row.version) {
             continue;
         }
@@ -240,7 +240,7 @@ fn excerpt(text: &str) -> String {
     short
 }
 
-/// A group without its texts. `right` says of an answer whether it is the label, where the data has one: nobody is paid by it.
+/// A group without its texts. `right` is whether an answer matches the data's label, if it has one; it never affects rewards.
 fn summary(source: &Source, row: &GroupRow, vote: &VoteRecord, question: Option<&str>, change: Option<f64>) -> Value {
     let rewards: Vec<f64> = serde_json::from_str(&row.rewards).unwrap_or_default();
     let truth = source.material.training_label(row.prompt);
@@ -269,13 +269,13 @@ fn summary(source: &Source, row: &GroupRow, vote: &VoteRecord, question: Option<
     })
 }
 
-/// Groups of the steps `from..until` with their votes; one whose vote cannot be read is left out.
+/// Groups of the steps `from..until` with their votes. Groups with an unreadable vote are omitted.
 fn voted(source: &Source, from: u64, until: u64) -> Result<Vec<(GroupRow, VoteRecord)>, ApiError> {
     let read = |row: GroupRow| serde_json::from_str(&row.vote).ok().map(|vote| (row, vote));
     Ok(source.ledger.groups(from, until)?.into_iter().filter_map(read).collect())
 }
 
-/// How much the votes of each group changed since the question was asked before.
+/// How much each group's votes changed since the question's previous visit.
 fn changes(source: &Source, rows: &[(GroupRow, VoteRecord)]) -> Result<BTreeMap<(u64, u32), f64>, ApiError> {
     let before: Vec<_> = {
         let visits = source.visits()?;

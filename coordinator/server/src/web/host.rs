@@ -1,4 +1,4 @@
-//! A page without a token answers to local names alone: see [`quorum_cluster::host`].
+//! Without a token, the dashboard serves only local host names: see [`quorum_cluster::host`].
 
 use axum::Router;
 use axum::extract::Request;
@@ -7,7 +7,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse;
 use quorum_cluster::host::{is_local, refusal};
 
-/// Refuses requests for any host but `localhost` (also `x.localhost`) and addresses.
+/// Rejects requests for any host but `localhost` (also `x.localhost`) and IP addresses.
 pub fn local_names(app: Router) -> Router {
     app.layer(from_fn(|request: Request, next: Next| async move {
         match foreign(&request) {
@@ -17,7 +17,7 @@ pub fn local_names(app: Router) -> Router {
     }))
 }
 
-/// The host of a request that must not be answered. One that names none comes from no browser.
+/// The request's host, if it is not local. A request without a host is allowed, since it cannot come from a browser.
 fn foreign(request: &Request) -> Option<String> {
     let header = request.headers().get(header::HOST).map(|v| String::from_utf8_lossy(v.as_bytes()).into_owned());
     let host = request.uri().authority().map(|a| a.as_str().to_owned()).or(header)?;

@@ -1,4 +1,4 @@
-//! The live page: static files without a build step, and the JSON API behind it. Read-only.
+//! The dashboard: static files without a build step, and the JSON API behind it. Read-only.
 
 mod api;
 mod columns;
@@ -28,7 +28,7 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use std::sync::Arc;
 
-/// Nothing but the page's own files and data is loaded, whatever a question or an answer may hold.
+/// The content security policy: only the dashboard's own files and data are loaded, whatever a question or an answer contains.
 pub const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 macro_rules! file {
@@ -46,7 +46,7 @@ macro_rules! file {
     };
 }
 
-/// Routes of the page and its API; further runs, to compare with the first, are under `runs/1`, `runs/2`, …
+/// Routes of the dashboard and its API. The `further` runs, for comparison with the first, are under `runs/1`, `runs/2`, …
 pub fn router(source: Arc<Source>, further: Vec<Arc<Source>>) -> Router {
     let named = std::iter::once(&source)
         .chain(&further)

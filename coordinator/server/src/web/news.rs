@@ -1,19 +1,19 @@
-//! What listeners are told: the overview as text, and what of it is worth telling.
+//! The payload of the event stream: the serialised overview, and a copy for detecting changes.
 
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// Listeners who ask within this time get the same.
+/// Clients that poll within this time share one overview.
 const FRESH: Duration = Duration::from_millis(500);
-/// A member not heard of for this long is shown as late.
+/// A member that has been silent for this long is shown as late.
 const LATE_SECONDS: f64 = 6.0;
 
 /// The overview at one moment.
 pub struct News {
     at: Instant,
-    /// As it is sent.
+    /// The JSON that is sent.
     pub text: String,
-    /// The same without clocks: while it stays, nothing is sent.
+    /// The same without clock fields. No event is sent while this is unchanged.
     pub lasting: String,
 }
 
@@ -27,7 +27,7 @@ impl News {
     }
 }
 
-/// Without the fields that change by themselves; of the time since a member was last seen it stays whether that is long.
+/// Removes the fields that change with time alone. A member's time since last seen is reduced to whether it is late.
 fn lasting(mut overview: Value) -> Value {
     let Some(status) = overview.get_mut("status").and_then(Value::as_object_mut) else { return overview };
     status.remove("seconds");

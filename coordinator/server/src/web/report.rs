@@ -1,4 +1,4 @@
-//! The page as one file: its scripts and styles inlined, the answers of the API and the images embedded. It needs no server and loads nothing.
+//! The dashboard as one file, with scripts, styles, API responses and images embedded. It needs no server and loads nothing.
 
 use super::api::image_type;
 use super::groups::{self, Filter, Order};
@@ -11,14 +11,14 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-/// Groups of each kind that are taken in.
+/// Number of groups of each kind to include.
 const NEWEST: usize = 8;
 const LEAST: usize = 8;
 const OF_OUTCOME: usize = 4;
-/// Encoded bytes of images that are taken in.
+/// Budget for the embedded images, in encoded bytes.
 const IMAGES: usize = 8 << 20;
 
-/// The whole file.
+/// Renders the report's HTML.
 ///
 /// # Errors
 /// The ledger cannot be read.
@@ -54,7 +54,7 @@ fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
     Ok(page(&json!({ "answers": answers, "images": images })))
 }
 
-/// The list of sample groups and each of them whole: the newest, those with least agreement, some of every outcome.
+/// The list of example groups, and the details of each: the newest, those with least agreement, and some of every outcome.
 fn samples(source: &Source) -> Result<(Value, Vec<(String, Value)>), ApiError> {
     let filter =
         |order, outcome: Option<Outcome>, limit| Filter { order, outcome, limit: Some(limit), ..Filter::default() };
@@ -86,7 +86,7 @@ fn samples(source: &Source) -> Result<(Value, Vec<(String, Value)>), ApiError> {
     Ok((whole, details))
 }
 
-/// index.html with everything it refers to inside.
+/// index.html with all its resources inlined.
 fn page(data: &Value) -> String {
     let mut html = include_str!("../../../web/index.html").to_owned();
     let styles = [
@@ -96,7 +96,7 @@ fn page(data: &Value) -> String {
     for (name, text) in styles {
         html = html.replace(&format!("<link rel=\"stylesheet\" href=\"{name}\">"), &format!("<style>{text}</style>"));
     }
-    // `<` cannot end the element early, whatever an answer holds.
+    // Escape `<`, so that no answer can close the script element.
     let data = data.to_string().replace('<', "\\u003c");
     let mut scripts = format!("<script>window.QUORUM_REPORT = {data};</script>\n");
     let files = [

@@ -1,18 +1,18 @@
-//! What is looked for in the groups of a run: a text of question or answers, or the record itself. Pure.
+//! Matches a run's groups against a search text: by question, answers or record. Pure.
 
 use quorum_core::vote::VoteRecord;
 use quorum_data::Record;
 
-/// A text to look for, in any case.
+/// A case-insensitive search text.
 #[derive(Debug)]
 pub struct Needle {
     text: String,
-    /// Of `row 12`.
+    /// The row number, if the text has the form `row 12`.
     row: Option<u64>,
 }
 
 impl Needle {
-    /// Bytes of the longest text.
+    /// Maximum length of the text, in bytes.
     pub(crate) const LONGEST: usize = 400;
 
     pub fn new(text: &str) -> Self {
@@ -21,7 +21,7 @@ impl Needle {
         Self { text, row }
     }
 
-    /// Whether the group of this row, with this vote, is meant.
+    /// Whether the group with this row and vote matches.
     pub fn is_in(&self, row: u64, vote: &VoteRecord, record: Option<&Record>) -> bool {
         if self.row == Some(row) {
             return true;

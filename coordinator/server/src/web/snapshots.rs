@@ -1,5 +1,5 @@
-//! Keeps what watchers cost a live run small, however many they are and however often they ask. All who wait for the same answer share one, and
-//! answers are spaced out once they take more than their part of the time. None is older than its question.
+//! Bounds the load that clients put on a live run, however many there are and however often they poll. Concurrent requests for a URI share
+//! one response, and responses are delayed once they exceed their time budget. No response is older than its request.
 
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
@@ -13,15 +13,15 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Answers may take one part in so many of the time.
+/// Responses may take 1/`PARTS` of the wall time.
 const PARTS: u32 = 40;
-/// The part of so much time may be used at once: a person who clicks is not kept waiting.
+/// The budget of this much wall time may be spent in a burst, so that interactive use is not delayed.
 const CREDIT: Duration = Duration::from_secs(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// What taking a request and sending its answer count as.
+/// The fixed cost charged for receiving a request and sending its response.
 const SENDING: Duration = Duration::from_micros(200);
 
-/// An answer, serialised.
+/// A serialised response.
 struct Snapshot {
     begun: Instant,
     head: Parts,
@@ -30,10 +30,10 @@ struct Snapshot {
 
 type Slot = tokio::sync::Mutex<Option<Snapshot>>;
 
-/// The answers that are waited for, and the time that answers have taken.
+/// The pending responses by URI, and the time budget.
 pub struct Snapshots {
     slots: Mutex<HashMap<Uri, Weak<Slot>>>,
-    /// When the time taken so far will be no more than its part.
+    /// When the time spent so far will be within the budget again.
     even: Mutex<Instant>,
 }
 
@@ -42,7 +42,7 @@ impl Snapshots {
         Arc::new(Self { slots: Mutex::default(), even: Mutex::new(Instant::now()) })
     }
 
-    /// Serves the routes that `router` has by now, whose answers must depend on their address alone.
+    /// Applies sharing and throttling to the routes already in `router`, whose responses must depend only on the URI.
     pub fn share<S: Clone + Send + Sync + 'static>(self: &Arc<Self>, router: Router<S>) -> Router<S> {
         let snapshots = self.clone();
         router.route_layer(from_fn(move |request: Request, next: Next| {
@@ -84,7 +84,7 @@ impl Snapshots {
         slot
     }
 
-    /// Books time that was taken; how long the next answer has to wait.
+    /// Charges `taken` to the budget, and returns how long the next response must wait.
     fn charge(&self, taken: Duration) -> Duration {
         let (now, mut even) = (Instant::now(), self.even.lock().unwrap_or_else(PoisonError::into_inner));
         *even = ((*even).max(now) + taken * PARTS).min(now + CREDIT + LONGEST_PAUSE);

@@ -1,4 +1,4 @@
-//! Where the page's data comes from: the ledger (read beside its writer), the questions and images of the run, and the running coordinator if there is one.
+//! The dashboard's data sources: the ledger (read concurrently with its writer), the run's questions and images, and the live coordinator, if any.
 
 use super::columns::Columns;
 use super::news::News;
@@ -20,16 +20,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Listeners at a time.
+/// Maximum concurrent event stream clients.
 pub(super) const LISTENERS: usize = 64;
 
-/// Reads of the ledger at a time; more wait, and give up after `PATIENCE`.
+/// Maximum concurrent ledger reads; others wait, and give up after `READ_TIMEOUT`.
 const READERS: usize = 4;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Steps read in one go when the history is loaded.
 const PORTION: usize = 1000;
 
-/// Why a question to the API has no answer.
+/// Why an API request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ApiError {
     #[error("{0}")]
@@ -61,14 +61,14 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// One run, looked at.
+/// Read access to one run.
 pub struct Source {
     pub(super) ledger: Browser,
     pub(super) material: Arc<Material>,
     pub(super) run_id: String,
     pub(super) run_dir: String,
     live: Option<Handle>,
-    /// Evaluations by version of a run that is not running.
+    /// Evaluations by version, for a run that is not live.
     evaluations: Value,
     columns: Mutex<Columns>,
     visits: Mutex<Visits>,
@@ -77,18 +77,18 @@ pub struct Source {
     news: tokio::sync::Mutex<Option<Arc<News>>>,
     /// What cannot be shown, and why.
     pub(super) note: Option<String>,
-    /// Why the sentinel ended a run that is not running.
+    /// Why the sentinel halted the run, for a run that is not live.
     halted: Option<String>,
 }
 
 impl Source {
-    /// A run with its coordinator.
+    /// A source for a live run.
     pub fn live(ledger: &Path, material: Arc<Material>, run_id: &str, run: Handle) -> Arc<Self> {
         let run_dir = material.config.run.dir.clone();
         Arc::new(Self { live: Some(run), ..Self::new(ledger, material, run_id, run_dir) })
     }
 
-    /// A run that is over, or at rest; `note` says what of it cannot be shown, `halted` why the sentinel ended it, if it did.
+    /// A source for a finished or stopped run. `note` explains what cannot be shown, and `halted` why the sentinel ended it, if it did.
     pub fn at_rest(
         ledger: &Path,
         material: Arc<Material>,
@@ -120,7 +120,7 @@ impl Source {
         }
     }
 
-    /// Runs `work` on a thread that may wait for the disk.
+    /// Runs `work` on a blocking thread.
     pub(super) async fn read<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, ApiError> + Send + 'static,
@@ -135,10 +135,10 @@ impl Source {
             .map_err(|e| ApiError::Bad(format!("the read broke off: {e}")))?
     }
 
-    /// The columns with everything the ledger has by now.
+    /// The columns, brought up to date with the ledger.
     pub(super) fn columns(&self) -> Result<MutexGuard<'_, Columns>, ApiError> {
         let mut columns = self.columns.lock().unwrap_or_else(PoisonError::into_inner);
-        // A run that returned to a checkpoint has other steps than those that were read.
+        // After a rewind to a checkpoint, the cached steps are stale.
         if let Some(last) = columns.next().checked_sub(1)
             && self.ledger.steps(last, 1)?.first().is_none_or(|row| row.digest != columns.digest())
         {
@@ -156,13 +156,13 @@ impl Source {
         }
     }
 
-    /// Reads the figures of the steps so far, so that the first who asks need not wait for it.
+    /// Preloads the metrics of the steps so far, so that the first request need not wait for them.
     pub async fn warm(self: Arc<Self>) {
-        // Whoever asks hears of an error.
+        // A later request will report any error.
         let _ = self.read(|source| source.columns().map(drop)).await;
     }
 
-    /// Which groups asked the same question.
+    /// The index of groups by question, brought up to date with the ledger.
     pub(super) fn visits(&self) -> Result<MutexGuard<'_, Visits>, ApiError> {
         let mut visits = self.visits.lock().unwrap_or_else(PoisonError::into_inner);
         let from = visits.next();
@@ -172,7 +172,7 @@ impl Source {
         Ok(visits)
     }
 
-    /// What the running coordinator says of itself; null when there is none.
+    /// The live coordinator's status; null if there is none.
     pub async fn status(&self) -> Value {
         match &self.live {
             Some(run) => run.status().await.unwrap_or_default(),
@@ -184,7 +184,7 @@ impl Source {
         self.live.is_some()
     }
 
-    /// Figures of the held-out evaluations by version, from a status of now.
+    /// Metrics of the held-out evaluations by version, from the current `status` or else the stored ones.
     pub fn evaluations(&self, status: &Value) -> Value {
         match status.get("evaluations") {
             Some(found) => found.clone(),
@@ -192,7 +192,7 @@ impl Source {
         }
     }
 
-    /// Steps in the ledger, the digest of their weights, and the verdict over them and these evaluations.
+    /// Returns the number of committed steps, the newest weights' digest, and the run's health given these evaluations.
     pub async fn judged(self: &Arc<Self>, evaluations: Value) -> Result<(usize, String, Verdict), ApiError> {
         self.read(move |source| {
             let columns = source.columns()?;
@@ -201,7 +201,7 @@ impl Source {
         .await
     }
 
-    /// Whether the model got better, by these evaluations and the run's comparisons.
+    /// Whether the model improved, according to these evaluations and the run's comparisons.
     pub async fn outcome(self: &Arc<Self>, evaluations: &Value) -> Result<Outcome, ApiError> {
         let own = Outcome::of_newest(evaluations);
         self.read(move |source| {
@@ -211,7 +211,7 @@ impl Source {
         .await
     }
 
-    /// The overview for listeners: made once for all who ask within the same moment.
+    /// The overview for event stream clients, cached briefly so that they share it.
     pub(super) async fn news(self: &Arc<Self>) -> Result<Arc<News>, ApiError> {
         let mut latest = self.news.lock().await;
         if let Some(news) = latest.as_ref().filter(|n| n.is_fresh()) {
@@ -222,11 +222,11 @@ impl Source {
         Ok(news)
     }
 
-    /// The run in one object: who it is, how far, how healthy.
+    /// The run in one object: identity, progress and health.
     pub(super) async fn overview(self: &Arc<Self>) -> Result<Value, ApiError> {
         let status = self.status().await;
         let evaluations = self.evaluations(&status);
-        // The test data of a run at rest is not opened.
+        // Take the count from the evaluations, since the test data is not opened for a run that is not live.
         let asked =
             evaluations.as_object().into_iter().flatten().filter_map(|(_, f)| f.get("n")?.as_u64()).max().unwrap_or(0);
         let (steps, digest, verdict) = self.judged(evaluations.clone()).await?;
@@ -256,7 +256,7 @@ impl Source {
     }
 }
 
-/// The verdict over columns and evaluations (`Figures` by version).
+/// Assesses the run's health from the columns and the evaluations (`EvalMetrics` by version).
 fn judge(columns: &Columns, evaluations: &Value, config: &RunConfig) -> Verdict {
     let mut probes: Vec<Probe> = Vec::new();
     for (version, figures) in evaluations.as_object().into_iter().flatten() {

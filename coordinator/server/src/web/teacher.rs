@@ -1,10 +1,10 @@
-//! What the teacher said of a question, and the evidence behind its pseudo-label.
+//! The teacher's answer to a question, and the evidence behind its pseudo-label.
 
 use super::source::Source;
 use quorum_labels::lesson::Lesson;
 use serde_json::{Value, json};
 
-/// The teacher's lesson for a group of `step`: what pays in place of the group's own vote.
+/// The teacher's answer for a group of `step` as JSON. It determines the rewards instead of the group's own vote.
 pub(super) fn taught_by(source: &Source, step: u64, row: u64, lesson: &Lesson) -> Value {
     let (material, label) = (&source.material, lesson.pseudo_label());
     let neighbour = |&(row, similarity): &(u64, f32)| {

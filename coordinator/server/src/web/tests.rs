@@ -1,4 +1,4 @@
-//! The page's API over real TCP, of a run at rest.
+//! The dashboard's API over real TCP, for a run that is not live.
 
 use super::source::LISTENERS;
 use super::{Source, local_names, router};
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A page over a ledger with one step of one group, whose data is gone; its address.
+/// Serves a dashboard for a ledger with one step of one group, whose data set is missing. Returns its address.
 async fn page(dir: &Path) -> String {
     let path = dir.join("ledger.db");
     let (ledger, _) = Ledger::open(&path).unwrap();
@@ -56,7 +56,7 @@ async fn send(address: &str, method: &str, path: &str, host: &str) -> TcpStream 
     stream
 }
 
-/// Status and body.
+/// Sends a request and returns the status and body.
 async fn ask(address: &str, method: &str, path: &str, host: &str) -> (u16, String) {
     let mut text = String::new();
     send(address, method, path, host).await.read_to_string(&mut text).await.unwrap();
@@ -101,13 +101,13 @@ async fn what_cannot_be_answered_is_said_in_json_with_its_status() {
     assert!(status == 200 && body.contains("\"count\":1"), "{body}");
     let (status, body) = ask(&address, "GET", "/api/v1/steps.csv", "localhost").await;
     assert_eq!((status, body.lines().count()), (200, 2), "{body}");
-    // A text is looked for in the whole run: question, answers, id, row.
+    // A text search covers the whole run: question, answers, id and row.
     for (text, matching) in [("8", 1), ("row%203", 1), ("9", 0)] {
         let (_, body) = ask(&address, "GET", &format!("/api/v1/groups?text={text}"), "localhost").await;
         let found: Value = serde_json::from_str(&body).unwrap();
         assert_eq!((&found["matching"], &found["whole"]), (&matching.into(), &true.into()), "{text}: {body}");
     }
-    // Without its data a group still has its vote, and says what is missing.
+    // Without its data set a group still has its vote, and a note on what is missing.
     let (status, body) = ask(&address, "GET", "/api/v1/groups/1/0", "localhost").await;
     let group: Value = serde_json::from_str(&body).unwrap();
     assert_eq!((status, group["majority"].as_str(), &group["question"]), (200, Some("7"), &Value::Null));
@@ -144,7 +144,7 @@ async fn a_quiet_run_sends_nothing_and_one_listener_too_many_is_told_so() {
     let listening = seats[0].read_to_end(&mut heard);
     assert!(tokio::time::timeout(Duration::from_millis(2500), listening).await.is_err(), "the stream stays open");
     assert_eq!(String::from_utf8_lossy(&heard).matches("event: run").count(), 1);
-    // A seat that is left is free again.
+    // Disconnecting frees capacity for a new client.
     drop(seats);
     for _ in 0..100 {
         let mut stream = send(&address, "GET", "/api/v1/events", "localhost").await;

@@ -1,16 +1,16 @@
-//! Which groups asked the same question, in order.
+//! Indexes a run's groups by question, in order.
 
 use std::collections::{HashMap, VecDeque};
 
-/// Groups remembered: of longer runs the newest.
+/// Maximum groups indexed; longer runs keep the newest.
 const KEPT: usize = 200_000;
 
-/// (step, slot) of the groups of each question.
+/// (step, prompt index) of the groups of each question.
 #[derive(Debug, Default)]
 pub struct Visits {
     by_prompt: HashMap<u64, VecDeque<(u64, u32)>>,
     order: VecDeque<u64>,
-    /// The newest step seen may still get groups: it is read again.
+    /// Groups of the newest step seen. That step may still get more, so it is read again.
     open: Vec<(u64, u32)>,
     next: u64,
 }
@@ -21,7 +21,7 @@ impl Visits {
         self.next
     }
 
-    /// Adds a group; one that is there already changes nothing.
+    /// Adds a group; duplicates are ignored.
     pub fn push(&mut self, step: u64, slot: u32, prompt: u64) {
         if step > self.next {
             self.open.clear();
@@ -49,7 +49,7 @@ impl Visits {
         self.by_prompt.get(&prompt).map(|v| v.iter().copied().collect()).unwrap_or_default()
     }
 
-    /// The group before `step` that asked this question.
+    /// The question's last group before `step`.
     pub fn before(&self, prompt: u64, step: u64) -> Option<(u64, u32)> {
         self.by_prompt.get(&prompt)?.iter().rev().find(|(s, _)| *s < step).copied()
     }

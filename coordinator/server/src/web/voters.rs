@@ -1,4 +1,4 @@
-//! How the voters were weighed, and the rows on which they differ.
+//! The voters' weights, and the rows on which they disagree.
 
 use super::source::{ApiError, Source};
 use quorum_core::fusion::differ;
@@ -9,17 +9,17 @@ use quorum_store::ledger::FUSION;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// Rows of one answer.
+/// Rows per response.
 const PAGE: usize = 12;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Page {
-    /// Differing rows to pass over.
+    /// Number of disagreeing rows to skip.
     offset: usize,
 }
 
-/// Null in a run without voters, and until they are weighed.
+/// Returns null in a run without voters, and until their weights are computed.
 pub(super) fn weighed(source: &Source, page: &Page) -> Result<Value, ApiError> {
     let stored = source.ledger.meta(FUSION)?.and_then(|json| serde_json::from_str::<Fusion>(&json).ok());
     let Some(fusion) = stored else { return Ok(Value::Null) };

@@ -1,5 +1,5 @@
-//! Broadcast rounds: who takes a version together with the learner over a fabric of its GPUs. Workers that wait for a round are its members; those
-//! that do not, and those of other fabrics, take the stream of chunks. A round that fails costs its deadline.
+//! Broadcast rounds, in which workers receive a version from the learner over a GPU fabric. A round's members are the workers waiting for it;
+//! the others, and those on other fabrics, use the chunk stream. A failed round costs the time until its deadline.
 
 use quorum_proto::v1;
 use quorum_scheduler::Seconds;
@@ -8,25 +8,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// How long a fabric is left alone after a round that failed although everybody came.
+/// Cooldown of a fabric after a round that failed although every member reported.
 const REST: Seconds = 60.0;
-/// Bytes a second that a fabric is expected to carry at least, digests included.
+/// Minimum expected throughput of a fabric in bytes per second, including hashing.
 const SLOWEST: f64 = 100e6;
-/// What a member may take to tell how its round ended, beyond the deadline.
+/// Extra time after the deadline for a member to report its outcome.
 const GRACE: Seconds = 5.0;
 
 /// A worker that waits for a round.
 #[derive(Debug)]
 struct Waiting {
     fabric: String,
-    /// Newest version it holds.
+    /// The newest version that the worker holds.
     holds: Option<u64>,
-    /// Tells this wait from a later one of the same worker.
+    /// Distinguishes this wait from a later one of the same worker.
     ticket: u64,
     answer: oneshot::Sender<v1::BroadcastReply>,
 }
 
-/// A round under way, and how it ended for each member so far: `None` = it has not said.
+/// A round in progress, with each member's outcome: `None` until it reports, then empty on success or the failure.
 #[derive(Debug)]
 struct Round {
     version: u64,
@@ -36,7 +36,7 @@ struct Round {
 }
 
 impl Round {
-    /// Whether `version` came before all members had told of this one and failed for none: nobody is late yet.
+    /// Whether `version` supersedes this round with no failure reported so far. Its unreported members then do not count as late.
     fn is_overtaken(&self, version: u64) -> bool {
         self.version < version && self.members.values().flatten().all(String::is_empty)
     }
@@ -64,7 +64,7 @@ impl Default for Broadcasts {
     }
 }
 
-/// What the learner sends.
+/// The learner's announcement of a round.
 #[derive(Debug, Clone)]
 pub struct Announced {
     pub learner: String,
@@ -74,7 +74,7 @@ pub struct Announced {
     pub bytes: u64,
     /// Unique id of the communicator.
     pub id: bytes::Bytes,
-    /// Seconds for forming the group; the bytes have their time beside it.
+    /// Timeout for forming the group; time for the transfer is added to it.
     pub seconds: f64,
 }
 
@@ -82,9 +82,9 @@ pub struct Announced {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Verdict {
     pub version: u64,
-    /// Members that said nothing by the end.
+    /// Members that had not reported by the end.
     pub late: Vec<String>,
-    /// (member, why) of those it failed for.
+    /// (member, reason) for each member that reported a failure.
     pub failed: Vec<(String, String)>,
 }
 
@@ -97,12 +97,12 @@ impl Broadcasts {
         self.began.elapsed().as_secs_f64()
     }
 
-    /// Workers that wait for a round over `fabric`.
+    /// Number of workers waiting for a round over `fabric`.
     pub fn waiting(&self, fabric: &str) -> usize {
         self.inside().waiting.values().filter(|w| w.fabric == fabric).count()
     }
 
-    /// Waits at most `patience` for a round over `fabric` of a version newer than `holds`.
+    /// Waits at most `timeout` for a round over `fabric` of a version newer than `holds`.
     pub async fn wait(
         &self,
         id: &str,
@@ -123,7 +123,7 @@ impl Broadcasts {
         round
     }
 
-    /// Begins a round with all who wait for it, and sees to its end; what the learner is told. Nobody waits, or the fabric rests: no members.
+    /// Starts a round with the waiting workers and schedules its deadline. The reply has no members if none wait or the fabric is in cooldown.
     pub fn begin(&self, what: Announced) -> v1::BroadcastReply {
         let now = self.now();
         let seconds = what.seconds + what.bytes as f64 / SLOWEST;
@@ -160,7 +160,7 @@ impl Broadcasts {
                 seconds,
             };
             for id in reply.members.iter().skip(1) {
-                // Who has gone meanwhile is missed at the deadline, and named.
+                // A worker that has left meanwhile is reported as late at the deadline.
                 let _ = inside.waiting.remove(id).map(|w| w.answer.send(reply.clone()));
             }
             reply
@@ -173,7 +173,7 @@ impl Broadcasts {
         reply
     }
 
-    /// `id` says how the round of `version` ended for it; the verdict when all have.
+    /// Records `id`'s outcome of the round for `version`. Returns the round's outcome once all members have reported.
     pub fn tell(&self, id: &str, fabric: &str, version: u64, failure: String) -> Option<Verdict> {
         let now = self.now();
         let mut inside = self.inside();
@@ -186,7 +186,7 @@ impl Broadcasts {
         Some(inside.conclude(fabric, round, now))
     }
 
-    /// The time of a round is over: members that have said nothing are late.
+    /// Ends a round at its deadline; members that have not reported are late.
     fn end(&self, fabric: &str, ticket: u64) -> Option<Verdict> {
         let now = self.now();
         let mut inside = self.inside();
@@ -197,7 +197,7 @@ impl Broadcasts {
 }
 
 impl Inside {
-    /// Members by rank, the learner first: workers of the fabric that wait and are still there, and do not hold the version.
+    /// Members by rank: the learner, then the workers that are still waiting on this fabric and do not hold the version.
     fn plan(&self, what: &Announced) -> Vec<String> {
         if self.rests_until.contains_key(&what.fabric) {
             return Vec::new();
@@ -209,8 +209,8 @@ impl Inside {
         std::iter::once(&what.learner).chain(workers.map(|(id, _)| id)).cloned().collect()
     }
 
-    /// Says how a round went. Members that are lost do not come back to the next one by themselves; what failed with all members there would fail
-    /// again, so the fabric rests.
+    /// Logs and returns a round's outcome. Lost members drop out of the next round anyway, but a failure with all members present would
+    /// recur, so it puts the fabric into cooldown.
     fn conclude(&mut self, fabric: &str, round: Round, now: Seconds) -> Verdict {
         let mut verdict = Verdict { version: round.version, late: Vec::new(), failed: Vec::new() };
         let members = round.members.len();
@@ -243,7 +243,7 @@ impl Inside {
     }
 }
 
-/// A worker's wait; gives its place up when it ends in any way.
+/// Removes a worker from the waiting list when its wait ends, for whatever reason.
 struct Ticket {
     inside: Arc<Mutex<Inside>>,
     id: String,
@@ -268,7 +268,7 @@ mod tests {
         Announced { learner, fabric, version, digest, bytes: 200_000_000, id: vec![7; 128].into(), seconds: 10.0 }
     }
 
-    /// Workers wait; the receivers keep their places.
+    /// Registers waiting workers, which stay eligible while the returned receivers live.
     fn waiting(all: &Broadcasts, workers: &[(&str, &str, Option<u64>)]) -> Vec<oneshot::Receiver<v1::BroadcastReply>> {
         let place = |&(id, fabric, holds): &(&str, &str, Option<u64>)| {
             let (answer, answered) = oneshot::channel();
@@ -293,7 +293,7 @@ mod tests {
         assert_eq!(answers.remove(0), Some(told.clone()));
         assert_eq!(answers, [Some(told), None, None]);
         assert!(all.begin(announced(5, "nvlink")).members.is_empty(), "nobody waits there");
-        // Members are no longer waiting: the next version finds those who are.
+        // The round's members no longer wait, so the next version goes to the remaining workers.
         assert_eq!(all.begin(announced(5, "ib")).members, ["learner", "d"]);
     }
 

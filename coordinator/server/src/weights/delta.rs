@@ -1,26 +1,26 @@
-//! The difference between a version and the one before it, made once, when the first worker that can use it asks.
+//! The delta between a version and its predecessor, computed once, when the first worker that can use it requests it.
 
 use super::published::{Body, Published};
 use quorum_cluster::weights::delta;
 use quorum_core::config::Precision;
 use quorum_core::digest;
 
-/// Versions of more bytes go whole: two versions and the difference are in memory while it is made.
+/// Larger versions are sent whole, because computing a delta holds both versions and the delta in memory.
 const LARGEST: usize = 256 << 20;
-/// A difference beyond this share of the whole is not worth the processors' time.
+/// A delta larger than this fraction of the full size is not worth the CPU time.
 const WORTH: f64 = 0.9;
 
-/// A difference ready to be sent.
+/// A delta ready to be sent.
 #[derive(Debug, Clone)]
 pub struct Delta {
     pub base_version: u64,
     pub base_digest: String,
-    /// Its own bytes and digest, under the version it leads to.
+    /// The delta's own bytes and digest, under the target version's number.
     pub published: Published,
 }
 
 impl Delta {
-    /// What turns `base` into `new`; `None` if it does not pay or is too large to make. Takes processor time: about a second for each
+    /// Computes the delta from `base` to `new`; `None` if it saves too little or the weights are too large. Takes about one CPU second per
     /// 300 MB.
     pub fn make(base: &Published, new: &Published, precision: Precision) -> Option<Self> {
         let total = new.body.size();

@@ -1,5 +1,5 @@
-//! Versions that outlive the coordinator. Where sampling runs ahead of training, the open steps are sampled from older versions, which no learner would publish
-//! again: they lie in the run directory until nobody needs them.
+//! Versions that survive a coordinator restart. When sampling runs ahead of training, open steps are sampled from older versions that no
+//! learner would publish again, so these are stored in the run directory until they are no longer needed.
 
 use super::published::{Body, Published};
 use quorum_cluster::weights::{Shards, WEIGHTS};
@@ -20,13 +20,13 @@ fn arriving(dir: &Path, version: u64) -> PathBuf {
     dir.join(WEIGHTS).join(format!("arriving-{version:06}"))
 }
 
-/// The file that an upload is put into.
+/// Creates the file that receives an upload.
 pub(super) fn begin(dir: &Path, version: u64) -> io::Result<File> {
     fs::create_dir_all(dir.join(WEIGHTS))?;
     File::options().read(true).write(true).create(true).truncate(true).open(arriving(dir, version))
 }
 
-/// A version that arrived is one of the run's: whoever starts next finds it. Its bytes are durable already.
+/// Gives an uploaded version its final name, so that the next coordinator finds it. Its bytes are already durable.
 ///
 /// # Errors
 /// The file cannot be renamed.
@@ -35,7 +35,7 @@ pub fn keep(dir: &Path, version: u64) -> io::Result<()> {
     File::open(dir.join(WEIGHTS))?.sync_all()
 }
 
-/// A version that an earlier coordinator kept, if it is whole.
+/// Loads a version stored by an earlier coordinator, if its size and digest match.
 pub fn load(dir: &Path, version: u64, digest: &str, bytes: u64) -> Option<Published> {
     let in_one_file = || {
         let file =
@@ -50,7 +50,7 @@ pub fn load(dir: &Path, version: u64, digest: &str, bytes: u64) -> Option<Publis
     (hash.finish_hex() == digest).then(|| Published { version, digest: digest.to_owned(), body })
 }
 
-/// Removes versions before `version` but those of `spared`, and what never arrived.
+/// Removes the versions before `version`, except those in `spared`, and unfinished uploads before it.
 pub fn forget_before(dir: &Path, version: u64, spared: Range<u64>) {
     let spared = named(dir, spared.start)..named(dir, spared.end);
     let (first, arriving) = (named(dir, version), format!("arriving-{version:06}"));

@@ -1,5 +1,5 @@
-//! Published policy versions: the newest two, or as many as are sampled from, whole and verified, served as chunks. A version enters only after its SHA-256 is right (INV-8).
-//! A large one lies in a nameless file of the run directory instead of memory.
+//! Published policy versions, served in chunks: the newest two, or as many as are sampled from. A version is added only once its SHA-256 is verified (INV-8).
+//! A large one is held in an unlinked file in the run directory instead of in memory.
 
 pub mod broadcast;
 pub mod delta;
@@ -25,22 +25,22 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::OnceCell;
 
-/// A version with the difference from the one before it, once somebody asked for that.
+/// A version, and the lazily computed delta from its predecessor.
 #[derive(Debug)]
 struct Held {
     published: Published,
     delta: Arc<OnceCell<Option<Delta>>>,
 }
 
-/// The newest versions, and who gets them from whom; cheap to clone.
+/// The newest versions and their distribution to workers; cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct WeightStore {
     versions: Arc<Mutex<BTreeMap<u64, Held>>>,
-    /// The newest weights of a teacher that has its own.
+    /// The teacher's newest weights, if it has separate ones.
     teacher: Arc<Mutex<Option<Published>>>,
     pub fanout: Fanout,
     pub broadcasts: Broadcasts,
-    /// What there is no room for.
+    /// What could not be stored because the disk is full.
     full: Arc<Mutex<Option<String>>>,
     /// Versions kept beyond the usual two.
     more: usize,
@@ -52,7 +52,7 @@ impl WeightStore {
         Self { more: versions(max_lag) - VERSIONS, ..Self::default() }
     }
 
-    /// Keeps a version and drops the oldest.
+    /// Adds a version, and drops the oldest ones beyond the capacity.
     pub fn insert(&self, published: Published) {
         let mut versions = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
         self.fanout.publish(published.version);
@@ -70,7 +70,7 @@ impl WeightStore {
         self.fanout.clear();
     }
 
-    /// Keeps a teacher's weights, unless they are of a replay and newer ones are there.
+    /// Stores a teacher's weights, unless newer ones are held, as in a replay.
     pub fn insert_teacher(&self, published: Published) {
         let mut teacher = self.teacher.lock().unwrap_or_else(PoisonError::into_inner);
         if teacher.as_ref().is_none_or(|held| held.version <= published.version) {
@@ -83,12 +83,12 @@ impl WeightStore {
         self.teacher.lock().unwrap_or_else(PoisonError::into_inner).clone().filter(|held| held.version == version)
     }
 
-    /// Notes what found no room, until a version comes in.
+    /// Records that `what` did not fit on the disk. Cleared when a version is inserted.
     pub fn lacks_room(&self, what: String) {
         *self.full.lock().unwrap_or_else(PoisonError::into_inner) = Some(what);
     }
 
-    /// What there is no room for.
+    /// What could not be stored because the disk is full.
     pub fn full(&self) -> Option<String> {
         self.full.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -98,7 +98,7 @@ impl WeightStore {
         versions.get(&version).map(|held| held.published.clone())
     }
 
-    /// What leads to `version` from the one before it, made on a thread of its own at the first call; `None` if it is not to be had or does not pay.
+    /// The delta from the previous version, computed on a blocking thread at the first call; `None` if it is unavailable or saves too little.
     pub async fn delta(&self, version: u64, precision: Precision) -> Option<Delta> {
         let base = self.get(version.checked_sub(1)?)?;
         let (new, cell) = {
@@ -121,13 +121,13 @@ impl WeightStore {
     }
 }
 
-/// Why an upload is not taken.
+/// Why an upload is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Untaken {
-    /// It is not what it should be.
+    /// The upload is invalid, or cannot be written.
     #[error("{0}")]
     Wrong(String),
-    /// There is no room for it: it may come again.
+    /// The disk is full; the upload may be retried.
     #[error("{0}")]
     Full(String),
 }
@@ -145,7 +145,7 @@ impl From<String> for Untaken {
     }
 }
 
-/// Puts an uploaded version together, checking every chunk.
+/// Assembles an uploaded version, verifying every chunk.
 #[derive(Debug)]
 pub struct Upload {
     version: u64,
@@ -157,12 +157,12 @@ pub struct Upload {
     hash: Sha256Debug,
 }
 
-/// Where an upload is put.
+/// Where an upload is buffered.
 #[derive(Debug)]
 enum Room {
     Memory(Vec<u8>),
     File(File),
-    /// One that has a name, and may get that of a version of the run.
+    /// A named file, which may be renamed to become a stored version.
     Kept(File),
 }
 
@@ -171,7 +171,7 @@ impl Room {
         if total <= LARGE_VERSION && !keep {
             return Ok(Self::Memory(Vec::with_capacity(total)));
         }
-        // Better than after all that would still fit.
+        // Fail early rather than after filling the disk.
         if free(dir).is_some_and(|free| free < total as u64) {
             return Err(ErrorKind::StorageFull.into());
         }
@@ -204,11 +204,11 @@ impl std::fmt::Debug for Sha256Debug {
 }
 
 impl Upload {
-    /// Begins with the head of the first chunk; `expected` is the slab's size in bytes, `dir` the run directory. To `keep` it, [`kept::keep`] must be said once it
-    /// is the run's.
+    /// Starts an upload from the first chunk's header. `expected` is the size of the flat parameters in bytes, `dir` the run directory. With `keep`,
+    /// call [`kept::keep`] once the run has accepted the version.
     ///
     /// # Errors
-    /// The announced size is not the model's, the digest is none, or the run directory cannot be written.
+    /// The announced size is not the model's, the digest is malformed, or the run directory cannot be written.
     pub fn begin(first: &WeightChunk, expected: u64, dir: &Path, keep: bool) -> Result<Self, Untaken> {
         if first.total != expected {
             return Err(format!("version {} has {} bytes, the model has {expected}", first.version, first.total).into());
@@ -233,7 +233,7 @@ impl Upload {
     /// Adds the next chunk.
     ///
     /// # Errors
-    /// The chunk is damaged, out of place, or of another version.
+    /// The chunk is damaged, out of order, or of another version.
     pub fn add(&mut self, chunk: &WeightChunk) -> Result<(), Untaken> {
         let place = self.have;
         if (chunk.version, chunk.total, chunk.weights_digest.as_str())
@@ -270,7 +270,7 @@ impl Upload {
             Room::Memory(bytes) => Body::Memory(bytes.into()),
             Room::File(file) => Body::File(Arc::new(file), self.total),
             Room::Kept(file) => {
-                // The commit that follows relies on it.
+                // The following commit relies on the file being durable.
                 file.sync_all().map_err(|e| Untaken::kept(self.version, &self.dir, &e))?;
                 Body::File(Arc::new(file), self.total)
             }
@@ -299,7 +299,7 @@ mod tests {
         u.finish()
     }
 
-    /// Why it is not taken.
+    /// The error message of a rejected upload.
     fn refused(chunks: &[WeightChunk], expected: u64) -> String {
         upload(chunks, expected).unwrap_err().to_string()
     }
@@ -322,7 +322,7 @@ mod tests {
         data[9] ^= 1;
         flipped[1].data = data.into();
         assert!(refused(&flipped, bytes.len() as u64).contains("damaged"));
-        // A chunk digest that fits damaged data does not help.
+        // A chunk digest that matches the damaged data does not get past the SHA-256 check.
         flipped[1].chunk_digest = Bytes::copy_from_slice(blake3::hash(&flipped[1].data).as_bytes());
         assert!(refused(&flipped, bytes.len() as u64).contains("was announced"));
         let mut swapped = good.clone();

@@ -8,21 +8,21 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Bytes of a chunk that is sent.
+/// Chunk size for sending, in bytes.
 pub(super) const CHUNK: usize = 1 << 20;
 
 /// Where the bytes of a version are.
 #[derive(Debug, Clone)]
 pub enum Body {
     Memory(Bytes),
-    /// A file that no directory names any more, and its length: the disk space goes with the last handle, whatever ends the process.
+    /// An unlinked file and its length. Its disk space is freed with the last handle, however the process ends.
     File(Arc<File>, usize),
     /// Files that the learner wrote into the run directory.
     Shards(Arc<Shards>),
 }
 
 impl Body {
-    /// Bytes.
+    /// Size in bytes.
     pub fn size(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.len(),
@@ -31,7 +31,7 @@ impl Body {
         }
     }
 
-    /// A part of the bytes; none if the file cannot be read.
+    /// The bytes `from..until`; `None` if the file cannot be read.
     pub fn part(&self, from: usize, until: usize) -> Option<Bytes> {
         let read = match self {
             Self::Memory(bytes) => Ok(bytes.slice(from..until)),
@@ -44,7 +44,7 @@ impl Body {
         read.map_err(|error| tracing::error!(%error, "a published version cannot be read again")).ok()
     }
 
-    /// Its files, if it was published as such.
+    /// The shard files, if the version was published as files.
     pub fn shards(&self) -> Option<&Shards> {
         if let Self::Shards(shards) = self { Some(shards) } else { None }
     }
@@ -56,15 +56,15 @@ pub struct Published {
     pub version: u64,
     /// SHA-256 of `body`.
     pub digest: String,
-    /// The trainable slab, little-endian.
+    /// The flat trainable parameters, little-endian.
     pub body: Body,
 }
 
 impl Published {
-    /// The version that a learner wrote as files. It hashed them as it wrote, so they are not read here.
+    /// Opens a version that a learner wrote as files. The learner hashed them while writing, so they are not read here.
     ///
     /// # Errors
-    /// They are not there, or do not hold `bytes`.
+    /// The digest is malformed, the files are missing, or their total size is not `bytes`.
     pub fn in_files(run_dir: &Path, version: u64, digest: &str, bytes: u64) -> Result<Self, String> {
         if !quorum_core::digest::is_sha256(digest) {
             return Err(format!("version {version} was announced with a digest that is no SHA-256 in hex"));

@@ -1,4 +1,4 @@
-//! Which worker gets weights from which: what the trees (`tree`) must know of the workers, who failed lately, and how each version spread.
+//! Chooses each worker's source of weights. Tracks the workers for the relay trees (`tree`), recent failures, and how each version spread.
 
 mod tree;
 
@@ -13,12 +13,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::Instant;
 
-/// A relay that was late or broke off is left alone for this long. One that sent wrong bytes is not used again until it joins anew.
+/// Cooldown of a relay that timed out or disconnected. One that sent wrong bytes is not used again until it rejoins.
 const REST: Seconds = 60.0;
-/// Versions whose spreading is remembered.
+/// Number of versions whose relay trees are retained.
 const KEPT: usize = 2;
 
-/// What is spread.
+/// The weights being distributed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Item {
     Frozen,
@@ -26,7 +26,7 @@ pub enum Item {
 }
 
 impl Item {
-    /// Of a message's fields.
+    /// Builds an item from a request's fields.
     pub fn of(frozen: bool, version: u64) -> Self {
         if frozen { Self::Frozen } else { Self::Version(version) }
     }
@@ -42,13 +42,13 @@ pub struct Whence {
     pub transport: &'static str,
     pub bytes: u64,
     pub seconds: f64,
-    /// Steps from the coordinator.
+    /// Distance from the coordinator in the relay tree.
     pub hops: usize,
 }
 
 #[derive(Debug, Clone)]
 struct Peer {
-    /// URL; empty = it hands nothing on.
+    /// The relay's URL; empty if the worker does not relay.
     relay: String,
     address: Option<IpAddr>,
     rests_until: Seconds,
@@ -59,7 +59,7 @@ struct Peer {
 struct Spread {
     tree: Tree,
     published: Seconds,
-    /// When the last worker reported it, and by what transport.
+    /// When the most recent worker reported holding the item, and its transport.
     last: Option<(Seconds, &'static str)>,
 }
 
@@ -127,21 +127,21 @@ impl Fanout {
         self.began.elapsed().as_secs_f64()
     }
 
-    /// A worker joins (again): it holds nothing.
+    /// Registers a worker that joins or rejoins, holding no weights.
     pub fn join(&self, id: &str, relay: String, address: Option<IpAddr>) {
         let mut inside = self.inside();
         inside.items.values_mut().for_each(|s| s.tree.remove(id));
         inside.peers.insert(id.to_owned(), Peer { relay, address, rests_until: 0.0, newest: None });
     }
 
-    /// A worker is gone.
+    /// Removes a worker.
     pub fn lose(&self, id: &str) {
         let mut inside = self.inside();
         inside.items.values_mut().for_each(|s| s.tree.remove(id));
         inside.peers.remove(id);
     }
 
-    /// A version can be had from now on; how the version before it spread is booked.
+    /// Makes a version available, and records how long the previous one took to spread.
     pub fn publish(&self, version: u64) {
         let now = self.now();
         let mut inside = self.inside();
@@ -157,12 +157,12 @@ impl Fanout {
         }
     }
 
-    /// Forgets who holds which version.
+    /// Forgets which workers hold which versions.
     pub(super) fn clear(&self) {
         self.inside().items.retain(|item, _| *item == Item::Frozen);
     }
 
-    /// Relays that failed a worker.
+    /// Records the relays that failed for worker `by`.
     pub fn failed(&self, by: &str, failures: &[v1::RelayFailure]) {
         let now = self.now();
         let mut inside = self.inside();
@@ -183,7 +183,7 @@ impl Fanout {
         }
     }
 
-    /// Where `id` gets `item` in this form: a relay as (id, URL), or the coordinator. Remembers it, and whether it can hand it on.
+    /// Assigns `id` a source for `item` in this form: a relay as (id, URL), or `None` for the coordinator. A `passive` worker will not relay it.
     pub fn locate(&self, id: &str, item: Item, form: Form, fanout: usize, passive: bool) -> Option<(String, String)> {
         let now = self.now();
         let Inside { peers, items, .. } = &mut *self.inside();
@@ -193,14 +193,14 @@ impl Fanout {
         Some((source, relay))
     }
 
-    /// `id` holds `item`, verified.
+    /// Records that `id` holds a verified copy of `item`.
     pub fn holds(&self, id: &str, item: Item, report: &v1::ReportWeightsRequest) {
         let now = self.now();
         let mut inside = self.inside();
         if !inside.peers.contains_key(id) {
             return;
         }
-        // Versions that nobody can ask for any more need no tree.
+        // Versions that can no longer be requested need no tree.
         let Some(spread) = inside.items.get_mut(&item) else { return };
         let source = Some(report.source.as_str()).filter(|s| !s.is_empty());
         let form = if report.delta { Form::Delta(report.version.saturating_sub(1)) } else { Form::Whole };
@@ -219,7 +219,7 @@ impl Fanout {
         }
     }
 
-    /// Whether `id` may ask.
+    /// Whether `id` is registered, and so may request weights.
     pub fn knows(&self, id: &str) -> bool {
         self.inside().peers.contains_key(id)
     }

@@ -1,4 +1,4 @@
-//! Who takes a version from whom: a tree grown as workers ask, with the coordinator at its root. Pure; the same questions in the same order
+//! The relay tree of one version, rooted at the coordinator and grown as workers request it. Pure: the same requests in the same order
 //! give the same tree.
 
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     Whole,
-    /// The difference from this version.
+    /// The delta from this base version.
     Delta(u64),
 }
 
@@ -24,14 +24,14 @@ struct Node {
     /// `None` = the coordinator.
     parent: Option<String>,
     form: Form,
-    /// Holds the version, verified.
+    /// Whether the worker holds a verified copy.
     holds: bool,
     order: u64,
-    /// It hands nothing on.
+    /// Whether the worker never relays this version.
     passive: bool,
 }
 
-/// Who has and who takes one version.
+/// The workers that hold or are fetching one version.
 #[derive(Debug, Clone, Default)]
 pub struct Tree {
     nodes: BTreeMap<String, Node>,
@@ -40,15 +40,15 @@ pub struct Tree {
 
 /// What the tree must know of the workers.
 pub trait Neighbours {
-    /// Whether `id` hands on what it has, now.
+    /// Whether `id` can currently act as a relay.
     fn relays(&self, id: &str) -> bool;
-    /// From `a` to `b`, `None` being the coordinator.
+    /// The distance from `a` to `b`, where `None` is the coordinator.
     fn distance(&self, a: &str, b: Option<&str>) -> Distance;
 }
 
 impl Tree {
-    /// Gives `id` a source and remembers it: a relay, or `None` for the coordinator. The coordinator serves at most `fanout` workers
-    /// and a relay `fanout` at a time, unless no relay has room; 0 = all from the coordinator. Nearest first, then who holds the version already,
+    /// Assigns `id` a source: a relay, or `None` for the coordinator. A relay serves `fanout` workers at a time, and the coordinator `fanout`
+    /// in all, or more if no relay has capacity. With `fanout` 0 it serves everyone. Prefers the nearest source, then one that holds the version,
     /// then the shallowest.
     pub fn attach(
         &mut self,
@@ -67,7 +67,7 @@ impl Tree {
         parent
     }
 
-    /// `id` holds the version: it no longer takes its source's time.
+    /// Records that `id` holds the version, which frees capacity at its source.
     pub fn holds(&mut self, id: &str, source: Option<&str>, form: Form) {
         let order = self.next;
         self.next += 1;
@@ -78,17 +78,17 @@ impl Tree {
         node.parent = source.map(str::to_owned);
     }
 
-    /// `id` is gone; whoever took from it will ask again.
+    /// Removes `id`. Workers that were fetching from it will request a new source.
     pub fn remove(&mut self, id: &str) {
         self.nodes.remove(id);
     }
 
-    /// Workers that hold the version.
+    /// Number of workers that hold the version.
     pub fn holders(&self) -> usize {
         self.nodes.values().filter(|n| n.holds).count()
     }
 
-    /// Steps from the coordinator to `id`; a source that is gone counts as the coordinator.
+    /// Hops from the coordinator to `id`; a source that is gone counts as the coordinator.
     pub fn depth(&self, id: &str) -> usize {
         let mut depth = 0;
         let mut at = self.nodes.get(id);
@@ -123,7 +123,7 @@ impl Tree {
         best.and_then(|(_, name)| name.cloned())
     }
 
-    /// How many are taking from each relay now.
+    /// How many workers are currently fetching from each relay.
     fn taking(&self) -> BTreeMap<&str, usize> {
         let mut taking = BTreeMap::new();
         for node in self.nodes.values().filter(|n| !n.holds) {
@@ -134,7 +134,7 @@ impl Tree {
         taking
     }
 
-    /// Whether what `id` sends reaches `below`.
+    /// Whether `below` is a descendant of `id`.
     fn descends(&self, below: &str, id: &str) -> bool {
         let mut at = self.nodes.get(below);
         while let Some(parent) = at.and_then(|n| n.parent.as_deref()) {
@@ -153,7 +153,7 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
-    /// Worker `wN` stands on host `N % hosts`; those in `quiet` hand nothing on.
+    /// Worker `wN` is on host `N % hosts`; those in `quiet` do not relay.
     struct World {
         hosts: usize,
         quiet: BTreeSet<usize>,
@@ -188,7 +188,7 @@ mod tests {
         tree
     }
 
-    /// Every worker reaches the coordinator, and nobody serves more than `fanout` at once.
+    /// Asserts that every worker has a path to the coordinator, and that no relay serves more than `fanout` at once.
     fn sound(tree: &Tree, fanout: usize) {
         for id in tree.nodes.keys() {
             let (mut at, mut steps) = (id.clone(), 0);
