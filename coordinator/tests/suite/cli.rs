@@ -53,7 +53,7 @@ fn a_device_that_the_children_do_not_have_is_refused_before_anything_begins() {
     let dir = tmp.path().join("run");
     let program = tmp.path().join("coordinator");
     std::fs::copy(env!("CARGO_BIN_EXE_coordinator"), &program).unwrap();
-    // Executables that know one device.
+    // Stub executables that reject the device cuda:9.
     for name in ["rollout-worker", "learner"] {
         let script = "#!/bin/sh\ncase \"$*\" in *--check-device*cuda:9*) echo \"error: built without CUDA; build with: X\" >&2; exit 1;; esac\n";
         std::fs::write(tmp.path().join(name), script).unwrap();
@@ -78,7 +78,7 @@ fn a_device_that_the_children_do_not_have_is_refused_before_anything_begins() {
 
 #[test]
 fn grade_adds_the_verdict_to_each_line() {
-    // As the method's defaults have it; the bundled recipe has another notation.
+    // Uses the default configuration; the bundled recipe has a different notation.
     let tmp = tempfile::tempdir().unwrap();
     let pairs = tmp.path().join("pairs.jsonl");
     std::fs::write(&pairs, "{\"a\":\"60°\",\"b\":\"60\"}\n{\"a\":\"12\",\"b\":\"13\"}\n").unwrap();
@@ -138,7 +138,7 @@ fn a_plan_tells_every_mistake_at_once() {
     let mut args = vec!["plan"];
     sets.iter().for_each(|s| args.extend(["--set", s]));
     let out = at_home(&args);
-    // Long ones go on below their text.
+    // Long messages wrap onto indented lines; join them.
     let text = String::from_utf8(out.stdout).unwrap().replace("\n         ", " ");
     assert_eq!(out.status.code(), Some(1), "{text}");
     let words = [
@@ -159,7 +159,7 @@ fn a_plan_tells_every_mistake_at_once() {
             "{word}: {text}"
         );
     }
-    // Last, where a long plan does not push them out of sight, and once more in one line.
+    // Errors come last, so that a long plan does not scroll them away, and are repeated in one line on stderr.
     let tail: Vec<&str> = text.lines().rev().take(10).collect();
     assert!(tail[..9].iter().all(|l| l.starts_with("  error: ")) && tail[9].starts_with("9 mistakes"), "{text}");
     let said = String::from_utf8(out.stderr).unwrap();
@@ -195,7 +195,7 @@ fn a_plan_needs_no_weights_and_starts_nothing() {
     let sum = total("coordinator") + 2 * total("worker") + total("learner");
     assert_eq!(plan["memory"]["total"].as_u64(), Some(sum));
     assert!(!run.exists());
-    // Shapes alone are planned, too: what is missing is said.
+    // A plan also works from the shapes alone, and reports what is missing.
     std::fs::remove_file(model.join("tokenizer.json")).unwrap();
     let out = at_home(&[&["plan"][..], &sets[..]].concat());
     let text = String::from_utf8(out.stdout).unwrap();
@@ -264,7 +264,7 @@ fn a_column_of_labels_is_asked_of_the_held_out_questions_alone() {
     assert!(code == Some(1) && text.contains("data.answer_column"), "{text}");
     let (code, text) = plan(&["--set", "data.answer_column=sum"]);
     assert_eq!(code, Some(0), "{text}");
-    // A run tells what is wrong with either at once, too.
+    // A run also reports the errors of both data sets at once.
     let dir = format!("run.dir={}", tmp.path().join("run").display());
     let own = [
         "--model",

@@ -1,4 +1,4 @@
-//! Whole runs over real tonic with fake arithmetic: the end state is the same whatever happens on the way.
+//! Whole runs over real tonic with fake arithmetic: the end state is the same whatever faults occur.
 
 #[allow(dead_code)]
 use crate::fake;
@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 use tonic::Code;
 
-/// An undisturbed run with the given pauses, one worker each.
+/// An undisturbed run with one worker per entry of `pauses`, its delay per answer in milliseconds.
 async fn whole_run(dir: &Path, pauses: &[u64]) {
     let c = Coordinator::start(dir, &[]);
     let mut learner = Learner::join(&c.url, "learner", dir).await.unwrap();
@@ -51,7 +51,7 @@ fn any_number_of_workers_in_any_order_ends_the_same() {
     assert!(h.seconds > 0.0);
 }
 
-/// Takes leases and answers each only when it is told that nobody needs the answer any more. Returns their number.
+/// Takes leases and submits each only after it has been cancelled. Returns the number of late submissions.
 async fn always_late(mut w: Worker) -> usize {
     let mut late = 0;
     loop {
@@ -83,7 +83,7 @@ fn prompts_that_two_workers_answer_end_the_same() {
     let dir = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
-        // Nobody would get the late worker's prompts before the test is over but by a second lease.
+        // With these timeouts, the late worker's prompts can only reach another worker through a second lease.
         let c = Coordinator::start(dir.path(), &["cluster.lease_seconds=600", "cluster.heartbeat_seconds=5"]);
         let late = tokio::spawn(always_late(Worker::join(&c.url, "late").await.unwrap()));
         let quick = tokio::spawn(Worker::join(&c.url, "quick").await.unwrap().work(Duration::from_millis(2)));
@@ -106,7 +106,7 @@ fn a_crash_in_the_middle_of_a_step_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path();
     runtime.block_on(async {
-        // Until the batch of step 3 is there, then two learners more; the checkpoint is that of step 2.
+        // Train with two successive learners until the batch of step 3 is complete; the checkpoint is that of step 2.
         let c = Coordinator::start(path, &[]);
         let worker = tokio::spawn(Worker::join(&c.url, "w0").await.unwrap().work(Duration::ZERO));
         let mut learner = Learner::join(&c.url, "learner", path).await.unwrap();
@@ -123,7 +123,7 @@ fn a_crash_in_the_middle_of_a_step_changes_nothing() {
         let _ = worker.await;
         std::fs::create_dir_all(path.join("run/checkpoints/step-000099")).unwrap();
 
-        // Step 3 is complete in the ledger: nobody samples it again.
+        // Step 3 is complete in the ledger, so it is not resampled.
         let c = Coordinator::start(path, &[]);
         assert!(!path.join("run/checkpoints/step-000099").exists(), "what the ledger does not name is removed");
         let stale = Worker::join(&c.url, "w0").await.unwrap();
@@ -160,14 +160,14 @@ fn what_is_imitated_is_the_same_after_crashes_and_stands_in_the_ledger() {
     assert!(whole.open_groups.is_empty());
 }
 
-/// A run that is not disturbed, and one whose coordinator crashes each time so many answers beside those of its steps are durable.
+/// Returns an undisturbed run, and one whose coordinator crashes whenever its teacher and evaluation answers reach a count in `crashes`.
 fn taught(set: &[&str], crashes: &[u64]) -> (tempfile::TempDir, tempfile::TempDir) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let run = |crashes: &[u64]| {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().to_owned();
         runtime.block_on(async {
-            // Each crash comes when so many answers are durable.
+            // Each crash happens once `answers` answers are durable.
             for answers in crashes {
                 let c = Coordinator::start(&path, set);
                 let mut learner = Learner::join(&c.url, "learner", &path).await.unwrap();
@@ -202,7 +202,7 @@ fn a_worker_whose_log_probs_differ_is_named_and_its_groups_are_sampled_again() {
         let mut learner = Learner::join(&c.url, "learner", path).await.unwrap();
         let worker = tokio::spawn(Worker::join(&c.url, "bad-one").await.unwrap().work(Duration::ZERO));
         learner.work(Some(1)).await.unwrap();
-        // Whatever a worker says of itself in a group, the learner hears who it is.
+        // The learner gets the worker's real identity, whatever the worker claims in the group.
         let (_, items) = learner.batch(5.0).await.unwrap();
         assert_eq!(items.len(), 4);
         for group in items.iter().map(|i| i.group.as_ref().unwrap()) {
@@ -220,7 +220,7 @@ fn a_worker_whose_log_probs_differ_is_named_and_its_groups_are_sampled_again() {
 
         let c = Coordinator::start(path, &[]);
         let mut learner = Learner::join(&c.url, "learner", path).await.unwrap();
-        // Groups of committed steps stay what they are.
+        // Groups of committed steps cannot be rejected.
         learner.publish().await.unwrap();
         learner.refuse(&[0]).await.unwrap();
         let worker = tokio::spawn(Worker::join(&c.url, "good").await.unwrap().work(Duration::ZERO));

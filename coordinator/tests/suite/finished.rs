@@ -1,4 +1,4 @@
-//! Runs on disk: what is set aside before they begin, and what can be done with them when they are over.
+//! Runs on disk: rows skipped before they start, and commands on finished runs.
 
 use crate::executable;
 
@@ -65,7 +65,7 @@ fn supervised_records_beyond_the_models_positions_are_set_aside() {
     assert_eq!((lines.len(), lines[0]["row"].as_u64()), (1, Some(1)));
     let reason = lines[0]["reason"].as_str().unwrap();
     assert!(reason.contains("1024 positions"), "{reason}");
-    // Every slot of the run can be filled from what is left.
+    // The run's prompts are drawn from the remaining rows.
     let work = quorum_coordinator::state::Task { purpose: quorum_core::Purpose::Train, step: 0, slot: 0 };
     let record: &Record = p.material.record(work).unwrap();
     assert_ne!(record.row, 1);
@@ -95,7 +95,7 @@ fn finished_run(dir: &Path) -> (PathBuf, Vec<f32>) {
     };
     tokio::runtime::Runtime::new().unwrap().block_on(p.ledger.commit(vec![commit])).unwrap();
     drop(p);
-    // The ledger's thread closes it after the last handle is gone, and removes the files beside it then: whatever a test puts there must come later.
+    // The ledger's thread closes it after the last handle is dropped, and removes its side files. Wait for that before a test creates files there.
     let began = std::time::Instant::now();
     while run.join("ledger.db-wal").exists() {
         assert!(began.elapsed().as_secs() < 60, "the ledger is not closed");
@@ -137,7 +137,7 @@ fn an_export_is_sharded_carded_and_never_overwrites() {
     std::fs::remove_dir_all(&to).unwrap();
     let text = String::from_utf8(export(&[]).stderr).unwrap();
     assert!(text.contains("is damaged") && text.contains("--step") && !to.exists(), "{text}");
-    // Another base would make another model than the one the card tells of.
+    // A changed base would produce a different model from the one that the card describes.
     let side = tmp.path().join("base/model/generation_config.json");
     let text = std::fs::read_to_string(&side).unwrap() + " ";
     std::fs::write(&side, text).unwrap();
@@ -156,7 +156,7 @@ fn the_status_of_a_finished_run_says_what_may_be_done_with_it() {
     };
     assert!(status().contains("coordinator resume"), "one step of many: {}", status());
     std::fs::write(run.join("report.json"), "{}").unwrap();
-    // What a coordinator that was killed leaves behind.
+    // A killed coordinator leaves endpoints.json behind.
     for endpoints in ["", r#"{"http": "127.0.0.1:9"}"#] {
         if !endpoints.is_empty() {
             std::fs::write(run.join("endpoints.json"), endpoints).unwrap();
@@ -174,7 +174,7 @@ fn a_report_needs_neither_the_data_nor_a_writable_directory() {
     for file in ["ledger.db-wal", "ledger.db-shm"] {
         let _ = std::fs::remove_file(run.join(file));
     }
-    // SQLite does not follow it, and cannot make its shared memory: as in a directory that cannot be written, whoever runs this.
+    // SQLite does not follow the link, so it cannot create its shared memory. This simulates a read-only directory, even for root.
     std::os::unix::fs::symlink("/nonexistent/shm", run.join("ledger.db-shm")).unwrap();
     let to = tmp.path().join("report.html");
     let gone = tmp.path().join("gone.parquet");
@@ -187,11 +187,11 @@ fn a_report_needs_neither_the_data_nor_a_writable_directory() {
     let said = String::from_utf8_lossy(&out.stderr).into_owned();
     assert!(out.status.success() && said.contains("gone.parquet") && said.contains("--data"), "{said}");
     assert!(std::fs::read_to_string(&to).unwrap().contains("questions and images are not shown"));
-    // Other data is not shown beside the votes of the run's.
+    // A different data set is not shown next to the run's votes.
     let out = report(&["--data", repository().join("assets/data/test.parquet").to_str().unwrap()]);
     let said = String::from_utf8_lossy(&out.stderr).into_owned();
     assert!(out.status.success() && said.contains("holds other questions or images"), "{said}");
-    // Commits that only the log has are not silently left out.
+    // Commits that are only in the write-ahead log are not silently left out.
     std::fs::write(run.join("ledger.db-wal"), "x").unwrap();
     let out = report(&[]);
     let said = String::from_utf8_lossy(&out.stderr).into_owned();

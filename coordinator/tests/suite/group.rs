@@ -1,4 +1,4 @@
-//! Learner groups over real tonic: ranks meet, one that is lost sends the others back, and a run gives its machine back with a checkpoint.
+//! Learner groups over real tonic: ranks form a group, losing one makes the others rejoin, and a preempted run ends with a checkpoint.
 
 use crate::fake;
 
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-/// A rank that only talks.
+/// A rank that makes calls but does not train.
 #[derive(Clone)]
 struct Rank {
     rank: u32,
@@ -55,7 +55,7 @@ async fn ranks_meet_and_a_lost_one_sends_the_others_back() {
     let mut first = Rank::join(&c.url, "l0", 0, 2).await.unwrap();
     let alone = first.meet(0.0).await.unwrap();
     assert_eq!((alone.state(), alone.missing), (GroupState::Pending, vec![1]));
-    // It waits for the other, and is answered at once when that one asks.
+    // Rank 0 waits for rank 1, and gets its reply as soon as rank 1 calls.
     let (began, mut waiting) = (Instant::now(), first.clone());
     let waiting = tokio::spawn(async move { waiting.meet(15.0).await.unwrap() });
     let mut second = Rank::join(&c.url, "l1", 1, 2).await.unwrap();
@@ -91,7 +91,7 @@ async fn a_machine_is_given_back_with_a_checkpoint_and_the_run_ends_the_same() {
         let mut learner = Learner::join(&c.url, "learner", path).await.unwrap();
         let worker = tokio::spawn(Worker::join(&c.url, "w").await.unwrap().work(Duration::from_millis(2)));
         if preempt {
-            // The second step is handed out when the signal comes: it makes no checkpoint, the third does.
+            // The second step has already been handed out when the signal arrives, so the third is the one checkpointed.
             learner.work(Some(1)).await.unwrap();
             c.handle.preempt().await;
             tokio::select! {
@@ -102,7 +102,7 @@ async fn a_machine_is_given_back_with_a_checkpoint_and_the_run_ends_the_same() {
             assert_eq!(learner.batches.iter().map(|b| b.0).collect::<Vec<_>>(), [0, 1, 2]);
             let there = |n: u64| path.join(format!("run/checkpoints/step-{n:06}")).is_dir();
             assert_eq!([1, 2, 3].map(there), [false, false, true]);
-            // Its directory is free when the last task is gone.
+            // The run directory is unlocked when the last task is gone.
             c.crash(path).await;
             continue;
         }

@@ -1,4 +1,4 @@
-//! What callers send cannot hurt a run: false groups, poisoned ledgers, foreign checkpoints and texts leave the end state as it is.
+//! Bad input from callers cannot harm a run: invalid groups, corrupted ledgers, and untrusted checkpoint names and texts leave the end state unchanged.
 
 use crate::fake;
 
@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio_stream::StreamExt;
 use tonic::Code;
 
-/// Lets an honest worker and a learner end the run.
+/// Completes the run with an honest worker and a learner.
 async fn finish(c: &Coordinator, dir: &Path) {
     let worker = tokio::spawn(Worker::join(&c.url, "good").await.unwrap().work(Duration::from_millis(3)));
     let mut learner = Learner::join(&c.url, "learner", dir).await.unwrap();
@@ -69,7 +69,7 @@ async fn a_false_group_is_refused_by_name_and_its_lease_is_over() {
     }
     assert_eq!(bad.submit(&held, None, "").await.unwrap().outcome(), SubmitOutcome::Invalid);
 
-    // The first of them ended the lease: the prompt goes to another worker at once, and not back to this one.
+    // The first invalid group ended the lease: the prompt goes to another worker at once, and not back to this one.
     let others = bad.lease(2, 0.0).await.unwrap().leases;
     assert!(!others.is_empty() && others.iter().all(|l| l.slot != held.slot));
     let again = good.lease(1, 0.0).await.unwrap().leases.remove(0);
@@ -79,10 +79,10 @@ async fn a_false_group_is_refused_by_name_and_its_lease_is_over() {
     assert_eq!(history(dir.path()).open_groups, [(0, held.slot)]);
 }
 
-/// Another worker is not waited for long.
+/// Settings that keep the wait for another worker short.
 const ALONE: [&str; 2] = ["cluster.join_seconds=3", "cluster.heartbeat_seconds=5"];
 
-/// Answers every lease with tokens that the model does not have; how many it answered.
+/// Answers every lease with out-of-vocabulary tokens, and returns the number of submissions.
 async fn spoil(mut worker: Worker) -> usize {
     let mut answered = 0;
     while let Ok(reply) = worker.lease(2, 0.1).await {
@@ -101,7 +101,7 @@ async fn spoil(mut worker: Worker) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_that_send_false_groups_change_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    // Where the good one is lost on a busy machine, nobody is left.
+    // A long heartbeat interval: if the good worker timed out on a busy machine, no usable worker would be left.
     let c = Coordinator::start(dir.path(), &["cluster.heartbeat_seconds=5"]);
     let bad: Vec<Worker> =
         vec![Worker::join(&c.url, "bad-0").await.unwrap(), Worker::join(&c.url, "bad-1").await.unwrap()];
@@ -146,7 +146,7 @@ async fn a_run_with_nobody_else_ends_with_who_sends_false_groups() {
     assert!(worker.await.unwrap() <= 8, "it is not asked for ever");
 }
 
-/// Puts other bytes in the place of a durable group.
+/// Replaces the body of a stored group.
 async fn replace(ledger: &Ledger, step: u64, slot: u32, body: Vec<u8>) {
     let forget = Write::Forget { step, slots: vec![slot] };
     let (vote, rewards, worker) = ("{}".to_owned(), "[]".to_owned(), "poisoner".to_owned());
@@ -191,7 +191,7 @@ async fn a_group_that_the_learner_sends_back_is_sampled_again_in_the_same_run() 
     assert!(worker.await.unwrap().unwrap() > 4 * 4 + 2 * 3 * fake::TEST as u64, "nothing was sampled again");
     assert_eq!(end_state(dir.path()), end_state(undisturbed().await.path()));
 
-    // Again and again: another worker may do better, but there is none.
+    // After repeated rejections the run waits for another worker, and fails because there is none.
     let dir = tempfile::tempdir().unwrap();
     let c = Coordinator::start(dir.path(), &["eval.enabled=false", ALONE[0], ALONE[1]]);
     let worker = tokio::spawn(Worker::join(&c.url, "w").await.unwrap().work(Duration::ZERO));

@@ -1,5 +1,5 @@
-//! Random kills of whole runs over real tonic, with fake arithmetic: workers, learner and coordinator, at any moment, in step and with sampling ahead of
-//! training. `KILLS=400 cargo test --release --workspace --test suite kills::` kills more often; `SEED=7` elsewhere.
+//! Kills workers, learner and coordinator at random moments in whole runs, synchronous and asynchronous, over real tonic with fake
+//! arithmetic. `KILLS=400 cargo test --release --workspace --test suite kills::` kills more often; `SEED=7` picks other moments.
 
 use crate::fake;
 
@@ -53,7 +53,7 @@ fn members(c: &Coordinator, dir: &Path) -> [JoinHandle<()>; 3] {
     [named("w0"), named("w1"), learner(c.url.clone(), dir.to_owned())]
 }
 
-/// A whole run with at most so many kills; how many there were.
+/// Completes a run with at most `most` kills, and returns their number.
 async fn run(dir: &Path, set: &[&str], random: &mut Stream, drawn: &mut u64, most: u64) -> u64 {
     let mut draw = |n: u64| {
         *drawn += 1;
@@ -85,7 +85,7 @@ async fn run(dir: &Path, set: &[&str], random: &mut Stream, drawn: &mut u64, mos
     most
 }
 
-/// What must not differ: digest and figures of every step, every answer of every evaluation.
+/// The results that must not differ: every step's digest and metrics, and every answer of every evaluation.
 fn end_state(dir: &Path) -> (Vec<(String, String)>, Vec<EvalRow>) {
     let history = history(dir);
     (history.steps.into_iter().map(|step| (step.digest, step.metrics)).collect(), history.evals)
@@ -107,12 +107,12 @@ fn whoever_is_killed_whenever_the_run_ends_with_the_same_bits() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     for lag in [0, 1, 3] {
         let (steps, lag_set) = (format!("run.steps={STEPS}"), format!("rollout.max_lag={lag}"));
-        // Nobody is lost for want of a heartbeat: who is killed comes back at once.
+        // No member times out on heartbeats: a killed one restarts at once.
         let set = [steps.as_str(), lag_set.as_str(), "cluster.heartbeat_seconds=5", "eval.every=4"];
         let (mut random, mut drawn) = (Stream::named("kills", &[seed, lag]), 0);
         let reference = tempfile::tempdir().unwrap();
         runtime.block_on(run(reference.path(), &set, &mut random, &mut drawn, 0));
-        // INV-1 and INV-3: every prompt once, by the version that the configuration names.
+        // INV-1 and INV-3: every prompt is sampled once, from the version that the configuration specifies.
         let expected: Vec<_> = (0..STEPS).map(|step| (step, step.saturating_sub(lag), 4)).collect();
         assert_eq!(sampled(reference.path()), expected);
         let (mut kills, wanted) = (0, all.div_ceil(3));

@@ -1,4 +1,4 @@
-//! What a coordinator makes of members that are late, lost, wrong or strangers, and how it tells them and its user. Real tonic, fake arithmetic.
+//! How the coordinator handles and reports members that are late, lost, faulty or unauthorised. Real tonic, fake arithmetic.
 
 #[allow(dead_code)]
 use crate::fake;
@@ -26,7 +26,7 @@ async fn late_repeated_and_foreign_submissions_change_nothing() {
     let held = slow.lease(1, 1.0).await.unwrap().leases.remove(0);
     let group = slow.group(&held).await.unwrap();
 
-    // Another worker cannot answer it, nor the right one under another fence.
+    // Another worker cannot submit for the lease, nor can its holder with a different fence.
     assert_eq!(quick.submit(&held, Some(group.clone()), "").await.unwrap().outcome(), SubmitOutcome::StaleFence);
     let other = v1::LeaseGrant { fence: held.fence + 1, ..held.clone() };
     assert_eq!(slow.submit(&other, Some(group.clone()), "").await.unwrap().outcome(), SubmitOutcome::StaleFence);
@@ -53,14 +53,14 @@ async fn a_lost_worker_loses_only_its_leases() {
     learner.publish().await.unwrap();
     let mut dead = Worker::join(&c.url, "dead").await.unwrap();
     assert_eq!(dead.lease(2, 1.0).await.unwrap().leases.len(), 2);
-    // Nothing more is heard of it; the heartbeat is 0.2 s, the lease 120 s.
+    // The worker now goes silent; the heartbeat interval is 0.2 s, the lease 120 s.
     let began = std::time::Instant::now();
     let worker = tokio::spawn(Worker::join(&c.url, "alive").await.unwrap().work(Duration::ZERO));
     learner.work(None).await.unwrap();
     assert_eq!(c.ended().await, RunEnd::Complete);
     assert!(began.elapsed() < Duration::from_secs(10), "its leases were waited for");
     assert_eq!(worker.await.unwrap().unwrap(), 16);
-    // The run did not even wait until it was lost.
+    // The run may have finished before the worker timed out, so wait for that.
     tokio::time::sleep(Duration::from_millis(1500)).await;
     let error = dead.beat().await.unwrap_err();
     assert_eq!(error.code(), Code::FailedPrecondition, "it must join again: {error}");
@@ -131,7 +131,7 @@ async fn a_row_that_was_given_up_is_not_asked_for_again() {
     }
     assert!(training.await.unwrap().unwrap().accepted);
     assert_eq!(c.ended().await, RunEnd::Complete);
-    // 16 slots over 10 rows: the row comes up in the second epoch, too.
+    // 16 prompts over 10 rows: the row comes up in the second epoch, too.
     assert_eq!(asked, 2);
     let h = history(dir.path());
     assert_eq!(h.quarantine.len(), 1);
@@ -184,7 +184,7 @@ async fn members_learn_that_the_run_failed_and_wait_for_one_that_was_stopped() {
     assert_eq!(get(&c.http, "/readyz").await.0, 200);
     let mut worker = Worker::join(&c.url, "w").await.unwrap();
     let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
-    // One is in a long poll, the other calls after the end.
+    // The worker is in a long poll when the run fails; the learner calls afterwards.
     let polling = tokio::spawn(async move { (worker.lease(2, 15.0).await, worker) });
     tokio::time::sleep(Duration::from_millis(200)).await;
     c.handle.stop(RunEnd::Failed("the disk is on fire".into())).await;
@@ -274,7 +274,7 @@ async fn the_http_page_answers() {
         let (_, text) = get(&c.http, path).await;
         assert!(text.contains(word), "{path}: {text}");
     }
-    // The run directory tells where the page is; when nothing runs there, that is said.
+    // The run directory records the HTTP address; without a coordinator there, `status` reports that.
     let run = dir.path().join("run");
     let status = |dir: &Path| {
         std::process::Command::new(env!("CARGO_BIN_EXE_coordinator")).arg("status").arg(dir).output().unwrap()

@@ -1,4 +1,4 @@
-//! A learner that does not repeat its bits goes on after `coordinator rewind`, and on a GPU by itself. Real tonic, fake arithmetic.
+//! A learner that is not bitwise reproducible continues after `coordinator rewind`, or automatically on a GPU. Real tonic, fake arithmetic.
 
 use crate::fake;
 
@@ -11,7 +11,7 @@ use quorum_proto::v1;
 use std::path::Path;
 use std::time::Duration;
 
-/// A coordinator's life with a learner that has other bits, if `other`; the steps that it was given, and how the run ended if it did.
+/// Runs one coordinator epoch; with `other`, the learner computes different weights. Returns the steps it was given, and how the run ended, if it did.
 async fn life(dir: &Path, set: &[&str], other: bool, stop_before: Option<u64>) -> (Vec<u64>, Option<RunEnd>) {
     let c = Coordinator::start(dir, set);
     assert!(take_back(&dir.join("run"), false).await.is_err(), "it is not at rest");
@@ -54,7 +54,7 @@ async fn a_damaged_checkpoint_is_passed_only_when_that_is_asked_for() {
     assert_eq!(life(dir, &set, true, None).await, ((2..7).collect(), Some(RunEnd::Complete)));
 }
 
-/// A learner on a GPU. With `other`, its steps end in other bits.
+/// A learner on a GPU. With `other`, it computes different weights.
 async fn on_gpu(c: &Coordinator, dir: &Path, other: bool) -> Learner {
     let request =
         v1::JoinRequest { instruction_set: "candle cuda:0".into(), ..fake::join(v1::Role::Learner, "learner") };

@@ -1,4 +1,4 @@
-//! A run whose answers become all alike, and what its sentinel does about it.
+//! The sentinel's response to a run that collapses to a single answer.
 
 use crate::fake;
 
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tonic::Status;
 
-/// Thirty groups in three steps are enough for a verdict.
+/// Thirty groups in three steps are enough to assess the run's health.
 const RUN: [&str; 7] = [
     "eval.enabled=false",
     "run.steps=16",
@@ -21,7 +21,7 @@ const RUN: [&str; 7] = [
     "sentinel.patience=2",
     "cluster.heartbeat_seconds=5",
 ];
-/// Steps before all answers are alike.
+/// Number of steps before all answers become the same.
 const SOUND: u64 = 8;
 
 fn start(dir: &Path, on_trip: &str) -> Coordinator {
@@ -35,7 +35,7 @@ async fn worker(c: &Coordinator) -> JoinHandle<Result<u64, Status>> {
     tokio::spawn(worker.work(Duration::ZERO))
 }
 
-/// The run until its sentinel ends it; `killed`: its coordinator dies before it has committed this step, and comes back.
+/// Runs until the sentinel halts the run. With `killed`, the coordinator crashes before committing that step, and restarts.
 async fn collapse(dir: &Path, killed: Option<u64>) -> (Coordinator, String) {
     let mut c = start(dir, "stop");
     if killed.is_some() {
@@ -46,7 +46,7 @@ async fn collapse(dir: &Path, killed: Option<u64>) -> (Coordinator, String) {
         c = start(dir, "stop");
     }
     let worker = worker(&c).await;
-    // Both hear of the end in the middle of their work.
+    // Learner and worker are both interrupted by the halt.
     let told = Learner::join(&c.url, "learner", dir).await.unwrap().work(None).await.unwrap_err();
     let RunEnd::Halted(reason) = c.ended().await else { panic!("the run was not ended by its sentinel") };
     assert_eq!((told.code(), told.message()), (tonic::Code::Aborted, reason.as_str()));
@@ -54,7 +54,7 @@ async fn collapse(dir: &Path, killed: Option<u64>) -> (Coordinator, String) {
     (c, reason)
 }
 
-/// Steps committed, and those of the checkpoint that was named.
+/// The number of committed steps, and the step count of the recommended checkpoint.
 fn left(dir: &Path) -> (u64, u64) {
     let history = history(dir);
     (history.committed(), history.meta["good_checkpoint"].parse().unwrap())
@@ -76,13 +76,13 @@ async fn a_run_that_collapses_ends_with_its_last_good_checkpoint_and_can_go_on_r
     assert_eq!(history(path).halted(), Some(reason.as_str()));
     c.crash(path).await;
 
-    // Whoever resumes it hears the same.
+    // A resumed run halts for the same reason.
     let c = start(path, "stop");
     assert_eq!(c.ended().await, RunEnd::Halted(reason));
     c.crash(path).await;
     assert_eq!(left(path), (committed, good));
 
-    // Told to go on it does, and keeps what it had named.
+    // With on_trip=note the run continues, and retains the recommended checkpoint.
     let c = start(path, "note");
     let worker = worker(&c).await;
     assert!(Learner::join(&c.url, "learner", path).await.unwrap().work(None).await.unwrap().accepted);
@@ -100,7 +100,7 @@ async fn a_run_that_was_killed_ends_at_the_same_step() {
     assert_eq!(left(killed.path()), left(whole.path()));
 }
 
-/// The steps of a run that collapses again and again, as lines of metrics.jsonl; its coordinator dies before each of the steps `killed`.
+/// The metrics.jsonl lines of a run that collapses repeatedly. Its coordinator crashes before each step in `killed`.
 async fn rolled_back(dir: &Path, killed: &[u64]) -> Vec<serde_json::Value> {
     let set =
         [&RUN[..], &["sentinel.on_trip=rollback", "run.steps=80", "checkpoint.every=3", "rollout.max_lag=1"]].concat();

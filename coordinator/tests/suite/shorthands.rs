@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
 
-/// All that the command prints when it runs in `dir`, which also holds its hub cache.
+/// The command's stdout and stderr when it runs in `dir`, which also holds its hub cache.
 fn printed(dir: &Path, args: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_coordinator"));
     command.current_dir(dir).env_remove("QUORUM_SET").env("HF_HUB_OFFLINE", "1").env("HF_HUB_CACHE", dir);

@@ -1,4 +1,4 @@
-//! Votes beside those of a step's groups, and what the learner is told of them: blind ones, anchors, the teacher's.
+//! Blind, anchor and teacher votes, and what the learner receives of them.
 
 use crate::fake;
 
@@ -76,7 +76,7 @@ fn anchors_are_held_against_the_first_steps_votes_on_the_same_questions() {
         assert_eq!(c.ended().await, RunEnd::Complete);
     });
     let history = history(dir.path());
-    // By row: the largest cluster's answer and votes, and those of the second.
+    // By row: the largest cluster's answer and votes, and the second largest cluster's votes.
     let votes = |step: u64| -> std::collections::BTreeMap<u64, (serde_json::Value, usize, usize)> {
         let of = |outcome: &str| {
             let clusters = &serde_json::from_str::<serde_json::Value>(outcome).unwrap()["clusters"];

@@ -1,4 +1,4 @@
-//! What becomes of a run whose files are damaged, removed or pruned under it.
+//! Runs whose files are damaged, removed or pruned while in use.
 
 use crate::fake;
 
@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A run from its start to its end, with `between` once the batch of step 1 is complete.
+/// Completes a run, calling `between` once the batch of step 1 is complete.
 fn run(dir: &Path, set: &[&str], between: impl FnOnce()) {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let c = Coordinator::start(dir, set);
@@ -54,7 +54,7 @@ async fn a_damaged_group_of_a_committed_step_is_sampled_again_and_what_followed_
             assert_eq!(beside.execute(changed, []).unwrap(), 1);
         };
         if running {
-            // It has no checkpoint yet: the next learner begins with the first step.
+            // There is no checkpoint yet, so the next learner replays from the first step.
             damage();
             let mut learner = Learner::join(&c.url, "learner", path).await.unwrap();
             assert!(learner.work(None).await.is_err());
@@ -81,7 +81,7 @@ async fn a_damaged_group_of_a_committed_step_is_sampled_again_and_what_followed_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn weights_that_find_no_room_pause_the_run() {
-    // No disk has as much.
+    // Larger than any disk.
     const LARGE: u64 = 1 << 60;
     let dir = tempfile::tempdir().unwrap();
     let place = format!("run.dir={}", dir.path().join("run").display());
@@ -114,7 +114,7 @@ fn the_best_checkpoint_and_those_of_every_nth_step_stay() {
     run(dir.path(), &set, || {});
     let evaluations = recover(&history(dir.path()), None).unwrap().evaluations;
     let greedy = |step: u64| evaluations[&step].figures(fake::TEST as u32).unwrap().greedy;
-    // The last one is evaluated after the last commit.
+    // The last checkpoint is evaluated only after the last commit, and so after the last pruning.
     let best = (1..=6).max_by(|a, b| greedy(*a).total_cmp(&greedy(*b))).unwrap();
     let stays = |step: &u64| *step >= 6 || *step == 3 || *step == best;
     let there = |step: &u64| dir.path().join(format!("run/checkpoints/step-{step:06}")).is_dir();

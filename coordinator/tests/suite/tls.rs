@@ -1,4 +1,4 @@
-//! Who may call what, over real TCP: kinds of certificate × tokens × every RPC of the wire contract, and the two HTTP pages.
+//! Access control over real TCP: kinds of certificate × tokens × every RPC of the wire contract, and the two HTTP servers.
 
 use crate::access;
 #[allow(dead_code)]
@@ -17,25 +17,25 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 use tonic::{Code, Request, Status};
 use wire::{Authority, get, rpcs};
 
-/// What becomes of a call.
+/// The outcome of a call.
 #[derive(Debug, PartialEq, Eq, Clone, Copy)]
 enum Fate {
     /// No connection: the call never reaches a service.
     NoConnection,
-    /// Refused for its token.
+    /// Rejected for a missing or wrong token.
     NoToken,
-    /// Refused for the role of its certificate.
+    /// Rejected for its certificate's role.
     OtherRole,
-    /// A service answers, if only that it does not know the caller.
+    /// A service replies, if only to say that it does not know the caller.
     Answered,
 }
 
 /// Certificate and key, PEM.
 type Pair = (String, String);
-/// Its name, what the caller shows, whom it expects, its token, and what becomes of it.
+/// The case's name, the client certificate, the expected server name, the token, and the expected outcome.
 type Case<'a> = (&'a str, Option<Pair>, &'a str, Option<&'a str>, Fate);
 
-/// What `coordinator certs` makes, in `dir`.
+/// Runs `coordinator certs` in `dir`.
 fn certs(dir: &Path) -> PathBuf {
     let out = Command::new(env!("CARGO_BIN_EXE_coordinator"))
         .arg("certs")
@@ -53,7 +53,7 @@ fn text(path: PathBuf) -> String {
     std::fs::read_to_string(path).unwrap()
 }
 
-/// A coordinator with certificates, client certificates and a token, and the authorities callers are signed by.
+/// A coordinator with TLS, client certificates and a token, and the CAs that sign its callers' certificates.
 struct Place {
     _scratch: tempfile::TempDir,
     coordinator: Coordinator,
@@ -71,7 +71,7 @@ impl Place {
         let scratch = tempfile::tempdir().unwrap();
         let dir = certs(&scratch.path().join("certs"));
         let other = Authority::new();
-        // Several authorities may stand in one file.
+        // One file may hold several CAs.
         let trusted = scratch.path().join("trusted.pem");
         std::fs::write(&trusted, text(dir.join("coordinator/ca.pem")) + &other.ca).unwrap();
         let own = dir.join("coordinator");
@@ -95,7 +95,7 @@ impl Place {
         (text(self.certs.join(side).join("cert.pem")), text(self.certs.join(side).join("key.pem")))
     }
 
-    /// A channel to the coordinator that believes it to be `name`.
+    /// A channel to the coordinator that expects the server name `name`.
     fn channel(&self, identity: Option<Pair>, name: &str) -> Channel {
         let trusted = Certificate::from_pem(text(self.certs.join("member/ca.pem")));
         let mut tls = ClientTlsConfig::new().ca_certificate(trusted).domain_name(name);
@@ -107,15 +107,15 @@ impl Place {
     }
 }
 
-/// Calls with an empty message: on the wire every kind of RPC is a stream of messages each way.
+/// Calls `path` with an empty message. On the wire every kind of RPC is a stream of messages each way.
 async fn call(channel: Channel, path: &str, token: Option<&str>) -> Fate {
     let mut grpc = tonic::client::Grpc::new(channel);
     let fate = |status: Status| match status.code() {
         Code::Unauthenticated => Fate::NoToken,
         Code::PermissionDenied if status.message().contains("certificate may not") => Fate::OtherRole,
-        // What services say to an empty message.
+        // The services' responses to an empty message.
         Code::PermissionDenied | Code::FailedPrecondition | Code::NotFound | Code::InvalidArgument => Fate::Answered,
-        // Made up by the caller's own side, from the error of the connection.
+        // Generated on the client side from a connection error.
         Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled if status.source().is_some() => {
             Fate::NoConnection
         }
@@ -169,7 +169,7 @@ async fn every_rpc_wants_the_right_certificate_and_the_token() {
         }
     }
     assert_eq!(calls, 9 * rpcs.len());
-    // Plain text finds no service behind TLS.
+    // A plain-text client cannot reach a TLS service.
     let plain = Endpoint::from_shared(place.coordinator.url.clone()).unwrap().connect_lazy();
     assert_eq!(call(plain, &rpcs[0], good).await, Fate::NoConnection);
 }
@@ -220,7 +220,7 @@ async fn pages_beyond_loopback_want_tls_and_the_token_except_for_probes() {
         assert!(get(address, "elsewhere", &ca, "/metrics", bearer.clone()).await.is_err(), "the name is checked");
         assert!(get(address, name, &place.other.ca, "/metrics", bearer.clone()).await.is_err(), "and the authority");
     }
-    // A browser comes once with the token in the address and goes on with a cookie.
+    // A browser sends the token once in the URL, and then as a cookie.
     let ask = |path: String, more: String| get(&local, "localhost", &ca, path, more);
     assert_eq!(ask("/sd?token=nonsense".into(), String::new()).await.unwrap().0, 401);
     let (status, head) = ask(format!("/sd?token={}", place.token), String::new()).await.unwrap();
@@ -285,7 +285,7 @@ async fn insecure_leaves_out_what_is_not_set_and_nothing_else() {
     }
     assert!(ask("/healthz", "").await.starts_with("HTTP/1.1 200"));
     assert!(ask("/sd", "authorization: Bearer 0123456789abcdef\r\n").await.starts_with("HTTP/1.1 200"));
-    // A browser keeps no secure cookie from a plain page.
+    // A browser would drop a secure cookie set over plain HTTP.
     let admitted = ask("/?token=0123456789abcdef", "").await;
     assert!(admitted.starts_with("HTTP/1.1 303") && !admitted.contains("Secure"), "{admitted}");
 }

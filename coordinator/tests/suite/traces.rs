@@ -43,7 +43,7 @@ async fn traced_run(dir: &Path, wanted: &Wanted) {
     tokio::task::spawn_blocking(move || trace.close()).await.unwrap();
 }
 
-/// Training groups and evaluation tasks, each accepted once.
+/// Number of training groups and evaluation tasks, each accepted once.
 const ACCEPTED: usize = 4 * 4 + 2 * 3 * fake::TEST;
 
 #[tokio::test(flavor = "multi_thread")]

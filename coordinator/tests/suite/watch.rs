@@ -12,7 +12,7 @@ fn command(args: &[&str]) -> Command {
     command
 }
 
-/// A run that gives up after a second.
+/// Starts a run that fails after a second because no member joins.
 fn lonely_run(dir: &Path, more: &[&str]) -> Child {
     let run_dir = format!("run.dir={}", dir.display());
     let validation = "data.train=assets/data/validation.parquet";
@@ -28,7 +28,7 @@ fn lonely_run(dir: &Path, more: &[&str]) -> Child {
     command(&[&sets[..], more].concat()).spawn().unwrap()
 }
 
-/// Standard output and error, without the progress lines of a machine that reads the data slowly.
+/// Standard output and error, without the progress lines that appear when loading the data is slow.
 fn texts(output: &Output) -> (String, String) {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let stderr = text(&output.stderr);

@@ -1,4 +1,4 @@
-//! What a configuration says reaches the leases, and what a submitted group says about itself is not believed.
+//! Configured settings reach the leases, and a submitted group's own vote and rewards are not trusted.
 
 use crate::fake;
 
@@ -26,7 +26,7 @@ fn of(set: &[&str]) -> (tempfile::TempDir, Material) {
     (dir, material)
 }
 
-/// What becomes of a group where no program of the user's has a say.
+/// Validates and rewards a group without any user program.
 fn check(material: &Material, task: Task, version: u64, group: Group) -> Result<Checked, Wrong> {
     let answers = read(material, task, version, &group)?;
     settle(material, task, group, answers)
@@ -53,7 +53,7 @@ fn every_purpose_samples_as_configured() {
 
 const FIRST: Task = Task { purpose: Purpose::Train, step: 0, slot: 0 };
 
-/// A group of three whose texts hold these answers, voted on under `rule`; the first is cut off at the limit of six tokens.
+/// A group of three responses with these answers, voted on under `rule`; the first is truncated at the limit of six tokens.
 fn group(m: &Material, answers: [&str; 3], rule: &VoteRule) -> Group {
     let completion = |(i, answer): (usize, &&str)| {
         let tokens = vec![5; if i == 0 { 6 } else { 2 }];
@@ -110,7 +110,7 @@ fn a_teacher_is_asked_as_configured_and_pays() {
     assert_eq!(Purpose::Teach.samples(&m.config), [(0, 0), (1, 1), (2, 0), (3, 1)]);
     let (seen, own) = (Purpose::Teach.views(&m.config, 0), Purpose::Train.views(&m.config, 0));
     assert_eq!((seen.rotate, seen.shift, own.rotate, own.shift), (4.0, 0.02, 8.0, 0.04));
-    // Each question of the steps to come, once.
+    // The teacher gets each question of the upcoming steps once.
     for (version, questions) in m.lessons() {
         let row = |purpose, step, slot| m.record(Task { purpose, step, slot }).unwrap().row;
         let mut asked: Vec<u64> = (0..questions).map(|slot| row(Purpose::Teach, version, slot)).collect();
@@ -290,7 +290,7 @@ async fn a_group_keeps_its_lease_while_a_program_looks_at_it() {
 
 #[test]
 fn groups_that_pay_nobody_are_followed_by_others_whoever_answers_and_whenever_it_crashes() {
-    // Only groups of one mind pay: most do not.
+    // Only unanimous groups pass the band, so most have no reward signal.
     let set = ["rollout.refill=2", "vote.band_low=0.9"];
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let run = |workers: u64, crash: bool| {

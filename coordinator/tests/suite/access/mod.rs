@@ -1,4 +1,4 @@
-//! Callers with a genuine certificate and the token: their roles, revocation, a new token, their limits.
+//! Callers with a valid certificate and token: roles, revocation, token rotation and limits.
 
 use super::{Fate, Place, call, fake, rpcs, text};
 use quorum_cluster::certificate::Revoked;
@@ -7,7 +7,7 @@ use quorum_proto::v1::{self, Role};
 use std::time::Duration;
 use tonic::{Code, Status};
 
-/// Files are read again twice a second.
+/// Long enough for a reload of the files, which happens twice a second.
 const READ_AGAIN: Duration = Duration::from_millis(1500);
 
 fn link(place: &Place, side: &str) -> Link {
@@ -66,7 +66,7 @@ async fn nobody_passes_for_another() {
         assert!(refused.message().contains("certificate may not"), "{refused}");
     }
     learner.heartbeat(heartbeat).await.unwrap();
-    // A machine comes back with a new certificate.
+    // A machine rejoins with a new certificate.
     worker.leave(v1::LeaveRequest { caller: named("w"), reason: String::new() }).await.unwrap();
     other.cluster().join(fake::join(Role::RolloutWorker, "w")).await.unwrap();
 }
@@ -79,7 +79,7 @@ async fn a_revoked_certificate_is_refused_on_the_connection_that_it_has() {
     look(&a).await.unwrap();
     let (certificate, key) = place.pair("worker-a");
     let both = text(list.clone()) + &place.pair("viewer").0 + "# lost in May\n" + &certificate;
-    // A stray line keeps no certificate from counting, and what is no list lets nobody in again.
+    // A stray line does not hide a revoked certificate, and an invalid list does not lift a revocation.
     for (content, is_list) in [
         (format!("stolen laptop\n{certificate}"), false),
         (both, true),
@@ -128,7 +128,7 @@ async fn messages_are_no_larger_than_their_call_needs() {
     let worker = link(&place, "worker");
     let leave = v1::LeaveRequest { caller: None, reason: "x".repeat(2_000_000) };
     assert_eq!(worker.cluster().leave(leave).await.unwrap_err().code(), Code::OutOfRange);
-    // The first is read, and only then refused: it names no run.
+    // The first message is small enough to be read, and is then rejected because it names no run.
     for (many, bytes, code) in
         [(1, 2_000_000, Code::PermissionDenied), (3, 2_000_000, Code::OutOfRange), (257, 1, Code::InvalidArgument)]
     {

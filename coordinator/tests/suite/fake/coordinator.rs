@@ -1,4 +1,4 @@
-//! The coordinator under test, on a runtime of its own so that it can be made to crash.
+//! The coordinator under test, on its own runtime so that it can be crashed.
 
 use super::{SLAB, TEST, TRAIN, VOCABULARY};
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -50,12 +50,12 @@ fn data(dir: &Path, name: &str, n: usize, labelled: bool) -> Dataset {
     Dataset::open(&path, &OpenOptions::default()).unwrap()
 }
 
-/// Small steps, quick deadlines; `set` comes on top.
+/// Run inputs with small steps and short deadlines; `set` overrides the settings.
 pub fn material(dir: &Path, set: &[&str]) -> Material {
     material_of(dir, set, SLAB as u64)
 }
 
-/// The same for a model of so many trained bytes.
+/// The same, for a model with the given size of trainable parameters in bytes.
 pub fn material_of(dir: &Path, set: &[&str], slab_bytes: u64) -> Material {
     let base = [
         "preset=digits-grpo",
@@ -98,7 +98,7 @@ impl Coordinator {
         Self::observed(dir, set, Arc::new(()))
     }
 
-    /// Starts, and tells `observer` of everything.
+    /// Like `start`, but reports all events to `observer`.
     pub fn observed(dir: &Path, set: &[&str], observer: Arc<dyn Observer>) -> Self {
         Self::of(dir, material(dir, set), observer)
     }
@@ -140,13 +140,13 @@ impl Coordinator {
         Self { runtime: Some(runtime), handle, url, http, _server: server }
     }
 
-    /// Ends every task at once, as SIGKILL does; only the files stay.
+    /// Ends every task at once, like SIGKILL; only the files remain.
     pub async fn crash(mut self, dir: &Path) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
         drop(self);
-        // The lock is free when the last task is gone.
+        // The run directory's lock is released when the last task is gone.
         for _ in 0..200 {
             if RunDir::open(&dir.join("run")).is_ok() {
                 return;
@@ -156,7 +156,7 @@ impl Coordinator {
         panic!("the crashed coordinator still holds its run directory");
     }
 
-    /// Waits for a status, for half a minute at most.
+    /// Waits up to 30 seconds for a status that satisfies the predicate.
     pub async fn until(&self, wanted: impl Fn(&serde_json::Value) -> bool) -> serde_json::Value {
         for _ in 0..600 {
             let status = self.handle.status().await.expect("the run has ended");
@@ -168,7 +168,7 @@ impl Coordinator {
         panic!("{:#}", self.handle.status().await.unwrap_or_default());
     }
 
-    /// Waits for the end, for half a minute at most.
+    /// Waits up to 30 seconds for the run to end.
     pub async fn ended(&self) -> RunEnd {
         tokio::time::timeout(Duration::from_secs(30), self.handle.ended()).await.expect("the run does not end")
     }
@@ -182,7 +182,7 @@ impl Drop for Coordinator {
     }
 }
 
-/// What a run left: metrics.jsonl, evaluation files, last digest.
+/// A run's results: metrics.jsonl, the evaluation files and the last digest.
 pub fn end_state(dir: &Path) -> (String, String, String, String) {
     let read = |name: &str| std::fs::read_to_string(dir.join("run").join(name)).unwrap();
     let digest = history(dir).steps.last().unwrap().digest.clone();

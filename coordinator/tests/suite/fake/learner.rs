@@ -19,13 +19,13 @@ pub struct Learner {
     weights: Vec<u8>,
     version: u64,
     checkpoints: PathBuf,
-    /// Wrong bits from this step on, to be found out.
+    /// Produces wrong weights from this step on, for the coordinator to detect.
     pub wrong_from: Option<u64>,
-    /// Bytes that it announces for its weights.
+    /// The size in bytes that it announces for its weights.
     pub total: u64,
-    /// What it calls its checkpoints, instead of their name.
+    /// Overrides the checkpoint name sent in commits.
     pub checkpoint_name: Option<String>,
-    /// Batches received: (step, rows in slot order).
+    /// Batches received: (step, rows in prompt order).
     pub batches: Vec<(u64, Vec<u64>)>,
 }
 
@@ -115,14 +115,14 @@ impl Learner {
         Ok((head, items))
     }
 
-    /// Says that groups of the present step cannot be what their workers should have computed.
+    /// Rejects groups of the current step for mismatching log-probs.
     pub async fn refuse(&mut self, slots: &[u32]) -> Result<(), Status> {
         let groups = slots.iter().map(|&slot| v1::RefusedGroup { slot, nats: 184.0, ..Default::default() }).collect();
         let request = v1::RefuseRequest { caller: Some(self.caller()), step: self.version, groups };
         self.client.refuse(request).await.map(|_| ())
     }
 
-    /// Says that nobody can train on groups of the present step.
+    /// Rejects groups of the current step as untrainable.
     pub async fn send_back(&mut self, slots: &[u32], reason: &str) -> Result<(), Status> {
         let groups = slots.iter().map(|&slot| v1::RefusedGroup { slot, nats: 0.0, reason: reason.into() }).collect();
         let request = v1::RefuseRequest { caller: Some(self.caller()), step: self.version, groups };
@@ -196,7 +196,7 @@ impl Learner {
             checkpoint_manifest: digest(MANIFEST),
         };
         let first = self.client.commit(request.clone()).await?.into_inner();
-        // A reply may be lost: saying it again is harmless.
+        // A reply may be lost, so repeating a commit must be harmless.
         let second = self.client.commit(request).await?.into_inner();
         assert_eq!(first.accepted, second.accepted);
         Ok(first)

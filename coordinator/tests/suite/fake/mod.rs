@@ -6,9 +6,9 @@ pub mod worker;
 
 use quorum_proto::v1;
 
-/// Bytes of a fake slab.
+/// Size of the fake model's parameters, in bytes.
 pub const SLAB: usize = 64;
-/// Tokens of the fake model: a byte each.
+/// Vocabulary size of the fake model: one token per byte.
 pub const VOCABULARY: usize = 256;
 /// Questions in the fake training and test sets.
 pub const TRAIN: usize = 10;

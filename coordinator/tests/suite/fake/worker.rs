@@ -18,7 +18,7 @@ pub struct Worker {
     pub rollout: RolloutClient<Channel>,
     pub reply: v1::JoinReply,
     rule: vote::VoteRule,
-    /// In these steps every answer is the same, whatever is asked.
+    /// Selects the steps in which every answer is the same, whatever the prompt.
     pub alike: fn(u64) -> bool,
     weights: HashMap<u64, Vec<u8>>,
 }
@@ -75,7 +75,7 @@ impl Worker {
         Ok(bytes)
     }
 
-    /// The group a lease asks for. It fetches the lease's images, too.
+    /// Builds the group for a lease, and also fetches the lease's images.
     pub async fn group(&mut self, lease: &v1::LeaseGrant) -> Result<v1::GroupMsg, Status> {
         let weights = self.weights(lease.version).await?;
         let prompt = lease.prompt.clone().unwrap();
@@ -104,7 +104,7 @@ impl Worker {
             vote: vote::vote(&answers, &self.rule),
             completions,
         };
-        // What it says of itself is not believed.
+        // A false identity, which the coordinator must ignore.
         let (worker, instruction_set) = ("somebody else".into(), "none".into());
         Ok(v1::GroupMsg { worker, instruction_set, ..v1::GroupMsg::try_from(&group).unwrap() })
     }
@@ -126,7 +126,7 @@ impl Worker {
         Ok(self.rollout.submit(request).await?.into_inner())
     }
 
-    /// Works until the run is complete; pauses `pause` before each answer and says every third one twice.
+    /// Works until the run is complete. Sleeps for `pause` before each submission, and repeats every third one.
     pub async fn work(mut self, pause: Duration) -> Result<u64, Status> {
         let mut delivered = 0;
         loop {
@@ -155,7 +155,7 @@ fn completion(weights: &[u8], lease: &v1::LeaseGrant, row: u64, sample: v1::Samp
     h.update(&lease.purpose.to_le_bytes()).update(&sample.sample.to_le_bytes()).update(&sample.view.to_le_bytes());
     let bytes = *h.finalize().as_bytes();
     let n = 1 + usize::from(bytes[0]) % 5;
-    // Of three anchors one stands, one changes with the step, and one is as unclear as any other vote.
+    // Of every three anchors, one keeps its answer, one changes with the step, and one is as noisy as any other vote.
     let clear = lease.purpose() == v1::Purpose::Anchor && row % 3 < 2;
     let answer = if clear { row + row % 3 * lease.step } else { u64::from(bytes[9] % 3) };
     Completion {

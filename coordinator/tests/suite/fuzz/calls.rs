@@ -1,4 +1,4 @@
-//! Messages of members that have joined, through the services' checks into state and ledger.
+//! Fuzzes the messages of joined members, through the services' validation into the state machine and the ledger.
 
 use crate::fake::coordinator::material;
 use crate::fake::learner::Learner;
@@ -21,15 +21,15 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-/// The first byte of an input chooses among them; the rest is the message.
+/// An input's first byte selects one of these calls; the rest is the message.
 static CALLS: LazyLock<Vec<String>> = LazyLock::new(|| rpcs(&["Cluster", "Rollout", "Learner"]));
-/// Calls after which a run begins anew: by then its leases are used up.
+/// Number of calls after which the run is restarted, since its leases are used up by then.
 const LIFE: u32 = 64;
-/// These may wait for as long as the message says; all others must answer.
+/// These calls may wait for as long as the message requests; all others must reply.
 const LONG_POLLS: [&str; 4] = ["Cluster/BroadcastWeights", "Rollout/Lease", "Learner/FormGroup", "Learner/NextBatch"];
 const TRAINED: [u8; SLAB] = [9; SLAB];
 
-/// Sends bytes as they are, and reads no reply.
+/// A codec that sends raw bytes and discards replies.
 struct Raw;
 
 impl Codec for Raw {
@@ -67,11 +67,11 @@ impl Decoder for Raw {
     }
 }
 
-/// A member whose turn it is: a worker that holds leases, or a learner that has its step to commit.
+/// A member with work to do: a worker that holds leases, or a learner that has a step to commit.
 struct Member {
     channel: Channel,
     caller: v1::Caller,
-    /// The right answers to the leases of the first step.
+    /// Valid submissions for the leases of the first step.
     submissions: Vec<v1::SubmitRequest>,
     calls: u32,
     served: Served,
@@ -111,7 +111,7 @@ impl Member {
         let Some((which, message)) = input.split_first() else { return Ok(()) };
         let path = &CALLS[usize::from(*which) % CALLS.len()];
         let name = path.trim_start_matches("/quorum.v1.");
-        // The caller is field 1 of the others, and of two fields the later one counts.
+        // In all other calls the caller is field 1. It is appended, because in protobuf the later occurrence wins.
         let caller = (!["Cluster/Join", "Rollout/SubmitBatch"].contains(&name)).then(|| self.caller.clone());
         let message = [message, &v1::LeaveRequest { caller, ..Default::default() }.encode_to_vec()].concat();
         let mut grpc = tonic::client::Grpc::new(self.channel.clone());
@@ -146,7 +146,7 @@ fn publication() -> Vec<u8> {
     input("Publish", &v1::PublishChunk { chunk: Some(chunk), ..Default::default() })
 }
 
-/// The call with one number at its extreme, for each field that may be one.
+/// Variants of the call that each set one possibly numeric field to an extreme value.
 fn extremes(call: &[u8]) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     for field in 2..=7 {
@@ -225,7 +225,7 @@ fn calls_of_a_learner() {
     calls_of("learner", &whole);
 }
 
-/// Without a network many more are tried.
+/// Bypasses the network, so that many more inputs can be tried.
 #[test]
 fn groups_are_checked_and_paid() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Seeded damage to whole inputs: the same on every machine.
+//! Seeded mutations of valid inputs, the same on every machine.
 
 use crate::fuzz::WORDS;
 use proptest::prelude::*;
@@ -8,14 +8,14 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Inputs that once broke a reader, in a folder for each target.
+/// Regression inputs, in one folder per target.
 const FOUND: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/fuzz");
-/// Damaged inputs of a target.
+/// Number of mutated inputs per target.
 const CASES: u32 = 192;
-/// What no input of a few kilobytes may take; a loaded machine is slow.
+/// Time limit for one input of a few kilobytes; generous, because a loaded machine is slow.
 const SLOW: Duration = Duration::from_secs(20);
 
-/// One change; places are shares of the length, in 2^-32.
+/// One mutation. Positions are fractions of the length, in units of 2^-32.
 #[derive(Debug, Clone)]
 enum Edit {
     Bit(u32, u8),
@@ -68,10 +68,10 @@ fn edited(whole: &[u8], edits: &[Edit]) -> Vec<u8> {
     bytes
 }
 
-/// Reads what once broke the target, then `whole` inputs as they are and with up to seven changes each.
+/// Runs `read` on the target's regression inputs, then on the valid inputs `whole`, unchanged and with up to seven mutations each.
 ///
 /// # Panics
-/// The reader did, or took too long; with the smallest damage found that brings it about.
+/// The reader panicked or took too long. The message shows the smallest mutation found that causes it.
 pub fn survives(target: &str, whole: &[Vec<u8>], read: impl Fn(&[u8])) {
     let read = |input: &[u8]| {
         let began = Instant::now();

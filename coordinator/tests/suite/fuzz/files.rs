@@ -1,4 +1,4 @@
-//! Answers, and the files of models, data sets and runs.
+//! Fuzzes answer parsing, and the files of models, data sets and runs.
 
 use crate::fake::TEST;
 use crate::fuzz::gguf::{Builder, Meta};
@@ -35,7 +35,7 @@ fn answers() {
     });
 }
 
-/// The files of the bundled model, which are read without its weights.
+/// The bundled model's files, except its weights.
 fn files() -> BTreeMap<String, Vec<u8>> {
     let named = |entry: fs::DirEntry| Some((entry.file_name().into_string().ok()?, fs::read(entry.path()).ok()?));
     let all = fs::read_dir(MODEL).unwrap().flatten().filter_map(named);
@@ -47,7 +47,7 @@ fn configurations_tokenizers_and_templates_of_models() {
     let mut files = files();
     let template: serde_json::Value = serde_json::from_slice(&files["chat_template.json"]).unwrap();
     let bare = ("chat_template.jinja".to_owned(), Vec::from(template["chat_template"].as_str().unwrap()));
-    // Beside tokenizer.json nobody reads them.
+    // These files are ignored when tokenizer.json is present.
     files.retain(|name, _| name != "vocab.json" && name != "merges.txt");
     Checkpoint::from_files(&files).unwrap();
     let image = RgbImage::new(56, 56);
@@ -76,12 +76,12 @@ fn heads_of_weights() {
         fs::write(&file, [length, bytes, &whole[head..]].concat()).unwrap();
         drop(Checkpoint::open(dir.path()).and_then(|model| model.load_weights()));
     };
-    // With a length that fits, the damage reaches the table of tensors.
+    // With a matching length prefix, the mutations reach the tensor table.
     survives("safetensors", &[whole[8..head].to_vec()], |bytes| read(&(bytes.len() as u64).to_le_bytes(), bytes));
     survives("safetensors-length", &[whole[..head].to_vec()], |bytes| read(&[], bytes));
 }
 
-/// The least that is imported: a Llama of one layer and five tokens.
+/// The smallest importable file: a Llama with one layer and five tokens.
 fn small_gguf() -> Builder {
     let mut file = Builder::new();
     let texts = |texts: &[&str]| Meta::Texts(bytes(texts));
@@ -182,7 +182,7 @@ fn settings() {
 fn ledgers() {
     let (run, dir) = (Served::finished(), tempfile::tempdir().unwrap());
     let path = dir.path().join("ledger.db");
-    // In small pages, so that most damage hits a row.
+    // Use small pages, so that most mutations hit a row.
     let ledger = Connection::open(run.dir.path().join("run/ledger.db")).unwrap();
     ledger.execute_batch(&format!("PRAGMA page_size = 512; VACUUM INTO '{}'", path.display())).unwrap();
     drop((ledger, run));
@@ -200,7 +200,7 @@ fn ledgers() {
     assert!(read(&whole, &|_| ()));
     survives("ledger", std::slice::from_ref(&whole), |bytes| _ = read(bytes, &|_| ()));
 
-    // Rows of old ledgers have no hash, so their readers see the damage. The first byte chooses the column.
+    // Rows of old ledgers have no hash, so the mutations reach their parsers. The first byte selects the column.
     let columns =
         [("steps", "metrics"), ("steps", "timings"), ("evals", "outcome"), ("groups", "vote"), ("meta", "value")];
     let rows = (0..).zip(columns).map(|(which, (table, column))| {

@@ -1,11 +1,11 @@
-//! Targets under libFuzzer, one a process. `tests/fuzz.sh` sets the variables.
+//! Runs targets under libFuzzer, one per process. `tests/fuzz.sh` sets the environment variables.
 
 use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::time::Duration;
 use std::{env, fs};
 
-/// A text with each of its first numbers at an extreme in turn: changes of single bytes hardly get there.
+/// Variants of a text that each set one of its first numbers to an extreme value, which single-byte mutations rarely reach.
 fn extremes(input: &[u8]) -> Vec<Vec<u8>> {
     let parts: Vec<&[u8]> = input.chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit()).collect();
     let numbers = (0..parts.len()).filter(|at| parts[*at][0].is_ascii_digit() && str::from_utf8(input).is_ok());
@@ -13,7 +13,7 @@ fn extremes(input: &[u8]) -> Vec<Vec<u8>> {
     numbers.take(150).flat_map(|at| [0, u32::MAX.into(), u64::MAX >> 1, u64::MAX].map(|n| with(at, n))).collect()
 }
 
-/// Fuzzes the target until the process ends if `FUZZ_TARGET` names it. Without that variable, puts its corpus, a dictionary and the name of its test into `FUZZ_DIR`.
+/// Fuzzes the target until the process ends if `FUZZ_TARGET` names it. If that is unset, writes its corpus, a dictionary and its test's name to `FUZZ_DIR`.
 pub fn survives(target: &str, whole: &[Vec<u8>], read: impl Fn(&[u8])) {
     let Ok(wanted) = env::var("FUZZ_TARGET") else {
         let dir = Path::new(&env::var("FUZZ_DIR").unwrap()).join(target);
@@ -29,7 +29,7 @@ pub fn survives(target: &str, whole: &[Vec<u8>], read: impl Fn(&[u8])) {
     if wanted == target {
         let read = AssertUnwindSafe(read);
         let read = &read;
-        // By default it would cut every input off after 4 kB.
+        // By default bolero truncates inputs to 4 kB.
         bolero::check!()
             .with_max_len(usize::MAX)
             .with_shrink_time(Duration::ZERO)

@@ -1,7 +1,7 @@
-//! Whatever users, members and browsers hand in may be refused, but must neither end a process nor take long.
+//! Input from users, members and browsers may be rejected, but must neither crash a process nor take long.
 //!
-//! A target is a call of `survives` with a name, whole inputs and their reader. Among the other tests it reads seeded damage and all inputs that once broke it
-//! (`damage`); `tests/fuzz.sh` searches for new ones, guided by coverage (`guided`).
+//! A target is a call of `survives` with a name, valid inputs and their reader. In normal test runs it reads seeded mutations and all regression inputs
+//! (`damage`); `tests/fuzz.sh` searches for new failures, guided by coverage (`guided`).
 
 mod calls;
 #[cfg(not(fuzzing))]
@@ -20,7 +20,7 @@ use damage::survives;
 #[cfg(fuzzing)]
 use guided::survives;
 
-/// Where numbers, lengths and structure are, these break most.
+/// The fuzzing dictionary: tokens most likely to break numbers, lengths and structure.
 const WORDS: [&[u8]; 19] = [
     b"\0",
     b"-1",

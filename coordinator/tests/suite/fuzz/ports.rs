@@ -1,4 +1,4 @@
-//! Bytes at the coordinator's two ports.
+//! Fuzzes the coordinator's two ports with raw bytes.
 
 use crate::fake::coordinator::Coordinator;
 use crate::fake::learner::Learner;
@@ -11,16 +11,16 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-/// For an answer.
+/// Timeout for a response.
 pub const PATIENCE: Duration = Duration::from_secs(15);
 
 /// The last panic of a server's task, which its runtime would swallow.
 static PANIC: Mutex<Option<String>> = Mutex::new(None);
 
-/// A coordinator of a run of two steps.
+/// A coordinator for a two-step run.
 pub struct Served {
     pub coordinator: Coordinator,
-    /// For its callers.
+    /// The runtime for the test's clients.
     pub runtime: Runtime,
     pub dir: TempDir,
 }
@@ -54,7 +54,7 @@ impl Served {
         served
     }
 
-    /// Its status, if no task has panicked and its owner still answers.
+    /// Asserts that no task has panicked and that the actor still responds, and returns the run's status.
     pub fn alive(&self) -> serde_json::Value {
         let status = self.runtime.block_on(self.coordinator.handle.status());
         let panic = PANIC.lock().unwrap().take();
@@ -62,11 +62,11 @@ impl Served {
         status.unwrap()
     }
 
-    /// The first bytes of the answer. `whole`: an answer is due; else the caller says that it has no more to say.
+    /// Sends `bytes` and returns the start of the response. Unless the request is `whole`, shuts down the write side to mark its end.
     fn call(&self, address: &str, bytes: &[u8], whole: bool) -> [u8; 12] {
         let mut stream = TcpStream::connect(address.trim_start_matches("http://")).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        // It may hang up at any time.
+        // The server may close the connection at any time.
         let _ = stream.write_all(bytes);
         if !whole {
             let _ = stream.shutdown(Shutdown::Write);

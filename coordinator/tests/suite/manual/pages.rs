@@ -5,14 +5,14 @@ use clap::error::ErrorKind;
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 use std::path::{Path, PathBuf};
 
-/// Directories of things that are built, fetched or written by runs.
+/// Directories of build output, downloads and runs.
 const NOT_OURS: [&str; 4] = ["target", "runs", "node_modules", "dist"];
 
 fn pages(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).unwrap().map(Result::unwrap) {
         let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
-        // A user's models and Python environments bring pages of their own.
+        // A user's models and Python environments contain their own Markdown files.
         let foreign =
             !dir.ends_with("assets") && ["config.json", "pyvenv.cfg"].iter().any(|file| path.join(file).exists());
         if name.ends_with(".md") {
@@ -79,7 +79,7 @@ fn broken_links(path: &Path) -> Vec<String> {
     Page::read(path).links.into_iter().filter(|link| !link.contains("://")).filter(broken).collect()
 }
 
-/// What is wrong with a line, if it calls `coordinator`. Running text may leave out required arguments.
+/// The error in a line that calls `coordinator`, if any. Inline code may omit required arguments.
 fn fault(line: &str, inline: bool) -> Option<String> {
     let (before, arguments) = line.split_once("coordinator ")?;
     if !before.split_whitespace().all(|word| word == "$" || word.contains('=') || word.ends_with('/')) {

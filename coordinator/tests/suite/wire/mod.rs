@@ -1,4 +1,4 @@
-//! Raw material of the TLS tests: an authority of the test's own, an HTTPS request, and the RPCs that the wire contract names.
+//! Helpers for the TLS tests: a test CA, an HTTPS request, and the list of RPCs in the wire contract.
 
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
@@ -15,7 +15,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// An authority whose key is kept, so that it can sign what `coordinator certs` never would.
+/// A CA that retains its key, so that it can sign certificates that `coordinator certs` never would.
 pub struct Authority {
     pub ca: String,
     issuer: Issuer<'static, KeyPair>,
@@ -31,7 +31,7 @@ impl Authority {
         Self { ca, issuer: Issuer::new(params, key) }
     }
 
-    /// Certificate and key of a client; the certificate ends `days` from now.
+    /// Certificate and key of a client; the certificate expires `days` from now.
     pub fn client(&self, days: i32) -> (String, String) {
         let mut params = CertificateParams::new(["member".to_owned()]).unwrap();
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -43,7 +43,7 @@ impl Authority {
     }
 }
 
-/// `/quorum.v1.SERVICE/METHOD` of every RPC in the contract; fails if a service is neither in `services` nor the workers' own.
+/// `/quorum.v1.SERVICE/METHOD` of every RPC in the contract. Panics on a service that is neither in `services` nor the workers' Relay.
 pub fn rpcs(services: &[&str]) -> Vec<String> {
     let contract = include_str!("../../../../proto/proto/quorum/v1/quorum.proto");
     let (mut service, mut found) = ("", Vec::new());
@@ -59,7 +59,7 @@ pub fn rpcs(services: &[&str]) -> Vec<String> {
     found
 }
 
-/// One HTTPS request: status and the whole answer. An error is one of the connection.
+/// Sends one HTTPS request and returns the status and the whole response. Errors are connection errors.
 pub async fn get(
     address: &str,
     name: &str,
@@ -81,7 +81,7 @@ pub async fn get(
     let request = format!("GET {} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{more}\r\n", path.as_ref());
     stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::new();
-    // A page may close without TLS's goodbye once all is said.
+    // The server may close without a TLS close_notify after the response.
     let _ = stream.read_to_end(&mut answer).await;
     let answer = String::from_utf8_lossy(&answer).into_owned();
     let status = answer.split(' ').nth(1).and_then(|s| s.parse().ok()).unwrap_or(0);
