@@ -1,4 +1,4 @@
-//! Advantages of one group from its rewards (METHOD §1): what a reward is compared with, and whether the difference is scaled.
+//! Computes a group's advantages from its rewards (METHOD §1): subtracts a baseline and optionally scales the result.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,7 @@ pub enum Baseline {
 #[derive(Debug, Clone, PartialEq)]
 pub struct AdvantageRule {
     pub baseline: Baseline,
-    /// Added to the standard deviation that advantages are divided by (unbiased, n − 1); without it they are not divided (Dr. GRPO).
+    /// Added to the unbiased (n − 1) standard deviation that advantages are divided by; `None` disables the division (Dr. GRPO).
     pub epsilon: Option<f32>,
 }
 
@@ -27,7 +27,7 @@ impl Default for AdvantageRule {
     }
 }
 
-/// One advantage a reward. They sum to about 0 (INV-6); a unanimous group, or a group of one, gives exactly 0.
+/// Returns one advantage per reward. They sum to about 0 (INV-6); a unanimous group, or a group of one, gives exactly 0.
 pub fn advantages(rewards: &[f32], rule: &AdvantageRule) -> Vec<f32> {
     let n = rewards.len();
     if n < 2 || rewards.iter().all(|r| *r == rewards[0]) {

@@ -1,22 +1,22 @@
-//! Anchors: training questions that the start model answers and the policy is asked again. A vote teaches nothing that its voter did not know, so a policy
-//! that gives up what the start model was clear about has not learned better: it drifts, however well its own votes agree. Pure.
+//! Anchors: training questions that the start model answers and the policy later answers again. Voting adds no new knowledge, so a policy that
+//! abandons the start model's clear majorities is drifting rather than improving, however well its own votes agree. Pure.
 
 use crate::config::RunConfig;
 use crate::vote::VoteRecord;
 
-/// Anchors of a run with so many questions or more: a share of them is known to about six points.
+/// Maximum number of anchors, enough to measure a share to about six percentage points.
 pub const MOST: u32 = 256;
 
-/// Which anchors a step asks: the first all, each later one the next few.
+/// The anchor schedule: the first step samples all anchors, and each later step the next few.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Anchors {
-    /// How many there are; 0 in a run without.
+    /// Total number of anchors; 0 if the run has none.
     pub all: u32,
     each: u32,
 }
 
 impl Anchors {
-    /// Those of a run with so many training questions.
+    /// The schedule for a run with `questions` training questions.
     pub fn of(config: &RunConfig, questions: usize) -> Self {
         let wanted = config.prompts_of_share(config.rollout.anchor_share);
         let votes = config.objective.kind.samples() || config.imitates();
@@ -24,17 +24,17 @@ impl Anchors {
         Self { all, each: wanted.min(all) }
     }
 
-    /// How many `step` asks, counted from 0.
+    /// Number of anchors sampled in `step` (counted from 0).
     pub fn of_step(self, step: u64) -> u32 {
         if step == 0 { self.all } else { self.each }
     }
 
-    /// How many a run of so many steps asks in all.
+    /// Total number of anchor groups in a run of `steps` steps.
     pub fn of_run(self, steps: u64) -> u64 {
         steps.checked_sub(1).map_or(0, |later| u64::from(self.all) + later * u64::from(self.each))
     }
 
-    /// The anchor in a slot of a step; none if the step has no such slot.
+    /// Maps an index within a step to an anchor; `None` if the index is out of range.
     pub fn in_slot(self, step: u64, slot: u32) -> Option<usize> {
         let all = u64::from(self.all);
         let place = || (step.saturating_sub(1) % all * u64::from(self.each) + u64::from(slot)) % all;
@@ -42,23 +42,23 @@ impl Anchors {
     }
 }
 
-/// What has become of the start model's clear majorities among the anchors of a step.
+/// How many of the start model's clear majorities the policy retains, among the anchors of a step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Kept {
-    /// Those that led by two standard deviations, as 7 of 8 do, and were voted on again.
+    /// Number of majorities that led by two standard deviations (e.g. 7 of 8) and were voted on again.
     pub clear: u32,
     kept: u32,
 }
 
 impl Kept {
-    /// From the start model's vote and the policy's on each question.
+    /// Counts over pairs of (start model's vote, policy's vote) on the same question.
     pub fn of<'a>(votes: impl IntoIterator<Item = (&'a VoteRecord, &'a VoteRecord)>) -> Self {
         let clear = votes.into_iter().filter(|(start, _)| start.leads_by(2));
         let count = |sum: Self, stands| Self { clear: sum.clear + 1, kept: sum.kept + u32::from(stands) };
         clear.filter_map(|(start, now)| start.stands_in(now)).fold(Self::default(), count)
     }
 
-    /// The share that stands; none of none.
+    /// The share retained; `None` if there were no clear majorities.
     pub fn share(self) -> Option<f64> {
         (self.clear > 0).then(|| f64::from(self.kept) / f64::from(self.clear))
     }
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn only_clear_majorities_count_and_only_a_majority_keeps_them() {
-        // A letter a response; a dot has no answer.
+        // One character per response; a dot is a missing answer.
         let of = |said: &str| {
             let answers: Vec<_> = said.chars().map(|c| (c != '.').then(|| c.to_string())).collect();
             vote(&answers, &VoteRule::default())

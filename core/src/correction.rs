@@ -1,4 +1,4 @@
-//! What an importance weight between two engines does to a token's loss.
+//! Importance-weight corrections for the mismatch between the sampler and the learner's policy.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ pub enum Correction {
 }
 
 impl Correction {
-    /// The factor of a token's loss, by its probability under the policy over that under the sampler.
+    /// Returns the weight of a token's loss, given `ratio` = policy probability / sampler probability.
     pub fn weight(self, ratio: f64, cap: f64, floor: f64) -> f64 {
         match self {
             Self::None => 1.0,

@@ -1,9 +1,9 @@
-//! SHA-256 of bytes and of weight slabs, and the little-endian form in which slabs travel and are stored. Prompt blobs are named by BLAKE3 instead.
+//! SHA-256 of bytes and of flat parameters, and the little-endian encoding in which weights are sent and stored. Prompt blobs use BLAKE3 instead.
 
 use crate::config::Precision;
 use ring::digest::{Context, SHA256};
 
-/// A running SHA-256. It is ring's, which is also fast on processors without SHA instructions.
+/// An incremental SHA-256. Uses ring, which is also fast on processors without SHA instructions.
 #[derive(Clone)]
 pub struct Sha256(Context);
 
@@ -64,17 +64,17 @@ pub fn combined(shards: &[String]) -> String {
     }
 }
 
-/// The [`combined`] digest of a stream, as it passes.
+/// Computes the [`combined`] digest of a stream incrementally.
 #[derive(Clone, Default)]
 pub struct ShardedSha256 {
-    /// Bytes still to come of each shard but the last.
+    /// Remaining bytes of each shard except the last.
     left: std::collections::VecDeque<u64>,
     done: Vec<String>,
     open: Sha256,
 }
 
 impl ShardedSha256 {
-    /// For shards of these sizes. Without any, the stream is one shard.
+    /// Creates a hasher for shards of these sizes. With no sizes, the stream is one shard.
     pub fn new(shard_bytes: &[u64]) -> Self {
         Self { left: shard_bytes.iter().copied().rev().skip(1).rev().collect(), ..Self::default() }
     }
@@ -100,17 +100,17 @@ impl ShardedSha256 {
     }
 }
 
-/// Whether `text` is a SHA-256 as it is written here: 64 lowercase hex digits.
+/// Whether `text` has the form of a SHA-256 digest: 64 lowercase hex digits.
 pub fn is_sha256(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// Digest of a slab: SHA-256 of its f32 little-endian bytes.
+/// Digest of flat parameters: SHA-256 of their f32 little-endian bytes.
 pub fn slab_digest(slab: &[f32]) -> String {
     policy_digest(slab, Precision::F32)
 }
 
-/// Digest of a policy as it is published: SHA-256 of its little-endian bytes in the precision it computes in.
+/// Digest of a published policy: SHA-256 of its little-endian bytes in its compute precision.
 pub fn policy_digest(slab: &[f32], precision: Precision) -> String {
     let mut hash = Sha256::new();
     for part in slab.chunks(1 << 14) {
@@ -119,7 +119,7 @@ pub fn policy_digest(slab: &[f32], precision: Precision) -> String {
     hash.finish_hex()
 }
 
-/// Bytes of a weight on the wire.
+/// Bytes per weight on the wire.
 pub fn weight_size(precision: Precision) -> usize {
     match precision {
         Precision::F32 => 4,
@@ -127,7 +127,7 @@ pub fn weight_size(precision: Precision) -> usize {
     }
 }
 
-/// Weights as they are published.
+/// Encodes weights for publishing, as little-endian bytes in `precision`.
 pub fn policy_to_le(values: &[f32], precision: Precision) -> Vec<u8> {
     match precision {
         Precision::F32 => f32_to_le(values),
@@ -140,7 +140,7 @@ pub fn policy_to_le(values: &[f32], precision: Precision) -> Vec<u8> {
     }
 }
 
-/// Appends published weights; a rest that is no whole weight is left out.
+/// Decodes published weights and appends them to `out`, ignoring an incomplete trailing weight.
 pub fn policy_from_le(bytes: &[u8], precision: Precision, out: &mut Vec<f32>) {
     match precision {
         Precision::F32 => f32_from_le(bytes, out),
@@ -151,7 +151,7 @@ pub fn policy_from_le(bytes: &[u8], precision: Precision, out: &mut Vec<f32>) {
     }
 }
 
-/// The nearest bf16, ties to even. A NaN stays one.
+/// Rounds to the nearest bf16, ties to even. NaN stays NaN.
 #[inline(always)]
 pub fn round_bf16(x: f32) -> u16 {
     let bits = x.to_bits();
@@ -169,7 +169,7 @@ pub fn f32_to_le(values: &[f32]) -> Vec<u8> {
     bytes
 }
 
-/// Appends the values whose little-endian bytes are `bytes`; a rest of less than 4 bytes is left out.
+/// Decodes little-endian f32 values and appends them to `out`, ignoring up to 3 trailing bytes.
 pub fn f32_from_le(bytes: &[u8], out: &mut Vec<f32>) {
     out.extend(bytes.as_chunks::<4>().0.iter().map(|b| f32::from_le_bytes(*b)));
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Group {
     pub step: u64,
-    /// Position inside the step, `0..prompts_per_step`: the canonical order.
+    /// Index of the prompt in its step, `0..prompts_per_step`; defines the canonical order.
     pub slot: u32,
     /// Row of the prompt in its data set.
     pub prompt: u64,
@@ -16,6 +16,6 @@ pub struct Group {
     pub version: u64,
     pub completions: Vec<Completion>,
     pub vote: VoteRecord,
-    /// Paid reward of each completion.
+    /// The reward of each completion.
     pub rewards: Vec<f32>,
 }

@@ -1,9 +1,9 @@
-//! A policy that judges its own responses (self-rewarding language models, 2401.10020): what it is asked, and the score in what it says. Pure.
+//! The policy as judge of its own responses (self-rewarding language models, 2401.10020): builds the prompt and parses the score. Pure.
 
 use crate::answer::{ExtractRule, extract_by};
 use crate::config::JudgeSection;
 
-/// The five criteria are the paper's, the words ours.
+/// The five criteria follow the paper; the wording is ours.
 const PROMPT: &str =
     "Below are a question and a response to it. Give the response up to 5 points, one for each of these that holds:
 - It deals with what the question asks.
@@ -20,20 +20,20 @@ Response:
 
 Say in a few sentences which points it earns and why. End with \"Score: \" and the number of points.";
 
-/// Stands in a text where an image goes.
+/// Placeholder for an image in a prompt.
 const IMAGE: &str = "<image>";
 
-/// The prompt that asks for a judgement. The question brings its images along; a response has none.
+/// Builds the judge's prompt. Image placeholders are kept in the question and neutralised in the response.
 pub fn asked(rule: &JudgeSection, question: &str, response: &str) -> String {
     let words = if rule.prompt.trim().is_empty() { PROMPT } else { &rule.prompt };
     let filled = |part: &str| part.replace("{question}", question);
-    // What the response says is never filled in again.
+    // Split first, so that placeholders inside the response are never substituted.
     let parts: Vec<String> = words.split("{response}").map(filled).collect();
     parts.join(response.replace(IMAGE, "(image)").trim())
 }
 
-/// The share of all points that a judgement gives: the number behind its last "score", or, where `judge.prompt` asks for a box, the one in its last box. None where
-/// there is none, or more than there are points.
+/// Parses a judgement's score as a share of the maximum: the number after its last "score", or in its last box if `judge.prompt` asks for a box.
+/// Returns `None` if there is no number or it is out of range.
 pub fn score(rule: &JudgeSection, said: &str) -> Option<f32> {
     // Scores do not depend on `vote.rules`.
     let boxed = || extract_by(said, &ExtractRule::default(), 1)?.parse().ok();
@@ -45,10 +45,10 @@ fn announced(said: &str) -> Option<f32> {
     const WORD: &[u8] = b"score";
     let at = said.as_bytes().windows(WORD.len()).rposition(|w| w.eq_ignore_ascii_case(WORD))?;
     let line = said.get(at + WORD.len()..)?.lines().next()?;
-    // A sum counts by what it comes to.
+    // For a sum such as "1 + 1 = 2", take the result.
     let rest = line.rsplit('=').next()?;
     let from = rest.find(|c: char| c.is_ascii_digit())?;
-    // A sign, or a word too many, and it is another number.
+    // A number that is negative or far from "score" is not the score.
     if from > 16 || rest[..from].ends_with('-') {
         return None;
     }
@@ -56,7 +56,7 @@ fn announced(said: &str) -> Option<f32> {
     number.trim_end_matches('.').parse().ok()
 }
 
-/// The mean of the scores that a response was given; none without any.
+/// The mean of a response's scores; `None` if there are none.
 pub fn mean(scores: &[f32]) -> Option<f32> {
     let sum: f64 = scores.iter().map(|s| f64::from(*s)).sum();
     (!scores.is_empty()).then(|| (sum / scores.len() as f64) as f32)

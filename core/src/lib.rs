@@ -1,6 +1,6 @@
-//! The method and its words, without network and processes: the configuration, domain types, answers and votes, advantages and objectives, seeds, verdicts.
+//! Core logic without networking or processes: configuration, domain types, answers and votes, advantages and objectives, seeds and run health.
 
-// They panic where nothing can be written; a process must outlive its readers.
+// These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod advantage;

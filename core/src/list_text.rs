@@ -1,6 +1,6 @@
-//! Lists of texts that were written out as text, in the way of JSON or of Python: `["5", "7"]`, `['5', "7'"]`.
+//! Parses lists of strings written in JSON or Python syntax: `["5", "7"]`, `['5', "7'"]`.
 
-/// The items, if `text` is such a list of quoted texts and nothing else; an empty list is one.
+/// Returns the items if `text` is exactly one list of quoted strings, which may be empty.
 pub fn items(text: &str) -> Option<Vec<String>> {
     let inside = text.trim().strip_prefix('[')?.strip_suffix(']')?;
     if let Ok(items) = serde_json::from_str(text.trim()) {
@@ -11,7 +11,7 @@ pub fn items(text: &str) -> Option<Vec<String>> {
         let (item, after) = quoted(rest, quote).filter(|_| matches!(quote, '\'' | '"'))?;
         items.push(item);
         rest = after.trim_start();
-        // A comma or the end.
+        // Expect a comma or the end of the list.
         rest = match rest.strip_prefix(',') {
             Some(next) => next.trim_start(),
             None if rest.is_empty() => rest,
@@ -21,7 +21,7 @@ pub fn items(text: &str) -> Option<Vec<String>> {
     Some(items)
 }
 
-/// The text inside the quotes that `text` begins with, and what follows.
+/// Parses the quoted string at the start of `text`; returns its content and the remaining text.
 fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     let mut item = String::new();
     let mut chars = text.char_indices().skip(1);

@@ -1,4 +1,4 @@
-//! The metric catalogue: every name declared once, typed by kind and number of labels. What it is not: a recorder or an exporter; those belong to the processes.
+//! The metric catalogue: every name is declared once, typed by kind and number of labels. Recorders and exporters belong to the processes.
 
 mod buckets;
 mod declare;
@@ -73,7 +73,7 @@ catalogue! {
     gauge EVAL_ACCURACY_RATIO: "quorum_eval_accuracy_ratio" ["dataset", "mode"] "ratio" "Held-out accuracy by mode (greedy, mean, vote).";
 }
 
-/// Tells the installed recorder the help text of every metric. Call once, after installing it.
+/// Registers every metric's help text with the recorder. Call once, after installing the recorder.
 pub fn describe() {
     for m in ALL {
         match m.kind {
@@ -84,7 +84,7 @@ pub fn describe() {
     }
 }
 
-/// Sets `quorum_build_info` of this process. `features` are those of the executable, each with whether it was built in; the revision is the value
+/// Sets this process's `quorum_build_info`. `features` lists the executable's features as (name, enabled); the revision is the value
 /// of QUORUM_REVISION when this crate was built.
 pub fn announce(features: &[(&str, bool)]) {
     let revision = option_env!("QUORUM_REVISION").unwrap_or("unknown");

@@ -1,5 +1,5 @@
 //! Objectives on slices of log-probs, with their gradient with respect to each log-prob: clipped GRPO and SFT.
-//! One call a sequence; the normaliser of the whole gradient batch is an input, so any split of a batch adds up to the same loss.
+//! Called once per sequence. The normaliser of the whole gradient batch is an input, so any split of a batch sums to the same loss.
 
 pub use crate::correction::Correction;
 use serde::{Deserialize, Serialize};
@@ -112,9 +112,9 @@ pub struct Sequence<'a> {
     pub old: &'a [f32],
     /// logπ_ref; needed when β > 0.
     pub reference: Option<&'a [f32]>,
-    /// Log-probs that the sampler reported; without them it counts as the policy of `old`.
+    /// Log-probs that the sampler reported; if `None`, they are assumed to equal `old`.
     pub sampler: Option<&'a [f32]>,
-    /// Log-probs that a teacher gives the same tokens: then each token has an advantage of its own, [`lead`], in place of that of the sequence.
+    /// A teacher's log-probs of the same tokens. If given, a per-token advantage ([`lead`]) replaces the sequence's advantage.
     pub teacher: Option<&'a [f32]>,
     pub advantage: f32,
 }
@@ -124,11 +124,11 @@ pub struct Sequence<'a> {
 pub struct Stats {
     pub sequences: u64,
     pub tokens: u64,
-    /// Tokens whose loss is cut at 1 − ε_low.
+    /// Tokens whose loss is clipped at 1 − ε_low.
     pub clipped_low: u64,
-    /// Tokens whose loss is cut at 1 + ε_high.
+    /// Tokens whose loss is clipped at 1 + ε_high.
     pub clipped_high: u64,
-    /// Tokens whose loss is cut at c·|A|.
+    /// Tokens whose loss is clipped at c·|A|.
     pub clipped_dual: u64,
     pub ratio_sum: f64,
     pub ratio_max: f64,
@@ -149,17 +149,17 @@ impl Stats {
         self.kl_sum += other.kl_sum;
     }
 
-    /// A token sum as a mean over tokens; 0 without tokens.
+    /// Divides a sum by the number of tokens; 0 if there are none.
     pub fn per_token(&self, sum: f64) -> f64 {
         if self.tokens == 0 { 0.0 } else { sum / self.tokens as f64 }
     }
 
-    /// Share of tokens cut at 1 − ε_low.
+    /// Share of tokens clipped at 1 − ε_low.
     pub fn clip_fraction_low(&self) -> f64 {
         self.per_token(self.clipped_low as f64)
     }
 
-    /// Share of tokens cut at 1 + ε_high (or by the dual clip, which lies beyond it).
+    /// Share of tokens clipped at 1 + ε_high (or by the dual clip, which lies beyond it).
     pub fn clip_fraction_high(&self) -> f64 {
         self.per_token((self.clipped_high + self.clipped_dual) as f64)
     }
@@ -182,7 +182,7 @@ pub struct SequenceLoss {
     pub policy: f64,
     /// β-weighted KL term.
     pub kl: f64,
-    /// d(policy + kl)/d logp, one entry a token.
+    /// d(policy + kl)/d logp, one entry per token.
     pub grad: Vec<f32>,
     pub stats: Stats,
 }
@@ -195,7 +195,7 @@ impl SequenceLoss {
 }
 
 /// The divisor of a gradient batch: total tokens, number of sequences, or sequences × `length_limit`.
-/// `lengths` are those of all sequences of the batch on all ranks, empty ones left out of no count.
+/// `lengths` covers all sequences of the batch on all ranks; empty sequences count too.
 pub fn normaliser(aggregation: Aggregation, lengths: impl IntoIterator<Item = usize>, length_limit: usize) -> f64 {
     let (mut sequences, mut tokens) = (0u64, 0u64);
     for n in lengths {
@@ -215,22 +215,22 @@ pub fn k3(d: f64) -> (f64, f64) {
     (d.exp_m1() - d, -d.exp_m1())
 }
 
-/// k3 with d cut to [−20, 20] and the value to at most 10.
+/// k3 with d clamped to [−20, 20] and the value to at most 10.
 pub fn k3_clamped(d: f64) -> (f64, f64) {
     let (value, slope) = k3(d.clamp(-20.0, 20.0));
     if value > 10.0 { (10.0, 0.0) } else { (value, slope) }
 }
 
-/// Nats by which a teacher can praise or blame a token.
+/// Bound on the magnitude of a token's distillation advantage, in nats.
 const LEAD_LIMIT: f64 = 5.0;
 
-/// How much likelier a teacher finds a token than the policy that sampled it, nats, in [−5, 5]. Its expectation over samples of the policy is −KL(π‖teacher):
-/// this advantage makes the policy gradient that of on-policy distillation.
+/// The teacher's log-prob of a token minus the sampling policy's, in nats, clamped to [−5, 5]. Its expectation under the policy is −KL(π‖teacher),
+/// so using it as the advantage turns the policy gradient into on-policy distillation.
 pub fn lead(teacher: f32, old: f32) -> f64 {
     (f64::from(teacher) - f64::from(old)).clamp(-LEAD_LIMIT, LEAD_LIMIT)
 }
 
-/// Log-ratios beyond ± this are cut (and give no gradient): e^20 is already far outside every clip.
+/// Log-ratios beyond ± this are clamped (and give no gradient): e^20 is already far outside every clip.
 const LOG_RATIO_LIMIT: f64 = 20.0;
 
 /// The clipped objective of one sequence (METHOD §1). Where the ratio is exactly 1, the policy gradient is exactly −A / normaliser
@@ -294,7 +294,7 @@ pub fn grpo(s: &Sequence<'_>, rule: &GrpoRule, normaliser: f64) -> Result<Sequen
     Ok(out)
 }
 
-/// logπ of a sampled token, weighed by its ratio: in the mean over samples minus the entropy of π; and the derivative with respect to logπ.
+/// Returns ratio · logπ, a one-sample estimate of the negative entropy of π, and its derivative with respect to logπ.
 fn negative_entropy(logp: f32, old: f32) -> (f64, f64) {
     let (logp, old) = (f64::from(logp), f64::from(old));
     let ratio = (logp - old).clamp(-LOG_RATIO_LIMIT, LOG_RATIO_LIMIT).exp();
@@ -346,7 +346,7 @@ fn log_ratios(s: &Sequence<'_>, level: RatioLevel) -> Vec<f64> {
     }
 }
 
-/// What a change of the shared ratio does to the corrected KL of a whole sequence: mean k3. Unused for token ratios.
+/// Derivative of a sequence's corrected KL with respect to its shared ratio, i.e. the mean k3. `None` for token-level ratios or other estimators.
 fn ratio_pull(s: &Sequence<'_>, rule: &GrpoRule, ratios: &[f64]) -> Option<f64> {
     if rule.ratio != RatioLevel::Sequence || rule.kl != KlEstimator::K3Corrected {
         return None;
@@ -367,7 +367,7 @@ fn kl_term(d: f64, ratio: f64, pull: Option<f64>, kind: KlEstimator) -> (f64, f6
     }
 }
 
-/// The weight of each token by π_old / π_sampler, at the level of the ratio: a constant, no gradient flows through it.
+/// Each token's correction weight from π_old / π_sampler, at the level of `rule.ratio`. No gradient flows through it.
 fn importance(s: &Sequence<'_>, rule: &GrpoRule) -> Vec<f64> {
     let Some(sampler) = s.sampler.filter(|_| rule.correction != Correction::None) else {
         return vec![1.0; s.logp.len()];
@@ -377,7 +377,7 @@ fn importance(s: &Sequence<'_>, rule: &GrpoRule) -> Vec<f64> {
     log_ratios(&sampled, rule.ratio).into_iter().map(|l| rule.correction.weight(l.exp(), cap, floor)).collect()
 }
 
-/// The loss of one token and its slope with respect to the ratio; counts what was cut.
+/// Returns one token's loss and its derivative with respect to the ratio, and counts clipped tokens in `stats`.
 fn clipped(ratio: f64, a: f64, rule: &GrpoRule, stats: &mut Stats) -> (f64, f64) {
     let low = 1.0 - f64::from(rule.epsilon_low);
     let high = 1.0 + f64::from(rule.epsilon_high);

@@ -1,4 +1,4 @@
-//! Work shared among threads. Results do not depend on how many there are.
+//! Parallel maps whose results do not depend on the number of threads.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Runs jobs `0..n` on up to `threads` threads; results in job order.
 ///
 /// # Errors
-/// The first error in job order, or what `ended` makes of the words of a panic.
+/// The first error in job order, or `ended(message)` if a job panics.
 pub fn parallel<R: Send, E: Send>(
     threads: usize,
     n: usize,
@@ -38,7 +38,7 @@ pub fn parallel<R: Send, E: Send>(
     done.into_iter().map(|d| d.1).collect()
 }
 
-/// `one` of each item, by all cores, in order. If a thread panics, every item of its part comes to `failed()`.
+/// Maps `one` over `items` on all cores, preserving order. If a thread panics, every item of its chunk maps to `failed()`.
 pub fn each<T: Sync, R: Send>(items: &[T], one: impl Fn(&T) -> R + Sync, failed: impl Fn() -> R) -> Vec<R> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let share = items.len().div_ceil(threads).max(1);
@@ -53,7 +53,7 @@ pub fn each<T: Sync, R: Send>(items: &[T], one: impl Fn(&T) -> R + Sync, failed:
     })
 }
 
-/// The words of a panic.
+/// Extracts the message from a panic payload.
 pub fn panic_text(payload: &(dyn Any + Send)) -> String {
     let text = payload.downcast_ref::<&str>().map(|s| (*s).to_owned());
     text.or_else(|| payload.downcast_ref::<String>().cloned()).unwrap_or_else(|| "unknown panic".into())

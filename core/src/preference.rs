@@ -21,7 +21,7 @@ impl Default for DpoRule {
     }
 }
 
-/// A response of a pair: log-probs of its tokens, nats, under the weights being trained and under the start model.
+/// One response of a pair: its token log-probs in nats, under the weights being trained and under the start model.
 #[derive(Debug, Clone, Copy)]
 pub struct Judged<'a> {
     pub logp: &'a [f32],
@@ -58,7 +58,7 @@ fn softplus(x: f64) -> f64 {
     x.max(0.0) + (-x.abs()).exp().ln_1p()
 }
 
-/// The loss of one pair, all of it in that of `better`, and the gradients of both. `pairs`: those of the gradient batch.
+/// Returns both responses' gradients, with the pair's whole loss assigned to `better`. `pairs` is the number of pairs in the gradient batch.
 ///
 /// # Errors
 /// Log-probs of different lengths.

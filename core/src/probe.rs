@@ -1,13 +1,13 @@
-//! What label-free training will do to a data set, foretold from groups that the model sampled before anything was learned. Pure.
+//! Forecasts how label-free training will do on a data set, from groups sampled before any training. Pure.
 //!
-//! Whatever a run's first step would be blamed for is `verdict`'s, with its rules and limits: *failing* there is hopeless here, *watch* is doubtful. Only a
-//! look ahead knows more:
+//! It applies the rules of `health` as if the groups were a run's first step: *failing* there is hopeless here, and *watch* is doubtful. It adds
+//! these rules:
 //!
 //! | id | doubtful |
 //! |---|---|
-//! | `wrong` | labels, where there are some, say that most majorities that would teach are wrong |
-//! | `few_teach` | fewer than 1 in 10 groups have different rewards, and no other rule says why |
-//! | `unsure` | most majorities lead by less than chance: another group would vote otherwise |
+//! | `wrong` | labels, if available, show that most majorities with non-zero advantage are wrong |
+//! | `few_teach` | fewer than 1 in 10 groups have different rewards, and no other rule explains it |
+//! | `unsure` | most majorities are within sampling noise, so another group could vote differently |
 //! | `blind` | 8 in 10 questions get the same majority when their images are blanked |
 
 mod advice;
@@ -17,19 +17,19 @@ use crate::verdict::{Level, Point, Reason, verdict};
 use crate::vote::VoteRecord;
 use serde::Serialize;
 
-/// A question as the model answered it.
+/// The model's sampled group for one question.
 #[derive(Debug, Clone, Copy)]
 pub struct Sampled<'a> {
     pub vote: &'a VoteRecord,
     /// Whether the rewards differ.
     pub teaches: bool,
-    /// The vote on the same question with its images blanked, where it has any.
+    /// The vote on the same question with its images blanked, if it has images.
     pub blind: Option<&'a VoteRecord>,
-    /// Whether its majority is right, where it teaches and has a label.
+    /// Whether the majority is correct, if the rewards differ and the question has a label.
     pub right: Option<bool>,
 }
 
-/// What training will come to.
+/// The expected result of training.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outlook {
@@ -38,7 +38,7 @@ pub enum Outlook {
     Hopeless,
 }
 
-/// A setting that fits the data better than the one there is.
+/// A suggested setting that fits the data better than the current one.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Advice {
     pub key: &'static str,
@@ -46,33 +46,33 @@ pub struct Advice {
     pub why: String,
 }
 
-/// What was seen, and what follows from it.
+/// The probe's measurements and conclusions.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Forecast {
     pub verdict: Outlook,
-    /// The worst first.
+    /// The rules that fired, worst first.
     pub reasons: Vec<Reason>,
     pub advice: Vec<Advice>,
     pub groups: usize,
-    /// Groups by the share of responses in their largest cluster: below 10 %, below 20 %, …, 90 % and more.
+    /// Histogram of groups by the share of responses in their largest cluster: below 10 %, below 20 %, …, 90 % and more.
     pub agreement: [u32; 10],
     /// Share of groups whose rewards differ.
     pub teach: f64,
-    /// Share of responses without an answer, and of those that were cut off.
+    /// Share of responses without an answer; `truncated` is the share that hit the length limit.
     pub missing: f64,
     pub truncated: f64,
     /// Share of groups whose largest cluster is the answer that most groups give.
     pub common_answer: f64,
-    /// Mean number of different answers in a group: near its size, answers are too free to be the same.
+    /// Mean number of distinct answers per group. A value near the group size means that answers are too free-form to match.
     pub distinct: f64,
-    /// Share of questions with the same majority when their images are blanked; none without images.
+    /// Share of questions with the same majority when their images are blanked; `None` without images.
     pub blind: Option<f64>,
 }
 
-/// Fewest groups of which a share is told, in advice and reasons.
+/// Minimum number of groups from which advice and reasons report a share.
 const ENOUGH: usize = 8;
 
-/// Judges the groups and their figures as those of one step.
+/// Assesses `groups` and their metrics (`step`) as if they were one training step.
 pub fn forecast(step: &Point, groups: &[Sampled<'_>], config: &RunConfig) -> Forecast {
     let mut reasons = verdict(std::slice::from_ref(step), &[], config).reasons;
     let teach = share(groups, |g| g.teaches).unwrap_or(0.0);
@@ -80,7 +80,7 @@ pub fn forecast(step: &Point, groups: &[Sampled<'_>], config: &RunConfig) -> For
     reasons.extend(few_teach(teach, &reasons));
     reasons.extend(unsure(groups));
     reasons.extend(blind.and_then(unseen));
-    // First among those of its level: it alone knows the truth.
+    // Put it first within its level, since it is the only rule based on true labels.
     reasons.splice(..0, wrong(groups, config));
     reasons.sort_by_key(|r| std::cmp::Reverse(r.level));
     let mut agreement = [0; 10];
@@ -117,17 +117,17 @@ fn percent(share: f64) -> String {
     format!("{:.0} %", 100.0 * share)
 }
 
-/// Whether so many tenths of the responses agree, or more; in whole votes, so that no rounding decides.
+/// Whether at least `tenths` tenths of the responses agree. Uses integers to avoid rounding errors.
 fn agrees(vote: &VoteRecord, tenths: u32) -> bool {
     10 * vote.votes(0) >= tenths * vote.pool()
 }
 
-/// Whether another group would most likely have this majority, too.
+/// Whether resampling the group would probably give the same majority.
 fn is_sure(vote: &VoteRecord) -> bool {
     vote.leads_by(1)
 }
 
-/// Share of the questions with images whose majority does not need them.
+/// Share of the questions with images whose majority is the same without them.
 fn blind(groups: &[Sampled<'_>]) -> Option<f64> {
     let same: Vec<bool> = groups.iter().filter_map(|g| g.vote.stands_in(g.blind?)).collect();
     share(&same, |same| *same)
@@ -136,7 +136,7 @@ fn blind(groups: &[Sampled<'_>]) -> Option<f64> {
 fn wrong(groups: &[Sampled<'_>], config: &RunConfig) -> Option<Reason> {
     let labelled = groups.iter().filter(|g| g.right.is_some()).count();
     let wrong = groups.iter().filter(|g| g.right == Some(false)).count();
-    // A run that is paid by the labels is not misled by its votes.
+    // A run that is rewarded from labels is not misled by wrong majorities.
     let misled = !config.rollout.reward.rule().needs_labels;
     (misled && labelled >= ENOUGH && 2 * wrong > labelled).then(|| Reason {
         rule: "wrong",
@@ -196,7 +196,7 @@ mod tests {
         crate::config::load(None, &own).unwrap()
     }
 
-    /// A vote of so many responses for each answer; what is left of 8 has none.
+    /// A vote over 8 responses with these answer counts; the remaining responses have no answer.
     fn votes_of(counts: &[(&str, usize)]) -> VoteRecord {
         let mut said: Vec<Option<String>> =
             counts.iter().flat_map(|(a, n)| std::iter::repeat_n(Some((*a).to_owned()), *n)).collect();
@@ -204,7 +204,7 @@ mod tests {
         vote(&said, &VoteRule::default())
     }
 
-    /// The figures that a step of these votes has.
+    /// The metrics of a step with these votes.
     fn point(votes: &[VoteRecord]) -> Point {
         let n = votes.len() as f64;
         let mean = |f: &dyn Fn(&VoteRecord) -> f64| Some(votes.iter().map(f).sum::<f64>() / n);

@@ -1,29 +1,29 @@
-//! What a lease is for. All that sets one purpose apart from another is answered here, so that nobody has to ask which one it is.
+//! Tasks and their kinds. All kind-specific behaviour is defined here, so that callers need not match on the kind.
 
 use crate::config::{RunConfig, ViewSection};
 use crate::types::Sampling;
 use crate::vote::Truncated;
 use serde::{Deserialize, Serialize};
 
-/// Part of every random key, so that evaluation never replays training samples.
+/// The kind of a task. It is part of every random key, so that evaluation never replays training samples.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Purpose {
     /// A group of a training step.
     Train,
-    /// Held-out evaluation, one deterministic answer a question.
+    /// Held-out evaluation, one deterministic answer per question.
     EvalGreedy,
     /// Held-out evaluation, sampled answers at `eval.temperature`.
     EvalSampled,
     /// Held-out evaluation, sampled answers at `eval.cool_temperature`.
     EvalCool,
-    /// A training question that the teacher votes on: the policy of that moment, `[teacher]` of the configuration.
+    /// A training question that the teacher votes on. The teacher is the current policy with the `[teacher]` settings.
     Teach,
-    /// A training question with grey images in place of its own: what the policy answers without seeing. Nothing is paid or learned.
+    /// A training question with its images replaced by grey ones, to see what the policy answers without them. Not rewarded or trained on.
     Blind,
-    /// A training question that the start model answered, asked again and again to see whether the policy stands by it. Nothing is paid or learned.
+    /// A training question that the start model answered, repeated to check whether the policy keeps that answer. Not rewarded or trained on.
     Anchor,
-    /// A question with choices that the start model answers freely, to show how it spells an answer. Nothing is paid or learned.
+    /// A question with choices that the start model answers freely, to show how it spells an answer. Not rewarded or trained on.
     Spell,
 }
 
@@ -38,7 +38,7 @@ pub struct Task {
 }
 
 impl Purpose {
-    /// Every purpose, in the order of their keys.
+    /// Every kind, in the order of their keys.
     pub const ALL: [Self; 8] = [
         Self::Train,
         Self::EvalGreedy,
@@ -49,10 +49,10 @@ impl Purpose {
         Self::Anchor,
         Self::Spell,
     ];
-    /// What an evaluation asks of every question.
+    /// The kinds that an evaluation runs for every question.
     pub const EVALUATION: [Self; 3] = [Self::EvalGreedy, Self::EvalSampled, Self::EvalCool];
 
-    /// Its number in random keys, which never changes; on the wire one more.
+    /// The kind's number in random keys, which must never change. The wire value is one higher.
     pub fn key(self) -> u8 {
         match self {
             Self::Train => 0,
@@ -66,7 +66,7 @@ impl Purpose {
         }
     }
 
-    /// Its name in the ledger and in files.
+    /// The kind's name in the ledger and in files.
     pub fn name(self) -> &'static str {
         match self {
             Self::Train => "train",
@@ -80,12 +80,12 @@ impl Purpose {
         }
     }
 
-    /// The purpose of a name in the ledger.
+    /// Parses a kind from its name in the ledger.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|purpose| purpose.name() == name)
     }
 
-    /// Whether its groups are learned from.
+    /// Whether groups of this kind are trained on.
     pub fn trains(self) -> bool {
         match self {
             Self::Train => true,
@@ -99,7 +99,7 @@ impl Purpose {
         }
     }
 
-    /// Whether a step asks it, and waits for it: `rollout.max_lag` lets older weights answer, ahead of training.
+    /// Whether the task belongs to a step, which waits for it. `rollout.max_lag` lets older weights sample such tasks ahead of training.
     pub fn is_of_step(self) -> bool {
         match self {
             Self::Train | Self::Blind | Self::Anchor => true,
@@ -107,7 +107,7 @@ impl Purpose {
         }
     }
 
-    /// Whether it asks held-out questions and grades the answers against their labels; if not, it asks those of the training data.
+    /// Whether the task takes held-out questions and grades the answers against labels. Other kinds take training questions.
     pub fn grades(self) -> bool {
         match self {
             Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => true,
@@ -115,12 +115,12 @@ impl Purpose {
         }
     }
 
-    /// The purpose whose settings it is asked with. A policy that imitates has none for sampling: it answers anchors as its teacher answers.
+    /// The kind whose sampling settings apply. Self-training has no rollout settings, so it samples anchors with the teacher's.
     fn asked_as(self, config: &RunConfig) -> Self {
         if self == Self::Anchor && config.imitates() { Self::Teach } else { self }
     }
 
-    /// (sample, view) of every response to a prompt.
+    /// (sample index, augmentation index) of every response to a prompt.
     pub fn samples(self, config: &RunConfig) -> Vec<(u32, u32)> {
         match self.asked_as(config) {
             Self::Train | Self::Blind | Self::Anchor => {
@@ -150,12 +150,12 @@ impl Purpose {
         }
     }
 
-    /// What truncated responses count for: a choice of training alone.
+    /// How truncated responses are treated. `rollout.truncated` does not apply to evaluation.
     pub fn truncated(self, config: &RunConfig) -> Truncated {
         if self.grades() { Truncated::AsVoted } else { config.rollout.truncated }
     }
 
-    /// How far its views may be from the image as it is, in a step.
+    /// The augmentation settings for this kind at `step`, scaled by the ramp or the teacher's strength.
     pub fn views(self, config: &RunConfig, step: u64) -> ViewSection {
         let ViewSection { count, shift, rotate, scale, contrast, ramp_steps } = config.view;
         let strength = match self.asked_as(config) {

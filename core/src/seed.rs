@@ -5,7 +5,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
 
-/// Names one sample of the whole run; together with weights and prompt it determines the response (D1).
+/// Identifies one sample in a run. Together with the weights and the prompt, it determines the response (D1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SampleKey {
     /// `run.seed`.
@@ -17,7 +17,7 @@ pub struct SampleKey {
     pub prompt: u64,
     /// Index inside the group, `0..group_size`.
     pub sample: u32,
-    /// 0 = the image as it is; k > 0 = its k-th augmented view.
+    /// 0 = the original image; k > 0 = its k-th augmentation.
     pub view: u32,
 }
 
@@ -40,7 +40,7 @@ impl Stream {
         Self { rng: ChaCha8Rng::from_seed(*h.finalize().as_bytes()) }
     }
 
-    /// The stream of a named purpose, e.g. `("data order", &[seed, epoch])`.
+    /// The stream identified by a name and numbers, e.g. `("data order", &[seed, epoch])`.
     pub fn named(name: &str, numbers: &[u64]) -> Self {
         let mut h = blake3::Hasher::new_derive_key("quorum 2026 named stream v1");
         h.update(&(name.len() as u64).to_le_bytes());
@@ -54,7 +54,7 @@ impl Stream {
     /// 64 random bits at `counter`.
     pub fn bits(&mut self, counter: u64) -> u64 {
         let position = u128::from(counter) * 2;
-        // Setting the position throws away what is computed ahead, which the next counter needs.
+        // Seeking discards the generator's buffered output, so skip it for consecutive counters.
         if self.rng.get_word_pos() != position {
             self.rng.set_word_pos(position);
         }
@@ -82,7 +82,7 @@ impl Stream {
     }
 }
 
-/// Seed of the augmented views of a training step: worker and learner must draw the same ones, and a prompt gets fresh ones each time it comes round.
+/// Seed of a training step's augmentations. Worker and learner must draw the same ones, and a prompt gets new ones each time it recurs.
 pub fn views_of_step(run_seed: u64, step: u64) -> u64 {
     Stream::named("views of step", &[run_seed, step]).bits(0)
 }

@@ -1,19 +1,19 @@
-//! Words of commands that are suggested to users, so that they can be pasted. Pure.
+//! Shell quoting for commands that are suggested to users, so that they can be pasted. Pure.
 
 use std::borrow::Cow;
 
-/// `text` as one word of a POSIX shell: as it is, or in single quotes.
+/// Formats `text` as one POSIX shell word, in single quotes if needed.
 pub fn word(text: &str) -> Cow<'_, str> {
     let plain = |c: char| c.is_alphanumeric() || "/._-+=:,@%".contains(c);
     if !text.is_empty() && text.chars().all(plain) && !text.starts_with('-') {
         return Cow::Borrowed(text);
     }
-    // A name that begins with a dash would be an option.
+    // A leading dash would be parsed as an option.
     let dash = if text.starts_with('-') { "./" } else { "" };
     Cow::Owned(format!("'{dash}{}'", text.replace('\'', r"'\''")))
 }
 
-/// A path as one word.
+/// Formats a path as one shell word.
 pub fn path(path: &std::path::Path) -> String {
     word(&path.display().to_string()).into_owned()
 }

@@ -1,8 +1,8 @@
-//! How a model writes a short answer, such as `" Apple."`, and the tokens by which given answers are told apart. Pure.
+//! Infers how a model formats a short answer, such as `" Apple."`, and finds the token prefixes that distinguish given answers. Pure.
 
 use std::collections::BTreeMap;
 
-/// What becomes of a name's first letter.
+/// The case of a name's first letter.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Case {
     #[default]
@@ -11,7 +11,7 @@ pub enum Case {
     Lower,
 }
 
-/// What a model puts around an answer.
+/// The text that a model puts around an answer, and the answer's case.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Spelling {
     pub before: String,
@@ -19,7 +19,7 @@ pub struct Spelling {
     pub after: String,
 }
 
-/// A response cut around its answer, and the name that it is, if any.
+/// A response split around its answer, with the choice name that the answer matches, if any.
 struct Parts<'a> {
     before: &'a str,
     answer: &'a str,
@@ -28,7 +28,7 @@ struct Parts<'a> {
 }
 
 impl Spelling {
-    /// From free responses, each with the names of its question's choices. Words before the answer count if most responses have them.
+    /// Infers the spelling from free responses, each with its question's choice names. Text before the answer is kept if most responses share it.
     pub fn infer(responses: &[(&str, Vec<String>)]) -> Self {
         let mut all: Vec<Parts> = responses.iter().map(|(text, names)| parts(text, names)).collect();
         let margin = |(text, _): &(&'_ str, _)| text[..text.len() - text.trim_start().len()].to_owned();
@@ -52,7 +52,7 @@ impl Spelling {
         Self { before: before.unwrap_or_default(), case, after: after.map_or("", |(after, _)| after).to_owned() }
     }
 
-    /// The response that gives this name.
+    /// Formats `name` as the model would write it.
     pub fn spell(&self, name: &str) -> String {
         format!("{}{}{}", self.before, self.cased(name), self.after)
     }
@@ -67,7 +67,7 @@ impl Spelling {
         names.flat_map(ended).collect()
     }
 
-    /// Single letters and names with inner capitals stay as they are.
+    /// Applies `case` to the first letter. Single letters and names with inner capitals are left unchanged.
     fn cased(&self, name: &str) -> String {
         let mut chars = name.chars();
         let (first, rest) = (chars.next(), chars.as_str());
@@ -79,7 +79,7 @@ impl Spelling {
     }
 }
 
-/// The most frequent item and its count; of several, the first in order.
+/// The most frequent item and its count. Ties go to the smallest item.
 pub fn mode<T: Ord>(items: impl IntoIterator<Item = T>) -> Option<(T, usize)> {
     let mut counts = BTreeMap::new();
     items.into_iter().for_each(|item| *counts.entry(item).or_insert(0) += 1);
@@ -99,7 +99,7 @@ fn plural(name: &str) -> Option<String> {
     })
 }
 
-/// Cuts at the first and longest name in the text; without one, around all of its words.
+/// Splits `text` around the first (then longest) matching name, or around all its words if no name matches.
 fn parts<'a>(text: &'a str, names: &'a [String]) -> Parts<'a> {
     // Scripts without case have no spaces between words either.
     let in_word = |c: char| c.is_lowercase() || c.is_uppercase() || c.is_numeric();
@@ -126,19 +126,19 @@ fn parts<'a>(text: &'a str, names: &'a [String]) -> Parts<'a> {
     cut(from, text.trim_end_matches(|c: char| !c.is_alphanumeric()).len().max(from), None)
 }
 
-/// Without regard to case, except for single letters: `a` is not option `A`.
+/// Compares case-insensitively, except for single letters: `a` is not option `A`.
 fn same(said: &str, name: &str) -> bool {
     said == name || (name.chars().count() > 1 && said.to_lowercase() == name.to_lowercase())
 }
 
-/// Cuts each `(tokens, answer)` behind the first token that tells it from all other answers, so that few tokens are scored and the results are
-/// probabilities of disjoint events. Tokens must end with a stop token. Of two answers with the same tokens, the one listed first has them.
+/// Truncates each `(tokens, answer)` after the first token that distinguishes it from all other answers, so that few tokens are scored and the
+/// results are probabilities of disjoint events. Tokens must end with a stop token. If two answers have the same tokens, the first one wins.
 pub fn distinguishing(spellings: impl IntoIterator<Item = (Vec<u32>, usize)>) -> Vec<(Vec<u32>, usize)> {
     let mut sorted: BTreeMap<Vec<u32>, usize> = BTreeMap::new();
     spellings.into_iter().for_each(|(tokens, answer)| _ = sorted.entry(tokens).or_insert(answer));
     let sorted = Vec::from_iter(sorted);
     let cut = |(at, (tokens, answer)): (usize, &(Vec<u32>, usize))| {
-        // In sorted order, the nearest spelling of another answer on either side shares the most.
+        // In sorted order, the longest shared prefix is with the nearest spelling of another answer on either side.
         let other = |(_, its): &&(Vec<u32>, usize)| its != answer;
         let rivals = sorted[..at].iter().rfind(other).into_iter().chain(sorted[at..].iter().find(other));
         let shared = rivals.map(|(rival, _)| rival.iter().zip(tokens).take_while(|(a, b)| a == b).count()).max();

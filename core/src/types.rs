@@ -1,4 +1,4 @@
-//! Domain types that cross crate borders: keys of samples, sampling settings, completions, groups, votes.
+//! Domain types shared between crates: sampling settings and completions.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ pub enum Finish {
     Length,
 }
 
-/// The tokens of a response that one version of the weights drew: from `start`, counted from 0, up to the next span.
+/// The tokens of a response that one policy version sampled: from index `start` up to the next span.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
     pub start: u32,
@@ -39,21 +39,21 @@ pub struct Completion {
     pub view: u32,
     /// Token ids, the stop token included if one was drawn.
     pub tokens: Vec<u32>,
-    /// One policy log-prob (nats) a token.
+    /// One policy log-prob per token, in nats.
     pub logprobs: Vec<f32>,
     pub finish: Finish,
     /// Decoded without special tokens.
     pub text: String,
-    /// What the policy thinks of it, where that is asked for: its points from 0 to 1 (`rollout.reward = "judge"`), or its certainty in nats
+    /// The policy's own score, if the reward needs one: from 0 to 1 (`rollout.reward = "judge"`), or its certainty in nats
     /// (`"self_certainty"`).
     pub judged: Option<f32>,
-    /// Where newer weights than its group's took over (`rollout.partial`), ascending.
+    /// Spans sampled by versions newer than the group's (`rollout.partial`), ascending.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spans: Vec<Span>,
 }
 
 impl Completion {
-    /// One of which nothing is known but its place.
+    /// An empty completion with the given sample index.
     pub fn blank(sample: u32) -> Self {
         let (tokens, logprobs, text, spans) = Default::default();
         Self { sample, view: 0, tokens, logprobs, finish: Finish::Stop, text, judged: None, spans }
@@ -64,7 +64,7 @@ impl Completion {
         self.logprobs.iter().map(|l| f64::from(*l)).sum()
     }
 
-    /// Its mean over the tokens; 0 without any.
+    /// Mean log-prob per token; 0 if there are no tokens.
     pub fn mean_logprob(&self) -> f64 {
         self.logprob() / self.logprobs.len().max(1) as f64
     }

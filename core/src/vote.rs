@@ -1,4 +1,4 @@
-//! The majority vote over one group: cluster by equivalence, then count. A pure function of the answers; what is paid is in `reward`.
+//! The majority vote over one group: cluster by equivalence, then count. A pure function of the answers; `reward` computes the rewards.
 
 mod cluster;
 
@@ -80,7 +80,7 @@ impl VoteRule {
         Grader::new(self.notation, self.rules)
     }
 
-    /// Whether the user's program reads the answers.
+    /// Whether a user program (`extract_command`) extracts the answers.
     pub fn by_program(&self) -> bool {
         !self.extract_command.trim().is_empty()
     }
@@ -107,13 +107,13 @@ impl Default for VoteRule {
     }
 }
 
-/// What became of a group's vote.
+/// The outcome of a group's vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// The majority is paid and the group can teach.
+    /// The majority is rewarded, and the group has a reward signal.
     Used,
-    /// Every sample of the pool gave the same answer: all are paid, all advantages are 0.
+    /// Every sample gave the same answer: all are rewarded, so all advantages are 0.
     ZeroVariance,
     /// Fewer answers than `min_votes`, or than the share `min_answered`.
     NoMajority,
@@ -121,7 +121,7 @@ pub enum Outcome {
     BelowThreshold,
     /// Agreement above `band_high`.
     AboveBand,
-    /// Two clusters lead together and ties are dropped.
+    /// Two clusters tie for the lead, and ties are dropped.
     Tie,
 }
 
@@ -148,7 +148,7 @@ impl Outcome {
         }
     }
 
-    /// True when the vote pays somebody.
+    /// Whether the vote has a winning answer to reward.
     pub fn pays(self) -> bool {
         matches!(self, Outcome::Used | Outcome::ZeroVariance)
     }
@@ -157,13 +157,13 @@ impl Outcome {
 /// One vote, complete enough to be audited and re-scored under another rule.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct VoteRecord {
-    /// By count, largest first, then by key.
+    /// Sorted by count, largest first, then by key.
     pub clusters: Vec<Cluster>,
-    /// Key of the winning cluster; none unless the outcome pays.
+    /// Key of the winning cluster; `None` unless the outcome is `Used` or `ZeroVariance`.
     pub majority: Option<String>,
     /// Samples with an answer.
     pub answered: u32,
-    /// Samples without one; never candidates (INV-9).
+    /// Samples without an answer, which never vote (INV-9).
     pub missing: u32,
     /// Share of the pool, missing answers included, in the largest cluster.
     pub agreement: f32,
@@ -177,13 +177,13 @@ pub struct VoteRecord {
 }
 
 impl VoteRecord {
-    /// The winning cluster; none unless the outcome pays.
+    /// The winning cluster, if the vote has one.
     pub fn winner(&self) -> Option<&Cluster> {
         let key = self.majority.as_ref()?;
         self.clusters.iter().find(|c| c.key == *key)
     }
 
-    /// The answer of each sample, as it was written shortest in its cluster.
+    /// Each sample's answer, in the shortest form written in its cluster.
     pub fn answers(&self) -> Vec<Option<&str>> {
         let mut answers = vec![None; self.pool() as usize];
         for cluster in &self.clusters {
@@ -196,51 +196,51 @@ impl VoteRecord {
         answers
     }
 
-    /// The same clusters under the thresholds of another rule.
+    /// Recounts the same clusters with another rule's thresholds.
     pub fn recounted(&self, rule: &VoteRule) -> Self {
         tally(self.clusters.clone(), self.pool(), rule)
     }
 
-    /// Samples in the pool.
+    /// Number of samples, including those without an answer.
     pub fn pool(&self) -> u32 {
         self.answered + self.missing
     }
 
-    /// Votes of the cluster in this place; 0 is the largest.
+    /// Number of votes for the cluster at this rank; 0 is the largest.
     pub fn votes(&self, place: usize) -> u32 {
         self.clusters.get(place).map_or(0, |c| c.samples.len() as u32)
     }
 
-    /// Whether the largest cluster leads by so many standard deviations of a lead between equals.
+    /// Whether the largest cluster leads the second by at least `deviations` standard deviations, assuming that both answers are equally likely.
     pub fn leads_by(&self, deviations: u32) -> bool {
         let (first, second) = (u64::from(self.votes(0)), u64::from(self.votes(1)));
         first.abs_diff(second).pow(2) >= u64::from(deviations).pow(2) * (first + second)
     }
 
-    /// Whether the answer that leads here leads in another vote on the question, too. None if none leads here, or the other was given up.
+    /// Whether this vote's leading answer also leads in `other`. `None` if no answer leads here, or if `other` is empty (its prompt was given up).
     pub fn stands_in(&self, other: &Self) -> Option<bool> {
         let leader = |vote: &Self| vote.leader().and(vote.clusters.first()).map(Cluster::answer);
         leader(self).filter(|_| other.pool() > 0).map(|ours| leader(other).is_some_and(|theirs| theirs.matches(&ours)))
     }
 
-    /// The answer with more votes than any other, whether it is paid or not.
+    /// The answer with more votes than any other, whether or not it is rewarded.
     pub fn leader(&self) -> Option<&str> {
         self.clusters.first().filter(|_| self.margin > 0.0).map(|c| c.key.as_str())
     }
 }
 
-/// The answer of each completion, as it votes: where it may stand says `rule`; a truncated response has none if `truncated` punishes it.
+/// Extracts each completion's answer according to `rule`. With `Truncated::Punish`, a truncated response has none.
 pub fn answers(completions: &[Completion], rule: &VoteRule, truncated: Truncated) -> Vec<Option<String>> {
     counted(completions, completions.iter().map(|c| rule.answer(&c.text)).collect(), truncated)
 }
 
-/// The answers that vote, of those that were read in the texts: a truncated response has none if `truncated` punishes it.
+/// Returns the extracted `answers`, with those of truncated responses set to `None` under `Truncated::Punish`.
 pub fn counted(completions: &[Completion], answers: Vec<Option<String>>, truncated: Truncated) -> Vec<Option<String>> {
     let punished = |c: &Completion| truncated == Truncated::Punish && c.finish == Finish::Length;
     answers.into_iter().zip(completions).map(|(answer, c)| answer.filter(|_| !punished(c))).collect()
 }
 
-/// Votes over the pool (one entry a sample; `None` = no answer). The outcome does not depend on the order of the samples.
+/// Votes over `answers` (one per sample; `None` = no answer). The outcome does not depend on the order of the samples.
 pub fn vote(answers: &[Option<String>], rule: &VoteRule) -> VoteRecord {
     vote_with(answers, rule, &rule.grader())
 }
@@ -262,7 +262,7 @@ fn tally(clusters: Vec<Cluster>, pool: u32, rule: &VoteRule) -> VoteRecord {
     } else if agreement < rule.band_low {
         Outcome::BelowThreshold
     } else if share(answered) < rule.min_answered {
-        // After the band: what it drops keeps its reason.
+        // Checked after `band_low`, so that groups below the band keep that outcome.
         Outcome::NoMajority
     } else if agreement > rule.band_high {
         Outcome::AboveBand

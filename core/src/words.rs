@@ -1,11 +1,11 @@
-//! Words of messages: counts with their noun, and lines that fit a terminal. Pure.
+//! Text formatting for messages: plurals, line wrapping, error chains and durations. Pure.
 
 /// `1 step`, `2 steps`, `0 batches`.
 pub fn count(n: u64, noun: &str) -> String {
     format!("{n} {}", plural(n, noun))
 }
 
-/// The noun as it stands behind `n`.
+/// Returns `noun`, in the plural unless `n` is 1.
 pub fn plural(n: u64, noun: &str) -> String {
     let ending = match noun {
         _ if n == 1 => "",
@@ -15,7 +15,7 @@ pub fn plural(n: u64, noun: &str) -> String {
     format!("{noun}{ending}")
 }
 
-/// `head` and `text` in lines of at most `width` characters where the words of the text allow it; all but the first begin with `indent` blanks.
+/// Wraps `head` followed by `text` at `width` characters without splitting words. Lines after the first are indented by `indent` spaces.
 pub fn hanging(head: &str, text: &str, indent: usize, width: usize) -> String {
     let (mut out, mut used, mut begun) = (head.to_owned(), head.chars().count(), false);
     for word in text.split(' ') {

@@ -1,14 +1,14 @@
-//! How voters agree beyond chance, and the weights that follow if their errors are independent.
+//! Measures agreement between voters beyond chance, and derives their weights assuming independent errors.
 
 use super::{Doubt, Evidence, Row, mean};
 use crate::pool::{MIN_KAPPA, sameness, summed};
 
-/// No voter is taken to be more reliable: its weight would have no bound.
+/// Cap on a voter's estimated reliability, which keeps its weight finite.
 const MOST_RELIABLE: f64 = 0.98;
-/// Agreement by chance counts as at least this, also where answers never recur.
+/// Floor on chance agreement, which applies even if answers never recur.
 const LEAST_CHANCE: f64 = 0.01;
 
-/// Two voters, on the rows that both answered.
+/// Agreement statistics of two voters, over the rows that both answered.
 #[derive(Debug, Clone, Copy)]
 struct Pair {
     observed: f64,
@@ -34,7 +34,7 @@ impl Pair {
     }
 }
 
-/// Of all voters.
+/// The statistics of every pair of voters.
 pub(super) struct Pairs(Vec<Vec<Option<Pair>>>);
 
 impl Pairs {
@@ -55,7 +55,7 @@ impl Pairs {
         (0..self.0.len()).any(|other| self.kappa(voter, other) > 0.0)
     }
 
-    /// Voters that nobody confirms get nothing, unless that is all of them. Two that confirm each other cannot be told apart.
+    /// Unnormalised voter weights. Unconfirmed voters get 0, unless no voter is confirmed. Two that only confirm each other get equal weight.
     pub fn strengths(&self, rows: &[&Row]) -> (Vec<f64>, Evidence, Option<Doubt>) {
         let voters = 0..self.0.len();
         let odds = Vec::from_iter(voters.clone().map(|v| self.log_odds(v)));

@@ -1,13 +1,13 @@
-//! How often a voter gives similar images the same answer, beyond chance. Every voter is measured by the image features of every voter that has any.
+//! Measures how often a voter gives similar images the same answer, beyond chance. Each voter is scored under every available set of image features.
 
 use super::{Doubt, Row, leader, mean};
 use crate::pool::{BLOCK, MIN_KAPPA, Nearest, nearest, sameness};
 
-/// Similar images that a row is compared with.
+/// Number of similar images that a row is compared with.
 const NEIGHBOURS: usize = 5;
-/// A voter's weight is the odds of its consistency to this power. A weak voter is sure of its errors, so its weight must fall fast.
+/// A voter's weight is the odds of its consistency to this power. Weak voters are confidently wrong, so the weight must fall steeply.
 const POWER: i32 = 6;
-/// No voter counts as more consistent: its odds would have no bound.
+/// Cap on a voter's consistency, which keeps its odds finite.
 const MOST: f64 = 0.98;
 
 pub(super) struct Consistency {
@@ -16,7 +16,7 @@ pub(super) struct Consistency {
     pub doubt: Option<Doubt>,
 }
 
-/// One voter's answers by one voter's features: for each row, the share of its neighbours with its own answer, less chance.
+/// For one voter and one set of features: per row, the share of neighbours with the same answer, minus chance.
 type Excess = Vec<Option<f64>>;
 
 fn excess(rows: &[&Row], voter: usize, neighbours: &[Nearest], chance: f64) -> Excess {
@@ -27,7 +27,7 @@ fn excess(rows: &[&Row], voter: usize, neighbours: &[Nearest], chance: f64) -> E
     rows.iter().zip(neighbours).map(of).collect()
 }
 
-/// `None` if no voter has features. A large pool is represented by evenly spaced rows.
+/// Scores each voter; `None` if no voter has features. A large pool is subsampled to evenly spaced rows.
 pub(super) fn of(rows: &[&Row], voters: usize, threads: usize) -> Option<Consistency> {
     let rows = Vec::from_iter(rows.iter().copied().step_by(rows.len().div_ceil(BLOCK)));
     let seeing = Vec::from_iter((0..voters).filter(|&v| rows.iter().any(|row| row[v].features.is_some())));
@@ -45,7 +45,7 @@ pub(super) fn of(rows: &[&Row], voters: usize, threads: usize) -> Option<Consist
     let plain = Vec::from_iter(pooled.iter().map(|rows| mean(rows.iter().flatten().copied()).unwrap_or(0.0)));
     let room = Vec::from_iter(chance.iter().map(|chance| (1.0 - chance).max(1e-9)));
     let kappas = Vec::from_iter((0..voters).map(|v| plain[v] / room[v]));
-    // Kappa favours a voter that tells few answers apart, and the plain excess one that splits an answer. Their geometric mean is between.
+    // Kappa favours a voter that distinguishes few answers, and the raw excess favours one that splits an answer. Use their geometric mean.
     let widest = (0..voters).filter(|&v| kappas[v] >= MIN_KAPPA).map(|v| room[v]).reduce(f64::max).unwrap_or(1.0);
     let scale = Vec::from_iter(room.iter().map(|room| 1.0 / (room * widest.max(*room)).sqrt()));
     let scores = Vec::from_iter((0..voters).map(|v| (plain[v] * scale[v]).clamp(0.0, 1.0)));

@@ -1,8 +1,8 @@
-//! Several voters' answers become one distribution a row. Each voter is weighed without labels, for each question that recurs. A pure function,
+//! Fuses several voters' answers into one distribution per row. Voters are weighted without labels, per recurring question. A pure function,
 //! whose result does not depend on the machine or the number of threads.
 //!
-//! Agreement alone cannot tell which of two voters is the better one, so the first evidence is how often a voter gives similar images the same
-//! answer. Where images say nothing, three or more voters are weighed by how they agree.
+//! Agreement alone cannot show which of two voters is better, so the primary evidence is how often a voter gives similar images the same
+//! answer. If images give no signal, three or more voters are weighted by their mutual agreement.
 
 mod agreement;
 mod consistency;
@@ -13,13 +13,13 @@ pub mod voter;
 use crate::pool::{Features, MIN_KAPPA, MIN_ROWS, summed};
 use serde::{Deserialize, Serialize};
 
-/// Voters that differ on fewer of the rows give the same labels whoever is trusted.
+/// If voters differ on at most this share of the rows, their weights hardly affect the labels.
 const NEGLIGIBLE: f64 = 0.02;
 
-/// What one voter says of one row.
+/// One voter's answers for one row.
 #[derive(Debug, Clone, Default)]
 pub struct Ballot {
-    /// Answers by number, with their probabilities; the voter's own answer first. Empty if it gave none.
+    /// (answer id, probability) pairs, with the voter's own answer first. Empty if it gave no answer.
     pub answers: Vec<(usize, f32)>,
     pub features: Option<Features>,
 }
@@ -34,7 +34,7 @@ impl Ballot {
 /// One ballot for each voter.
 pub type Row = [Ballot];
 
-/// What the weights rest on.
+/// The evidence that the weights are based on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Evidence {
@@ -42,11 +42,11 @@ pub enum Evidence {
     Consistency,
     /// Voters give the same answer.
     Agreement,
-    /// There is none, or none is needed.
+    /// No evidence is available, or none is needed.
     None,
 }
 
-/// Why the evidence cannot tell whom to trust.
+/// Why the evidence does not show which voter to trust.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Doubt {
@@ -55,24 +55,24 @@ pub enum Doubt {
     NoEvidence,
     /// The leader agrees with no other voter beyond chance.
     Unconfirmed,
-    /// Its lead is within noise, or depends on how it is measured.
+    /// The leader's lead is within noise, or depends on how it is measured.
     Close,
-    /// It leads only by its own image features, which flatter it.
+    /// The leader leads only under its own image features, which favour it.
     OwnFeatures,
 }
 
-/// The voters on one question.
+/// The voters' weights and statistics for one question.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Weighing {
-    /// They add up to 1.
+    /// Each voter's weight; they sum to 1.
     pub weights: Vec<f32>,
     /// Each voter's consistency, from 0 for chance to 1, if there are image features.
     pub consistency: Option<Vec<f32>>,
-    /// Rows that each voter answered.
+    /// Number of rows that each voter answered.
     pub answered: Vec<usize>,
     /// For each pair, the share of the rows that both answered on which they agree.
     pub agreement: Vec<Vec<Option<f32>>>,
-    /// Rows on which any two differ.
+    /// Number of rows on which any two voters differ.
     pub differing: usize,
     pub evidence: Evidence,
     pub doubt: Option<Doubt>,
@@ -90,7 +90,7 @@ pub fn differ<T: PartialEq>(mut answers: impl Iterator<Item = T>) -> bool {
     answers.next().is_some_and(|first| answers.any(|other| other != first))
 }
 
-/// Weighs the voters on some rows. `fixed` has each voter's share, if it is set by hand. Images are compared only among rows of `one_question`.
+/// Computes the voters' weights on `rows`. `fixed` has each voter's configured share, if any. Images are compared only if `one_question` is true.
 pub fn weigh(rows: &[&Row], fixed: &[Option<f32>], one_question: bool, threads: usize) -> Weighing {
     let voters = fixed.len();
     let answered = Vec::from_iter((0..voters).map(|v| rows.iter().filter(|row| row[v].answer().is_some()).count()));
@@ -119,7 +119,7 @@ pub fn weigh(rows: &[&Row], fixed: &[Option<f32>], one_question: bool, threads: 
     }
 }
 
-/// The first of the largest.
+/// Index of the first maximum.
 fn leader<T: Copy + Into<f64>>(values: &[T]) -> usize {
     (0..values.len()).rev().max_by(|&a, &b| values[a].into().total_cmp(&values[b].into())).unwrap_or(0)
 }
@@ -129,7 +129,7 @@ fn mean(values: impl Iterator<Item = f64>) -> Option<f64> {
     (count > 0.0).then(|| sum / count)
 }
 
-/// What is not set by hand is divided by strength among the other voters that answered; equally if none has any.
+/// Divides the weight left by `fixed` among the other voters that answered, in proportion to strength (equally if all strengths are 0).
 fn shares(strengths: &[f64], fixed: &[Option<f32>], answered: &[usize]) -> Vec<f32> {
     let free = Vec::from_iter((0..fixed.len()).filter(|&v| fixed[v].is_none() && answered[v] > 0));
     let rest = (1.0 - fixed.iter().flatten().map(|&share| f64::from(share)).sum::<f64>()).max(0.0);
@@ -142,7 +142,7 @@ fn shares(strengths: &[f64], fixed: &[Option<f32>], answered: &[usize]) -> Vec<f
     shares.iter().map(|share| (share / sum) as f32).collect()
 }
 
-/// The weighted mean of a row's ballots, the likeliest answer first. The weight of a voter without an answer is lost, so the row is less sure.
+/// The weighted mean of a row's ballots, likeliest answer first. A voter without an answer forfeits its weight, which lowers the row's confidence.
 pub fn fuse(row: &Row, weights: &[f32]) -> Vec<(usize, f32)> {
     let weighted = row.iter().zip(weights).flat_map(|(ballot, &weight)| {
         ballot.answers.iter().map(move |&(answer, p)| (answer, f64::from(weight) * f64::from(p)))

@@ -21,7 +21,7 @@ fn voter(name: &str, share: f64, known: impl Fn(usize) -> usize) -> Vec<Ballot> 
     (0..ROWS).map(ballot).collect()
 }
 
-/// With features that cluster by `group`.
+/// Adds image features that cluster by `group`.
 fn seeing(mut ballots: Vec<Ballot>, name: &str, group: impl Fn(usize) -> usize) -> Vec<Ballot> {
     let mut stream = Stream::named(name, &[1]);
     for (row, ballot) in ballots.iter_mut().enumerate() {
@@ -61,7 +61,7 @@ fn the_more_consistent_voter_decides_and_useless_ones_change_nothing() {
         (weighing.differing, weighing.agreement[0][1]),
         (differing, Some((1.0 - differing as f64 / 400.0) as f32))
     );
-    // The last one is perfectly consistent, and tells two answers apart.
+    // The last voter is perfectly consistent, but distinguishes only two answers.
     for useless in
         [voter("random", 0.0, truth), voter("constant", 1.0, |_| 3), voter("lazy", 1.0, |row| truth(row).min(1))]
     {
@@ -78,7 +78,7 @@ fn it_says_where_the_evidence_cannot_tell() {
     assert_eq!(doubt(&[&a[..19].to_vec(), &b[..19].to_vec()]), Some(Doubt::FewRows));
     assert_eq!(doubt(&[&seeing(a.clone(), "a", truth), &seeing(b.clone(), "b", truth)]), Some(Doubt::Close));
     assert_eq!(doubt(&[&a, &a]), None, "they never differ");
-    // Consistently wrong on half of the rows, by features that mislead it.
+    // This voter is consistently wrong on half of the rows, because its features are misleading.
     let look = |row: usize| if (row / CLASSES).is_multiple_of(2) { truth(row) } else { row / 16 % CLASSES };
     let misled = seeing(voter("misled", 1.0, look), "c", look);
     assert_eq!(doubt(&[&misled, &a]), Some(Doubt::OwnFeatures));

@@ -1,22 +1,22 @@
-//! Who votes in a run: the start model and those of `teacher.voters`, with their names and the weights that were set by hand.
+//! The voters of a run: the start model and those in `teacher.voters`, with their names and configured weights.
 
 use crate::RunConfig;
 
 /// Stands for the start model in `teacher.weights`.
 const START: &str = "start";
-/// More would be a mistake: each voter's answers are kept with every row.
+/// Maximum number of voters, since every voter's answers are stored with every row.
 const MOST: usize = 16;
 
-/// One of them.
+/// One voter of a run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Voter {
-    /// As the configuration gives it.
+    /// The model, URL or file as written in the configuration.
     pub source: String,
-    /// Without directories, for outputs and model cards. No two voters have the same.
+    /// A unique name without directories, for outputs and model cards.
     pub name: String,
     /// Whether it is the model that the run starts from.
     pub is_start: bool,
-    /// Its share of the vote, if that is set by hand.
+    /// Its share of the vote, if configured.
     pub weight: Option<f32>,
 }
 
@@ -31,7 +31,7 @@ pub fn host(url: &str) -> &str {
     url.split('/').nth(2).unwrap_or_default()
 }
 
-/// What a voter is called.
+/// Derives a voter's display name from its source.
 pub fn name(source: &str) -> String {
     if let Some((url, model)) = endpoint(source) {
         return format!("{model} at {}", host(url));
@@ -46,10 +46,10 @@ pub fn name(source: &str) -> String {
 }
 
 impl Voter {
-    /// In the order of their ballots: the start model, if there is one, then `teacher.voters`.
+    /// Lists the voters in ballot order: the start model, if there is one, then `teacher.voters`.
     ///
     /// # Errors
-    /// What is wrong with `teacher.voters` or `teacher.weights`.
+    /// `teacher.voters` or `teacher.weights` is invalid.
     pub fn all(config: &RunConfig) -> Result<Vec<Self>, String> {
         let start = Some(&config.model.path).filter(|path| !path.is_empty());
         let mut all: Vec<Self> = Vec::new();
@@ -85,7 +85,7 @@ impl Voter {
 fn check(source: &str) -> Result<(), String> {
     match endpoint(source) {
         _ if source.trim().is_empty() => Err("--voter is empty; give a model, a URL or a file".into()),
-        // Not quoted: it may hold a key.
+        // The message omits the URL, which may contain an API key.
         Some((url, _)) if url.contains(['@', '?']) => Err(
             "--voter: the URL has a user name or a query, which would be stored with the run; remove it, and put the key in QUORUM_VOTER_KEY".into(),
         ),

@@ -1,4 +1,4 @@
-//! Bounds of the histograms, by what they measure: one choice for all processes, so that their series can be added up.
+//! Histogram bucket bounds by unit. All processes use the same bounds, so that their series can be summed.
 
 use super::Declared;
 

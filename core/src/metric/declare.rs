@@ -1,8 +1,8 @@
-//! Typed declarations of metrics and the macro that lists them. Handles are cheap to make; hot paths keep them.
+//! Typed metric declarations and the macro that lists them. Handles are cheap to create; hot paths cache them.
 
 use metrics::{Label, SharedString};
 
-/// What a metric counts.
+/// The Prometheus type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Counter,
@@ -10,7 +10,7 @@ pub enum Kind {
     Histogram,
 }
 
-/// One line of the catalogue.
+/// One entry of the catalogue.
 #[derive(Debug, Clone, Copy)]
 pub struct Declared {
     pub name: &'static str,

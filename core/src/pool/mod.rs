@@ -13,32 +13,32 @@ use crate::config::PoolSection;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A question recurs if it has this many rows.
+/// Minimum number of rows with the same question for pooling to apply.
 pub const MIN_ROWS: usize = 20;
-/// Answers recur if at most this share of a question's rows has an answer that no other row has.
+/// Pooling applies only if at most this share of a question's rows has an answer that no other row has.
 const MAX_UNIQUE: f64 = 0.2;
 /// Neighbours are used if rows agree with their nearest one by this much more than chance (Cohen's kappa).
 pub(crate) const MIN_KAPPA: f64 = 0.1;
-/// A row counts as much as all its neighbours together: in a small pool, most neighbours of a rare answer's image show something else.
+/// A row weighs as much as all its neighbours together, because in a small pool most neighbours of a rare answer's image show something else.
 const OWN_WEIGHT: f64 = 0.5;
-/// Answers that a pseudo-label lists as its evidence.
+/// Maximum number of candidate answers that a pseudo-label lists as evidence.
 const CANDIDATES: usize = 4;
 
-/// What the teacher said of one row.
+/// The teacher's answers for one row.
 #[derive(Debug, Clone, Default)]
 pub struct Row {
-    /// The same number for the same question.
+    /// Question id, shared by rows with the same question.
     pub question: usize,
-    /// Answers by number, with their probabilities or shares of the votes; the row's own answer first.
+    /// (answer id, probability or vote share) pairs, with the row's own answer first.
     pub answers: Vec<(usize, f32)>,
-    /// Whether they are votes.
+    /// Whether `answers` holds vote shares rather than probabilities.
     pub voted: bool,
-    /// Whether it may be selected. It counts for the prior and as a neighbour either way.
+    /// Whether the row may be selected. It counts for the prior and as a neighbour either way.
     pub eligible: bool,
     pub features: Option<Features>,
 }
 
-/// Why the pool has no say on a row.
+/// Why pooling does not apply to a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Unpooled {
@@ -46,7 +46,7 @@ pub enum Unpooled {
     NoAnswer,
     /// Fewer than [`MIN_ROWS`] rows have its question.
     RareQuestion,
-    /// Too many of its question's rows have an answer of their own.
+    /// Too many rows with this question have a unique answer.
     RareAnswers,
 }
 
@@ -54,19 +54,19 @@ pub enum Unpooled {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Alone {
-    /// It has no image, or its worker has no access to the tower.
+    /// The row has no image, or its worker has no access to the vision tower.
     NoFeatures,
     /// Similar images do not get similar answers.
     Unrelated,
 }
 
-/// One answer to a row, step by step.
+/// A candidate answer for a row, with its probability after each stage.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Candidate<A> {
     pub answer: A,
     /// The teacher's probability.
     pub own: f32,
-    /// Its mean over the rows of the question.
+    /// The mean of that probability over the question's rows.
     pub share: f32,
     /// After the prior correction.
     pub corrected: f32,
@@ -79,22 +79,22 @@ pub struct Candidate<A> {
 pub struct PseudoLabel<A = usize> {
     /// The most confident answers; the first is the pseudo-label.
     pub candidates: Vec<Candidate<A>>,
-    /// Rows and their cosine similarity, the nearest first.
+    /// (row, cosine similarity) of each neighbour, nearest first.
     pub neighbours: Vec<(u64, f32)>,
     pub alone: Option<Alone>,
     /// Whether the prior correction turned itself off for the row's question.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uncorrected: bool,
-    /// Place by confidence, from 1, among the `of` eligible rows with this pseudo-label; 0 if it is not eligible.
+    /// Rank by confidence, from 1, among the `of` eligible rows with this pseudo-label; 0 if the row is not eligible.
     pub rank: u32,
     pub of: u32,
-    /// Whether it is trained on.
+    /// Whether the row is selected for training.
     pub kept: bool,
 }
 
 type Distribution = Vec<(usize, f64)>;
 
-/// One result a row, in order. Neighbours are named by their index in `rows`.
+/// Returns one result per row, in order. Neighbours are identified by their index in `rows`.
 pub fn pseudo_labels(rows: &[Row], rule: &PoolSection, threads: usize) -> Vec<Result<PseudoLabel, Unpooled>> {
     let mut labels = vec![Err(Unpooled::NoAnswer); rows.len()];
     let mut questions: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
@@ -116,7 +116,7 @@ pub fn pseudo_labels(rows: &[Row], rule: &PoolSection, threads: usize) -> Vec<Re
     labels
 }
 
-/// The pseudo-labels of rows that have the same question and an answer each.
+/// Computes the pseudo-labels of rows that share a question and each have an answer.
 fn of_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<Vec<PseudoLabel>, Unpooled> {
     if rows.len() < MIN_ROWS {
         return Err(Unpooled::RareQuestion);
@@ -157,7 +157,7 @@ fn of_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<Vec<
     Ok(labels)
 }
 
-/// Sums by answer, each in the order given.
+/// Sums the terms by answer, adding them in the given order.
 pub(crate) fn summed(terms: impl Iterator<Item = (usize, f64)>) -> BTreeMap<usize, f64> {
     let mut sums = BTreeMap::new();
     terms.for_each(|(answer, term)| *sums.entry(answer).or_default() += term);
@@ -168,14 +168,14 @@ fn of<P: Copy + Default>(distribution: &[(usize, P)], answer: usize) -> P {
     distribution.iter().find(|(a, _)| *a == answer).map(|&(_, p)| p).unwrap_or_default()
 }
 
-/// The chance that two of the answers are the same: 1 if there is only one.
+/// The probability that two answers drawn without replacement are equal; 1 if there are fewer than two.
 pub(crate) fn sameness(answers: impl Iterator<Item = usize>) -> f64 {
     let counts = summed(answers.map(|answer| (answer, 1.0)));
     let (all, squares) = (counts.values().sum::<f64>(), counts.values().map(|n| n * n).sum::<f64>());
     if all < 2.0 { 1.0 } else { (squares - all) / (all * (all - 1.0)) }
 }
 
-/// The neighbours of each row, and why those without any have none.
+/// Returns each row's neighbours, and the reason to report for rows without any.
 fn similar(rows: &[&Row], leads: &BTreeMap<usize, f64>, k: usize, threads: usize) -> (Vec<Nearest>, Option<Alone>) {
     let none = vec![Vec::new(); rows.len()];
     if k == 0 {
@@ -192,7 +192,7 @@ fn similar(rows: &[&Row], leads: &BTreeMap<usize, f64>, k: usize, threads: usize
     (nearest, Some(Alone::NoFeatures))
 }
 
-/// Keeps the most confident share of each answer's rows, rounded up; of equally confident rows, the earlier.
+/// Selects the most confident share `keep` of each answer's rows, rounded up. Ties go to the earlier row.
 fn select(labels: &mut [PseudoLabel], rows: &[&Row], keep: f32) {
     let mut by_answer: BTreeMap<usize, Vec<&mut PseudoLabel>> = BTreeMap::new();
     for (label, _) in labels.iter_mut().zip(rows).filter(|(_, row)| row.eligible) {
@@ -201,7 +201,7 @@ fn select(labels: &mut [PseudoLabel], rows: &[&Row], keep: f32) {
     for mut labels in by_answer.into_values() {
         labels.sort_by(|a, b| b.candidates[0].confidence.total_cmp(&a.candidates[0].confidence));
         let of = labels.len() as u32;
-        // A little less, so that the rounding of `keep` adds no row.
+        // Shrink slightly, so that f32 rounding of `keep` cannot add a row.
         let kept = (f64::from(keep) * f64::from(of) * (1.0 - 1e-7)).ceil() as u32;
         for (rank, label) in (1..).zip(labels) {
             (label.rank, label.of, label.kept) = (rank, of, rank <= kept);

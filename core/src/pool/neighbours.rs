@@ -1,26 +1,26 @@
-//! The most similar images of each row: cosines of features that are centred over the pool. Products are summed as integers, so that no order of
-//! summation, and so no instruction set, can change a rank.
+//! Finds each row's most similar images by the cosine of features centred over the pool. Dot products use integers, so that ranks do not depend
+//! on the order of summation or on the instruction set.
 
 use crate::parallel::parallel;
 
-/// Most rows that are compared with each other. A larger pool is cut into equal blocks of consecutive rows, so that time grows linearly.
+/// Maximum rows compared with each other. A larger pool is split into equal blocks of consecutive rows, so that time grows linearly.
 pub const BLOCK: usize = 8192;
-/// Rows that stay in the cache while all others pass by.
+/// Number of rows kept in the CPU cache while they are compared with all others.
 const TILE: usize = 32;
-/// Length of a unit vector in integers. Products of two fit in 32 bits.
+/// Length of a quantised unit vector. The dot product of two fits in 32 bits.
 const UNIT: f64 = 16384.0;
 
-/// What a vision tower makes of an image, as bf16.
+/// An image's features from a vision tower, as bf16.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Features(Vec<u16>);
 
 impl Features {
-    /// Rounds to nearest. `None` unless there are values, and all are finite.
+    /// Rounds to the nearest bf16. `None` if `values` is empty or any value is not finite.
     pub fn new(values: &[f32]) -> Option<Self> {
         Self::checked(values.iter().map(|x| (x.to_bits().saturating_add(0x8000) >> 16) as u16).collect())
     }
 
-    /// Little-endian.
+    /// Encodes the features as little-endian bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.0.iter().flat_map(|x| x.to_le_bytes()).collect()
     }
@@ -42,7 +42,7 @@ impl Features {
 /// Rows and their cosines, the nearest first.
 pub(crate) type Nearest = Vec<(usize, f32)>;
 
-/// Up to `k` other rows for each; of equally near ones, the earlier. Rows without features of the first one's width neither have nor are any.
+/// Returns up to `k` neighbours per row; ties go to the earlier row. Rows without features, or with another width than the first, are excluded.
 pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) -> Vec<Nearest> {
     let mut found = vec![Vec::new(); features.len()];
     let Some(width) = features.iter().flatten().next().map(|first| first.0.len()) else { return found };
@@ -57,7 +57,7 @@ pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) 
         let units: Vec<i16> = block.iter().flat_map(|row| unit(row, &mean)).collect();
         let tile = |t: usize| Ok(of_tile(&units, width, t * TILE, k));
         let tiles = parallel(threads, block.len().div_ceil(TILE), |words| words, tile);
-        // Only a bug can fail here, and it must not pass for a pool without neighbours.
+        // Only a bug can fail here, so panic rather than report a pool without neighbours.
         for (&row, best) in places.iter().zip(tiles.unwrap_or_else(|words| panic!("{words}")).into_iter().flatten()) {
             found[row] =
                 best.into_iter().map(|(j, dot)| (places[j], (f64::from(dot) / (UNIT * UNIT)) as f32)).collect();
@@ -66,14 +66,14 @@ pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) 
     found
 }
 
-/// Centred and scaled to [`UNIT`].
+/// Centres a row's features and scales them to length [`UNIT`].
 fn unit(row: &Features, mean: &[f64]) -> Vec<i16> {
     let centred = || row.values().zip(mean).map(|(x, mean)| x - mean);
     let length = centred().map(|x| x * x).sum::<f64>().sqrt().max(f64::MIN_POSITIVE);
     centred().map(|x| (x / length * UNIT).round() as i16).collect()
 }
 
-/// The `k` largest products of each row of the tile that begins at `first`.
+/// The `k` largest dot products for each row of the tile that starts at row `first`.
 fn of_tile(units: &[i16], width: usize, first: usize, k: usize) -> Vec<Vec<(usize, i32)>> {
     let tile: Vec<&[i16]> = units.chunks_exact(width).skip(first).take(TILE).collect();
     let mut best: Vec<Vec<(usize, i32)>> = vec![Vec::new(); tile.len()];

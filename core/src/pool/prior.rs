@@ -1,8 +1,8 @@
 //! Prior correction, after DebiasPL (arXiv 2201.01490) and batch calibration (arXiv 2309.17249).
 //!
-//! An answer may have a small share because the model dislikes it, or because it does not occur. Dividing by the share mends the first and
-//! teaches the second. Rows tell the two apart: a model's dislike draws the border between two answers through a group of alike rows, and a
-//! good correction moves it into a gap, whereas raising an absent answer cuts a group in two.
+//! An answer may be rare because the model is biased against it, or because it does not occur. Dividing by its share fixes the first case but
+//! creates false labels in the second. Similar rows distinguish the two: a bias puts the decision boundary inside a cluster of similar rows,
+//! and a good correction moves it into a gap, whereas boosting an absent answer splits a cluster.
 
 use super::{BLOCK, Distribution, Features, Nearest, Row, nearest, of, sameness};
 use crate::config::PoolSection;
@@ -11,17 +11,17 @@ use std::collections::BTreeMap;
 /// Added to an answer's share, so that one stray vote, or a negligible probability, cannot outweigh all else.
 const VOTE_FLOOR: f64 = 0.01;
 const SCORE_FLOOR: f64 = 1e-4;
-/// No listed answer counts as rarer than this part of a typical answer's share.
+/// Floor on a listed answer's share, as a fraction of the typical share.
 const RAREST: f64 = 0.25;
-/// Rows are alike if the logarithms of their probabilities are: of this many common answers, and down to this probability.
+/// Row similarity compares log-probs of the `COMPARED` most common answers, down to a probability of `NEGLIGIBLE`.
 const COMPARED: usize = 64;
 const NEGLIGIBLE: f64 = 1e-3;
-/// Alike rows that a row is compared with.
+/// Number of similar rows that a row is compared with.
 const ALIKE: usize = 5;
 
 type ByAnswer = BTreeMap<usize, f64>;
 
-/// Each row's answers after the correction, and whether it turned itself off. `leads` counts the rows whose own answer an answer is.
+/// Returns each row's corrected distribution, and whether the correction turned itself off. `leads` counts the rows whose top answer is each answer.
 pub(super) fn corrected(
     rows: &[&Row],
     leads: &ByAnswer,
@@ -29,7 +29,7 @@ pub(super) fn corrected(
     rule: &PoolSection,
     threads: usize,
 ) -> (Vec<Distribution>, bool) {
-    // Votes name only what the model has said itself, so they need no guard against a list.
+    // Votes contain only answers that the model generated, so they need no guard against listed answers that never occur.
     let guarded = rule.rules >= 2 && rule.prior > 0.0 && rows.iter().any(|row| !row.voted);
     let typical = shares.values().filter(|&&share| share > 0.0).map(|share| share * share.ln()).sum::<f64>().exp();
     let prior = |row: &Row, answer: usize| match (row.voted, guarded) {
@@ -44,7 +44,7 @@ pub(super) fn corrected(
     if !guarded || alike_rows_agree_more(rows, &all, shares, threads) { (all, false) } else { (to(0.0), true) }
 }
 
-/// Keeps the total, so that a row with many stray votes stays unsure. A vote for an answer that leads in no row is stray.
+/// Divides each probability by `divisor`, dropping stray votes (for answers that lead in no row). Keeps the remaining total, so such rows stay unsure.
 fn divided(row: &Row, leads: &ByAnswer, divisor: impl Fn(usize) -> f64) -> Distribution {
     let counted = || row.answers.iter().filter(|(answer, _)| !row.voted || leads.contains_key(answer));
     let weights: Distribution = counted().map(|&(answer, p)| (answer, f64::from(p) / divisor(answer))).collect();
@@ -53,7 +53,7 @@ fn divided(row: &Row, leads: &ByAnswer, divisor: impl Fn(usize) -> f64) -> Distr
     weights.into_iter().map(|(answer, weight)| (answer, weight * before / after.max(f64::MIN_POSITIVE))).collect()
 }
 
-/// Whether the correction raises the agreement of alike rows. A large pool is represented by evenly spaced rows.
+/// Whether the correction raises the agreement between similar rows. A large pool is subsampled to evenly spaced rows.
 fn alike_rows_agree_more(rows: &[&Row], corrected: &[Distribution], shares: &ByAnswer, threads: usize) -> bool {
     let sample = || rows.iter().zip(corrected).step_by(rows.len().div_ceil(BLOCK));
     let mut common = Vec::from_iter(shares.keys().copied());
@@ -71,7 +71,7 @@ fn alike_rows_agree_more(rows: &[&Row], corrected: &[Distribution], shares: &ByA
     kappa(&after, &alike) > kappa(&before, &alike)
 }
 
-/// Cohen's kappa between rows and those like them; 1 if all have one answer.
+/// Cohen's kappa between rows and their similar rows; 1 if all have the same answer.
 fn kappa(answers: &[usize], alike: &[Nearest]) -> f64 {
     let pairs = || answers.iter().zip(alike).flat_map(|(own, alike)| alike.iter().map(|&(j, _)| *own == answers[j]));
     let differing = pairs().filter(|&same| !same).count() as f64 / pairs().count().max(1) as f64;

@@ -15,7 +15,7 @@ fn answers(labels: &[PseudoLabel]) -> Vec<usize> {
 
 #[test]
 fn the_most_confident_share_of_each_answer_is_kept() {
-    // Every row of answer 0 is surer than every row of answer 1.
+    // Every row of answer 0 is more confident than every row of answer 1.
     let sure =
         |i: usize| if i < 20 { row(&[(0, 0.8 + i as f32 / 200.0)], &[]) } else { row(&[(1, i as f32 / 50.0)], &[]) };
     let mut rows: Vec<Row> = (0..30).map(sure).collect();
@@ -45,7 +45,7 @@ fn the_first_prior_always_divides_by_the_share() {
     }
 }
 
-/// Scores of 300 rows, of which row `i` shows answer `i % occurring`. `bias` is added to the logit of each listed answer.
+/// Scores for 300 rows, where row `i` has the true answer `i % occurring`. `bias` is added to the logit of each listed answer.
 fn scored(occurring: usize, bias: &[f32], signal: f32) -> Vec<Row> {
     let mut stream = Stream::named("scores", &[]);
     let of = |i: usize| {
@@ -60,7 +60,7 @@ fn scored(occurring: usize, bias: &[f32], signal: f32) -> Vec<Row> {
     (0..300).map(of).collect()
 }
 
-/// Rows that are right without the prior, under the first rules and under the second, and whether the second turned it off.
+/// Counts the correct rows without the prior, under rules 1 and under rules 2; also returns whether rules 2 turned the prior off.
 fn right(rows: &[Row], occurring: usize) -> ([usize; 3], bool) {
     let under = |prior, rules| pseudo_labels(rows, &PoolSection { prior, rules, ..PoolSection::default() }, 2);
     let all = [under(0.0, 2), under(1.0, 1), under(1.0, 2)].map(|labels| Vec::from_iter(labels.into_iter().flatten()));

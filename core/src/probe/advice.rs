@@ -1,4 +1,4 @@
-//! Settings that fit the data better than those there are.
+//! Suggests settings that fit the data better than the current ones.
 
 use super::{Advice, ENOUGH, Sampled, agrees, is_sure, percent, share};
 use crate::config::RunConfig;
@@ -6,7 +6,7 @@ use crate::verdict::Point;
 use crate::vote::VoteRecord;
 use std::collections::BTreeMap;
 
-/// Settings that fit better.
+/// Suggests a longer token limit and bounds for the agreement band, where they would help.
 pub(super) fn advice(step: &Point, groups: &[Sampled<'_>], c: &RunConfig) -> Vec<Advice> {
     let teaching: Vec<&VoteRecord> = groups.iter().filter(|g| g.teaches).map(|g| g.vote).collect();
     let longer = step.truncated.filter(|cut| *cut > 0.05).map(|cut| Advice {
@@ -17,7 +17,7 @@ pub(super) fn advice(step: &Point, groups: &[Sampled<'_>], c: &RunConfig) -> Vec
     longer.into_iter().chain(band_low(&teaching, c)).chain(band_high(&teaching, c)).collect()
 }
 
-/// The lowest band in which four of five majorities are sure, if it leaves a quarter of the groups that teach.
+/// Suggests the lowest `vote.band_low` at which 80 % of majorities are clear, if it keeps a quarter of the groups with a reward signal.
 fn band_low(teaching: &[&VoteRecord], c: &RunConfig) -> Option<Advice> {
     let sure = |tenths: u32| {
         let left: Vec<_> = teaching.iter().filter(|vote| agrees(vote, tenths)).collect();
@@ -38,7 +38,7 @@ fn band_low(teaching: &[&VoteRecord], c: &RunConfig) -> Option<Advice> {
     })
 }
 
-/// Where most of those that agree nearly whole do so on one same answer, they would teach that answer whatever is asked.
+/// Suggests `vote.band_high` if most nearly unanimous groups vote for the same answer, which the policy would learn to give to every question.
 fn band_high(teaching: &[&VoteRecord], c: &RunConfig) -> Option<Advice> {
     let high: Vec<_> =
         teaching.iter().filter(|vote| agrees(vote, 8)).filter_map(|vote| vote.clusters.first()).collect();

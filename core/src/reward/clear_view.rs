@@ -1,5 +1,5 @@
-//! 1 for a response to the images as they are, 0 for one to a changed view (`[view]`) or other words (`data.paraphrases`): what STIC (2405.19716) learns descriptions
-//! from, by preferences between the two. The vote plays no part.
+//! Rewards 1 for a response to the original prompt, and 0 for one to augmented images (`[view]`) or a paraphrase (`data.paraphrases`). STIC
+//! (2405.19716) learns descriptions from preferences between the two. The vote is not used.
 
 use super::{Payment, Pool, Rule};
 

@@ -1,4 +1,4 @@
-//! The user's own program pays: `rollout.reward_command`. The coordinator asks it; here is what holds whatever it answers.
+//! Rewards from the user's program, `rollout.reward_command`. The coordinator runs it; this module bounds its output.
 
 use super::{Payment, Pool, Rule};
 use crate::vote::VoteRecord;
@@ -16,10 +16,10 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-/// Nobody is paid before the program has answered.
+/// Leaves all rewards at 0; the program supplies them later.
 fn pay(_: &Pool, _: &mut Payment) {}
 
-/// The rewards that a program named, with this limit: a response without an answer is never paid more than 0, nor more than any that has one (INV-9).
+/// Caps the program's reward for a response without an answer at 0, and at the lowest reward of any response with an answer (INV-9).
 pub fn bounded(vote: &VoteRecord, mut rewards: Vec<f32>) -> Vec<f32> {
     let mut missing = vec![true; rewards.len()];
     let mut most = 0.0f32;

@@ -1,4 +1,4 @@
-//! 1 for the answer whose responses were given with the most certainty in sum (weighted self-consistency). Equal sums: the cluster first in order wins.
+//! Rewards 1 for the answer with the highest total confidence (weighted self-consistency). Ties go to the first cluster.
 
 use super::{Payment, Pool, Rule, sum};
 

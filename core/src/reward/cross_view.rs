@@ -1,5 +1,5 @@
-//! Cross-view votes, as in Co-rewarding: what was sampled from one half of the views is paid by the majority of the other half, so that an error must survive
-//! another look at the image to be paid.
+//! Cross-view votes, as in Co-rewarding: responses to one half of the augmentations are rewarded by the majority of the other half, so an error
+//! is rewarded only if it recurs under other augmentations.
 
 use super::{Payment, Pool, Rule};
 
@@ -26,7 +26,7 @@ fn pay(pool: &Pool, payment: &mut Payment) {
         let votes = |samples: &[u32]| samples.iter().filter(|sample| !mine(sample)).count();
         let most = clusters.iter().map(|c| votes(&c.samples)).max().unwrap_or(0);
         let mut leading = clusters.iter().filter(|c| most > 0 && votes(&c.samples) == most);
-        // Where two answers lead among the others, nobody of this half is paid.
+        // If the other half's vote is tied, this half gets no reward.
         if let (Some(winner), None) = (leading.next(), leading.next()) {
             let paid: Vec<u32> = winner.samples.iter().copied().filter(mine).collect();
             payment.pay(&paid, 1.0);

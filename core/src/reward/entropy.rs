@@ -1,4 +1,4 @@
-//! Certainty alone: the geometric mean probability of a response's tokens, for every response with an answer. A comparison.
+//! A confidence-only baseline: each response with an answer is rewarded with the geometric mean probability of its tokens.
 
 use super::{Payment, Pool, Rule};
 

@@ -1,5 +1,5 @@
-//! GMAE's reward: a group's vote is one draw of many that might have been. Each response is paid its mean normalised advantage over random contexts, which
-//! are other responses of the group, half of it with its own. Set `objective.scale_advantages` as for any reward: the learner centres and scales once more.
+//! GMAE's reward treats a group's vote as one random draw. Each response gets its mean normalised advantage over random contexts, i.e. halves of
+//! the group that include it. Set `objective.scale_advantages` as for any reward: the learner centres and scales once more.
 
 use super::{Payment, Pool, Rule};
 
@@ -16,7 +16,7 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-/// Contexts an answer.
+/// Number of contexts drawn per distinct answer.
 const CONTEXTS: u32 = 64;
 
 fn pay(pool: &Pool, payment: &mut Payment) {
@@ -25,7 +25,7 @@ fn pay(pool: &Pool, payment: &mut Payment) {
     if n < 2 || pool.record.answered < pool.rule.min_votes {
         return;
     }
-    // Responses with the same answer fare alike: one expectation an answer, from draws that do not ask who gave it.
+    // Compute one expectation per answer, from draws independent of sample order, so that equal answers get equal rewards.
     let clusters = &pool.record.clusters;
     let mut all: Vec<Option<usize>> =
         clusters.iter().enumerate().flat_map(|(place, c)| std::iter::repeat_n(Some(place), c.samples.len())).collect();
@@ -37,7 +37,7 @@ fn pay(pool: &Pool, payment: &mut Payment) {
     }
 }
 
-/// Mean advantage of a response that gave answer `own` (none = none), in contexts of `size` with it, drawn from `all` others.
+/// Mean advantage of a response with answer `own` (`None` if missing), over contexts of `size` responses: itself and others drawn from `all`.
 fn expected(all: &[Option<usize>], own: Option<usize>, size: usize, uniform: &mut dyn FnMut(u32) -> f32) -> f32 {
     let mut others = all.to_vec();
     if let Some(at) = others.iter().position(|answer| *answer == own) {
@@ -47,7 +47,7 @@ fn expected(all: &[Option<usize>], own: Option<usize>, size: usize, uniform: &mu
     let mut sum = 0.0;
     for context in first..first + CONTEXTS {
         let mut drawn = others.clone();
-        // The first places of a Fisher–Yates shuffle.
+        // A partial Fisher–Yates shuffle.
         for at in 0..(size - 1).min(drawn.len()) {
             let left = drawn.len() - at;
             let draw = f64::from(uniform(context * all.len() as u32 + at as u32)) * left as f64;
@@ -59,7 +59,7 @@ fn expected(all: &[Option<usize>], own: Option<usize>, size: usize, uniform: &mu
     (sum / f64::from(CONTEXTS)) as f32
 }
 
-/// The normalised advantage of one response, by cluster, in a context of `size` with it: paid 1 with the majority, 0 otherwise; 0 if nobody leads.
+/// Normalised advantage of a response in cluster `own` within a context of `size`, where the majority is rewarded 1. Returns 0 if no answer leads.
 fn advantage(own: Option<usize>, others: impl Iterator<Item = Option<usize>>, size: usize) -> f64 {
     let mut votes: Vec<u32> = Vec::new();
     for cluster in others.chain([own]).flatten() {
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn advantages_of_a_context() {
-        // Paid 1, 1, 1, 0: mean 0.75, unbiased deviation 0.5.
+        // Rewards 1, 1, 1, 0: mean 0.75, unbiased standard deviation 0.5.
         let others = || [Some(0), Some(0), Some(1)].into_iter();
         assert_eq!(advantage(Some(0), others(), 4), 0.5);
         assert_eq!(advantage(Some(1), others(), 4), 0.0, "two against two: nobody leads");

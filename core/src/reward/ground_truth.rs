@@ -1,4 +1,4 @@
-//! 1 for an answer that the label accepts, for comparisons. Without one nobody is paid.
+//! A supervised baseline: rewards 1 for an answer that matches the label. Without a label, all rewards are 0.
 
 use super::{Payment, Pool, Rule};
 

@@ -1,4 +1,4 @@
-//! What the policy itself thinks of a response: the share of the points that its judgements gave (SRLM, 2401.10020). The vote plays no part.
+//! Rewards each response with the policy's own score for it, as a share of the maximum (SRLM, 2401.10020). The vote is not used.
 
 use super::{Payment, Pool, Rule};
 

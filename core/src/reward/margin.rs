@@ -1,5 +1,5 @@
-//! SCRL's reward (self-consistency with a margin): a clear majority is paid; without one, answers that hardly anybody gave, and gave with doubt, are punished.
-//! Each by its share p of the votes and its entropy H per token (estimated as −mean log-prob): a + (p − τ) − 0.1 (H − mean H).
+//! SCRL's reward (self-consistency with a margin): rewards a clear majority; without one, penalises rare, low-confidence answers.
+//! With vote share p and per-token entropy H (estimated as −mean log-prob), the reward is a + (p − τ) − 0.1 (H − mean H).
 
 use super::{Payment, Pool, Rule, sum};
 
@@ -16,9 +16,9 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-/// Shares below this are improbable answers.
+/// Answers with a lower vote share count as rare.
 const IMPROBABLE: f64 = 0.125;
-/// Weight of the entropy against the group's mean.
+/// Weight of a response's entropy relative to the group's mean.
 const DOUBT: f64 = 0.1;
 
 fn pay(pool: &Pool, payment: &mut Payment) {
@@ -26,7 +26,7 @@ fn pay(pool: &Pool, payment: &mut Payment) {
     let entropy = |i: u32| -pool.certainty(i);
     let mean = sum((0..pool.responses.len() as u32).map(entropy)) / n;
     let share = |i: usize| pool.record.clusters.get(i).map_or(0.0, |c| c.samples.len() as f64 / n);
-    // Compared as the record has them, in 32 bits: 4 of 10 reach a share of 0.4.
+    // Compare in f32, as the record stores them, so that 4 of 10 reach a threshold of 0.4.
     let clear = pool.record.agreement >= pool.rule.margin_share && pool.record.margin > pool.rule.margin_lead;
     payment.amounts.fill(-1.0);
     for (place, cluster) in pool.record.clusters.iter().enumerate() {

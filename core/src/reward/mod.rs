@@ -1,4 +1,4 @@
-//! What each sample of a group is paid, given the vote: a file each, and a line here. A missing answer is paid 0 by all of them (INV-9).
+//! Rewards for a group's samples, given the vote. Each reward has its own file and one line here. A missing answer never gets more than 0 (INV-9).
 
 use crate::types::Completion;
 use crate::vote::{VoteRecord, VoteRule};
@@ -16,7 +16,7 @@ macro_rules! rewards {
             /// Every reward.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// What it says of itself.
+            /// The properties of this reward.
             pub fn rule(self) -> &'static Rule {
                 match self { $(Self::$variant => &$file::RULE,)* }
             }
@@ -65,52 +65,52 @@ pub enum RewardSource {
 
 pub use command::bounded;
 
-/// What a reward says of itself, so that nobody has to ask which one it is.
+/// The properties of a reward, so that callers need not match on its source.
 #[derive(Debug)]
 pub struct Rule {
     /// As in the configuration and in metric labels.
     pub name: &'static str,
-    /// It needs to know who gave the votes: those of a teacher say too little.
+    /// Needs the group's own per-sample votes; a teacher's vote is not enough.
     pub own_votes: bool,
-    /// It compares what different views of the images were answered.
+    /// Compares the answers to different augmentations of the images.
     pub needs_views: bool,
-    /// It compares with reference answers, which the training data must have.
+    /// Compares with reference answers, which the training data must have.
     pub needs_labels: bool,
-    /// It pays by the vote: a group whose vote pays nobody is dropped.
+    /// Depends on the vote, so a group whose vote has no winner is dropped.
     pub by_vote: bool,
-    /// It looks at texts or log-probs of the responses, not at their answers alone.
+    /// Reads the responses' texts or log-probs, not just their answers.
     pub reads_responses: bool,
-    /// The policy says something of each response right after it gave it ([`Completion::judged`]): this much at most.
+    /// The maximum score, if the policy scores each response right after sampling it ([`Completion::judged`]).
     pub judged: Option<f32>,
-    /// It prefers one view to another: responses are compared between views, as if all had been given to the prompt as it is.
+    /// Prefers one augmentation to another: responses are compared across augmentations, as if all had the original prompt.
     pub between_views: bool,
-    /// For model cards: how samples were "paid …".
+    /// Text for model cards that describes how samples were rewarded.
     pub paid: &'static str,
     pay: fn(&Pool, &mut Payment),
 }
 
-/// The answers of a group, as they were voted on.
+/// A group's responses and votes, from which rewards are computed.
 #[derive(Debug)]
 pub struct Pool<'a> {
     pub record: &'a VoteRecord,
-    /// The vote that pays: that of the group itself, or a teacher's.
+    /// The vote that determines rewards: the group's own, or a teacher's.
     pub votes: &'a VoteRecord,
     pub rule: &'a VoteRule,
     /// The reference answer, if the record has one.
     pub label: Option<&'a str>,
-    /// The group's responses, a sample each.
+    /// The group's responses, one per sample.
     pub responses: &'a [Completion],
 }
 
 impl Pool<'_> {
-    /// Samples of the group that give the answer which has `key` in the paying vote. A teacher may have split it by other units.
+    /// The group's samples whose answer matches cluster `key` of `votes`. A teacher's vote may have split that answer by different units.
     fn answering(&self, key: &str) -> &[u32] {
         let Some(paid) = self.votes.clusters.iter().find(|c| c.key == key).map(|c| c.answer()) else { return &[] };
         let matching = self.record.clusters.iter().filter(|c| c.answer().matches(&paid));
         matching.min_by_key(|c| c.unit != paid.unit).map_or(&[], |c| &c.samples)
     }
 
-    /// Pays each answered response what the policy said of it.
+    /// Rewards each response that has an answer with the policy's own score for it.
     fn pay_judgements(&self, payment: &mut Payment) {
         for &i in self.record.clusters.iter().flat_map(|cluster| &cluster.samples) {
             let judged = self.responses.get(i as usize).and_then(|response| response.judged);
@@ -118,23 +118,23 @@ impl Pool<'_> {
         }
     }
 
-    /// Mean log-prob of a response's tokens, nats: how sure the policy was.
+    /// Mean log-prob of a response's tokens, in nats.
     fn certainty(&self, sample: u32) -> f64 {
         self.responses.get(sample as usize).map_or(0.0, Completion::mean_logprob)
     }
 }
 
-/// The sum in an order of its own, so that it does not depend on that of the samples.
+/// Sums in sorted order, so that the result does not depend on the order of the samples.
 fn sum(values: impl Iterator<Item = f64>) -> f64 {
     let mut sorted: Vec<f64> = values.collect();
     sorted.sort_by(f64::total_cmp);
     sorted.into_iter().sum()
 }
 
-/// What the samples are paid.
+/// The rewards being assigned to a group's samples.
 struct Payment<'a> {
     amounts: Vec<f32>,
-    /// A sequence of numbers in [0, 1), by place.
+    /// Returns the random number in [0, 1) at a given index.
     uniform: &'a mut dyn FnMut(u32) -> f32,
 }
 
@@ -148,7 +148,7 @@ impl Payment<'_> {
     }
 }
 
-/// One reward a response of the pool. `uniform(i)` gives number `i` in [0, 1) of a sequence of the group's own; only rewards that draw ask for it.
+/// Returns one reward per response. `uniform(i)` is the `i`-th number in [0, 1) of the group's random stream; only randomised rewards call it.
 pub fn rewards(source: RewardSource, pool: &Pool, uniform: &mut dyn FnMut(u32) -> f32) -> Vec<f32> {
     let mut payment = Payment { amounts: vec![0.0; pool.responses.len()], uniform };
     (source.rule().pay)(pool, &mut payment);

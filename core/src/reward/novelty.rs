@@ -1,5 +1,5 @@
-//! EVOL-RL's reward: the majority selects, novelty varies. Responses of the majority are paid from 0.5 to 1, others are punished from −0.5 to −1, missing answers
-//! −1; inside each part those that are worded least like the rest of the group get the most. Likeness is the cosine of counted word pairs (the paper's is of embeddings).
+//! EVOL-RL's reward: the majority gets 0.5 to 1, other answers −1 to −0.5, and missing answers −1. Within each range, responses worded least like
+//! the rest of the group score highest. Similarity is the cosine of word-bigram counts (the paper uses embeddings).
 
 use super::{Payment, Pool, Rule, sum};
 use std::collections::HashMap;
@@ -35,7 +35,7 @@ fn pay(pool: &Pool, payment: &mut Payment) {
     }
 }
 
-/// 1 − (half the mean likeness to its own part + half the largest to anybody).
+/// 1 − (half the mean similarity to the other responses in `part` + half the largest similarity to any other response).
 fn novelty(bags: &[Bag], part: &[u32], i: usize) -> f64 {
     let Some(own) = bags.get(i) else { return 0.0 };
     let peers = || part.iter().map(|&j| j as usize).filter(|&j| j != i).filter_map(|j| bags.get(j));
@@ -45,7 +45,7 @@ fn novelty(bags: &[Bag], part: &[u32], i: usize) -> f64 {
     1.0 - 0.5 * mean - 0.5 * nearest
 }
 
-/// How often each pair of neighbouring words comes.
+/// The word-bigram counts of a text.
 struct Bag<'a> {
     pairs: HashMap<(&'a str, &'a str), f64>,
     length: f64,
@@ -56,7 +56,7 @@ impl<'a> Bag<'a> {
         let mut pairs: HashMap<_, f64> = HashMap::new();
         let words = std::iter::once("").chain(text.split_whitespace());
         words.clone().zip(words.skip(1)).for_each(|pair| *pairs.entry(pair).or_default() += 1.0);
-        // Squares of whole numbers: exact in any order.
+        // Squares of integers sum exactly in any order.
         let length = pairs.values().map(|n| n * n).sum::<f64>().sqrt();
         Self { pairs, length }
     }

@@ -1,4 +1,4 @@
-//! A fair coin for every answered sample: what training gains from it comes from no reward.
+//! A control: rewards each sample that has an answer by a fair coin flip, so any gain from training is not due to the reward.
 
 use super::{Payment, Pool, Rule};
 

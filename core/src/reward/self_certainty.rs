@@ -1,4 +1,4 @@
-//! How far the policy was from choosing tokens at random, whatever the answer: the mean over a response's tokens of KL(uniform ‖ policy), nats
+//! Rewards confidence regardless of the answer: the mean of KL(uniform ‖ policy) over a response's tokens, in nats
 //! (self-certainty, 2502.18581; the only reward of Intuitor, 2505.19590).
 
 use super::{Payment, Pool, Rule};

@@ -1,4 +1,4 @@
-//! Every answer is paid the share p of the pool that gave it, as p^γ (EvoLMM, 2511.16672; γ is `vote.soft_power`).
+//! Rewards each answer with p^γ, where p is its share of the votes (EvoLMM, 2511.16672; γ is `vote.soft_power`).
 
 use super::{Payment, Pool, Rule};
 
@@ -19,7 +19,7 @@ fn pay(pool: &Pool, payment: &mut Payment) {
     if !pool.votes.outcome.pays() {
         return;
     }
-    // The largest last: an answer without a unit may match several clusters of a teacher.
+    // Assign the largest cluster last so that it wins: an answer without a unit may match several of a teacher's clusters.
     for cluster in pool.votes.clusters.iter().rev() {
         let share = cluster.samples.len() as f64 / f64::from(pool.votes.pool());
         payment.pay(pool.answering(&cluster.key), share.powf(pool.rule.soft_power.into()) as f32);

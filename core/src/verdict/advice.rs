@@ -1,18 +1,18 @@
-//! Advice that follows what a run's configuration has: nobody is told to set what is set. Each gives the keys to change and the words for them.
+//! Advice that depends on the run's configuration, so that it never suggests a setting already in effect.
 
 use crate::config::RunConfig;
 use crate::reward::RewardSource;
 
-/// The likeliest key first.
+/// The keys to change, likeliest first, and the message.
 pub(super) type Advice = (&'static [&'static str], String);
 
-/// Whether the configuration has the prompts ask for an answer where one is read.
+/// Whether the prompts ask for the answer in a format that is extracted.
 fn asks(c: &RunConfig) -> bool {
     let mark = |text: &String| text.contains("\\boxed") || text.contains("<answer>");
     c.data.suffix == "method" || [&c.data.suffix, &c.data.template, &c.template.system].into_iter().any(mark)
 }
 
-/// Responses end without an answer.
+/// Advice for responses that end without an answer.
 pub(super) fn unanswered(c: &RunConfig) -> Advice {
     if c.vote.by_program() {
         let why = "the program in vote.extract_command finds none in them: try it on one of them";
@@ -47,7 +47,7 @@ pub(super) fn unanswered(c: &RunConfig) -> Advice {
     (keys, if extract.whole { text } else { text + "; if the model answers in a few words, pass --short-answers" })
 }
 
-/// Groups have too few answers to vote: which of both limits holds them back.
+/// Advice for groups with too few answers to vote; names the stricter of the two limits.
 pub(super) fn too_few(c: &RunConfig) -> Advice {
     let share = f64::from(c.vote.min_answered) * f64::from(c.rollout.group_size);
     let (keys, key): (&'static [&'static str], _) = match share > f64::from(c.vote.min_votes) {
@@ -57,7 +57,7 @@ pub(super) fn too_few(c: &RunConfig) -> Advice {
     (keys, format!("they have fewer answers than {key} asks for; lower it, or see why answers are missing"))
 }
 
-/// Every response has another answer.
+/// Advice for groups in which every response has a different answer.
 pub(super) fn scattered(c: &RunConfig) -> Advice {
     match (asks(c), c.vote.extract.last_number) {
         (false, _) => (
@@ -76,7 +76,7 @@ pub(super) fn scattered(c: &RunConfig) -> Advice {
     }
 }
 
-/// No group had different rewards, and votes do not explain it.
+/// Advice for when no group had different rewards and the votes do not explain it.
 pub(super) fn unpaid(c: &RunConfig) -> Advice {
     match c.rollout.reward {
         RewardSource::GroundTruth => (

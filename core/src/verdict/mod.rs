@@ -1,20 +1,20 @@
-//! Is a run healthy? One pure function of the figures of its steps and its held-out evaluations, shown by the page, `status` and reports. Its advice
-//! follows the run's configuration (`advice`).
-//! What the rules are is in `setup` (absolute: does it work at all?) and `trend` (relative: has it changed?); what they look at, in `point`.
+//! Assesses a run's health as a pure function of its step metrics and held-out evaluations. The dashboard, `status` and reports show the result,
+//! with advice that depends on the run's configuration (`advice`).
+//! The rules are in `setup` (absolute: can the run learn at all?) and `trend` (relative: has it got worse?); their inputs are in `point`.
 //!
-//! Absolute rules hold from the first step on, over the newest steps that have [`ENOUGH`] groups. *Failing* means that the run as it is set
-//! up cannot learn: stop, change the key that the reason names, start again.
+//! Absolute rules apply from the first step on, over the newest steps that have [`ENOUGH`] groups. *Failing* means that the run cannot learn as
+//! configured: stop it, change the key that the reason names, and start again.
 //!
 //! | id | failing | watch |
 //! |---|---|---|
 //! | `missing` | more than half of the responses have no answer, beyond a standard error | more than half |
 //! | `cut_off` | more than half are cut off at `rollout.max_new_tokens`, likewise | more than half |
-//! | `dropped` | more than half of the groups pay nobody: too few answers, a tie; below the band 9 in 10, or 20 points more than at first and beyond chance | more than half |
-//! | `scattered` | agreement is within 1.3 votes of a group: every response says something else | within 1.6 |
+//! | `dropped` | more than half of the groups get no reward (too few answers, a tie); if below the band, 9 in 10, or 20 points more than at first and beyond chance | more than half |
+//! | `scattered` | a group's largest cluster has at most 1.3 votes on average: every response gives a different answer | at most 1.6 |
 //! | `no_question` | half of the prompts or more hold no question | |
 //! | `set_aside` | half of the prompts or more could not be answered | |
-//! | `one_answer` | 95 in 100 groups vote for one same answer, at the start and now | 8 in 10 |
-//! | `unanimous` | 95 in 100 groups agree whole, at the start and now | now |
+//! | `one_answer` | 95 in 100 groups vote for the same answer, at the start and now | 8 in 10 |
+//! | `unanimous` | 95 in 100 groups are unanimous, at the start and now | now |
 //! | `nothing_learned` | no group of all steps had different rewards | none of the newest steps |
 //! | `noise` | the policy's token entropy is above 5 nats: its text is random | above 3 nats |
 //! | `mismatch` | learner and workers differ by 10 nats or more | some groups are beyond `learner.max_mismatch_nats` |
@@ -27,7 +27,7 @@
 //! | `accuracy` | held-out accuracy (greedy or mean) fell by more than 2 points and 2 standard errors | fell by more than 1 point and 1 standard error, or is 0 |
 //! | `one_answer` | half of all groups or more vote for one same answer, 30 points more than at the start; or 10 points more, while agreement rose by 20 points to 90 % or more | 15 points more than at the start, and at least 3 in 10 |
 //! | `blind` | with `rollout.blind_share`: half of the majorities or more are the same without the images, 30 points more than at the start | 15 points more than at the start |
-//! | `drift` | with `rollout.anchor_share`: 20 points fewer of the start model's clear majorities stand than at the start (taken as 75 % at least), and 3 standard errors | 10 points and 2 standard errors; neither where labels, a program or another run teach |
+//! | `drift` | with `rollout.anchor_share`: 20 points fewer of the start model's clear majorities are retained than at the start (taken as 75 % at least), and 3 standard errors | 10 points and 2 standard errors; neither applies if labels, a program or another run supply the signal |
 //! | `variety` | | the groups of a step vote for less than half as many different answers as at the start |
 //! | `falling_apart` | agreement is 20 points below the start and the entropy of votes 0.4 nats above it | agreement is 10 points below the start |
 //! | `missing` | half of all responses or more have no answer, 30 points more than at the start | 10 points more than at the start |
@@ -36,8 +36,8 @@
 //! | `kl` | above 10 nats | above 1 nat |
 //! | `finite` | a loss or gradient of these steps was not finite | |
 //!
-//! A run is *starting* for its first [`FIRST`] steps, and until both ends of it hold [`ENOUGH`] groups: before that, a fifth of the steps is
-//! less than one, and chance alone moves the mean of votes by more than the 20 points that the rules look for. A rule that fires is told at once.
+//! A run is *starting* for its first [`FIRST`] steps, and until both windows hold [`ENOUGH`] groups. Before that, a fifth of the steps is less
+//! than one, and chance alone moves the mean vote by more than the 20 points that the rules look for. A rule that fires is still reported at once.
 
 mod advice;
 mod point;
@@ -58,23 +58,23 @@ pub use sentinel::{GRAVE, Sentinel};
 use serde::Serialize;
 pub use setup::ANOTHER_MODEL;
 
-/// How a run is.
+/// A run's health level.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
-    /// Too few steps or groups to say.
+    /// Too few steps or groups to assess.
     #[default]
     Starting,
     Healthy,
     Watch,
-    /// It worked, and gets worse.
+    /// The run was working and is getting worse.
     Collapsing,
-    /// It cannot learn as it is set up.
+    /// The run cannot learn as configured.
     Failing,
 }
 
 impl Level {
-    /// In one word.
+    /// The level's lowercase name.
     pub fn word(self) -> &'static str {
         match self {
             Self::Starting => "starting",
@@ -92,14 +92,14 @@ pub struct Reason {
     /// Id of the rule.
     pub rule: &'static str,
     pub level: Level,
-    /// What was seen, with figures, its likely cause, and what to change.
+    /// The observation with its values, the likely cause, and what to change.
     pub text: String,
     /// Configuration keys to change, the likeliest first.
     pub keys: &'static [&'static str],
 }
 
 impl Reason {
-    /// The same where a teacher alone answers: its settings take the place of those of rollouts.
+    /// Adapts the reason to self-training, replacing rollout settings with the teacher's.
     fn of_teacher(&mut self) {
         self.text = self.text.replace("rollout.group_size", "teacher.samples");
         self.text = self.text.replace("rollout.temperature", "teacher.temperature");
@@ -111,23 +111,23 @@ impl Reason {
     }
 }
 
-/// The verdict with its reasons, the worst first.
+/// A run's health, with the reasons sorted worst first.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Verdict {
     pub level: Level,
-    /// One line for people.
+    /// A one-line summary for users.
     pub line: String,
     pub reasons: Vec<Reason>,
 }
 
-/// Standard deviation of a group's figure, taken for the noise of a mean.
+/// Assumed standard deviation of a per-group metric, used to estimate the noise of its mean.
 const SPREAD: f64 = 0.35;
-/// Steps before a run is called healthy: of fewer, a fifth is less than one.
+/// Minimum steps before a run is called healthy. With fewer, a fifth of the steps is less than one.
 pub const FIRST: usize = 5;
-/// Groups at both ends of a run before it is called healthy: of these the means differ by at most 20 points by chance.
+/// Minimum groups in each window before a run is called healthy. With this many, chance moves the means apart by at most 20 points.
 pub const ENOUGH: f64 = 25.0;
 
-/// Steps whose mean is compared: a fifth of those done, 1 to 10; more, up to half, where steps are so small that these hold too few groups.
+/// Number of steps per comparison window: a fifth of all steps, from 1 to 10; extended to at most half if that holds too few groups.
 pub fn window(points: &[Point]) -> usize {
     let fifth = (points.len() / 5).clamp(1, 10);
     let enough = |w: &usize| ends(points, *w).is_some_and(|(head, tail)| groups(head).min(groups(tail)) >= ENOUGH);
@@ -141,7 +141,7 @@ fn ends(points: &[Point], w: usize) -> Option<(&[Point], &[Point])> {
     points.get(..w).zip(points.get(points.len().checked_sub(w)?..))
 }
 
-/// The newest steps that hold enough groups, at least `w`; all, if they do not.
+/// The newest steps, at least `w`, that together hold enough groups; all steps if there are too few groups.
 fn recent(points: &[Point], w: usize) -> &[Point] {
     let mut from = points.len().saturating_sub(w);
     while from > 0 && groups(points.get(from..).unwrap_or_default()) < ENOUGH {
@@ -155,7 +155,7 @@ fn recent(points: &[Point], w: usize) -> &[Point] {
 struct Reasons(Vec<Reason>);
 
 impl Reasons {
-    /// Adds a reason unless `level` is none.
+    /// Adds a reason unless `level` is `None`.
     fn add(&mut self, rule: &'static str, level: Option<Level>, keys: &'static [&'static str], text: String) {
         if let Some(level) = level {
             self.0.push(Reason { rule, level, text, keys });
@@ -167,7 +167,7 @@ impl Reasons {
     }
 }
 
-/// The worse level whose condition holds.
+/// Returns `worse` if `is_worse`, else `Watch` if `is_watch`, else `None`.
 fn level(worse: Level, is_worse: bool, is_watch: bool) -> Option<Level> {
     if is_worse {
         Some(worse)
@@ -182,8 +182,8 @@ fn percent(share: f64) -> String {
     format!("{:.0} %", 100.0 * share)
 }
 
-/// Judges a run from all its steps in order and its evaluations in order of version; what it advises follows the run's configuration.
-/// After a rollback the steps since then count.
+/// Assesses a run's health from all its steps, in order, and its evaluations, in order of version. The advice depends on `config`.
+/// After a rollback, only the steps since then count.
 pub fn verdict(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict {
     let rollbacks = rollback::Rollbacks::of(points);
     let since = points.get(rollbacks.since() as usize..).unwrap_or_default();
@@ -194,7 +194,7 @@ pub fn verdict(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdic
     verdict
 }
 
-/// Judges steps without a rollback among them.
+/// Assesses a sequence of steps that contains no rollback.
 fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict {
     if points.is_empty() {
         return Verdict { line: "no step is done yet".into(), ..Verdict::default() };
@@ -208,17 +208,17 @@ fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict
     setup::judge(points, recent(points, w), config, &mut found);
     let mut reasons = found.0;
     if config.objective.distils() {
-        // Nobody is paid by a vote: responses without an answer, cut off or all alike, teach as well. The KL is that to a teacher with another look.
+        // Distillation uses no vote, so unanswered, truncated or identical responses still train. Its KL is to a teacher that sees another augmentation.
         let votes = ["missing", "dropped", "scattered", "unanimous", "nothing_learned", "falling_apart", "one_answer"];
         reasons.retain(|r| !votes.contains(&r.rule) && !["cut_off", "kl", "variety"].contains(&r.rule));
     }
     let reward = config.rollout.reward.rule();
     if reward.judged.is_some() || reward.between_views {
-        // Texts differ, and no answer of theirs has to agree with another.
+        // These rewards compare free-form texts, so answers need not agree.
         reasons.retain(|r| !["scattered", "unanimous", "falling_apart", "one_answer", "variety"].contains(&r.rule));
     }
     if config.imitates() {
-        // What a teacher agrees on whole is learned like anything else.
+        // Self-training learns from unanimous teacher votes like any others.
         reasons.retain(|r| r.rule != "unanimous");
         reasons.iter_mut().for_each(Reason::of_teacher);
     }
@@ -247,7 +247,7 @@ fn early(points: &[Point], figures: Option<String>) -> String {
     format!("too early to judge after {steps}{of}{figures}")
 }
 
-/// How agreement went, in one line. Accuracy is the outcome's business.
+/// Summarises the change in agreement in one line. Accuracy is reported with the run's outcome instead.
 fn good_news(head: &[Point], tail: &[Point], config: &RunConfig) -> Option<String> {
     let whose = if config.imitates() { "the teacher's agreement" } else { "agreement" };
     match trend::pair(head, tail, |p| p.agreement) {

@@ -1,15 +1,15 @@
-//! What a verdict looks at: the figures of a step, read from its line of metrics.jsonl, and those of a held-out evaluation.
+//! Inputs of the health rules: a step's metrics, read from its line of metrics.jsonl, and the results of a held-out evaluation.
 
 use serde_json::Value;
 
-/// Figures of one step; `None` where the run has none (a supervised step has no votes, a step that trained no token has no entropy).
+/// Metrics of one step; `None` where they do not apply (a supervised step has no votes, a step that trained no token has no entropy).
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Point {
     /// Groups that voted.
     pub groups: Option<f64>,
-    /// Prompts of the step that were set aside instead.
+    /// Prompts of the step that were quarantined instead.
     pub quarantined: Option<f64>,
-    /// Responses of all groups.
+    /// Number of responses in all groups.
     pub samples: Option<f64>,
     /// Mean share of a group's samples in its largest cluster.
     pub agreement: Option<f64>,
@@ -25,24 +25,24 @@ pub struct Point {
     pub below_band: Option<f64>,
     /// Groups whose largest clusters are equal.
     pub tie: Option<f64>,
-    /// Groups that agree whole, or are above `vote.band_high`.
+    /// Groups that are unanimous or above `vote.band_high`.
     pub unanimous: Option<f64>,
     /// Share of groups whose largest cluster is the step's most frequent answer.
     pub common_answer: Option<f64>,
-    /// Different answers that lead in the step's groups.
+    /// Number of distinct majority answers among the step's groups.
     pub majorities: Option<f64>,
-    /// Share of the prompts that were also asked without their images whose majority is the same.
+    /// Among prompts also sampled without their images, the share with the same majority.
     pub blind: Option<f64>,
-    /// Clear majorities of the start model that were asked for again, and the share of them that stand.
+    /// Number of the start model's clear majorities that were sampled again; `anchor_kept` is the share retained.
     pub anchors: Option<f64>,
     pub anchor_kept: Option<f64>,
-    /// Groups the learner left out because they pay nobody, those set aside among them.
+    /// Groups that the learner dropped for having no reward signal, including quarantined ones.
     pub dropped: Option<f64>,
-    /// Groups whose rewards differ: the ones that teach.
+    /// Groups whose rewards differ, and so have non-zero advantages.
     pub used: Option<f64>,
     /// Share of the step's prompts that hold no question.
     pub blank: Option<f64>,
-    /// Mean token entropy of the policy, nats: over all responses where the run has that, else over the trained ones.
+    /// Mean token entropy of the policy in nats: over all responses if the run records that, else over the trained ones.
     pub entropy: Option<f64>,
     /// Mean response length, tokens.
     pub length: Option<f64>,
@@ -54,14 +54,14 @@ pub struct Point {
     pub nonfinite: Option<f64>,
     /// Largest difference between rollout and learner log-probs, nats.
     pub mismatch: Option<f64>,
-    /// Groups in which it is above `learner.max_mismatch_nats`.
+    /// Groups in which that difference exceeds `learner.max_mismatch_nats`.
     pub mismatched: Option<f64>,
-    /// The version that the step went back to, instead of learning.
+    /// The version that the step rolled back to, if it was a rollback.
     pub rollback_to: Option<u64>,
 }
 
 impl Point {
-    /// From a line of metrics.jsonl, of this version or an older one. Those wrote 0 where a step had nothing to measure.
+    /// Parses a line of metrics.jsonl. Also accepts lines from older releases, which wrote 0 where a step had nothing to measure.
     pub fn of(metrics: &Value) -> Self {
         let get = |key: &str| metrics.get(key).and_then(Value::as_f64);
         let votes = |outcome: &str| get(&format!("votes_{outcome}"));
@@ -100,7 +100,7 @@ impl Point {
         }
     }
 
-    /// Samples of a group.
+    /// Mean number of samples per group.
     pub(super) fn group_size(&self) -> Option<f64> {
         self.samples.zip(self.groups).map(|(samples, groups)| samples / groups)
     }
@@ -109,9 +109,9 @@ impl Point {
 /// One held-out evaluation.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Probe {
-    /// Of the policy.
+    /// The evaluated policy version.
     pub version: u64,
-    /// Questions.
+    /// Number of questions.
     pub n: f64,
     /// Accuracy of greedy answers, 0–1.
     pub greedy: f64,
@@ -119,18 +119,18 @@ pub struct Probe {
     pub mean: f64,
 }
 
-/// Sum of a figure over the steps that have it; none if no step has.
+/// Sum of a metric over the steps that have it; `None` if none has.
 pub(super) fn sum(points: &[Point], get: impl Fn(&Point) -> Option<f64>) -> Option<f64> {
     points.iter().filter_map(get).filter(|v| v.is_finite()).reduce(|a, b| a + b)
 }
 
-/// Its mean over the steps that have it.
+/// Mean of a metric over the steps that have it.
 pub(super) fn mean(points: &[Point], get: impl Fn(&Point) -> Option<f64>) -> Option<f64> {
     let values: Vec<f64> = points.iter().filter_map(get).filter(|v| v.is_finite()).collect();
     (!values.is_empty()).then(|| values.iter().sum::<f64>() / values.len() as f64)
 }
 
-/// Its largest value.
+/// Maximum of a metric over the steps that have it.
 pub(super) fn largest(points: &[Point], get: impl Fn(&Point) -> Option<f64>) -> Option<f64> {
     points.iter().filter_map(get).filter(|v| v.is_finite()).reduce(f64::max)
 }
@@ -141,13 +141,13 @@ pub(super) fn share(points: &[Point], get: impl Fn(&Point) -> Option<f64>) -> Op
     sum(points, get).map(|n| n / groups)
 }
 
-/// Share of the anchors of these steps that stand.
+/// Share of these steps' anchors whose majority is retained.
 pub(super) fn anchors_kept(points: &[Point]) -> Option<f64> {
     let kept = sum(points, |p| Some(p.anchors? * p.anchor_kept?))?;
     sum(points, |p| p.anchors).filter(|n| *n > 0.0).map(|n| kept / n)
 }
 
-/// Groups of these steps.
+/// Total number of groups in these steps.
 pub(super) fn groups(points: &[Point]) -> f64 {
     sum(points, |p| p.groups).unwrap_or(0.0)
 }

@@ -1,10 +1,10 @@
-//! Runs as their charts show them, for tests: lines from one corner to the next.
+//! Test data: piecewise-linear approximations of recorded runs' charts.
 
 use super::tests::{line, with};
 use super::{Level, Point};
 use serde_json::{Value, json};
 
-/// Votes and figures of a step of `groups` groups of 8: agreement, entropy of votes, shares of unanimous and of dropped groups, most frequent answer.
+/// Metrics of a step with `groups` groups of 8. The array holds agreement, vote entropy, and the shares of unanimous, dropped and common-answer groups.
 pub(super) fn votes(
     groups: f64,
     [agreement, entropy, unanimous, dropped, common]: [f64; 5],
@@ -19,12 +19,12 @@ pub(super) fn votes(
     }))
 }
 
-/// Figures in lines from one given step to the next; the steps are those at which each begins, the last one is the end.
+/// Interpolates metrics linearly between (step, metrics) corners. The last corner marks the end.
 pub(super) fn curve(corners: &[(usize, Value)]) -> Vec<Point> {
     corners.windows(2).flat_map(|c| line(c[1].0 - c[0].0, &c[0].1, &c[1].1)).collect()
 }
 
-/// `quorum-bench collapse --kinds hard`, seed 1: images turned so far that the model reads few of them. Greedy accuracy was 84 % at the start, 59 % after 10 steps and
+/// `quorum-bench collapse --kinds hard`, seed 1: images rotated so far that the model reads few. Greedy accuracy was 84 % at the start, 59 % after 10 steps and
 /// 8 % after 20.
 pub(super) fn hard() -> Vec<Point> {
     curve(&[

@@ -1,18 +1,18 @@
-//! Going back to a good checkpoint. Versions only rise (INV-4): a rollback is a step that learns nothing, and whose result has the weights of an earlier version.
+//! Rollbacks to a good checkpoint. Versions only increase (INV-4), so a rollback is a step that trains nothing and yields an earlier version's weights.
 
 use super::point::{Point, Probe};
 use crate::config::RunConfig;
 use std::ops::Range;
 
-/// Rollbacks of a run; when the sentinel trips once more, it ends.
+/// Maximum rollbacks per run; if the sentinel trips again, the run ends.
 pub const MOST: usize = 3;
 
-/// What is left of the learning rate after so many rollbacks: each halves it.
+/// Learning-rate factor after `rollbacks` rollbacks, each of which halves it.
 pub fn rate_factor(rollbacks: u32) -> f32 {
     (0..rollbacks).fold(1.0, |factor, _| factor / 2.0)
 }
 
-/// Least agreement of a group that is learned from after so many rollbacks: each takes it a third of the way from `vote.band_low` to the highest that still teaches.
+/// Minimum agreement of a trained group. From `vote.band_low`, each rollback raises it a third of the way to the highest value with a reward signal.
 pub fn gate(config: &RunConfig, rollbacks: u32) -> f32 {
     let all_but_one = 1.0 - 1.0 / config.rollout.group_size as f32;
     let highest = all_but_one.min(config.vote.band_high).max(config.vote.band_low);
@@ -22,18 +22,18 @@ pub fn gate(config: &RunConfig, rollbacks: u32) -> f32 {
 /// One rollback.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rollback {
-    /// The version that comes back.
+    /// The version whose weights are restored.
     pub to: u64,
-    /// The steps that bring it back, counted from 0: one, and those that were sampled ahead.
+    /// The steps that the rollback takes up, counted from 0: one step, plus those that were sampled ahead.
     pub steps: Range<u64>,
 }
 
-/// Those of a run, oldest first.
+/// A run's rollbacks, oldest first.
 #[derive(Debug, Clone, Default)]
 pub struct Rollbacks(Vec<Rollback>);
 
 impl Rollbacks {
-    /// Of all steps in order.
+    /// Collects the rollbacks from all of a run's steps, in order.
     pub fn of(points: &[Point]) -> Self {
         let mut all = Self::default();
         (0..).zip(points).filter_map(|(step, p)| Some((step, p.rollback_to?))).for_each(|(step, to)| all.add(step, to));
@@ -51,17 +51,17 @@ impl Rollbacks {
         &self.0
     }
 
-    /// The first step after the newest one; 0 without any.
+    /// The first step after the newest rollback; 0 if there is none.
     pub fn since(&self) -> u64 {
         self.0.last().map_or(0, |last| last.steps.end)
     }
 
-    /// Whether what led to this version was given up.
+    /// Whether a rollback discarded this version.
     fn abandoned(&self, version: u64) -> bool {
         self.0.iter().any(|rollback| rollback.to < version && version <= rollback.steps.start)
     }
 
-    /// The evaluations of versions that were not given up.
+    /// The evaluations of versions that no rollback discarded.
     pub(super) fn standing(&self, probes: &[Probe]) -> Vec<Probe> {
         probes.iter().filter(|probe| !self.abandoned(probe.version)).copied().collect()
     }

@@ -1,5 +1,5 @@
-//! The verdict that holds: follows a run step by step, and says when it is lost and up to which step it was sound. A function of the steps alone, so that a
-//! run that was killed trips where it would have. What is done then is the coordinator's business.
+//! Follows a run step by step to detect a lasting collapse and the last healthy step. It depends only on the steps, so a resumed run trips at
+//! the same step as an uninterrupted one. The coordinator decides how to react.
 
 use super::point::{Point, Probe, anchors_kept, groups, mean};
 use super::rollback::Rollbacks;
@@ -8,7 +8,7 @@ use super::trend::{FAR, STANDING};
 use super::{Level, Reason, SPREAD, ends, is_early, of_stretch, window};
 use crate::config::RunConfig;
 
-/// Rules that can say that a run collapses or fails.
+/// Rules that can report a run as collapsing or failing.
 pub const GRAVE: [&str; 18] = [
     "accuracy",
     "blind",
@@ -30,34 +30,34 @@ pub const GRAVE: [&str; 18] = [
     "unanimous",
 ];
 
-/// Shares that are high in a run that works. One of them falls before the verdict is a bad one, whichever way a run collapses.
+/// Shares that are high in a healthy run. However a run collapses, one of them falls before its health level turns bad.
 const SIGNS: [fn(&Point) -> Option<f64>; 3] = [|p| p.agreement, |p| p.answered, |p| Some(1.0 - p.common_answer?)];
-/// Rules that tell of a turn where these shares may not show it, at any level.
+/// Rules that, at any level, signal a decline that `SIGNS` may miss.
 const TURNS: [&str; 5] = ["accuracy", "blind", "drift", "kl", "length"];
-/// A fall below the best so far that is none.
+/// A fall from the best value of up to this size is ignored.
 const SLIGHT: f64 = 0.05;
 
-/// Steps whose mean is looked at to find where a fall began.
+/// Number of steps averaged when locating the start of a fall.
 const FEW: usize = 3;
 
-/// Follows a run.
+/// Tracks a run's health across steps.
 #[derive(Debug, Clone, Default)]
 pub struct Sentinel {
     rollbacks: Rollbacks,
-    /// Steps of the checkpoints that a rollback may choose, ascending: the last two good ones, and the next that may become one. 0 is the start model.
+    /// Steps of the checkpoints that a rollback may choose, ascending: the last two good ones, and the next that may become good. 0 is the start model.
     candidates: Vec<u64>,
-    /// The steps since the newest rollback; all that follows is of these.
+    /// The steps since the newest rollback. The fields below refer to these steps.
     points: Vec<Point>,
-    /// Steps, one after the other, that were bad until now.
+    /// Number of consecutive bad steps up to now.
     held: u32,
     reason: Option<Reason>,
     sound: u64,
-    /// The best of each of `SIGNS` so far, with the groups that it is the mean of.
+    /// The best mean so far of each of `SIGNS`, with the number of groups behind it.
     best: [Option<(f64, f64)>; SIGNS.len()],
 }
 
 impl Sentinel {
-    /// A step is committed. `probes`: the evaluations that were complete when its groups were sampled, in order of version.
+    /// Adds a committed step. `probes` holds the evaluations that were complete when its groups were sampled, in order of version.
     pub fn add(&mut self, point: Point, probes: &[Probe], config: &RunConfig) {
         if let Some(to) = point.rollback_to {
             let mut rollbacks = std::mem::take(&mut self.rollbacks);
@@ -98,46 +98,46 @@ impl Sentinel {
         }
     }
 
-    /// For how many steps the run has been collapsing or failing, with the newest reason; none while it is not.
+    /// For how many steps the run has been collapsing or failing, with the newest reason; `None` if it is neither.
     pub fn bad(&self) -> Option<(u32, &Reason)> {
         self.reason.as_ref().map(|reason| (self.held, reason))
     }
 
-    /// Steps after which nothing had turned for the worse yet: those before the newest window whose figures were as good as ever. 0 = not one is known. Once the
-    /// verdict is a bad one, how far the signs fell says better when they began to.
+    /// Number of steps known to be healthy: those before the newest window whose metrics were still at their best; 0 if none. Once the run is
+    /// collapsing or failing, the size of the fall in `SIGNS` is used to locate its start more precisely.
     pub fn sound(&self) -> u64 {
-        // A run that has fallen once falls more slowly at half the rate, too slowly to see where it begins: nothing after a rollback is vouched for.
+        // At half the learning rate a second decline is too slow to locate, so no step after a rollback counts as healthy.
         if let Some(last) = self.rollbacks.all().last() {
             return last.to;
         }
         if self.reason.is_none() { self.sound } else { self.sound.min(self.turn()) }
     }
 
-    /// Steps of the checkpoints that must stay for a rollback to come.
+    /// Steps of the checkpoints that must be kept for a future rollback.
     pub fn candidates(&self) -> &[u64] {
         &self.candidates
     }
 
-    /// The one that it would go back to now; the oldest, where a slow fall began before all of them.
+    /// The checkpoint that a rollback would choose now; the oldest candidate if a slow decline began before all of them.
     pub fn last_good(&self) -> u64 {
         let sound = self.sound();
         self.candidates.iter().rfind(|steps| **steps <= sound).or(self.candidates.first()).copied().unwrap_or(0)
     }
 
-    /// Whether the run fails by a rule that its first step broke already, before anything was learned: going back would change nothing.
+    /// Whether the run is failing by a rule that already fired at its first step, so that a rollback would not help.
     pub fn incurable(&self, config: &RunConfig) -> bool {
         let Some(reason) = self.reason.as_ref().filter(|r| r.level == Level::Failing) else { return false };
         let first = of_stretch(self.points.get(..1).unwrap_or_default(), &[], config).reasons;
-        // A band may drop most groups of a run that works.
+        // The agreement band may drop most groups even in a healthy run.
         first.iter().any(|r| r.rule == reason.rule && (r.rule != "dropped" || r.level == Level::Failing))
     }
 
-    /// Those of the steps so far.
+    /// The rollbacks so far.
     pub fn rollbacks(&self) -> &Rollbacks {
         &self.rollbacks
     }
 
-    /// The last step at which every sign that fell far since was still as good as ever, within a tenth of its fall.
+    /// The last step at which every sign that has since fallen far was still near its best, within a tenth of its fall.
     fn turn(&self) -> u64 {
         let points = &self.points;
         let (head, now) = ends(points, window(points)).unwrap_or_default();
@@ -151,14 +151,14 @@ impl Sentinel {
             (best - now > 2.0 * SLIGHT).then(|| (1..=points.len()).rev().find(good).unwrap_or(0) as u64)
         };
         let signs = SIGNS.iter().zip(self.best).filter_map(|(sign, best)| held(&|steps| mean(steps, sign), best?.0));
-        // No sign like the others: some anchors fall in a run that works, too.
+        // Anchors count only when the reason is drift, since a healthy run also loses some.
         let drifts = self.reason.as_ref().is_some_and(|reason| reason.rule == "drift");
         let anchors = if drifts { held(&anchors_kept, anchors_kept(head).unwrap_or(0.0).max(STANDING)) } else { None };
         signs.chain(anchors).min().unwrap_or(u64::MAX)
     }
 }
 
-/// Whether a sign is lower than it was at its best, by more than chance explains. The best ones are kept.
+/// Whether any of `SIGNS` is below its best by more than chance explains. Also updates `best`.
 fn fell(best: &mut [Option<(f64, f64)>], tail: &[Point]) -> bool {
     let n = groups(tail).max(1.0);
     let mut fell = false;
@@ -175,7 +175,7 @@ fn fell(best: &mut [Option<(f64, f64)>], tail: &[Point]) -> bool {
     fell
 }
 
-/// Whether the newest step shows it, too. Figures without a bound rule the mean of a whole window when one step alone is wild, and that is no collapse.
+/// Whether the newest step also violates `rule`. One outlier in an unbounded metric can dominate a window's mean, which is not a collapse.
 fn lasts(rule: &str, newest: &Point) -> bool {
     match rule {
         "finite" => newest.nonfinite.is_some_and(|batches| batches > 0.0),
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
     use crate::config::SentinelSection;
 
-    /// The step at which a run trips with the default patience, the rule, and the last sound step; with none, the last sound step at its end.
+    /// Returns the step and rule at which a run trips with the default `sentinel.patience`, if it does, and the last healthy step.
     fn follow(points: &[Point], probes: &[Probe]) -> (Option<(usize, &'static str)>, u64) {
         let (config, patience) = (RunConfig::default(), SentinelSection::default().patience);
         let mut sentinel = Sentinel::default();
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn agreement_on_what_to_say_whatever_is_asked_trips_early() {
         let (trip, sound) = follow(&hard(), &[]);
-        // After ten steps a quarter of the accuracy was lost: a checkpoint of then is not sound.
+        // A quarter of the accuracy was lost after ten steps, so that checkpoint must not count as healthy.
         assert!(matches!(trip, Some((22..=28, "one_answer"))) && sound < 10, "{trip:?} {sound}");
     }
 
@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn the_starting_phase_does_not_count_and_labels_do_where_there_are_some() {
         let silent = with(nothing_answered());
-        // Four steps are the beginning; the fifth is the first of five.
+        // The first four steps are the starting phase; the fifth is the first of five bad steps.
         assert_eq!(follow(&line(20, &silent, &silent), &[]), (Some((9, "missing")), 0));
         let probe = |greedy: f64| Probe { version: 0, n: 2000.0, greedy, mean: greedy };
         let healthy = line(20, &start(), &start());

@@ -1,5 +1,5 @@
-//! Absolute rules: can the run learn at all as it is set up? They hold from the first step on; each names the likely cause and the key to change.
-//! What changed since the start is `trend`'s business.
+//! Absolute rules: can the run learn at all as configured? They apply from the first step on, and each names the likely cause and the key to change.
+//! Changes since the start are handled by `trend`.
 
 use super::advice::Advice;
 use super::point::{Point, groups, largest, mean, share, sum};
@@ -8,14 +8,14 @@ use crate::config::RunConfig;
 
 /// More than this share is "most".
 const MOST: f64 = 0.5;
-/// Share of groups that is as good as all.
+/// Share of groups that counts as all of them.
 const NEARLY_ALL: f64 = 0.95;
-/// Tokens of a response that says nothing: little more than the one that ends it.
+/// Length in tokens up to which a response counts as empty: little more than the stop token.
 const NOTHING_SAID: f64 = 2.0;
-/// Differences of log-probs that no rounding explains, nats.
+/// A log-prob difference, in nats, that is too large to be a rounding error.
 pub const ANOTHER_MODEL: f64 = 10.0;
 
-/// Adds what is wrong with the newest steps (`recent`) of all (`points`) of a run with configuration `c`.
+/// Applies the absolute rules to `recent`, the newest of all steps in `points`, and adds those that fire to `found`.
 pub(super) fn judge(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     no_question(recent, found);
     set_aside(recent, found);
@@ -29,12 +29,12 @@ pub(super) fn judge(points: &[Point], recent: &[Point], c: &RunConfig, found: &m
     mismatch(recent, found);
 }
 
-/// What was seen, with what to do.
+/// Prefixes the advice with the observation `seen`.
 fn told(seen: &str, (keys, advice): Advice) -> Advice {
     (keys, format!("{seen}: {advice}"))
 }
 
-/// Failing where a share is above a half by more than a standard error of these groups, watch where it is above.
+/// Returns `Failing` if `share` exceeds one half by more than a standard error, and `Watch` if it merely exceeds one half.
 fn most(recent: &[Point], share: f64) -> Option<Level> {
     let error = SPREAD / groups(recent).max(1.0).sqrt();
     level(Level::Failing, share - error > MOST, share > MOST)
@@ -62,7 +62,7 @@ fn set_aside(recent: &[Point], found: &mut Reasons) {
 
 fn missing(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     let Some(missing) = mean(recent, |p| p.answered).map(|a| 1.0 - a) else { return };
-    // What was there at the start and went is the trend's.
+    // Answers that were present at the start and then disappeared are reported by `trend`.
     if found.0.iter().any(|r| r.rule == "missing" && r.level == Level::Collapsing) {
         return;
     }
@@ -101,8 +101,8 @@ fn cut_off(recent: &[Point], found: &mut Reasons) {
     found.add("cut_off", most(recent, cut), &["rollout.max_new_tokens"], text);
 }
 
-/// Groups that pay nobody. Those that too few answers explain are told as `missing`, those without two like answers as `scattered`; groups above
-/// the band have agreed.
+/// The rule for groups without a reward. Too few answers are reported as `missing`, and all-different answers as `scattered`. Groups above the
+/// band do not count, since they agree.
 fn dropped(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     let (dropped, [few, tie, below]) = unpaid(recent);
     if found.has("missing") && few >= dropped / 2.0 {
@@ -129,31 +129,31 @@ fn dropped(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reason
     found.add("dropped", level, keys, text);
 }
 
-/// A band is there to drop groups, and those that it leaves teach: unless hardly any are left, or ever fewer.
+/// Whether the band leaves enough groups to train on. It is meant to drop some, but not nearly all or a growing share.
 fn leaves_enough(points: &[Point], recent: &[Point], dropped: f64) -> bool {
     let mut starts = (1..points.len()).filter_map(|n| points.get(..n));
     let start = starts.find(|start| groups(start) >= ENOUGH).unwrap_or(points);
-    // A group is dropped or not: its deviation is a half at most.
+    // Being dropped is a Bernoulli variable, so its standard deviation is at most 0.5.
     let error = 0.5 * (1.0 / groups(start).max(1.0) + 1.0 / groups(recent).max(1.0)).sqrt();
     dropped < 0.9 && dropped - unpaid(start).0 < 0.2f64.max(3.0 * error)
 }
 
-/// The share of the groups that pay nobody, and the shares with too few answers, with a tie, and below the band.
+/// Returns the share of groups without a reward, and the shares with too few answers, with a tie, and below the band.
 fn unpaid(steps: &[Point]) -> (f64, [f64; 3]) {
     let of = |get: fn(&Point) -> Option<f64>| share(steps, get).unwrap_or(0.0);
     let causes = [of(|p| p.no_majority), of(|p| p.tie), of(|p| p.below_band)];
-    // Rewards that no vote decides drop nothing.
+    // Rewards that ignore the vote drop no groups, so cap the share at what the learner actually dropped.
     let left_out = of(|p| Some(p.dropped? - p.quarantined.unwrap_or(0.0)));
     (causes.iter().sum::<f64>().min(left_out), causes)
 }
 
-/// Every response says something else.
+/// The rule for groups in which nearly every response has a different answer.
 fn scattered(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     let (Some(agreement), Some(size)) = (mean(recent, |p| p.agreement), mean(recent, Point::group_size)) else {
         return;
     };
     let answered = mean(recent, |p| p.answered).unwrap_or(0.0);
-    // In a group of two, any two answers are scattered or unanimous; what is missing is no answer at all.
+    // Skip groups of two, which are always scattered or unanimous, and runs in which missing answers explain the low agreement.
     if size < 3.0 || answered <= MOST {
         return;
     }
@@ -171,9 +171,9 @@ fn scattered(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     found.add("scattered", level, keys, text);
 }
 
-/// Groups that vote alike from the first step on, each other or within themselves.
+/// The rules for votes that are identical from the first step on, across groups or within them.
 fn same_answers(points: &[Point], recent: &[Point], found: &mut Reasons) {
-    // As many steps of the start as are looked at now.
+    // Use equally long windows at the start and at the end.
     let start = points.get(..recent.len()).unwrap_or(points);
     let enough = groups(recent) >= ENOUGH;
     if let Some((then, now)) = mean(start, |p| p.common_answer).zip(mean(recent, |p| p.common_answer)) {
@@ -202,10 +202,10 @@ fn same_answers(points: &[Point], recent: &[Point], found: &mut Reasons) {
     }
 }
 
-/// No group had different rewards, whatever the reason.
+/// The rule for steps in which no group had different rewards, if no other rule explains it.
 fn nothing_learned(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     let explained = ["missing", "dropped", "scattered", "unanimous", "set_aside"].iter().any(|rule| found.has(rule));
-    // Only where it matters is the whole run looked at: the sentinel asks after every step.
+    // Return before scanning the whole run if possible, since the sentinel calls this after every step.
     if explained || groups(recent) < ENOUGH || sum(recent, |p| p.used) != Some(0.0) {
         return;
     }

@@ -1,15 +1,15 @@
-//! Runs as series of figures, and what must be said of each.
+//! Tests of the health rules on synthetic series of step metrics.
 
 use super::recorded::documented;
 use super::*;
 use serde_json::{Value, json};
 
-/// Of a run with the method's defaults.
+/// Assesses a run with the default configuration.
 fn verdict(points: &[Point], probes: &[Probe]) -> Verdict {
     super::verdict(points, probes, &RunConfig::default())
 }
 
-/// `n` steps whose figures go in a line from `a` to `b`.
+/// `n` steps whose metrics change linearly from `a` to `b`.
 pub(super) fn line(n: usize, a: &Value, b: &Value) -> Vec<Point> {
     let at = |i: usize| {
         let t = i as f64 / (n.max(2) - 1) as f64;
@@ -27,7 +27,7 @@ pub(super) fn line(n: usize, a: &Value, b: &Value) -> Vec<Point> {
     (0..n).map(at).collect()
 }
 
-/// A line of metrics.jsonl of a run that works: 128 groups of 8, a seed model of middling skill.
+/// A metrics.jsonl line from a healthy run: 128 groups of 8, and a start model of middling skill.
 pub(super) fn start() -> Value {
     serde_json::from_str(include_str!("working.json")).unwrap()
 }
@@ -38,7 +38,7 @@ pub(super) fn with(changes: Value) -> Value {
     all
 }
 
-/// Votes of 128 groups with `n` of them of one outcome, the rest used.
+/// Votes of 128 groups, of which `n` have `outcome` and the rest are used.
 fn outcomes(outcome: &str, n: f64) -> Value {
     let mut v = json!({"votes_zero_variance": 0.0, "votes_below_threshold": 0.0, "votes_tie": 0.0, "votes_used": 128.0 - n, "groups_used": 128.0 - n});
     v[format!("votes_{outcome}")] = json!(n);
@@ -52,7 +52,7 @@ fn merged(a: Value, b: Value) -> Value {
     a
 }
 
-/// No answer anywhere: what the learner cannot measure is null.
+/// A step in which no response has an answer; metrics that the learner cannot measure are null.
 pub(super) fn nothing_answered() -> Value {
     merged(
         outcomes("no_majority", 128.0),
@@ -63,7 +63,7 @@ pub(super) fn nothing_answered() -> Value {
     )
 }
 
-/// One run: its figures at both ends, and what must come out: level, first rule (none = no rule), a key among its keys.
+/// A run (name, steps, first and last metrics) and its expected level, first rule (if any) and one of that rule's keys.
 struct Case(&'static str, usize, Value, Value, Level, Option<&'static str>, &'static str);
 
 impl Case {
@@ -79,7 +79,7 @@ impl Case {
     }
 }
 
-/// A run that is so from its first step on, seen after 1, 3 and 20 steps.
+/// A run with constant metrics, assessed after 1, 3 and 20 steps.
 fn always(name: &'static str, figures: Value, level: Level, rule: &'static str, key: &'static str) -> [Case; 3] {
     [1, 3, 20].map(|n| Case(name, n, figures.clone(), figures.clone(), level, Some(rule), key))
 }
@@ -338,10 +338,10 @@ fn the_first_steps_and_a_handful_of_groups_are_too_few_to_say() {
     assert!(two.line.contains("2 steps with 16 groups") && two.line.contains("80 % → 62 %"), "{}", two.line);
     assert_eq!(verdict(&line(7, &small(0.8), &small(0.8)), &[]).level, Level::Starting);
     assert_eq!(verdict(&line(8, &small(0.8), &small(0.8)), &[]).level, Level::Healthy);
-    // 128 groups a step leave nothing to chance.
+    // With 128 groups per step, the same fall is not chance.
     let two = verdict(&line(2, &with(json!({"agreement_mean": 0.8})), &with(json!({"agreement_mean": 0.62}))), &[]);
     assert_eq!((two.level, two.reasons[0].rule), (Level::Watch, "falling_apart"));
-    // Few groups fail only when they all do.
+    // With few groups, the run fails only if all of them do.
     let none = merged(
         small(0.0),
         json!({"answered_ratio": 0.0, "votes_used": 0.0, "votes_no_majority": 8.0, "groups_dropped": 8.0}),
@@ -384,7 +384,7 @@ fn the_documented_runs_get_the_documented_verdicts() {
             [Probe { version: 0, n: 2000.0, greedy: a, mean: c }, Probe { version: 0, n: 2000.0, greedy: b, mean: d }];
         let v = verdict(&points, &probes);
         assert_eq!(v.level, level, "{name}: {:#?}", v.reasons);
-        // Without labels votes say the same.
+        // The votes give the same level without labels.
         assert_eq!(verdict(&points, &[]).level, level, "{name}");
         for n in 1..=points.len() {
             let v = verdict(&points[..n], &probes[..1]);

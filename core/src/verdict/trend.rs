@@ -1,4 +1,4 @@
-//! Relative rules: has the run changed for the worse since its start? Whether it could learn to begin with is `setup`'s business.
+//! Relative rules: has the run got worse since its start? `setup` checks whether it could learn in the first place.
 
 use super::point::{Point, Probe, anchors_kept, groups, mean, sum};
 use super::{Level, Reasons, SPREAD, level, percent};
@@ -7,14 +7,14 @@ use crate::config::RunConfig;
 use crate::reward::RewardSource;
 use crate::words::count;
 
-/// What is changed first when training goes too far.
+/// The keys to change first when training is too aggressive.
 const SLOWER: &[&str] = &["optim.learning_rate", "objective.beta"];
-/// Nats a token from its start beyond which the policy is lost.
+/// KL from the start model, in nats per token, above which the policy has collapsed.
 pub(super) const FAR: f64 = 10.0;
-/// Entropy that is as good as none, nats: a fall from there is none.
+/// Entropy in nats that is effectively zero; a fall from this level is ignored.
 const CERTAIN: f64 = 0.01;
 
-/// Adds what is worse in the newest steps than in the first.
+/// Compares the newest steps (`tail`) with the first (`head`), and adds the rules that fire to `found`.
 pub(super) fn judge(head: &[Point], tail: &[Point], probes: &[Probe], found: &mut Reasons) {
     accuracy(probes, found);
     votes(head, tail, found);
@@ -23,7 +23,7 @@ pub(super) fn judge(head: &[Point], tail: &[Point], probes: &[Probe], found: &mu
     policy(head, tail, found);
 }
 
-/// Means of a figure at both ends.
+/// Means of a metric over `head` and over `tail`.
 pub(super) fn pair(head: &[Point], tail: &[Point], get: impl Fn(&Point) -> Option<f64> + Copy) -> Option<(f64, f64)> {
     mean(head, get).zip(mean(tail, get))
 }
@@ -47,7 +47,7 @@ fn accuracy(probes: &[Probe], found: &mut Reasons) {
     }
 }
 
-/// What the mean over the groups of a few steps may differ by chance: two standard errors of a difference.
+/// The difference between the two windows' means that chance explains: two standard errors.
 fn chance(head: &[Point], tail: &[Point]) -> f64 {
     2.0 * SPREAD * (1.0 / groups(head).max(1.0) + 1.0 / groups(tail).max(1.0)).sqrt()
 }
@@ -56,7 +56,7 @@ fn votes(head: &[Point], tail: &[Point], found: &mut Reasons) {
     let chance = chance(head, tail);
     if let Some((a, b)) = pair(head, tail, |p| p.common_answer) {
         let mut text = format!("{} of the groups vote for the same answer ({} at the start)", percent(b), percent(a));
-        // Whole agreement that came with a common answer is agreement on what to say, whatever is asked.
+        // If agreement becomes nearly total while one answer spreads, the policy is giving that answer regardless of the question.
         let closed = pair(head, tail, |p| p.agreement)
             .filter(|(then, now)| *now >= 0.9 && now - then >= 0.2f64.max(chance) && b - a >= 0.1f64.max(chance));
         if let Some((then, now)) = closed {
@@ -85,7 +85,7 @@ fn votes(head: &[Point], tail: &[Point], found: &mut Reasons) {
     }
 }
 
-/// Whether the policy stops looking. `asked`: the share of the groups that the figure is of.
+/// The rule for a policy that starts to ignore the images. The `f64` argument is the share of groups also sampled without them.
 pub(super) fn blind(head: &[Point], tail: &[Point], asked: f64, found: &mut Reasons) {
     let Some((a, b)) = pair(head, tail, |p| p.blind) else { return };
     let chance = chance(head, tail) / asked.sqrt();
@@ -98,18 +98,18 @@ pub(super) fn blind(head: &[Point], tail: &[Point], asked: f64, found: &mut Reas
     found.add("blind", level, &["optim.learning_rate", "objective.beta", "objective.blind_weight"], text);
 }
 
-/// Share of its clear majorities that a model stands by, at least, when it is asked again. Where the first steps show less, they were too late.
+/// Minimum share of its clear majorities that an untrained model retains when resampled. If the first steps show less, drift had already begun.
 pub(super) const STANDING: f64 = 0.75;
 
-/// Whether the policy gives up what the start model was clear about. The first steps say how much of that is chance.
+/// The rule for a policy that abandons the start model's clear majorities. The first steps measure how many are lost by chance.
 pub(super) fn drift(head: &[Point], tail: &[Point], config: &RunConfig, found: &mut Reasons) {
-    // Who is taught from outside may know better.
+    // A policy trained on an external signal may rightly overturn the start model's answers.
     let reward = config.rollout.reward;
     let outside = reward.rule().needs_labels || reward == RewardSource::Command || !config.teacher.run.is_empty();
     let Some(b) = anchors_kept(tail).filter(|_| !outside) else { return };
     let first = anchors_kept(head).filter(|a| *a >= STANDING);
     let a = first.unwrap_or(STANDING);
-    // An anchor that is asked twice tells little more.
+    // Resampling an anchor adds little information, so cap the sample size at the maximum number of anchors.
     let inverse = |steps| 1.0 / sum(steps, |p| p.anchors).unwrap_or(1.0).min(MOST.into());
     let both = (a + b) / 2.0;
     let error = (both * (1.0 - both) * (first.map_or(0.0, |_| inverse(head)) + inverse(tail))).sqrt();
@@ -123,11 +123,11 @@ pub(super) fn drift(head: &[Point], tail: &[Point], config: &RunConfig, found: &
     found.add("drift", level(Level::Collapsing, worse, a - b >= 0.1f64.max(2.0 * error)), SLOWER, text);
 }
 
-/// Never more than a doubt: a policy that learns to write a choice in one way gives fewer answers, too.
+/// The rule for fewer distinct answers. Never worse than `Watch`, since learning to spell each choice one way has the same effect.
 fn variety(head: &[Point], tail: &[Point], found: &mut Reasons) {
     let Some((a, b)) = pair(head, tail, |p| p.majorities) else { return };
     let text = format!("the groups of a step vote for {b:.0} different answers ({a:.0} at the start)");
-    // A count differs by its root at most.
+    // The standard deviation of a count is at most its square root.
     let chance = 2.0 * ((a + b) / tail.len() as f64).sqrt();
     found.add("variety", level(Level::Watch, b < a / 2.0 && a - b > chance, false), SLOWER, text);
 }

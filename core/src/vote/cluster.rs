@@ -13,23 +13,23 @@ pub struct Cluster {
     pub example: String,
     /// Indices into the pool, ascending.
     pub samples: Vec<u32>,
-    /// The [`Answer::unit`] of those samples that name one.
+    /// The [`Answer::unit`] of the samples that state a unit.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub unit: String,
 }
 
 impl Cluster {
-    /// What to compare with a label, or with a cluster of another vote.
+    /// The cluster's answer, for comparison with a label or with a cluster of another vote.
     pub fn answer(&self) -> Answer {
         let key = self.key.strip_suffix(&format!(" [{}]", self.unit)).unwrap_or(&self.key);
         Answer { key: key.to_owned(), unit: self.unit.clone() }
     }
 }
 
-/// Longest answer that a vote quotes, bytes: longer ones are free text (`vote.extract.whole`).
+/// Maximum bytes of an answer stored in full. Longer answers are free text (`vote.extract.whole`).
 const QUOTED: usize = 1000;
 
-/// A long text by its beginning and its hash, so that the record of a vote stays small.
+/// Abbreviates a long text to its beginning and its hash, so that the vote record stays small.
 fn short(text: String) -> String {
     if text.len() <= QUOTED {
         return text;
@@ -38,7 +38,7 @@ fn short(text: String) -> String {
     format!("{}… ({hash})", &text[..text.floor_char_boundary(QUOTED / 4)])
 }
 
-/// By count, largest first, then by key.
+/// Clusters equivalent answers. The result is sorted by count, largest first, then by key.
 pub(super) fn cluster(answers: &[Option<String>], grader: &Grader) -> Vec<Cluster> {
     let mut read: HashMap<&str, Option<Answer>> = HashMap::new();
     let mut by_key: BTreeMap<String, BTreeMap<String, Vec<u32>>> = BTreeMap::new();
@@ -53,7 +53,7 @@ pub(super) fn cluster(answers: &[Option<String>], grader: &Grader) -> Vec<Cluste
         let split = parts.len() > 1;
         for (unit, mut samples) in parts {
             samples.sort_unstable();
-            // The examples of a split must differ, so they name their units.
+            // If a key is split by unit, take each example from the samples that state the unit, so that the examples differ.
             let named = by_unit.get(unit).filter(|_| split).unwrap_or(&samples);
             let written = named.iter().filter_map(|i| answers.get(*i as usize)?.clone()).map(short);
             let example = written.min_by(|a, b| (a.len(), a).cmp(&(b.len(), b))).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Answers against the verdicts of a careful reader: pairs, extractions and groups by kind, inspired by public reports against graders,
-//! and pairs of our own that vary them. The bounds are what a change must not lower.
+//! Tests answer handling against expected results: pairs, extractions and groups by kind, inspired by public bug reports about graders,
+//! plus our own variations. The asserted bounds guard against regressions.
 
 use quorum_core::answer::{ExtractRule, canonical, equivalent, extract};
 use quorum_core::vote::{VoteRule, vote};
@@ -15,7 +15,7 @@ fn text<'a>(case: &'a Value, key: &str) -> &'a str {
     case[key].as_str().unwrap_or_default()
 }
 
-/// What was judged otherwise than expected, each on a line.
+/// The cases whose result differs from the expected one, one line each.
 struct Misses {
     of: usize,
     split: Vec<String>,

@@ -1,4 +1,4 @@
-//! Answers under attack: chosen ones that are deep, long and strange cost little and never panic. Random ones are made in `answer_fuzz`.
+//! Tests that deep, long and malformed answers are cheap to process and never panic. `answer_fuzz` covers random ones.
 
 use proptest::prelude::*;
 use quorum_core::answer::{

@@ -1,4 +1,4 @@
-//! Answers under rewriting: units, brackets, order, and identities of mathematics.
+//! Tests answer equivalence under rewriting: units, brackets, order, and mathematical identities.
 
 use quorum_core::answer::{Notation, canonical, canonical_in, equivalent};
 use serde_json::Value;
@@ -8,7 +8,7 @@ fn pairs() -> Vec<Value> {
     std::fs::read_to_string(path).unwrap().lines().map(|l| serde_json::from_str(l).unwrap()).collect()
 }
 
-/// Rewritings that change no meaning.
+/// Rewrites `s` in ways that preserve its meaning.
 fn rewritten(s: &str) -> Vec<String> {
     let mut out = vec![
         format!(" {s} "),
@@ -23,7 +23,7 @@ fn rewritten(s: &str) -> Vec<String> {
         s.replace("\\dfrac", "\\frac"),
         s.replace("\\frac", "\\tfrac"),
     ];
-    // `~` is a blank in a text group and nothing outside.
+    // `~` is a space in a text group and is ignored outside one.
     if !s.contains(['\\', '~']) {
         out.push(format!("\\text{{{s}}}"));
         out.push(format!("\\textbf{{{s}}}"));
@@ -44,7 +44,7 @@ fn rewriting_does_not_change_a_key() {
             let Some(s) = p[side].as_str().filter(|s| balanced(s) && !s.contains(['$', '\n'])) else { continue };
             for other in rewritten(s) {
                 seen += 1;
-                // Markdown is read around the whole answer alone.
+                // Markdown is recognised only around the whole answer.
                 let markdown = s.starts_with(['*', '`', '_']);
                 let wide = !markdown && canonical(s) != canonical(&other);
                 if wide || canonical_in(s, Notation::Common) != canonical_in(&other, Notation::Common) {
@@ -85,7 +85,7 @@ fn a_unit_after_a_value_does_not_change_it() {
     ];
     for value in ["5", "-5", "0.25", "1,000", "\\frac{1}{2}", "3\\sqrt{2}", "12\\pi", "x=5", "(2+3)", "1\\frac{1}{2}"] {
         for unit in UNITS {
-            // `\pi` and `cm` without a blank are another command.
+            // `\pi` followed directly by `cm` would be a different command.
             if value.ends_with("pi") && unit.starts_with(|c: char| c.is_ascii_alphabetic()) {
                 continue;
             }
@@ -191,7 +191,7 @@ fn mathematics_beyond_the_fixture() {
         ("\\sqrt{(x+x)xa}", "x\\sqrt{2a}"),
         ("a-3+|a-3|", "0"),
         ("|x^n|", "x^n"),
-        // The same only where signs are those of most numbers that one would try.
+        // Equal only for the signs that typical test values would have.
         ("\\frac{|x|}{\\pi-y}", "\\left|\\frac{x}{y-\\pi}\\right|"),
         ("y+5+2|3-y|", "|3-y|+8"),
         ("(|a-3|+a)^2", "9"),

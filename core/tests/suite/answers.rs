@@ -1,4 +1,4 @@
-//! Answers against 519 pairs that two public graders judged.
+//! Tests answer equivalence against 519 pairs that two public graders judged.
 
 use quorum_core::answer::{ExtractRule, Notation, extract, grade, grade_response};
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ fn verdict(pair: &Value, notation: Notation) -> bool {
     grade(pair, notation).unwrap()["equivalent"].as_bool().unwrap()
 }
 
-/// Pairs with an agreed verdict, and those among them that are judged otherwise here.
+/// Returns the number of pairs on which both graders agree, and those of them on which Quorum disagrees.
 fn differences(notation: Notation) -> (usize, Vec<Value>) {
     let agreed: Vec<Value> = pairs().into_iter().filter(|p| p["agree"] == true).collect();
     let n = agreed.len();
@@ -83,7 +83,7 @@ fn verdicts_are_symmetric() {
 
 #[test]
 fn wide_joins_and_never_parts() {
-    // Whatever the common notation holds equal, the wide one does; option phrases are the one thing it reads as something else.
+    // Answers equal in the common notation are also equal in the wide one, which reads only option phrases differently.
     for p in pairs().iter().filter(|p| verdict(p, Notation::Common)) {
         assert!(verdict(p, Notation::Wide), "{p}");
     }
@@ -94,8 +94,8 @@ fn the_box_is_taken_as_the_fixture_says_but_for_named_cases() {
     let meta: Value =
         serde_json::from_str(&std::fs::read_to_string(root("tests/fixtures/grading/grading_meta.json")).unwrap())
             .unwrap();
-    // An empty box is no answer; neither it nor a broken box hides a whole one; `\fbox` and a blank before the brace count, and so does a
-    // number without braces or a box without its backslash; `\{` is a sign.
+    // An empty box is no answer, and neither it nor a broken box hides a complete one. `\fbox` and a space before the brace are accepted, as is a
+    // number without braces or a box without its backslash; `\{` is a literal character.
     let ours = [
         ("\\fbox{5}", Some("5")),
         ("boxed{5}", Some("5")),

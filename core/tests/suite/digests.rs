@@ -1,4 +1,4 @@
-//! Digests of configurations, as the ledgers of earlier runs hold them: with another, such a run could not be resumed.
+//! Pins the configuration digests stored in earlier runs' ledgers. If a digest changed, those runs could not be resumed.
 
 use quorum_core::config::{digest, load};
 
@@ -13,11 +13,11 @@ fn settings_keep_their_digests() {
         &["learner.ranks=2", "learner.max_mismatch_nats=0.5", "run.epochs=2.5", "run.mirror=s3://b/p"],
         &["run.steps=20", "run.extended_from=[5,7]", "checkpoint.keep_best=true", "cluster.relay_fanout=2"],
     ];
-    // What they were set on when they were recorded.
+    // The base preset with which the digests were recorded.
     let base = |items: &[&str]| if items[0].starts_with("model.path") { None } else { Some("preset=digits-grpo") };
     let all =
         |items: &[&str]| base(items).into_iter().chain(items.iter().copied()).map(str::to_owned).collect::<Vec<_>>();
-    // As the resolved configuration of such a run is read, whatever the default is now.
+    // Pin the settings that such a run's resolved configuration has, regardless of the current defaults.
     let of = |items: &[&str]| {
         digest(
             &load(None, &all(&[items, &["learner.share_prefixes=false", "data.rules=1", "vote.rules=1"]].concat()))

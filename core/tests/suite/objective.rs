@@ -153,7 +153,7 @@ fn the_gradient_is_the_derivative_of_the_loss() {
 
 #[test]
 fn a_teacher_praises_and_blames_each_token() {
-    // By hand: the teacher finds the first token ln 2 likelier, the second half as likely, and the last one e^-9 as likely, which is cut at 5 nats.
+    // The teacher finds the first token twice as likely, the second half as likely, and the last e^-9 as likely, which is clamped at 5 nats.
     let logp = [-1.0f32, -1.0, -0.5];
     let teacher = [-1.0 + 2.0f32.ln(), -1.0 - 2.0f32.ln(), -9.5];
     let rule = GrpoRule { beta: 0.0, aggregation: Aggregation::Token, ..GrpoRule::default() };
@@ -240,7 +240,7 @@ fn advantages_agree_with_other_trainers() {
             assert!(got.iter().sum::<f32>().abs() < 1e-5, "INV-6: {got:?}");
             let Some(want) = group[column].as_array() else { continue };
             for (g, w) in got.iter().zip(want) {
-                // The peers subtract in single precision; a group of one has no leave-one-out mean.
+                // The reference trainers subtract in single precision; a group of one has no leave-one-out mean.
                 let w = w.as_f64().unwrap_or(0.0);
                 assert!((f64::from(*g) - w).abs() < 2e-5 * w.abs().max(1.0), "{column} of {rewards:?}: {got:?}");
             }

@@ -1,4 +1,4 @@
-//! Votes and rewards: what counts, who is paid, and that neither depends on the order of the samples.
+//! Tests votes and rewards, and that neither depends on the order of the samples.
 
 use proptest::prelude::*;
 use quorum_core::config::Truncated;
@@ -10,7 +10,7 @@ fn pool(answers: &[&str]) -> Vec<Option<String>> {
     answers.iter().map(|a| (*a != "-").then(|| (*a).to_owned())).collect()
 }
 
-/// Responses with these answers, all worded alike and equally sure.
+/// Responses with these answers, all with the same phrasing and confidence.
 fn responses(answers: &[Option<String>]) -> Vec<Completion> {
     let one = |(i, answer): (usize, &Option<String>)| response(i, answer.as_deref().unwrap_or_default(), &[-0.5]);
     answers.iter().enumerate().map(one).collect()
@@ -101,7 +101,7 @@ fn each_source_pays_by_its_own_rule() {
     assert_eq!(pay(&answers, &rule, RewardSource::GroundTruth, Some("8")).1, [0.0, 0.0, 1.0, 0.0]);
     assert_eq!(pay(&answers, &rule, RewardSource::GroundTruth, None).1, [0.0; 4]);
     assert_eq!(pay(&answers, &rule, RewardSource::Random, None).1, [1.0, 0.0, 1.0, 0.0]);
-    // A tie pays nobody by vote, but labels and coins do not ask the vote.
+    // A tie zeroes vote-based rewards, but label-based and random rewards ignore the vote.
     let tie = ["7", "8"];
     assert_eq!(pay(&tie, &rule, RewardSource::Majority, None).1, [0.0; 2]);
     assert_eq!(pay(&tie, &rule, RewardSource::Soft, None).1, [0.0; 2]);
@@ -109,7 +109,7 @@ fn each_source_pays_by_its_own_rule() {
     assert_eq!(pay(&tie, &rule, RewardSource::Random, None).1, [1.0, 0.0]);
 }
 
-/// Numbers worked out by hand from the formulas of the sources named in each reward's file.
+/// Expected values are worked out from the formulas of the sources named in each reward's file.
 #[test]
 fn label_free_rewards_follow_their_formulas() {
     let rule = VoteRule { min_answered: 0.0, ..VoteRule::default() };
@@ -130,7 +130,7 @@ fn label_free_rewards_follow_their_formulas() {
     close(paid(RewardSource::Entropy, &doubted), &[0.135_335_28, 0.135_335_28, 0.135_335_28, 0.606_530_66]);
     // Clear: 3 of 4 against 1. H = 2, 2, 2, 0.5, mean 1.625: 1 + (0.75 − 0.375) − 0.1·0.375.
     close(paid(RewardSource::Margin, &doubted), &[1.3375, 1.3375, 1.3375, 0.0]);
-    // Two of ten lead by one: not clear. A share of 0.1 is improbable, and punished where H is at least the mean of 1.1.
+    // Two of ten lead by one, which is not a clear majority. A share of 0.1 is rare, and penalised where H is at least the mean of 1.1.
     let open: Vec<(&str, &[f32])> = ["1", "1", "2", "3", "4", "5", "6", "7", "8", "9"]
         .into_iter()
         .enumerate()
@@ -138,14 +138,14 @@ fn label_free_rewards_follow_their_formulas() {
         .collect();
     let expected = [0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, -1.0];
     close(paid(RewardSource::Margin, &open), &expected);
-    // Four responses, three alike: a context is the response with one other. An answer of the three meets one of its own or the fourth: 0 either way.
+    // A context is the response and one other. Two answers are either unanimous or tied, so the advantage is 0 either way.
     close(paid(RewardSource::Expected, &doubted), &[0.0; 4]);
-    // The majority selects, wording varies: [0.5, 1] and [-1, -0.5], the odd one out on top.
+    // The majority gets [0.5, 1] and the rest [-1, -0.5], with the most unusual wording highest.
     let worded: [(&str, &[f32]); 4] = [("1", &[-1.0]), ("1", &[-1.0]), ("2", &[-1.0]), ("-", &[-1.0])];
-    // Views take turns. The first and the third response see one "1" and one "2" among the others; the second and the fourth two "1".
+    // Augmentations alternate. For the first and third responses, the other half votes "1" and "2"; for the second and fourth, "1" twice.
     close(paid(RewardSource::CrossView, &doubted), &[0.0, 1.0, 0.0, 0.0]);
     close(paid(RewardSource::Novelty, &worded), &[0.75, 0.75, -0.75, -1.0]);
-    // Views take turns: the first and the third response saw the images as they are. The last one has no answer.
+    // Augmentations alternate: the first and third responses saw the original images. The last has no answer.
     close(paid(RewardSource::ClearView, &worded), &[1.0, 0.0, 1.0, 0.0]);
 }
 
@@ -163,7 +163,7 @@ fn parameters_of_rewards_arrive() {
 
 #[test]
 fn the_expected_advantage_is_that_over_all_contexts() {
-    // Contexts of three. Two of them alike are paid (1 − 2/3)/√(1/3), and the third twice that, negative; each happens in 6 of the 10 pairs of others.
+    // Contexts of three. Two equal answers each get (1 − 2/3)/√(1/3), and the third minus twice that; each case occurs in 6 of the 10 pairs of others.
     let (answers, rule) = (pool(&["a", "a", "a", "a", "b", "-"]), VoteRule::default());
     let (record, responses) = (vote(&answers, &rule), responses(&answers));
     let pool = Pool { record: &record, votes: &record, rule: &rule, label: None, responses: &responses };
@@ -264,7 +264,7 @@ proptest! {
         prop_assert_eq!(a.answered + a.missing, answers.len() as u32);
         let names = |r: &VoteRecord| r.clusters.iter().map(|c| (c.key.clone(), c.example.clone(), c.samples.len())).collect::<Vec<_>>();
         prop_assert_eq!(names(&a), names(&b));
-        // All but the coin, which is thrown for each sample.
+        // All rewards except `Random`, which is drawn per sample index.
         for source in RewardSource::ALL.iter().copied().filter(|source| *source != RewardSource::Random) {
             let coin = &mut |i: u32| (i.wrapping_mul(2_654_435_761) >> 8) as f32 / 16_777_216.0;
             let sure = |i: usize| [-0.1 * i as f32, -0.7];
@@ -306,7 +306,7 @@ fn a_vote_needs_a_quorum_of_the_whole_pool() {
         let before = VoteRule { min_answered: 0.0, ..rule.clone() };
         assert_eq!(outcome(&answers, &before), Outcome::Used, "as older runs: {answers:?}");
     }
-    // What a band drops keeps its reason.
+    // A group below the band keeps that outcome.
     let band = VoteRule { band_low: 0.6, ..rule };
     assert_eq!(outcome(&["3", "3", "-", "-", "-", "-"], &band), Outcome::BelowThreshold);
 }

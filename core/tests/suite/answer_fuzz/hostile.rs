@@ -1,9 +1,9 @@
-//! Hostile answers: signs, commands and words in any order, deep nesting, and answers broken at random places.
+//! Generates adversarial answers: symbols, commands and words in any order, deep nesting, and randomly corrupted answers.
 
 use super::{below, pick};
 use rand_chacha::ChaCha8Rng;
 
-/// What answers are written with.
+/// The fragments that answers are built from.
 const ATOMS: &[&str] = &[
     "1",
     "2",
@@ -122,7 +122,7 @@ const ATOMS: &[&str] = &[
     "\u{0}",
 ];
 
-/// A hostile answer: atoms in a row, one thing nested, or a mutation of another.
+/// An adversarial answer: a sequence of atoms, a deeply nested one, or a mutation of `before`.
 pub fn hostile(rng: &mut ChaCha8Rng, before: &str) -> String {
     match below(rng, 10) {
         0 => nested(rng),

@@ -1,6 +1,6 @@
-//! Random and hostile answers: the work each takes is bounded by its length, none panics, verdicts are symmetric and transitive, and answers
-//! held equal agree in 200 digits wherever both are real. `ANSWERS` is how many are made (10,000,000 in the long checks), `ANSWERS_SEED`
-//! which ones.
+//! Fuzzes answer comparison: work is bounded by input length, nothing panics, equivalence is symmetric and transitive, and equivalent answers
+//! agree to 200 digits wherever both are real. `ANSWERS` sets the number of answers (10,000,000 in the long checks), and `ANSWERS_SEED` sets
+//! the seed.
 
 mod hostile;
 mod real;
@@ -19,7 +19,7 @@ fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().map_or(default, |n| n.parse().unwrap_or_else(|_| panic!("{name} is a whole number")))
 }
 
-/// How many answers a test makes.
+/// Number of answers that a test generates.
 fn many() -> u64 {
     setting("ANSWERS", 20_000)
 }
@@ -66,7 +66,7 @@ fn work_is_bounded_by_length_and_verdicts_are_an_equivalence() {
     assert_none(wrong);
 }
 
-/// By the rules of stored runs. The same answers whatever the settings of the test. Which ones changed, `coordinator grade` tells.
+/// Uses the rules of stored runs, and ignores the test's environment settings. `coordinator grade` shows which keys changed.
 #[test]
 fn keys_of_random_answers_stay() {
     let mut rng = ChaCha8Rng::seed_from_u64(4);
@@ -94,13 +94,13 @@ fn keys_of_random_answers_stay() {
     crate::snapshot::frozen("random-answers", &found);
 }
 
-/// The shortest of what went wrong says most.
+/// Asserts that there are no failures, listing the shortest first.
 fn assert_none(mut wrong: Vec<String>) {
     wrong.sort_by_key(String::len);
     assert!(wrong.is_empty(), "{} failures, among them\n{}", wrong.len(), wrong[..wrong.len().min(40)].join("\n"));
 }
 
-/// Pairwise verdicts over some answers, two equal ones among them where there are, are symmetric and transitive.
+/// Asserts that equivalence is symmetric and transitive on five answers, including an equal pair if there is one.
 fn equivalence(answers: &mut [(Option<Canonical>, String)]) {
     answers.sort();
     let equal = answers.windows(2).position(|pair| pair[0].0.is_some() && pair[0].0 == pair[1].0);
@@ -146,7 +146,7 @@ fn tree(rng: &mut ChaCha8Rng, size: usize) -> Tree {
     }
 }
 
-/// Numbers for the letters: x and y of either sign, a positive.
+/// Values for the variables: x and y take either sign, and `a` is positive.
 fn letters(k: usize) -> BTreeMap<char, Fixed> {
     let r = |n: i64, d: i64| whole(n) / d;
     let values = [
@@ -159,14 +159,14 @@ fn letters(k: usize) -> BTreeMap<char, Fixed> {
     [('x', x), ('y', y), ('a', a)].into_iter().collect()
 }
 
-/// The `n`-th random expression, which is made again where it is needed rather than kept.
+/// The `n`-th random expression, regenerated on demand rather than stored.
 fn nth(n: u64) -> Tree {
     let mut rng = ChaCha8Rng::seed_from_u64((seed() << 40) + n);
     let size = 1 + below(&mut rng, 7);
     tree(&mut rng, size)
 }
 
-/// Evaluates in 200 digits, and keeps the values that are asked for again and again.
+/// Evaluates expressions to 200 digits, and caches values that are used repeatedly.
 struct Judge {
     points: Vec<BTreeMap<char, Fixed>>,
     known: HashMap<u64, Vec<Option<Fixed>>>,
@@ -200,7 +200,7 @@ fn equal_answers_agree_in_200_digits() {
     for n in 0..many() {
         let tree = nth(n);
         let written = tree.written();
-        // Text says nothing of its value.
+        // A text key says nothing about the expression's value.
         let key =
             canonical_in(&written, Notation::Wide).map(|key| key.into_string()).filter(|key| !key.starts_with('t'));
         let Some(key) = key.map(|key| hash.hash_one(key)) else { continue };

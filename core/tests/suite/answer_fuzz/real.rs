@@ -1,10 +1,10 @@
-//! Expressions of the fuzz test: how they are written, and what they are worth to more than 200 digits.
+//! Expressions for the fuzz test: their LaTeX form, and their value to more than 200 digits.
 
 use num_bigint::{BigInt, Sign};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// Binary places of a value: 230 digits.
+/// Fractional bits of a value, about 230 decimal digits.
 const PLACES: u64 = 768;
 
 /// A fixed-point number.
@@ -29,7 +29,7 @@ pub enum Tree {
 }
 
 impl Tree {
-    /// LaTeX that means this tree whatever the reader's precedences.
+    /// Formats the tree as LaTeX that does not depend on operator precedence.
     pub fn written(&self) -> String {
         match self {
             Tree::Whole(n) if *n < 0 => format!("({n})"),
@@ -51,7 +51,7 @@ impl Tree {
         }
     }
 
-    /// In brackets where bars or products would run into one another.
+    /// Formats the tree in parentheses, for use where bars or products would be ambiguous.
     fn factor(&self) -> String {
         format!("({})", self.written())
     }
@@ -82,7 +82,7 @@ pub fn whole(n: i64) -> Fixed {
     BigInt::from(n) << PLACES
 }
 
-/// True for numbers that agree to 200 digits, or as far as a cancelling sum leaves them.
+/// Whether two numbers agree to 200 digits: relative to the larger one, or absolutely below 1 to allow for cancellation.
 pub fn agree(a: &Fixed, b: &Fixed) -> bool {
     let size = magnitude(a).max(magnitude(b)).max(whole(1));
     magnitude(&(a - b)) <= size >> 665u32
@@ -146,7 +146,7 @@ fn logarithm(x: &Fixed) -> Option<Fixed> {
     if x.sign() != Sign::Plus || x.bits() < PLACES - 40 || x.bits() > PLACES + 40 {
         return None;
     }
-    // The bits above and below the point are powers of two, whose logarithm is known from that of 2.
+    // Factor out a power of two, whose logarithm is a multiple of ln 2.
     let shift = x.bits() as i64 - PLACES as i64;
     let near = if shift >= 0 { x >> shift as u64 } else { x << (-shift) as u64 };
     Some(log_near_one(&near) + two() * shift)
@@ -158,7 +158,7 @@ fn two() -> Fixed {
     TWO.clone()
 }
 
-/// Of a number between 1/2 and 1: 2 artanh((x−1)/(x+1)).
+/// Logarithm of a number between 1/2 and 1: 2 artanh((x−1)/(x+1)).
 fn log_near_one(x: &Fixed) -> Fixed {
     let ratio = ((x - whole(1)) << PLACES) / (x + whole(1));
     artanh(&ratio) * 2

@@ -1,4 +1,4 @@
-//! What losses report beside their gradients, by hand; and small conversions.
+//! Checks the statistics that losses report against directly computed values, and tests small conversions.
 
 use crate::edges::config;
 use quorum_core::advantage::AdvantageRule;
@@ -11,7 +11,7 @@ fn near(found: &[f64], expected: &[f64]) {
     assert!(found.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-5), "{found:?}, not {expected:?}");
 }
 
-/// Log-probs whose ratios to those of `sequence` are these.
+/// Log-probs with the given ratios to the old log-probs of `sequence`.
 fn with_ratios(ratios: [f32; 4]) -> [f32; 4] {
     ratios.map(|ratio| ratio.ln() - 2.0)
 }
@@ -22,7 +22,7 @@ fn sequence(logp: &[f32; 4], advantage: f32) -> Sequence<'_> {
 
 #[test]
 fn clipped_tokens_ratios_and_distances_are_counted_over_all_sequences() {
-    // With no room at all, a ratio of 1 is still not cut.
+    // Even with a clip range of zero, a ratio of 1 is not clipped.
     let rule = GrpoRule { epsilon_low: 0.0, epsilon_high: 0.0, dual_clip: Some(3.0), ..GrpoRule::default() };
     let (logp, mut all) = (with_ratios([0.5, 1.0, 2.0, 4.0]), Stats::default());
     assert_eq!(all.mean_ratio(), 0.0);

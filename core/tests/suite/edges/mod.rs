@@ -7,7 +7,7 @@ mod verdicts;
 
 use quorum_core::{ConfigError, RunConfig};
 
-/// The method's settings with those in `set`, which blanks separate.
+/// Loads the default configuration with the space-separated overrides in `set`.
 fn loaded(set: &str) -> Result<RunConfig, ConfigError> {
     let all: Vec<String> = format!("model.path=M data.train=D {set}").split_whitespace().map(str::to_owned).collect();
     quorum_core::config::load(None, &all)

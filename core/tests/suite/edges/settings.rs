@@ -1,10 +1,10 @@
-//! The last value that a key takes and the first that it refuses; what follows from settings; what is told of them.
+//! Tests the boundary values of configuration keys, the values derived from settings, and their explanations.
 
 use crate::edges::{config, loaded};
 use quorum_core::config::{self, Truncated, explain};
 use quorum_core::{ConfigError, Purpose};
 
-/// Settings beside, keys, values that are taken, values that are refused.
+/// (other settings, keys, accepted values, rejected values).
 const BOUNDS: &[(&str, &str, &str, &str)] = &[
     ("", "rollout.prompts_per_step rollout.max_new_tokens view.count optim.gradient_batches eval.samples", "1", "0"),
     ("", "judge.samples judge.points judge.max_new_tokens checkpoint.every learner.lanes", "1", "0"),

@@ -1,4 +1,4 @@
-//! Figures at the very thresholds of the verdict, and rules that explain each other.
+//! Tests the health rules at their exact thresholds, and rules that suppress one another.
 
 use crate::edges::config;
 use quorum_core::probe::{Sampled, forecast};
@@ -6,7 +6,7 @@ use quorum_core::verdict::{Level, Point, Probe, rollback::Rollbacks, verdict};
 use quorum_core::vote::{VoteRule, vote};
 use serde_json::{Value, json};
 
-/// A step with these figures and no others; of 1,000 groups that teach unless they say otherwise.
+/// A step with only the given metrics; it has 1,000 used groups unless they override that.
 fn point(figures: &str) -> Point {
     let mut all = json!({ "votes_used": 1000 });
     for (key, value) in figures.split_whitespace().filter_map(|f| f.split_once('=')) {
@@ -15,7 +15,7 @@ fn point(figures: &str) -> Point {
     Point::of(&all)
 }
 
-/// Steps between bars, and the rules that they break.
+/// Runs, with their steps separated by `|`, and the rules that should fire.
 const RUNS: &[(&str, &str)] = &[
     ("entropy=3", ""),
     ("entropy=5", "watch noise"),
@@ -99,7 +99,7 @@ fn zeros_of_a_step_without_groups_are_no_figures() {
 
 #[test]
 fn a_forecast_warns_beyond_a_half_and_below_a_tenth() {
-    // Groups, a letter an answer; those in capitals teach.
+    // Each string is a group with one letter per answer; groups in capitals have a reward signal.
     let told = |set, groups: &[(&str, usize)]| {
         let said = groups.iter().flat_map(|(answers, n)| std::iter::repeat_n(*answers, *n));
         let of = |s: &str| vote(&s.chars().map(|c| Some(c.to_string())).collect::<Vec<_>>(), &VoteRule::default());

@@ -8,7 +8,7 @@ fn fixture(name: &str) -> String {
     std::fs::read_to_string(format!("{}/../tests/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
-/// Texts of some fields, one a line.
+/// Collects the string fields `keys` from each line of a fixture.
 fn texts(name: &str, keys: &[&str]) -> Vec<String> {
     let parsed = |line: &str| serde_json::from_str::<Value>(line).unwrap();
     let of = |case: Value| keys.iter().filter_map(|k| case[k].as_str().map(str::to_owned)).collect::<Vec<_>>();
@@ -19,7 +19,7 @@ fn in_a_line(text: &str) -> String {
     text.replace('\\', "\\\\").replace('\n', "\\n")
 }
 
-/// The results of version 1 of the rules, on which stored runs depend, and in a second file those that the newest version changes.
+/// Snapshots the results under version 1 of the rules, on which stored runs depend, and in a second file those that the newest version changes.
 fn frozen_by_rules(name: &str, inputs: &[String], result: impl Fn(&str, u32) -> String) {
     let (mut first, mut changed) = (String::new(), String::new());
     for input in inputs {

@@ -1,10 +1,10 @@
-//! Answers, settings and verdicts as they are: not all of it is right for ever, but nothing of it changes unseen.
+//! Snapshot tests of answers, settings and run health. The snapshots may change, but never unnoticed.
 
 mod answers;
 mod settings;
 mod verdicts;
 
-/// The lines `case: what is told of it`, without those that are told what the one before is.
+/// Takes lines of the form `case: result`, and removes those with the same result as the previous line.
 fn told_once(found: &str) -> String {
     let mut lines: Vec<&str> = found.lines().collect();
     lines.dedup_by_key(|line| line.split_once(": ").map(|(_, told)| told));

@@ -17,7 +17,7 @@ fn leaves(value: &Value, path: &str, out: &mut Vec<(String, Value)>) {
     }
 }
 
-/// What somebody might write there by mistake, or at the edge of what goes.
+/// Mistaken and boundary values to try for a key with this default.
 fn odd(value: &Value) -> &'static [&'static str] {
     match value {
         Value::Bool(_) => &["true", "false", "1"],

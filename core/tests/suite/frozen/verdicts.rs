@@ -8,12 +8,12 @@ use quorum_core::vote::{VoteRecord, VoteRule, vote};
 use serde_json::{Value, json};
 use std::fmt::Write;
 
-/// A step of a run that works.
+/// The metrics of one step of a healthy run.
 fn start() -> Value {
     serde_json::from_str(include_str!("../../../src/verdict/working.json")).unwrap()
 }
 
-/// `steps` steps in which `key` goes from where it is to `end`, with some noise.
+/// `steps` steps in which `key` moves from its healthy value to `end`, with some noise.
 fn run(steps: usize, key: &str, end: f64, noise: f64) -> Vec<Point> {
     let mut stream = Stream::named("frozen verdicts", &[steps as u64]);
     let at = |i: usize| {
@@ -60,7 +60,7 @@ fn verdicts_stay() {
             }
         }
     }
-    // Most change nothing.
+    // Most cases give the same result as the previous one.
     let mut found = told_once(&found);
     for (greedy, mean) in [(0.8, 0.8), (0.79, 0.79), (0.77, 0.8), (0.8, 0.74), (0.4, 0.4), (0.0, 0.0), (0.9, 0.9)] {
         let probe = |greedy, mean| Probe { version: 0, n: 2000.0, greedy, mean };
@@ -75,7 +75,7 @@ fn forecasts_stay() {
     let rule = VoteRule::default();
     let mut found = String::new();
     for (name, config) in configs() {
-        // Votes of eight for the majority, and how many groups in ten have the same one.
+        // (majority votes out of eight, groups out of ten that share one majority answer).
         for (votes, alike) in
             [(8, 0), (8, 6), (7, 0), (7, 4), (7, 6), (7, 9), (6, 6), (5, 0), (4, 5), (2, 0), (1, 0), (0, 0)]
         {
