@@ -1,5 +1,5 @@
-//! The tasks of the current phase, those that may be done ahead of it, and the leases on them, at most two a task, of different workers. Fences rise with every grant, over restarts too; an answer
-//! counts under the fence of its own live lease alone (INV-5), and the first one ends the other lease (INV-1).
+//! The tasks of the current phase, tasks that may run ahead of it, and their leases: at most two per task, held by different workers. Fences rise
+//! with every grant, also across restarts. An answer counts only with its own live lease's fence (INV-5), and the first ends the other lease (INV-1).
 
 use super::Seconds;
 use super::lease::{Admission, Grant, Lease, Task};
@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum TaskState {
     Pending,
-    /// The lease, and the second one.
+    /// The first lease, and the second (hedged) lease if there is one.
     Leased(u64, Option<u64>),
     /// Answered, not durable yet.
     Recording,
@@ -19,30 +19,30 @@ enum TaskState {
 #[derive(Debug, Clone)]
 struct Entry {
     task: Task,
-    /// Policy version that it asks for.
+    /// Policy version that must sample the task.
     version: u64,
     state: TaskState,
-    /// (holder, reason) of each try.
+    /// (holder, reason) of each failed attempt.
     failures: Vec<(String, String)>,
-    /// Workers that do not get it.
+    /// Workers that must not get the task.
     kept_from: Vec<String>,
 }
 
-/// Tasks, leases and the memory of answered leases.
+/// Tasks, live leases and recently answered leases.
 #[derive(Debug)]
 pub(super) struct Board {
-    /// The tasks of the phase; behind them those of later steps.
+    /// The tasks of the current phase, followed by those of later steps.
     entries: Vec<Entry>,
-    /// How many belong to the phase.
+    /// Number of entries that belong to the current phase.
     own: usize,
     index: HashMap<Task, usize>,
     pending: BTreeSet<usize>,
     leases: HashMap<u64, Lease>,
-    /// Tasks with two leases.
+    /// Number of tasks with two leases.
     doubled: usize,
-    /// Tasks of the phase that are not durable.
+    /// Number of tasks of the phase that are not durable yet.
     open: usize,
-    /// Leases answered in this phase and the one before, so that a repeated answer is known.
+    /// Leases answered in this phase and the previous one, to detect duplicate submissions.
     answered: [HashMap<u64, Task>; 2],
     next_lease: u64,
     next_fence: u64,
@@ -66,9 +66,9 @@ impl Board {
         }
     }
 
-    /// Replaces the tasks, each with its version; the first `own` are those of the phase. Those in `done` need no lease, and what is under way goes on.
+    /// Replaces the (task, version) list; the first `own` belong to the phase. Tasks in `done` need no lease, and tasks in progress keep their state.
     pub(super) fn load(&mut self, tasks: Vec<(Task, u64)>, own: usize, done: &HashSet<Task>) {
-        // Further tasks of a phase open no other one.
+        // Adding refill tasks to a phase does not start a new phase.
         if tasks.first().map(|(task, _)| task) != self.entries.first().map(|entry| &entry.task) {
             self.answered[1] = std::mem::take(&mut self.answered[0]);
         }
@@ -99,12 +99,12 @@ impl Board {
         self.open = of(|state| state != TaskState::Done).filter(|i| *i < own).count();
     }
 
-    /// Tasks of the phase that are not durable yet.
+    /// Number of tasks of the phase that are not durable yet.
     pub(super) fn open(&self) -> usize {
         self.open
     }
 
-    /// Tasks that are not durable yet, those of later steps included.
+    /// Number of tasks that are not durable yet, including those of later steps.
     pub(super) fn unfinished(&self) -> usize {
         if self.own == self.entries.len() {
             return self.open;
@@ -112,22 +112,22 @@ impl Board {
         self.entries.iter().filter(|entry| entry.state != TaskState::Done).count()
     }
 
-    /// Whether a live lease is on a later step than the phase's.
+    /// Whether a live lease belongs to a step after the current phase.
     pub(super) fn is_ahead(&self, lease: u64) -> bool {
         self.leases.get(&lease).is_some_and(|l| l.entry >= self.own)
     }
 
-    /// Tasks without a lease, those of later steps included.
+    /// Number of tasks waiting for a lease, including those of later steps.
     pub(super) fn pending(&self) -> usize {
         self.pending.len()
     }
 
-    /// Tasks of the phase.
+    /// Number of tasks in the phase.
     pub(super) fn len(&self) -> usize {
         self.own
     }
 
-    /// Tasks of the phase without a lease, and with one.
+    /// Numbers of (pending, leased) tasks in the phase.
     pub(super) fn of_phase(&self) -> (usize, usize) {
         if self.own == self.entries.len() {
             return (self.pending.len(), self.leases.len() - self.doubled);
@@ -136,8 +136,8 @@ impl Board {
         (self.pending.range(..self.own).count(), self.entries.iter().take(self.own).filter(leased).count())
     }
 
-    /// Up to `most` pending tasks in canonical order whose version is `there`. One that the holder could not answer is left to another; if there is none, it
-    /// comes last.
+    /// Returns up to `most` pending tasks whose version is available (`there`), in canonical order. Tasks that `holder` has failed are left to other
+    /// workers; if `holder` is `alone`, they come last.
     pub(super) fn free(&self, holder: &str, most: usize, alone: bool, there: impl Fn(u64) -> bool) -> Vec<usize> {
         let ready = || self.pending.iter().copied().filter(|&i| there(self.entries[i].version));
         let fresh = ready().filter(|&i| !self.tried(i, holder));
@@ -145,7 +145,7 @@ impl Board {
         fresh.chain(again).take(most).collect()
     }
 
-    /// A task, and the version that it is sampled by.
+    /// Returns an entry's task and the policy version that must sample it.
     pub(super) fn asked(&self, entry: usize) -> (Task, u64) {
         (self.entries[entry].task, self.entries[entry].version)
     }
@@ -155,16 +155,16 @@ impl Board {
         entry.failures.iter().map(|(by, _)| by).chain(&entry.kept_from).any(|by| by == holder)
     }
 
-    /// The only leases of their tasks, if `holder` may have the second one.
+    /// Returns the leases whose task has no second lease yet and on which `holder` may get one.
     pub(super) fn single<'a>(&'a self, holder: &'a str) -> impl Iterator<Item = (u64, &'a Lease)> {
         let single = |l: &Lease| matches!(self.entries[l.entry].state, TaskState::Leased(_, None));
-        // Nobody waits for later steps yet.
+        // Tasks of later steps block nothing yet.
         let waited = |l: &Lease| l.entry < self.own && l.deadline.is_finite();
         let free = move |l: &Lease| single(l) && waited(l) && l.holder != holder && !self.tried(l.entry, holder);
         self.leases.iter().filter(move |(_, l)| free(l)).map(|(id, l)| (*id, l))
     }
 
-    /// Leases tasks that are pending, or have one lease.
+    /// Leases the given entries, each of which is pending or has one lease.
     pub(super) fn grant(
         &mut self,
         now: Seconds,
@@ -192,29 +192,28 @@ impl Board {
         entries.iter().map(grant).collect()
     }
 
-    /// The group of a live lease has come and is looked at: the lease is not overdue, and nobody else gets its task. False if it has ended.
+    /// Removes a live lease's deadline while its group is being checked, so that the task is not reassigned. Returns false if the lease has ended.
     pub(super) fn hold(&mut self, holder: &str, lease: u64) -> bool {
         let held = self.leases.get_mut(&lease).filter(|l| l.holder == holder);
         held.map(|l| l.deadline = Seconds::INFINITY).is_some()
     }
 
-    /// The work of a live or answered lease.
+    /// The task of a live or answered lease.
     pub(super) fn task_of(&self, lease: u64) -> Option<Task> {
         let live = self.leases.get(&lease).map(|l| self.entries[l.entry].task);
         live.or_else(|| self.answered.iter().find_map(|a| a.get(&lease).copied()))
     }
 
-    /// Policy version that a live lease asks for.
+    /// Policy version that a live lease requires.
     pub(super) fn version(&self, lease: u64) -> Option<u64> {
         self.leases.get(&lease).map(|l| self.entries[l.entry].version)
     }
 
-    /// A live lease.
     pub(super) fn lease(&self, id: u64) -> Option<&Lease> {
         self.leases.get(&id)
     }
 
-    /// Judges an answer. If it counts, `settle` or `fail` says what becomes of the task.
+    /// Decides whether to accept an answer. If it is accepted, the caller follows with `settle` or `fail`.
     pub(super) fn judge(&self, holder: &str, lease: u64, fence: u64) -> Admission {
         if let Some(task) = self.answered.iter().find_map(|a| a.get(&lease)) {
             let recording = self.index.get(task).is_some_and(|&i| self.entries[i].state == TaskState::Recording);
@@ -232,7 +231,7 @@ impl Board {
         Admission::Record
     }
 
-    /// The answer under this lease is being made durable. Returns the other lease on the task, which ends with it.
+    /// Marks the lease's answer as being recorded. Also ends and returns the other lease on the task, if any.
     pub(super) fn settle(&mut self, lease: u64) -> Option<(u64, Lease)> {
         let entry = self.end(lease)?.entry;
         let other = match self.entries[entry].state {
@@ -251,7 +250,7 @@ impl Board {
         Some(ended)
     }
 
-    /// Ends a lease; its task is pending unless another worker is at it.
+    /// Ends a lease. Its task becomes pending unless another worker also holds a lease on it.
     pub(super) fn release(&mut self, id: u64) -> Option<Lease> {
         let lease = self.leases.remove(&id)?;
         let entry = &mut self.entries[lease.entry];
@@ -265,8 +264,8 @@ impl Board {
         Some(lease)
     }
 
-    /// Books a failure. The task is given up for the reasons returned (then `settle` it), or the lease ends. A worker may be what is wrong, not the prompt:
-    /// unless it is alone, another one must have failed too.
+    /// Records a failure. Returns all failure reasons if the task is given up (then call `settle`); otherwise ends the lease. The worker may be at
+    /// fault rather than the prompt, so unless it is `alone`, a second worker must have failed too.
     pub(super) fn fail(&mut self, lease: u64, reason: &str, alone: bool) -> Option<Vec<String>> {
         let held = self.leases.get(&lease)?;
         let failures = &mut self.entries[held.entry].failures;
@@ -279,7 +278,7 @@ impl Board {
         None
     }
 
-    /// Leaves a task to workers other than these, unless the asking one is alone.
+    /// Excludes the workers `ids` from a task, unless the requesting worker is the only one.
     pub(super) fn keep_from(&mut self, task: Task, ids: &[String]) {
         let entry = self.index.get(&task).and_then(|&i| self.entries.get_mut(i));
         entry.into_iter().for_each(|entry| entry.kept_from = ids.to_vec());
@@ -290,7 +289,7 @@ impl Board {
         self.index.get(&task).is_some_and(|&i| self.entries[i].failures.iter().any(|(by, _)| by == id))
     }
 
-    /// The answer is durable. False if it already was, or is of no current task.
+    /// Marks a task's answer as durable. Returns false if it already was, or if the task is not current.
     pub(super) fn recorded(&mut self, task: Task) -> bool {
         let Some(entry) = self.index.get(&task).and_then(|&i| self.entries.get_mut(i)) else { return false };
         if entry.state != TaskState::Recording {
@@ -301,7 +300,7 @@ impl Board {
         true
     }
 
-    /// Takes back the leases for which `ended` holds; returns (lease, holder) of each.
+    /// Revokes the leases for which `ended` holds; returns (lease, holder) of each.
     pub(super) fn take_back(&mut self, ended: impl Fn(u64, &str, Seconds) -> bool) -> Vec<(u64, String)> {
         let mut ids: Vec<u64> =
             self.leases.iter().filter(|(id, l)| ended(**id, &l.holder, l.deadline)).map(|(id, _)| *id).collect();
@@ -309,7 +308,7 @@ impl Board {
         ids.into_iter().filter_map(|id| Some((id, self.release(id)?.holder))).collect()
     }
 
-    /// Gives every lease more time, which does not count against the speed of its holder.
+    /// Extends every lease by `seconds`, which are not counted in its holder's measured speed.
     pub(super) fn extend(&mut self, seconds: Seconds) {
         self.leases.values_mut().for_each(|l| (l.granted, l.deadline) = (l.granted + seconds, l.deadline + seconds));
     }
@@ -328,12 +327,12 @@ impl Board {
         })
     }
 
-    /// Everyone who holds a lease, in order.
+    /// Ids of all lease holders, sorted.
     pub(super) fn holders(&self) -> BTreeSet<String> {
         self.leases.values().map(|l| l.holder.clone()).collect()
     }
 
-    /// True if every task is in exactly the place its state says, and has the leases it names, of different workers.
+    /// Whether `open`, `pending` and `leases` match the task states, and no worker holds both leases of a task.
     #[cfg(test)]
     pub(super) fn consistent(&self) -> bool {
         let open = self.entries.iter().take(self.own).filter(|t| t.state != TaskState::Done).count();

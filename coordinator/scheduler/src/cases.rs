@@ -1,4 +1,4 @@
-//! Single cases of the state machine.
+//! Example-based tests of the state machine.
 
 use super::fixtures::{LEARNER, RANKS, digest, meeting, terms};
 use super::*;
@@ -38,7 +38,7 @@ fn a_prompt_is_given_up_only_when_two_workers_failed_or_there_is_but_one() {
     s.join(0.0, "w1", Member::new(Role::RolloutWorker, 0.0)).unwrap();
     let first = s.grant(0.0, "w0", 1).unwrap()[0];
     assert_eq!(s.fail(0.0, "w0", first.lease, first.fence, "no image").unwrap(), Failure::Requeued);
-    // Not to the same worker again while there is another one.
+    // The failed task does not return to the same worker while another is available.
     let others = s.grant(0.0, "w0", 9).unwrap();
     assert!(!others.is_empty() && others.iter().all(|g| g.task != first.task));
     let second = s.grant(0.0, "w1", 9).unwrap()[0];
@@ -79,7 +79,7 @@ fn a_spoilt_slot_goes_to_whoever_has_not_spoilt_it() {
     let join = |s: &mut RunState, id: &str| s.join(0.0, id, Member::new(Role::RolloutWorker, 0.0)).unwrap();
     join(&mut s, "w1");
     join(&mut s, "w2");
-    // The first slot, if `id` is given it.
+    // Returns the grant of prompt 0, if `id` gets it.
     let first = |s: &mut RunState, id: &str| {
         let granted = s.grant(0.0, id, 1).unwrap();
         let first = granted.iter().find(|g| g.task.slot == 0).copied();
@@ -92,7 +92,7 @@ fn a_spoilt_slot_goes_to_whoever_has_not_spoilt_it() {
     };
     assert_eq!([spoil(&mut s, "w0"), spoil(&mut s, "w1")], [Spoilt::Again, Spoilt::Again]);
     assert!(first(&mut s, "w0").is_none() && first(&mut s, "w1").is_none());
-    // Nobody else is left: they may try again, until a new one comes.
+    // With no other worker left, these two may retry until a new one joins.
     s.remove(0.0, "w2");
     let g = first(&mut s, "w0").unwrap();
     s.ungrant(&[g]);
@@ -101,7 +101,7 @@ fn a_spoilt_slot_goes_to_whoever_has_not_spoilt_it() {
     let Spoilt::Barred(why) = spoil(&mut s, "w3") else { panic!("everybody has spoilt it") };
     assert!(why.contains("3 groups for slot 0 of step 1") && why.contains("`w3`: no group"), "{why}");
 
-    // The run waits for others, as long as for any worker.
+    // The run waits for other workers, with the usual join timeout.
     assert!(["w0", "w1", "w3"].iter().all(|id| s.grant(1.0, id, 9).unwrap().is_empty()));
     let waiting = s.waiting(1.0, &[("worker-0".to_owned(), 7)]).unwrap();
     assert_eq!((waiting.whom.as_str(), waiting.own), ("rollout workers other than `w0`, `w1`, `w3`", false));
@@ -111,7 +111,7 @@ fn a_spoilt_slot_goes_to_whoever_has_not_spoilt_it() {
     join(&mut s, "w4");
     assert!(s.waiting(1.0, &[]).is_none() && s.late(49.0, &[]).is_none());
     assert!(first(&mut s, "w4").is_some());
-    // Started again, it may be another build.
+    // A restarted worker may be a different build, so it gets prompts again.
     join(&mut s, "w0");
     assert!(!s.grant(1.0, "w0", 9).unwrap().is_empty());
 }
@@ -123,7 +123,7 @@ fn whoever_is_silent_is_lost_with_its_process() {
     s.touch(4.0, "w0").unwrap();
     s.touch(4.0, LEARNER).unwrap();
     assert!(s.tick(5.0).members.is_empty());
-    // If nobody could be heard, nobody was silent.
+    // Time in which the coordinator was stalled does not count as silence.
     s.forgive(2.0);
     assert!(s.tick(6.5).members.is_empty());
     assert_eq!(s.tick(7.5).members, [("w7".to_owned(), 4711)]);
@@ -150,10 +150,10 @@ fn the_next_step_is_sampled_while_the_learner_is_at_this_one() {
         }
         grants.iter().map(|g| (g.task.step, g.version)).collect::<Vec<_>>()
     };
-    // Two steps come from the first weights: there are no older ones.
+    // Two steps are sampled from version 0, since no older version exists.
     assert_eq!(answer(&mut s, 6), [(0, 0), (0, 0), (0, 0), (0, 0), (1, 0), (1, 0)]);
     assert_eq!((s.phase(), s.counts()), (Phase::Train { step: 0 }, (4, 0, 0, 0)));
-    // Under way when the step is committed, it goes on.
+    // A lease that is live when the step is committed stays valid.
     let lease = s.grant(1.0, "w0", 1).unwrap()[0];
     s.published(2.0, 1, &digest(1));
     s.commit(2.0, 0, &digest(1));
@@ -162,7 +162,7 @@ fn the_next_step_is_sampled_while_the_learner_is_at_this_one() {
     assert!(s.recorded(2.0, lease.task));
     assert_eq!(answer(&mut s, 9), [(1, 0), (2, 1), (2, 1), (2, 1), (2, 1)], "no further: version 2 is not there");
     assert_eq!(s.phase(), Phase::Train { step: 1 });
-    // A learner must begin early enough to make what is sampled from.
+    // A learner must resume early enough to reproduce the versions that sampling still needs.
     let step = |step, slots: std::ops::Range<u32>| {
         slots.map(move |slot| Task { purpose: quorum_core::Purpose::Train, step, slot })
     };

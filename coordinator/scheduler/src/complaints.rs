@@ -1,12 +1,12 @@
-//! How often the mistakes of one caller are written down: a few lines a minute, with the number of those that were left out.
+//! Rate-limits the logging of each caller's errors to a few lines a minute, and counts the suppressed ones.
 
 use crate::Seconds;
 use std::collections::HashMap;
 
-/// Lines of one caller in a span.
+/// Maximum log lines per caller in each `SPAN`.
 const LINES: u32 = 5;
 const SPAN: Seconds = 60.0;
-/// Callers that are told apart; the rest share their lines.
+/// Maximum number of callers tracked separately; the rest share one limit.
 const CALLERS: usize = 1024;
 
 #[derive(Debug, Default)]
@@ -16,12 +16,12 @@ struct Told {
     left_out: u64,
 }
 
-/// What was written down of whom.
+/// Rate-limit state by caller id.
 #[derive(Debug, Default)]
 pub struct Complaints(HashMap<String, Told>);
 
 impl Complaints {
-    /// Whether a mistake of `id` is to be written down now: how many before it were not.
+    /// If an error of `id` should be logged now, returns the number suppressed since its last logged one; otherwise `None`.
     pub fn about(&mut self, now: Seconds, id: &str) -> Option<u64> {
         let known = self.0.contains_key(id) || self.0.len() < CALLERS;
         let told = self.0.entry(if known { id } else { "" }.to_owned()).or_default();

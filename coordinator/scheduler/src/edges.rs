@@ -1,4 +1,4 @@
-//! The state at its limits, and what it tells of itself.
+//! Tests of the state machine's boundary cases and status reporting.
 
 use super::fixtures::{LEARNER, digest, meeting, terms};
 use super::*;
@@ -8,7 +8,7 @@ fn join(s: &mut RunState, now: Seconds, id: &str) {
     s.join(now, id, Member::new(Role::RolloutWorker, now)).unwrap();
 }
 
-/// Without evaluations, with version 0 in the store.
+/// A state without evaluations and with version 0 in the store.
 fn of(terms: Terms, workers: &[&str]) -> RunState {
     let mut s = RunState::new(Terms { questions: 0, ..terms }, Recovered::default());
     s.join(0.0, LEARNER, Member { pid: 7, ..Member::new(Role::Learner, 0.0) }).unwrap();
@@ -42,7 +42,7 @@ fn trained(s: &mut RunState, step: u64) {
     s.commit(0.0, step, &digest(step + 1));
 }
 
-/// Step and slot of what a worker is given.
+/// Requests leases for a worker and returns their (step, prompt index).
 fn given(s: &mut RunState, now: Seconds, id: &str, room: u32) -> Vec<(u64, u32)> {
     s.grant(now, id, room).unwrap().iter().map(|g| (g.task.step, g.task.slot)).collect()
 }
@@ -128,7 +128,7 @@ fn the_open_step_gets_a_second_lease_before_a_later_one_gets_its_first() {
         works(&mut s, 0.0, "quick", 1.0);
         s
     };
-    // `slow` should have ended after 1 s; it is worth it beyond one and a half times that.
+    // `slow` was due after 1 s; a second lease is granted once it is more than 1.5 times that late.
     assert_eq!([2.5, 2.6].map(|now| given(&mut begun(), now, "quick", 1)), [[(1, 0)], [(0, 0)]]);
     let mut s = begun();
     assert_eq!(s.board.unfinished(), 3);
@@ -216,7 +216,7 @@ fn those_who_spoilt_a_slot_are_barred_once_the_others_have_failed_at_it() {
     let told = [(); 3].map(|()| spoils(&mut s, 5.0, "a"));
     assert!(matches!(&told[2], Spoilt::Barred(why) if why.contains("teacher's questions of version 0")), "{told:?}");
     assert_eq!(s.members.workers().collect::<Vec<_>>(), ["b"]);
-    // The wait for others begins with the last one that is barred, not when it leaves.
+    // The wait for other workers starts when the last one is barred, not when it leaves.
     assert!(matches!(spoils(&mut s, 20.0, "b"), Spoilt::Barred(_)));
     s.remove(25.0, "b");
     assert_eq!(s.waiting(30.0, &[]).unwrap().seconds, 10.0);

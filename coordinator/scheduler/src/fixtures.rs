@@ -1,4 +1,4 @@
-//! What the tests of the state share: the terms of a small run, its learner's ranks, digests.
+//! Shared test fixtures: the terms of a small run, learner ranks and digests.
 
 use super::{Meeting, Terms};
 use std::collections::BTreeMap;

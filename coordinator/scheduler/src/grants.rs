@@ -1,4 +1,4 @@
-//! Who is given how much: first prompts that nobody has, as many as let all workers end together; then second leases on prompts that would be waited for.
+//! Assigns work: first unleased prompts, shared so that all workers finish together; then second (hedged) leases on stragglers' prompts.
 
 use super::Seconds;
 use super::lease::{Admission, Grant, Lease, Task};
@@ -9,24 +9,24 @@ use super::speed::{Cost, part};
 use quorum_proto::v1::Role;
 use std::collections::HashSet;
 
-/// Prompts of a worker that has not answered yet.
+/// Maximum prompts for a worker whose speed is not known yet.
 const FIRST: usize = 2;
-/// A second lease is worth it where the first holder is expected to take this many times as long as the newcomer: measured speeds are no better than that.
+/// A second lease is granted only if the first holder is expected to take this many times as long as the new one, since speed estimates are noisy.
 const GAIN: f64 = 1.5;
-/// Least time that a lease is given to reach its worker.
+/// Minimum time allowed for a lease to reach its worker.
 const UNDER_WAY: Seconds = 5.0;
 
-/// An engine that is still sampling, and has room again.
+/// An engine that is still sampling and has free capacity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TopUp {
-    /// Of its weights.
+    /// Version of the engine's weights.
     pub version: u64,
-    /// It takes new weights in the middle of responses: prompts of steps may be of any version.
+    /// The engine switches weights mid-response, so it accepts step prompts of any version.
     pub partial: bool,
 }
 
 impl RunState {
-    /// Leases for a worker with room for `capacity` prompts. None while the version needed is not in the store.
+    /// Grants up to `capacity` leases to a worker. Grants none while the required version is not in the store.
     pub fn grant(&mut self, now: Seconds, id: &str, capacity: u32) -> Result<Vec<Grant>, Refusal> {
         if !self.takes_prompts(now, id, capacity)? {
             return Ok(Vec::new());
@@ -46,16 +46,16 @@ impl RunState {
         Ok(self.hand_out(now, id, &tasks, tasks.len()))
     }
 
-    /// Leases for an engine that is still sampling and has room for `capacity` more. No second ones: they would slow what it holds.
+    /// Grants up to `capacity` more leases to an engine that is still sampling. Grants no second leases, which would slow its current batch.
     pub fn top_up(&mut self, now: Seconds, id: &str, capacity: u32, engine: TopUp) -> Result<Vec<Grant>, Refusal> {
         if !self.takes_prompts(now, id, capacity)? {
             return Ok(Vec::new());
         }
-        // They take as long as the batch that they join.
+        // The new prompts take as long as the batch they join.
         let batch = self.members.get(id).map_or(0, |m| m.speed.batch).max(capacity as usize);
         let most = self.first_part(now, id, batch).min(capacity as usize);
         let mut tasks = self.board.free(id, most, self.alone(), |asked| self.has(asked));
-        // Where prompts of another version are first in line, the engine must come to its end for them.
+        // Stop at the first prompt that needs another version: the engine must drain before it can load that version.
         let joins =
             |(task, version): (Task, u64)| version == engine.version || engine.partial && task.purpose.is_of_step();
         tasks.truncate(tasks.iter().take_while(|&&task| joins(self.board.asked(task))).count());
@@ -80,12 +80,12 @@ impl RunState {
         self.board.grant(now, id, tasks, together, self.terms.lease_seconds)
     }
 
-    /// Whether there is but one worker that gets prompts.
+    /// Whether at most one worker is eligible for prompts.
     pub(super) fn alone(&self) -> bool {
         self.members.count(Role::RolloutWorker) <= 1
     }
 
-    /// Ends a lease whose task needs no answer. True if it must be made durable now and reported with `recorded`.
+    /// Ends a lease whose task needs no answer. If this returns true, the caller must persist the result and call `recorded`.
     pub fn give_up(&mut self, now: Seconds, id: &str, grant: &Grant) -> bool {
         let open = self.board.judge(id, grant.lease, grant.fence) == Admission::Record;
         if open {
@@ -94,15 +94,15 @@ impl RunState {
         open
     }
 
-    /// Takes back leases that never reached their holder.
+    /// Revokes leases that never reached their holder.
     pub fn ungrant(&mut self, grants: &[Grant]) {
         let ids: HashSet<u64> = grants.iter().map(|g| g.lease).collect();
         let taken = self.board.take_back(|id, _, _| ids.contains(&id));
         self.ended.extend(taken.iter().map(|(lease, _)| (*lease, "not delivered")));
     }
 
-    /// A worker says that it holds no lease. Takes back those that have had time to reach it: the reply was lost, and their deadline may be hours away.
-    /// True if there were any.
+    /// Called when a worker reports holding no lease. Revokes its leases that should have arrived by now: the reply was lost, and their deadline may
+    /// be hours away. Returns whether any were revoked.
     pub fn holds_nothing(&mut self, now: Seconds, id: &str) -> bool {
         let granted_before = now - UNDER_WAY.max(MISSED_HEARTBEATS * self.terms.heartbeat_seconds);
         let due_before = granted_before + self.terms.lease_seconds;
@@ -111,7 +111,7 @@ impl RunState {
         !taken.is_empty()
     }
 
-    /// How many prompts without a lease the worker may take.
+    /// Number of unleased prompts that the worker may take.
     fn first_part(&self, now: Seconds, id: &str, room: usize) -> usize {
         if room <= 1 || self.alone() {
             return room;
@@ -125,10 +125,10 @@ impl RunState {
         part(self.members.share_of_peers(pending), room, own, &others)
     }
 
-    /// Prompts of the worker that is expected to end last, if this one, which takes `taken` others before, ends earlier with its part of them.
+    /// Selects prompts of the slowest worker for second leases, if `id` would finish them sooner after its `taken` other prompts.
     fn second_part(&mut self, now: Seconds, id: &str, taken: usize, room: usize) -> Vec<usize> {
         let own = self.members.cost(id).unwrap_or(Cost::UNKNOWN);
-        // Where a quicker one was sent away, `overdue` tells when there is something.
+        // If a faster worker was already refused, skip the search: `overdue` signals when a second lease becomes worthwhile.
         if room <= taken || taken == 0 && self.idle.is_some_and(|quickest| own.of(1) >= quickest.of(1)) {
             return Vec::new();
         }
@@ -142,7 +142,7 @@ impl RunState {
         tasks
     }
 
-    /// The same where there are prompts of later steps, too: the learner waits for those of this one.
+    /// Like `second_part`, but used when only prompts of later steps are pending, since the learner is waiting for the current step.
     fn late_part(&self, now: Seconds, id: &str, room: usize) -> Vec<usize> {
         let own = self.members.cost(id).unwrap_or(Cost::UNKNOWN);
         let mut tasks = self.worth(now, id, own, 0).unwrap_or_default();
@@ -150,7 +150,7 @@ impl RunState {
         tasks
     }
 
-    /// Whether a worker that was sent away would be given a second lease now: it must ask again.
+    /// Whether a worker that was refused work would now get a second lease, and so should request again.
     pub fn overdue(&mut self, now: Seconds) -> bool {
         let Some(idle) = self.idle else { return false };
         let own = if idle == Cost::UNKNOWN { self.members.cost("").unwrap_or(idle) } else { idle };
@@ -161,31 +161,31 @@ impl RunState {
         overdue
     }
 
-    /// The prompts of the last worker, if a newcomer ends clearly earlier with its part of them, after `taken` others.
+    /// Returns the slowest worker's prompts if `id` would finish its share of them clearly sooner, after its `taken` other prompts.
     fn worth(&self, now: Seconds, id: &str, own: Cost, taken: usize) -> Option<Vec<usize>> {
         let (left, tasks) = self.last(now, id)?;
         (left > GAIN * own.of(taken + self.helping(&tasks))).then_some(tasks)
     }
 
-    /// Part of a worker's prompts that each of the others takes over.
+    /// Number of a slow worker's prompts that each other worker takes over.
     fn helping(&self, tasks: &[usize]) -> usize {
         tasks.len().div_ceil(self.members.count(Role::RolloutWorker).saturating_sub(1).max(1))
     }
 
-    /// Seconds until the last of the workers is expected to end, and those of its prompts that `id` may have a second lease on.
+    /// Returns the seconds until the slowest worker is expected to finish, and those of its prompts on which `id` may get a second lease.
     fn last(&self, now: Seconds, id: &str) -> Option<(Seconds, Vec<usize>)> {
         let quickest = self.members.cost("")?;
         let end = |lease: &Lease| {
             let known = self.members.get(&lease.holder).and_then(|m| m.speed.cost());
             lease.granted + known.unwrap_or(quickest).of(lease.together)
         };
-        // Whoever is late is expected to be late as long again.
+        // An overdue lease is expected to need as much time again as it is overdue.
         let all = self.board.single(id).map(|(number, lease)| ((end(lease) - now).abs(), number, lease));
         let (left, _, last) = all.max_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)))?;
-        // One that tops up holds prompts of many calls.
+        // A worker that tops up holds prompts from several lease calls.
         let same = |l: &&Lease| l.holder == last.holder && (l.granted == last.granted || end(l) < now);
         let mut tasks: Vec<usize> = self.board.single(id).map(|(_, l)| l).filter(same).map(|l| l.entry).collect();
-        // From the last: a holder that answers one by one comes to it last.
+        // Last prompt first, since a holder that works in order reaches it last.
         tasks.sort_unstable_by(|a, b| b.cmp(a));
         Some((left, tasks))
     }

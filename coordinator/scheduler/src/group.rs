@@ -1,5 +1,5 @@
-//! The ranks of the learner: all of them join, meet, and train together. Whenever one of a group that has met is lost, leaves or comes back anew, the
-//! others are fenced: they join again, start from the newest checkpoint and replay. A learner of one rank has always met.
+//! The learner's ranks join, form a group and train together. When a rank of a formed group is lost, leaves or restarts, the others are
+//! fenced: they rejoin, load the newest checkpoint and replay. A single-rank learner counts as formed once it has joined.
 
 use super::Seconds;
 use super::meeting::{Formation, Meeting};
@@ -9,17 +9,17 @@ use bytes::Bytes;
 use quorum_proto::v1::Role;
 
 impl RunState {
-    /// Rises with every learner rank that joins, leaves or is lost.
+    /// A counter that increases whenever a learner rank joins, leaves or is lost.
     pub fn generation(&self) -> u64 {
         self.group.generation
     }
 
-    /// Ranks that are joined, by caller id.
+    /// Caller ids of the joined ranks.
     pub fn learners(&self) -> Vec<String> {
         self.members.learners().map(|(id, _)| id.clone()).collect()
     }
 
-    /// Whether all ranks have met.
+    /// Whether all ranks have formed the group.
     pub fn group_formed(&self) -> bool {
         match self.terms.ranks {
             0 | 1 => self.members.rank(0).is_some(),
@@ -27,7 +27,7 @@ impl RunState {
         }
     }
 
-    /// Ranks that have not met the others, in order.
+    /// Ranks that have not yet requested to form the group, ascending.
     pub fn missing_ranks(&self) -> Vec<u32> {
         let ranks = 0..self.terms.ranks.max(1);
         let there = |rank: &u32| match self.terms.ranks {
@@ -37,10 +37,10 @@ impl RunState {
         ranks.filter(|rank| !there(rank)).collect()
     }
 
-    /// A joined rank asks to meet the others; asking again changes nothing.
+    /// Handles a joined rank's request to form the group. Idempotent.
     ///
     /// # Errors
-    /// The caller is not joined (any more), or is no learner.
+    /// The caller is not joined, or is not a learner.
     pub fn form_group(&mut self, now: Seconds, id: &str, meeting: Meeting) -> Result<Formation, Refusal> {
         let rank = self.touch_rank(now, id)?;
         if let Some(reason) = self.unfit(rank, &meeting) {
@@ -71,7 +71,7 @@ impl RunState {
         Ok(Formation::Ready { collective_id: self.group.collective_id.clone(), members })
     }
 
-    /// Why a rank cannot take part as it asks to.
+    /// Returns the reason why a rank's request is invalid, if it is.
     fn unfit(&self, rank: u32, meeting: &Meeting) -> Option<String> {
         let (ranks, others) = (self.terms.ranks.max(1), &self.group);
         let alone = others.asked.keys().all(|other| *other == rank);
@@ -91,7 +91,7 @@ impl RunState {
             .then(|| "rank 0 of an NCCL group must bring the collective id".to_owned())
     }
 
-    /// Whether `id` may take a rank: it exists, and nobody else holds it.
+    /// Checks that `rank` exists and that no caller other than `id` holds it.
     pub(super) fn admit_rank(&self, id: &str, rank: u32) -> Result<(), Refusal> {
         let ranks = self.terms.ranks.max(1);
         if rank >= ranks {
@@ -108,13 +108,13 @@ impl RunState {
         }
     }
 
-    /// A learner joined.
+    /// Called when a learner rank has joined.
     pub(super) fn rank_joined(&mut self) {
         self.turns.iter_mut().for_each(|turns| turns.loaded = false);
         self.group.generation += 1;
     }
 
-    /// A rank is gone: the others of a group that had met cannot go on without it, unless nothing is left to learn.
+    /// Called when a rank is gone. Removes the other ranks of a formed group too, unless nothing is left to train.
     pub(super) fn rank_gone(&mut self, now: Seconds, rank: u32) {
         self.learner_gone_at = now;
         self.group.generation += 1;
@@ -126,10 +126,10 @@ impl RunState {
         }
     }
 
-    /// A call that any rank may make; its rank.
+    /// Accepts a call that any learner rank may make, and returns the caller's rank.
     ///
     /// # Errors
-    /// The caller is not joined, or is no learner.
+    /// The caller is not joined, or is not a learner.
     pub fn touch_rank(&mut self, now: Seconds, id: &str) -> Result<u32, Refusal> {
         let member = self.members.touch(id, now)?;
         match member.role {
@@ -138,10 +138,10 @@ impl RunState {
         }
     }
 
-    /// A rank that has met the others asks for the batch of `step`, and so has the weights of version `step`.
+    /// Accepts a rank's request for the batch of `step`, which implies that it has the weights of version `step`.
     ///
     /// # Errors
-    /// As `touch_rank`; the group has not met.
+    /// As for `touch_rank`, or the group has not formed.
     pub fn touch_learner(&mut self, now: Seconds, id: &str, step: u64) -> Result<(), Refusal> {
         self.touch_rank(now, id)?;
         self.met(id)?;
@@ -151,10 +151,10 @@ impl RunState {
         Ok(())
     }
 
-    /// A call that rank 0 alone makes, for all.
+    /// Accepts a call that only rank 0 may make, on behalf of the group.
     ///
     /// # Errors
-    /// As `touch_rank`; the caller is another rank; the group has not met.
+    /// As for `touch_rank`, or the caller is not rank 0, or the group has not formed.
     pub fn touch_first(&mut self, now: Seconds, id: &str) -> Result<(), Refusal> {
         match self.touch_rank(now, id)? {
             0 => self.met(id),

@@ -1,4 +1,4 @@
-//! What the state decides in some random histories, line by line: whom it gives which prompt, for how long, and whom it says it waits for.
+//! Snapshot test of the scheduler's decisions in random histories: which worker gets which prompt, for how long, and what the run waits for.
 
 use super::world::{Op, WORKERS, World};
 use quorum_core::seed::Stream;

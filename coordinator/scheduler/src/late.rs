@@ -1,4 +1,4 @@
-//! Every wait has a deadline; when it passes, this names who is late.
+//! Deadlines for the run's waits, and messages that name the late process when a deadline passes.
 
 use super::Seconds;
 use super::members::named;
@@ -7,30 +7,30 @@ use super::run::RunState;
 use super::unusable::ONE_BUILD;
 use quorum_proto::v1::Role;
 
-/// Lease times without a single accepted answer after which the holders are named.
+/// The run times out, naming the lease holders, after this many lease durations without an accepted answer.
 const BARREN_LEASES: f64 = 5.0;
-/// Unfit workers that a wait names.
+/// Maximum number of barred workers named in a waiting message.
 const NAMED: usize = 3;
 
-/// Who is waited for.
+/// What the run is waiting for.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Waiting {
-    /// In words, e.g. `a learner and rollout workers`.
+    /// A description, e.g. `a learner and rollout workers`.
     pub whom: String,
-    /// Since when, and after how long the run gives up.
+    /// Time waited so far; the run gives up after `limit`.
     pub seconds: Seconds,
     pub limit: Seconds,
-    /// It is a member of the run that is at work, or a child of this coordinator: nothing has to be started.
+    /// The awaited process is a working member or a child of this coordinator, so the user need not start anything.
     pub own: bool,
 }
 
 impl Waiting {
-    /// What a full disk waits for.
+    /// The value of `whom` while the disk is full.
     pub const ROOM: &str = "room on the disk";
 }
 
 impl RunState {
-    /// Who is waited for before anything can go on, if anybody is. `launched` as for [`RunState::late`].
+    /// Returns what the run is blocked on, if anything. `launched` is as for [`RunState::late`].
     pub fn waiting(&self, now: Seconds, launched: &[(String, u32)]) -> Option<Waiting> {
         if self.phase == Phase::Complete {
             return None;
@@ -51,7 +51,7 @@ impl RunState {
                 let kinds: &[&str] = if nobody { &["learner", "worker"] } else { &["learner"] };
                 of(whom, since(self.learner_gone_at), join, own(kinds))
             }
-            // Until there is something to sample from, nobody else can be late.
+            // Workers cannot be late while there are no weights to sample from.
             (false, _) if self.served != Some(self.committed) => {
                 let whom = format!("version {} of the weights from the learner", self.committed);
                 of(whom, since(self.progress_at), step, true)
@@ -66,7 +66,7 @@ impl RunState {
         }
     }
 
-    /// Why the run cannot be waited for any longer, if so. `launched` are the children of this coordinator: (name, process id).
+    /// Returns an error message if a wait has timed out. `launched` lists this coordinator's children as (name, process id).
     pub fn late(&self, now: Seconds, launched: &[(String, u32)]) -> Option<String> {
         if self.phase == Phase::Complete {
             return None;
@@ -109,19 +109,19 @@ impl RunState {
         })
     }
 
-    /// Learners that are behind the others, or all if none is.
+    /// Names the learner ranks at the lowest version (all ranks if none is behind).
     fn slowest(&self) -> Vec<String> {
         let least = self.members.learners().map(|(_, m)| m.version).min();
         let behind = self.members.learners().filter(|(_, m)| Some(m.version) == least);
         behind.map(|(id, _)| self.who(id)).collect()
     }
 
-    /// A member by name and process.
+    /// Formats a member's id and process id for messages.
     pub(super) fn who(&self, id: &str) -> String {
         named(id, self.members.get(id).map_or(0, |m| m.pid))
     }
 
-    /// Workers that get no more prompts, and why.
+    /// (id, reason) of each worker that is barred from further prompts.
     fn barred(&self) -> impl Iterator<Item = (&str, &str)> {
         self.members.iter().filter_map(|(id, m)| Some((id.as_str(), m.unfit.as_deref()?)))
     }
@@ -167,7 +167,7 @@ fn list(ranks: &[u32]) -> String {
     ranks.iter().map(u32::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Which children were started and have not joined, or what to start.
+/// Names the launched children of this `kind` as late, or returns `cure` if none were launched.
 fn missing(launched: &[(String, u32)], kind: &str, cure: &str) -> String {
     let names = launched.iter().filter(|(name, _)| name.starts_with(kind)).map(|(name, pid)| named(name, *pid));
     let late: Vec<String> = names.collect();

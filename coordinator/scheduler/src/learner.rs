@@ -1,36 +1,36 @@
-//! What the learner may publish and commit, and in which order. A version known to the ledger may only come back with the same digest (INV-8, INV-10).
+//! Rules for what the learner may publish and commit, and in which order. A version in the ledger must keep its digest (INV-8, INV-10).
 
 use super::lease::Task;
 use super::phase::Phase;
 use super::run::RunState;
 use std::cmp::Ordering;
 
-/// What becomes of a published version.
+/// The outcome of a request to publish a version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PublishVerdict {
-    /// New to this coordinator: keep it.
+    /// The coordinator should store this version.
     Keep,
-    /// An older version on the way to the newest one: right, but nobody needs it.
+    /// An older version published during a replay: valid, but no longer needed.
     Known,
-    /// Not now; nothing changes.
+    /// The version cannot be published now; nothing changes.
     Refused(String),
-    /// The bits differ from what the ledger says: the run cannot go on.
+    /// The digest differs from the ledger's, so the run cannot continue.
     Diverged(String),
 }
 
-/// What becomes of a commit.
+/// The outcome of a request to commit a step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CommitVerdict {
-    /// Make it durable, then call `commit`.
+    /// A new commit: make it durable, then call `commit`.
     Fresh,
-    /// A replay, or the same commit again, with the right digest.
+    /// A replayed or duplicate commit with the correct digest.
     Replayed,
     Refused(String),
     Diverged(String),
 }
 
 impl RunState {
-    /// Judges `version` with `digest` before it is kept.
+    /// Checks a published `version` and its `digest` before the weights are stored.
     pub fn judge_publish(&self, version: u64, digest: &str) -> PublishVerdict {
         if let Some(known) = self.digests.get(&version) {
             if known != digest {
@@ -43,7 +43,7 @@ impl RunState {
         self.judge_new(version)
     }
 
-    /// Judges a teacher's weights at `version`. The ledger binds what it answered, not its digest.
+    /// Checks a teacher's weights at `version`. The ledger fixes the teacher's answers, not its digest.
     pub fn judge_teacher(&self, version: u64) -> PublishVerdict {
         match version.cmp(&self.committed) {
             Ordering::Less => PublishVerdict::Known,
@@ -64,7 +64,7 @@ impl RunState {
         }
     }
 
-    /// The store holds `version` now. `digest` is remembered for version 0; later ones become binding with their commit.
+    /// Called once the store holds `version`. The digest of version 0 becomes binding now, and later ones when they are committed.
     pub fn published(&mut self, now: f64, version: u64, digest: &str) {
         self.progress_at = self.progress_at.max(now);
         if version == 0 {
@@ -79,7 +79,7 @@ impl RunState {
         self.offered = Some((version, digest.to_owned()));
     }
 
-    /// Judges the commit of `step`.
+    /// Checks a request to commit `step`.
     pub fn judge_commit(&self, step: u64, version: u64, digest: &str) -> CommitVerdict {
         if version != step + 1 {
             return CommitVerdict::Refused(format!(
@@ -107,12 +107,12 @@ impl RunState {
         }
     }
 
-    /// The learner does something that changes nothing, such as a replay.
+    /// Records learner progress that changes no other state, such as a replay.
     pub fn learner_lives(&mut self, now: f64) {
         self.progress_at = self.progress_at.max(now);
     }
 
-    /// The commit of `step` is durable: the next phase opens.
+    /// Called once the commit of `step` is durable; opens the next phase.
     pub fn commit(&mut self, now: f64, step: u64, digest: &str) {
         if step != self.committed {
             return;
@@ -120,7 +120,7 @@ impl RunState {
         self.digests.insert(step + 1, digest.to_owned());
         self.committed += 1;
         self.progress_at = self.progress_at.max(now);
-        // Groups and anchors of later steps may be there already.
+        // Groups and anchors of later steps may already be recorded.
         let later = |task: &Task| task.purpose.is_of_step() && task.step > step;
         self.done.retain(later);
         self.spoilt.retain(|task, _| later(task));

@@ -1,28 +1,28 @@
-//! What is leased, to whom, and what becomes of an answer.
+//! Leases, their holders, and the outcomes of submitting an answer.
 
 use super::Seconds;
 use quorum_core::Task;
 
-/// Why a lease ended whose prompt another worker answered first.
+/// The end reason of a lease whose prompt another worker answered first.
 pub const OVERTAKEN: &str = "overtaken";
 
-/// A lease handed out.
+/// A granted lease.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Grant {
     pub lease: u64,
     pub fence: u64,
     pub task: Task,
     pub version: u64,
-    /// Seconds the holder has.
+    /// Time until the lease expires, in seconds.
     pub seconds: f64,
 }
 
-/// What becomes of a submission.
+/// The outcome of a submission.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admission {
-    /// A holder answers first: make it durable, then call `recorded`.
+    /// The first answer from a holder: make it durable, then call `recorded`.
     Record,
-    /// The same lease was answered before, or the other one on its task; `durable` tells whether that answer already is.
+    /// This lease or the other lease on its task was already answered; `durable` is true once that answer is persisted.
     Duplicate {
         durable: bool,
     },
@@ -30,7 +30,7 @@ pub enum Admission {
     StaleVersion(String),
 }
 
-/// Who sent an unusable group, and what is wrong with it.
+/// The worker that sent an unusable group, and the reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unusable {
     pub worker: String,
@@ -45,7 +45,7 @@ pub(super) struct Lease {
     pub(super) holder: String,
     pub(super) deadline: Seconds,
     pub(super) granted: Seconds,
-    /// Prompts that its holder was given by the same call; of a top-up, those of a full batch.
+    /// Number of prompts granted to the holder in the same call; for a top-up, the size of a full batch.
     pub(super) together: usize,
 }
 

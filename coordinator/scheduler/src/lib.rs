@@ -1,6 +1,6 @@
 //! The run as a pure state machine: phases, tasks, leases, members. No tokio, no clock, no I/O; time comes in as seconds since the coordinator's start.
 //!
-//! It knows slots, not prompts: which row stands in a slot is a pure function of (seed, step, slot) and belongs to `material`.
+//! It handles prompt indices, not prompts: the row at an index is a pure function of (seed, step, index), computed in `inputs`.
 
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

@@ -1,36 +1,36 @@
-//! What ranks of the learner say when they meet, and what is known of their group.
+//! Requests and state for forming the group of learner ranks.
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// What a rank says when it asks to meet the others.
+/// A rank's request to form the group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Meeting {
     pub rank: u32,
     pub world: u32,
     /// `one`, `mpi` or `nccl`.
     pub transport: String,
-    /// From rank 0 of an NCCL group: what the others connect with.
+    /// The id that the other ranks connect with; sent by rank 0 of an NCCL group.
     pub collective_id: Bytes,
 }
 
-/// Where the group stands.
+/// The status of group formation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Formation {
-    /// These ranks have not asked yet.
+    /// These ranks have not sent their request yet.
     Pending { missing: Vec<u32> },
-    /// All are there; caller ids by rank.
+    /// All ranks are present; `members` holds their caller ids in rank order.
     Ready { collective_id: Bytes, members: Vec<String> },
     /// This process cannot take part.
     Refused(String),
 }
 
-/// The group of this epoch.
+/// The learner group of this epoch.
 #[derive(Debug, Default)]
 pub(super) struct Group {
-    /// Rises with every rank that joins, leaves or is lost.
+    /// Increases whenever a rank joins, leaves or is lost.
     pub(super) generation: u64,
-    /// Caller ids of the ranks that asked since they joined.
+    /// Caller ids, by rank, of the ranks that have requested to form the group since joining.
     pub(super) asked: BTreeMap<u32, String>,
     pub(super) transport: String,
     pub(super) collective_id: Bytes,

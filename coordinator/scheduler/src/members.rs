@@ -1,4 +1,4 @@
-//! Who takes part: rollout workers and the ranks of the learner, and when they were last heard of.
+//! The run's members (rollout workers and learner ranks) and when each was last seen.
 
 use super::Seconds;
 use super::speed::{Cost, Speed};
@@ -6,16 +6,16 @@ use quorum_proto::v1::Role;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
-/// Members that a worker's part is worked out among. With all of a thousand, a lease would cost the owner more than its groups.
+/// Maximum peers considered when computing a worker's share. With a thousand, granting a lease would cost the owner task more than handling its groups.
 const PEERS: usize = 64;
 
 /// A joined process.
 #[derive(Debug, Clone)]
 pub struct Member {
     pub role: Role,
-    /// Of a learner in its group.
+    /// A learner's rank in its group.
     pub rank: u32,
-    /// 0 = not told.
+    /// 0 if not reported.
     pub pid: u32,
     pub metrics_address: String,
     pub instruction_set: String,
@@ -25,14 +25,14 @@ pub struct Member {
     pub version: u64,
     pub tokens_per_second: f64,
     pub generated_tokens: u64,
-    /// Groups of it that were accepted.
+    /// Number of its groups that were accepted.
     pub delivered: u64,
-    /// Prompts that it could not answer, while nobody else was there and it had answered none.
+    /// Number of prompts it failed while it was the only worker and had not answered any.
     pub doubts: usize,
     pub speed: Speed,
-    /// Leases taken back from it that it has not been told of.
+    /// Its revoked leases that it has not been notified of yet.
     pub cancelled: Vec<u64>,
-    /// Why a worker gets no more prompts, if so.
+    /// The reason, if the worker is barred from further prompts.
     pub unfit: Option<String>,
 }
 
@@ -42,7 +42,7 @@ pub(super) fn named(id: &str, pid: u32) -> String {
 }
 
 impl Member {
-    /// A process that joins now.
+    /// Creates a member that joins at `now`.
     pub fn new(role: Role, now: Seconds) -> Self {
         Self {
             role,
@@ -63,26 +63,26 @@ impl Member {
         }
     }
 
-    /// Whether it is a worker that gets prompts.
+    /// Whether this is a rollout worker that is not barred.
     fn works(&self) -> bool {
         self.role == Role::RolloutWorker && self.unfit.is_none()
     }
 }
 
-/// Why a call is not served.
+/// Why a call is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// Join (again) first.
+    /// The caller must join or rejoin first.
     Rejoin(String),
-    /// Never under this run.
+    /// The call is never allowed in this run.
     Forbidden(String),
     /// The run has failed, for this reason.
     Failed(String),
-    /// Not at present: say it again.
+    /// The caller should retry later.
     Later(String),
 }
 
-/// Answer to a heartbeat.
+/// The reply to a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Beat {
     /// Leases that are no longer the caller's.
@@ -95,7 +95,7 @@ pub struct Beat {
 #[derive(Debug, Default)]
 pub(super) struct Members {
     by_id: BTreeMap<String, Member>,
-    /// Rollout workers among them that get prompts: asked for with every lease.
+    /// Number of rollout workers that are not barred; cached because every lease request reads it.
     workers: usize,
 }
 
@@ -112,7 +112,7 @@ impl Members {
         Some(member)
     }
 
-    /// Gives workers no more prompts; how many that are.
+    /// Bars the workers `ids` from further prompts. Returns how many were newly barred.
     pub(super) fn bar(&mut self, ids: &[String], reason: &str) -> usize {
         let barred = self.by_id.iter_mut().filter(|(id, m)| m.works() && ids.contains(id));
         let n = barred.map(|(_, m)| (m.unfit, m.speed) = (Some(reason.to_owned()), Speed::default())).count();
@@ -128,18 +128,18 @@ impl Members {
         self.by_id.iter()
     }
 
-    /// The other members; of many a sample, those that follow by name.
+    /// Up to `PEERS` other members: those that follow `id` in sorted order, wrapping around.
     pub(super) fn peers(&self, id: &str) -> impl Iterator<Item = &Member> {
         let after = self.by_id.range::<str, _>((Excluded(id), Unbounded));
         after.chain(self.by_id.range::<str, _>((Unbounded, Excluded(id)))).map(|(_, m)| m).take(PEERS)
     }
 
-    /// How many of `prompts` fall to a member and its peers.
+    /// The part of `prompts` that a member and its peers should handle together.
     pub(super) fn share_of_peers(&self, prompts: usize) -> usize {
         (prompts * (PEERS + 1)).div_ceil(self.by_id.len().max(PEERS + 1))
     }
 
-    /// Those of a role; of the workers those that get prompts.
+    /// Counts the members with `role`, excluding barred workers.
     pub(super) fn count(&self, role: Role) -> usize {
         if role == Role::RolloutWorker {
             return self.workers;
@@ -147,7 +147,7 @@ impl Members {
         self.by_id.values().filter(|m| m.role == role).count()
     }
 
-    /// What a worker takes for its prompts; one that has not answered yet is taken for the quickest of the others.
+    /// A worker's estimated cost. A worker that has not answered yet is assumed to match the fastest of the others.
     pub(super) fn cost(&self, id: &str) -> Option<Cost> {
         self.get(id).and_then(|m| m.speed.cost()).or_else(|| {
             let known = self.by_id.values().filter_map(|m| m.speed.cost());
@@ -155,7 +155,7 @@ impl Members {
         })
     }
 
-    /// Ids of the rollout workers that get prompts.
+    /// Ids of the rollout workers that are not barred.
     pub(super) fn workers(&self) -> impl Iterator<Item = &str> {
         self.by_id.iter().filter(|(_, m)| m.works()).map(|(id, _)| id.as_str())
     }
@@ -165,7 +165,7 @@ impl Members {
         self.by_id.iter().filter(|(_, m)| m.role == Role::Learner)
     }
 
-    /// Who holds a rank of the learner.
+    /// Caller id of the learner that holds `rank`.
     pub(super) fn rank(&self, rank: u32) -> Option<&String> {
         self.learners().find(|(_, m)| m.rank == rank).map(|(id, _)| id)
     }
@@ -178,7 +178,7 @@ impl Members {
         self.by_id.iter().find(|(_, m)| pid != 0 && m.pid == pid).map(|(id, _)| id.clone())
     }
 
-    /// Notes a sign of life.
+    /// Updates a member's last-seen time.
     pub(super) fn touch(&mut self, id: &str, now: Seconds) -> Result<&mut Member, Refusal> {
         match self.by_id.get_mut(id) {
             Some(m) => {
@@ -189,12 +189,12 @@ impl Members {
         }
     }
 
-    /// Everyone was heard of that much later.
+    /// Moves every member's last-seen time forward by `seconds`.
     pub(super) fn forgive(&mut self, seconds: Seconds) {
         self.by_id.values_mut().for_each(|m| m.last_seen += seconds);
     }
 
-    /// Members not heard of since `before`.
+    /// Ids of the members not seen since `before`.
     pub(super) fn silent(&self, before: Seconds) -> Vec<String> {
         self.by_id.iter().filter(|(_, m)| m.last_seen < before).map(|(id, _)| id.clone()).collect()
     }

@@ -1,32 +1,32 @@
-//! What the run is doing, and what comes next: a function of the committed steps and the finished evaluations.
+//! The phases of a run. The next phase is a function of the committed steps and the finished evaluations.
 
 use super::lease::Task;
 use quorum_core::anchor::Anchors;
 use quorum_core::{Purpose, footprint};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-/// What the state machine must know of the configuration.
+/// The settings that the state machine needs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Terms {
     pub steps: u64,
     /// Ranks of the learner; at least 1.
     pub ranks: u32,
-    /// Slots of a step; 0 when batches come from the data itself (SFT) and nothing is leased.
+    /// Prompts leased per step; 0 when batches come from the data itself (SFT).
     pub leased_slots: u32,
     /// Steps by which sampling may run ahead of training.
     pub max_lag: u64,
-    /// Further slots that a step has at most, in place of groups that pay nobody.
+    /// Maximum extra prompts per step, to replace groups without a reward signal.
     pub refill: u32,
-    /// The first prompts of a step that are also asked without their images.
+    /// Number of prompts at the start of each step that are also sampled without their images.
     pub blind: u32,
     pub anchors: Anchors,
-    /// Questions that the start model answers freely before any choices are scored.
+    /// Number of questions that the start model answers freely before any choices are scored.
     pub spelled: u32,
-    /// Questions of an evaluation; 0 = no evaluation.
+    /// Questions per evaluation; 0 = no evaluation.
     pub questions: u32,
     /// Evaluate also every this many steps; 0 = never.
     pub eval_every: u64,
-    /// Questions that the teacher answers, by the version that does.
+    /// Number of questions that the teacher answers, by teacher version.
     pub lessons: BTreeMap<u64, u32>,
     pub lease_seconds: f64,
     pub heartbeat_seconds: f64,
@@ -34,7 +34,7 @@ pub struct Terms {
     pub step_seconds: f64,
 }
 
-/// Reports of failure after which a prompt is quarantined; they come from different workers if there are several.
+/// Number of failures after which a prompt is quarantined. With several workers, they must come from different ones.
 pub const FAILURES_TO_QUARANTINE: usize = 2;
 /// Missed heartbeats after which a member is lost.
 pub const MISSED_HEARTBEATS: f64 = 5.0;
@@ -46,12 +46,12 @@ impl Terms {
         self.questions > 0 && (version == 0 || version == self.steps || inner)
     }
 
-    /// Questions that teachers will answer after the version `committed`.
+    /// Total number of questions for teacher versions after `committed`.
     pub fn questions_for_teachers(&self, committed: u64) -> u64 {
         self.lessons.range(committed + 1..).map(|(_, questions)| u64::from(*questions)).sum()
     }
 
-    /// What follows when `committed` steps are done, and of the phases that belong to a version those in `answered`.
+    /// Returns the next phase, given `committed` finished steps and the finished per-version phases in `answered`.
     pub fn phase(&self, committed: u64, answered: &BTreeSet<Phase>) -> Phase {
         let (evaluate, teach) = (Phase::Evaluate { version: committed }, Phase::Teach { version: committed });
         if committed == 0 && self.spelled > 0 && !answered.contains(&Phase::Spell) {
@@ -67,17 +67,17 @@ impl Terms {
         }
     }
 
-    /// Version of the policy that does a task.
+    /// The policy version that samples a task.
     pub fn version(&self, task: Task) -> u64 {
         if task.purpose.is_of_step() { task.step.saturating_sub(self.max_lag) } else { task.step }
     }
 
-    /// Versions that the store keeps.
+    /// Number of versions that the store keeps.
     pub(super) fn versions(&self) -> usize {
         footprint::versions(u32::try_from(self.max_lag).unwrap_or(u32::MAX))
     }
 
-    /// Groups of later steps that may be sampled while this phase goes on. None that a teacher must have answered for before.
+    /// Tasks of later steps that may be sampled during `phase`. Stops at the first step that needs new teacher answers.
     pub(super) fn ahead(&self, phase: Phase) -> Vec<Task> {
         let (open, first) = match phase {
             Phase::Evaluate { version } => (version, version),
@@ -117,7 +117,7 @@ impl Terms {
 pub enum Phase {
     /// Workers answer held-out questions with this version.
     Evaluate { version: u64 },
-    /// This version is the teacher: workers answer the training questions to come with it.
+    /// Workers answer the upcoming training questions with this version as the teacher.
     Teach { version: u64 },
     /// Workers sample the groups of this step.
     Sample { step: u64 },
@@ -127,12 +127,12 @@ pub enum Phase {
     Complete,
     /// The only phase of a sample-only run: workers answer all of its prompts with version 0.
     Answer,
-    /// Before all else: the start model answers a few questions freely, to show how it spells choices.
+    /// Precedes all other phases: the start model answers a few questions freely, to show how it spells choices.
     Spell,
 }
 
 impl Phase {
-    /// The step that is open, or the version that answers; none at the end.
+    /// The open step, or the version that is answering; `None` once the run is complete.
     pub fn number(self) -> Option<u64> {
         match self {
             Phase::Evaluate { version: n }
@@ -144,7 +144,7 @@ impl Phase {
         }
     }
 
-    /// Its name and number for files and programs: the version that answers, or the step, counted from 1.
+    /// The phase's machine-readable name, with its version or its step (counted from 1).
     pub fn told(self) -> (&'static str, Option<(&'static str, u64)>) {
         match self {
             Phase::Evaluate { version } => ("evaluate", Some(("version", version))),
@@ -157,7 +157,7 @@ impl Phase {
         }
     }
 
-    /// Whether questions are answered that belong to no step: each answer counts by itself.
+    /// Whether the phase's questions belong to no step, so that each answer counts on its own.
     pub fn asks(self) -> bool {
         match self {
             Phase::Spell | Phase::Evaluate { .. } | Phase::Teach { .. } | Phase::Answer => true,
@@ -165,7 +165,7 @@ impl Phase {
         }
     }
 
-    /// For messages and `/status`.
+    /// Describes the phase for messages and `/status`.
     pub fn describe(self) -> String {
         match self {
             Phase::Evaluate { version } => format!("evaluating version {version}"),
@@ -179,14 +179,14 @@ impl Phase {
     }
 }
 
-/// What the ledger knows when a coordinator starts.
+/// State recovered from the ledger when a coordinator starts.
 #[derive(Debug, Clone, Default)]
 pub struct Recovered {
-    /// Digest of every version known, 0 included once it was published.
+    /// Digest of every known version, including version 0 once it was published.
     pub digests: BTreeMap<u64, String>,
     /// Steps committed.
     pub committed: u64,
-    /// Groups, evaluation answers and quarantined slots that are durable.
+    /// Tasks that are durable: groups, evaluation answers and quarantined prompts.
     pub done: HashSet<Task>,
     /// Fencing epoch of this coordinator.
     pub epoch: u64,

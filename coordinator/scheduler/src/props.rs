@@ -1,4 +1,4 @@
-//! Attacks on the state machine: random interleavings of joins, losses, late and repeated answers, failures, learner ranks that die, and coordinators
+//! Property tests of the state machine: random interleavings of joins, losses, late and repeated answers, failures, learner ranks that die, and coordinators
 //! that crash.
 
 use super::fixtures::RANKS;
@@ -34,7 +34,7 @@ proptest! {
 
     #[test]
     fn any_interleaving_keeps_the_invariants_and_ends(ranks in 1..4usize, lag in 0..4u64, anchors in 0..3usize, ops in prop::collection::vec(op(), 0..250)) {
-        // All of them in the first step, and one in each later one.
+        // The first step samples all anchors, and each later step samples one.
         let mut config = RunConfig::default();
         (config.rollout.anchor_share, config.rollout.prompts_per_step) = (0.25, 4);
         let mut world = World::anchored(ranks, lag, Anchors::of(&config, anchors));
@@ -50,7 +50,7 @@ proptest! {
         let anchored = |step: u64| world.durable.keys().filter(|w| w.purpose == Purpose::Anchor && w.step == step).count();
         prop_assert_eq!([0, 1, 2, 3].map(anchored), [anchors, anchors.min(1), anchors.min(1), 0]);
         let evaluated = |v: u64| world.durable.keys().filter(|w| !w.purpose.is_of_step() && w.step == v).count();
-        // Two questions in three ways each, and those of the teacher.
+        // Two questions in three evaluation modes each, plus the teacher's questions.
         prop_assert_eq!([0, 1, 2, 3].map(evaluated), [6 + 3, 0, 6 + 1, 6]);
         prop_assert_eq!(world.digests.len(), 4);
     }

@@ -1,5 +1,5 @@
-//! Further prompts of a step in place of groups that pay nobody. Once the step's own groups are durable they say how many there are: nothing else does, not
-//! who answered, nor when, nor whether the coordinator was started anew in between.
+//! Refill: extra prompts that replace a step's groups without a reward signal. Their number is fixed once the step's own groups are durable, and does
+//! not depend on which worker answered, on timing, or on coordinator restarts.
 
 use super::Seconds;
 use super::lease::Task;
@@ -8,20 +8,20 @@ use super::run::RunState;
 use quorum_core::Purpose;
 
 impl RunState {
-    /// The answer to this task pays nobody. To be said before it is `recorded`.
+    /// Marks the task's group as having no reward signal. Call before `recorded`.
     pub fn pays_nobody(&mut self, task: Task) {
         if task.purpose.trains() {
             self.unpaid.insert(task);
         }
     }
 
-    /// The same of groups that an earlier coordinator recorded. To be said before anything else happens.
+    /// Restores the groups without a reward signal that an earlier coordinator recorded. Call before any other transition.
     pub fn recall(&mut self, now: Seconds, unpaid: &[Task]) {
         self.unpaid.extend(unpaid);
         self.advance(now);
     }
 
-    /// The tasks of the phase as far as they are known: the further ones of a step follow from its own.
+    /// The phase's tasks known so far. Refill tasks are added once the step's own tasks are done.
     pub(super) fn tasks(&self) -> Vec<Task> {
         let mut tasks = self.terms.tasks(self.phase);
         let Phase::Sample { step } = self.phase else { return tasks };
@@ -58,7 +58,7 @@ mod tests {
         s
     }
 
-    /// Answers all that is leased, the last first; the slots in `unpaid` pay nobody. What was leased.
+    /// Leases and answers all tasks in reverse order; the listed prompts have no reward signal. Returns the leased prompt indices.
     fn answer(s: &mut RunState, unpaid: &[u32]) -> Vec<u32> {
         let grants = s.grant(1.0, "w", 100).unwrap();
         for g in grants.iter().rev() {
@@ -80,7 +80,7 @@ mod tests {
             assert_eq!(answer(&mut s, unpaid), [0, 1, 2, 3]);
             if !further.is_empty() {
                 assert_eq!(s.phase(), STEP, "{unpaid:?}");
-                // Once: what these pay changes nothing.
+                // A step is refilled only once: the rewards of refill groups do not matter.
                 assert_eq!(answer(&mut s, &[4, 5]), further);
             }
             assert_eq!(s.phase(), TRAIN, "{unpaid:?}");
@@ -112,7 +112,7 @@ mod tests {
         };
         again(&mut s, 5);
         assert_eq!((answer(&mut s, &[]), s.phase()), (vec![5], TRAIN));
-        // As it was: the further ones are there.
+        // The reward signal is unchanged, and the refill groups are already recorded.
         again(&mut s, 1);
         assert_eq!((answer(&mut s, &[1]), s.phase()), (vec![1], TRAIN));
         again(&mut s, 1);

@@ -1,4 +1,4 @@
-//! Going back to a checkpoint while the run goes on.
+//! Rewinding a live run to a checkpoint.
 
 use super::Seconds;
 use super::phase::Recovered;
@@ -6,8 +6,8 @@ use super::run::RunState;
 use quorum_proto::v1::Role;
 
 impl RunState {
-    /// Takes over what the ledger holds after steps were taken back. Workers know weights by their number, which now means other weights, so they must join
-    /// again: returns their names.
+    /// Adopts the ledger's state after a rewind. Workers identify weights by version number, and the numbers will be reused, so all workers must
+    /// rejoin. Returns their ids.
     pub fn rewind(&mut self, now: Seconds, recovered: Recovered) -> Vec<String> {
         let workers = self.members().filter(|(_, member)| member.role == Role::RolloutWorker);
         let workers: Vec<String> = workers.map(|(id, _)| id.clone()).collect();
@@ -16,7 +16,7 @@ impl RunState {
         }
         (self.committed, self.digests, self.done) = (recovered.committed, recovered.digests, recovered.done);
         (self.answered, self.served, self.stored, self.offered, self.unpaid, self.spoilt) = Default::default();
-        // The board stays, so that no lease number is used twice.
+        // Keep the board, so that no lease id is reused.
         self.board.load(Vec::new(), 0, &self.done);
         self.advance(now);
         workers

@@ -1,4 +1,4 @@
-//! The state and its transitions. Callers judge first (`submit`, `judge_commit`), make the result durable, then say so (`recorded`, `commit`).
+//! The run's state and transitions. Callers first check a request (`submit`, `judge_commit`), then persist it, then report that (`recorded`, `commit`).
 
 use super::Seconds;
 use super::board::Board;
@@ -11,31 +11,31 @@ use super::turns::Turns;
 use quorum_proto::v1::Role;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-/// Leases taken back.
+/// Leases and members that expired in one tick.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Expired {
-    /// Past their deadline.
+    /// Number of leases past their deadline.
     pub deadline: u64,
-    /// Their holder was lost.
+    /// Number of leases whose holder was lost.
     pub lost: u64,
-    /// Members that were lost, with their process ids (0 = not told).
+    /// Members that were lost, with their process ids (0 if not reported).
     pub members: Vec<(String, u32)>,
 }
 
-/// What becomes of a prompt that a worker could not answer.
+/// The outcome of a worker's failure to answer a prompt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// Another try, or the one that is under way.
+    /// The prompt will be retried, or another attempt is already running.
     Requeued,
-    /// So it is, by others than this worker: what is said of it.
+    /// The prompt will be retried by other workers, and this one is barred. Holds the message to log.
     Barred(String),
-    /// Given up, for these reasons; make it durable, then call `recorded`.
+    /// The prompt is given up for these reasons; make that durable, then call `recorded`.
     Quarantine(Vec<String>),
-    /// Of no current lease; nothing changed.
+    /// The lease is not current; nothing changed.
     Ignored,
 }
 
-/// One run.
+/// The scheduling state of one run.
 #[derive(Debug)]
 pub struct RunState {
     pub(super) terms: Terms,
@@ -47,7 +47,7 @@ pub struct RunState {
     pub(super) digests: BTreeMap<u64, String>,
     /// Newest version in the store.
     pub(super) served: Option<u64>,
-    /// All versions there.
+    /// All versions in the store.
     pub(super) stored: BTreeSet<u64>,
     /// Last version the learner published.
     pub(super) offered: Option<(u64, String)>,
@@ -55,20 +55,20 @@ pub struct RunState {
     pub(super) members: Members,
     pub(super) group: Group,
     pub(super) done: HashSet<Task>,
-    /// Groups of the open step that pay nobody.
+    /// Uncommitted groups that have no reward signal.
     pub(super) unpaid: HashSet<Task>,
     pub(super) progress_at: Seconds,
     pub(super) learner_gone_at: Seconds,
     pub(super) workers_gone_at: Seconds,
-    /// The quickest worker that was sent away in this phase, until it is called back.
+    /// Cost of the fastest worker that was refused work in this phase; cleared when `overdue` returns true.
     pub(super) idle: Option<Cost>,
     /// Unusable groups of tasks that are not committed.
     pub(super) spoilt: HashMap<Task, Vec<Unusable>>,
-    /// The tasks of a sample-only run, while it finds the spelling.
+    /// The tasks of a sample-only run, held back during the spelling phase.
     pub(super) queued: Vec<Task>,
-    /// Leases that ended without an answer, and why; until they are asked for.
+    /// Leases that ended without an answer, and why; drained by `take_ended`.
     pub(super) ended: Vec<(u64, &'static str)>,
-    /// With colocation.
+    /// `Some` in a colocated run.
     pub(super) turns: Option<Turns>,
 }
 
@@ -119,7 +119,7 @@ impl RunState {
         self.served
     }
 
-    /// Digest of a version the ledger binds.
+    /// The digest that the ledger records for `version`.
     pub fn digest(&self, version: u64) -> Option<&str> {
         self.digests.get(&version).map(String::as_str)
     }
@@ -132,18 +132,18 @@ impl RunState {
         self.members.get(id).is_some()
     }
 
-    /// (all, pending, leased, not durable) tasks of the phase.
+    /// Numbers of (all, pending, leased, not durable) tasks in the phase.
     pub fn counts(&self) -> (usize, usize, usize, usize) {
         let (pending, leased) = self.board.of_phase();
         (self.board.len(), pending, leased, self.board.open())
     }
 
-    /// Whether tasks that ask for a version can be leased.
+    /// Whether `version` is in the store, so that its tasks can be leased.
     pub(super) fn has(&self, version: u64) -> bool {
         self.stored.contains(&version)
     }
 
-    /// The oldest version that is still to be sampled from.
+    /// The oldest version that sampling still needs.
     pub(super) fn needed(&self) -> u64 {
         let open = Phase::Sample { step: self.committed };
         let sampled = self.terms.tasks(open).iter().all(|task| self.done.contains(task));
@@ -152,10 +152,10 @@ impl RunState {
         next.saturating_sub(lag).min(self.committed)
     }
 
-    /// The oldest version that is still to be sampled from and is not in the store: a learner must begin there or before.
+    /// The oldest version that sampling still needs and the store lacks. A learner must resume at or before it.
     pub fn lacking(&self) -> Option<u64> {
         let mut absent = (self.committed.saturating_sub(self.terms.max_lag)..=self.committed).filter(|v| !self.has(*v));
-        // This is asked at every tick, and `needed` goes through all tasks of the step.
+        // Call `needed` lazily: this runs at every tick, and `needed` scans all tasks of the step.
         absent.find(|version| *version >= self.needed())
     }
 
@@ -175,7 +175,7 @@ impl RunState {
         }
     }
 
-    /// Leaves a phase whose tasks are all durable. True if another phase must be opened, or more tasks of this one.
+    /// Ends a phase whose tasks are all durable. Returns true if `advance` must open the next phase or add refill tasks.
     pub(super) fn close(&mut self) -> bool {
         match self.phase {
             Phase::Spell if !self.queued.is_empty() => {
@@ -196,7 +196,7 @@ impl RunState {
         }
     }
 
-    /// A process joins or comes back. One process a rank of the learner.
+    /// Admits a process that joins or rejoins. Each learner rank is held by at most one process.
     pub fn join(&mut self, now: Seconds, id: &str, member: Member) -> Result<(), Refusal> {
         if id.is_empty() {
             return Err(Refusal::Forbidden("caller_id is empty".into()));
@@ -206,7 +206,7 @@ impl RunState {
             self.admit_rank(id, member.rank)?;
             self.progress_at = self.progress_at.max(now);
         }
-        // A process that comes back under its name has lost what it was working on.
+        // A process that rejoins under the same id has lost its work in progress.
         self.remove(now, id);
         self.members.insert(id, member);
         if learner {
@@ -218,7 +218,7 @@ impl RunState {
         Ok(())
     }
 
-    /// Notes a sign of life.
+    /// Updates a member's last-seen time.
     pub fn touch(&mut self, now: Seconds, id: &str) -> Result<(), Refusal> {
         self.members.touch(id, now).map(|_| ())
     }
@@ -233,7 +233,7 @@ impl RunState {
         Ok(Beat { cancelled, stop: complete })
     }
 
-    /// A member says goodbye, or its process is known to be dead. Returns the number of leases taken back.
+    /// Removes a member that left or whose process died. Returns the number of revoked leases.
     pub fn remove(&mut self, now: Seconds, id: &str) -> u64 {
         let Some(member) = self.members.remove(id) else { return 0 };
         self.turns.iter_mut().for_each(|turns| turns.gone(now, id));
@@ -258,12 +258,12 @@ impl RunState {
         self.members.with_pid(pid)
     }
 
-    /// The work a lease was granted for.
+    /// The task that a lease was granted for.
     pub fn task_of(&self, lease: u64) -> Option<Task> {
         self.board.task_of(lease)
     }
 
-    /// The group of a lease has come, and a program of the user's is asked about it. False if the lease has ended.
+    /// Keeps a lease from expiring while a user program processes its group. Returns false if the lease has ended.
     pub fn hold(&mut self, now: Seconds, holder: &str, lease: u64) -> bool {
         let live = self.board.hold(holder, lease);
         self.progress_at = if live { now } else { self.progress_at };
@@ -283,7 +283,7 @@ impl RunState {
         held
     }
 
-    /// Judges an answer. After `Record` it must be made durable and reported with `recorded`.
+    /// Decides whether to accept an answer. On `Record`, the caller must persist it and call `recorded`.
     pub fn submit(
         &mut self,
         now: Seconds,
@@ -301,7 +301,7 @@ impl RunState {
             (admission, _) => admission,
         };
         if admission == Admission::Record {
-            // Later steps are no sign that this one goes on.
+            // Answers for later steps do not count as progress on the current one.
             self.progress_at = if ahead { self.progress_at } else { self.progress_at.max(now) };
             if let (Some(m), Some(held)) = (self.members.get_mut(id), self.board.lease(lease)) {
                 m.delivered += 1;
@@ -312,7 +312,7 @@ impl RunState {
         Ok(admission)
     }
 
-    /// The task of this lease needs no other answer: whoever has the second lease on it is told to drop it.
+    /// Closes the lease's task to further answers, and cancels the other lease on it, if any.
     pub(super) fn settle(&mut self, now: Seconds, lease: u64) {
         let Some((other, held)) = self.board.settle(lease) else { return };
         self.ended.push((other, OVERTAKEN));
@@ -322,7 +322,7 @@ impl RunState {
         }
     }
 
-    /// A worker cannot answer a prompt.
+    /// Handles a worker's report that it cannot answer a prompt.
     pub fn fail(&mut self, now: Seconds, id: &str, lease: u64, fence: u64, reason: &str) -> Result<Failure, Refusal> {
         self.members.touch(id, now)?;
         if self.board.judge(id, lease, fence) != Admission::Record {
@@ -338,7 +338,7 @@ impl RunState {
         Ok(Failure::Quarantine(reasons))
     }
 
-    /// An answer is durable; opens the next phase when it was the last one. False if it was of no current task.
+    /// Marks an answer as durable, and opens the next phase if it was the last. Returns false if the task is not current.
     pub fn recorded(&mut self, now: Seconds, task: Task) -> bool {
         if !self.board.recorded(task) {
             return false;
@@ -352,7 +352,7 @@ impl RunState {
         true
     }
 
-    /// The coordinator itself stood still for this long: nobody else is late for it.
+    /// Extends all deadlines after the coordinator itself stalled for `seconds`, so that no member is blamed for it.
     pub fn forgive(&mut self, seconds: Seconds) {
         self.members.forgive(seconds);
         self.board.extend(seconds);
@@ -361,7 +361,7 @@ impl RunState {
         }
     }
 
-    /// Takes back what is overdue (INV-7).
+    /// Removes silent members and revokes overdue leases (INV-7).
     pub fn tick(&mut self, now: Seconds) -> Expired {
         let silence = MISSED_HEARTBEATS * self.terms.heartbeat_seconds;
         let silent = self.members.silent(now - silence);

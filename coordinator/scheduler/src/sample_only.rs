@@ -6,14 +6,14 @@ use super::run::RunState;
 use quorum_core::Purpose;
 
 impl RunState {
-    /// The state at the start of a sample-only run, which asks each question for all `purposes` and samples the groups of all steps.
+    /// The initial state of a sample-only run, which has one task per question and given task kind, plus the groups of all steps.
     pub fn sample_only(terms: Terms, recovered: Recovered, purposes: &[Purpose]) -> Self {
         // The tasks of a question are adjacent, so that they reach one engine together and can share its prompt.
         let of_question = |slot| purposes.iter().map(move |&purpose| Task { purpose, step: 0, slot });
         // A run that was started with a learner may have committed steps.
         let groups = (recovered.committed..terms.steps).flat_map(|step| terms.tasks(Phase::Sample { step }));
         let tasks: Vec<_> = (0..terms.questions).flat_map(of_question).chain(groups).collect();
-        // With no step to train and version 0 at hand, no learner is waited for.
+        // With no steps to train and version 0 in the store, the run does not wait for a learner.
         let mut state = Self::new(Terms { steps: 0, ..terms }, Recovered { committed: 0, ..recovered });
         (state.queued, state.served, state.stored) = (tasks, Some(0), [0].into());
         if state.phase != Phase::Spell {
@@ -22,7 +22,7 @@ impl RunState {
         state
     }
 
-    /// Opens the one phase.
+    /// Opens the `Answer` phase with all queued tasks.
     pub(super) fn answer_queued(&mut self) {
         let tasks: Vec<_> = self.queued.drain(..).map(|task| (task, 0)).collect();
         let count = tasks.len();

@@ -1,4 +1,4 @@
-//! Second leases: who gets them, whose answer counts, and what a slow worker costs a step.
+//! Tests of second (hedged) leases: which worker gets them, which answer counts, and how much a slow worker delays a step.
 
 use super::fixtures::{LEARNER, digest, terms};
 use super::*;
@@ -14,7 +14,7 @@ fn of(slots: u32, workers: &[&str]) -> RunState {
     s
 }
 
-/// `slow` holds two prompts since 0 s, `quick` has answered the two others after 1 s and has a second lease on the last of them since 5 s.
+/// `slow` gets two prompts at 0 s. `quick` answers the other two at 1 s, and gets a second lease on `slow`'s last prompt at 5 s.
 fn doubled() -> (RunState, Grant, Grant) {
     let mut s = of(4, &["quick", "slow", "third"]);
     let held = s.grant(0.0, "slow", 9).unwrap();
@@ -134,7 +134,7 @@ fn a_failure_leaves_the_prompt_to_the_other_worker_and_a_second_one_gives_it_up(
     assert_eq!(given_up, Failure::Quarantine(vec!["no image".into(), "no image".into()]));
     assert!(s.recorded(6.2, held.task));
 
-    // Whoever is still at it when a prompt is given up is told.
+    // When a prompt is quarantined, the other lease on it is cancelled.
     let (mut s, held, second) = doubled();
     s.fail(6.0, "quick", second.lease, second.fence, "no image").unwrap();
     let third = s.grant(500.0, "third", 9).unwrap();
@@ -154,8 +154,8 @@ fn a_lost_worker_leaves_its_prompt_to_the_other_one() {
     }
 }
 
-/// Seconds of each step where a worker takes `fixed` seconds for a call and `pace(worker, step)` for each of its prompts, answers them together and asks for
-/// more; it stops when it is told that all have been answered. Whoever gets nothing waits until a step opens or somebody is overdue.
+/// Simulates a run and returns each step's duration in seconds. A worker takes `fixed` per call plus `pace(worker, step)` per prompt, submits them together
+/// and requests more; it stops early if all its leases are cancelled. An idle worker waits until a step opens or a lease is overdue.
 fn steps(workers: usize, fixed: f64, pace: impl Fn(usize, u64) -> f64, prompts: u32, room: u32) -> Vec<f64> {
     let ids: Vec<String> = (0..workers).map(|w| format!("w{w}")).collect();
     let mut s = of(prompts, &ids.iter().map(String::as_str).collect::<Vec<_>>());
@@ -209,7 +209,7 @@ fn a_slow_worker_costs_a_step_no_more_than_a_tenth() {
 
 #[test]
 fn whoever_was_given_few_prompts_does_not_look_slow() {
-    // Two full calls of each, with what a call costs by itself; a third would cost it again.
+    // Each worker needs two full calls; a third would add the fixed cost again.
     for fixed in [1.0, 16.0, 100.0] {
         let seconds = steps(4, fixed, |_, _| 1.0, 128, 16);
         assert!(seconds[1..].iter().all(|s| *s == 2.0 * (fixed + 16.0)), "{fixed} s a call: {seconds:?}");
@@ -219,7 +219,7 @@ fn whoever_was_given_few_prompts_does_not_look_slow() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
-    /// Whatever the speeds: beyond the best that is possible a step takes a few prompts of a typical worker, not one of the slowest.
+    /// For any speeds, a step exceeds the ideal time by a few prompts of a typical worker, not by one prompt of the slowest.
     #[test]
     fn nobody_waits_for_the_slowest(slowest in 1.0f64..500.0, others in prop::collection::vec(0.5f64..2.0, 2..6), prompts in 8u32..200, room in 1u32..32) {
         let ideal = f64::from(prompts) / others.iter().map(|p| 1.0 / p).sum::<f64>();

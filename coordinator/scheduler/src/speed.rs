@@ -1,14 +1,14 @@
-//! How long a worker takes for the prompts of one lease call, and how many it may take so that all end together.
+//! Estimates each worker's time per lease call, and how many prompts it should take so that all workers finish together.
 
 use super::Seconds;
 
-/// What is left of the weight of a call when the next one is answered.
+/// Factor by which the weight of earlier calls decays with each answered call.
 const MEMORY: f64 = 0.7;
-/// Shortest time of a prompt, seconds: speeds stay finite.
+/// Minimum time per prompt in seconds, which keeps speeds finite.
 const SHORTEST: f64 = 1e-6;
 
-/// Seconds for some prompts of one call. What does not grow with their number (new weights, a batch that does not fill the engine) counts: a worker must not
-/// look slow because it was given few.
+/// Linear model of a call's duration in seconds. The fixed part (loading weights, an underfilled batch) is separate, so that a worker does not
+/// look slow because it was given few prompts.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Cost {
     fixed: f64,
@@ -16,15 +16,15 @@ pub(super) struct Cost {
 }
 
 impl Cost {
-    /// Of a worker while nobody has answered yet.
+    /// The cost assumed before any worker has answered.
     pub(super) const UNKNOWN: Self = Self { fixed: f64::INFINITY, each: f64::INFINITY };
 
-    /// Of `prompts` together.
+    /// Expected duration of a call with `prompts` prompts.
     pub(super) fn of(self, prompts: usize) -> Seconds {
         self.fixed + self.each * prompts as f64
     }
 
-    /// Prompts that are done after `seconds`, in calls of `most`.
+    /// Number of prompts finished after `seconds`, in calls of `most` prompts.
     fn done(self, seconds: Seconds, most: usize) -> f64 {
         let (call, room) = (self.of(most), most as f64);
         let calls = (seconds.max(0.0) / call).floor();
@@ -33,19 +33,19 @@ impl Cost {
     }
 }
 
-/// What a worker's earlier answers say of it.
+/// A worker's speed, estimated from its earlier answers.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Speed {
     /// Weighted sums over its answered calls: 1, prompts, prompts², seconds, prompts · seconds.
     sums: [f64; 5],
-    /// When it is expected to have answered all that it holds.
+    /// When the worker is expected to have finished all its leases.
     pub(super) free: Seconds,
-    /// Most prompts that one call has given it.
+    /// Largest number of prompts granted to it in one call.
     pub(super) batch: usize,
 }
 
 impl Speed {
-    /// An answer came `seconds` after its lease; it is one of `together`, and they count once.
+    /// Records an answer that took `seconds`. The `together` answers of one call have the weight of one observation.
     pub(super) fn answered(&mut self, seconds: Seconds, together: usize) {
         let n = together.max(1) as f64;
         let keep = MEMORY.powf(1.0 / n);
@@ -53,7 +53,7 @@ impl Speed {
         self.sums.iter_mut().zip(call).for_each(|(sum, new)| *sum = *sum * keep + new / n);
     }
 
-    /// Another worker's answer came first, after `seconds`: this one takes at least as long for `together` prompts.
+    /// Records that another worker answered first after `seconds`, which is a lower bound on this worker's time for `together` prompts.
     pub(super) fn overtaken(&mut self, seconds: Seconds, together: usize) {
         let expected = self.cost().map_or(f64::INFINITY, |cost| cost.of(together));
         if seconds > expected {
@@ -61,22 +61,22 @@ impl Speed {
         }
     }
 
-    /// The line through the times of its calls; none = it has not answered yet.
+    /// Fits a line to the worker's call durations; `None` if it has not answered yet.
     pub(super) fn cost(&self) -> Option<Cost> {
         let [weight, n, n2, t, nt] = self.sums;
         let (n, n2, t, nt) = (n / weight, n2 / weight, t / weight, nt / weight);
         let share = (t / n).max(SHORTEST);
-        // Sizes within a quarter of each other hardly tell: without others, all of the time counts as growing with the prompts.
+        // Regularise: call sizes within a quarter of each other say little about the slope, so default to attributing all time to the prompts.
         let doubt = n * n / 16.0;
         let each = ((nt - n * t + doubt * share) / (n2 - n * n + doubt)).clamp(0.01 * share, share);
         (weight > 0.0).then(|| Cost { fixed: (t - each * n).max(0.0), each })
     }
 }
 
-/// How many of `pending` prompts a worker takes that has room for `most`, so that it ends when the others have done the rest; each of them is busy for some
-/// seconds first. At least 1.
+/// Returns how many of `pending` prompts (1 to `most`) a worker should take to finish when the others have done the rest. `others` holds each
+/// other worker's remaining busy time and cost.
 pub(super) fn part(pending: usize, most: usize, own: Cost, others: &[(Seconds, Cost)]) -> usize {
-    // What is done when the worker ends with `n`.
+    // Prompts finished by all workers by the time this one has finished `n`.
     let done = |n: usize| n as f64 + others.iter().map(|(busy, cost)| cost.done(own.of(n) - busy, most)).sum::<f64>();
     let enough = pending as f64 - 1e-6;
     let (mut low, mut high) = (1, most.max(1));
@@ -109,7 +109,7 @@ mod tests {
         }
         let others = [(0.0, cost(0.0, 1.0)); 3];
         assert_eq!([128, 64, 12].map(|pending| part(pending, 16, cost(0.0, 20.0), &others)), [2, 1, 1]);
-        // Two are busy until 10 s: the third has done 10 by then, and a third of what is left.
+        // Two workers are busy until 10 s. By then the third has done 10 prompts, and it takes a third of the rest.
         assert_eq!(part(22, 16, cost(0.0, 1.0), &[(10.0, cost(0.0, 1.0)); 2]), 14);
         assert_eq!(part(22, 16, cost(0.0, 1.0), &[(100.0, cost(0.0, 1.0))]), 16);
     }
@@ -131,7 +131,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whoever is idle asks, and all go on until nothing is pending: nobody begins a prompt after the end that there would be if prompts could be cut.
+        /// Idle workers request prompts until none is pending. No worker starts a prompt after the ideal end time for perfectly divisible work.
         #[test]
         fn all_end_about_together(paces in prop::collection::vec(0.1f64..30.0, 1..8), prompts in 1usize..300, most in 1usize..40) {
             let (mut pending, mut free) = (prompts, vec![0.0f64; paces.len()]);

@@ -6,21 +6,21 @@ use super::phase::Phase;
 use super::run::RunState;
 use std::collections::BTreeMap;
 
-/// How long a worker that is gone counts as awake: its server ends with it, or it comes back and puts it to sleep.
+/// How long a departed worker still counts as awake. By then its server has exited, or the worker has returned and put it to sleep.
 const LINGER: Seconds = 30.0;
-/// Stands for the workers of an earlier coordinator until the first one joins.
+/// Placeholder id for an earlier coordinator's workers, until the first worker joins.
 const UNKNOWN: &str = "";
 
 #[derive(Debug)]
 pub(super) struct Turns {
     /// Workers whose servers may hold GPU memory, and until when.
     awake: BTreeMap<String, Seconds>,
-    /// The present ranks have published the newest version.
+    /// The current learner ranks have published the newest version.
     pub loaded: bool,
 }
 
 impl Turns {
-    /// A worker joined, or got a lease.
+    /// Marks a worker as awake; called when it joins or gets a lease.
     pub fn wakes(&mut self, id: &str) {
         self.awake.remove(UNKNOWN);
         self.awake.insert(id.to_owned(), Seconds::INFINITY);
@@ -33,7 +33,7 @@ impl Turns {
 }
 
 impl RunState {
-    /// The same run, with or without colocation.
+    /// Turns colocation on or off.
     pub fn colocated(self, on: bool) -> Self {
         Self { turns: on.then(|| Turns { awake: [(UNKNOWN.to_owned(), LINGER)].into(), loaded: false }), ..self }
     }
@@ -51,7 +51,7 @@ impl RunState {
             .is_none_or(|turns| self.is_learners_turn() && turns.awake.values().all(|until| *until <= now))
     }
 
-    /// A worker says that its servers sleep. True if that is news.
+    /// Records that a worker's servers are asleep. Returns true if they counted as awake before.
     pub fn sleeps(&mut self, id: &str) -> bool {
         self.turns.as_mut().is_some_and(|turns| turns.awake.remove(id).is_some())
     }

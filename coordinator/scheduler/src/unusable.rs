@@ -1,5 +1,5 @@
-//! Groups that nobody can train on: their slots go to workers that have not spoilt them. When there is none left, those that spoilt them get no more
-//! prompts, and the run waits for others as it does without any worker.
+//! Invalid groups: their prompts are reassigned to other workers. If no other worker is left, the senders are barred from further prompts, and the
+//! run waits for new workers as if it had none.
 
 use super::Seconds;
 use super::lease::{Admission, Task, Unusable};
@@ -9,26 +9,26 @@ use super::run::RunState;
 use quorum_core::Purpose;
 use quorum_proto::v1::Role;
 
-/// Unusable groups of one slot after which their workers get no more prompts, if no other worker is there.
+/// Number of invalid groups for one prompt after which their senders are barred, if no other worker is available.
 const LEAST: usize = 3;
-/// The same after which the run ends, whoever sent them.
+/// Number of invalid groups for one prompt, from any workers, after which the run fails.
 const MOST: usize = 16;
-/// What helps, mostly.
+/// Advice for the most common cause of invalid groups.
 pub const ONE_BUILD: &str = "Run one build with the same model files everywhere";
 
-/// What follows from an unusable group.
+/// The consequence of an invalid group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Spoilt {
-    /// Its slot is sampled again.
+    /// The prompt is sampled again.
     Again,
-    /// So it is, by others than those who spoilt it: what is said of them.
+    /// The prompt is sampled again by other workers, and the senders are barred. Holds the message to log.
     Barred(String),
-    /// Nobody can be expected to do better: why the run ends.
+    /// Further attempts are pointless, and the run fails. Holds the reason.
     Hopeless(String),
 }
 
 impl RunState {
-    /// A worker's answer cannot be used: its lease is over, and another worker gets the task. `None`: it was of no current lease.
+    /// Rejects a worker's invalid answer: ends its lease and requeues the task for another worker. Returns `None` if the lease is not current.
     ///
     /// # Errors
     /// The caller is not joined.
@@ -51,8 +51,8 @@ impl RunState {
         Ok(Some(spoilt))
     }
 
-    /// Groups of the open step, by slot, leave the ledger: they are sampled again. `None`: the step is not being trained, or its weights have moved
-    /// on, or are no longer there, and nothing changes.
+    /// Reopens recorded groups of the open step, given by prompt index, so that they are sampled again. Returns `None` and changes nothing if the step
+    /// is not being trained, a newer version was published, or the sampling version has left the store.
     pub fn reopen(&mut self, now: Seconds, step: u64, groups: &[(u32, Unusable)]) -> Option<Spoilt> {
         let version = self.terms.version(Task { purpose: Purpose::Train, step, slot: 0 });
         if self.phase != (Phase::Train { step }) || self.served != Some(step) || !self.has(version) || groups.is_empty()
@@ -75,7 +75,7 @@ impl RunState {
         Some(worst)
     }
 
-    /// Books an unusable group and judges whether there is hope.
+    /// Records an invalid group and decides whether to retry, bar workers or fail the run.
     fn spoil(&mut self, now: Seconds, task: Task, unusable: Unusable) -> Spoilt {
         let last = unusable.clone();
         let tries = self.spoilt.entry(task).or_default();
@@ -101,7 +101,7 @@ impl RunState {
         self.bar(now, &spoilers, &reason).map_or(Spoilt::Again, Spoilt::Barred)
     }
 
-    /// Gives workers no more prompts; what is said of it, if they had any.
+    /// Bars workers from further prompts. Returns a message to log if any was newly barred.
     fn bar(&mut self, now: Seconds, ids: &[String], reason: &str) -> Option<String> {
         let barred = self.members.bar(ids, reason);
         if barred > 0 && self.members.count(Role::RolloutWorker) == 0 {
@@ -110,13 +110,13 @@ impl RunState {
         (barred > 0).then(|| format!("{reason}; other workers get the prompts from now on"))
     }
 
-    /// Whether it may be the worker that is wrong, not the prompts that it cannot answer: nobody else is there, and it has answered none yet.
+    /// Whether a failure may be the worker's fault rather than the prompt's: it is the only worker and has answered nothing yet.
     pub(super) fn doubtful(&self, id: &str) -> bool {
         let unproven = self.members.get(id).is_some_and(|m| m.delivered == 0);
         unproven && self.alone() && self.board.unfinished() >= LEAST
     }
 
-    /// Books a prompt that such a worker could not answer. It tries many, each twice at most; then others get them: what is said of it.
+    /// Counts a failure of a `doubtful` worker. After two failures per unfinished task (at most `2 * MOST`), bars it and returns a message to log.
     pub(super) fn doubt(&mut self, now: Seconds, id: &str, reason: &str) -> Option<String> {
         let most = 2 * self.board.unfinished().min(MOST);
         let member = self.members.get_mut(id)?;
@@ -131,14 +131,14 @@ impl RunState {
         (n >= most).then(told).and_then(|told| self.bar(now, &[id.to_owned()], &told))
     }
 
-    /// Whether no worker is left that might answer the task.
+    /// Whether every eligible worker has already failed the task.
     fn all_failed(&self, task: Task) -> bool {
         let tries = self.spoilt.get(&task).map_or(&[][..], Vec::as_slice);
         let failed = |id: &str| tries.iter().any(|u| u.worker == id) || self.board.failed(task, id);
         self.members.workers().all(failed)
     }
 
-    /// Keeps spoilt tasks from those who spoilt them while there are others. To be called whenever workers come or go, or tasks are loaded.
+    /// Excludes the senders of invalid groups from those tasks while other workers remain. Call whenever workers join or leave, or tasks are loaded.
     pub(super) fn steer(&mut self) {
         let of = |task: &Task| match self.all_failed(*task) {
             true => Vec::new(),

@@ -1,10 +1,10 @@
-//! What a learner or a worker says that does not agree with what is known is not taken.
+//! Tests that publications, commits and submissions are refused if they contradict the known state.
 
 use super::fixtures::{LEARNER, digest, terms};
 use super::*;
 use quorum_proto::v1::Role;
 
-/// All groups of step 0 are durable, version 0 is in the store.
+/// A state in which all groups of step 0 are durable and version 0 is in the store.
 fn training() -> RunState {
     let mut s = RunState::new(Terms { questions: 0, ..terms() }, Recovered { epoch: 1, ..Recovered::default() });
     s.join(0.0, LEARNER, Member::new(Role::Learner, 0.0)).unwrap();

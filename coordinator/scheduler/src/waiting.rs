@@ -1,15 +1,15 @@
-//! A wait in words: for whom, how long it may last, what to do about it.
+//! Messages about a wait: what the run waits for, the time limit, and what the user can do.
 
 use super::Waiting;
 use quorum_core::words::duration;
 
 impl Waiting {
-    /// In one sentence.
+    /// Describes the wait in one sentence.
     pub fn text(&self) -> String {
         format!("waiting for {}: {} of at most {}", self.whom, duration(self.seconds), duration(self.limit))
     }
 
-    /// What to do about it; `url` is where the coordinator listens.
+    /// Advice on ending the wait; `url` is the coordinator's address.
     pub fn cure(&self, url: &str) -> String {
         if self.whom == Waiting::ROOM {
             return "free some space".into();

@@ -1,5 +1,5 @@
-//! The world around the state, as its tests play it: a ledger, workers that answer when they like, learner ranks that come and go. It asserts the
-//! invariants at every turn.
+//! A simulated environment for testing the state machine: a ledger, workers that answer at any time, and learner ranks that join and leave. It
+//! asserts the invariants after every operation.
 
 use super::fixtures::{ID, LEARNER, RANKS, digest, meeting, terms};
 use super::*;
@@ -10,24 +10,24 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 pub(super) const WORKERS: [&str; 3] = ["w0", "w1", "w2"];
 
-/// Something that happens.
+/// An event in a simulated run.
 #[derive(Debug, Clone)]
 pub(super) enum Op {
     Join(usize),
     Beat(usize),
     Leave(usize),
     Grant(usize, u32),
-    /// Any lease ever granted, by any worker.
+    /// Any worker submits any lease that was ever granted.
     Submit(usize, usize),
     Fail(usize, usize),
-    /// The answer cannot be used.
+    /// The coordinator rejects an answer as invalid.
     Reject(usize, usize),
-    /// Nor can a durable group, says the learner.
+    /// The learner rejects a durable group as invalid.
     SendBack(u32),
     /// The oldest write becomes durable.
     Durable,
     Tick(f64),
-    /// Some rank; so below.
+    /// The argument selects a rank, here and below.
     LearnerJoin(usize),
     LearnerMeet(usize),
     LearnerStep,
@@ -37,27 +37,27 @@ pub(super) enum Op {
     Crash,
 }
 
-/// The same with a teacher, and with sampling ahead of training.
+/// The fixture's terms, with a teacher and with sampling ahead of training.
 fn taught(ranks: usize, max_lag: u64) -> Terms {
     Terms { ranks: ranks as u32, max_lag, lessons: BTreeMap::from([(0, 3), (2, 1)]), ..terms() }
 }
 
-/// The world around the state: a ledger that holds what is durable, and everyone's memory of leases.
+/// The state machine, a ledger of durable results, and every lease granted so far.
 pub(super) struct World {
     state: RunState,
     now: f64,
     epoch: u64,
     grants: Vec<(usize, Grant)>,
-    /// Answers under way to the ledger.
+    /// Answers being written to the ledger.
     writing: Vec<Task>,
-    /// The ledger: groups of the open step and evaluations, committed steps, quarantine counts as an answer.
+    /// The ledger's write count for each task. A quarantine counts as an answer.
     pub(super) durable: HashMap<Task, u32>,
     pub(super) digests: BTreeMap<u64, String>,
     committed: u64,
-    /// Version that each rank holds, if it takes part as far as it knows.
+    /// The version that each rank holds; `None` if the rank believes it is not joined.
     learners: Vec<Option<u64>>,
     highest_fence: u64,
-    /// What was said to answers, a letter each.
+    /// The outcome of each submission, one letter each.
     said: String,
 }
 
@@ -109,7 +109,7 @@ impl World {
             Op::Intruder(r) => self.intruder(r % self.learners.len()),
             Op::Crash => return self.crash(),
         }
-        // INV-4: nothing goes back inside an epoch.
+        // INV-4: nothing decreases within an epoch.
         assert!(self.state.committed() >= before.0 && self.state.served() >= before.1);
         assert!(self.state.generation() >= generation);
         assert!(self.state.board.consistent());
@@ -123,7 +123,7 @@ impl World {
         for g in grants {
             assert!(g.fence > self.highest_fence, "fences rise, over restarts too");
             self.highest_fence = g.fence;
-            // INV-3: how old the weights are that sample a step is known before anything happens.
+            // INV-3: the version that samples a step is fixed in advance.
             let lag = if g.task.purpose.is_of_step() { self.state.terms().max_lag } else { 0 };
             assert_eq!(g.version, g.task.step.saturating_sub(lag));
             assert!((self.committed..=self.committed + lag).contains(&g.task.step));
@@ -132,7 +132,7 @@ impl World {
         }
     }
 
-    /// Worker `w` answers some lease, whoever's it was.
+    /// Worker `w` submits an answer for a lease that may belong to another worker.
     fn submit(&mut self, w: usize, i: usize) {
         let Some(&(holder, g)) = self.recent(i) else { return };
         let counts = self.state.counts();
@@ -153,7 +153,7 @@ impl World {
                 );
                 self.writing.push(g.task);
             }
-            // INV-5: everything else changes nothing.
+            // INV-5: any other outcome changes nothing.
             Ok(_) | Err(_) => assert_eq!(self.state.counts(), counts),
         }
     }
@@ -177,7 +177,7 @@ impl World {
         match self.state.reject(self.now, WORKERS[w], g.lease, g.fence, "no group") {
             Ok(Some(_)) => {
                 let now = self.state.counts();
-                // With a second lease on it another worker is at the task; with none it is open again.
+                // The task stays leased if it has a second lease, and otherwise becomes pending.
                 assert!(!durable && now.1 >= counts.1 && now.1 + now.2 == counts.1 + counts.2, "{counts:?} → {now:?}");
             }
             Ok(None) | Err(_) => assert_eq!(self.state.counts(), counts),
@@ -213,7 +213,7 @@ impl World {
     fn tick(&mut self) {
         self.state.tick(self.now);
         let (_, _, leased, _) = self.state.counts();
-        // INV-7: whoever holds a lease was heard of, and none is older than its time.
+        // INV-7: every holder is alive, and no lease is past its deadline.
         let held: Vec<u64> = WORKERS.iter().flat_map(|w| self.state.holds(w)).collect();
         let prompts: HashSet<Task> = held.iter().filter_map(|lease| self.state.task_of(*lease)).collect();
         assert!(leased <= prompts.len() && held.len() <= 2 * prompts.len(), "{held:?} on {prompts:?}");
@@ -225,7 +225,7 @@ impl World {
         let formed = self.state.group_formed();
         let member = Member { rank: r as u32, ..Member::new(Role::Learner, self.now) };
         self.state.join(self.now, RANKS[r], member).unwrap();
-        // It starts from a checkpoint: here always the one of step 0 or 2.
+        // The rank resumes from a checkpoint, here always that of step 0 or 2.
         let reaches = self.state.lacking().is_none_or(|version| version >= 2);
         self.learners[r] = Some(if self.committed >= 2 && reaches { 2 } else { 0 });
         if formed && self.learners.len() > 1 && self.state.needs_learner() {
@@ -283,7 +283,7 @@ impl World {
         }
     }
 
-    /// Trains the next step if its batch is there: a replay, or the open one.
+    /// Trains the next step (a replay or the open step) if its batch is ready.
     fn learner_step(&mut self) {
         let Some(step) = self.learners[0] else { return };
         if !self.state.group_formed() && self.state.needs_learner() {
@@ -324,12 +324,12 @@ impl World {
             CommitVerdict::Replayed => assert!(!open),
             other => panic!("an honest commit is refused: {other:?}"),
         }
-        // Said twice is said once.
+        // Committing is idempotent.
         assert_eq!(self.state.judge_commit(step, step + 1, &digest(step + 1)), CommitVerdict::Replayed);
         assert_eq!(self.state.committed(), self.committed);
     }
 
-    /// Each lease that was given: to whom, of what, and for how long.
+    /// Lists each granted lease with its worker, task and duration, followed by the outcomes of submissions.
     pub(super) fn given(&self) -> String {
         let one = |(w, g): &(usize, Grant)| {
             let Task { purpose, step, slot } = g.task;
@@ -338,7 +338,7 @@ impl World {
         format!("{} {}", self.grants.iter().map(one).collect::<Vec<_>>().join(" "), self.said)
     }
 
-    /// Whom the run waits for, and whether it gives up at the limit, and after it.
+    /// Describes what the run waits for, and whether it times out at the limit and just after it.
     pub(super) fn waits(&self) -> String {
         let Some(w) = self.state.waiting(self.now, &[]) else { return "nobody".to_owned() };
         let late = |more: f64| self.state.late(self.now + w.limit - w.seconds + more, &[]).is_some();
@@ -367,9 +367,9 @@ impl World {
         assert_eq!(self.state.served(), None);
     }
 
-    /// Everyone behaves from now on: the run must end.
+    /// Runs without further faults, and asserts that the run completes.
     pub(super) fn settle(&mut self) {
-        // Whoever gets no more prompts is started again.
+        // Restart the workers, since some may be barred.
         (0..WORKERS.len()).for_each(|w| self.apply(&Op::Join(w)));
         for _ in 0..200 {
             if self.state.phase() == Phase::Complete {
