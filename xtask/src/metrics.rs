@@ -13,8 +13,6 @@ const ALERTS: &str = "deploy/prometheus/alerts.yml";
 const ALERT_TESTS: &str = "deploy/prometheus/alerts_test.yml";
 const RUNBOOK: &str = "docs/runbook.md";
 const TABLE: &str = "docs/metrics.md";
-/// The chart can only read files below itself; these are copies.
-const CHART_FILES: &str = "deploy/helm/quorum/files";
 
 /// Metrics that need no panel, and why.
 const ON_NO_DASHBOARD: &[(&str, &str)] = &[
@@ -33,7 +31,7 @@ pub struct Args {
     /// Root of the repository.
     #[arg(long, default_value = ".")]
     root: PathBuf,
-    /// Write docs/metrics.md and the chart's copies anew instead of complaining about them.
+    /// Write docs/metrics.md instead of reporting that it is out of date.
     #[arg(long)]
     write: bool,
 }
@@ -43,20 +41,11 @@ pub fn run(args: &Args) -> Result<()> {
     let used = dashboards(&args.root)?;
     if args.write {
         fs::write(args.root.join(TABLE), table(&used))?;
-        for (from, to) in copies(&args.root)? {
-            fs::create_dir_all(to.parent().unwrap_or(&to))?;
-            fs::copy(&from, &to).with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))?;
-        }
     }
     let mut faults = of_dashboards(&used);
     faults.extend(of_alerts(&args.root)?);
     if read(&args.root.join(TABLE)).unwrap_or_default() != table(&used) {
         faults.push(format!("{TABLE} is not the table of core/src/metric.rs; {REWRITE}"));
-    }
-    for (from, to) in copies(&args.root)? {
-        if fs::read(&from)? != fs::read(&to).unwrap_or_default() {
-            faults.push(format!("{} is no copy of {}; {REWRITE}", to.display(), from.display()));
-        }
     }
     if !faults.is_empty() {
         bail!("{} faults:\n{}", faults.len(), faults.join("\n"));
@@ -177,17 +166,6 @@ fn of_alerts(root: &Path) -> Result<Vec<String>> {
         }
     }
     Ok(faults)
-}
-
-/// What the chart holds copies of: (original, copy).
-fn copies(root: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
-    let chart = root.join(CHART_FILES);
-    let mut pairs = vec![(root.join(ALERTS), chart.join("alerts.yml"))];
-    for from in json_files(&root.join(DASHBOARDS))? {
-        let name = from.file_name().unwrap_or_default().to_owned();
-        pairs.push((from, chart.join("dashboards").join(name)));
-    }
-    Ok(pairs)
 }
 
 /// The text of docs/metrics.md.
