@@ -1,36 +1,155 @@
-//! Processes that this one started.
+//! Child processes: one handle that signals, awaits and reaps them, and leaves none behind.
 
 pub use crate::os::dies_with_us;
 
-use std::io::Read;
-use std::process::{Command, Stdio};
+use std::io::{self, Read};
+use std::os::unix::process::CommandExt;
+use std::process::{ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
-/// Runs a program to its end and returns what it printed.
+const POLL: Duration = Duration::from_millis(5);
+/// How long a killed process may take to exit. One that holds a GPU can be slow.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A supervised child process. Dropping the handle kills the child.
+#[derive(Debug)]
+pub struct Child {
+    pub stdin: Option<ChildStdin>,
+    pub stdout: Option<ChildStdout>,
+    pub stderr: Option<ChildStderr>,
+    id: u32,
+    leads_group: bool,
+    state: State,
+}
+
+#[derive(Debug)]
+enum State {
+    /// Not reaped yet, so no other process can have its id.
+    Unreaped(std::process::Child),
+    Exited(ExitStatus),
+    Detached,
+}
+
+impl Child {
+    /// Starts `command` in this process's group.
+    ///
+    /// # Errors
+    /// It cannot be started.
+    pub fn spawn(command: &mut Command) -> io::Result<Self> {
+        Self::start(command, false)
+    }
+
+    /// Starts `command` in a new process group: Ctrl-C does not reach it, and killing it also kills the processes that it started.
+    ///
+    /// # Errors
+    /// It cannot be started.
+    pub fn spawn_group(command: &mut Command) -> io::Result<Self> {
+        Self::start(command.process_group(0), true)
+    }
+
+    fn start(command: &mut Command, leads_group: bool) -> io::Result<Self> {
+        let mut child = command.spawn()?;
+        let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        Ok(Self { stdin, stdout, stderr, id: child.id(), leads_group, state: State::Unreaped(child) })
+    }
+
+    pub fn id(&self) -> u32 {
+        self.id
+    }
+
+    /// Sends a signal to the child alone, unless it has been reaped.
+    pub fn signal(&self, signal: libc::c_int) {
+        if let (State::Unreaped(_), Ok(pid)) = (&self.state, i32::try_from(self.id)) {
+            // SAFETY: takes no pointers.
+            unsafe { libc::kill(pid, signal) };
+        }
+    }
+
+    /// Kills the child and its group, unless it has been reaped. Does not wait.
+    pub fn kill(&self) {
+        if self.leads_group && matches!(self.state, State::Unreaped(_)) {
+            kill_group(self.id);
+        }
+        self.signal(libc::SIGKILL);
+    }
+
+    /// Kills the child and waits until it has released its resources.
+    pub fn kill_and_wait(&mut self) {
+        self.kill();
+        self.wait(EXIT_TIMEOUT);
+    }
+
+    /// Whether the child has exited. It is not reaped, so `kill` still reaches the rest of its group.
+    pub fn has_exited(&self) -> bool {
+        // SAFETY: an all-zero record is valid, and the pointer is valid for the call.
+        let zombie = || unsafe {
+            let mut info: libc::siginfo_t = std::mem::zeroed();
+            let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
+            libc::waitid(libc::P_PID, self.id, &mut info, options) == 0 && info.si_pid() != 0
+        };
+        matches!(self.state, State::Exited(_)) || zombie()
+    }
+
+    /// Reaps the child if it has exited.
+    pub fn status(&mut self) -> Option<ExitStatus> {
+        if let State::Unreaped(child) = &mut self.state {
+            match child.try_wait() {
+                Ok(status) => self.state = State::Exited(status?),
+                Err(error) => tracing::error!("cannot wait for process {}: {error}", self.id),
+            }
+        }
+        if let State::Exited(status) = self.state { Some(status) } else { None }
+    }
+
+    /// Waits for the child to exit; `None` after `timeout`.
+    pub fn wait(&mut self, timeout: Duration) -> Option<ExitStatus> {
+        poll_for(timeout, || self.status())
+    }
+
+    /// Closes the pipes and lets the child run on.
+    pub fn detach(mut self) {
+        self.reap_in_background();
+    }
+
+    fn reap_in_background(&mut self) {
+        if let State::Unreaped(mut child) = std::mem::replace(&mut self.state, State::Detached) {
+            // Without the thread, the child stays a zombie until this process exits.
+            let _ = std::thread::Builder::new().name("reaper".into()).spawn(move || child.wait());
+        }
+    }
+}
+
+impl Drop for Child {
+    fn drop(&mut self) {
+        self.kill();
+        self.reap_in_background();
+    }
+}
+
+/// Calls `check` until it returns a value; `None` after `timeout`.
+pub fn poll_for<T>(timeout: Duration, mut check: impl FnMut() -> Option<T>) -> Option<T> {
+    let start = Instant::now();
+    loop {
+        match check() {
+            None if start.elapsed() < timeout => std::thread::sleep(POLL),
+            found => return found,
+        }
+    }
+}
+
+/// Runs a program to its end and returns its standard output.
 ///
 /// # Errors
-/// Its last line that begins with `error: `, or else its last line; or that it cannot be started or takes longer than `patience`.
-pub fn ask(command: &mut Command, patience: Duration) -> Result<String, String> {
+/// It cannot be started, exceeds `timeout` or fails. The message is then its last line that begins with `error: `, or else its last line.
+pub fn ask(command: &mut Command, timeout: Duration) -> Result<String, String> {
     dies_with_us(command, libc::SIGKILL);
-    let mut process = command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .map_err(|e| e.to_string())?;
-    let (out, errors, start) =
-        (process.stdout.take().map(read_aside), process.stderr.take().map(read_aside), Instant::now());
-    let status = loop {
-        match process.try_wait().map_err(|e| e.to_string())? {
-            Some(status) => break status,
-            None if start.elapsed() > patience => {
-                // An error means that it has ended after all.
-                let _ = process.kill().and_then(|()| process.wait());
-                return Err(format!("it did not finish within {} s", patience.as_secs()));
-            }
-            None => std::thread::sleep(Duration::from_millis(5)),
-        }
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = Child::spawn(command).map_err(|e| e.to_string())?;
+    let (out, errors) = (child.stdout.take().map(read_in_background), child.stderr.take().map(read_in_background));
+    let Some(status) = child.wait(timeout) else {
+        child.kill_and_wait();
+        return Err(format!("it did not finish within {} s", timeout.as_secs()));
     };
     // A process that it left behind may hold a pipe open for a while.
     let text = |pipe: Option<Receiver<String>>| {
@@ -40,11 +159,11 @@ pub fn ask(command: &mut Command, patience: Duration) -> Result<String, String> 
         return Ok(text(out));
     }
     let errors = text(errors);
-    let told = errors.lines().rev().find_map(|line| line.strip_prefix("error: ")).or(errors.trim().lines().last());
-    Err(told.map_or_else(|| status.to_string(), str::to_owned))
+    let message = errors.lines().rev().find_map(|line| line.strip_prefix("error: ")).or(errors.trim().lines().last());
+    Err(message.map_or_else(|| status.to_string(), str::to_owned))
 }
 
-fn read_aside(mut pipe: impl Read + Send + 'static) -> Receiver<String> {
+fn read_in_background(mut pipe: impl Read + Send + 'static) -> Receiver<String> {
     let (whole, text) = sync_channel(1);
     std::thread::spawn(move || {
         let mut bytes = Vec::new();
@@ -54,10 +173,41 @@ fn read_aside(mut pipe: impl Read + Send + 'static) -> Receiver<String> {
     text
 }
 
-/// Kills a child that leads a process group of its own, with all that it started in turn. It must not have been waited for: its number may be another's then.
+/// Kills the process group that a child leads. The child must not have been reaped, or its id may belong to another process.
 pub fn kill_group(leader: u32) {
     if let Ok(group) = i32::try_from(leader) {
-        // SAFETY: a signal to the group of a child that is not reaped yet, so the number is still its own.
+        // SAFETY: takes no pointers.
         unsafe { libc::kill(-group, libc::SIGKILL) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(20);
+
+    fn shell(script: &str) -> Child {
+        Child::spawn_group(Command::new("sh").args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped())).unwrap()
+    }
+
+    #[test]
+    fn dropping_a_child_kills_its_group_even_after_the_leader_has_exited() {
+        let mut child = shell("sleep 600 &");
+        let output = read_in_background(child.stdout.take().unwrap());
+        poll_for(LIMIT, || child.has_exited().then_some(())).unwrap();
+        assert!(output.try_recv().is_err(), "sleep still holds the pipe");
+        drop(child);
+        output.recv_timeout(LIMIT).unwrap();
+    }
+
+    #[test]
+    fn a_detached_child_runs_on_and_a_wait_times_out() {
+        let mut child = shell("read -r line; echo finished");
+        let output = read_in_background(child.stdout.take().unwrap());
+        assert_eq!(child.wait(Duration::from_millis(20)), None);
+        child.detach();
+        assert_eq!(output.recv_timeout(LIMIT).unwrap(), "finished\n");
+        assert_eq!(shell("exit 3").wait(LIMIT).unwrap().code(), Some(3));
     }
 }

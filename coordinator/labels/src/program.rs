@@ -1,24 +1,23 @@
-//! A program of the user's that answers lines with lines. A few copies of it run at once; each is started when it is needed, and replaced when it ended or
-//! is late. What it is asked and what its answers mean is the business of others.
+//! A pool of copies of a user's program that answers each input line with one line. Copies start on demand, and are replaced when they exit or time out.
 
-use quorum_cluster::process::kill_group;
+use quorum_cluster::process::Child;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use tokio::process::{ChildStdin, ChildStdout};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// Copies that run at once.
 const COPIES: usize = 4;
-/// Copies that may fail at one line before it is given up.
+/// Attempts for each line.
 const TRIES: u32 = 2;
-/// Longest answer, bytes.
+/// Size limit of an answer, in bytes.
 const LONGEST: u64 = 1 << 24;
-/// So much of a log's end is read to find its last line.
+/// Bytes read from the end of a log to find its last line.
 const TAIL: i64 = 4096;
 
 /// Why there is no answer.
@@ -40,21 +39,21 @@ pub(super) struct Programs {
     deadline: Duration,
     /// Where its standard error goes.
     log: PathBuf,
-    places: Semaphore,
+    permits: Semaphore,
     idle: Mutex<Vec<Program>>,
 }
 
 impl Programs {
     /// Nothing is started before the first line.
     pub fn new(command: &str, deadline: Duration, log: &Path) -> Self {
-        let (places, idle) = (Semaphore::new(COPIES), Mutex::default());
-        Self { command: command.to_owned(), deadline, log: log.to_owned(), places, idle }
+        let (permits, idle) = (Semaphore::new(COPIES), Mutex::default());
+        Self { command: command.to_owned(), deadline, log: log.to_owned(), permits, idle }
     }
 
-    /// The answer to `line`, without its end. Given up half-way, it ends the copy that was asked: its answer would be taken for that to the next line.
+    /// The answer to `line`, without the newline. Cancelling the call kills the copy, since its late answer would be mistaken for the next one.
     pub async fn ask(&self, line: &str) -> Result<String, Silent> {
-        // Only a closed semaphore gives none, and nobody closes it.
-        let _place = self.places.acquire().await;
+        // Fails only if the semaphore is closed, which never happens.
+        let _permit = self.permits.acquire().await;
         let mut failed = 0;
         loop {
             let waiting = self.idle().pop();
@@ -66,7 +65,7 @@ impl Programs {
                     return Ok(answer);
                 }
                 Ok(Err(Silent::Ended(why))) => {
-                    // One that ended while nobody asked is replaced, and no more is made of it.
+                    // A copy that exited while idle is replaced without counting as a failure.
                     failed += u32::from(fresh);
                     Silent::Ended(why)
                 }
@@ -82,7 +81,7 @@ impl Programs {
         }
     }
 
-    /// The last line that it wrote to its log; empty = none.
+    /// The last line of the program's log, or an empty string.
     pub fn last_words(&self) -> String {
         last_line(&self.log)
     }
@@ -93,22 +92,17 @@ impl Programs {
 
     fn start(&self) -> io::Result<Program> {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(&self.log)?;
-        let mut child = Command::new("sh")
-            .args(["-c", &self.command])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(log)
-            // What it starts in turn is ended with it.
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn()?;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &self.command]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
+        let mut child = Child::spawn_group(&mut shell)?;
         let pipes = child.stdin.take().zip(child.stdout.take());
         let (input, output) = pipes.ok_or_else(|| io::Error::other("it has no pipes"))?;
-        Ok(Program { child, input, output: BufReader::new(output) })
+        let (input, output) = (ChildStdin::from_std(input)?, BufReader::new(ChildStdout::from_std(output)?));
+        Ok(Program { _child: child, input, output })
     }
 }
 
-/// The last line of a log that says anything; empty = none.
+/// The last non-blank line of a log, or an empty string.
 pub fn last_line(log: &Path) -> String {
     let tail = || -> io::Result<String> {
         let mut file = std::fs::File::open(log)?;
@@ -124,7 +118,7 @@ pub fn last_line(log: &Path) -> String {
 
 /// One copy.
 struct Program {
-    child: Child,
+    _child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
 }
@@ -132,16 +126,16 @@ struct Program {
 impl Program {
     async fn answer(&mut self, line: &str) -> Result<String, Silent> {
         let ended = || Silent::Ended(io::ErrorKind::UnexpectedEof.into());
-        // Nothing is to be read before it is asked; if there is, this does not wait.
-        if let Ok(said) = timeout(Duration::ZERO, self.output.fill_buf()).await {
-            return Err(if said.map_err(Silent::Ended)?.is_empty() { ended() } else { Silent::Unasked });
+        // Output before the question is an error. This check does not block.
+        if let Ok(early) = timeout(Duration::ZERO, self.output.fill_buf()).await {
+            return Err(if early.map_err(Silent::Ended)?.is_empty() { ended() } else { Silent::Unasked });
         }
         let written = async {
             self.input.write_all(line.as_bytes()).await?;
             self.input.write_all(b"\n").await?;
             self.input.flush().await
         };
-        // One that ends after its answer need not have read all of the line.
+        // A program that exits after answering need not have read the whole line.
         let written = written.await;
         let mut answer = Vec::new();
         let read = (&mut self.output).take(LONGEST).read_until(b'\n', &mut answer).await;
@@ -150,13 +144,6 @@ impl Program {
             (Err(e), _) | (_, Err(e)) => Err(Silent::Ended(e)),
             _ => Err(ended()),
         }
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        // None once it was waited for.
-        self.child.id().into_iter().for_each(kill_group);
     }
 }
 
@@ -178,9 +165,9 @@ mod tests {
         assert_eq!(std::fs::read_to_string(dir.path().join("log")).unwrap(), "started\n", "one copy answers both");
         let many: Vec<String> = (0..40).map(|i| format!("{i}")).collect();
         let echo = &echo;
-        let asked =
+        let requests =
             many.iter().map(|line| async move { assert_eq!(echo.ask(line).await.unwrap(), format!("<{line}>")) });
-        tokio::time::timeout(Duration::from_secs(20), all(asked.collect())).await.unwrap();
+        tokio::time::timeout(Duration::from_secs(20), all(requests.collect())).await.unwrap();
         assert!(echo.idle().len() <= COPIES);
     }
 

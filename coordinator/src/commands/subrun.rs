@@ -7,7 +7,7 @@ use crate::show::Style;
 use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
 use quorum_cluster::member::StopSignals;
-use quorum_cluster::process::dies_with_us;
+use quorum_cluster::process::{Child, dies_with_us, poll_for};
 use quorum_core::RunConfig;
 use quorum_core::words::count;
 use quorum_labels::sample_only::SampleOnly;
@@ -15,7 +15,7 @@ use quorum_store::rundir::LOCK;
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(10);
 /// Time for the child of a killed command to release its run directory.
@@ -77,7 +77,7 @@ impl Subruns {
         Ok(command)
     }
 
-    /// Writes the model of a finished run bit for bit, unless it is there: it has its name only once it is whole.
+    /// Exports the model of a finished run exactly, unless it exists: an export appears only once it is complete.
     pub fn export(&self, run: &Path, model: &Path) -> anyhow::Result<()> {
         if model.exists() {
             return Ok(());
@@ -92,11 +92,9 @@ fn name(value: &impl ValueEnum) -> Option<String> {
 
 /// If the directory stays locked, the child names the process that holds it.
 fn wait_for_release(dir: &Path) {
-    let (path, began) = (dir.join(LOCK), Instant::now());
+    let path = dir.join(LOCK);
     let Some(Ok(lock)) = path.is_file().then(|| File::open(path)) else { return };
-    while matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)) && began.elapsed() < RELEASE {
-        std::thread::sleep(POLL);
-    }
+    poll_for(RELEASE, || (!matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock))).then_some(()));
     // Closing is not enough while another thread forks.
     let _ = lock.unlock();
 }
@@ -104,8 +102,8 @@ fn wait_for_release(dir: &Path) {
 /// Runs a child without showing its output; the error quotes its last lines.
 pub(super) fn run_quietly(command: &mut Command) -> anyhow::Result<()> {
     let out = command.stdout(Stdio::null()).stderr(Stdio::piped()).output().context(CANNOT_START)?;
-    let said = String::from_utf8_lossy(&out.stderr);
-    let lines: Vec<&str> = said.lines().filter(|line| !line.trim().is_empty()).collect();
+    let stderr = String::from_utf8_lossy(&out.stderr);
+    let lines: Vec<&str> = stderr.lines().filter(|line| !line.trim().is_empty()).collect();
     let last = lines.get(lines.len().saturating_sub(3)..).unwrap_or_default().iter();
     // Indented lines continue an error instead of being marked as further ones.
     let last: String = last.flat_map(|line| ["\n  ", line.trim_start_matches("error: ")]).collect();
@@ -130,16 +128,15 @@ pub(super) fn run_forwarding_signals(command: &mut Command) -> anyhow::Result<()
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     runtime.block_on(async {
         let mut stop = StopSignals::watch()?;
-        let mut child = command.spawn().context(CANNOT_START)?;
+        let mut child = Child::spawn(command).context(CANNOT_START)?;
         let mut signal = libc::SIGTERM;
         // Every wait of the run itself has a deadline.
         loop {
-            if let Some(status) = child.try_wait()? {
+            if let Some(status) = child.status() {
                 return outcome(status);
             }
             if tokio::time::timeout(POLL, stop.next()).await.is_ok() {
-                // SAFETY: the child has not been reaped, so the process id is still its own.
-                unsafe { libc::kill(i32::try_from(child.id())?, signal) };
+                child.signal(signal);
                 signal = libc::SIGKILL;
             }
         }

@@ -1,33 +1,32 @@
-//! The program behind a server (`--engine-launch`): it begins and ends with the worker, and is started again if it ends before.
+//! An inference server that the worker launches (`--engine-launch`), restarts if it exits, and stops at the end.
 
 use super::dialect::ServerKind;
-use quorum_cluster::process::kill_group;
+use quorum_cluster::process::Child;
 use serde_json::Value;
 use std::net::TcpStream;
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The variable with the key that a server is sent, and started with.
+/// The environment variable with the server's API key.
 const KEY: &str = "QUORUM_ENGINE_KEY";
-/// Longest time from its start to its first answer: large models are read, compiled and warmed up.
+/// Timeout from launch to the first answer: large models are loaded, compiled and warmed up.
 const START: Duration = Duration::from_secs(3600);
-/// Longest time that one before it may take to give its address back.
+/// How long a previous server may take to release the address.
 const FREE: Duration = Duration::from_secs(30);
-/// How often it is started without a whole batch of answers between.
+/// Launches allowed without a completed batch in between.
 const STARTS: u32 = 3;
 
-/// Leads the server's process group. Once the worker no longer holds its standard input, however that came, all of the group are asked to end, and
-/// killed 10 s later.
+/// A shell that leads the server's process group. When the worker's end of its standard input closes, for whatever reason, it sends
+/// SIGTERM to the group, and SIGKILL 10 s later.
 const KEEPER: &str = r#"exec 3<&0 </dev/null
 trap : TERM
 (eval "$1") 3<&- & server=$!
 (trap : TERM; read -r end <&3; kill -TERM 0; sleep 10; kill -KILL 0) &
 wait $server"#;
 
-/// A program that serves.
+/// A launched server.
 pub struct Program {
     command: String,
     key: String,
@@ -37,15 +36,15 @@ pub struct Program {
 struct Running {
     child: Option<Child>,
     since: Instant,
-    /// Since then.
+    /// Whether it has answered since this launch.
     answered: bool,
-    /// Since it last answered a whole batch.
+    /// Launches since the last completed batch.
     starts: u32,
-    /// Why it is not started again: every batch under way must hear it.
+    /// Why it is not restarted; every batch in progress fails with this.
     given_up: Option<String>,
 }
 
-/// What a server of this run needs to be told.
+/// The run's settings that a server must be launched with.
 #[derive(Debug, Default)]
 pub struct Needs {
     /// Rank of the adapters that it will get.
@@ -54,16 +53,16 @@ pub struct Needs {
     pub pixels: [u64; 2],
     /// The model could split images into tiles, and must not.
     pub untiled: bool,
-    /// How its processor is told so; SmolVLM's way if not given.
+    /// The processor's settings for that; SmolVLM's by default.
     pub untiled_settings: Option<Value>,
-    /// Whole models come by NCCL.
+    /// Full weights arrive by NCCL.
     pub nccl: bool,
     /// It shares its GPUs with the learner: it must be able to sleep, and is not started before it is needed.
     pub colocated: bool,
 }
 
 impl Needs {
-    /// `untiled`, or those of `pixels` that are set, as image processors take them.
+    /// The image processor's settings for `untiled` or `pixels`.
     pub(super) fn image_sizes(&self) -> Option<Value> {
         if self.untiled {
             return self.untiled_settings.clone().or_else(|| Some(serde_json::json!({"do_image_splitting": false})));
@@ -84,10 +83,10 @@ impl Running {
 }
 
 impl Program {
-    /// Starts `command` as the server number `n`, at `url`, once nobody else answers there.
+    /// Starts `command` as server number `n`, once the address of `url` is free.
     ///
     /// # Errors
-    /// It cannot be started, or somebody else is there to stay.
+    /// It cannot be started, or the address stays in use.
     pub async fn start(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> std::io::Result<Self> {
         let command = completed(kind, command, n, url, needs);
         let (address, began) = (url.trim_start_matches("http://").to_owned(), Instant::now());
@@ -109,7 +108,7 @@ impl Program {
         std::env::var(KEY).ok().map(|key| key.trim().to_owned()).filter(|key| !key.is_empty())
     }
 
-    /// The key that it was started with: the one given, or one of its own.
+    /// The key that it was started with: the given one, or a random one.
     pub fn key(&self) -> &str {
         &self.key
     }
@@ -118,27 +117,27 @@ impl Program {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Its server has answered.
+    /// Records that the server has answered.
     pub fn answered(&self) {
         self.running().answered = true;
     }
 
-    /// It has answered a whole batch.
+    /// Records that the server has completed a batch.
     pub fn worked(&self) {
         self.running().starts = 0;
     }
 
-    /// Ends its server, which `tend` starts again.
+    /// Kills the server; `tend` restarts it.
     pub fn end(&self) {
         if let Some(child) = &self.running().child {
-            kill_group(child.id());
+            child.kill();
         }
     }
 
-    /// How much longer its server may be silent, if it is still starting. One that does not run is started.
+    /// Launches the server if it is not running. Returns the rest of its start-up timeout, if it is still starting.
     ///
     /// # Errors
-    /// It ended before it had answered, or again and again: so it would once more.
+    /// It exited before its first answer, or repeatedly, so a restart would not help.
     pub fn tend(&self) -> Result<Option<Duration>, String> {
         let mut running = self.running();
         if running.child.is_none() && running.given_up.is_none() {
@@ -158,7 +157,7 @@ impl Program {
 
     /// Whether it runs now. Nothing is started.
     pub(super) fn runs(&self) -> bool {
-        self.running().child.as_ref().is_some_and(|child| !is_over(child.id()))
+        self.running().child.as_ref().is_some_and(|child| !is_over(child))
     }
 
     /// Whether it may still be silent because it is starting.
@@ -182,28 +181,20 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        if let Some(mut child) = self.running().child.take() {
-            drop(child.stdin.take());
-            // Nobody waits for it but for the sake of the process table.
-            std::thread::spawn(move || child.wait());
-        }
+        // `KEEPER` stops the server gracefully once its standard input is closed.
+        self.running().child.take().into_iter().for_each(Child::detach);
     }
 }
 
 fn ended(child: &mut Child) -> Option<ExitStatus> {
-    is_over(child.id()).then(|| child.wait().ok())?
+    is_over(child).then(|| child.status())?
 }
 
-/// Whether it has ended; whoever it left behind is killed first, as nobody could be told apart afterwards.
-fn is_over(pid: u32) -> bool {
-    // SAFETY: an all-zero record is valid, and the pointer is valid for the call; the child is left to be waited for.
-    let over = unsafe {
-        let mut info: libc::siginfo_t = std::mem::zeroed();
-        let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
-        libc::waitid(libc::P_PID, pid, &mut info, options) == 0 && info.si_pid() != 0
-    };
+/// Whether the server has exited. If so, the rest of its group is killed, which is only safe before it is reaped.
+fn is_over(child: &Child) -> bool {
+    let over = child.has_exited();
     if over {
-        kill_group(pid);
+        child.kill();
     }
     over
 }
@@ -221,7 +212,7 @@ fn spawn(command: &str, key: &str) -> std::io::Result<Child> {
     // Not among its arguments, which anybody on the machine can read.
     shell.envs([(KEY, key), ("SGLANG_ADMIN_API_KEY", key)]);
     tracing::info!(command, "starting the engine");
-    shell.process_group(0).spawn()
+    Child::spawn_group(&mut shell)
 }
 
 /// The command with its placeholders filled in; `vllm serve`, `sglang serve` and `sglang.launch_server` get what docs/engines.md asks for and the command leaves out.
@@ -234,14 +225,14 @@ fn completed(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs
     }
     let address = [("--host", host.trim_matches(['[', ']']).to_owned()), ("--port", port.to_owned())];
     // Flags are written with dashes or underscores, with or without an equals sign.
-    let said = command.replace('_', "-");
-    let said: Vec<&str> = said.split_whitespace().map(|word| word.split('=').next().unwrap_or(word)).collect();
+    let given = command.replace('_', "-");
+    let given: Vec<&str> = given.split_whitespace().map(|word| word.split('=').next().unwrap_or(word)).collect();
     // vLLM refuses this flag on CPUs, where it sleeps without it.
     let on_cpu =
         command.contains("VLLM_TARGET_DEVICE=cpu") || std::env::var("VLLM_TARGET_DEVICE").is_ok_and(|d| d == "cpu");
     let sleep = (needs.colocated && !on_cpu).then(|| ("--enable-sleep-mode", String::new()));
     for (flag, value) in address.into_iter().chain(kind.dialect().flags(needs)).chain(sleep) {
-        if !said.contains(&flag) {
+        if !given.contains(&flag) {
             command.extend([" ", flag, " ", &value]);
         }
     }

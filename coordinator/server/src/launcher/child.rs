@@ -1,13 +1,14 @@
-//! One child process: started, watched, its stderr kept, started again with backoff.
+//! The restart policy of one worker or learner: backoff, hang detection, and the last lines of its stderr for messages.
 
 use super::launch::Launch;
 use super::{ChildEvent, Roster, killed};
 use quorum_cluster::member::RUN_FAILED;
 use quorum_cluster::os::{self, OomKills, dies_with_us};
+use quorum_cluster::process::{self, poll_for};
 use std::collections::VecDeque;
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
-use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{ChildStderr, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 /// Deaths inside `WINDOW` after which a child is given up.
 const DEATHS: usize = 5;
 const WINDOW: Duration = Duration::from_secs(60);
-/// The same for ends with the same last words: a large model takes minutes to load, each time.
+/// The longer window for exits with the same message, since a large model takes minutes to load each time.
 const MEMORY: Duration = Duration::from_secs(4 * 3600);
 const SOON: Duration = Duration::from_secs(1800);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -25,9 +26,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// Last lines of stderr kept for messages. An inference server writes dozens after its worker's error.
 const LINES: usize = 200;
 const LONGEST_LINE: usize = 2000;
-/// How long the last words of a child that has ended are waited for.
-const LAST_WORDS: Duration = Duration::from_millis(500);
-/// Time without any processor time after which a silent child is ended.
+/// How long to wait for the rest of stderr after an exit.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+/// An unresponsive child is killed after this long without using CPU time.
 const WATCHED: Duration = Duration::from_secs(2);
 
 type Tail = Arc<Mutex<VecDeque<String>>>;
@@ -35,12 +36,12 @@ type Tail = Arc<Mutex<VecDeque<String>>>;
 enum State {
     /// To be started at this time.
     Due(Instant),
-    Running(std::process::Child, Option<JoinHandle<()>>),
-    /// Left by itself because the run is complete or has failed, or given up.
+    Running(process::Child, Option<JoinHandle<()>>),
+    /// Exited because the run is complete or has failed, or was given up.
     Over,
 }
 
-/// When it ended, and what it said if it ended by itself, and soon: who worked for long may work again.
+/// When it exited, and its message if it failed by itself within `SOON`. A child that ran for longer may well succeed again.
 type Death = (Instant, Option<String>);
 
 pub(super) struct Child {
@@ -51,11 +52,11 @@ pub(super) struct Child {
     started: Instant,
     tail: Tail,
     roster: Roster,
-    /// A process of it does not answer: which, since when it is watched, and the processor time it had then.
+    /// An unresponsive process: its id, since when it is watched, and its CPU time then.
     suspect: Option<(u32, Instant, u64)>,
     /// It was killed because it did not answer.
     hung: bool,
-    /// Counted when it was started.
+    /// The system's out-of-memory kills when it was started.
     kills: OomKills,
 }
 
@@ -67,8 +68,8 @@ impl Child {
         Self { launch, log, state, deaths, started, tail, roster, suspect: None, hung: false, kills }
     }
 
-    /// The process with this id does not answer. If it is this child's, or one that this child started, the child is ended, unless the process still
-    /// computes: then it was only starved, and comes back.
+    /// Reports that process `pid` does not respond. If it is this child or one of its ranks, the child is killed, unless the process
+    /// still uses CPU time: then it was only starved, and will recover.
     pub(super) fn suspect(&mut self, pid: u32) {
         let State::Running(process, _) = &self.state else { return };
         let own = |life: &os::Process| process.id() == pid || (self.launch.group && life.parent == process.id());
@@ -90,13 +91,9 @@ impl Child {
     }
 
     fn end_hung(&mut self) {
-        if let State::Running(process, _) = &mut self.state {
+        if let State::Running(process, _) = &self.state {
             self.hung = true;
-            if self.launch.group {
-                quorum_cluster::process::kill_group(process.id());
-            }
-            // An error means that it has ended already.
-            let _ = process.kill();
+            process.kill();
         }
     }
 
@@ -104,7 +101,7 @@ impl Child {
         matches!(self.state, State::Running(..))
     }
 
-    /// Looks once: starts it if it is due, notices its end.
+    /// Polls the child: starts it if it is due, and handles its exit.
     pub(super) fn look(&mut self, restart: bool) -> Vec<ChildEvent> {
         self.watch_suspect();
         match &mut self.state {
@@ -120,18 +117,13 @@ impl Child {
                 }
             },
             State::Due(_) => Vec::new(),
-            State::Running(process, reader) => match process.try_wait() {
-                Ok(None) => Vec::new(),
-                Ok(Some(status)) => {
-                    let (pid, reader) = (process.id(), reader.take());
-                    hear_out(reader);
-                    self.ended(pid, status)
-                }
-                Err(e) => {
-                    tracing::error!("{}: {e}", self.launch.name);
-                    Vec::new()
-                }
-            },
+            State::Running(process, reader) => {
+                let Some(status) = process.status() else { return Vec::new() };
+                // Let the log drain, but a process that the child left behind may hold the pipe open.
+                poll_for(DRAIN_TIMEOUT, || reader.as_ref().is_none_or(JoinHandle::is_finished).then_some(()));
+                let pid = process.id();
+                self.ended(pid, status)
+            }
         }
     }
 
@@ -140,14 +132,13 @@ impl Child {
         let mut command = Command::new(&self.launch.program);
         command.args(&self.launch.args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(Stdio::piped());
         if self.launch.group && is_root() {
-            // mpirun asks root twice; whoever runs the coordinator as root has decided already.
+            // mpirun needs two confirmations from root; running the coordinator as root implies them.
             command.envs([("OMPI_ALLOW_RUN_AS_ROOT", "1"), ("OMPI_ALLOW_RUN_AS_ROOT_CONFIRM", "1")]);
         }
-        // Ctrl-C reaches the coordinator alone, which then stops its children in order.
-        command.process_group(0);
         dies_with_us(&mut command, libc::SIGKILL);
         self.kills = os::oom_kills();
-        let mut process = command.spawn()?;
+        // Ctrl-C reaches the coordinator alone, which then stops its children in order.
+        let mut process = process::Child::spawn_group(&mut command)?;
         self.tail.lock().unwrap_or_else(PoisonError::into_inner).clear();
         let reader = process.stderr.take().and_then(|pipe| {
             let tail = self.tail.clone();
@@ -193,56 +184,51 @@ impl Child {
         events
     }
 
-    /// The last line of stderr that tells of an error; after an exit by itself, any last line.
+    /// The last line of stderr that reports an error; failing that, after a normal exit, the last line.
     fn last_words(&self, status: ExitStatus) -> String {
         let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
-        let telling = |l: &&String| {
-            let told = ["panicked at", "noticed that process rank", "\"level\":\"ERROR\""];
-            l.starts_with("error") || told.iter().any(|words| l.contains(words))
+        let is_error = |l: &&String| {
+            let marks = ["panicked at", "noticed that process rank", "\"level\":\"ERROR\""];
+            l.starts_with("error") || marks.iter().any(|mark| l.contains(mark))
         };
         let any = tail.iter().rfind(|l| !l.starts_with("---")).filter(|_| status.code().is_some());
-        tail.iter().rev().find(telling).or(any).map(|l| format!(": {}", message(l))).unwrap_or_default()
+        tail.iter().rev().find(is_error).or(any).map(|l| format!(": {}", message(l))).unwrap_or_default()
     }
 
     pub(super) fn ask_to_stop(&self) {
-        if let State::Running(process, _) = &self.state
-            && let Ok(pid) = i32::try_from(process.id())
-        {
-            // SAFETY: a signal to a child that is not reaped yet, so the id is still its own.
-            unsafe { libc::kill(pid, libc::SIGTERM) };
+        if let State::Running(process, _) = &self.state {
+            process.signal(libc::SIGTERM);
         }
     }
 
     pub(super) fn still_running(&mut self) -> bool {
         match &mut self.state {
-            State::Running(process, _) => matches!(process.try_wait(), Ok(None)),
+            State::Running(process, _) => process.status().is_none(),
             State::Due(_) | State::Over => false,
         }
     }
 
     pub(super) fn kill(&mut self) {
         if let State::Running(process, _) = &mut self.state {
-            // An error means that it has ended already.
-            let _ = process.kill();
-            let _ = process.wait();
+            process.kill_and_wait();
         }
         self.state = State::Over;
     }
 }
 
-/// Why it is not started again, if so; `lately`: how many of its deaths lie inside `WINDOW`.
+/// The reason to stop restarting it, if there is one. `lately` counts its deaths within `WINDOW`.
 fn hopeless(deaths: &VecDeque<Death>, lately: usize) -> Option<String> {
     if lately >= DEATHS {
         return Some(format!("died {DEATHS} times within {} s", WINDOW.as_secs()));
     }
-    // Numbers differ where nothing else does.
-    let words = |death: &Death| death.1.as_ref().map(|words| words.replace(|c: char| c.is_ascii_digit(), ""));
-    let last = deaths.back().and_then(words)?;
-    let alike = deaths.iter().filter(|death| words(death).as_ref() == Some(&last)).count();
+    // Ignore digits: process ids and ports differ between otherwise equal messages.
+    let message = |death: &Death| death.1.as_ref().map(|text| text.replace(|c: char| c.is_ascii_digit(), ""));
+    let last = deaths.back().and_then(message)?;
+    let alike = deaths.iter().filter(|death| message(death).as_ref() == Some(&last)).count();
     (alike >= DEATHS).then(|| format!("ended {alike} times in the same way"))
 }
 
-/// What a line says: of a JSON line its message.
+/// The text of a log line, or the message of a JSON one.
 fn message(line: &str) -> String {
     let parsed: Option<serde_json::Value> = serde_json::from_str(line).ok();
     let message = parsed.as_ref().and_then(|line| line.get("message")?.as_str());
@@ -252,14 +238,6 @@ fn message(line: &str) -> String {
 fn is_root() -> bool {
     // SAFETY: geteuid cannot fail and touches nothing.
     unsafe { libc::geteuid() == 0 }
-}
-
-/// Waits until the pipe is empty. A process that the child has left behind may hold it open for longer: that one is not waited for.
-fn hear_out(reader: Option<JoinHandle<()>>) {
-    let began = Instant::now();
-    while reader.as_ref().is_some_and(|r| !r.is_finished()) && began.elapsed() < LAST_WORDS {
-        std::thread::sleep(Duration::from_millis(2));
-    }
 }
 
 /// Copies stderr to the log and keeps the last lines.
@@ -281,7 +259,7 @@ fn copy(pipe: ChildStderr, mut log: std::fs::File, tail: &Tail) {
     }
 }
 
-/// By SIGKILL, itself or, as shells and mpirun tell it, what it had started.
+/// Whether SIGKILL ended the child or, as shells and mpirun report by status 137, one of its children.
 fn was_killed(status: ExitStatus) -> bool {
     status.signal() == Some(libc::SIGKILL) || status.code() == Some(128 + libc::SIGKILL)
 }

@@ -1,25 +1,24 @@
-//! `--exec-on-step`: a command of the user's after every step. It runs beside the run, gets what happened since its last call as JSON lines, is ended at its
-//! deadline, and can neither delay the run nor end it; what goes wrong is in the log.
+//! `--exec-on-step`: runs a user's command after every step, in the background, with the events since its last call as JSON lines.
+//! The command has a timeout and can neither delay nor fail the run; its failures are logged.
 
 use super::Event;
 use super::words::json_line;
+use quorum_cluster::process::{Child, poll_for};
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek, Write};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Time for one call.
+/// Timeout of one call.
 const DEADLINE: Duration = Duration::from_secs(30);
-/// Time for what is left at the end of the run.
+/// Time allowed for the remaining calls at the end of the run.
 const FAREWELL: Duration = Duration::from_secs(10);
-/// Lines that wait for a slow command; the oldest go first.
+/// Lines queued for a slow command; beyond this, the oldest are dropped.
 const WAITING: usize = 10_000;
-const POLL: Duration = Duration::from_millis(20);
 
 /// Where the command's own output goes, in RUN_DIR/logs.
 const LOG: &str = "exec-on-step.log";
@@ -27,10 +26,10 @@ const LOG: &str = "exec-on-step.log";
 #[derive(Default)]
 struct Queue {
     lines: VecDeque<String>,
-    /// Newest step, counted from 1, and all.
+    /// The newest step, counted from 1, and the total.
     step: (u64, u64),
     dropped: u64,
-    /// The run is over: everything ends by then.
+    /// Set when the run ends: the deadline for all remaining calls.
     over: Option<Instant>,
 }
 
@@ -46,15 +45,15 @@ struct Calls {
     run_dir: PathBuf,
     run_id: String,
     deadline: Duration,
-    /// Calls that failed, one after the other.
+    /// Consecutive failures.
     failed: u32,
 }
 
 impl Hook {
-    /// Starts the thread; the command is run when there is something to say.
+    /// Starts the thread; the command runs whenever events are queued.
     ///
     /// # Errors
-    /// There is no thread to be had.
+    /// The thread cannot be started.
     pub fn start(command: &str, run_dir: &Path, run_id: &str) -> io::Result<Self> {
         Self::with_deadline(command, run_dir, run_id, DEADLINE)
     }
@@ -68,7 +67,7 @@ impl Hook {
         Ok(Self { shared, thread: Mutex::new(Some(thread)) })
     }
 
-    /// Takes a committed step or an evaluation for the next call; never waits.
+    /// Queues a committed step or an evaluation for the next call. Never blocks.
     pub fn event(&self, event: &Event) {
         if !matches!(event, Event::Step { .. } | Event::Evaluated { .. }) {
             return;
@@ -86,7 +85,7 @@ impl Hook {
         self.shared.1.notify_one();
     }
 
-    /// Lets the last lines be told, for ten seconds at most.
+    /// Waits up to ten seconds for the remaining calls.
     pub fn finish(&self) {
         lock(&self.shared.0).over = Some(Instant::now() + FAREWELL);
         self.shared.1.notify_one();
@@ -122,7 +121,7 @@ impl Calls {
                 Ok(()) => self.failed = 0,
                 Err(reason) => {
                     self.failed += 1;
-                    // Each of the first, then ever fewer.
+                    // Log the first three failures, then exponentially fewer.
                     if self.failed <= 3 || self.failed.is_power_of_two() {
                         tracing::warn!(
                             step = step.0,
@@ -140,41 +139,30 @@ impl Calls {
         let log = self.run_dir.join("logs").join(LOG);
         let out =
             OpenOptions::new().create(true).append(true).open(&log).map_err(|e| format!("{}: {e}", log.display()))?;
-        let mut child = Command::new("sh")
-            .args(["-c", &self.command])
-            .env("QUORUM_STEP", step.to_string())
-            .env("QUORUM_STEPS", steps.to_string())
-            .env("QUORUM_RUN_DIR", &self.run_dir)
-            .env("QUORUM_RUN_ID", &self.run_id)
-            .stdin(self.input(lines).map_err(io)?)
-            .stdout(out.try_clone().map_err(io)?)
-            .stderr(out)
-            // What it starts in turn is ended with it.
-            .process_group(0)
-            .spawn()
-            .map_err(io)?;
-        let began = Instant::now();
-        loop {
-            match child.try_wait().map_err(io)? {
-                Some(status) if status.success() => return Ok(()),
-                Some(status) => return Err(status.to_string()),
-                None => {}
-            }
-            let over = lock(queue).over.is_some_and(|over| Instant::now() >= over);
-            if over || began.elapsed() >= self.deadline {
-                end(&mut child);
-                let limit = if over {
-                    "the end of the run".to_owned()
-                } else {
-                    format!("{:.0} s", self.deadline.as_secs_f64())
-                };
-                return Err(format!("it was ended at its deadline, {limit}"));
-            }
-            std::thread::sleep(POLL);
-        }
+        let mut child = Child::spawn_group(
+            Command::new("sh")
+                .args(["-c", &self.command])
+                .env("QUORUM_STEP", step.to_string())
+                .env("QUORUM_STEPS", steps.to_string())
+                .env("QUORUM_RUN_DIR", &self.run_dir)
+                .env("QUORUM_RUN_ID", &self.run_id)
+                .stdin(self.input(lines).map_err(io)?)
+                .stdout(out.try_clone().map_err(io)?)
+                .stderr(out),
+        )
+        .map_err(io)?;
+        let run_is_over = || lock(queue).over.is_some_and(|over| Instant::now() >= over);
+        let limit = match poll_for(self.deadline, || child.status().map(Some).or(run_is_over().then_some(None))) {
+            Some(Some(status)) if status.success() => return Ok(()),
+            Some(Some(status)) => return Err(status.to_string()),
+            Some(None) => "the end of the run".to_owned(),
+            None => format!("{:.0} s", self.deadline.as_secs_f64()),
+        };
+        child.kill_and_wait();
+        Err(format!("it was ended at its deadline, {limit}"))
     }
 
-    /// The lines as a file without a name: a command that does not read them blocks nobody.
+    /// The lines in an unlinked file rather than a pipe, so that a command that does not read them cannot block us.
     fn input(&self, lines: &VecDeque<String>) -> io::Result<Stdio> {
         let path = self.run_dir.join(format!(".exec-on-step-{}", std::process::id()));
         let mut file = File::options().create(true).truncate(true).read(true).write(true).open(&path)?;
@@ -185,12 +173,6 @@ impl Calls {
         file.rewind()?;
         Ok(file.into())
     }
-}
-
-/// Ends a command and everything in its group.
-fn end(child: &mut Child) {
-    quorum_cluster::process::kill_group(child.id());
-    let _ = child.wait();
 }
 
 #[cfg(test)]
@@ -218,7 +200,7 @@ mod tests {
     #[test]
     fn every_step_is_told_once_even_to_a_slow_command() {
         let tmp = run_dir();
-        let command = "sleep 0.2; cat >> told; echo $QUORUM_STEP of $QUORUM_STEPS $QUORUM_RUN_ID";
+        let command = "sleep 0.2; cat >> lines; echo $QUORUM_STEP of $QUORUM_STEPS $QUORUM_RUN_ID";
         let command = format!("cd {}; {command}", quorum_core::shell::path(tmp.path()));
         let hook = Hook::start(&command, tmp.path(), "r1").unwrap();
         let began = Instant::now();
@@ -226,14 +208,14 @@ mod tests {
         hook.event(&Event::Note("not this".into()));
         assert!(began.elapsed() < Duration::from_millis(100), "a run waits for nobody");
         hook.finish();
-        let told = std::fs::read_to_string(tmp.path().join("told")).unwrap();
-        let steps: Vec<u64> = told
+        let lines = std::fs::read_to_string(tmp.path().join("lines")).unwrap();
+        let steps: Vec<u64> = lines
             .lines()
             .map(|l| serde_json::from_str::<serde_json::Value>(l).unwrap()["step"].as_u64().unwrap())
             .collect();
-        assert_eq!(steps, [1, 2, 3], "{told}");
-        let said = std::fs::read_to_string(tmp.path().join("logs").join(LOG)).unwrap();
-        assert!(said.trim_end().ends_with("3 of 3 r1"), "{said}");
+        assert_eq!(steps, [1, 2, 3], "{lines}");
+        let log = std::fs::read_to_string(tmp.path().join("logs").join(LOG)).unwrap();
+        assert!(log.trim_end().ends_with("3 of 3 r1"), "{log}");
     }
 
     #[test]

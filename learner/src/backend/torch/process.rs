@@ -3,23 +3,22 @@
 use super::channel::{Channel, Failure};
 use crate::collective::{CollectiveError, Patience};
 use crate::error::LearnerError;
-use quorum_cluster::process::{ask, dies_with_us};
+use quorum_cluster::process::{Child, ask, dies_with_us, poll_for};
 use quorum_engine::{Device, Devices};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Must equal `PROTOCOL` of the package.
 const PROTOCOL: &str = "2";
 const INSTALL: &str = "in Quorum's source directory, run: python3 -m pip install ./learner/python";
 /// Importing torch from a network file system and opening a GPU take their time.
 const CHECK: Duration = Duration::from_secs(240);
-const GLANCE: Duration = Duration::from_millis(20);
 
 fn command(verb: &str, devices: &Devices) -> Result<Command, LearnerError> {
     if devices.count() > 1 || devices.first() == Device::CandleCpu {
@@ -36,13 +35,13 @@ fn command(verb: &str, devices: &Devices) -> Result<Command, LearnerError> {
 /// # Errors
 /// What is missing, and how to get it.
 pub fn check(devices: &Devices) -> Result<String, LearnerError> {
-    ask(&mut command("check", devices)?, CHECK).map_err(|said| {
-        LearnerError::torch(match said.split_once(": No module named quorum_torch") {
+    ask(&mut command("check", devices)?, CHECK).map_err(|message| {
+        LearnerError::torch(match message.split_once(": No module named quorum_torch") {
             Some((python, _)) => format!("{python} lacks the package quorum-torch; {INSTALL}"),
-            None if said.contains("(os error 2)") => {
+            None if message.contains("(os error 2)") => {
                 format!("python3 is not on PATH; install Python 3.11 or newer and, {INSTALL}")
             }
-            None => said,
+            None => message,
         })
     })
 }
@@ -60,7 +59,7 @@ pub(crate) struct Python {
     requests: Channel,
     /// Gets one message for each checkpoint, when its files are durable.
     pub(super) checkpoints: Arc<Channel>,
-    patience: Patience,
+    timeout: Patience,
     /// How long the coordinator may take to notice that another rank is lost.
     notice: Duration,
     /// After an error it is out of step with the other ranks.
@@ -71,18 +70,18 @@ impl Python {
     pub(super) fn start(
         devices: &Devices,
         threads: usize,
-        patience: Patience,
+        timeout: Patience,
         notice: Duration,
     ) -> Result<Self, LearnerError> {
         check(&Device::Cpu.into())?;
         let unable = |source| LearnerError::Start { what: "python3", source };
-        let (requests, stdin) = Channel::pair(patience.clone()).map_err(unable)?;
-        let (checkpoints, stdout) = Channel::pair(patience.clone()).map_err(unable)?;
+        let (requests, stdin) = Channel::pair(timeout.clone()).map_err(unable)?;
+        let (checkpoints, stdout) = Channel::pair(timeout.clone()).map_err(unable)?;
         let mut command = command("serve", devices)?;
         command.stdin(stdin).stdout(stdout).env("OMP_NUM_THREADS", threads.to_string());
         dies_with_us(&mut command, libc::SIGKILL);
-        let child = command.spawn().map_err(unable)?.into();
-        Ok(Self { child, requests, checkpoints: checkpoints.into(), patience, notice, broken: false.into() })
+        let child = Child::spawn(&mut command).map_err(unable)?.into();
+        Ok(Self { child, requests, checkpoints: checkpoints.into(), timeout, notice, broken: false.into() })
     }
 
     /// Calls a method of the package's `Rank`.
@@ -109,7 +108,7 @@ impl Python {
             Ok((Reply::Err(reason), _)) => Err(self.blame(method, reason)),
             Err(Failure::GivenUp(source)) => Err(LearnerError::Group { what: method, source }),
             Err(Failure::Io(error)) => {
-                Err(match within(Duration::from_secs(5), || self.child.borrow_mut().try_wait().ok()?) {
+                Err(match self.child.borrow_mut().wait(Duration::from_secs(5)) {
                     Some(status) if status.signal() == Some(libc::SIGKILL) => LearnerError::PythonKilled,
                     Some(status) => {
                         self.blame(method, format!("python3 ended with {status}; the learner's log says why"))
@@ -120,36 +119,24 @@ impl Python {
         }
     }
 
-    /// PyTorch reports the loss of another rank like any other error. It was that if the coordinator fences this rank soon after.
-    fn blame(&self, what: &'static str, said: String) -> LearnerError {
-        match within(self.notice, || (self.patience.interrupt)()) {
+    /// PyTorch reports the loss of another rank like any other error. That was the cause if the coordinator fences this rank soon after.
+    fn blame(&self, what: &'static str, message: String) -> LearnerError {
+        match poll_for(self.notice, || (self.timeout.interrupt)()) {
             Some(reason) => {
-                LearnerError::Group { what, source: CollectiveError::Interrupted { operation: said, reason } }
+                LearnerError::Group { what, source: CollectiveError::Interrupted { operation: message, reason } }
             }
-            None => LearnerError::torch(format!("{what}: {said}")),
+            None => LearnerError::torch(format!("{what}: {message}")),
         }
     }
 
     pub(super) fn kill(&self) {
-        // An error means that it has ended already.
-        let _ = self.child.borrow_mut().kill();
+        self.child.borrow().kill();
     }
 }
 
 impl Drop for Python {
     fn drop(&mut self) {
-        self.kill();
-        // Until then it holds its GPU.
-        within(Duration::from_secs(60), || self.child.borrow_mut().try_wait().ok()?);
-    }
-}
-
-fn within<T>(time: Duration, look: impl Fn() -> Option<T>) -> Option<T> {
-    let start = Instant::now();
-    loop {
-        match look() {
-            None if start.elapsed() < time => std::thread::sleep(GLANCE),
-            found => return found,
-        }
+        // It holds its GPU until it has exited.
+        self.child.get_mut().kill_and_wait();
     }
 }
