@@ -9,6 +9,7 @@ pub mod answer;
 pub mod config;
 mod correction;
 pub mod digest;
+pub mod durable;
 pub mod footprint;
 pub mod fusion;
 pub mod group;

@@ -6,7 +6,7 @@ mod draft;
 pub mod sharded;
 
 pub use draft::write;
-pub(crate) use draft::{Draft, sync_directory};
+pub(crate) use draft::Draft;
 
 use crate::error::{CheckpointError, LearnerError};
 use crate::group::Group;

@@ -1,9 +1,11 @@
 //! The model and data that the presets name, embedded in the executable and unpacked into the cache where there is no checkout.
 
 use quorum_core::config::{CacheSection, RunConfig};
+use quorum_core::durable;
+use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{LazyLock, Mutex};
+use std::sync::LazyLock;
 use std::{fs, io};
 
 const MODEL: &str = "assets/model";
@@ -31,7 +33,7 @@ static FILES: &[(&str, &[u8])] = embedded![
     "assets/model/vocab.json",
 ];
 
-/// Name of the unpacked folder. It follows the contents, so that a release with other assets leaves those of older runs alone.
+/// Name of the unpacked folder. It is a hash of the contents, so that a release with other assets leaves those of older runs alone.
 static FOLDER: LazyLock<String> = LazyLock::new(|| {
     let mut hasher = blake3::Hasher::new();
     for (path, bytes) in FILES {
@@ -53,7 +55,7 @@ pub fn located(mut config: RunConfig) -> RunConfig {
     config
 }
 
-/// Warns of paths that the user gave and that [`located`] replaces, because files of the user's own may have been meant.
+/// Warns about user-given paths that [`located`] replaces, because the user may have meant their own files.
 pub fn warn_of_substitutes(config: &RunConfig, is_given: impl Fn(&str) -> bool) {
     let data = &config.data;
     for path in [&config.model.path, &data.train, &data.train_labels, &data.test] {
@@ -63,7 +65,7 @@ pub fn warn_of_substitutes(config: &RunConfig, is_given: impl Fn(&str) -> bool) 
     }
 }
 
-/// The asset that `path` names: as in a checkout unless that path exists, or in an unpacked folder, which may be damaged or gone by now.
+/// The asset that `path` names: by its checkout path if that does not exist, or inside an unpacked folder, which may be damaged or gone.
 fn asset(path: &str) -> Option<&'static str> {
     let asset = FILES.iter().map(|(name, _)| *name).chain([MODEL]).find(|name| path.ends_with(name))?;
     let is_bundled = match path.strip_suffix(asset)? {
@@ -98,19 +100,15 @@ fn private_temp_dir() -> io::Result<PathBuf> {
     Ok(dir)
 }
 
-/// Writes the files that are missing or differ. Nothing is synced, since every use compares them again.
+/// Writes the files that are missing or differ.
 fn unpack(cache: &Path) -> io::Result<PathBuf> {
-    // The threads of a process share the temporary name.
-    static WRITING: Mutex<()> = Mutex::new(());
-    let _turn = WRITING.lock();
     let root = std::path::absolute(cache)?.join(&*FOLDER);
-    let partial = root.join(format!("{}.tmp", std::process::id()));
     for (name, bytes) in FILES {
         let path = root.join(name);
         if !fs::read(&path).is_ok_and(|found| found == *bytes) {
             fs::create_dir_all(path.parent().unwrap_or(&root))?;
-            let written = fs::write(&partial, bytes).and_then(|()| fs::rename(&partial, &path));
-            written.inspect_err(|_| _ = fs::remove_file(&partial))?;
+            // The temporary file must not be in the model's folder, whose files another process may be counting.
+            durable::write_via(&durable::temporary_beside(&root.join("file"))?, &path, |file| file.write_all(bytes))?;
         }
     }
     // One more file, such as a chat template, would make it another model.

@@ -11,8 +11,8 @@ use quorum_core::footprint::LARGE_SLAB;
 use quorum_engine::OptimState;
 use quorum_model::{save_safetensors, save_slabs};
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::Write as _;
+use quorum_core::durable;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Files that the moments of a large model are written to at once.
@@ -88,15 +88,12 @@ impl Draft {
         let target = parent.join(name);
         let text = serde_json::to_vec_pretty(state).map_err(|e| damaged(temporary, e.to_string()))?;
         write_durable(&temporary.join(STATE), &text)?;
-        sync_directory(temporary)?;
         let mut manifest = Manifest { files };
         manifest.files.insert(STATE.to_owned(), measure(&temporary.join(STATE))?);
         let text = serde_json::to_vec_pretty(&manifest).map_err(|e| damaged(temporary, e.to_string()))?;
         write_durable(&temporary.join(MANIFEST), &text)?;
-        sync_directory(temporary)?;
         remove(&target)?;
-        fs::rename(temporary, &target).map_err(io(&target, "rename it into place"))?;
-        sync_directory(parent)?;
+        durable::rename(temporary, &target).map_err(io(&target, "rename it into place"))?;
         let bytes = manifest.files.values().map(|f| f.bytes).sum();
         Ok(Written { name: name.clone(), manifest_sha256: sha256_hex(&text), bytes })
     }
@@ -111,12 +108,7 @@ impl Drop for Draft {
 }
 
 fn write_durable(path: &Path, bytes: &[u8]) -> Result<(), CheckpointError> {
-    let mut file = File::create(path).map_err(io(path, "create it"))?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(io(path, "write it"))
-}
-
-pub(crate) fn sync_directory(path: &Path) -> Result<(), CheckpointError> {
-    File::open(path).and_then(|d| d.sync_all()).map_err(io(path, "make it durable"))
+    durable::write(path, bytes).map_err(io(path, "write it"))
 }
 
 fn remove(path: &Path) -> Result<(), CheckpointError> {

@@ -31,8 +31,7 @@ pub(super) fn begin(dir: &Path, version: u64) -> io::Result<File> {
 /// # Errors
 /// The file cannot be renamed.
 pub fn keep(dir: &Path, version: u64) -> io::Result<()> {
-    fs::rename(arriving(dir, version), named(dir, version))?;
-    File::open(dir.join(WEIGHTS))?.sync_all()
+    quorum_core::durable::rename(&arriving(dir, version), &named(dir, version))
 }
 
 /// Loads a version stored by an earlier coordinator, if its size and digest match.

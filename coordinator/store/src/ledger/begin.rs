@@ -5,7 +5,6 @@ use super::write::apply;
 use super::{LedgerError, Write};
 use crate::ledger::moments::reached;
 use rusqlite::{Connection, OpenFlags};
-use std::fs::File;
 use std::path::Path;
 
 /// Creates a ledger with its first rows. It is renamed to `path` once durable, so a crash leaves a complete ledger or none.
@@ -17,8 +16,7 @@ pub(super) fn make(path: &Path, first: &[Write]) -> Result<(), LedgerError> {
     }
     let named = fill(&draft, first).map_err(|e| explain(path, &e)).and_then(|()| {
         reached();
-        let named = File::open(&draft).and_then(|f| f.sync_all()).and_then(|()| std::fs::rename(&draft, path));
-        named.and_then(|()| sync_parent(path)).map_err(|e| failed(path, &e))
+        quorum_core::durable::commit(&draft, path).map_err(|e| failed(path, &e))
     });
     if named.is_err() {
         let _ = std::fs::remove_file(&draft);
@@ -74,8 +72,4 @@ fn failed(path: &Path, error: &std::io::Error) -> LedgerError {
         true => LedgerError::Full { path: path.into() },
         false => LedgerError::Sql { path: path.into(), reason: error.to_string() },
     }
-}
-
-fn sync_parent(path: &Path) -> std::io::Result<()> {
-    path.parent().filter(|p| !p.as_os_str().is_empty()).map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }

@@ -84,5 +84,5 @@ fn settle(arriving: &Path, dir: &Path) -> std::io::Result<()> {
         std::fs::rename(arriving.join(&name), dir.join(&name))?;
     }
     std::fs::remove_dir(arriving)?;
-    std::fs::File::open(dir)?.sync_all()
+    quorum_core::durable::sync_directory(dir)
 }

@@ -64,9 +64,7 @@ pub fn begin(run_dir: &Path, steps: &[StepRow], evaluations: &BTreeMap<u64, Valu
     for (version, figures) in evaluations {
         bytes.extend(record(&of_evaluation(now, *version, figures)));
     }
-    let half = dir.join(format!("{FILE}.tmp"));
-    fs::write(&half, bytes)?;
-    fs::rename(half, dir.join(FILE))
+    quorum_core::durable::write_via(&dir.join(format!("{FILE}.tmp")), &dir.join(FILE), |file| file.write_all(&bytes))
 }
 
 /// Adds a committed step: its lines of metrics.jsonl and timing.jsonl.

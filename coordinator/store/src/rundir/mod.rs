@@ -32,19 +32,10 @@ pub struct RunDir {
     _lock: Arc<File>,
 }
 
-/// Replaces a file of a run directory: temporary name, fsync, rename, fsync of the directory.
+/// Replaces a file of a run directory atomically and durably.
 pub fn replace(dir: &Path, name: &str, content: &str) -> Result<(), RunDirError> {
     let (path, temporary) = (dir.join(name), dir.join(format!(".{name}.tmp")));
-    let written = File::create(&temporary).and_then(|mut f| {
-        f.write_all(content.as_bytes())?;
-        f.sync_all()?;
-        reached();
-        fs::rename(&temporary, &path)?;
-        File::open(dir)?.sync_all()
-    });
-    if written.is_err() {
-        let _ = fs::remove_file(&temporary);
-    }
+    let written = quorum_core::durable::write_via(&temporary, &path, |file| file.write_all(content.as_bytes()).map(|()| reached()));
     reached();
     written.map_err(io_error(&path, "write"))
 }

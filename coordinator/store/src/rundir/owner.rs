@@ -175,7 +175,7 @@ fn read(path: &Path) -> io::Result<Option<Owner>> {
 /// Returns false if the file already exists.
 fn create(path: &Path, own: &Owner) -> io::Result<bool> {
     match OpenOptions::new().write(true).create_new(true).open(path) {
-        Ok(mut file) => fill(&mut file, own).map(|()| true),
+        Ok(mut file) => fill(&mut file, own).and_then(|()| file.sync_all()).map(|()| true),
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         Err(e) => Err(e),
     }
@@ -183,12 +183,7 @@ fn create(path: &Path, own: &Owner) -> io::Result<bool> {
 
 fn replace(path: &Path, own: &Owner) -> io::Result<()> {
     let temporary = path.with_extension(format!("{}.tmp", own.nonce));
-    let written =
-        File::create(&temporary).and_then(|mut f| fill(&mut f, own)).and_then(|()| fs::rename(&temporary, path));
-    if written.is_err() {
-        let _ = fs::remove_file(&temporary);
-    }
-    written
+    quorum_core::durable::write_via(&temporary, path, |file| fill(file, own))
 }
 
 /// Overwrites the file in place with one write, which needs no new disk space.
@@ -202,8 +197,7 @@ fn overwrite(path: &Path, own: &Owner) -> io::Result<()> {
 
 fn fill(file: &mut File, own: &Owner) -> io::Result<()> {
     let text = serde_json::to_string(own).map_err(io::Error::other)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
+    file.write_all(text.as_bytes())
 }
 
 #[cfg(test)]

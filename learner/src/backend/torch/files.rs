@@ -3,7 +3,7 @@
 use super::Torch;
 use crate::backend::Context;
 use crate::checkpoint::distributed::POLICY;
-use crate::checkpoint::{io, sync_directory};
+use crate::checkpoint::io;
 use crate::error::{CheckpointError, LearnerError};
 use crate::share::balance;
 use quorum_cluster::weights::{Shards, WEIGHTS};
@@ -108,8 +108,8 @@ impl Torch {
             let place = Shards::place(cx.run_dir, cx.step, &digest);
             // What an earlier learner left there may not have reached the disk.
             let _ = fs::remove_dir_all(&place);
-            fs::rename(&draft, &place).map_err(io(&place, "rename it into place"))?;
-            [&place, &parent].into_iter().filter(|_| durable).try_for_each(|dir| sync_directory(dir))
+            let renamed = if durable { quorum_core::durable::commit(&draft, &place) } else { fs::rename(&draft, &place) };
+            renamed.map_err(io(&place, "rename it into place"))
         };
         let named = if leads { named() } else { Ok(()) };
         cx.group.all_did(WHAT, named.map(|()| digest).map_err(Into::into))
