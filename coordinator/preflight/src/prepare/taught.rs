@@ -93,11 +93,11 @@ fn is_scored_alike(material: &Material, row: u64, scores: &Scores) -> bool {
 }
 
 /// A run's newest teacher answer for each row.
-fn newest(history: &History) -> serde_json::Result<HashMap<u64, Lesson>> {
+fn newest(history: &History) -> Result<HashMap<u64, Lesson>, quorum_store::ledger::Contradiction> {
     let taught = history.evals.iter().filter(|e| Purpose::named(&e.purpose) == Some(Purpose::Teach));
     let mut rows: Vec<_> = taught.collect();
     rows.sort_by_key(|e| e.version);
-    rows.into_iter().map(|e| Ok((e.row, serde_json::from_str(&e.outcome)?))).collect()
+    rows.into_iter().map(|e| Ok((e.row, e.read()?))).collect()
 }
 
 /// Converts a teacher answer to this run's vote rules and tokenizer. `None` if a response is needed but missing.

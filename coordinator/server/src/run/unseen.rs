@@ -58,6 +58,6 @@ impl Actor {
     /// A step's votes of one task kind, by row.
     async fn side_votes(&self, step: u64, purpose: Purpose) -> Result<HashMap<u64, VoteRecord>, RunError> {
         let rows = self.ledger.side_votes(step, purpose).await?.into_iter();
-        rows.map(|vote| Ok((vote.row, serde_json::from_str::<Lesson>(&vote.outcome)?.vote))).collect()
+        rows.map(|vote| Ok((vote.row, vote.read::<Lesson>()?.vote))).collect()
     }
 }

@@ -85,7 +85,7 @@ pub(crate) fn save(material: &Material, history: &History, dir: &RunDir) -> anyh
     }
     for answered in history.evals.iter().filter(|e| Purpose::named(&e.purpose).is_some_and(Purpose::grades)) {
         let row = rows.get_mut(&answered.row).with_context(|| format!("the data has no row {}", answered.row))?;
-        let graded: Graded = serde_json::from_str(&answered.outcome)?;
+        let graded: Graded = answered.read()?;
         if graded.tokens == 0 {
             // Placeholder for a failed prompt.
             continue;

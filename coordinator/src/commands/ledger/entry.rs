@@ -53,8 +53,7 @@ impl Entry {
 
     /// Converts the teacher's answers to a question into the equivalent self-training group.
     pub fn of_teacher(row: &EvalRow) -> anyhow::Result<Self> {
-        let Lesson { vote, response, .. } =
-            serde_json::from_str(&row.outcome).with_context(|| format!("the teacher's answers to row {}", row.row))?;
+        let Lesson { vote, response, .. } = row.read()?;
         let paid = response.iter().filter(|kept| kept.paid);
         let rewards = paid.flat_map(|kept| (0..vote.pool()).map(|i| f32::from(i == kept.sample))).collect();
         let mut responses: Vec<Completion> = (0..vote.pool()).map(Completion::blank).collect();
