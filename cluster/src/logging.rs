@@ -1,4 +1,4 @@
-//! Logs of every process on stderr: text for people, or with `--log json` one JSON object a line, which says of which run, step and worker it speaks.
+//! Logging on stderr: text, or with `--log json` one JSON object a line that names its run, step and worker.
 
 use crate::foreign::inert;
 use crate::outlet::Outlet;
@@ -16,11 +16,11 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-/// What `--log` says: a filter, and `json` in front of it, or alone, for JSON lines.
+/// The value of `--log`: a filter, `json`, or both.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogSpec {
     pub json: bool,
-    /// As of `tracing`, e.g. `info` or `warn,quorum_learner=debug`; none = the process' own default.
+    /// In `tracing`'s syntax, e.g. `info` or `warn,quorum_learner=debug`; `None` for the process's default.
     pub filter: Option<String>,
 }
 
@@ -50,7 +50,7 @@ static JSON: AtomicBool = AtomicBool::new(false);
 static STEP: AtomicU64 = AtomicU64::new(NO_STEP);
 static ABOUT: Mutex<About> = Mutex::new(About { process: String::new(), run: String::new(), worker: String::new() });
 
-/// What every line of this process is about.
+/// The context that every line of this process carries.
 struct About {
     process: String,
     run: String,
@@ -61,7 +61,7 @@ fn about() -> MutexGuard<'static, About> {
     ABOUT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Starts logging. `process` names this process until it has joined a run; `filter` holds where `spec` has none.
+/// Starts logging. `process` names this process until it has joined a run; `filter` is the default if `spec` has none.
 pub fn init(spec: &LogSpec, process: &str, filter: &str) {
     process.clone_into(&mut about().process);
     let filter = EnvFilter::new(spec.filter.as_deref().unwrap_or(filter));
@@ -79,7 +79,7 @@ pub fn init(spec: &LogSpec, process: &str, filter: &str) {
     }));
 }
 
-/// From now on this process speaks for `id` in `run`; `worker`: it is a rollout worker.
+/// Sets the run and the member id that later lines carry. `worker` is true for a rollout worker.
 pub fn about_run(run: &str, id: &str, worker: bool) {
     let mut about = about();
     run.clone_into(&mut about.run);
@@ -87,7 +87,7 @@ pub fn about_run(run: &str, id: &str, worker: bool) {
     if worker { id } else { "" }.clone_into(&mut about.worker);
 }
 
-/// From now on it is about this step, counted from 0; lines count from 1, as everything does that people see.
+/// Sets the step that later lines carry. It counts from 0 here and from 1 in the output.
 pub fn about_step(step: u64) {
     STEP.store(step, Ordering::Relaxed);
 }
@@ -102,12 +102,12 @@ pub fn line(text: &str) {
     STDERR.line(&inert(text));
 }
 
-/// The line that stays below all others on a terminal; empty = none.
+/// Sets the status line at the bottom of a terminal; an empty text removes it.
 pub fn foot(text: &str) {
     STDERR.foot(text);
 }
 
-/// Waits for a moment until all lines are written; for the end of the process.
+/// Waits briefly until all lines are written. Call it before exiting.
 pub fn flush() {
     STDERR.flush();
 }
@@ -121,7 +121,7 @@ pub fn tell(text: &str) {
     }
 }
 
-/// Why this process ends, as its last lines on stderr: each reason is marked as one.
+/// Prints the process's fatal error, marking each of its lines.
 pub fn fail(error: &str) {
     if is_json() {
         error.lines().for_each(|reason| say("ERROR", reason));
@@ -131,7 +131,7 @@ pub fn fail(error: &str) {
     flush();
 }
 
-/// `error: ` before every line but indented ones, which go on with the line before.
+/// Puts `error: ` before every line except indented continuation lines.
 fn marked(error: &str, coloured: bool) -> String {
     let mark = if coloured { "\x1b[1;31merror:\x1b[0m" } else { "error:" };
     let line = |text: &str| if text.starts_with([' ', '\t']) { text.to_owned() } else { format!("{mark} {text}") };
@@ -159,7 +159,7 @@ fn missed(lines: u64) -> String {
     if is_json() { json("WARN", &text) } else { text }
 }
 
-/// The fields that come first, the message still empty.
+/// The leading fields of a line, with an empty message.
 fn head(level: &str, target: &str) -> Map<String, Value> {
     let mut timestamp = String::new();
     // Writing to a String cannot fail.
@@ -187,7 +187,7 @@ fn head(level: &str, target: &str) -> Map<String, Value> {
     line
 }
 
-/// Fields of an event; they stand over what is known of the process.
+/// An event's fields, which override the process's context.
 struct Fields<'a>(&'a mut Map<String, Value>);
 
 impl Fields<'_> {

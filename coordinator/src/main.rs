@@ -1,11 +1,10 @@
 //! The `coordinator` executable.
 
-// They panic where nothing can be written; a process must outlive its readers.
+// These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-use clap::Parser;
 use quorum_cluster::{listen, logging};
-use quorum_coordinator::commands::{Cli, dispatch, values_of};
+use quorum_coordinator::commands::{Cli, dispatch, init_logging, parse_or_exit, values_of};
 use quorum_coordinator::record::one_line;
 use std::process::ExitCode;
 
@@ -14,15 +13,15 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let mut cli = Cli::parse();
-    let all = |flag| values_of(flag, std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
-    [cli.run.set, cli.run.voter, cli.run.voter_weight] = ["--set", "--voter", "--voter-weight"].map(all);
-    logging::init(&cli.run.log, "coordinator", "warn");
-    listen::raise_file_limit();
     if std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty()) {
         console::set_colors_enabled(false);
         console::set_colors_enabled_stderr(false);
     }
+    let mut cli: Cli = parse_or_exit();
+    let all = |flag| values_of(flag, std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
+    [cli.run.set, cli.run.voter, cli.run.voter_weight] = ["--set", "--voter", "--voter-weight"].map(all);
+    init_logging(&cli.run.log);
+    listen::raise_file_limit();
     let code = dispatch(cli).unwrap_or_else(|error| {
         quorum_coordinator::show::flush();
         logging::fail(&one_line(error.as_ref()));

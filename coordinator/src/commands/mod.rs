@@ -20,6 +20,7 @@ mod import;
 mod label;
 mod ledger;
 mod lines;
+mod logs;
 mod options;
 mod output;
 mod plan;
@@ -41,11 +42,13 @@ mod voters;
 mod watch;
 
 pub use cli::{Cli, Command};
+pub use help::parse_or_exit;
+pub use logs::init_logging;
 pub use options::{settings, values_of};
 
 use clap::CommandFactory;
 
-/// `[vote]` as a run with these options would have it on data of one's own: the bundled recipe must be asked for.
+/// The `[vote]` settings of these options, as for a user's own data: the bundled preset applies only if it is named.
 fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote::VoteRule> {
     let mut request = options.request();
     request.set.insert(0, "data.train=".to_owned());
@@ -57,13 +60,13 @@ fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote:
     Ok(rule)
 }
 
-/// Does what the command line says.
+/// Runs the command.
 ///
 /// # Errors
 /// One line for the user.
 pub fn dispatch(mut cli: Cli) -> anyhow::Result<std::process::ExitCode> {
     if cli.ignored.has("voter") {
-        // They would imply a recipe.
+        // Voters would imply a recipe.
         (cli.run.voter, cli.run.voter_weight) = Default::default();
     }
     cli.ignored.warnings().iter().for_each(|warning| quorum_cluster::logging::tell(&format!("warning: {warning}")));
