@@ -1,27 +1,13 @@
-//! The floor plan of ARCHITECTURE.md: the coordinator's folders use each other in one direction.
+//! The repository's layout: sizes of files and crates, and lists that name source code.
 
 use std::path::{Path, PathBuf};
 
-/// Each uses only those before it.
-const FOLDERS: [&str; 18] = [
-    "state",
-    "questions",
-    "weights",
-    "ledger",
-    "rundir",
-    "record",
-    "launcher",
-    "run",
-    "web",
-    "service",
-    "trace",
-    "bundled",
-    "hub",
-    "show",
-    "mirror",
-    "prepare",
-    "plan",
-    "commands",
+/// The folders of the crates that have several, each using only those before it.
+const FOLDERS: [(&str, &[&str]); 4] = [
+    ("coordinator/store/src", &["ledger", "rundir", "record", "mirror"]),
+    ("coordinator/server/src", &["weights", "launcher", "run", "web", "service", "trace"]),
+    ("coordinator/preflight/src", &["prepare", "plan"]),
+    ("coordinator/src", &["show", "commands"]),
 ];
 /// Lines of a source file.
 const LONGEST: usize = 460;
@@ -41,27 +27,27 @@ fn sources(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
+/// Cargo keeps the crates from using each other in a circle; this does the same for the modules within each.
 #[test]
 fn folders_use_each_other_in_one_direction() {
-    let src = root().join("coordinator/src");
     let mut wrong = Vec::new();
-    for (at, folder) in FOLDERS.into_iter().enumerate() {
-        let mut files = Vec::new();
-        sources(&src.join(folder), &mut files);
-        assert!(!files.is_empty(), "coordinator/src/{folder} has no sources");
-        for file in files {
-            let text = std::fs::read_to_string(&file).unwrap();
-            let above = FOLDERS[at + 1..].iter().filter(|other| text.contains(&format!("crate::layout::{other}::")));
-            wrong.extend(above.map(|other| format!("{} uses {other}", file.display())));
+    for (src, folders) in FOLDERS {
+        let src = root().join(src);
+        for (at, folder) in folders.iter().enumerate() {
+            let mut files = Vec::new();
+            sources(&src.join(folder), &mut files);
+            assert!(!files.is_empty(), "{}/{folder} has no sources", src.display());
+            for file in files {
+                let text = std::fs::read_to_string(&file).unwrap();
+                let above = folders[at + 1..].iter().filter(|other| text.contains(&format!("crate::{other}::")));
+                wrong.extend(above.map(|other| format!("{} uses {other}", file.display())));
+            }
         }
+        let names = std::fs::read_dir(&src).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        let listed = |name: &str| folders.contains(&name) || ["lib.rs", "main.rs", "deprecated.rs"].contains(&name);
+        wrong.extend(names.filter(|name| !listed(name)).map(|name| format!("{name} is in no listed folder")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    let loose: Vec<String> = std::fs::read_dir(&src)
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned())
-        .filter(|name| !FOLDERS.contains(&name.as_str()) && !["lib.rs", "main.rs"].contains(&name.as_str()))
-        .collect();
-    assert!(loose.is_empty(), "in no folder of the plan: {loose:?}");
 }
 
 #[test]
@@ -79,15 +65,33 @@ fn every_listed_mutation_applies() {
     }
 }
 
+/// The source files of each crate of the product, with their numbers of lines.
+fn crates() -> Vec<Vec<(PathBuf, usize)>> {
+    let folders = [root(), root().join("coordinator")].map(|dir| std::fs::read_dir(dir).unwrap().flatten());
+    let tools = ["bench", "simulation", "tests", "xtask"];
+    let crates = folders.into_iter().flatten().filter(|dir| tools.iter().all(|tool| dir.file_name() != *tool));
+    let measured = |dir: std::fs::DirEntry| {
+        let mut files = Vec::new();
+        sources(&dir.path().join("src"), &mut files);
+        let lines = |file: &PathBuf| std::fs::read_to_string(file).unwrap().lines().count();
+        files.iter().map(|file| (file.clone(), lines(file))).collect::<Vec<_>>()
+    };
+    crates.map(measured).filter(|files| !files.is_empty()).collect()
+}
+
 #[test]
 fn no_source_file_is_too_long_to_be_read() {
-    let mut files = Vec::new();
-    for folder in
-        ["core", "proto", "fabric", "cluster", "data", "model", "engine", "rollout-worker", "learner", "coordinator"]
-    {
-        sources(&root().join(folder).join("src"), &mut files);
-    }
-    let lines = |file: &PathBuf| std::fs::read_to_string(file).map_or(0, |text| text.lines().count());
-    let long: Vec<_> = files.iter().filter(|f| !f.ends_with("quorum.v1.rs") && lines(f) > LONGEST).collect();
+    let files = crates().into_iter().flatten();
+    let long: Vec<_> = files.filter(|(file, lines)| !file.ends_with("quorum.v1.rs") && *lines > LONGEST).collect();
     assert!(long.is_empty(), "longer than {LONGEST} lines: {long:?}");
+}
+
+#[test]
+fn no_crate_is_too_large() {
+    let crates = crates();
+    assert!(crates.len() >= 16, "{} crates", crates.len());
+    for files in crates {
+        let lines: usize = files.iter().map(|(_, lines)| lines).sum();
+        assert!(lines <= 20_000, "the crate of {} has {lines} lines; split it", files[0].0.display());
+    }
 }
