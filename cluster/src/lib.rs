@@ -8,6 +8,7 @@ pub mod certificate;
 pub mod disk;
 pub mod foreign;
 pub mod host;
+pub mod http;
 pub mod listen;
 pub mod logging;
 pub mod member;

@@ -40,14 +40,21 @@ pub fn stdout(command: &mut Command) -> String {
     String::from_utf8_lossy(&out.stdout).into_owned()
 }
 
+/// The response to a GET request that must succeed.
+pub fn get(url: &str) -> reqwest::blocking::Response {
+    let client = reqwest::blocking::ClientBuilder::from(quorum_cluster::http::client().no_proxy());
+    let response = client.timeout(Duration::from_secs(120)).build().and_then(|client| client.get(url).send());
+    response.and_then(reqwest::blocking::Response::error_for_status).unwrap_or_else(|e| panic!("{url}: {e:?}"))
+}
+
 /// Directory of the three executables, built once a test process (a no-op when they are fresh).
 pub fn executables() -> &'static Path {
     static DIR: OnceLock<PathBuf> = OnceLock::new();
     DIR.get_or_init(|| {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut build = Command::new(cargo);
-        build.args(["build", "--release", "--quiet"]).current_dir(repository());
-        // The package variables that cargo sets for tests would rerun build scripts, and so rebuild nearly everything.
+        // The tests enable this feature, so with it `cargo test --workspace` has already built the executables.
+        build.args(["build", "--release", "--quiet", "--features", "quorum-engine/candle"]).current_dir(repository());
         let of_package = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
         std::env::vars_os()
             .filter(|(name, _)| name.to_str().is_some_and(of_package))

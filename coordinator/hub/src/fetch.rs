@@ -1,15 +1,12 @@
-//! Fetching a repository into the hub's cache. The client is the hub's own: it takes `HF_ENDPOINT`, `HF_TOKEN` (or what `hf auth login` left), `HF_HOME` and `HF_HUB_CACHE`, repeats
-//! what failed, and keeps what is there.
+//! Chooses the files of a repository and downloads them into the hub's cache, with progress and a timeout.
 
-use super::progress::{Arrived, Bar, Seen};
+use super::client::{Failure, Repository};
+use super::progress::{Bar, Progress, Seen};
 use super::snapshot::Snapshot;
 use super::{Name, Part};
-use hf_hub::{HFClient, HFError, RepoTypeDataset, RepoTypeModel};
-use quorum_cluster::{logging, tls};
-use quorum_core::words::one_line;
+use quorum_cluster::logging;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Configuration, tokenizer, processor and chat template.
@@ -23,30 +20,42 @@ const INDEX: &str = "model.safetensors.index.json";
 const TICK: Duration = Duration::from_millis(200);
 /// How long the hub may take to list the files of a repository that is cached.
 const CACHED_SILENCE: Duration = Duration::from_secs(10);
-/// How long nothing may arrive.
+/// How long a download may stall.
 const SILENCE: Duration = Duration::from_secs(300);
 
 /// The hub and the cache on this machine.
 #[derive(Debug, Clone)]
 pub(super) struct Hub {
-    /// None = as the environment says.
-    pub endpoint: Option<String>,
-    pub cache: Option<PathBuf>,
-    /// Nothing is asked for: what is in the cache has to do.
+    pub endpoint: String,
+    pub token: Option<String>,
+    pub cache: PathBuf,
+    /// Use only the cache.
     pub offline: bool,
     pub silence: Duration,
 }
 
 impl Hub {
-    pub(super) fn of_environment() -> Self {
-        let offline = std::env::var("HF_HUB_OFFLINE").unwrap_or_default().to_lowercase();
-        let offline = ["1", "true", "yes", "on"].contains(&offline.as_str());
-        Self { endpoint: None, cache: None, offline, silence: SILENCE }
+    /// Reads the variables of `huggingface_hub`, and the token that `hf auth login` stored.
+    pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
+        let get = |name| variable(name).filter(|value| !value.is_empty());
+        let path = |name| get(name).map(PathBuf::from);
+        let is_on = |name| get(name).is_some_and(|value| ["1", "true", "yes", "on"].contains(&&*value.to_lowercase()));
+        let caches = path("XDG_CACHE_HOME").or_else(|| Some(path("HOME")?.join(".cache")));
+        let home = path("HF_HOME").unwrap_or_else(|| caches.unwrap_or_else(std::env::temp_dir).join("huggingface"));
+        let files = path("HF_TOKEN_PATH").into_iter().chain([home.join("token")]);
+        let tokens = get("HF_TOKEN").into_iter().chain(files.filter_map(|file| std::fs::read_to_string(file).ok()));
+        let token = tokens.map(|token| token.trim().to_owned()).find(|token| !token.is_empty());
+        Self {
+            endpoint: get("HF_ENDPOINT").unwrap_or_else(|| "https://huggingface.co".into()),
+            token: token.filter(|_| get("HF_HUB_DISABLE_IMPLICIT_TOKEN").is_none()),
+            cache: path("HF_HUB_CACHE").or_else(|| path("HUGGINGFACE_HUB_CACHE")).unwrap_or_else(|| home.join("hub")),
+            offline: is_on("HF_HUB_OFFLINE"),
+            silence: SILENCE,
+        }
     }
 
     /// The directory with the repository's files.
     pub(super) fn snapshot(&self, name: &Name, part: Part) -> Result<PathBuf, String> {
-        tls::choose_provider();
         // The caller may be a task of another runtime.
         let fetch = || {
             let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
@@ -60,66 +69,39 @@ impl Hub {
     }
 
     async fn fetch(&self, name: &Name, part: Part) -> Result<PathBuf, String> {
-        let client = self.client().map_err(|e| e.to_string())?;
-        let cached = Self { offline: true, ..self.clone() }.watched(&client, name, part, self.silence).await;
+        let cached = Self { offline: true, ..self.clone() }.watched(name, part, self.silence).await;
         match cached {
             _ if self.offline => cached,
-            Err(_) => self.watched(&client, name, part, self.silence).await,
-            Ok(dir) => self.watched(&client, name, part, self.silence.min(CACHED_SILENCE)).await.or_else(|reason| {
+            Err(_) => self.watched(name, part, self.silence).await,
+            Ok(dir) => self.watched(name, part, self.silence.min(CACHED_SILENCE)).await.or_else(|reason| {
                 logging::tell(&format!("using the cached copy of {}: {reason}", name.id()));
                 Ok(dir)
             }),
         }
     }
 
-    async fn download(
-        &self,
-        client: &HFClient,
-        name: &Name,
-        part: Part,
-        arrived: Arc<Arrived>,
-    ) -> Result<PathBuf, HFError> {
-        let (models, datasets) = (client.model(&name.owner, &name.name), client.dataset(&name.owner, &name.name));
-        let (revision, fields) = (name.revision.as_deref().unwrap_or("main"), vec!["sha".to_owned()]);
-        let commit = match (self.offline, name.data) {
-            (true, _) => None,
-            (false, true) => datasets.info().revision(revision).expand(fields).send().await?.sha,
-            (false, false) => models.info().revision(revision).expand(fields).send().await?.sha,
-        };
-        if !self.offline && !commit.as_ref().is_some_and(|sha| sha.bytes().all(|b| b.is_ascii_hexdigit())) {
-            return Err(HFError::Other(format!("the hub names no commit for {revision}; check HF_ENDPOINT")));
-        }
-        let root = |kind| client.cache_dir().join(format!("{kind}--{}", name.id().replace('/', "--")));
-        if name.data {
-            data(Snapshot::open(datasets, root("datasets"), revision, commit, arrived).await?, name).await
-        } else {
-            model(Snapshot::open(models, root("models"), revision, commit, arrived).await?, part).await
-        }
+    async fn download(&self, name: &Name, part: Part, progress: &Progress) -> Result<PathBuf, Failure> {
+        let repository = (!self.offline).then(|| Repository::new(&self.endpoint, self.token.clone(), name)).transpose()?;
+        let kind = if name.data { "datasets" } else { "models" };
+        let root = self.cache.join(format!("{kind}--{}", name.id().replace('/', "--")));
+        let revision = name.revision.as_deref().unwrap_or("main");
+        let snapshot = Snapshot::open(repository.as_ref(), root, revision, progress).await?;
+        if name.data { data(snapshot, name).await } else { model(snapshot, part).await }
     }
 
-    fn client(&self) -> Result<HFClient, HFError> {
-        let mut builder = HFClient::builder().user_agent(concat!("quorum/", env!("CARGO_PKG_VERSION")));
-        if let Some(endpoint) = &self.endpoint {
-            builder = builder.endpoint(endpoint);
-        }
-        if let Some(cache) = &self.cache {
-            builder = builder.cache_dir(cache);
-        }
-        builder.build()
-    }
-
-    /// Downloads with progress and a deadline. `wait`: how long the hub may be silent until it has listed the files.
-    async fn watched(&self, client: &HFClient, name: &Name, part: Part, wait: Duration) -> Result<PathBuf, String> {
-        let arrived = Arc::new(Arrived::default());
-        let mut download = Box::pin(self.download(client, name, part, arrived.clone()));
+    /// Downloads with a progress bar. `wait` is the timeout until the hub has listed the files.
+    async fn watched(&self, name: &Name, part: Part, wait: Duration) -> Result<PathBuf, String> {
+        let progress = Progress::default();
+        let mut download = Box::pin(self.download(name, part, &progress));
         let (mut last, mut since) = (Seen::default(), Instant::now());
         let mut bar = Bar::default();
         loop {
             tokio::select! {
+                biased;
                 done = &mut download => return done.map_err(|error| self.reason(name, &error)),
                 () = tokio::time::sleep(TICK) => {}
             }
-            let now = arrived.seen().clone();
+            let now = progress.seen().clone();
             let limit = if now.total.is_some() { self.silence } else { wait };
             if now != last {
                 bar.show(&name.id(), &now);
@@ -134,37 +116,37 @@ impl Hub {
         }
     }
 
-    /// What an error means, and what to do.
-    fn reason(&self, name: &Name, error: &HFError) -> String {
+    /// The message for a failure, with its fix.
+    fn reason(&self, name: &Name, failure: &Failure) -> String {
         let kind = if name.data { "data set" } else { "model" };
-        match error {
-            HFError::LocalEntryNotFound { path } => {
+        match failure {
+            Failure::NotCached(path) => {
                 format!("HF_HUB_OFFLINE is set, and the cache lacks `{path}` of this {kind}: fetch it once without")
             }
-            HFError::Other(reason) => reason.clone(),
-            HFError::RepoNotFound { .. } | HFError::AuthRequired { .. } => format!(
-                "the hub has no such {kind}, or it is private: check the name, or set HF_TOKEN (`hf auth login` also works)"
+            Failure::Status { status, code, path } => match (status.as_u16(), code.as_str(), path.contains("/revision/")) {
+                (_, "RepoNotFound", _) | (401, "", true) => format!(
+                    "the hub has no such {kind}, or it is private: check the name, or set HF_TOKEN (`hf auth login` also works)"
+                ),
+                (404, _, true) => {
+                    let revision = name.revision.as_deref().unwrap_or("main");
+                    format!("the hub has no such {kind}, or it has no revision {revision}")
+                }
+                (401 | 403, ..) => format!(
+                    "the hub refuses it: accept the terms on the {kind}'s page, and set HF_TOKEN; behind a proxy, ask its administrator ({failure})"
+                ),
+                _ => format!("the hub answered with {failure}; try again"),
+            },
+            Failure::Unreachable(_) => format!(
+                "the hub is unreachable: {failure}; HF_ENDPOINT names another one, and with HF_HUB_OFFLINE=1 the cached copy is used"
             ),
-            HFError::RevisionNotFound { .. } => {
-                format!(
-                    "the hub has no such {kind}, or it has no revision {}",
-                    name.revision.as_deref().unwrap_or("main")
-                )
-            }
-            _ if refused(error) => format!(
-                "the hub refuses it: accept the terms on the {kind}'s page, and set HF_TOKEN; behind a proxy, ask its administrator ({error})"
-            ),
-            HFError::Request { .. } => format!(
-                "the hub is unreachable: {}; HF_ENDPOINT names another one, and with HF_HUB_OFFLINE=1 the cached copy is used",
-                one_line(error)
-            ),
-            _ => one_line(error),
+            Failure::Io(error) => format!("cannot write to {}: {error}; HF_HUB_CACHE names another cache", self.cache.display()),
+            Failure::Other(reason) => reason.clone(),
         }
     }
 }
 
 /// Fetches the side files and one set of weights: the single file, or else the shards that the index names.
-async fn model(snapshot: Snapshot<RepoTypeModel>, part: Part) -> Result<PathBuf, HFError> {
+async fn model(snapshot: Snapshot<'_>, part: Part) -> Result<PathBuf, Failure> {
     let dir = snapshot.dir();
     // Sub-folders hold the same weights in other formats.
     let is_side = |file: &str| {
@@ -186,23 +168,23 @@ async fn model(snapshot: Snapshot<RepoTypeModel>, part: Part) -> Result<PathBuf,
     }
     match whole && !holds_weights(&dir) {
         false => snapshot.finish(),
-        true if snapshot.files().is_empty() => Err(HFError::LocalEntryNotFound { path: WEIGHTS.into() }),
-        true => Err(HFError::Other(format!(
+        true if snapshot.files().is_empty() => Err(Failure::NotCached(WEIGHTS.into())),
+        true => Err(Failure::Other(format!(
             "the repository has neither {WEIGHTS} nor a usable {INDEX}; only whole models in safetensors format are read"
         ))),
     }
 }
 
 /// Fetches the files of one subset and split.
-async fn data(snapshot: Snapshot<RepoTypeDataset>, name: &Name) -> Result<PathBuf, HFError> {
+async fn data(snapshot: Snapshot<'_>, name: &Name) -> Result<PathBuf, Failure> {
     let files = snapshot.files();
     if !files.is_empty() {
         snapshot.fetch(|file| file == CARD).await?;
         let card = std::fs::read_to_string(snapshot.dir().join(CARD)).ok();
-        let wanted =
+        let selected =
             quorum_data::dataset::select_files(&files, card.as_deref(), name.subset.as_deref(), name.split.as_deref());
-        let wanted = BTreeSet::from_iter(wanted.map_err(|error| HFError::Other(error.to_string()))?);
-        snapshot.fetch(|file| wanted.contains(file)).await?;
+        let selected = BTreeSet::from_iter(selected.map_err(|error| Failure::Other(error.to_string()))?);
+        snapshot.fetch(|file| selected.contains(file)).await?;
     }
     snapshot.finish()
 }
@@ -215,13 +197,4 @@ fn shards(dir: &Path) -> Option<BTreeSet<String>> {
 
 fn holds_weights(dir: &Path) -> bool {
     dir.join(WEIGHTS).is_file() || shards(dir).is_some_and(|files| files.iter().all(|file| dir.join(file).is_file()))
-}
-
-/// Whether the files are there, but not for this caller.
-fn refused(error: &HFError) -> bool {
-    match error {
-        HFError::Forbidden { .. } => true,
-        HFError::Http { context } => [401, 403].contains(&context.status.as_u16()),
-        _ => false,
-    }
 }

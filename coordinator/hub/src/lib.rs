@@ -6,6 +6,8 @@
 
 pub mod bundled;
 #[cfg(feature = "hub")]
+mod client;
+#[cfg(feature = "hub")]
 mod fetch;
 #[cfg(feature = "hub")]
 mod progress;
@@ -23,22 +25,22 @@ use std::path::{Path, PathBuf};
 
 const SCHEME: &str = "hf://";
 
-/// What is fetched of a model.
+/// Which files of a model to download.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
     Whole,
     /// All but the weights: enough for a plan.
     Shapes,
-    /// The whole if these can compute it. Otherwise it is refused, from the hub or not.
+    /// Everything, if these backends can run the model. Otherwise the model is refused, even a local one.
     For(Backends),
 }
 
-/// Why something of the hub is not here.
+/// Why a model or data set could not be fetched.
 #[derive(Debug, thiserror::Error)]
-#[error("{key}: {place}: {reason}")]
+#[error("{key}: {location}: {reason}")]
 pub struct HubError {
     key: &'static str,
-    place: String,
+    location: String,
     reason: String,
 }
 
@@ -66,12 +68,12 @@ pub fn is_model_name(path: &str) -> bool {
     is_name(path) || (parse(path, false).is_ok_and(has_owner) && Path::new(path).symlink_metadata().is_err())
 }
 
-fn is_remote(key: &str, place: &str) -> bool {
-    if key == "model.path" { is_model_name(place) } else { is_name(place) }
+fn is_remote(key: &str, location: &str) -> bool {
+    if key == "model.path" { is_model_name(location) } else { is_name(location) }
 }
 
-/// The keys that may name something of the hub, with their values.
-fn places(config: &mut RunConfig) -> [(&'static str, &mut String); 4] {
+/// The keys that may hold a hub name, with their values.
+fn sources(config: &mut RunConfig) -> [(&'static str, &mut String); 4] {
     let data = &mut config.data;
     [
         ("model.path", &mut config.model.path),
@@ -82,30 +84,30 @@ fn places(config: &mut RunConfig) -> [(&'static str, &mut String); 4] {
 }
 
 /// Whether anything is to be fetched.
-pub fn is_asked(config: &mut RunConfig) -> bool {
-    places(config).iter().any(|(key, place)| is_remote(key, place))
+pub fn needs_fetching(config: &mut RunConfig) -> bool {
+    sources(config).iter().any(|(key, location)| is_remote(key, location))
 }
 
-/// The configuration with directories where it names repositories of the hub or bundled assets; what is not there yet is fetched.
+/// Replaces hub names and bundled assets in the configuration by local directories, downloading what is missing.
 ///
 /// # Errors
-/// By key: a name that is none, a repository that is not there or not for everybody, a hub that is not reached or falls silent.
+/// A name is invalid, its repository is missing or private, or the hub is unreachable or times out.
 pub fn fetched(config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
     let mut config = crate::bundled::located(config);
     let name = config.model.path.clone();
-    for (key, place) in places(&mut config).into_iter().filter(|(key, place)| is_remote(key, place)) {
-        let found = parse(place, key != "model.path").and_then(|name| {
+    for (key, location) in sources(&mut config).into_iter().filter(|(key, location)| is_remote(key, location)) {
+        let found = parse(location, key != "model.path").and_then(|name| {
             let directory = directory(&name, part)?;
             Ok(format!("{}{}", std::path::absolute(&directory).unwrap_or(directory).display(), name.selection()))
         });
         let local =
-            if is_name(place) { "" } else { "there is no such local directory, so it was tried as a hub name: " };
-        *place = found.map_err(|reason| HubError { key, place: place.clone(), reason: format!("{local}{reason}") })?;
+            if is_name(location) { "" } else { "there is no such local directory, so it was tried as a hub name: " };
+        *location = found.map_err(|reason| HubError { key, location: location.clone(), reason: format!("{local}{reason}") })?;
     }
     if let Part::For(backends) = part
         && let Some(reason) = backends.refusal(config.model.path.as_ref(), &name)
     {
-        return Err(HubError { key: "model.path", place: name, reason });
+        return Err(HubError { key: "model.path", location: name, reason });
     }
     Ok(config)
 }
@@ -118,20 +120,20 @@ pub fn voter(source: &str, part: Part) -> Result<PathBuf, HubError> {
     let local =
         if is_name(source) { "" } else { "there is no such file or directory, so it was tried as a hub name: " };
     let found = parse(source, false).and_then(|name| directory(&name, part));
-    found.map_err(|reason| HubError { key: "--voter", place: source.into(), reason: format!("{local}{reason}") })
+    found.map_err(|reason| HubError { key: "--voter", location: source.into(), reason: format!("{local}{reason}") })
 }
 
-/// A run that has begun (`then`) keeps the directories that its names of the hub led to, whatever the hub has there by now.
+/// Keeps the directories that a resumed run (`then`) resolved its hub names to, even if the hub has newer commits.
 pub fn keep(config: &mut RunConfig, mut then: RunConfig) {
-    for ((key, place), (_, before)) in places(config).into_iter().zip(places(&mut then)) {
-        let asked = parse(place, key != "model.path").ok().map(|name| name.id() + &name.selection());
-        if is_remote(key, place) && asked.is_some() && asked == named(before) {
-            place.clone_from(before);
+    for ((key, location), (_, before)) in sources(config).into_iter().zip(sources(&mut then)) {
+        let requested = parse(location, key != "model.path").ok().map(|name| name.id() + &name.selection());
+        if is_remote(key, location) && requested.is_some() && requested == named(before) {
+            location.clone_from(before);
         }
     }
 }
 
-/// What stands behind the scheme.
+/// Parses a hub name, with or without the scheme.
 fn parse(path: &str, data: bool) -> Result<Name, String> {
     let rest = path.strip_prefix(SCHEME).unwrap_or(path);
     let (rest, split) = match rest.split_once('#') {
@@ -166,7 +168,7 @@ fn parse(path: &str, data: bool) -> Result<Name, String> {
 
 #[cfg(feature = "hub")]
 fn directory(name: &Name, part: Part) -> Result<PathBuf, String> {
-    fetch::Hub::of_environment().snapshot(name, part)
+    fetch::Hub::of_environment(|name| std::env::var(name).ok()).snapshot(name, part)
 }
 
 #[cfg(not(feature = "hub"))]
@@ -186,7 +188,7 @@ impl Name {
         marked('/', &self.subset) + &marked('#', &self.split)
     }
 
-    /// As the hub writes it.
+    /// `ORGANISATION/NAME`.
     fn id(&self) -> String {
         if self.owner.is_empty() { self.name.clone() } else { format!("{}/{}", self.owner, self.name) }
     }

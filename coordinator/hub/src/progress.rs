@@ -1,9 +1,8 @@
 //! The progress of a download: what has arrived, and the line that shows it.
 
-use hf_hub::progress::{DownloadEvent, ProgressEvent, ProgressHandler};
 use quorum_cluster::logging;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Time between two lines where there is no terminal.
@@ -11,9 +10,9 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// Characters of the bar.
 const WIDTH: u64 = 20;
 
-/// Collects the client's events.
+/// Shared by the downloads and the loop that watches them.
 #[derive(Default)]
-pub(super) struct Arrived(Mutex<Seen>);
+pub(super) struct Progress(Mutex<Seen>);
 
 /// What has arrived so far.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -31,6 +30,10 @@ pub(super) struct Seen {
 impl Seen {
     fn bytes(&self) -> u64 {
         self.finished + self.partial.values().sum::<u64>()
+    }
+
+    pub fn advance(&mut self, file: &str, bytes: u64) {
+        self.partial.insert(file.to_owned(), bytes);
     }
 
     pub fn finish(&mut self, file: &str, bytes: u64) {
@@ -52,23 +55,9 @@ impl Seen {
     }
 }
 
-impl Arrived {
+impl Progress {
     pub fn seen(&self) -> MutexGuard<'_, Seen> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Receives the events of the file with this name.
-pub(super) struct OfFile(pub Arc<Arrived>, pub String);
-
-impl ProgressHandler for OfFile {
-    fn on_progress(&self, event: &ProgressEvent) {
-        let bytes = match event {
-            ProgressEvent::Download(DownloadEvent::Progress { files }) => files.iter().map(|f| f.bytes_completed).sum(),
-            ProgressEvent::Download(DownloadEvent::AggregateProgress { bytes_completed, .. }) => *bytes_completed,
-            _ => return,
-        };
-        self.0.seen().partial.insert(self.1.clone(), bytes);
     }
 }
 

@@ -1,78 +1,78 @@
-//! One commit of a repository in the hub's cache: its list of files, and fetching some of them.
-//!
-//! Files are fetched one by one. The client's `snapshot_download` is silent until it has asked about every file, deadlocks on two identical Xet files,
-//! and discards a whole batch when one file fails.
+//! One commit of a repository in the hub's cache, in the layout of `huggingface_hub`: `snapshots/COMMIT/FILE` links to `blobs/ID`.
 
-use super::progress::{Arrived, OfFile};
+use super::client::{Entry, Failure, Repository, is_hex, with_retries};
+use super::progress::Progress;
 use futures::{StreamExt, TryStreamExt, stream};
-use hf_hub::repository::RepoTreeEntry;
-use hf_hub::{HFError, HFRepository, RepoType};
+use quorum_core::digest::sha256_of;
+use quorum_core::durable;
+use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashSet};
-use std::fs;
+use std::collections::BTreeMap;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Write};
 use std::path::{Component, Path, PathBuf};
-use std::sync::Arc;
+use std::time::Duration;
 
-/// Files that are fetched at once.
+/// Files that are downloaded at once.
 const AT_ONCE: usize = 8;
+const LOCK_POLL: Duration = Duration::from_millis(100);
+/// Hex digits of a SHA-256. Git's own ids are shorter.
+const SHA256_DIGITS: usize = 64;
 
 #[derive(Serialize, Deserialize)]
 struct Listed {
-    /// Equal for files with the same content.
+    /// Git's id of the content.
     oid: String,
     size: u64,
+    /// The name in `blobs/`. Missing in a listing of an earlier release, or if a gated repository hid it.
+    blob: Option<String>,
 }
 
-pub(super) struct Snapshot<T: RepoType> {
-    repository: HFRepository<T>,
+pub(super) struct Snapshot<'a> {
+    /// `None` when offline.
+    repository: Option<&'a Repository>,
     /// The repository's directory in the cache.
     root: PathBuf,
     revision: String,
     commit: String,
-    offline: bool,
-    /// Empty if it is offline and another program filled the cache.
+    /// Empty when offline, if another program filled the cache.
     listing: BTreeMap<String, Listed>,
-    arrived: Arc<Arrived>,
+    progress: &'a Progress,
 }
 
-impl<T: RepoType> Snapshot<T> {
-    /// `commit` is what the hub says `revision` is; without it, only the cache is used.
+impl<'a> Snapshot<'a> {
+    /// Resolves `revision` and lists its files. Without a `repository`, only the cache is used.
     pub async fn open(
-        repository: HFRepository<T>,
+        repository: Option<&'a Repository>,
         root: PathBuf,
         revision: &str,
-        commit: Option<String>,
-        arrived: Arc<Arrived>,
-    ) -> Result<Self, HFError> {
-        let (offline, revision) = (commit.is_none(), revision.to_owned());
-        let commit = commit.or_else(|| fs::read_to_string(root.join("refs").join(&revision)).ok());
-        let commit = commit.as_deref().unwrap_or(&revision).trim().to_owned();
-        // Kept so that a partial download is recognised offline.
-        let kept = root.join(".quorum").join(&commit);
-        let listing = fs::read(&kept).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
-        let mut snapshot = Self { repository, root, revision, commit, offline, listing, arrived };
-        if offline && !snapshot.dir().is_dir() {
-            return Err(HFError::LocalEntryNotFound { path: snapshot.revision });
-        }
-        if !offline && snapshot.listing.is_empty() {
-            snapshot.list().await?;
-            // A read-only cache still serves.
-            let _ = write(&kept, &serde_json::json!(snapshot.listing).to_string());
-        }
-        Ok(snapshot)
-    }
-
-    async fn list(&mut self) -> Result<(), HFError> {
-        let mut entries = std::pin::pin!(self.repository.list_tree().revision(&self.commit).recursive(true).send()?);
-        while let Some(entry) = entries.try_next().await? {
-            self.arrived.seen().files += 1;
-            if let RepoTreeEntry::File { path, oid, size, .. } = entry
-                && Path::new(&path).components().all(|part| matches!(part, Component::Normal(_)))
-            {
-                self.listing.insert(path, Listed { oid, size });
+        progress: &'a Progress,
+    ) -> Result<Self, Failure> {
+        let commit = match repository {
+            Some(repository) => repository.commit(revision).await?,
+            None => fs::read_to_string(root.join("refs").join(revision)).as_deref().unwrap_or(revision).trim().into(),
+        };
+        // The listing is stored so that a partial download is recognised offline.
+        let stored = root.join(".quorum").join(&commit);
+        let mut listing: BTreeMap<String, Listed> =
+            fs::read(&stored).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
+        match repository {
+            None if !root.join("snapshots").join(&commit).is_dir() => return Err(Failure::NotCached(revision.into())),
+            Some(repository) if listing.is_empty() || listing.values().any(|file| file.blob.is_none()) => {
+                let add = |Entry { kind, path, oid, size, lfs }| {
+                    progress.seen().files += 1;
+                    if kind == "file" && Path::new(&path).components().all(|c| matches!(c, Component::Normal(_))) {
+                        let blob = Some(lfs.map_or_else(|| oid.clone(), |lfs| lfs.oid)).filter(|id| is_hex(id));
+                        listing.insert(path, Listed { oid, size, blob });
+                    }
+                };
+                repository.list(&commit, add).await?;
+                // A read-only cache is still usable.
+                let _ = write(&stored, &serde_json::json!(listing).to_string());
             }
+            _ => {}
         }
-        Ok(())
+        Ok(Self { repository, root, revision: revision.to_owned(), commit, listing, progress })
     }
 
     pub fn dir(&self) -> PathBuf {
@@ -83,39 +83,85 @@ impl<T: RepoType> Snapshot<T> {
         self.listing.keys().cloned().collect()
     }
 
-    /// Fetches the wanted files that the cache lacks.
-    pub async fn fetch(&self, wanted: impl Fn(&str) -> bool) -> Result<(), HFError> {
-        let (dir, mut contents) = (self.dir(), HashSet::new());
-        let missing = self.listing.iter().filter(|(name, _)| wanted(name) && !dir.join(name).exists());
-        // Copies come last, when they only need a link: identical files share a lock.
-        let (originals, copies): (Vec<_>, Vec<_>) = missing.partition(|&(_, file)| contents.insert(&file.oid));
-        let bytes: u64 = originals.iter().chain(&copies).map(|(_, file)| file.size).sum();
-        *self.arrived.seen().total.get_or_insert(0) += bytes;
-        for files in [originals, copies] {
-            stream::iter(files).map(Ok).try_for_each_concurrent(AT_ONCE, |(name, file)| self.one(name, file)).await?;
+    /// Downloads the selected files that the cache lacks.
+    pub async fn fetch(&self, selected: impl Fn(&str) -> bool) -> Result<(), Failure> {
+        let dir = self.dir();
+        let missing = self.listing.iter().filter(|(name, _)| selected(name) && !dir.join(name).exists());
+        let missing: Vec<_> = missing.collect();
+        *self.progress.seen().total.get_or_insert(0) += missing.iter().map(|(_, file)| file.size).sum::<u64>();
+        stream::iter(missing).map(Ok).try_for_each_concurrent(AT_ONCE, |(name, file)| self.one(name, file)).await
+    }
+
+    async fn one(&self, name: &str, file: &Listed) -> Result<(), Failure> {
+        let repository = self.repository.ok_or_else(|| Failure::NotCached(name.into()))?;
+        let Some(id) = &file.blob else {
+            // The hub's refusal explains why it hid the id.
+            repository.file(&self.commit, name, 0).await?;
+            return Err(Failure::Other(format!("the hub names no checksum for {name}; check HF_ENDPOINT")));
+        };
+        let blob = self.root.join("blobs").join(id);
+        let partial = blob.with_extension("incomplete");
+        let _lock = self.lock(id, name, &partial).await?;
+        if !blob.is_file() {
+            create_parent(&blob)?;
+            with_retries(|| self.download(repository, name, file.size, &partial)).await?;
+            if let Some(fault) = fault(&partial, file.size, id)? {
+                fs::remove_file(&partial)?;
+                return Err(Failure::Other(format!("{name} arrived with {fault}; try again")));
+            }
+            durable::commit(&partial, &blob)?;
         }
+        let link = self.dir().join(name);
+        create_parent(&link)?;
+        if !link.exists() {
+            // A link whose blob was deleted may be in the way.
+            let _ = fs::remove_file(&link);
+            let target = format!("{}blobs/{id}", "../".repeat(name.split('/').count() + 1));
+            // Some file systems have no links.
+            let copy = |_| durable::write_with(&link, |out| io::copy(&mut File::open(&blob)?, out).map(drop));
+            std::os::unix::fs::symlink(target, &link).or_else(copy)?;
+        }
+        self.progress.seen().finish(name, file.size);
         Ok(())
     }
 
-    async fn one(&self, name: &str, file: &Listed) -> Result<(), HFError> {
-        let download = self.repository.download_file().filename(name).revision(&self.commit);
-        let progress = Arc::new(OfFile(self.arrived.clone(), name.to_owned()));
-        let path = download.local_files_only(self.offline).progress(progress).send().await?;
-        // The client stores the body of a failed request as if it were the file.
-        let size = path.metadata()?.len();
-        if size != file.size {
-            fs::remove_file(path.canonicalize()?)?;
-            return Err(HFError::Other(format!(
-                "{name} arrived with {size} bytes instead of {}; try again",
-                file.size
-            )));
+    /// Takes the blob's lock, which `huggingface_hub` respects too. The holder's progress counts as ours, so the wait times out only if that stalls.
+    async fn lock(&self, id: &str, name: &str, partial: &Path) -> io::Result<File> {
+        let locks = self.root.with_file_name(".locks").join(self.root.file_name().unwrap_or_default());
+        fs::create_dir_all(&locks)?;
+        let lock = File::options().create(true).append(true).open(locks.join(format!("{id}.lock")))?;
+        // Any other error means a file system without locks.
+        while matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
+            self.progress.seen().advance(name, partial.metadata().map_or(0, |file| file.len()));
+            tokio::time::sleep(LOCK_POLL).await;
         }
-        self.arrived.seen().finish(name, size);
+        Ok(lock)
+    }
+
+    /// Appends the rest of the file to `partial`.
+    async fn download(&self, repository: &Repository, name: &str, size: u64, partial: &Path) -> Result<(), Failure> {
+        let mut out = File::options().create(true).append(true).open(partial)?;
+        let mut bytes = out.metadata()?.len();
+        if bytes >= size {
+            return Ok(());
+        }
+        let mut response = repository.file(&self.commit, name, bytes).await?;
+        if response.status() != StatusCode::PARTIAL_CONTENT {
+            out.set_len(0)?;
+            bytes = 0;
+        }
+        while bytes <= size
+            && let Some(chunk) = response.chunk().await?
+        {
+            out.write_all(&chunk)?;
+            bytes += chunk.len() as u64;
+            self.progress.seen().advance(name, bytes);
+        }
         Ok(())
     }
 
     /// Points the revision at this commit, now that its files are there.
-    pub fn finish(self) -> Result<PathBuf, HFError> {
+    pub fn finish(self) -> Result<PathBuf, Failure> {
         let reference = self.root.join("refs").join(&self.revision);
         if self.revision != self.commit && !fs::read_to_string(&reference).is_ok_and(|old| old.trim() == self.commit) {
             write(&reference, &self.commit)?;
@@ -124,7 +170,21 @@ impl<T: RepoType> Snapshot<T> {
     }
 }
 
-fn write(path: &Path, text: &str) -> std::io::Result<()> {
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    fs::write(path, text)
+/// How a downloaded file differs from its listing, if it does.
+fn fault(path: &Path, size: u64, id: &str) -> io::Result<Option<String>> {
+    let bytes = path.metadata()?.len();
+    if bytes != size {
+        return Ok(Some(format!("{bytes} bytes instead of {size}")));
+    }
+    let damaged = id.len() == SHA256_DIGITS && sha256_of(&mut File::open(path)?)? != id;
+    Ok(damaged.then(|| "the wrong checksum".to_owned()))
+}
+
+fn create_parent(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)
+}
+
+fn write(path: &Path, text: &str) -> io::Result<()> {
+    create_parent(path)?;
+    durable::write(path, text.as_bytes())
 }

@@ -1,12 +1,12 @@
-//! Whether a command's learner and sampler can compute a model. It takes only config.json, so it is known before weights are downloaded.
+//! Whether a command's learner and sampler can run a model. This needs only config.json, so it is known before weights are downloaded.
 
 use quorum_model::{Arithmetic, ModelConfig};
 use std::path::Path;
 
-/// What is said of a contrastive model in the place of a VLM.
+/// The error for a contrastive model that is given in place of a VLM.
 pub const ONLY_VOTES: &str = "this is a contrastive model, which writes no answers; give it as --voter to `coordinator label` or `coordinator train`";
 
-/// What a family must have for each of them.
+/// What the learner and the sampler each require of a model family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backends {
     learner: Arithmetic,
@@ -14,7 +14,7 @@ pub struct Backends {
 }
 
 impl Backends {
-    /// From the devices of each; `None` where our own engine is not used.
+    /// Takes the devices of each, or `None` where Quorum's own engine is not used.
     pub fn on(learner: Option<&[String]>, sampler: Option<&[String]>) -> Self {
         let needed = |devices: Option<&[String]>| match devices {
             None => Arithmetic::Library,
@@ -24,7 +24,7 @@ impl Backends {
         Self { learner: needed(learner), sampler: needed(sampler) }
     }
 
-    /// Why they cannot compute the model in `dir`, which the user calls `name`, with the command that works.
+    /// Why the backends cannot run the model in `dir`, which the user calls `name`, with a command that would work.
     pub fn refusal(self, dir: &Path, name: &str) -> Option<String> {
         let family = ModelConfig::from_json(std::fs::read(dir.join("config.json")).ok()?).ok()?.family;
         if family.is_contrastive() {
@@ -52,7 +52,7 @@ impl Backends {
     }
 }
 
-/// As one word of a shell.
+/// Quotes one shell word. Unlike `shell::word`, it leaves a leading dash alone, since the words include flags.
 fn quoted(word: &str) -> String {
     let plain = !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "-_./:=,@+".contains(c));
     if plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }

@@ -1,8 +1,9 @@
-//! A hub of our own that speaks the API as far as a download needs it.
+//! Downloads from a mock hub.
 #![allow(clippy::unwrap_used)]
 
 use super::fetch::Hub;
 use super::{Backends, Name, Part, parse};
+use quorum_core::digest::sha256_hex;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
@@ -36,28 +37,33 @@ const DATA: [(&str, &str); 6] = [
 fn hub(silent: bool) -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
-    let asked = Arc::new(Mutex::new(Vec::new()));
-    let seen = asked.clone();
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let seen = requests.clone();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let seen = seen.clone();
             std::thread::spawn(move || answer(stream, &seen, silent));
         }
     });
-    (address, asked)
+    (address, requests)
 }
 
 fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Option<()> {
     let mut lines = BufReader::new(stream.try_clone().ok()?).lines().map_while(Result::ok);
     let request = lines.next()?;
-    lines.find(String::is_empty)?;
+    let headers: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    let header = |name: &str| headers.iter().find_map(|line| line.strip_prefix(name));
     seen.lock().unwrap().push(request.clone());
     let (method, path) = request.strip_suffix(" HTTP/1.1")?.split_once(' ')?;
     let files = if path.contains("/datasets/") { &DATA[..] } else { &FILES };
     let tree: Vec<_> = files
         .iter()
         .filter(|(file, _)| !path.contains("/sharded") || *file != "model.safetensors")
-        .map(|(path, text)| serde_json::json!({"type": "file", "oid": text, "size": text.len(), "path": path}))
+        .map(|(path, text)| {
+            let lfs = path.ends_with(".safetensors").then(|| serde_json::json!({"oid": sha256_hex(text.as_bytes())}));
+            let oid = &blake3::hash(text.as_bytes()).to_hex()[..40];
+            serde_json::json!({"type": "file", "oid": oid, "size": text.len(), "path": path, "lfs": lfs})
+        })
         .collect();
     let file = path.split_once(&format!("/resolve/{COMMIT}/")).and_then(|(_, name)| files.iter().find(|f| f.0 == name));
     let (status, body) = match file {
@@ -65,17 +71,23 @@ fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Opt
             std::thread::sleep(Duration::from_secs(30));
             return None;
         }
-        _ if path.contains("/private") => ("401 Unauthorized", "{}".to_owned()),
+        _ if path.contains("/private") && header("authorization: ") != Some("Bearer secret") => ("401 Unauthorized", "{}".to_owned()),
         Some((_, "refused")) if method == "GET" => {
             std::thread::sleep(Duration::from_secs(1));
             ("403 Forbidden", "the link has expired".to_owned())
         }
-        Some((_, text)) => ("200 OK", (*text).to_owned()),
-        None if path.contains("/tree/") => ("200 OK", serde_json::Value::from(tree).to_string()),
+        Some((_, text)) => match header("range: bytes=") {
+            Some(from) => ("206 Partial Content", text[from.trim_end_matches('-').parse().ok()?..].to_owned()),
+            None => ("200 OK", (*text).to_owned()),
+        },
+        None if path.contains("cursor=2") => ("200 OK", serde_json::json!(tree[2..]).to_string()),
+        None if path.contains("/tree/") => ("200 OK", serde_json::json!(tree[..2]).to_string()),
         None => ("200 OK", serde_json::json!({"id": "a/model", "sha": COMMIT}).to_string()),
     };
+    // As a mirror sends it: the link names another host.
+    let link = if path.ends_with("?recursive=true") { "Link: <http://127.0.0.1:9/t?cursor=2>; rel=\"next\"\r\n" } else { "" };
     let head = format!(
-        "HTTP/1.1 {status}\r\nContent-Length: {}\r\nETag: \"{}\"\r\nX-Repo-Commit: {COMMIT}\r\nConnection: close\r\n\r\n",
+        "HTTP/1.1 {status}\r\n{link}Content-Length: {}\r\nETag: \"{}\"\r\nX-Repo-Commit: {COMMIT}\r\nConnection: close\r\n\r\n",
         body.len(),
         blake3::hash(body.as_bytes()).to_hex()
     );
@@ -85,7 +97,7 @@ fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Opt
 
 fn at(endpoint: &str, cache: &Path) -> Hub {
     let silence = Duration::from_secs(20);
-    Hub { endpoint: Some(endpoint.to_owned()), cache: Some(cache.to_owned()), offline: false, silence }
+    Hub { endpoint: endpoint.to_owned(), token: None, cache: cache.to_owned(), offline: false, silence }
 }
 
 fn name(path: &str, data: bool) -> Name {
@@ -120,19 +132,19 @@ fn weights_are_fetched_only_for_backends_that_can_compute_them() {
 #[test]
 fn a_model_is_fetched_once_and_found_without_the_hub() {
     let tmp = tempfile::tempdir().unwrap();
-    let (endpoint, asked) = hub(false);
+    let (endpoint, requests) = hub(false);
     let hub = at(&endpoint, tmp.path());
     let model = name("hf://a/model", false);
     let dir = hub.snapshot(&model, Part::Shapes).unwrap();
     assert_eq!(names(&dir), ["config.json", "tokenizer.json"]);
-    let offline = Hub { endpoint: Some("http://127.0.0.1:9".into()), offline: true, ..hub.clone() };
+    let offline = Hub { endpoint: "http://127.0.0.1:9".into(), offline: true, ..hub.clone() };
     assert!(offline.snapshot(&model, Part::Whole).unwrap_err().contains("lacks `model.safetensors`"));
     assert_eq!(hub.snapshot(&model, Part::Whole).unwrap(), dir);
     assert_eq!(names(&dir), ["config.json", "model.safetensors", "tokenizer.json"]);
     assert_eq!(std::fs::read(dir.join("model.safetensors")).unwrap(), b"weights");
     assert_eq!(super::named(&dir.display().to_string()).unwrap(), "a/model");
     let files = || {
-        asked
+        requests
             .lock()
             .unwrap()
             .iter()
@@ -170,9 +182,9 @@ fn a_cached_model_is_used_when_the_hub_does_not_answer() {
 #[test]
 fn only_the_subset_and_split_are_fetched_and_identical_files_once() {
     let tmp = tempfile::tempdir().unwrap();
-    let (endpoint, asked) = hub(false);
+    let (endpoint, requests) = hub(false);
     let (hub, dev) = (at(&endpoint, tmp.path()), name("hf://a/data/Math@v1#dev", true));
-    let count = |start: &str| asked.lock().unwrap().iter().filter(|request| request.starts_with(start)).count();
+    let count = |start: &str| requests.lock().unwrap().iter().filter(|request| request.starts_with(start)).count();
     let error = hub.snapshot(&name("hf://a/data#dev", true), Part::Shapes).unwrap_err();
     assert!(error.contains("Art, Math"), "{error}");
     let dir = hub.snapshot(&dev, Part::Whole).unwrap();
@@ -206,4 +218,34 @@ fn what_the_hub_does_not_give_is_said_with_the_way_out() {
     let silent = Hub { silence: Duration::from_millis(400), ..at(&endpoint, tmp.path()) };
     let error = silent.snapshot(&name("hf://a/model", false), Part::Whole).unwrap_err();
     assert!(error.contains("nothing came from the hub"), "{error}");
+}
+
+#[test]
+fn a_partial_file_is_resumed_and_its_checksum_is_verified() {
+    let tmp = tempfile::tempdir().unwrap();
+    let (hub, model) = (at(&hub(false).0, tmp.path()), name("a/model", false));
+    let blob = tmp.path().join("models--a--model/blobs").join(sha256_hex(b"weights"));
+    std::fs::create_dir_all(blob.parent().unwrap()).unwrap();
+    // Only a download that keeps these bytes can fail the checksum.
+    std::fs::write(blob.with_extension("incomplete"), "WEI").unwrap();
+    let error = hub.snapshot(&model, Part::Whole).unwrap_err();
+    assert!(error.contains("model.safetensors arrived with the wrong checksum") && !blob.exists(), "{error}");
+    std::fs::write(blob.with_extension("incomplete"), "wei").unwrap();
+    let link = hub.snapshot(&model, Part::Whole).unwrap().join("model.safetensors");
+    assert_eq!(link.canonicalize().unwrap(), blob.canonicalize().unwrap());
+    assert_eq!(std::fs::read(link).unwrap(), b"weights");
+}
+
+#[test]
+fn the_environment_names_the_cache_and_the_token() {
+    let tmp = tempfile::tempdir().unwrap();
+    let (home, endpoint) = (tmp.path().to_str().unwrap(), hub(false).0);
+    std::fs::write(tmp.path().join("token"), "secret\n").unwrap();
+    let with = |set: &[(&str, &str)]| Hub::of_environment(|name| Some(set.iter().find(|v| v.0 == name)?.1.to_owned()));
+    assert_eq!(with(&[("HOME", "/h")]).cache, Path::new("/h/.cache/huggingface/hub"));
+    assert_eq!(with(&[("HF_HOME", home), ("HF_HUB_CACHE", "/c")]).cache, Path::new("/c"));
+    assert_eq!(with(&[("HF_HOME", home), ("HF_TOKEN", "own")]).token.unwrap(), "own");
+    assert_eq!(with(&[("HF_HOME", home), ("HF_HUB_DISABLE_IMPLICIT_TOKEN", "1")]).token, None);
+    let logged_in = with(&[("HF_HOME", home), ("HF_ENDPOINT", &endpoint)]);
+    assert!(logged_in.snapshot(&name("a/private", false), Part::Whole).unwrap().starts_with(tmp.path().join("hub")));
 }

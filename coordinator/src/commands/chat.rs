@@ -1,20 +1,26 @@
 //! A client of OpenAI-compatible chat completions, with the retries that the API's documentation asks for.
 
 use quorum_cluster::logging;
+use quorum_core::words::one_line;
+use reqwest::blocking::{Client, ClientBuilder};
+use reqwest::redirect::Policy;
 use serde_json::{Value, json};
 use std::hash::{BuildHasher, RandomState};
+use std::io::Read;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 const CALL: Duration = Duration::from_secs(120);
-/// Tries after the first, with pauses that double from a second on: they outlast a limit by the minute.
+/// Size limit of a response, in bytes.
+const LARGEST: u64 = 10 << 20;
+/// Retries, with pauses that double from one second, so that they outlast a per-minute rate limit.
 pub(super) const RETRIES: u32 = 6;
 /// The longest `Retry-After` that is waited for.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
 /// One model at one endpoint.
 pub(super) struct Chat {
-    agent: ureq::Agent,
+    client: reqwest::Result<Client>,
     pub url: String,
     model: String,
     key: Option<String>,
@@ -38,19 +44,25 @@ pub(super) enum Unanswered {
     #[error("asks to wait {} s; try again then", .0.as_secs())]
     Busy(Duration),
     #[error("does not answer ({0})")]
-    Silent(#[from] ureq::Error),
+    Silent(String),
+}
+
+impl Unanswered {
+    fn silent(error: &(dyn std::error::Error + 'static)) -> Self {
+        Self::Silent(one_line(error))
+    }
 }
 
 impl Reply {
-    /// The text of the first message: a string, or a list of parts, of which thoughts are left out.
+    /// The text of the first message: a string, or a list of parts, without the reasoning parts.
     pub fn text(&self) -> Option<String> {
         let content = &self.json["choices"][0]["message"]["content"];
         let Some(parts) = content.as_array() else { return content.as_str().map(str::to_owned) };
-        let said = parts.iter().filter(|part| matches!(part["type"].as_str(), None | Some("text" | "output_text")));
-        Some(said.filter_map(|part| part["text"].as_str().or(part.as_str())).collect())
+        let texts = parts.iter().filter(|part| matches!(part["type"].as_str(), None | Some("text" | "output_text")));
+        Some(texts.filter_map(|part| part["text"].as_str().or(part.as_str())).collect())
     }
 
-    /// Whether the account has used up its quota, which has the status of a rate limit but does not pass.
+    /// Whether the account has used up its quota, which has the status code of a rate limit but is permanent.
     pub fn is_out_of_quota(&self) -> bool {
         ["code", "type"].iter().any(|field| self.json["error"][field] == "insufficient_quota")
     }
@@ -71,46 +83,47 @@ fn retry_after(header: &str, now: SystemTime) -> Option<Duration> {
 impl Chat {
     /// `url` may end in `/chat/completions`. Redirects are not followed: what is sent goes to this host alone.
     pub fn new(url: &str, model: &str, key: Option<String>) -> Self {
-        quorum_cluster::tls::choose_provider();
-        let config =
-            ureq::Agent::config_builder().timeout_global(Some(CALL)).http_status_as_error(false).max_redirects(0);
+        let client = ClientBuilder::from(quorum_cluster::http::client().timeout(CALL).redirect(Policy::none()));
         let url = format!("{}/chat/completions", url.trim_end_matches('/').trim_end_matches("/chat/completions"));
         let key = key.map(|key| key.trim().to_owned()).filter(|key| !key.is_empty());
-        Self { agent: config.build().into(), url, model: model.to_owned(), key, greedy: true.into() }
+        Self { client: client.timeout(CALL).build(), url, model: model.to_owned(), key, greedy: true.into() }
     }
 
-    /// The last reply to a request with these `fields`, after up to so many `retries` of what may pass.
+    /// Sends a request with these `fields`, retrying transient failures up to `retries` times. Returns the last reply.
     pub fn ask(&self, fields: &Value, retries: u32) -> Result<Reply, Unanswered> {
         let mut answer = self.post(fields);
         for retry in 0..retries {
-            let asked = match &answer {
+            let pause = match &answer {
                 Ok(reply) if reply.is_transient() => reply.retry_after.unwrap_or_default(),
                 Ok(_) => break,
                 Err(_) => Duration::ZERO,
             };
-            if asked > LONGEST_PAUSE {
-                return Err(Unanswered::Busy(asked));
+            if pause > LONGEST_PAUSE {
+                return Err(Unanswered::Busy(pause));
             }
             // So that requests which were turned away together do not return together.
             let jitter = Duration::from_millis(RandomState::new().hash_one(retry) % 250);
-            std::thread::sleep(asked.max(Duration::from_secs(1 << retry)) + jitter);
+            std::thread::sleep(pause.max(Duration::from_secs(1 << retry)) + jitter);
             answer = self.post(fields);
         }
-        Ok(answer?)
+        answer
     }
 
-    fn post(&self, fields: &Value) -> Result<Reply, ureq::Error> {
-        let mut request = self.agent.post(&self.url).content_type("application/json");
+    fn post(&self, fields: &Value) -> Result<Reply, Unanswered> {
+        let client = self.client.as_ref().map_err(|e| Unanswered::silent(e))?;
+        let mut request = client.post(&self.url).header("content-type", "application/json");
         if let Some(key) = &self.key {
-            request = request.header("authorization", format!("Bearer {key}"));
+            request = request.bearer_auth(key);
         }
         let (mut body, greedy) = (fields.clone(), self.greedy.load(Ordering::Relaxed));
         body["model"] = json!(self.model);
         if greedy {
             body["temperature"] = 0.into();
         }
-        let mut answer = request.send(body.to_string())?;
-        let (status, mut body) = (answer.status().as_u16(), answer.body_mut().read_to_string()?);
+        let mut answer = request.body(body.to_string()).send().map_err(|e| Unanswered::silent(&e.without_url()))?;
+        let mut bytes = Vec::new();
+        answer.by_ref().take(LARGEST).read_to_end(&mut bytes).map_err(|e| Unanswered::silent(&e))?;
+        let (status, mut body) = (answer.status().as_u16(), String::from_utf8_lossy(&bytes).into_owned());
         if greedy && matches!(status, 400 | 422) && body.to_lowercase().contains("temperature") {
             if self.greedy.swap(false, Ordering::Relaxed) {
                 logging::tell(&format!("{} refuses temperature 0, so its answers may vary", self.model));

@@ -1,89 +1,82 @@
 //! JSON over HTTP to a server in the same trust zone.
 
-use bytes::Bytes;
-use http::{Method, Request, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use quorum_cluster::foreign::printable;
+use quorum_core::words::one_line;
+use reqwest::header::CONTENT_TYPE;
+use reqwest::redirect::Policy;
+use reqwest::{Client, Method};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Longest wait for a connection.
+/// Timeout for connecting.
 const CONNECT: Duration = Duration::from_secs(10);
-/// Largest answer, bytes: ids and log-probs of one group.
+/// Size limit of a response, in bytes: the ids and log-probs of one group.
 const LARGEST: usize = 256 << 20;
-/// What is shown of an error's text, characters.
+/// Characters of the server's error text that a message quotes.
 const SHOWN: usize = 400;
 
-/// Why a call has no answer.
+/// Why a call failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CallError {
-    /// The server understood it and says no: it would do so again.
+    /// A 4xx status: retrying would not help.
     Refused { status: u16, reason: String },
-    /// It did not come back whole: another try may.
+    /// No complete response, or a server error: a retry may succeed.
     Failed(String),
 }
 
-/// One server.
+/// A client of one server.
 pub struct Http {
-    client: Client<HttpConnector, Full<Bytes>>,
+    client: reqwest::Result<Client>,
     base: String,
-    authorization: Option<String>,
+    key: Option<String>,
 }
 
 impl Http {
-    /// Of `http://HOST:PORT`; `key` is sent as bearer token.
+    /// `base` is `http://HOST:PORT`; `key` is sent as a bearer token.
     pub fn new(base: &str, key: Option<&str>) -> Self {
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(CONNECT));
-        connector.set_nodelay(true);
-        Self {
-            client: Client::builder(TokioExecutor::new()).build(connector),
-            base: base.trim_end_matches('/').into(),
-            authorization: key.map(|key| format!("Bearer {key}")),
-        }
+        let client = quorum_cluster::http::client().no_proxy().redirect(Policy::none());
+        let client = client.connect_timeout(CONNECT).build();
+        Self { client, base: base.trim_end_matches('/').into(), key: key.map(str::to_owned) }
     }
 
-    /// Where it is.
+    /// The server's URL.
     pub fn base(&self) -> &str {
         &self.base
     }
 
-    /// Reads a page.
+    /// Sends a GET request.
     ///
     /// # Errors
     /// As [`Self::post`].
     pub async fn get(&self, path: &str, limit: Duration) -> Result<Value, CallError> {
-        self.call(Method::GET, path, Bytes::new(), limit).await
+        self.call(Method::GET, path, String::new(), limit).await
     }
 
-    /// Sends `body`; an answer without a body is `null`, one that is no JSON a string.
+    /// Sends `body`; an empty response becomes `null`, and one that is not JSON becomes a string.
     ///
     /// # Errors
-    /// The server says no, or does not answer whole within `limit`.
+    /// The server refuses, or its response is not complete within `limit`.
     pub async fn post(&self, path: &str, body: &Value, limit: Duration) -> Result<Value, CallError> {
-        self.call(Method::POST, path, Bytes::from(body.to_string()), limit).await
+        self.call(Method::POST, path, body.to_string(), limit).await
     }
 
-    async fn call(&self, method: Method, path: &str, body: Bytes, limit: Duration) -> Result<Value, CallError> {
+    async fn call(&self, method: Method, path: &str, body: String, limit: Duration) -> Result<Value, CallError> {
         let failed = |reason: String| CallError::Failed(format!("{path}: {reason}"));
-        let mut request = Request::builder();
-        if let Some(value) = &self.authorization {
-            request = request.header(header::AUTHORIZATION, value);
+        let client = self.client.as_ref().map_err(|e| failed(one_line(e)))?;
+        let mut request = client.request(method, format!("{}{path}", self.base));
+        if let Some(key) = &self.key {
+            request = request.bearer_auth(key);
         }
-        let request = request
-            .method(method)
-            .uri(format!("{}{path}", self.base))
-            .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::new(body))
-            .map_err(|e| failed(e.to_string()))?;
         let answer = async {
-            let answer = self.client.request(request).await.map_err(|e| format!("{:#}", anyhow::Error::new(e)))?;
-            let (status, body) = (answer.status(), Limited::new(answer.into_body(), LARGEST));
-            let bytes = body.collect().await.map_err(|e| format!("the answer is torn: {e}"))?.to_bytes();
-            Ok::<_, String>((status, bytes))
+            let sent = request.header(CONTENT_TYPE, "application/json").body(body).send().await;
+            let (mut response, mut bytes) = (sent.map_err(|e| one_line(&e.without_url()))?, Vec::new());
+            while let Some(chunk) = response.chunk().await.map_err(|e| format!("the answer is torn: {}", one_line(&e)))? {
+                if bytes.len() + chunk.len() > LARGEST {
+                    return Err("the answer is torn: length limit exceeded".to_owned());
+                }
+                bytes.extend_from_slice(&chunk);
+            }
+            Ok((response.status(), bytes))
         };
         let (status, bytes) = match tokio::time::timeout(limit, answer).await {
             Ok(answer) => answer.map_err(failed)?,
@@ -96,8 +89,8 @@ impl Http {
         if status.is_success() {
             return Ok(read.unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into()));
         }
-        let said = read.map_or_else(|_| String::from_utf8_lossy(&bytes).into_owned(), |json| complaint(&json));
-        let reason = printable(said.trim(), SHOWN);
+        let message = read.map_or_else(|_| String::from_utf8_lossy(&bytes).into_owned(), |json| complaint(&json));
+        let reason = printable(message.trim(), SHOWN);
         match status.is_client_error() {
             true => Err(CallError::Refused { status: status.as_u16(), reason }),
             false => Err(failed(format!("status {}: {reason}", status.as_u16()))),
@@ -105,9 +98,9 @@ impl Http {
     }
 }
 
-/// The words in an error's JSON, wherever it has them.
+/// The message in a JSON error; servers put it in different fields.
 fn complaint(json: &Value) -> String {
-    let places = ["/error/message", "/error", "/error_message", "/message", "/detail"];
-    let words = places.iter().find_map(|place| json.pointer(place)?.as_str());
-    words.map_or_else(|| json.to_string(), str::to_owned)
+    let fields = ["/error/message", "/error", "/error_message", "/message", "/detail"];
+    let message = fields.iter().find_map(|field| json.pointer(field)?.as_str());
+    message.map_or_else(|| json.to_string(), str::to_owned)
 }

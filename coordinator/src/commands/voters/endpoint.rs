@@ -40,13 +40,13 @@ pub(super) struct Endpoint {
 
 fn is_loopback(url: &str) -> bool {
     let name =
-        url.parse::<ureq::http::Uri>().ok().and_then(|uri| Some(uri.host()?.trim_matches(['[', ']']).to_owned()));
+        reqwest::Url::parse(url).ok().and_then(|url| Some(url.host_str()?.trim_matches(['[', ']']).to_owned()));
     name.is_some_and(|name| name == "localhost" || name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback()))
 }
 
 impl Endpoint {
     pub fn new(url: &str, model: &str, config: &RunConfig) -> anyhow::Result<Self> {
-        ensure!(url.parse::<ureq::http::Uri>().is_ok(), "--voter {url}: this is no URL; give https://HOST/v1#MODEL");
+        ensure!(reqwest::Url::parse(url).is_ok(), "--voter {url}: this is no URL; give https://HOST/v1#MODEL");
         ensure!(
             url.starts_with("https://") || is_loopback(url) || config.cluster.insecure,
             "--voter {url}: images and key would travel unencrypted; use https, or give --insecure"

@@ -199,8 +199,8 @@ fn a_worker_and_a_learner_started_by_hand_serve_every_voter_and_then_the_run() {
     let mut run = desk.start("run", &format!("{train} --workers 0"));
     let endpoints = desk.at("run/endpoints.json");
     let http = run.wait_for("an address", LIMIT, |_| serde_json::from_slice::<Value>(&fs::read(&endpoints).ok()?).ok());
-    let page = ureq::get(format!("http://{}/metrics", http["http"].as_str().unwrap())).call().unwrap();
-    assert!(page.into_body().read_to_string().unwrap().contains("quorum_coordinator_"));
+    let page = quorum_tests::get(&format!("http://{}/metrics", http["http"].as_str().unwrap()));
+    assert!(page.text().unwrap().contains("quorum_coordinator_"));
     let members = ["rollout-worker", "learner"].map(|name| {
         let mut member = Command::new(executable(name));
         member.arg("--coordinator-file").arg(&endpoints).args(["--join-seconds", "240"]);

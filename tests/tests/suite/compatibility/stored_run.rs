@@ -32,11 +32,12 @@ fn copy_of(run: &str, scratch: &Path) -> PathBuf {
 /// Requests the route of a line of `routes.txt`.
 fn assert_served(address: &str, line: &str) {
     let (route, expected) = line.split_once(' ').expect("a route and its media type");
-    let request = ureq::get(format!("http://{address}{route}")).config().proxy(None).timeout_global(Some(LIMIT));
-    let mut body = request.build().call().unwrap_or_else(|e| panic!("{route}: {e}")).into_body();
-    let mut found = vec![format!("{route} {}", body.mime_type().unwrap_or_default())];
-    if body.mime_type() == Some("application/json") {
-        let json: Value = serde_json::from_reader(body.as_reader()).expect("the body is JSON");
+    let response = quorum_tests::get(&format!("http://{address}{route}"));
+    let content_type = response.headers().get("content-type").and_then(|value| value.to_str().ok());
+    let media_type = content_type.and_then(|value| value.split(';').next()).unwrap_or_default();
+    let mut found = vec![format!("{route} {media_type}")];
+    if media_type == "application/json" {
+        let json: Value = serde_json::from_reader(response).expect("the body is JSON");
         found.extend(json.as_object().into_iter().flatten().map(|(field, _)| format!("{route} {field}")));
     }
     assert_kept(expected.split(' ').map(|word| format!("{route} {word}")), &found);

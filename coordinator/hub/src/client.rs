@@ -1,0 +1,168 @@
+//! The three calls of the hub's HTTP API that a download needs: a revision's commit, its list of files, and a file.
+
+use super::Name;
+use quorum_core::words::one_line;
+use reqwest::header::{LINK, RANGE};
+use reqwest::{Response, StatusCode, Url};
+use serde::Deserialize;
+use std::time::Duration;
+
+/// Retries after a transient failure, with pauses that double from `FIRST_PAUSE`.
+const RETRIES: u32 = 5;
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+
+/// Why a download failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("the cache lacks `{0}`")]
+    NotCached(String),
+    /// `code` is the hub's `X-Error-Code`, such as `GatedRepo`.
+    #[error("status {status} for {path}")]
+    Status { status: StatusCode, code: String, path: String },
+    #[error("{}", one_line(.0))]
+    Unreachable(#[from] reqwest::Error),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl Failure {
+    fn is_transient(&self) -> bool {
+        match self {
+            Self::Status { status, .. } => matches!(status.as_u16(), 408 | 429 | 500..),
+            Self::Unreachable(error) => !error.is_builder(),
+            Self::NotCached(_) | Self::Io(_) | Self::Other(_) => false,
+        }
+    }
+}
+
+/// Repeats `call` after transient failures.
+pub(super) async fn with_retries<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
+where
+    F: Future<Output = Result<T, Failure>>,
+{
+    for retry in 0..RETRIES {
+        match call().await {
+            Err(failure) if failure.is_transient() => tokio::time::sleep(FIRST_PAUSE * (1 << retry)).await,
+            result => return result,
+        }
+    }
+    call().await
+}
+
+/// An entry of a repository's tree.
+#[derive(Deserialize)]
+pub(super) struct Entry {
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub path: String,
+    /// Git's id of the content.
+    pub oid: String,
+    #[serde(default)]
+    pub size: u64,
+    pub lfs: Option<Lfs>,
+}
+
+/// A file that is stored outside of Git.
+#[derive(Deserialize)]
+pub(super) struct Lfs {
+    /// SHA-256 of the content.
+    pub oid: String,
+}
+
+/// One repository on the hub.
+pub(super) struct Repository {
+    client: reqwest::Client,
+    endpoint: Url,
+    token: Option<String>,
+    is_dataset: bool,
+    id: String,
+}
+
+impl Repository {
+    pub fn new(endpoint: &str, token: Option<String>, name: &Name) -> Result<Self, Failure> {
+        let invalid = || Failure::Other(format!("HF_ENDPOINT={endpoint} is not a URL; give https://HOST"));
+        let endpoint = Url::parse(endpoint).ok().filter(Url::has_host).ok_or_else(invalid)?;
+        // The client drops the token when a redirect leads to another host.
+        let client = quorum_cluster::http::client().build()?;
+        Ok(Self { client, endpoint, token, is_dataset: name.data, id: name.id() })
+    }
+
+    /// The commit that `revision` names now.
+    pub async fn commit(&self, revision: &str) -> Result<String, Failure> {
+        let url = self.api("revision", revision, "expand=sha");
+        let body = with_retries(|| async { Ok(self.get(url.clone(), 0).await?.bytes().await?) }).await?;
+        let info: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+        let commit = info["sha"].as_str().filter(|sha| is_hex(sha)).map(str::to_owned);
+        commit.ok_or_else(|| Failure::Other(format!("the hub names no commit for {revision}; check HF_ENDPOINT")))
+    }
+
+    /// Passes the entries of a commit to `each`, page by page.
+    pub async fn list(&self, commit: &str, mut each: impl FnMut(Entry)) -> Result<(), Failure> {
+        let mut next = Some(self.api("tree", commit, "recursive=true"));
+        while let Some(url) = next {
+            let page = || async {
+                let response = self.get(url.clone(), 0).await?;
+                Ok((next_page(&response, &url), response.bytes().await?))
+            };
+            let (following, body) = with_retries(page).await?;
+            let unreadable = |e| Failure::Other(format!("the hub's list of files is unreadable ({e}); check HF_ENDPOINT"));
+            serde_json::from_slice::<Vec<Entry>>(&body).map_err(unreadable)?.into_iter().for_each(&mut each);
+            next = following;
+        }
+        Ok(())
+    }
+
+    /// Requests a file from byte `offset` on. Unless the status is 206, the response holds the whole file.
+    pub async fn file(&self, commit: &str, path: &str, offset: u64) -> Result<Response, Failure> {
+        let kind = self.is_dataset.then_some("datasets");
+        let segments = kind.into_iter().chain(self.id.split('/')).chain(["resolve", commit]).chain(path.split('/'));
+        self.get(self.url(segments), offset).await
+    }
+
+    fn api(&self, call: &str, revision: &str, query: &str) -> Url {
+        let kind = if self.is_dataset { "datasets" } else { "models" };
+        let mut url = self.url(["api", kind].into_iter().chain(self.id.split('/')).chain([call, revision]));
+        url.set_query(Some(query));
+        url
+    }
+
+    fn url<'a>(&self, segments: impl Iterator<Item = &'a str>) -> Url {
+        let mut url = self.endpoint.clone();
+        if let Ok(mut path) = url.path_segments_mut() {
+            path.pop_if_empty().extend(segments);
+        }
+        url
+    }
+
+    async fn get(&self, url: Url, offset: u64) -> Result<Response, Failure> {
+        let path = url.path().to_owned();
+        let mut request = self.client.get(url);
+        if let Some(token) = &self.token {
+            request = request.bearer_auth(token);
+        }
+        if offset > 0 {
+            request = request.header(RANGE, format!("bytes={offset}-"));
+        }
+        let response = request.send().await?;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let code = response.headers().get("x-error-code").and_then(|code| code.to_str().ok()).unwrap_or_default();
+        Err(Failure::Status { status: response.status(), code: code.to_owned(), path })
+    }
+}
+
+/// The page after `url`. Only the link's query is used: a mirror may pass on links to the hub itself, which must not get the mirror's token.
+fn next_page(response: &Response, url: &Url) -> Option<Url> {
+    let link = response.headers().get(LINK)?.to_str().ok()?.split('<').find(|link| link.contains(r#"rel="next""#))?;
+    let mut next = url.clone();
+    next.set_query(Some(link.split_once('>')?.0.split_once('?')?.1));
+    (next != *url).then_some(next)
+}
+
+/// Whether an id from the hub is safe to use as a file name.
+pub(super) fn is_hex(id: &str) -> bool {
+    !id.is_empty() && id.bytes().all(|b| b.is_ascii_hexdigit())
+}
