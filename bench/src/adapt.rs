@@ -39,9 +39,9 @@ fn graded(file: &Path, test: &Dataset, grader: &Grader) -> anyhow::Result<Graded
     text.lines().zip(test.records()).map(grade).collect()
 }
 
-fn sorted(dir: &Path, wanted: impl Fn(&Path) -> bool) -> anyhow::Result<Vec<PathBuf>> {
+fn sorted(dir: &Path, matches: impl Fn(&Path) -> bool) -> anyhow::Result<Vec<PathBuf>> {
     let entries = std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))?;
-    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).filter(|path| wanted(path)).collect();
+    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).filter(|path| matches(path)).collect();
     paths.sort();
     Ok(paths)
 }

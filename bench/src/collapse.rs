@@ -158,8 +158,8 @@ fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
     let (config, history, recovery) = opened(dir)?;
     let questions = history.meta.get("test_rows").and_then(|n| n.parse().ok()).unwrap_or(0);
     let percent = |greedy: f64| (1000.0 * greedy).round() / 10.0;
-    let figures = recovery.evaluations.iter().filter_map(|(version, e)| Some((*version, e.figures(questions)?)));
-    let probes: Vec<Probe> = figures.map(|(version, f)| f.probe(version)).collect();
+    let eval_metrics = recovery.evaluations.iter().filter_map(|(version, e)| Some((*version, e.figures(questions)?)));
+    let probes: Vec<Probe> = eval_metrics.map(|(version, f)| f.probe(version)).collect();
     let accuracy: BTreeMap<u64, f64> = probes.iter().map(|probe| (probe.version, percent(probe.greedy))).collect();
     let after = accuracy.get(&config.run.steps).copied();
     let before = accuracy.get(&0).with_context(|| format!("{} has no evaluations", dir.display()))?;
@@ -167,12 +167,12 @@ fn read(dir: &Path, kind: &'static str, seed: u64) -> anyhow::Result<Line> {
 
     let tripped = |probes: &[Probe]| {
         let (sentinel, trip) = follow(&recovery.points, probes, &config);
-        let kept =
+        let best_checkpoint =
             trip.and_then(|_| accuracy.get_key_value(&sentinel.last_good())).map(|(step, greedy)| (*step, *greedy));
         Tripped {
             trip,
             late: trip.map(|(step, _)| (step as f64 - peak.0 as f64) / config.run.steps.max(1) as f64),
-            kept,
+            kept: best_checkpoint,
         }
     };
     let rollbacks = Rollbacks::of(&recovery.points).all().iter().map(|r| (r.steps.start + 1, r.to)).collect();

@@ -74,9 +74,9 @@ fn measure(name: &'static str, precision: Precision, versions: &[Vec<u8>]) -> an
 
 /// The values of each checkpoint's trainable weights, in order of steps.
 fn checkpoints(dir: &Path) -> anyhow::Result<Vec<Vec<f32>>> {
-    let place = dir.join("checkpoints");
-    let mut names: Vec<PathBuf> = std::fs::read_dir(&place)
-        .with_context(|| place.display().to_string())?
+    let checkpoints_dir = dir.join("checkpoints");
+    let mut names: Vec<PathBuf> = std::fs::read_dir(&checkpoints_dir)
+        .with_context(|| checkpoints_dir.display().to_string())?
         .map(|e| e.map(|e| e.path()))
         .collect::<Result<_, _>>()?;
     names.sort();

@@ -222,7 +222,7 @@ pub fn load(args: &LoadArgs) -> anyhow::Result<()> {
         ensure!(n > 0, "no *.safetensors in {}", args.model.display());
         Ok(())
     })?;
-    let slab = median(args.repeats, || {
+    let flat_seconds = median(args.repeats, || {
         ensure!(!model.load_weights()?.is_empty(), "no weights");
         Ok(())
     })?;
@@ -234,11 +234,11 @@ pub fn load(args: &LoadArgs) -> anyhow::Result<()> {
         loader.finish()?;
         Ok(())
     })?;
-    let figures = serde_json::json!({
-        "bench": "load", "parameters": model.layout.total(), "read_seconds": read, "slab_seconds": slab,
-        "frozen_seconds": frozen, "slab_of_read": slab / read, "frozen_of_read": frozen / read,
+    let report = serde_json::json!({
+        "bench": "load", "parameters": model.layout.total(), "read_seconds": read, "slab_seconds": flat_seconds,
+        "frozen_seconds": frozen, "slab_of_read": flat_seconds / read, "frozen_of_read": frozen / read,
     });
-    println!("{figures}");
+    println!("{report}");
     Ok(())
 }
 

@@ -94,8 +94,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         let beside = |peer: &str, theirs| row(args.rounds, &format!("{config} {bench}"), engine(&this), peer, theirs);
         match peer {
             Peer::Vllm(python) => {
-                let words = [config, repeats.as_str()].into_iter().chain(bf16("bf16"));
-                beside(if args.bf16 { "vLLM, bf16" } else { "vLLM" }, script(python, "vllm_speed.py", words))?;
+                let argv = [config, repeats.as_str()].into_iter().chain(bf16("bf16"));
+                beside(if args.bf16 { "vLLM, bf16" } else { "vLLM" }, script(python, "vllm_speed.py", argv))?;
             }
             Peer::Torch(python) => {
                 let torch = |more| script(python, "torch_speed.py", [config, &repeats, bench].into_iter().chain(more));
@@ -114,16 +114,16 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn command(program: &Path, words: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
+fn command(program: &Path, argv: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
     let mut command = Command::new(program);
-    command.args(words);
+    command.args(argv);
     command
 }
 
 /// A script of bench/peers, held to the instruction set that the engine uses.
-fn script(python: &Path, name: &str, words: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
+fn script(python: &Path, name: &str, argv: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
     let mut command = command(python, [Path::new(env!("CARGO_MANIFEST_DIR")).join("peers").join(name)]);
-    command.args(words);
+    command.args(argv);
     if instruction_set() == "avx2" {
         command.envs([
             ("ATEN_CPU_CAPABILITY", "avx2"),
@@ -144,8 +144,8 @@ pub fn threads(args: &ThreadsArgs) -> anyhow::Result<()> {
         }
         let rows = args.rows.iter().flat_map(|rows| ["--rows".to_owned(), rows.to_string()]);
         let wall = |threads: usize| -> anyhow::Result<f64> {
-            let words = [bench, "--config", config, "--repeats", "3", "--threads", &threads.to_string()];
-            Ok(line(Command::new(std::env::current_exe()?).args(words).args(rows.clone()))?.wall_ms_median)
+            let argv = [bench, "--config", config, "--repeats", "3", "--threads", &threads.to_string()];
+            Ok(line(Command::new(std::env::current_exe()?).args(argv).args(rows.clone()))?.wall_ms_median)
         };
         let pairs = (0..args.rounds).map(|_| Ok((wall(1)?, wall(args.threads)?)));
         let (one, many): (Vec<f64>, Vec<f64>) = pairs.collect::<anyhow::Result<_>>()?;

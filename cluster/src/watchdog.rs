@@ -60,12 +60,12 @@ fn stacks() -> BTreeMap<String, Vec<String>> {
     // SAFETY: the handler allocates, and so may deadlock a thread that was allocating; the alarm ends the process then.
     let threads = unsafe { os::interrupt_threads(tell_stack) };
     std::thread::sleep(ANSWER);
-    let told = STACKS.lock().map(|mut stacks| std::mem::take(&mut *stacks)).unwrap_or_default();
+    let captured = STACKS.lock().map(|mut stacks| std::mem::take(&mut *stacks)).unwrap_or_default();
     let mut stacks: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for os::Thread { id, name, waits_in } in threads {
         let silent =
             || format!("   takes no signal; the kernel holds it in {}", waits_in.as_deref().unwrap_or("a system call"));
-        let stack = told.get(&id).map_or_else(silent, Backtrace::to_string);
+        let stack = captured.get(&id).map_or_else(silent, Backtrace::to_string);
         stacks.entry(stack).or_default().push(format!("{name} ({id})"));
     }
     stacks

@@ -18,10 +18,10 @@ pub struct Anchors {
 impl Anchors {
     /// The schedule for a run with `questions` training questions.
     pub fn of(config: &RunConfig, questions: usize) -> Self {
-        let wanted = config.prompts_of_share(config.rollout.anchor_share);
+        let requested = config.prompts_of_share(config.rollout.anchor_share);
         let votes = config.objective.kind.samples() || config.imitates();
-        let all = if wanted > 0 && votes { questions.min(MOST as usize) as u32 } else { 0 };
-        Self { all, each: wanted.min(all) }
+        let all = if requested > 0 && votes { questions.min(MOST as usize) as u32 } else { 0 };
+        Self { all, each: requested.min(all) }
     }
 
     /// Number of anchors sampled in `step` (counted from 0).
@@ -35,10 +35,10 @@ impl Anchors {
     }
 
     /// Maps an index within a step to an anchor; `None` if the index is out of range.
-    pub fn in_slot(self, step: u64, slot: u32) -> Option<usize> {
+    pub fn in_slot(self, step: u64, index: u32) -> Option<usize> {
         let all = u64::from(self.all);
-        let place = || (step.saturating_sub(1) % all * u64::from(self.each) + u64::from(slot)) % all;
-        (slot < self.of_step(step)).then(|| place() as usize)
+        let position = || (step.saturating_sub(1) % all * u64::from(self.each) + u64::from(index)) % all;
+        (index < self.of_step(step)).then(|| position() as usize)
     }
 }
 
@@ -77,28 +77,28 @@ mod tests {
 
     #[test]
     fn the_first_step_asks_all_and_later_ones_take_turns() {
-        let asked = |of: Anchors, step| (0..999).map_while(|slot| of.in_slot(step, slot)).collect::<Vec<_>>();
+        let sampled = |of: Anchors, step| (0..999).map_while(|index| of.in_slot(step, index)).collect::<Vec<_>>();
         let few = anchors(0.25, 7);
-        assert_eq!(asked(few, 0), [0, 1, 2, 3, 4, 5, 6]);
-        assert_eq!([1, 2, 3, 4].map(|step| asked(few, step)), [[0, 1, 2], [3, 4, 5], [6, 0, 1], [2, 3, 4]]);
-        assert_eq!(asked(anchors(1.0, 2), 5), [0, 1], "none twice in a step");
+        assert_eq!(sampled(few, 0), [0, 1, 2, 3, 4, 5, 6]);
+        assert_eq!([1, 2, 3, 4].map(|step| sampled(few, step)), [[0, 1, 2], [3, 4, 5], [6, 0, 1], [2, 3, 4]]);
+        assert_eq!(sampled(anchors(1.0, 2), 5), [0, 1], "none twice in a step");
         assert_eq!([0, 1].map(|step| anchors(0.01, 9000).of_step(step)), [256, 1]);
         assert_eq!([0, 1, 4].map(|steps| few.of_run(steps)), [0, 7, 16]);
-        assert!(asked(anchors(0.0, 7), 0).is_empty() && asked(anchors(1.0, 0), 1).is_empty());
+        assert!(sampled(anchors(0.0, 7), 0).is_empty() && sampled(anchors(1.0, 0), 1).is_empty());
     }
 
     #[test]
     fn only_clear_majorities_count_and_only_a_majority_keeps_them() {
         // One character per response; a dot is a missing answer.
-        let of = |said: &str| {
-            let answers: Vec<_> = said.chars().map(|c| (c != '.').then(|| c.to_string())).collect();
+        let of = |letters: &str| {
+            let answers: Vec<_> = letters.chars().map(|c| (c != '.').then(|| c.to_string())).collect();
             vote(&answers, &VoteRule::default())
         };
-        let kept = |start, now| Kept::of([(&of(start), &of(now))]).share();
-        assert_eq!(kept("11111112", "11122345"), Some(1.0));
-        assert_eq!(["22211345", "11112222", "........"].map(|now| kept("11111112", now)), [Some(0.0); 3]);
-        assert_eq!([kept("11111123", "22222222"), kept("111", "222"), kept("....", "2222")], [None; 3], "not clear");
-        assert_eq!(kept("11111111", ""), None, "given up");
+        let retention = |start, now| Kept::of([(&of(start), &of(now))]).share();
+        assert_eq!(retention("11111112", "11122345"), Some(1.0));
+        assert_eq!(["22211345", "11112222", "........"].map(|now| retention("11111112", now)), [Some(0.0); 3]);
+        assert_eq!([retention("11111123", "22222222"), retention("111", "222"), retention("....", "2222")], [None; 3], "not clear");
+        assert_eq!(retention("11111111", ""), None, "given up");
         let (one, two) = (of("1111"), of("2222"));
         assert_eq!(Kept::of([(&one, &one), (&one, &two), (&two, &two)]), Kept { clear: 3, kept: 2 });
     }

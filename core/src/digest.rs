@@ -106,14 +106,14 @@ pub fn is_sha256(text: &str) -> bool {
 }
 
 /// Digest of flat parameters: SHA-256 of their f32 little-endian bytes.
-pub fn slab_digest(slab: &[f32]) -> String {
-    policy_digest(slab, Precision::F32)
+pub fn slab_digest(params: &[f32]) -> String {
+    policy_digest(params, Precision::F32)
 }
 
 /// Digest of a published policy: SHA-256 of its little-endian bytes in its compute precision.
-pub fn policy_digest(slab: &[f32], precision: Precision) -> String {
+pub fn policy_digest(params: &[f32], precision: Precision) -> String {
     let mut hash = Sha256::new();
-    for part in slab.chunks(1 << 14) {
+    for part in params.chunks(1 << 14) {
         hash.update(&policy_to_le(part, precision));
     }
     hash.finish_hex()
@@ -181,8 +181,8 @@ mod tests {
     #[test]
     fn digests_are_sha256() {
         assert_eq!(sha256_hex(b"abc"), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
-        let slab: Vec<f32> = (0..40_000).map(|i| i as f32 * 0.5).collect();
-        assert_eq!(slab_digest(&slab), sha256_hex(&f32_to_le(&slab)));
+        let params: Vec<f32> = (0..40_000).map(|i| i as f32 * 0.5).collect();
+        assert_eq!(slab_digest(&params), sha256_hex(&f32_to_le(&params)));
     }
 
     #[test]
@@ -209,14 +209,14 @@ mod tests {
 
     #[test]
     fn published_bf16_is_half_the_bytes_and_stays_what_it_is() {
-        let slab: Vec<f32> = (0..300).map(|i| (i as f32).sin()).collect();
-        let bytes = policy_to_le(&slab, Precision::Bf16);
+        let params: Vec<f32> = (0..300).map(|i| (i as f32).sin()).collect();
+        let bytes = policy_to_le(&params, Precision::Bf16);
         let mut back = Vec::new();
         policy_from_le(&bytes, Precision::Bf16, &mut back);
         assert_eq!((bytes.len(), back.len()), (600, 300));
-        assert!(slab.iter().zip(&back).all(|(a, b)| (a - b).abs() <= a.abs() / 256.0));
+        assert!(params.iter().zip(&back).all(|(a, b)| (a - b).abs() <= a.abs() / 256.0));
         assert_eq!(policy_to_le(&back, Precision::Bf16), bytes);
-        assert_eq!(policy_digest(&back, Precision::Bf16), policy_digest(&slab, Precision::Bf16));
+        assert_eq!(policy_digest(&back, Precision::Bf16), policy_digest(&params, Precision::Bf16));
         assert_eq!((round_bf16(1.0 + 1.0 / 256.0), round_bf16(1.0 + 3.0 / 256.0)), (0x3f80, 0x3f82));
     }
 }

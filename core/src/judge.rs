@@ -25,26 +25,26 @@ const IMAGE: &str = "<image>";
 
 /// Builds the judge's prompt. Image placeholders are kept in the question and neutralised in the response.
 pub fn asked(rule: &JudgeSection, question: &str, response: &str) -> String {
-    let words = if rule.prompt.trim().is_empty() { PROMPT } else { &rule.prompt };
+    let template = if rule.prompt.trim().is_empty() { PROMPT } else { &rule.prompt };
     let filled = |part: &str| part.replace("{question}", question);
     // Split first, so that placeholders inside the response are never substituted.
-    let parts: Vec<String> = words.split("{response}").map(filled).collect();
+    let parts: Vec<String> = template.split("{response}").map(filled).collect();
     parts.join(response.replace(IMAGE, "(image)").trim())
 }
 
 /// Parses a judgement's score as a share of the maximum: the number after its last "score", or in its last box if `judge.prompt` asks for a box.
 /// Returns `None` if there is no number or it is out of range.
-pub fn score(rule: &JudgeSection, said: &str) -> Option<f32> {
+pub fn score(rule: &JudgeSection, judgement: &str) -> Option<f32> {
     // Scores do not depend on `vote.rules`.
-    let boxed = || extract_by(said, &ExtractRule::default(), 1)?.parse().ok();
-    let points: f32 = if rule.prompt.contains("\\boxed") { boxed() } else { announced(said) }?;
+    let boxed = || extract_by(judgement, &ExtractRule::default(), 1)?.parse().ok();
+    let points: f32 = if rule.prompt.contains("\\boxed") { boxed() } else { announced(judgement) }?;
     (0.0..=rule.points as f32).contains(&points).then(|| points / rule.points.max(1) as f32)
 }
 
-fn announced(said: &str) -> Option<f32> {
+fn announced(judgement: &str) -> Option<f32> {
     const WORD: &[u8] = b"score";
-    let at = said.as_bytes().windows(WORD.len()).rposition(|w| w.eq_ignore_ascii_case(WORD))?;
-    let line = said.get(at + WORD.len()..)?.lines().next()?;
+    let at = judgement.as_bytes().windows(WORD.len()).rposition(|w| w.eq_ignore_ascii_case(WORD))?;
+    let line = judgement.get(at + WORD.len()..)?.lines().next()?;
     // For a sum such as "1 + 1 = 2", take the result.
     let rest = line.rsplit('=').next()?;
     let from = rest.find(|c: char| c.is_ascii_digit())?;
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn a_score_is_read_where_it_was_asked_for() {
         let rule = JudgeSection::default();
-        for (said, expected) in [
+        for (judgement, expected) in [
             ("It earns 4 of them.\nScore: 4", Some(0.8)),
             ("**Score:** 3/5", Some(0.6)),
             ("A score of 1 would be harsh. Final score: 5.", Some(1.0)),
@@ -85,7 +85,7 @@ mod tests {
             ("评分 Score：4", Some(0.8)),
             ("", None),
         ] {
-            assert_eq!(score(&rule, said), expected, "{said}");
+            assert_eq!(score(&rule, judgement), expected, "{judgement}");
         }
         let boxes = JudgeSection { prompt: "{question} {response} \\boxed{}".into(), ..rule.clone() };
         assert_eq!((score(&boxes, "I say \\boxed{3}."), score(&boxes, "Score: 3")), (Some(0.6), None));

@@ -69,7 +69,7 @@ mod tests {
             parallel(
                 threads,
                 9,
-                |words| format!("ended: {words}"),
+                |message| format!("ended: {message}"),
                 |i| match i {
                     _ if i == fatal => panic!("job {i}"),
                     _ if wrong.contains(&i) => Err(format!("wrong {i}")),

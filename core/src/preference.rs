@@ -81,6 +81,6 @@ pub fn dpo(
     let slope = beta * (1.0 / (1.0 + (-margin).exp()) - (1.0 - wrong));
     let n = better.logp.len().max(1) as f64;
     let sft = f64::from(rule.sft_weight) / n;
-    let said: f64 = better.logp.iter().map(|p| f64::from(*p)).sum();
-    Ok([better.loss((loss - sft * said) / pairs, (slope - sft) / pairs), worse.loss(0.0, -slope / pairs)])
+    let logp_sum: f64 = better.logp.iter().map(|p| f64::from(*p)).sum();
+    Ok([better.loss((loss - sft * logp_sum) / pairs, (slope - sft) / pairs), worse.loss(0.0, -slope / pairs)])
 }

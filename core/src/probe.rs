@@ -198,10 +198,10 @@ mod tests {
 
     /// A vote over 8 responses with these answer counts; the remaining responses have no answer.
     fn votes_of(counts: &[(&str, usize)]) -> VoteRecord {
-        let mut said: Vec<Option<String>> =
+        let mut answers: Vec<Option<String>> =
             counts.iter().flat_map(|(a, n)| std::iter::repeat_n(Some((*a).to_owned()), *n)).collect();
-        said.resize(8, None);
-        vote(&said, &VoteRule::default())
+        answers.resize(8, None);
+        vote(&answers, &VoteRule::default())
     }
 
     /// The metrics of a step with these votes.
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn labels_raise_doubt_where_most_of_enough_majorities_are_wrong() {
-        let told = |truncated: f64, right: usize, wrong: usize| {
+        let outlook = |truncated: f64, right: usize, wrong: usize| {
             let votes: Vec<_> = (0..30).map(|i| votes_of(&[(&i.to_string(), 6), ("x", 1)])).collect();
             let group = |(i, vote)| Sampled {
                 vote,
@@ -288,10 +288,10 @@ mod tests {
             let f = forecast(&Point { truncated: Some(truncated), ..point(&votes) }, &groups, &config(&[]));
             (f.verdict, f.reasons.first().and_then(|r| r.text.split(" pseudo-labels").next().map(str::to_owned)))
         };
-        assert_eq!(told(0.0, 3, 5), (Outlook::Doubtful, Some("5 of 8".into())));
-        assert_eq!(told(1.0, 3, 5).0, Outlook::Hopeless);
-        assert_eq!(told(0.0, 4, 4), (Outlook::Good, None));
-        assert_eq!(told(0.0, 0, 7), (Outlook::Good, None), "too few to say");
+        assert_eq!(outlook(0.0, 3, 5), (Outlook::Doubtful, Some("5 of 8".into())));
+        assert_eq!(outlook(1.0, 3, 5).0, Outlook::Hopeless);
+        assert_eq!(outlook(0.0, 4, 4), (Outlook::Good, None));
+        assert_eq!(outlook(0.0, 0, 7), (Outlook::Good, None), "too few to say");
     }
 
     #[test]

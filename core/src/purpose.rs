@@ -82,7 +82,7 @@ impl Purpose {
 
     /// Parses a kind from its name in the ledger.
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|purpose| purpose.name() == name)
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
     /// Whether groups of this kind are trained on.
@@ -181,27 +181,27 @@ mod tests {
 
     #[test]
     fn keys_and_names_are_told_apart() {
-        for (at, purpose) in Purpose::ALL.into_iter().enumerate() {
-            assert_eq!(usize::from(purpose.key()), at);
-            assert_eq!(Purpose::named(purpose.name()), Some(purpose));
+        for (at, kind) in Purpose::ALL.into_iter().enumerate() {
+            assert_eq!(usize::from(kind.key()), at);
+            assert_eq!(Purpose::named(kind.name()), Some(kind));
         }
     }
 
     #[test]
     fn a_policy_that_imitates_answers_anchors_as_its_teacher() {
-        let asked = |preset: &str, purpose: Purpose| {
+        let settings = |preset: &str, kind: Purpose| {
             let config = crate::config::load(None, &[format!("preset={preset}")]).unwrap();
-            (purpose.samples(&config), purpose.sampling(&config), purpose.views(&config, 9))
+            (kind.samples(&config), kind.sampling(&config), kind.views(&config, 9))
         };
-        assert_eq!(asked("digits", Purpose::Anchor), asked("digits", Purpose::Teach));
-        assert_eq!(asked("digits-taught", Purpose::Anchor), asked("digits-taught", Purpose::Train));
+        assert_eq!(settings("digits", Purpose::Anchor), settings("digits", Purpose::Teach));
+        assert_eq!(settings("digits-taught", Purpose::Anchor), settings("digits-taught", Purpose::Train));
     }
 
     #[test]
     fn views_grow_over_their_ramp() {
         let mut config = RunConfig::default();
         (config.view.rotate, config.view.ramp_steps, config.teacher.view_strength) = (12.0, 4, 0.5);
-        let turned = |purpose: Purpose, step| purpose.views(&config, step).rotate;
+        let turned = |kind: Purpose, step| kind.views(&config, step).rotate;
         assert_eq!([0, 1, 3, 4, 90].map(|step| turned(Purpose::Train, step)), [3.0, 6.0, 12.0, 12.0, 12.0]);
         assert_eq!((turned(Purpose::Teach, 0), turned(Purpose::EvalGreedy, 0)), (6.0, 12.0));
     }

@@ -112,7 +112,7 @@ fn parts<'a>(text: &'a str, names: &'a [String]) -> Parts<'a> {
     for (from, _) in text.char_indices().filter(|&(at, _)| !text[..at].ends_with(in_word)) {
         let ends = |name: &'a String| {
             let forms = [Some(name.clone()), plural(name)].into_iter().flatten();
-            let found = forms.filter(|form| text.get(from..from + form.len()).is_some_and(|said| same(said, form)));
+            let found = forms.filter(|form| text.get(from..from + form.len()).is_some_and(|written| same(written, form)));
             found
                 .map(|form| (from + form.len(), name.as_str()))
                 .filter(|&(to, _)| !text[to..].starts_with(in_word))
@@ -127,8 +127,8 @@ fn parts<'a>(text: &'a str, names: &'a [String]) -> Parts<'a> {
 }
 
 /// Compares case-insensitively, except for single letters: `a` is not option `A`.
-fn same(said: &str, name: &str) -> bool {
-    said == name || (name.chars().count() > 1 && said.to_lowercase() == name.to_lowercase())
+fn same(written: &str, name: &str) -> bool {
+    written == name || (name.chars().count() > 1 && written.to_lowercase() == name.to_lowercase())
 }
 
 /// Truncates each `(tokens, answer)` after the first token that distinguishes it from all other answers, so that few tokens are scored and the

@@ -207,8 +207,8 @@ impl VoteRecord {
     }
 
     /// Number of votes for the cluster at this rank; 0 is the largest.
-    pub fn votes(&self, place: usize) -> u32 {
-        self.clusters.get(place).map_or(0, |c| c.samples.len() as u32)
+    pub fn votes(&self, rank: usize) -> u32 {
+        self.clusters.get(rank).map_or(0, |c| c.samples.len() as u32)
     }
 
     /// Whether the largest cluster leads the second by at least `deviations` standard deviations, assuming that both answers are equally likely.

@@ -86,13 +86,13 @@ pub enum DataError {
 }
 
 /// The candidate with the smallest edit distance to `requested`, if it is near enough to be a likely misspelling.
-pub(crate) fn nearest<'a>(wanted: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<String> {
-    let wanted = wanted.to_lowercase();
+pub(crate) fn nearest<'a>(requested: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    let requested = requested.to_lowercase();
     candidates
         .into_iter()
-        .map(|c| (distance(&wanted, &c.to_lowercase()), c))
+        .map(|c| (distance(&requested, &c.to_lowercase()), c))
         .min_by_key(|(d, _)| *d)
-        .filter(|(d, c)| *d <= (wanted.len().max(c.len()) / 2).max(1))
+        .filter(|(d, c)| *d <= (requested.len().max(c.len()) / 2).max(1))
         .map(|(_, c)| c.to_string())
 }
 

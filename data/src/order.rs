@@ -26,20 +26,20 @@ pub fn prompts_of_steps(seed: u64, steps: Range<u64>, per_step: usize, n: usize,
 }
 
 /// The record indices at these positions of the endless sequence.
-fn prompts_at(seed: u64, places: Range<u128>, per_step: usize, n: usize, repeats: bool) -> Vec<usize> {
+fn prompts_at(seed: u64, positions: Range<u128>, per_step: usize, n: usize, repeats: bool) -> Vec<usize> {
     if n == 0 {
         return Vec::new();
     }
     let walk = Walk { seed, per_step, n, apart: !repeats && per_step <= n };
     let mut current: Option<(u64, Vec<usize>)> = None;
     let mut out = Vec::new();
-    for position in places {
+    for position in positions {
         let epoch = (position / n as u128) as u64;
-        let place = (position % n as u128) as usize;
+        let offset = (position % n as u128) as usize;
         if current.as_ref().is_none_or(|(e, _)| *e != epoch) {
             current = Some((epoch, walk.epoch(epoch)));
         }
-        out.extend(current.iter().filter_map(|(_, p)| p.get(place)));
+        out.extend(current.iter().filter_map(|(_, p)| p.get(offset)));
     }
     out
 }
@@ -47,12 +47,12 @@ fn prompts_at(seed: u64, places: Range<u128>, per_step: usize, n: usize, repeats
 /// Indices of up to `count` prompts that follow `step` in the order, each once and none of them its own: fewer only where there are no others.
 pub fn prompts_after_step(seed: u64, step: u64, per_step: usize, n: usize, repeats: bool, count: usize) -> Vec<usize> {
     let mut seen: HashSet<usize> = prompts_of_step(seed, step, per_step, n, repeats).into_iter().collect();
-    let wanted = if seen.is_empty() { 0 } else { count.min(n - seen.len()) };
+    let needed = if seen.is_empty() { 0 } else { count.min(n - seen.len()) };
     let (mut out, mut next) = (Vec::new(), step);
     // Every record comes once an epoch: the walk ends.
-    while out.len() < wanted {
+    while out.len() < needed {
         next += 1;
-        let left = wanted - out.len();
+        let left = needed - out.len();
         out.extend(
             prompts_of_step(seed, next, per_step, n, repeats).into_iter().filter(|row| seen.insert(*row)).take(left),
         );
@@ -106,14 +106,14 @@ impl Walk {
     fn part(&self, order: &mut [usize], before: &HashSet<usize>, head: usize, tail: usize) {
         let mut free = head..self.n - tail.min(self.n - head);
         let mut late = free.end..self.n;
-        for place in 0..head {
-            if !before.contains(&order[place]) {
+        for index in 0..head {
+            if !before.contains(&order[index]) {
                 continue;
             }
             let mut other = || free.next().or_else(|| late.next());
             let with = std::iter::from_fn(&mut other).find(|i| !before.contains(&order[*i]));
             if let Some(with) = with {
-                order.swap(place, with);
+                order.swap(index, with);
             }
         }
     }

@@ -44,10 +44,10 @@ pub fn number_images<T: Clone>(question: &str, images: Vec<T>) -> (String, Vec<T
     let unnamed: Vec<T> =
         images.iter().enumerate().filter(|(i, _)| !named(*i)).map(|(_, image)| image.clone()).collect();
     let (mut text, mut at) = (IMAGE_PLACEHOLDER.repeat(unnamed.len()), 0);
-    for (place, _) in &found {
-        text += question.get(at..place.start).unwrap_or_default();
+    for (marker, _) in &found {
+        text += question.get(at..marker.start).unwrap_or_default();
         text += IMAGE_PLACEHOLDER;
-        at = place.end;
+        at = marker.end;
     }
     text += question.get(at..).unwrap_or_default();
     let in_order = found.iter().filter_map(|(_, n)| images.get(n - 1).cloned());
@@ -73,12 +73,12 @@ pub fn prompt(question: &str, suffix: &str) -> String {
 }
 
 /// The user's turn for one augmentation: 0 leaves it unchanged, the others cycle through `data.paraphrases`. Leading image placeholders stay in front.
-pub fn paraphrase<'a>(text: &'a str, view: u32, paraphrases: &[String]) -> Cow<'a, str> {
-    let turn = (view as usize).checked_sub(1).and_then(|i| paraphrases.get(i % paraphrases.len().max(1)));
-    let Some(words) = turn else { return Cow::Borrowed(text) };
-    let asked = text.trim_start_matches(IMAGE_PLACEHOLDER);
-    let images = text.strip_suffix(asked).unwrap_or_default();
-    Cow::Owned(images.to_owned() + &words.replacen("{question}", asked, 1))
+pub fn paraphrase<'a>(text: &'a str, augmentation: u32, paraphrases: &[String]) -> Cow<'a, str> {
+    let turn = (augmentation as usize).checked_sub(1).and_then(|i| paraphrases.get(i % paraphrases.len().max(1)));
+    let Some(template) = turn else { return Cow::Borrowed(text) };
+    let question = text.trim_start_matches(IMAGE_PLACEHOLDER);
+    let images = text.strip_suffix(question).unwrap_or_default();
+    Cow::Owned(images.to_owned() + &template.replacen("{question}", question, 1))
 }
 
 #[cfg(test)]
@@ -127,12 +127,12 @@ mod tests {
 
     #[test]
     fn views_read_the_question_in_other_words() {
-        let words = ["Look closely. {question}", "{question} Look again."].map(str::to_owned);
-        let read = |view| paraphrase("<image>Why? {question}", view, &words).into_owned();
+        let paraphrases = ["Look closely. {question}", "{question} Look again."].map(str::to_owned);
+        let read = |augmentation| paraphrase("<image>Why? {question}", augmentation, &paraphrases).into_owned();
         assert_eq!(read(0), "<image>Why? {question}");
         assert_eq!(read(1), "<image>Look closely. Why? {question}");
         assert_eq!((read(2), read(3)), ("<image>Why? {question} Look again.".into(), read(1)));
-        assert_eq!(paraphrase("See <image>?", 1, &words), "Look closely. See <image>?");
+        assert_eq!(paraphrase("See <image>?", 1, &paraphrases), "Look closely. See <image>?");
         assert_eq!(paraphrase("Why?", 5, &[]), "Why?");
     }
 

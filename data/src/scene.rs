@@ -26,26 +26,26 @@ impl Scene {
     pub fn new<'a>(
         images: impl IntoIterator<Item = &'a [u8]>,
         config: &RunConfig,
-        purpose: Purpose,
+        kind: Purpose,
         (seed, step, row): (u64, u64, u64),
     ) -> Result<Self, DecodeError> {
         let limits = Limits::from(&config.data);
         let images = images.into_iter().map(|bytes| decode(bytes, &limits)).collect::<Result<_, _>>()?;
         Ok(Self {
             images,
-            settings: ViewConfig::from(&purpose.views(config, step)),
+            settings: ViewConfig::from(&kind.views(config, step)),
             seed: view::seed_of(views_of_step(seed, step), row),
             paraphrases: config.data.paraphrases.clone(),
         })
     }
 
     /// All images under one augmentation. Augmentation 0 leaves them unchanged.
-    pub fn view(&self, view: u32) -> Vec<RgbImage> {
-        self.images.iter().map(|image| view::apply(image, view, &self.settings, self.seed)).collect()
+    pub fn view(&self, augmentation: u32) -> Vec<RgbImage> {
+        self.images.iter().map(|image| view::apply(image, augmentation, &self.settings, self.seed)).collect()
     }
 
     /// The prompt's text, paraphrased for one augmentation. Augmentation 0 leaves it unchanged.
-    pub fn text<'a>(&self, text: &'a str, view: u32) -> Cow<'a, str> {
-        paraphrase(text, view, &self.paraphrases)
+    pub fn text<'a>(&self, text: &'a str, augmentation: u32) -> Cow<'a, str> {
+        paraphrase(text, augmentation, &self.paraphrases)
     }
 }

@@ -48,11 +48,11 @@ pub fn seed_of(run_seed: u64, row: u64) -> u64 {
 }
 
 /// Returns an augmented `image` of the same size. Augmentation 0 is the original. The others apply an affine transform (bilinear, edges repeated), then contrast, brightness and noise.
-pub fn apply(image: &RgbImage, view: u32, config: &ViewConfig, seed: u64) -> RgbImage {
-    if view == 0 {
+pub fn apply(image: &RgbImage, augmentation: u32, config: &ViewConfig, seed: u64) -> RgbImage {
+    if augmentation == 0 {
         return image.clone();
     }
-    let mut stream = Stream::named("view", &[seed, u64::from(view)]);
+    let mut stream = Stream::named("view", &[seed, u64::from(augmentation)]);
     let affine = Affine::draw(&mut stream, config, image.width(), image.height());
     let amount = f64::from(config.contrast.clamp(0.0, 0.99));
     let gain = 1.0 + around(&mut stream, 4, amount);
@@ -62,11 +62,11 @@ pub fn apply(image: &RgbImage, view: u32, config: &ViewConfig, seed: u64) -> Rgb
     for (x, y, pixel) in out.enumerate_pixels_mut() {
         let (sx, sy) = affine.source(f64::from(x), f64::from(y));
         let sample = bilinear(image, sx, sy);
-        let place = (u64::from(y) * u64::from(image.width()) + u64::from(x)) * 3;
+        let offset = (u64::from(y) * u64::from(image.width()) + u64::from(x)) * 3;
         for (channel, value) in sample.into_iter().enumerate() {
             let mut value = (value - 127.5) * gain + 127.5 + lift;
             if noise > 0.0 {
-                value += around(&mut stream, 64 + place + channel as u64, noise);
+                value += around(&mut stream, 64 + offset + channel as u64, noise);
             }
             pixel.0[channel] = value.round().clamp(0.0, 255.0) as u8;
         }

@@ -63,12 +63,12 @@ fn write(file: File, records: &[Record]) -> parquet::errors::Result<()> {
 
 fn group_length(records: &[Record]) -> usize {
     let mut bytes = 0;
-    let has_room = |record: &&Record| {
+    let fits = |record: &&Record| {
         let before = bytes;
         bytes += record.images.iter().map(crate::ImageBytes::size).sum::<u64>();
         before < GROUP_BYTES
     };
-    records.iter().take(ROW_GROUP).take_while(has_room).count()
+    records.iter().take(ROW_GROUP).take_while(fits).count()
 }
 
 fn schema_text(texts: &[TextColumn]) -> String {

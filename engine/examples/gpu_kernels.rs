@@ -27,9 +27,9 @@ fn main() -> ExitCode {
             // NaN is off too.
             let good = r.off <= r.allowed;
             failed += u32::from(!good);
-            let verdict = if good { "ok" } else { "WRONG" };
+            let outcome = if good { "ok" } else { "WRONG" };
             println!(
-                "| {} | {:.1e} | {:.0e} | {:.0} | {:.0} | {verdict} |",
+                "| {} | {:.1e} | {:.0e} | {:.0} | {:.0} | {outcome} |",
                 r.name, r.off, r.allowed, r.kernel, r.plain
             );
         }

@@ -26,10 +26,10 @@ fn prompt(vocab: usize, tokens: usize, salt: usize) -> EncodedPrompt {
 
 /// Weights of about the size of a trained model's, by eight threads: what `random_weights` does would take a minute for three billion.
 fn weights(layout: &Layout) -> Vec<f32> {
-    let mut slab = vec![0.0f32; layout.total()];
-    let part = slab.len().div_ceil(8).max(1);
+    let mut params = vec![0.0f32; layout.total()];
+    let part = params.len().div_ceil(8).max(1);
     std::thread::scope(|scope| {
-        for (number, part) in slab.chunks_mut(part).enumerate() {
+        for (number, part) in params.chunks_mut(part).enumerate() {
             scope.spawn(move || {
                 let mut state = number as u64 + 1;
                 for x in part {
@@ -40,9 +40,9 @@ fn weights(layout: &Layout) -> Vec<f32> {
         }
     });
     for entry in layout.entries().iter().filter(|e| e.shape.len() == 1) {
-        slab[entry.range.clone()].fill(if entry.name.ends_with(".bias") { 0.0 } else { 1.0 });
+        params[entry.range.clone()].fill(if entry.name.ends_with(".bias") { 0.0 } else { 1.0 });
     }
-    slab
+    params
 }
 
 /// Seconds of the best run within the budget, after one warm-up.

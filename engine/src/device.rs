@@ -78,22 +78,22 @@ impl Device {
 
     /// Builds an error from the first line of CUDA's message and a suggested fix.
     #[cfg(feature = "candle")]
-    fn unusable(self, said: &str) -> EngineError {
-        let said = said.lines().next().unwrap_or_default();
-        let names = |codes: &[&str]| codes.iter().any(|code| said.contains(code));
+    fn unusable(self, message: &str) -> EngineError {
+        let message = message.lines().next().unwrap_or_default();
+        let names = |codes: &[&str]| codes.iter().any(|code| message.contains(code));
         let reason = if names(&["CUBLAS_STATUS_NOT_INITIALIZED", "CURAND_STATUS_INITIALIZATION_FAILED"]) {
             format!(
-                "cuBLAS or cuRAND of CUDA 13 cannot be loaded ({said}); put them on LD_LIBRARY_PATH, as `. target/cuda/env` does"
+                "cuBLAS or cuRAND of CUDA 13 cannot be loaded ({message}); put them on LD_LIBRARY_PATH, as `. target/cuda/env` does"
             )
         } else if names(&["UNSUPPORTED_PTX_VERSION"]) {
-            format!("the driver is older than the kernels ({said}); install driver 580 or newer")
+            format!("the driver is older than the kernels ({message}); install driver 580 or newer")
         } else if names(&["INVALID_PTX", "NO_BINARY_FOR_GPU"]) {
             format!(
-                "the kernels were built for a newer GPU ({said}); run deploy/cuda/build.sh with this GPU's CUDA_COMPUTE_CAP, e.g. 80 for an A100"
+                "the kernels were built for a newer GPU ({message}); run deploy/cuda/build.sh with this GPU's CUDA_COMPUTE_CAP, e.g. 80 for an A100"
             )
         } else {
             let n = self.ordinal().unwrap_or(0);
-            format!("no usable CUDA device {n} on this machine ({said}); check nvidia-smi, or use --device cpu")
+            format!("no usable CUDA device {n} on this machine ({message}); check nvidia-smi, or use --device cpu")
         };
         EngineError::Unavailable { device: self.to_string(), reason }
     }
@@ -285,14 +285,14 @@ mod tests {
     #[test]
     fn each_failure_of_cuda_names_its_own_fix() {
         Device::CandleCpu.check().unwrap();
-        for (said, fix) in [
+        for (message, fix) in [
             ("CublasError(CUBLAS_STATUS_NOT_INITIALIZED)", "LD_LIBRARY_PATH"),
             ("CurandError(CURAND_STATUS_INITIALIZATION_FAILED)", "LD_LIBRARY_PATH"),
             ("DriverError(CUDA_ERROR_INVALID_PTX)", "CUDA_COMPUTE_CAP"),
             ("DriverError(CUDA_ERROR_UNSUPPORTED_PTX_VERSION)", "driver 580"),
             ("DriverError(CUDA_ERROR_NO_DEVICE)", "no usable CUDA device 3"),
         ] {
-            assert!(Device::Cuda(3).unusable(said).to_string().contains(fix), "{said}");
+            assert!(Device::Cuda(3).unusable(message).to_string().contains(fix), "{message}");
         }
     }
 

@@ -119,8 +119,8 @@ fn passing(weights: impl Iterator<Item = f64>, mut sum: f64, goal: f64) -> (usiz
 }
 
 /// Packs a positive weight and its index into one sort key. Greater keys are filtered out last: larger weights, then lower indices.
-fn ranked(place: usize, weight: f32) -> u64 {
-    u64::from(weight.to_bits()) << 32 | u64::from(!(place as u32))
+fn ranked(index: usize, weight: f32) -> u64 {
+    u64::from(weight.to_bits()) << 32 | u64::from(!(index as u32))
 }
 
 fn weight_of(rank: u64) -> f64 {
@@ -151,14 +151,14 @@ fn filter(top_k: usize, top_p: f32, scratch: &mut DrawScratch) {
 /// The lowest rank that stays when the lightest are taken away until they would weigh more than 1 − `top_p` of all. The highest stays.
 fn least_of_nucleus(mut ranks: &mut [u64], top_p: f32) -> u64 {
     let sum = |ranks: &[u64]| ranks.iter().map(|&rank| weight_of(rank)).sum::<f64>();
-    let (mut room, mut least) = ((1.0 - f64::from(top_p)) * sum(ranks), ranks.iter().copied().max().unwrap_or(0));
+    let (mut budget, mut least) = ((1.0 - f64::from(top_p)) * sum(ranks), ranks.iter().copied().max().unwrap_or(0));
     while !ranks.is_empty() {
         let (lighter, &mut middle, heavier) = ranks.select_nth_unstable(ranks.len() / 2);
         let weight = sum(lighter) + weight_of(middle);
-        if weight > room {
+        if weight > budget {
             (ranks, least) = (lighter, middle);
         } else {
-            (ranks, room) = (heavier, room - weight);
+            (ranks, budget) = (heavier, budget - weight);
         }
     }
     least
@@ -238,11 +238,11 @@ mod tests {
             for (top_k, top_p) in [0, 1, 7, 300].into_iter().flat_map(|k| [1e-30, 0.25, 0.5, 0.9, 1.0].map(|p| (k, p)))
             {
                 let least = if top_k == 0 { 0.0 } else { w[order[top_k.min(w.len()) - 1]] };
-                let kept = &order[..order.iter().filter(|&&i| w[i] >= least).count()];
-                let from = |at: usize| kept[at..].iter().map(|&i| f64::from(w[i])).sum::<f64>();
+                let top_k_order = &order[..order.iter().filter(|&&i| w[i] >= least).count()];
+                let from = |at: usize| top_k_order[at..].iter().map(|&i| f64::from(w[i])).sum::<f64>();
                 let mut want = vec![0.0; w.len()];
-                for at in (0..kept.len()).filter(|&at| at == 0 || from(at) > (1.0 - f64::from(top_p)) * from(0)) {
-                    want[kept[at]] = w[kept[at]];
+                for at in (0..top_k_order.len()).filter(|&at| at == 0 || from(at) > (1.0 - f64::from(top_p)) * from(0)) {
+                    want[top_k_order[at]] = w[top_k_order[at]];
                 }
                 let mut scratch = DrawScratch { weights: w.clone(), ..DrawScratch::default() };
                 filter(top_k, top_p, &mut scratch);

@@ -114,10 +114,10 @@ impl Trainer {
         if let Backend::Candle(backend) = &engine.backend {
             let ask = |i: usize, s: &PackScores| checked(i, objective(i, s), s);
             let mut done = Vec::with_capacity(count);
-            for (lane, slab) in self.lanes.iter_mut().enumerate().take(packs.len()) {
+            for (lane, buffer) in self.lanes.iter_mut().enumerate().take(packs.len()) {
                 let members: Vec<usize> = (lane..packs.len()).step_by(count).collect();
                 let call = Call { engine, packs, members: &members, policy: &policy, last };
-                let scores = backend.accumulate(weights, &call, self.checkpointing, &ask, slab)?;
+                let scores = backend.accumulate(weights, &call, self.checkpointing, &ask, buffer)?;
                 done.push(scores.into_iter());
             }
             return Ok((0..packs.len()).filter_map(|i| done[i % count].next()).collect());
@@ -130,8 +130,8 @@ impl Trainer {
         // With fewer lanes than threads, the others help inside the products.
         let inner = engine.threads / busy.clamp(1, engine.threads);
         let done = parallel(engine.threads, busy, EngineError::Thread, |lane| {
-            let mut slab = lanes[lane].lock().unwrap_or_else(PoisonError::into_inner);
-            let mut grads = Grads::new(&mut slab);
+            let mut buffer = lanes[lane].lock().unwrap_or_else(PoisonError::into_inner);
+            let mut grads = Grads::new(&mut buffer);
             let order: Vec<usize> = (lane..packs.len()).step_by(count).collect();
             let mut all = Vec::with_capacity(order.len());
             for part in packs_within(packs, &order, self.sharing, ROWS) {
@@ -228,8 +228,8 @@ impl Trainer {
         let clipped = factor < 1.0;
         self.t += 1;
         let factors = StepFactors::new(&self.optim, learning_rate, self.t, if clipped { factor as f32 } else { 1.0 });
-        let slabs = [&mut weights[self.owned.clone()], gradient, &mut self.m, &mut self.v];
-        share_slices(self.engine.threads, slabs, |[w, g, m, v]| adamw(&self.optim, factors, w, g, m, v));
+        let buffers = [&mut weights[self.owned.clone()], gradient, &mut self.m, &mut self.v];
+        share_slices(self.engine.threads, buffers, |[w, g, m, v]| adamw(&self.optim, factors, w, g, m, v));
         Ok(StepStats { grad_norm, clipped, finite: true })
     }
 

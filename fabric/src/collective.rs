@@ -88,8 +88,8 @@ mod tests {
         let soon = Patience::new(Duration::ZERO);
         let error = soon.check("all_gather", Instant::now(), || vec![2, 3]).unwrap_err().to_string();
         assert!(error.contains("all_gather") && error.contains("ranks 2, 3 are late"), "{error}");
-        let asked = Patience { deadline: Duration::from_secs(9), interrupt: Arc::new(|| Some("fenced".into())) };
-        let error = asked.check("barrier", Instant::now(), Vec::new).unwrap_err();
+        let interrupted = Patience { deadline: Duration::from_secs(9), interrupt: Arc::new(|| Some("fenced".into())) };
+        let error = interrupted.check("barrier", Instant::now(), Vec::new).unwrap_err();
         assert_eq!(error, CollectiveError::Interrupted { operation: "barrier".into(), reason: "fenced".into() });
     }
 }

@@ -40,23 +40,23 @@ fn row(name: &str, start: Instant, good: bool) -> Result<(), CollectiveError> {
 /// Every call in a group of one: the library, the device and the stream do what the code expects.
 fn one(device: usize) -> Result<(), CollectiveError> {
     let start = Instant::now();
-    let patience = || Patience::new(Duration::from_secs(60));
-    let mut group = Nccl(Communicator::form(&new_id()?, 0, 1, device, patience())?);
+    let timeout = || Patience::new(Duration::from_secs(60));
+    let mut group = Nccl(Communicator::form(&new_id()?, 0, 1, device, timeout())?);
     row("form a group of one", start, true)?;
     let ranges = shares(TOTAL, 1);
-    let slab: Vec<f32> = (0..TOTAL).map(|i| (i % 8191) as f32).collect();
+    let params: Vec<f32> = (0..TOTAL).map(|i| (i % 8191) as f32).collect();
     let mut out = vec![0.0; TOTAL];
     for name in ["reduce_scatter, 256 MiB, first", "reduce_scatter, 256 MiB"] {
         let start = Instant::now();
-        group.reduce_scatter(&slab, &ranges, &mut out)?;
-        row(name, start, out == slab)?;
+        group.reduce_scatter(&params, &ranges, &mut out)?;
+        row(name, start, out == params)?;
     }
     let start = Instant::now();
     group.all_gather(&mut out, &ranges)?;
-    row("all_gather, 256 MiB", start, out == slab)?;
+    row("all_gather, 256 MiB", start, out == params)?;
     let start = Instant::now();
-    group.all_to_all(&[&slab[..1000]], &mut [&mut out[1000..2000]])?;
-    row("all_to_all with itself", start, out[1000..2000] == slab[..1000])?;
+    group.all_to_all(&[&params[..1000]], &mut [&mut out[1000..2000]])?;
+    row("all_to_all with itself", start, out[1000..2000] == params[..1000])?;
     let start = Instant::now();
     let messages = group.all_gather_bytes(b"quorum")?;
     row("all_gather_bytes", start, messages == [b"quorum"])?;
@@ -64,7 +64,7 @@ fn one(device: usize) -> Result<(), CollectiveError> {
     group.barrier("end")?;
     row("barrier", start, true)?;
     let (start, mut sent) = (Instant::now(), 0);
-    let mut group = Communicator::form(&new_id()?, 0, 1, device, patience())?;
+    let mut group = Communicator::form(&new_id()?, 0, 1, device, timeout())?;
     let mut give = |_: u64, len: usize| {
         sent += len;
         vec![7; len]
@@ -78,13 +78,13 @@ fn missing(device: usize) -> bool {
     let start = Instant::now();
     let formed = new_id().and_then(|id| Communicator::form(&id, 0, 2, device, Patience::new(DEADLINE)));
     let seconds = start.elapsed().as_secs_f64();
-    let (words, named) = match formed {
+    let (message, named) = match formed {
         Ok(_) => ("it formed".to_owned(), false),
         Err(error) => (error.to_string(), matches!(&error, CollectiveError::Late { late, .. } if late.0 == [1])),
     };
     let good = named && seconds < DEADLINE.as_secs_f64() + 10.0;
     println!(
-        "| two ranks, one missing, deadline 10 s | {seconds:.3} | {}: {words} |",
+        "| two ranks, one missing, deadline 10 s | {seconds:.3} | {}: {message} |",
         if good { "ok" } else { "WRONG" }
     );
     good

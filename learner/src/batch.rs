@@ -106,19 +106,19 @@ impl Batch {
             return Err(broken(format!("{} groups arrived, {} were promised", items.len(), head.items)));
         }
         let (mut read, mut gated) = (Vec::with_capacity(items.len()), 0);
-        for (slot, item) in items.into_iter().enumerate() {
+        for (prompt_index, item) in items.into_iter().enumerate() {
             let (Some(prompt), Some(mut group)) = (item.prompt, item.group) else {
-                return Err(broken(format!("item {slot} lacks its prompt or group")));
+                return Err(broken(format!("item {prompt_index} lacks its prompt or group")));
             };
-            if (group.step, group.slot as usize, group.prompt) != (step, slot, prompt.row) {
-                return Err(broken(format!("item {slot} is slot {} of step {}", group.slot, group.step)));
+            if (group.step, group.slot as usize, group.prompt) != (step, prompt_index, prompt.row) {
+                return Err(broken(format!("item {prompt_index} is slot {} of step {}", group.slot, group.step)));
             }
             // All samples of a step must come from the one policy version that the configuration prescribes (INV-3).
             if group.version != config.sampled_by(step)
                 && config.objective.kind.samples()
                 && !group.completions.is_empty()
             {
-                return Err(broken(format!("slot {slot} was sampled by version {}", group.version)));
+                return Err(broken(format!("slot {prompt_index} was sampled by version {}", group.version)));
             }
             let (worker, instruction_set) =
                 (std::mem::take(&mut group.worker), std::mem::take(&mut group.instruction_set));
@@ -152,12 +152,12 @@ fn sequences(
     config: &RunConfig,
 ) -> Result<(Usage, Vec<Sequence>), WireError> {
     let supervised = !config.objective.kind.samples();
-    let unpaid = || match config.pays_by_own_vote() {
+    let no_reward_signal = || match config.pays_by_own_vote() {
         true => vote_drops(&group),
         // When a teacher votes, a group without a reward signal arrives with no rewards.
         false => Ok(config.teacher.votes() && group.rewards.is_empty()),
     };
-    if group.completions.is_empty() || (!config.objective.kind.needs_responses() && unpaid()?) {
+    if group.completions.is_empty() || (!config.objective.kind.needs_responses() && no_reward_signal()?) {
         return Ok((Usage::Dropped, Vec::new()));
     }
     if group.rewards.len() != group.completions.len() {
@@ -228,14 +228,14 @@ fn is_doubted(group: &v1::GroupMsg, head: &v1::BatchHead, config: &RunConfig) ->
 /// all augmentations, and both responses are treated as responses to the unaugmented prompt.
 fn preferred(judged: &[(Completion, f32)], between: bool) -> (Usage, Vec<Sequence>) {
     let mut best: Option<(f32, &Completion, &Completion)> = None;
-    let views: BTreeSet<u32> = judged.iter().map(|(c, _)| if between { 0 } else { c.view }).collect();
-    for view in views {
-        let of_view = || judged.iter().filter(|(c, _)| between || c.view == view);
+    let augmentations: BTreeSet<u32> = judged.iter().map(|(c, _)| if between { 0 } else { c.view }).collect();
+    for augmentation in augmentations {
+        let candidates = || judged.iter().filter(|(c, _)| between || c.view == augmentation);
         let likelier = |a: &Completion, b: &Completion| {
             a.mean_logprob().total_cmp(&b.mean_logprob()).then_with(|| b.tokens.cmp(&a.tokens))
         };
-        let better = of_view().max_by(|(a, paid), (b, other)| paid.total_cmp(other).then_with(|| likelier(a, b)));
-        let worse = of_view().max_by(|(a, paid), (b, other)| other.total_cmp(paid).then_with(|| likelier(a, b)));
+        let better = candidates().max_by(|(a, reward), (b, other)| reward.total_cmp(other).then_with(|| likelier(a, b)));
+        let worse = candidates().max_by(|(a, reward), (b, other)| other.total_cmp(reward).then_with(|| likelier(a, b)));
         if let Some(((better, most), (worse, least))) = better.zip(worse)
             && best.is_none_or(|(gap, ..)| most - least > gap)
         {
@@ -320,12 +320,12 @@ pub fn gradient_batches(outline: &Outline, parts: u32, share: Share) -> Vec<Part
     let mut own = 0;
     (0..parts)
         .map(|k| {
-            let slots = cut(k)..cut(k + 1);
-            let first = outline.packs.partition_point(|(slot, ..)| *slot < slots.start);
-            let end = outline.packs.partition_point(|(slot, ..)| *slot < slots.end);
+            let prompt_indices = cut(k)..cut(k + 1);
+            let first = outline.packs.partition_point(|(prompt_index, ..)| *prompt_index < prompt_indices.start);
+            let end = outline.packs.partition_point(|(prompt_index, ..)| *prompt_index < prompt_indices.end);
             let start = own;
             own += outline.owners(&(first..end), share).iter().filter(|rank| **rank == share.rank).count();
-            Part { slots, packs: first..end, own: start..own }
+            Part { slots: prompt_indices, packs: first..end, own: start..own }
         })
         .filter(|part| !part.packs.is_empty())
         .collect()
@@ -345,13 +345,13 @@ mod tests {
 
     #[test]
     fn preferences_between_views_belong_to_the_prompt_as_it_is() {
-        let said = |sample: u32, view: u32, logprob: f32| Completion {
-            view,
+        let completion = |sample: u32, augmentation: u32, logprob: f32| Completion {
+            view: augmentation,
             tokens: vec![sample],
             logprobs: vec![logprob],
             ..Completion::blank(sample)
         };
-        let judged = [(said(0, 0, -0.5), 1.0), (said(1, 1, -0.9), 0.0), (said(2, 2, -0.1), 0.0)];
+        let judged = [(completion(0, 0, -0.5), 1.0), (completion(1, 1, -0.9), 0.0), (completion(2, 2, -0.1), 0.0)];
         assert_eq!(preferred(&judged, false), (Usage::Flat, Vec::new()), "no view has two");
         let (usage, pair) = preferred(&judged, true);
         let sides: Vec<_> = pair.iter().map(|s| (s.view, s.tokens[0], s.advantage, s.sampler.len())).collect();

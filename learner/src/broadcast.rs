@@ -85,8 +85,8 @@ impl Broadcaster {
             outcome: None,
         };
         let link = &session.link;
-        let asked = link.call("BroadcastWeights", SHORT, link.cluster().broadcast_weights(request)).await;
-        asked.map_err(|e| e.to_string())
+        let reply = link.call("BroadcastWeights", SHORT, link.cluster().broadcast_weights(request)).await;
+        reply.map_err(|e| e.to_string())
     }
 
     fn interrupt(&self) -> Interrupt {
@@ -117,8 +117,8 @@ fn send(
             reason: format!("{total} bytes are held, the coordinator announced {}", round.weights_bytes),
         });
     }
-    let patience = Patience { deadline: Duration::from_secs_f64(round.seconds.clamp(0.0, 1e6)), interrupt };
-    let mut group = Communicator::form(&round.collective_id, 0, round.members.len(), device, patience)?;
+    let timeout = Patience { deadline: Duration::from_secs_f64(round.seconds.clamp(0.0, 1e6)), interrupt };
+    let mut group = Communicator::form(&round.collective_id, 0, round.members.len(), device, timeout)?;
     // Parts are whole weights: their size is a multiple of that of every precision.
     let mut give = |offset: u64, len: usize| {
         let from = usize::try_from(offset).unwrap_or(usize::MAX) / size;

@@ -121,14 +121,14 @@ pub fn load(
 ) -> Result<Loaded, CheckpointError> {
     let (layout, file) = (&parts.trainable, weights_file(parts));
     let (dir, manifest, state) = open(run_dir, named, FORMAT)?;
-    let (moments, taught) = verify(&dir, &manifest, file)?;
+    let (moments, has_teacher) = verify(&dir, &manifest, file)?;
     let weights = load_safetensors(&dir.join(file), layout)?;
     let [m, v] = load_moments(&dir, &moments, layout, owned)?;
     let digest = slab_digest(&weights);
     if digest != state.weights_sha256 {
         return Err(damaged(&dir, format!("its weights have digest {digest}, {STATE} says {}", state.weights_sha256)));
     }
-    let teacher = if taught { Some(load_safetensors(&dir.join(TEACHER), layout)?) } else { None };
+    let teacher = if has_teacher { Some(load_safetensors(&dir.join(TEACHER), layout)?) } else { None };
     Ok(Loaded { state, weights, teacher, m, v })
 }
 
@@ -168,10 +168,10 @@ fn load_moments(
     if files != [OPTIMIZER] {
         return sharded::load(dir, files, layout.total(), owned);
     }
-    let mut slabs = load_slabs(&dir.join(OPTIMIZER), layout, &MOMENTS)?
+    let mut buffers = load_slabs(&dir.join(OPTIMIZER), layout, &MOMENTS)?
         .into_iter()
-        .map(|slab| if *owned == (0..slab.len()) { Some(slab) } else { slab.get(owned.clone()).map(<[f32]>::to_vec) });
-    match (slabs.next().flatten(), slabs.next().flatten()) {
+        .map(|buffer| if *owned == (0..buffer.len()) { Some(buffer) } else { buffer.get(owned.clone()).map(<[f32]>::to_vec) });
+    match (buffers.next().flatten(), buffers.next().flatten()) {
         (Some(m), Some(v)) => Ok([m, v]),
         _ => Err(damaged(dir, format!("{OPTIMIZER} lacks a moment"))),
     }
@@ -191,13 +191,13 @@ impl Origin<'_> {
         let run = state.run_id == self.run_id;
         let configuration = self.config_digests.contains(&state.config_digest);
         let own = self.config_digests.first().map(String::as_str).unwrap_or_default();
-        for (right, what, found, wanted) in
+        for (right, what, found, expected) in
             [(run, "run", &state.run_id, self.run_id), (configuration, "configuration", &state.config_digest, own)]
         {
             if !right {
                 return Err(damaged(
                     dir,
-                    format!("it is of {what} {found}, this is {what} {wanted}; put the run's own back"),
+                    format!("it is of {what} {found}, this is {what} {expected}; put the run's own back"),
                 ));
             }
         }
@@ -235,7 +235,7 @@ fn first_usable<T>(
             tracing::warn!(%error, "checkpoint not used; falling back to an older one");
         }
         let everywhere = group.agree("a checkpoint", Ok(vec![u8::from(loaded.is_ok())]))?;
-        match everywhere.iter().position(|said| *said != [1]) {
+        match everywhere.iter().position(|status| *status != [1]) {
             None => return Ok(loaded.ok()),
             Some(rank) if loaded.is_ok() => tracing::warn!(name, rank, "checkpoint not used: that rank cannot use it"),
             Some(_) => {}
@@ -263,11 +263,11 @@ fn verify(dir: &Path, manifest: &Manifest, weights: &str) -> Result<(Vec<String>
         none if none.is_empty() => vec![OPTIMIZER.to_owned()],
         some => some,
     };
-    let taught = manifest.files.contains_key(TEACHER);
+    let has_teacher = manifest.files.contains_key(TEACHER);
     let files: Vec<&str> =
-        moments.iter().map(String::as_str).chain([weights]).chain(taught.then_some(TEACHER)).collect();
+        moments.iter().map(String::as_str).chain([weights]).chain(has_teacher.then_some(TEACHER)).collect();
     check_files(dir, manifest, &files)?;
-    Ok((moments, taught))
+    Ok((moments, has_teacher))
 }
 
 fn check_files(dir: &Path, manifest: &Manifest, files: &[&str]) -> Result<(), CheckpointError> {
@@ -294,7 +294,7 @@ const READERS: usize = 4;
 
 /// Sizes and digests of some files of a directory, in their order.
 fn measured(dir: &Path, files: &[&str]) -> Result<Vec<Entry>, CheckpointError> {
-    let ended = |words: String| damaged(dir, format!("reading it ended abnormally: {words}"));
+    let ended = |message: String| damaged(dir, format!("reading it ended abnormally: {message}"));
     parallel(READERS, files.len(), ended, |i| measure(&dir.join(files.get(i).copied().unwrap_or_default())))
 }
 

@@ -126,10 +126,10 @@ fn older_files_under_their_own_manifest_are_found() {
     let held = Contents { parts: &parts(), state: &state, weights: &w, teacher: None };
     let write = |m: &[f32]| write(dir.path(), held, OptimState { m, v: &older, t: 4 }).unwrap();
     write(&older);
-    let kept = [MANIFEST, OPTIMIZER].map(|name| (name, fs::read(at.join(name)).unwrap()));
+    let saved = [MANIFEST, OPTIMIZER].map(|name| (name, fs::read(at.join(name)).unwrap()));
     let written = write(&slab(0.5));
     assert!(load(dir.path(), &written, &parts()).is_ok());
-    kept.iter().for_each(|(name, bytes)| fs::write(at.join(name), bytes).unwrap());
+    saved.iter().for_each(|(name, bytes)| fs::write(at.join(name), bytes).unwrap());
     let error = load(dir.path(), &written, &parts()).unwrap_err().to_string();
     assert!(error.contains("MANIFEST.json") && error.contains("the ledger says"), "{error}");
 }

@@ -49,13 +49,13 @@ impl Connection {
             }
         })?;
         let vitals = Arc::new(Vitals::default());
-        let patience = options.member.reconnect_patience();
+        let timeout = options.member.reconnect_patience();
         let inside = runtime.enter();
-        let heartbeat = Arc::new(Heartbeat::start(&session, vitals.clone(), patience));
+        let heartbeat = Arc::new(Heartbeat::start(&session, vitals.clone(), timeout));
         drop(inside);
         Ok(Self {
             session,
-            patience,
+            patience: timeout,
             runtime: runtime.clone(),
             heartbeat,
             vitals,
@@ -190,8 +190,8 @@ impl Connection {
     /// As for `wait`. A stream that breaks off is requested again.
     pub fn next_batch(&self, step: u64) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
         loop {
-            let (session, patience) = (&self.session, self.patience);
-            let (head, items) = self.wait(session.retry("NextBatch", patience, || poll_batch(session, step)))?;
+            let (session, timeout) = (&self.session, self.patience);
+            let (head, items) = self.wait(session.retry("NextBatch", timeout, || poll_batch(session, step)))?;
             match head.state() {
                 v1::BatchState::Ready => return Ok(Some((head, items))),
                 v1::BatchState::RunComplete => return Ok(None),

@@ -34,15 +34,15 @@ fn skipped(item: &Item, config: &RunConfig) -> bool {
 
 /// What a batch asks to compute.
 pub fn outline(batch: &Batch, config: &RunConfig) -> Outline {
-    let names = |(slot, item): (usize, &Item)| {
+    let names = |(prompt_index, item): (usize, &Item)| {
         let passes = of_item(&item.sequences, config);
-        let names: BTreeSet<PackName> = item.sequences.iter().zip(passes).map(|(s, p)| (slot, s.view, p)).collect();
+        let names: BTreeSet<PackName> = item.sequences.iter().zip(passes).map(|(s, p)| (prompt_index, s.view, p)).collect();
         names
     };
     let items = || batch.items.iter().enumerate();
     let counted = items()
         .filter(|(_, item)| !skipped(item, config))
-        .flat_map(|(slot, item)| item.sequences.iter().map(move |s| (slot, s.tokens.len())))
+        .flat_map(|(prompt_index, item)| item.sequences.iter().map(move |s| (prompt_index, s.tokens.len())))
         .collect();
     let packs = items().filter(|(_, item)| is_computed(item, config)).flat_map(names).collect();
     Outline { packs, prompts: batch.items.len(), counted, tokens: None }
@@ -52,9 +52,9 @@ pub fn outline(batch: &Batch, config: &RunConfig) -> Outline {
 pub(crate) fn estimated_tokens(batch: &Batch, packs: &[PackName], config: &RunConfig) -> Vec<usize> {
     const IMAGE_TOKENS: usize = 256;
     const TOKEN_BYTES: usize = 4;
-    let of = |&(slot, view, pass): &PackName| {
-        let Item { prompt, sequences, .. } = &batch.items[slot];
-        let own = sequences.iter().zip(of_item(sequences, config)).filter(|(s, p)| (s.view, *p) == (view, pass));
+    let of = |&(prompt_index, augmentation, pass): &PackName| {
+        let Item { prompt, sequences, .. } = &batch.items[prompt_index];
+        let own = sequences.iter().zip(of_item(sequences, config)).filter(|(s, p)| (s.view, *p) == (augmentation, pass));
         prompt.images.len() * IMAGE_TOKENS
             + prompt.text.len() / TOKEN_BYTES
             + own.map(|(s, _)| s.tokens.len()).sum::<usize>()
@@ -74,10 +74,10 @@ pub fn encode(
     config: &RunConfig,
     threads: usize,
 ) -> Result<Vec<TrainPack>, LearnerError> {
-    let one = |slot: usize| {
-        let names: BTreeSet<PackName> = own.range((slot, 0, 0)..=(slot, u32::MAX, u32::MAX)).copied().collect();
-        match batch.items.get(slot) {
-            Some(item) if !names.is_empty() => encode_item(batch.step, slot, item, &names, blobs, processor, config),
+    let one = |prompt_index: usize| {
+        let names: BTreeSet<PackName> = own.range((prompt_index, 0, 0)..=(prompt_index, u32::MAX, u32::MAX)).copied().collect();
+        match batch.items.get(prompt_index) {
+            Some(item) if !names.is_empty() => encode_item(batch.step, prompt_index, item, &names, blobs, processor, config),
             _ => Ok(Vec::new()),
         }
     };
@@ -88,33 +88,33 @@ pub fn encode(
 
 fn encode_item(
     step: u64,
-    slot: usize,
+    prompt_index: usize,
     item: &Item,
-    wanted: &BTreeSet<PackName>,
+    needed: &BTreeSet<PackName>,
     blobs: &Blobs,
     processor: &Processor,
     config: &RunConfig,
 ) -> Result<Vec<TrainPack>, LearnerError> {
-    let wrong = |reason: String| LearnerError::Batch { step, reason: format!("slot {slot}: {reason}") };
+    let wrong = |reason: String| LearnerError::Batch { step, reason: format!("slot {prompt_index}: {reason}") };
     let missing = |hash: &String| wrong(format!("image {hash} was not fetched"));
     let bytes = |hash: &String| blobs.get(hash).map(|b| &b[..]).ok_or_else(|| missing(hash));
     let images = item.prompt.images.iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
     let scene = Scene::new(images, config, Purpose::Train, (config.run.seed, step, item.prompt.row));
     let scene = scene.map_err(|e| wrong(e.to_string()))?;
     let mut prompts: BTreeMap<u32, Arc<EncodedPrompt>> = BTreeMap::new();
-    let mut read = |view: u32| match prompts.entry(view) {
+    let mut read = |augmentation: u32| match prompts.entry(augmentation) {
         Entry::Occupied(known) => Ok(known.get().clone()),
         Entry::Vacant(new) => {
-            let (system, text) = (item.prompt.system.as_deref(), scene.text(&item.prompt.text, view));
-            let encoded = processor.encode_prompt_with_system(system, &text, &scene.view(view));
+            let (system, text) = (item.prompt.system.as_deref(), scene.text(&item.prompt.text, augmentation));
+            let encoded = processor.encode_prompt_with_system(system, &text, &scene.view(augmentation));
             encoded.map(|prompt| new.insert(Arc::new(prompt)).clone()).map_err(|e| wrong(e.to_string()))
         }
     };
     let mut packs: BTreeMap<PackName, TrainPack> = BTreeMap::new();
     let passes = of_item(&item.sequences, config);
     for (sequence, pass) in item.sequences.iter().zip(passes) {
-        let name = (slot, sequence.view, pass);
-        if !wanted.contains(&name) {
+        let name = (prompt_index, sequence.view, pass);
+        if !needed.contains(&name) {
             continue;
         }
         if let Some(pack) = packs.get_mut(&name) {
@@ -124,7 +124,7 @@ fn encode_item(
         let prompt = read(sequence.view)?;
         // A teacher reads the prompt as it is.
         let reference = if config.objective.distils() { read(0)? } else { prompt.clone() };
-        packs.insert(name, TrainPack { slot, prompt, reference, sequences: vec![sequence.clone()] });
+        packs.insert(name, TrainPack { slot: prompt_index, prompt, reference, sequences: vec![sequence.clone()] });
     }
     Ok(packs.into_values().collect())
 }

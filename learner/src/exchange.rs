@@ -19,28 +19,28 @@ impl Learner<'_> {
         let start = Instant::now();
         // One byte before the losses; nothing = not finite.
         let message = own.map(|own| own.map(|own| [&[1][..], &losses::to_bytes(&own)].concat()).unwrap_or_default());
-        let told = self.group.agree("losses of a gradient batch", message)?;
+        let messages = self.group.agree("losses of a gradient batch", message)?;
         self.timer.add("all_reduce", start);
-        if told.iter().any(Vec::is_empty) {
+        if messages.iter().any(Vec::is_empty) {
             return Ok(None);
         }
         let torn = || LearnerError::Batch { step: self.step, reason: "losses of a rank do not fit the batch".into() };
         let open = |message: &Vec<u8>| losses::from_bytes(message.get(1..)?).map(Vec::into_iter);
-        let mut ranks = told.iter().map(open).collect::<Option<Vec<_>>>().ok_or_else(torn)?;
+        let mut ranks = messages.iter().map(open).collect::<Option<Vec<_>>>().ok_or_else(torn)?;
         let owners = packs.outline.owners(&part.packs, self.group.share());
         let next = |rank: usize| ranks.get_mut(rank).and_then(Iterator::next).ok_or_else(torn);
         let all = owners.into_iter().map(next).collect::<Result<Vec<_>, _>>()?;
-        let slots = packs.outline.packs.get(part.packs.clone()).unwrap_or_default().iter().map(|(slot, ..)| *slot);
-        let compared = slots.zip(all.iter().map(|p| p.mismatch));
+        let prompt_indices = packs.outline.packs.get(part.packs.clone()).unwrap_or_default().iter().map(|(prompt_index, ..)| *prompt_index);
+        let compared = prompt_indices.zip(all.iter().map(|p| p.mismatch));
         let found = mismatch::judge(compared, &packs.sampled_by, self.config.mismatch_bound());
         if let Some(worst) = mismatch::worst(&found.broken).cloned() {
             return Err(self.refuse(worst, &found.broken));
         }
         if let Some(worst) = mismatch::worst(&found.beyond).filter(|_| self.group.leads()) {
-            let (slot, worker, nats) = (worst.slot, &worst.by.worker, worst.nats);
+            let (prompt_index, worker, nats) = (worst.slot, &worst.by.worker, worst.nats);
             tracing::warn!(
                 step = self.step,
-                slot,
+                slot = prompt_index,
                 worker,
                 nats,
                 groups = found.beyond.len(),
@@ -73,13 +73,13 @@ impl Learner<'_> {
         let c = &self.connection;
         let caller = Some(c.session.caller(format!("refuse-{}", self.step)));
         let request = v1::RefuseRequest { caller, step: self.step, groups };
-        let mut told = Ok(Vec::new());
+        let mut reported = Ok(Vec::new());
         if self.group.leads() {
-            told = c.wait(c.session.retry("Refuse", SAYING, || {
+            reported = c.wait(c.session.retry("Refuse", SAYING, || {
                 let (link, request) = (c.session.link.clone(), request.clone());
                 async move { link.call("Refuse", COMMIT, link.learner().refuse(request)).await.map(|_| Vec::new()) }
             }));
         }
-        self.group.agree("groups that are refused", told).map(drop)
+        self.group.agree("groups that are refused", reported).map(drop)
     }
 }

@@ -42,9 +42,9 @@ impl Group {
     /// Ranks do not come in time (they are named), the run has another number of ranks, or this build has no transport between ranks.
     pub fn form(connection: &Connection, options: &Options) -> Result<Self, LearnerError> {
         let config = connection.session.config.clone();
-        let place = options.place()?;
-        if place.world != config.learner.ranks {
-            return Err(LearnerError::World { asked: place.world, ranks: config.learner.ranks });
+        let world_rank = options.place()?;
+        if world_rank.world != config.learner.ranks {
+            return Err(LearnerError::World { asked: world_rank.world, ranks: config.learner.ranks });
         }
         if let Some(reason) = config.uncolocated(true, options.device.is_cuda()) {
             return Err(LearnerError::Start { what: "this learner", source: std::io::Error::other(reason) });
@@ -52,33 +52,33 @@ impl Group {
         let meet = |transport: &str, id: &dyn Fn() -> Result<Vec<u8>, LearnerError>| {
             let reply = connection.form_group(&v1::FormGroupRequest {
                 caller: Some(connection.session.caller("")),
-                rank: place.rank,
-                world: place.world,
-                collective_id: if place.rank == 0 { id()?.into() } else { bytes::Bytes::new() },
+                rank: world_rank.rank,
+                world: world_rank.world,
+                collective_id: if world_rank.rank == 0 { id()?.into() } else { bytes::Bytes::new() },
                 transport: transport.to_owned(),
                 wait_seconds: 0.0,
             })?;
-            tracing::info!(rank = place.rank, generation = reply.generation, members = ?reply.members, %transport, "group formed");
+            tracing::info!(rank = world_rank.rank, generation = reply.generation, members = ?reply.members, %transport, "group formed");
             Ok::<_, LearnerError>(reply.collective_id)
         };
         let lanes = config.learner.lanes as usize;
         let mut group = if config.learner.uses_torch() {
             let id = meet(Ranks::TRANSPORT, &|| Ok(Ranks::new_id()))?;
-            let ranks = Ranks::connect(&id, place, connection, options).map_err(|e| connection.cause(e))?;
+            let ranks = Ranks::connect(&id, world_rank, connection, options).map_err(|e| connection.cause(e))?;
             Self { python: Some(ranks.python.clone()), ..Self::new(Box::new(ranks), lanes) }
         } else if options.uses_torch() {
             return Err(LearnerError::torch(
                 "the run has learner.backend = \"native\"; remove --backend, or start a run with --set learner.backend=torch",
             ));
-        } else if place.world == 1 {
+        } else if world_rank.world == 1 {
             // With colocation, meeting also waits for the servers to sleep.
             config.cluster.colocate.then(|| meet("one", &|| Ok(Vec::new()))).transpose()?;
             Self::alone(&config)
         } else {
             let transport = options.way()?;
             let id = meet(&transport.to_string(), &|| transport.new_id())?;
-            let patience = Patience { deadline: options.group_patience(), interrupt: connection.interrupt() };
-            Self::new(transport.connect(&id, place, options.device_index(), patience)?, lanes)
+            let timeout = Patience { deadline: options.group_patience(), interrupt: connection.interrupt() };
+            Self::new(transport.connect(&id, world_rank, options.device_index(), timeout)?, lanes)
         };
         if let Err(error) = group.same("where to begin", &beginning(connection)) {
             group.abort(&error.to_string());
@@ -118,9 +118,9 @@ impl Group {
             Ok(bytes) => [&[WENT_WELL], bytes.as_slice()].concat(),
             Err(error) => [&[FAILED], error.to_string().as_bytes()].concat(),
         };
-        let told = self.collective.all_gather_bytes(&message);
+        let messages = self.collective.all_gather_bytes(&message);
         mine?;
-        let told = told.map_err(|source| LearnerError::Group { what, source })?;
+        let messages = messages.map_err(|source| LearnerError::Group { what, source })?;
         let open = |(rank, message): (usize, Vec<u8>)| match message.split_first() {
             Some((&WENT_WELL, bytes)) => Ok(bytes.to_vec()),
             Some((_, reason)) => {
@@ -128,7 +128,7 @@ impl Group {
             }
             None => Err(LearnerError::Peer { rank, what, reason: "it said nothing".into() }),
         };
-        told.into_iter().enumerate().map(open).collect()
+        messages.into_iter().enumerate().map(open).collect()
     }
 
     /// As [`Self::agree`], with values instead of bytes.
@@ -137,18 +137,18 @@ impl Group {
         what: &'static str,
         mine: Result<T, LearnerError>,
     ) -> Result<Vec<T>, LearnerError> {
-        let told = self.agree(what, mine.map(|value| serde_json::to_vec(&value).unwrap_or_default()))?;
+        let messages = self.agree(what, mine.map(|value| serde_json::to_vec(&value).unwrap_or_default()))?;
         let read = |(rank, bytes): (usize, &Vec<u8>)| {
             serde_json::from_slice(bytes).map_err(|e| LearnerError::Peer { rank, what, reason: e.to_string() })
         };
-        told.iter().enumerate().map(read).collect()
+        messages.iter().enumerate().map(read).collect()
     }
 
     /// This rank's result, if `what` went well on all.
     pub(crate) fn all_did<T>(&mut self, what: &'static str, mine: Result<T, LearnerError>) -> Result<T, LearnerError> {
-        let mut kept = None;
-        self.agree(what, mine.map(|value| kept = Some(value)).map(|()| Vec::new()))?;
-        kept.ok_or(LearnerError::Peer { rank: self.share.rank, what, reason: "it said nothing".into() })
+        let mut own_value = None;
+        self.agree(what, mine.map(|value| own_value = Some(value)).map(|()| Vec::new()))?;
+        own_value.ok_or(LearnerError::Peer { rank: self.share.rank, what, reason: "it said nothing".into() })
     }
 
     /// Whether it holds on any rank.

@@ -104,7 +104,7 @@ impl Learner<'_> {
         outline.tokens = balanced.then(|| estimated_tokens(batch, &outline.packs, &self.config));
         let parts = gradient_batches(&outline, self.config.optim.gradient_batches, share);
         let own = own_packs(&outline, &parts, share);
-        let items = own.iter().filter_map(|(slot, ..)| batch.items.get(*slot));
+        let items = own.iter().filter_map(|(prompt_index, ..)| batch.items.get(*prompt_index));
         let blobs = self.connection.images(items.flat_map(|item| &item.prompt.images))?;
         let packs = encode(batch, &own, &blobs, &self.model.processor, &self.config, self.threads)?;
         self.timer.add("encode", start);
@@ -173,8 +173,8 @@ impl Learner<'_> {
                 .pack_losses(&scores)
                 .map(Some)
                 .map_err(|e| LearnerError::Batch { step: self.step, reason: e.to_string() }),
-            Err(LearnerError::Engine { source: EngineError::NotFinite(place), .. }) => {
-                tracing::error!(step = self.step + 1, place, "gradient batch skipped: not finite");
+            Err(LearnerError::Engine { source: EngineError::NotFinite(location), .. }) => {
+                tracing::error!(step = self.step + 1, place = location, "gradient batch skipped: not finite");
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -246,7 +246,7 @@ impl Learner<'_> {
     /// The coordinator is gone or refuses the step.
     pub fn commit(&mut self, record: StepRecord, checkpoint: Option<Written>) -> Result<(), LearnerError> {
         let step = self.step - 1;
-        let figures = record.figures();
+        let step_metrics = record.figures();
         if !self.group.leads() {
             self.finish_in_background(None);
             metrics::durations(&self.timer);
@@ -255,7 +255,7 @@ impl Learner<'_> {
         let mut timings = self.timer.figures();
         let busy = self.timer.phase("forward_backward") + self.timer.phase("logprob");
         timings
-            .insert("learner_tokens_per_second".into(), figures.get("tokens").copied().unwrap_or(0.0) / busy.max(1e-9));
+            .insert("learner_tokens_per_second".into(), step_metrics.get("tokens").copied().unwrap_or(0.0) / busy.max(1e-9));
         let c = &self.connection;
         let (name, manifest) = checkpoint.map(|w| (w.name, w.manifest_sha256)).unwrap_or_default();
         let request = v1::CommitRequest {
@@ -263,15 +263,15 @@ impl Learner<'_> {
             step,
             version: self.step,
             weights_digest: self.digest.clone(),
-            metrics: figures.clone(),
+            metrics: step_metrics.clone(),
             timings,
             checkpoint: name,
             checkpoint_manifest: manifest,
         };
         c.wait(crate::publish::commit(&c.session, &request))?;
         self.finish_in_background(Some(request));
-        metrics::export(step, &figures, &self.timer);
-        tracing::info!(step = step + 1, digest = %self.digest, loss = figures.get("loss"), "step committed");
+        metrics::export(step, &step_metrics, &self.timer);
+        tracing::info!(step = step + 1, digest = %self.digest, loss = step_metrics.get("loss"), "step committed");
         Ok(())
     }
 

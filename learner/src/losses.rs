@@ -65,26 +65,26 @@ const PACK: usize = 5 + BUCKETS;
 
 /// Packs as bytes, bit for bit.
 pub fn to_bytes(packs: &[PackLosses]) -> Vec<u8> {
-    let mut words: Vec<u64> = Vec::new();
+    let mut fields: Vec<u64> = Vec::new();
     for pack in packs {
         let mismatch = pack.mismatch.unwrap_or(f64::NAN).to_bits();
-        words.extend([pack.sequences.len() as u64, pack.entropy.to_bits(), mismatch]);
-        words.extend([pack.apart.sum.to_bits(), pack.apart.kl.to_bits()]);
-        words.extend(pack.apart.counts);
+        fields.extend([pack.sequences.len() as u64, pack.entropy.to_bits(), mismatch]);
+        fields.extend([pack.apart.sum.to_bits(), pack.apart.kl.to_bits()]);
+        fields.extend(pack.apart.counts);
         for SequencePart { policy, kl, stats } in &pack.sequences {
-            words.extend([policy.to_bits(), kl.to_bits(), stats.sequences, stats.tokens]);
-            words.extend([stats.clipped_low, stats.clipped_high, stats.clipped_dual]);
-            words.extend([stats.ratio_sum.to_bits(), stats.ratio_max.to_bits(), stats.kl_sum.to_bits()]);
+            fields.extend([policy.to_bits(), kl.to_bits(), stats.sequences, stats.tokens]);
+            fields.extend([stats.clipped_low, stats.clipped_high, stats.clipped_dual]);
+            fields.extend([stats.ratio_sum.to_bits(), stats.ratio_max.to_bits(), stats.kl_sum.to_bits()]);
         }
     }
-    words.iter().flat_map(|w| w.to_le_bytes()).collect()
+    fields.iter().flat_map(|w| w.to_le_bytes()).collect()
 }
 
 /// What `to_bytes` made; none if it did not.
 pub fn from_bytes(bytes: &[u8]) -> Option<Vec<PackLosses>> {
-    let (words, []) = bytes.as_chunks::<8>() else { return None };
-    let words: Vec<u64> = words.iter().map(|w| u64::from_le_bytes(*w)).collect();
-    let mut rest = words.as_slice();
+    let (fields, []) = bytes.as_chunks::<8>() else { return None };
+    let fields: Vec<u64> = fields.iter().map(|w| u64::from_le_bytes(*w)).collect();
+    let mut rest = fields.as_slice();
     let mut packs = Vec::new();
     while !rest.is_empty() {
         let (&[count, entropy, mismatch, sum, kl, counts @ ..], tail) = rest.split_first_chunk::<PACK>()?;
@@ -99,8 +99,8 @@ pub fn from_bytes(bytes: &[u8]) -> Option<Vec<PackLosses>> {
     Some(packs)
 }
 
-fn sequence(words: &[u64; SEQUENCE]) -> SequencePart {
-    let [policy, kl, sequences, tokens, clipped_low, clipped_high, clipped_dual, ratio_sum, ratio_max, kl_sum] = *words;
+fn sequence(fields: &[u64; SEQUENCE]) -> SequencePart {
+    let [policy, kl, sequences, tokens, clipped_low, clipped_high, clipped_dual, ratio_sum, ratio_max, kl_sum] = *fields;
     let number = f64::from_bits;
     let stats = Stats {
         sequences,

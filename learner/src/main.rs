@@ -64,20 +64,20 @@ fn start(options: &Options) -> anyhow::Result<()> {
     if options.check_device {
         return Ok(writeln!(std::io::stdout(), "{}", found.trim())?);
     }
-    let place = options.place()?;
-    if place.world > 1 && !options.uses_torch() {
+    let world_rank = options.place()?;
+    if world_rank.world > 1 && !options.uses_torch() {
         // Fail early if this build has no transport to reach the other ranks.
         options.way()?;
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let stop = CancellationToken::new();
-    let asked = stop.clone();
+    let stop_on_signal = stop.clone();
     runtime.spawn(async move {
         shutdown_signal().await;
         tracing::info!("asked to stop; the open step will be learned again after a restart");
-        asked.cancel();
+        stop_on_signal.cancel();
     });
-    let result = serve(options, place, runtime.handle(), &stop);
+    let result = serve(options, world_rank, runtime.handle(), &stop);
     if options.stay && (result.is_ok() || matches!(result, Err(LearnerError::Stopped(_)))) {
         runtime.block_on(stop.cancelled());
     }
@@ -92,11 +92,11 @@ fn start(options: &Options) -> anyhow::Result<()> {
 }
 
 /// Joins, trains, and joins again after being fenced: a new epoch starts from the newest checkpoint.
-fn serve(options: &Options, place: WorldRank, runtime: &Handle, stop: &CancellationToken) -> Result<(), LearnerError> {
+fn serve(options: &Options, world_rank: WorldRank, runtime: &Handle, stop: &CancellationToken) -> Result<(), LearnerError> {
     let mut join = JoinOptions {
         link: options.member.link(),
         role: v1::Role::Learner,
-        caller_id: options.caller_id(place),
+        caller_id: options.caller_id(world_rank),
         run_id: options.member.run.clone(),
         config_digest: String::new(),
         instruction_set: if options.uses_torch() {
@@ -106,8 +106,8 @@ fn serve(options: &Options, place: WorldRank, runtime: &Handle, stop: &Cancellat
         },
         metrics_address: runtime.block_on(metrics::start(&options.member.page()))?,
         relay_address: String::new(),
-        rank: place.rank,
-        world: place.world,
+        rank: world_rank.rank,
+        world: world_rank.world,
         patience: options.member.join_patience(),
     };
     loop {

@@ -101,7 +101,7 @@ impl StepRecord {
         let trained = |value: f64| if stats.tokens == 0 { f64::NAN } else { value };
         let kl = |value: f64| if self.reference { trained(value) } else { f64::NAN };
         let compared = |sum: f64| self.mismatch.map_or(f64::NAN, |_| trained(stats.per_token(sum)));
-        let figures = [
+        let values = [
             ("loss", trained(per(self.sums.policy + self.sums.kl, self.added))),
             ("policy_loss", trained(per(self.sums.policy, self.added))),
             ("kl_loss", kl(per(self.sums.kl, self.added))),
@@ -126,7 +126,7 @@ impl StepRecord {
             ("nonfinite", self.non_finite as f64),
         ];
         let gated = self.gated.map(|groups| ("groups_gated", groups as f64));
-        figures.into_iter().chain(gated).map(|(name, value)| (name.to_owned(), value)).collect()
+        values.into_iter().chain(gated).map(|(name, value)| (name.to_owned(), value)).collect()
     }
 }
 
@@ -167,9 +167,9 @@ impl Timer {
 }
 
 /// Shows a finished step on the Prometheus page.
-pub fn export(step: u64, figures: &HashMap<String, f64>, timer: &Timer) {
+pub fn export(step: u64, values: &HashMap<String, f64>, timer: &Timer) {
     // A gauge without a value is set to NaN, on which no alert rule fires.
-    let get = |name: &str| figures.get(name).copied().unwrap_or(f64::NAN);
+    let get = |name: &str| values.get(name).copied().unwrap_or(f64::NAN);
     metric::LEARNER_STEP.with([]).set((step + 1) as f64);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     metric::LEARNER_LAST_STEP_TIMESTAMP_SECONDS.with([]).set(now.as_secs_f64());
@@ -187,7 +187,7 @@ pub fn export(step: u64, figures: &HashMap<String, f64>, timer: &Timer) {
         metric::LEARNER_ROLLOUT_MISMATCH_NATS.with([stat]).set(get(name));
     }
     metric::LEARNER_ROLLOUT_KL_NATS.with([]).set(get("mismatch_kl"));
-    metric::LEARNER_TOKENS.with(["0"]).increment(figures.get("tokens").copied().unwrap_or(0.0) as u64);
+    metric::LEARNER_TOKENS.with(["0"]).increment(values.get("tokens").copied().unwrap_or(0.0) as u64);
     durations(timer);
 }
 

@@ -36,20 +36,20 @@ pub struct Found {
 
 /// Classifies the mismatches of one gradient batch. `packs` yields each pack's prompt index and largest difference.
 pub fn judge(packs: impl Iterator<Item = (usize, Option<f64>)>, by: &[SampledBy], bound: f64) -> Found {
-    let mut slots: BTreeMap<usize, f64> = BTreeMap::new();
-    for (slot, nats) in packs {
+    let mut by_prompt: BTreeMap<usize, f64> = BTreeMap::new();
+    for (prompt_index, nats) in packs {
         if let Some(nats) = nats {
-            let largest = slots.entry(slot).or_insert(nats);
+            let largest = by_prompt.entry(prompt_index).or_insert(nats);
             *largest = largest.max(nats);
         }
     }
     let mut found = Found::default();
-    for (slot, nats) in slots {
-        let by = by.get(slot).cloned().unwrap_or_default();
+    for (prompt_index, nats) in by_prompt {
+        let by = by.get(prompt_index).cloned().unwrap_or_default();
         if by.exact && nats > 0.0 {
-            found.broken.push(Differing { slot, nats, by });
+            found.broken.push(Differing { slot: prompt_index, nats, by });
         } else if nats > bound {
-            found.beyond.push(Differing { slot, nats, by });
+            found.beyond.push(Differing { slot: prompt_index, nats, by });
         }
     }
     found
@@ -136,9 +136,9 @@ mod tests {
         let workers = [by("a", true), by("b", false), by("a", true), by("b", false)];
         let packs = [(0, Some(0.0)), (0, Some(1e-7)), (1, Some(0.9)), (2, Some(0.0)), (3, Some(184.0)), (1, None)];
         let found = judge(packs.into_iter(), &workers, 1.0);
-        let slots = |d: &[Differing]| d.iter().map(|d| (d.slot, d.nats, d.by.worker.clone())).collect::<Vec<_>>();
-        assert_eq!(slots(&found.broken), [(0, 1e-7, "a".to_owned())]);
-        assert_eq!(slots(&found.beyond), [(3, 184.0, "b".to_owned())]);
+        let summary = |d: &[Differing]| d.iter().map(|d| (d.slot, d.nats, d.by.worker.clone())).collect::<Vec<_>>();
+        assert_eq!(summary(&found.broken), [(0, 1e-7, "a".to_owned())]);
+        assert_eq!(summary(&found.beyond), [(3, 184.0, "b".to_owned())]);
         assert_eq!(judge([(7, None)].into_iter(), &workers, 1.0), Found::default());
         assert_eq!(judge([(9, Some(2.0))].into_iter(), &workers, 1.0).beyond[0].by, SampledBy::default());
     }

@@ -26,8 +26,8 @@ impl<'g> Learner<'g> {
     pub fn open(connection: Connection, group: &'g mut Group, options: &Options) -> Result<Self, LearnerError> {
         let session = connection.session.clone();
         let config = session.config.clone();
-        let place = session.reply.learner.clone().unwrap_or_default();
-        let (model_dir, run_dir) = (PathBuf::from(&place.model_dir), PathBuf::from(&place.run_dir));
+        let learner_start = session.reply.learner.clone().unwrap_or_default();
+        let (model_dir, run_dir) = (PathBuf::from(&learner_start.model_dir), PathBuf::from(&learner_start.run_dir));
         let model = Checkpoint::open(&model_dir)?.configured(&config)?;
         same_files(&session.reply.model_files, &model, &model_dir)?;
         let threads = options.threads(&config);
@@ -68,9 +68,9 @@ impl<'g> Learner<'g> {
             timer: Timer::default(),
             background: None,
         };
-        learner.begin(&checkpoints(&place)).map_err(|e| learner.cause(e))?;
+        learner.begin(&checkpoints(&learner_start)).map_err(|e| learner.cause(e))?;
         let (version, digest) = (learner.step, &learner.digest);
-        tracing::info!(version, committed = place.committed_steps, digest, threads, "learner ready");
+        tracing::info!(version, committed = learner_start.committed_steps, digest, threads, "learner ready");
         Ok(learner)
     }
 
@@ -133,11 +133,11 @@ fn same_files(files: &[v1::SideFile], model: &Checkpoint, dir: &Path) -> Result<
 }
 
 /// The checkpoints that the ledger names, newest first.
-fn checkpoints(place: &v1::LearnerStart) -> Vec<v1::CheckpointRef> {
+fn checkpoints(learner_start: &v1::LearnerStart) -> Vec<v1::CheckpointRef> {
     let newest = v1::CheckpointRef {
-        name: place.checkpoint.clone(),
-        step: place.checkpoint_step,
-        manifest: place.checkpoint_manifest.clone(),
+        name: learner_start.checkpoint.clone(),
+        step: learner_start.checkpoint_step,
+        manifest: learner_start.checkpoint_manifest.clone(),
     };
-    [newest].into_iter().chain(place.older.iter().cloned()).filter(|c| !c.name.is_empty()).collect()
+    [newest].into_iter().chain(learner_start.older.iter().cloned()).filter(|c| !c.name.is_empty()).collect()
 }

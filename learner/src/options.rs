@@ -62,11 +62,11 @@ impl Options {
 
     /// `--id`, with the rank where there are several (they share their command line); else the rank and the process: two learners
     /// started by hand must not pass for one.
-    pub fn caller_id(&self, place: WorldRank) -> String {
+    pub fn caller_id(&self, world_rank: WorldRank) -> String {
         match &self.id {
-            Some(id) if place.world > 1 => format!("{id}-{}", place.rank),
+            Some(id) if world_rank.world > 1 => format!("{id}-{}", world_rank.rank),
             Some(id) => id.clone(),
-            None => format!("learner-{}-{}", place.rank, std::process::id()),
+            None => format!("learner-{}-{}", world_rank.rank, std::process::id()),
         }
     }
 

@@ -16,7 +16,7 @@ fn passes(sequences: &[Sequence], limit: u32) -> Vec<u32> {
     let limit = if limit == 0 { usize::MAX } else { limit as usize };
     // The current pass and its token count, by augmentation.
     let mut open: BTreeMap<u32, (u32, usize)> = BTreeMap::new();
-    let place = |s: &Sequence| {
+    let assign_pass = |s: &Sequence| {
         let (pass, tokens) = open.entry(s.view).or_default();
         let n = s.tokens.len();
         if *tokens > 0 && tokens.saturating_add(n) > limit {
@@ -25,15 +25,15 @@ fn passes(sequences: &[Sequence], limit: u32) -> Vec<u32> {
         *tokens += n;
         *pass
     };
-    sequences.iter().map(place).collect()
+    sequences.iter().map(assign_pass).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn sequence(view: u32, tokens: usize) -> Sequence {
-        Sequence { view, tokens: vec![7; tokens], sampler: vec![0.0; tokens], advantage: 1.0, truncated: false }
+    fn sequence(augmentation: u32, tokens: usize) -> Sequence {
+        Sequence { view: augmentation, tokens: vec![7; tokens], sampler: vec![0.0; tokens], advantage: 1.0, truncated: false }
     }
 
     #[test]

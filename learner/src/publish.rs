@@ -31,9 +31,9 @@ pub async fn publish(
     weights: &Arc<Vec<f32>>,
     version: u64,
     digest: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), LearnerError> {
-    send(session, version, patience, || chunks(session, whose, weights.clone(), version, digest.to_owned())).await
+    send(session, version, timeout, || chunks(session, whose, weights.clone(), version, digest.to_owned())).await
 }
 
 /// Notifies the coordinator of a version whose files are already in the run directory.
@@ -50,14 +50,14 @@ pub(crate) async fn announce(session: &Session, whose: Whose, version: u64, dige
 async fn send<I>(
     session: &Session,
     version: u64,
-    patience: Duration,
+    timeout: Duration,
     chunks: impl Fn() -> I,
 ) -> Result<(), LearnerError>
 where
     I: Iterator<Item = v1::PublishChunk> + Send + 'static,
 {
     let reply = session
-        .retry("Publish", patience, || {
+        .retry("Publish", timeout, || {
             let (chunks, link) = (chunks(), session.link.clone());
             async move { link.call("Publish", CALL, link.learner().publish(stream::iter(chunks))).await }
         })

@@ -15,8 +15,8 @@ pub enum Reader {
 /// Converts packs to the engine's borrowed form.
 pub fn packs<'a>(packs: &'a [TrainPack], reader: Reader) -> Vec<Pack<'a>> {
     let prompt = |p: &'a TrainPack| if reader == Reader::Policy { &*p.prompt } else { &*p.reference };
-    let said = |p: &'a TrainPack| p.sequences.iter().map(|s| s.tokens.as_slice()).collect();
-    packs.iter().map(|p| Pack { prompt: prompt(p), completions: said(p) }).collect()
+    let tokens_of = |p: &'a TrainPack| p.sequences.iter().map(|s| s.tokens.as_slice()).collect();
+    packs.iter().map(|p| Pack { prompt: prompt(p), completions: tokens_of(p) }).collect()
 }
 
 /// Moves a teacher's weights towards the policy's.
@@ -59,7 +59,7 @@ pub fn of_step(
     let mut all = vec![Vec::new(); step.packs.len()];
     for own in step.parts.iter().map(|part| part.own.clone()) {
         match logprobs(engine, weights, step.packs.get(own.clone()).unwrap_or_default(), reader, policy) {
-            Ok(scores) => all.iter_mut().skip(own.start).zip(scores).for_each(|(slot, score)| *slot = score),
+            Ok(scores) => all.iter_mut().skip(own.start).zip(scores).for_each(|(entry, score)| *entry = score),
             Err(EngineError::NotFinite(_)) => {}
             Err(error) => return Err(error),
         }

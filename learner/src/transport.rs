@@ -68,12 +68,12 @@ impl Transport {
     ///
     /// # Errors
     /// No suitable transport is built in; the error gives the build command.
-    pub fn choose(wanted: Wanted, on_gpu: bool) -> Result<Self, LearnerError> {
+    pub fn choose(requested: Wanted, on_gpu: bool) -> Result<Self, LearnerError> {
         let built = |transport: &Self| match transport {
             Self::Mpi => cfg!(feature = "mpi"),
             Self::Nccl => cfg!(feature = "nccl"),
         };
-        let order: &[Self] = match wanted {
+        let order: &[Self] = match requested {
             Wanted::Mpi => &[Self::Mpi],
             Wanted::Nccl => &[Self::Nccl],
             Wanted::Auto if on_gpu => &[Self::Nccl, Self::Mpi],
@@ -102,18 +102,18 @@ impl Transport {
     pub fn connect(
         self,
         id: &[u8],
-        place: WorldRank,
+        world_rank: WorldRank,
         device: usize,
-        patience: Patience,
+        timeout: Patience,
     ) -> Result<Box<dyn Collective>, LearnerError> {
-        let (rank, world) = (place.rank as usize, place.world as usize);
-        tracing::debug!(rank, world, device, id = id.len(), deadline = ?patience.deadline, "connecting to the other ranks");
+        let (rank, world) = (world_rank.rank as usize, world_rank.world as usize);
+        tracing::debug!(rank, world, device, id = id.len(), deadline = ?timeout.deadline, "connecting to the other ranks");
         match self {
             #[cfg(feature = "mpi")]
-            Self::Mpi => Ok(Box::new(crate::collective::Mpi::form(rank, world, patience).map_err(forming)?)),
+            Self::Mpi => Ok(Box::new(crate::collective::Mpi::form(rank, world, timeout).map_err(forming)?)),
             #[cfg(feature = "nccl")]
             Self::Nccl => {
-                let group = quorum_fabric::nccl::Communicator::form(id, rank, world, device, patience);
+                let group = quorum_fabric::nccl::Communicator::form(id, rank, world, device, timeout);
                 Ok(Box::new(crate::collective::Nccl(group.map_err(forming)?)))
             }
             #[allow(unreachable_patterns)]

@@ -160,8 +160,8 @@ impl Zero {
                 sum.add(&self.gradient);
                 mine = sum.to_bytes();
             }
-            let said = ranks.all_gather_bytes(&mine)?;
-            sum = said.get(owner).and_then(|bytes| SquareSum::from_bytes(bytes)).ok_or_else(torn)?;
+            let messages = ranks.all_gather_bytes(&mine)?;
+            sum = messages.get(owner).and_then(|bytes| SquareSum::from_bytes(bytes)).ok_or_else(torn)?;
         }
         Ok(sum.total().sqrt())
     }

@@ -77,8 +77,8 @@ fn number(name: &str) -> usize {
 fn rank(role: &str) {
     let (rank, world) = (number("OMPI_COMM_WORLD_RANK"), number("OMPI_COMM_WORLD_SIZE"));
     let deadline = Duration::from_secs(if role == "late" { 2 } else { 60 });
-    let told = if role == "stranger" { world - 1 - rank } else { rank };
-    let mut mpi = Mpi::form(told, world, Patience::new(deadline)).unwrap();
+    let claimed_rank = if role == "stranger" { world - 1 - rank } else { rank };
+    let mut mpi = Mpi::form(claimed_rank, world, Patience::new(deadline)).unwrap();
     let result = match role {
         "late" if rank == 3 => {
             std::thread::sleep(Duration::from_secs(30));
@@ -119,9 +119,9 @@ fn sums(mpi: &mut Mpi) {
     // More than travels in one call of the library, in uneven stretches.
     let total = 9_000_001;
     let ranges = quorum_learner::collective::shares(total, world);
-    let slab: Vec<f32> = (0..total).map(|i| (i % 1000 + rank) as f32).collect();
+    let params: Vec<f32> = (0..total).map(|i| (i % 1000 + rank) as f32).collect();
     let mut own = vec![0.0; ranges[rank].len()];
-    mpi.reduce_scatter(&slab, &ranges, &mut own).unwrap();
+    mpi.reduce_scatter(&params, &ranges, &mut own).unwrap();
     let sum = |i: usize| (world * (i % 1000) + world * (world - 1) / 2) as f32;
     assert!(own.iter().zip(ranges[rank].clone()).all(|(x, i)| *x == sum(i)), "reduce_scatter of {total}");
     let mut whole = vec![-1.0; total];

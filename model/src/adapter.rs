@@ -16,11 +16,11 @@ use std::path::Path;
 /// # Errors
 /// As for [`Checkpoint::load_weights`], or `trainable` has the wrong length.
 pub fn merged(model: &Checkpoint, parts: &Partition, trainable: &[f32]) -> Result<Vec<f32>, ModelError> {
-    let mut slab = merged_layers(model, parts, trainable)?;
+    let mut params = merged_layers(model, parts, trainable)?;
     for (entry, values) in trained_projection(model, parts, trainable)? {
-        slab[entry.range.clone()].copy_from_slice(&values);
+        params[entry.range.clone()].copy_from_slice(&values);
     }
-    Ok(slab)
+    Ok(params)
 }
 
 /// The same for Quorum's own engine alone: the projector's adapter stays beside the tower, whose cached outputs thus still serve.
@@ -32,11 +32,11 @@ pub fn merged_but_projector(
     parts: &Partition,
     trainable: &[f32],
 ) -> Result<(Checkpoint, Vec<f32>), ModelError> {
-    let mut slab = merged_layers(&model, parts, trainable)?;
-    let Some((a, b, scale)) = parts.projector_adapter() else { return Ok((model, slab)) };
-    slab.extend(&trainable[a.range.clone()]);
-    slab.extend(trainable[b.range.clone()].iter().map(|b| b * scale));
-    Ok((model.with_config(PROJECTOR_RANK, a.shape[0].into())?, slab))
+    let mut params = merged_layers(&model, parts, trainable)?;
+    let Some((a, b, scale)) = parts.projector_adapter() else { return Ok((model, params)) };
+    params.extend(&trainable[a.range.clone()]);
+    params.extend(trainable[b.range.clone()].iter().map(|b| b * scale));
+    Ok((model.with_config(PROJECTOR_RANK, a.shape[0].into())?, params))
 }
 
 fn merged_layers(model: &Checkpoint, parts: &Partition, trainable: &[f32]) -> Result<Vec<f32>, ModelError> {
@@ -44,16 +44,16 @@ fn merged_layers(model: &Checkpoint, parts: &Partition, trainable: &[f32]) -> Re
     if parts.frozen.total() == 0 {
         return Ok(trainable.to_vec());
     }
-    let mut slab = model.load_weights()?;
+    let mut params = model.load_weights()?;
     for entry in model.layout.entries() {
-        let values = &mut slab[entry.range.clone()];
+        let values = &mut params[entry.range.clone()];
         if let (Some(lora), Some((a, b))) = (&parts.lora, parts.adapter(&entry.name)) {
             add(values, lora, &trainable[a.range.clone()], &trainable[b.range.clone()]);
         } else if let Some(learned) = parts.trainable.get(&entry.name) {
             values.copy_from_slice(&trainable[learned.range.clone()]);
         }
     }
-    Ok(slab)
+    Ok(params)
 }
 
 /// The tensors of the projector's last module with its adapter merged in; none without such an adapter.
@@ -179,11 +179,11 @@ fn config(model: &Checkpoint, lora: &Lora, base: &str) -> Value {
 }
 
 fn check_length(parts: &Partition, trainable: &[f32]) -> Result<(), ModelError> {
-    let (found, wanted) = (trainable.len(), parts.trainable.total());
-    if found == wanted {
+    let (found, expected) = (trainable.len(), parts.trainable.total());
+    if found == expected {
         return Ok(());
     }
-    let problem = format!("hold {found} values, this run trains {wanted}; they belong to another run");
+    let problem = format!("hold {found} values, this run trains {expected}; they belong to another run");
     Err(ModelError::key("checkpoint", "weights", problem))
 }
 
@@ -207,31 +207,31 @@ mod tests {
     fn adapters_are_added_where_they_belong() {
         let model = model("qwen2_text");
         let (parts, base) = (parts(&model, 2, &[]), model.load_weights().unwrap());
-        let mut slab = parts.fresh_adapters(9);
-        assert_eq!(merged(&model, &parts, &slab).unwrap(), base, "B is zero");
-        slab.iter_mut().enumerate().for_each(|(i, x)| *x += (i % 7) as f32 * 0.01);
-        let whole = merged(&model, &parts, &slab).unwrap();
+        let mut params = parts.fresh_adapters(9);
+        assert_eq!(merged(&model, &parts, &params).unwrap(), base, "B is zero");
+        params.iter_mut().enumerate().for_each(|(i, x)| *x += (i % 7) as f32 * 0.01);
+        let whole = merged(&model, &parts, &params).unwrap();
         for e in model.layout.entries() {
             let (old, new) = (&base[e.range.clone()], &whole[e.range.clone()]);
             let Some((a, b)) = parts.adapter(&e.name) else {
                 assert!(old == new, "{} has no adapter", e.name);
                 continue;
             };
-            let (n, a, b) = (e.shape[1], &slab[a.range.clone()], &slab[b.range.clone()]);
+            let (n, a, b) = (e.shape[1], &params[a.range.clone()], &params[b.range.clone()]);
             for i in [0, n + 3, old.len() - 1] {
                 let sum = b[i / n * 2] * a[i % n] + b[i / n * 2 + 1] * a[n + i % n];
                 assert!((new[i] - old[i] - 2.5 * sum).abs() < 1e-6, "{} at {i}", e.name);
             }
         }
-        assert!(merged(&model, &parts, &slab[1..]).is_err());
+        assert!(merged(&model, &parts, &params[1..]).is_err());
     }
 
     #[test]
     fn what_learned_replaces_what_was() {
         let model = model("qwen2_5_vl");
         let parts = parts(&model, 0, &["vision"]);
-        let (base, slab) = (model.load_weights().unwrap(), vec![0.25; parts.trainable.total()]);
-        let whole = merged(&model, &parts, &slab).unwrap();
+        let (base, params) = (model.load_weights().unwrap(), vec![0.25; parts.trainable.total()]);
+        let whole = merged(&model, &parts, &params).unwrap();
         for e in model.layout.entries() {
             let same = whole[e.range.clone()] == base[e.range.clone()];
             assert_eq!(same, e.name.starts_with("visual."), "{}", e.name);
@@ -247,8 +247,8 @@ mod tests {
         ] {
             let (model, dir) = (model(family), tempfile::tempdir().unwrap());
             let (parts, to) = (parts(&model, 2, &[]), dir.path().join("adapter"));
-            let slab = parts.fresh_adapters(1);
-            save_adapter(&to, &model, &parts, &slab, "base", &[("README.md", "card".to_owned())]).unwrap();
+            let params = parts.fresh_adapters(1);
+            save_adapter(&to, &model, &parts, &params, "base", &[("README.md", "card".to_owned())]).unwrap();
             let file = std::fs::read(to.join("adapter_model.safetensors")).unwrap();
             let tensors = safetensors::SafeTensors::deserialize(&file).unwrap();
             assert_eq!(tensors.len(), parts.trainable.entries().len());

@@ -71,15 +71,15 @@ impl FeatureCache {
         let values: Vec<u8> = values.iter().flat_map(|x| x.to_le_bytes()).collect();
         let entry = [blake3::keyed_hash(key.as_bytes(), &values).as_bytes(), &values[..]].concat();
         let size = (entry.len() as u64).next_multiple_of(BLOCK);
-        let Some(room) = self.max_bytes.checked_sub(size) else { return Ok(()) };
+        let Some(budget) = self.max_bytes.checked_sub(size) else { return Ok(()) };
         let Some(counter) = self.lock()? else { return Ok(()) };
         // The number and its complement: a damaged counter is made again from the files.
         let mut both = [[0; 8]; 2];
         let read = counter.read_exact_at(both.as_flattened_mut(), 0).map(|()| both.map(u64::from_le_bytes));
         let used = match read {
-            Ok([used, complement]) if used == !complement && used <= room => used,
+            Ok([used, complement]) if used == !complement && used <= budget => used,
             // A tenth more than is needed, so that the directory is seldom listed.
-            _ => self.evict(room - room / 10)?,
+            _ => self.evict(budget - budget / 10)?,
         };
         // Counted first: a kill leaves the counter too high, which the next eviction corrects.
         counter.write_all_at([used + size, !(used + size)].map(u64::to_le_bytes).as_flattened(), 0)?;

@@ -208,8 +208,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let shapes = [("a.weight", vec![5, 40]), ("a.bias", vec![5]), ("b.weight", vec![64, 64]), ("c", vec![1])];
         let layout = Arc::new(Layout::new(shapes.map(|(n, s)| (n.to_owned(), s))));
-        let slab: Vec<f32> = (0..layout.total()).map(|i| i as f32 * 0.37 - 50.0).collect();
-        save_safetensors(&dir.path().join("model.safetensors"), &layout, &slab).unwrap();
+        let params: Vec<f32> = (0..layout.total()).map(|i| i as f32 * 0.37 - 50.0).collect();
+        save_safetensors(&dir.path().join("model.safetensors"), &layout, &params).unwrap();
         for precision in [Precision::F32, Precision::Bf16] {
             let partition =
                 Partition { frozen: layout.clone(), trainable: Arc::new(Layout::new([])), lora: None, precision };
@@ -218,7 +218,7 @@ mod tests {
             assert_eq!(source.bf16(), precision == Precision::Bf16);
             let mut sink = FrozenSink::new(&partition, source.bf16());
             assert_eq!(sink.total(), source.total());
-            let (mut offset, mut hash, mut back) = (0, Sha256::new(), vec![0.0; slab.len()]);
+            let (mut offset, mut hash, mut back) = (0, Sha256::new(), vec![0.0; params.len()]);
             loop {
                 let bytes = source.read(offset, 100);
                 if bytes.is_empty() {
@@ -235,7 +235,7 @@ mod tests {
             assert_eq!((offset, hash.finish_hex()), (source.total(), source.digest()));
             for e in layout.entries() {
                 let narrow = precision == Precision::Bf16 && e.shape.len() > 1;
-                let want: Vec<f32> = slab[e.range.clone()]
+                let want: Vec<f32> = params[e.range.clone()]
                     .iter()
                     .map(|&x| if narrow { bf16::from_f32(x).to_f32() } else { x })
                     .collect();

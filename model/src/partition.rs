@@ -131,15 +131,15 @@ impl Partition {
     /// Fresh adapters: A uniform in ±1/√in (Kaiming-uniform with a = √5, as PEFT's), B zero, so that the policy starts as the model is.
     /// The draw of a tensor depends on the seed, its name and its shape alone.
     pub fn fresh_adapters(&self, seed: u64) -> Vec<f32> {
-        let mut slab = vec![0.0; self.trainable.total()];
+        let mut params = vec![0.0; self.trainable.total()];
         for e in self.trainable.entries().iter().filter(|e| e.name.ends_with(A)) {
             let bound = 1.0 / (e.shape.last().copied().unwrap_or(1).max(1) as f64).sqrt();
             let mut stream = Stream::named(&format!("initial weights of {}", e.name), &[seed]);
-            for (i, x) in slab[e.range.clone()].iter_mut().enumerate() {
+            for (i, x) in params[e.range.clone()].iter_mut().enumerate() {
                 *x = ((2.0 * stream.uniform(i as u64) - 1.0) * bound) as f32;
             }
         }
-        slab
+        params
     }
 }
 

@@ -12,7 +12,7 @@ use half::bf16;
 pub fn kept_in_bf16(base: &Checkpoint, trained: &[f32]) -> Result<f64, ModelError> {
     let stored = base.stored()?;
     let rounded = |x: f32| bf16::from_f32(x).to_f32();
-    let (mut kept, mut total, mut before) = (0.0, 0.0, Vec::new());
+    let (mut retained, mut total, mut before) = (0.0, 0.0, Vec::new());
     for entry in base.layout.entries() {
         let mut after = trained.get(entry.range.clone()).unwrap_or_default().iter();
         stored.pieces(entry, |piece| {
@@ -20,10 +20,10 @@ pub fn kept_in_bf16(base: &Checkpoint, trained: &[f32]) -> Result<f64, ModelErro
             piece.read(0, &mut before);
             for (&old, &new) in before.iter().zip(&mut after) {
                 let change = f64::from(new - old);
-                kept += (f64::from(rounded(new) - rounded(old)) * change).min(change * change);
+                retained += (f64::from(rounded(new) - rounded(old)) * change).min(change * change);
                 total += change * change;
             }
         });
     }
-    Ok(if total > 0.0 { kept / total } else { 1.0 })
+    Ok(if total > 0.0 { retained / total } else { 1.0 })
 }

@@ -9,10 +9,10 @@ fn generated_code_is_up_to_date() {
     let out = tempfile::tempdir().unwrap();
     tonic_prost_build::configure().out_dir(out.path()).bytes(".quorum.v1").compile_fds(files).unwrap();
     let fresh = std::fs::read_to_string(out.path().join("quorum.v1.rs")).unwrap();
-    let kept = root.join("src/generated/quorum.v1.rs");
+    let checked_in = root.join("src/generated/quorum.v1.rs");
     if std::env::var_os("QUORUM_REGENERATE").is_some() {
-        std::fs::write(&kept, &fresh).unwrap();
+        std::fs::write(&checked_in, &fresh).unwrap();
     }
-    let kept = std::fs::read_to_string(kept).unwrap();
-    assert!(kept == fresh, "proto/src/generated is stale: run QUORUM_REGENERATE=1 cargo test -p quorum-proto");
+    let checked_in = std::fs::read_to_string(checked_in).unwrap();
+    assert!(checked_in == fresh, "proto/src/generated is stale: run QUORUM_REGENERATE=1 cargo test -p quorum-proto");
 }

@@ -124,8 +124,8 @@ impl Generator {
 
     fn admit(&self, decoder: &Decoder, weights: &Arc<PolicyVersion>, tasks: Vec<Task>) -> Vec<Decoding> {
         let (tasks, prepared) = self.readable(tasks);
-        let asked = tasks.iter().zip(&prepared).flat_map(|(task, p)| self.asked(&task.leased.grant, p));
-        let requests: Vec<GenRequest> = asked.map(|a| a.request).collect();
+        let sample_requests = tasks.iter().zip(&prepared).flat_map(|(task, p)| self.asked(&task.leased.grant, p));
+        let requests: Vec<GenRequest> = sample_requests.map(|a| a.request).collect();
         let Ok(rollouts) = decoder.prefill(&requests, &|| tasks.iter().all(Task::is_unwanted)) else {
             drop(prepared);
             self.whole(weights, tasks);
@@ -159,21 +159,21 @@ impl Generator {
     /// Samples a job on an inference server.
     fn ask(&self, server: &Served, Job { weights, tasks }: Job) {
         let (tasks, prepared) = self.readable(tasks);
-        let (mut asked, mut places) = (Vec::new(), Vec::new());
+        let (mut requests, mut positions) = (Vec::new(), Vec::new());
         for (lease, (task, p)) in tasks.iter().zip(&prepared).enumerate() {
-            asked.extend(self.asked(&task.leased.grant, p));
-            places.extend((0..p.views.len()).map(|view| (lease, view)));
+            requests.extend(self.asked(&task.leased.grant, p));
+            positions.extend((0..p.views.len()).map(|augmentation| (lease, augmentation)));
         }
-        let mut views: Vec<Vec<Option<Answer>>> = prepared.iter().map(|p| vec![None; p.views.len()]).collect();
-        let wanted = Wanted { weights: &weights, newest: self.newest(&tasks) };
+        let mut answers: Vec<Vec<Option<Answer>>> = prepared.iter().map(|p| vec![None; p.views.len()]).collect();
+        let spec = Wanted { weights: &weights, newest: self.newest(&tasks) };
         let open = RefCell::new(tasks.into_iter().map(Some).collect::<Vec<_>>());
         let unwanted = || open.borrow().iter().flatten().all(Task::is_unwanted);
-        let ended = server.each(wanted, &asked, &unwanted, &mut |i, answer| {
-            let (lease, view) = places[i];
-            views[lease][view] = Some(answer);
-            if let Some(task) = open.borrow_mut()[lease].take_if(|_| views[lease].iter().all(Option::is_some)) {
+        let ended = server.each(spec, &requests, &unwanted, &mut |i, answer| {
+            let (lease, augmentation) = positions[i];
+            answers[lease][augmentation] = Some(answer);
+            if let Some(task) = open.borrow_mut()[lease].take_if(|_| answers[lease].iter().all(Option::is_some)) {
                 metrics::prefilled(prepared[lease].tokens());
-                self.conclude(task, (prepared[lease].purpose, weights.version), views[lease].drain(..).flatten());
+                self.conclude(task, (prepared[lease].purpose, weights.version), answers[lease].drain(..).flatten());
             }
         });
         let why = ended.err().map_or(Generated::Cancelled, |error| Generated::from(&PromptError::from(error)));
@@ -195,9 +195,9 @@ impl Generator {
     }
 
     /// Votes on the samples of all augmentations and answers the task. `began` is the version that sampled their first tokens.
-    fn conclude(&self, task: Task, (purpose, began): (Purpose, u64), views: impl Iterator<Item = Answer>) {
-        let views = views.collect::<Result<Vec<_>, SampleError>>().map_err(PromptError::from);
-        let group = views.and_then(|views| self.group(&task.leased.grant, (purpose, began), views.concat()));
+    fn conclude(&self, task: Task, (kind, began): (Purpose, u64), answers: impl Iterator<Item = Answer>) {
+        let answers = answers.collect::<Result<Vec<_>, SampleError>>().map_err(PromptError::from);
+        let group = answers.and_then(|answers| self.group(&task.leased.grant, (kind, began), answers.concat()));
         task.answer(group.map_or_else(|error| Generated::from(&error), told));
     }
 }

@@ -26,12 +26,12 @@ impl Generator {
 
     fn weigh_group(&self, weights: &PolicyVersion, prepared: &Prepared, group: &mut Group) -> Result<(), PromptError> {
         let policy = self.policy(prepared.sampling.temperature);
-        for (&view, seen) in &prepared.views {
-            let of_view = || group.completions.iter().filter(|c| c.view == view);
-            let pack = Pack { prompt: &seen.prompt, completions: of_view().map(|c| &c.tokens[..]).collect() };
+        for (&augmentation, seen) in &prepared.views {
+            let of_augmentation = || group.completions.iter().filter(|c| c.view == augmentation);
+            let pack = Pack { prompt: &seen.prompt, completions: of_augmentation().map(|c| &c.tokens[..]).collect() };
             let certainty = self.sampler.certainty(weights, &pack, &policy)?;
             let means: Vec<f32> = certainty.iter().map(|tokens| mean(tokens)).collect();
-            for (completion, mean) in group.completions.iter_mut().filter(|c| c.view == view).zip(means) {
+            for (completion, mean) in group.completions.iter_mut().filter(|c| c.view == augmentation).zip(means) {
                 completion.judged = Some(mean);
             }
         }

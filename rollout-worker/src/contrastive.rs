@@ -24,11 +24,11 @@ impl Generator {
             Err(error) => return vec![failed(error); work.len()],
         };
         let answer = |(LeasedPrompt { grant, .. }, prepared): (&LeasedPrompt, &Result<Prepared, PromptError>)| {
-            let purpose = prepared.as_ref().map_err(|error| Box::new(Generated::from(error)))?.purpose;
+            let kind = prepared.as_ref().map_err(|error| Box::new(Generated::from(error)))?.purpose;
             let image = images.next().unwrap_or_default();
             let texts = grant.candidates.iter().filter_map(|c| captions.get(&c.tokens)).map(Vec::as_slice);
             let logits = engine.contrastive_logits(&image, texts).map_err(|error| Box::new(failed(error)))?;
-            let group = self.group(grant, (purpose, grant.version), Vec::new());
+            let group = self.group(grant, (kind, grant.version), Vec::new());
             let mut answer = group.map_or_else(|error| Generated::from(&error), told);
             if let Generated::Group(group) = &mut answer {
                 let most = logits.iter().copied().fold(f32::MIN, f32::max);
@@ -47,12 +47,12 @@ fn embed(
     prepared: &[Result<Prepared, PromptError>],
     captions: &mut HashMap<Vec<u32>, Vec<f32>>,
 ) -> Result<Vec<Vec<f32>>, EngineError> {
-    let asked = BTreeSet::from_iter(work.iter().flat_map(|w| &w.grant.candidates).map(|c| &c.tokens[..]));
+    let needed = BTreeSet::from_iter(work.iter().flat_map(|w| &w.grant.candidates).map(|c| &c.tokens[..]));
     if captions.len() > KEPT {
-        captions.retain(|tokens, _| asked.contains(&tokens[..]));
+        captions.retain(|tokens, _| needed.contains(&tokens[..]));
     }
-    let new = Vec::from_iter(asked.into_iter().filter(|&tokens| !captions.contains_key(tokens)));
+    let new = Vec::from_iter(needed.into_iter().filter(|&tokens| !captions.contains_key(tokens)));
     captions.extend(new.iter().map(|tokens| tokens.to_vec()).zip(engine.embed_texts(&new)?));
-    let views = prepared.iter().flatten().filter_map(|prepared| prepared.views.get(&0));
-    engine.embed_images(&Vec::from_iter(views.flat_map(|view| &view.prompt.images)))
+    let augmented_prompts = prepared.iter().flatten().filter_map(|prepared| prepared.views.get(&0));
+    engine.embed_images(&Vec::from_iter(augmented_prompts.flat_map(|augmented| &augmented.prompt.images)))
 }

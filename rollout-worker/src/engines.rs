@@ -24,7 +24,7 @@ pub trait EngineSource {
         &mut self,
         session: &Session,
         options: &Options,
-        shelf: &Shelf,
+        cache: &Shelf,
     ) -> impl Future<Output = Result<Engines, WorkerError>> + Send;
 
     /// The servers behind those engines.
@@ -49,13 +49,13 @@ impl Loaded {
 }
 
 impl EngineSource for &mut Loaded {
-    async fn engines(&mut self, session: &Session, options: &Options, shelf: &Shelf) -> Result<Engines, WorkerError> {
+    async fn engines(&mut self, session: &Session, options: &Options, cache: &Shelf) -> Result<Engines, WorkerError> {
         let (model, handles) = match self.ready.take().filter(|(model, _)| model.serves(session)) {
             Some(ready) => self.ready.insert(ready),
             None => {
                 self.release().await;
                 let model = Model::fetch(session).await?;
-                let samplers = model.samplers(session, options, shelf).await?;
+                let samplers = model.samplers(session, options, cache).await?;
                 self.servers.extend(samplers.iter().filter_map(|sampler| match sampler {
                     Sampler::Served(server) => Some(server.clone()),
                     Sampler::Own(_) => None,

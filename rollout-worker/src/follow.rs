@@ -32,17 +32,17 @@ struct Member {
 
 /// Joins the broadcast rounds of `fabric` on CUDA device `device` until the result is dropped. Versions have `elements`
 /// weights, and are relayed from `cache`.
-pub fn follow(session: &Session, fabric: &str, device: usize, elements: usize, shelf: Shelf) -> Arrivals {
+pub fn follow(session: &Session, fabric: &str, device: usize, elements: usize, cache: Shelf) -> Arrivals {
     let state = Arc::new(watch::Sender::new(Arrival::Nothing));
     let stop = CancellationToken::new();
     let guard: DropGuard = stop.clone().drop_guard();
     let member = Member { session: session.clone(), fabric: fabric.to_owned(), device, elements, stop: stop.clone() };
     let arrived = state.clone();
-    tokio::spawn(async move { stop.run_until_cancelled_owned(rounds(member, arrived, shelf)).await });
+    tokio::spawn(async move { stop.run_until_cancelled_owned(rounds(member, arrived, cache)).await });
     Arrivals { state, _follower: Box::new(guard) }
 }
 
-async fn rounds(member: Member, state: Arc<watch::Sender<Arrival>>, shelf: Shelf) {
+async fn rounds(member: Member, state: Arc<watch::Sender<Arrival>>, cache: Shelf) {
     let (mut holds, mut outcome) = (None, None);
     loop {
         let round = match member.wait(holds, outcome.clone()).await {
@@ -74,7 +74,7 @@ async fn rounds(member: Member, state: Arc<watch::Sender<Arrival>>, shelf: Shelf
         match taken {
             Ok(fetched) => {
                 holds = Some(version);
-                shelf.hold(&fetched.weights);
+                cache.hold(&fetched.weights);
                 state.send_replace(Arrival::Here(fetched.clone()));
                 fetched.report(&member.session, start.elapsed().as_secs_f64()).await;
             }
@@ -126,13 +126,13 @@ impl Member {
         let mut incoming = Incoming::new(round, self.elements, precision).map_err(wrong)?;
         let stop = self.stop.clone();
         let interrupt = Arc::new(move || stop.is_cancelled().then(|| "the worker leaves".to_owned()));
-        let patience = Patience { deadline, interrupt };
+        let timeout = Patience { deadline, interrupt };
         let lost = |error: CollectiveError| match error {
             CollectiveError::Late { .. } => ("timeout", error.to_string()),
             other => ("disconnected", other.to_string()),
         };
         let members = round.members.len();
-        let mut group = Communicator::form(&round.collective_id, rank, members, self.device, patience).map_err(lost)?;
+        let mut group = Communicator::form(&round.collective_id, rank, members, self.device, timeout).map_err(lost)?;
         let total = incoming.total();
         broadcast(&mut group, start, total, Way::Take(&mut |part| incoming.add(part))).map_err(lost)?;
         let fetched = incoming.finish().map_err(wrong);

@@ -75,7 +75,7 @@ pub(crate) struct Prepared {
 impl Prepared {
     /// Returns the total prompt tokens of all augmentations.
     pub fn tokens(&self) -> usize {
-        self.views.values().map(|view| view.prompt.ids.len()).sum()
+        self.views.values().map(|augmented| augmented.prompt.ids.len()).sum()
     }
 }
 
@@ -178,36 +178,36 @@ impl Generator {
         prepared: &[Result<Prepared, PromptError>],
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<Vec<Answer>, SampleError> {
-        let mut asked = Vec::new();
-        let mut views = Vec::new();
+        let mut batch = Vec::new();
+        let mut per_prompt = Vec::new();
         for (work, prepared) in work.iter().zip(prepared) {
             let Ok(prepared) = prepared else { continue };
-            let before = asked.len();
-            asked.extend(self.asked(&work.grant, prepared).filter(|_| work.grant.candidates.is_empty()));
-            views.push(asked.len() - before);
+            let before = batch.len();
+            batch.extend(self.asked(&work.grant, prepared).filter(|_| work.grant.candidates.is_empty()));
+            per_prompt.push(batch.len() - before);
         }
-        let tokens = asked.iter().map(|a| a.request.prompt.ids.len()).sum();
-        let samples = if asked.is_empty() { Vec::new() } else { self.sampler.generate(weights, asked, cancel)? };
+        let tokens = batch.iter().map(|a| a.request.prompt.ids.len()).sum();
+        let samples = if batch.is_empty() { Vec::new() } else { self.sampler.generate(weights, batch, cancel)? };
         let mut samples = samples.into_iter();
         metrics::prefilled(tokens);
         let whole = |n: usize| {
-            let views: Vec<Answer> = samples.by_ref().take(n).collect();
-            views.into_iter().collect::<Result<Vec<_>, _>>().map(|views| views.concat())
+            let per_prompt: Vec<Answer> = samples.by_ref().take(n).collect();
+            per_prompt.into_iter().collect::<Result<Vec<_>, _>>().map(|per_prompt| per_prompt.concat())
         };
-        Ok(views.into_iter().map(whole).collect())
+        Ok(per_prompt.into_iter().map(whole).collect())
     }
 
     /// Returns a lease's sampler requests, one per augmentation in ascending order.
     pub(crate) fn asked<'a>(&self, grant: &v1::LeaseGrant, prepared: &'a Prepared) -> impl Iterator<Item = Asked<'a>> {
         let row = grant.prompt.as_ref().map_or(0, |p| p.row);
-        prepared.views.iter().map(move |(&view, View { prompt, images, samples })| {
+        prepared.views.iter().map(move |(&augmentation, View { prompt, images, samples })| {
             let key = |&sample: &u32| SampleKey {
                 seed: grant.seed,
                 purpose: prepared.purpose,
                 step: grant.step,
                 prompt: row,
                 sample,
-                view,
+                view: augmentation,
             };
             let request = GenRequest {
                 prompt,
@@ -226,15 +226,15 @@ impl Generator {
 
     fn prepare(&self, work: &LeasedPrompt) -> Result<Prepared, PromptError> {
         let grant = &work.grant;
-        let purpose = wire::purpose(grant.purpose)?;
+        let kind = wire::purpose(grant.purpose)?;
         let prompt = grant.prompt.as_ref().ok_or(PromptError::Lease("prompt"))?;
         let sampling: Sampling = grant.sampling.ok_or(PromptError::Lease("sampling settings"))?.into();
         let images = work.images.iter().map(|bytes| &bytes[..]);
-        let scene = Scene::new(images, &self.config, purpose, (grant.seed, grant.step, prompt.row))?;
-        let mut views: BTreeMap<u32, View> = BTreeMap::new();
+        let scene = Scene::new(images, &self.config, kind, (grant.seed, grant.step, prompt.row))?;
+        let mut augmentations: BTreeMap<u32, View> = BTreeMap::new();
         for spec in &grant.samples {
-            if let Some(view) = views.get_mut(&spec.view) {
-                view.samples.push(spec.sample);
+            if let Some(augmented) = augmentations.get_mut(&spec.view) {
+                augmented.samples.push(spec.sample);
                 continue;
             }
             let mut images = scene.view(spec.view);
@@ -243,28 +243,28 @@ impl Generator {
             if !self.sampler.reads_images() {
                 images.clear();
             }
-            views.insert(spec.view, View { prompt, images, samples: vec![spec.sample] });
+            augmentations.insert(spec.view, View { prompt, images, samples: vec![spec.sample] });
         }
-        Ok(Prepared { purpose, scene, sampling, views })
+        Ok(Prepared { purpose: kind, scene, sampling, views: augmentations })
     }
 
     /// Builds a group: completions in sample order, and their vote. The coordinator adds rewards. `began` is the version before the first span.
     pub(crate) fn group(
         &self,
         grant: &v1::LeaseGrant,
-        (purpose, began): (Purpose, u64),
+        (kind, began): (Purpose, u64),
         samples: Vec<Sample>,
     ) -> Result<Group, PromptError> {
         let mut keys = grant.samples.clone();
         // Match the order of the requests.
         keys.sort_by_key(|key| key.view);
         let mut completions = Vec::with_capacity(samples.len());
-        for (v1::SampleSpec { sample, view }, s) in keys.into_iter().zip(samples) {
+        for (v1::SampleSpec { sample, view: augmentation }, s) in keys.into_iter().zip(samples) {
             let text = self.checkpoint.processor.decode(&s.tokens, true)?;
-            let spans = if self.config.is_partial(purpose) { spans(grant, began, s.spans)? } else { Vec::new() };
+            let spans = if self.config.is_partial(kind) { spans(grant, began, s.spans)? } else { Vec::new() };
             completions.push(Completion {
                 sample,
-                view,
+                view: augmentation,
                 tokens: s.tokens,
                 logprobs: s.logprobs,
                 finish: s.finish,
@@ -274,7 +274,7 @@ impl Generator {
             });
         }
         completions.sort_by_key(|c| c.sample);
-        let truncated = purpose.truncated(&self.config);
+        let truncated = kind.truncated(&self.config);
         let answers = vote::answers(&completions, &self.config.vote, truncated);
         let vote = vote::vote(&answers, &self.config.vote);
         let prompt = grant.prompt.as_ref().map_or(0, |p| p.row);

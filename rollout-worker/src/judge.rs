@@ -56,15 +56,15 @@ impl Generator {
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<(), SampleError> {
         let rule = &self.config.judge;
-        let paid = |p: &Prepared| self.config.judges(p.purpose);
+        let rewarded = |p: &Prepared| self.config.judges(p.purpose);
         let images = |p: &Result<Prepared, PromptError>| {
-            p.as_ref().ok().filter(|p| paid(p)).map(|p| p.scene.view(0)).unwrap_or_default()
+            p.as_ref().ok().filter(|p| rewarded(p)).map(|p| p.scene.view(0)).unwrap_or_default()
         };
         let images: Vec<Vec<RgbImage>> = prepared.iter().map(images).collect();
         let mut doubts = Vec::new();
         for (at, ((work, prepared), group)) in work.iter().zip(prepared).zip(groups.iter()).enumerate() {
             if let (Ok(prepared), Ok(group)) = (prepared, group)
-                && paid(prepared)
+                && rewarded(prepared)
                 && let Some(images) = images.get(at)
             {
                 doubts.extend(self.doubts(work, prepared, group, images, at));
@@ -72,19 +72,19 @@ impl Generator {
         }
         let sampling =
             Sampling { temperature: rule.temperature, top_p: 1.0, top_k: 0, max_new_tokens: rule.max_new_tokens };
-        let asked = doubts.iter().map(|d| {
+        let requests = doubts.iter().map(|d| {
             let policy = self.policy(rule.temperature);
             let request = GenRequest { prompt: &d.prompt, samples: d.samples.clone(), sampling, policy };
             Asked { request, images: d.images }
         });
-        let said = self.sampler.generate(weights, asked.collect(), cancel)?;
+        let outputs = self.sampler.generate(weights, requests.collect(), cancel)?;
         metrics::prefilled(doubts.iter().map(|d| d.prompt.ids.len()).sum());
         // A truncated judgement may mention a score that it was only considering.
         let score = |s: &Sample| {
             let text = self.checkpoint.processor.decode(&s.tokens, true).ok().filter(|_| s.finish == Finish::Stop)?;
             judge::score(rule, &text)
         };
-        for (doubt, judgements) in doubts.iter().zip(&said) {
+        for (doubt, judgements) in doubts.iter().zip(&outputs) {
             let scores: Vec<f32> = judgements.iter().flatten().filter_map(score).collect();
             let group = groups.get_mut(doubt.group).and_then(|group| group.as_mut().ok());
             if let Some(completion) = group.and_then(|group| group.completions.get_mut(doubt.response)) {
@@ -107,7 +107,7 @@ impl Generator {
         let text = work.grant.prompt.as_ref().map_or("", |p| &p.text);
         // The judge does not need the answer-format instruction.
         let question = text.strip_suffix(&quorum_data::prompt("", &self.config.data.suffix)).unwrap_or(text);
-        let room = self.checkpoint.config.text.max_positions.saturating_sub(rule.max_new_tokens as usize);
+        let max_prompt_tokens = self.checkpoint.config.text.max_positions.saturating_sub(rule.max_new_tokens as usize);
         let answers = group.vote.answers();
         // If a user's program extracts the answers, the worker does not know them.
         let answered = |i: usize| self.config.vote.by_program() || answers.get(i).copied().flatten().is_some();
@@ -119,11 +119,11 @@ impl Generator {
             sample: FIRST.wrapping_add((response as u32).wrapping_mul(rule.samples)).wrapping_add(turn),
             view: 0,
         };
-        let doubt = |(response, said): (usize, &str)| {
-            let asked = judge::asked(rule, question, said);
-            let prompt = self.checkpoint.processor.encode_prompt(&asked, images).ok()?;
+        let doubt = |(response, response_text): (usize, &str)| {
+            let judge_prompt = judge::asked(rule, question, response_text);
+            let prompt = self.checkpoint.processor.encode_prompt(&judge_prompt, images).ok()?;
             let samples = (0..rule.samples).map(|turn| key(response, turn)).collect();
-            (prompt.ids.len() <= room).then_some(Doubt { group: at, response, prompt, images, samples })
+            (prompt.ids.len() <= max_prompt_tokens).then_some(Doubt { group: at, response, prompt, images, samples })
         };
         let responses = group.completions.iter().map(|c| c.text.as_str()).enumerate();
         responses.filter(|(i, text)| answered(*i) && !text.trim().is_empty()).filter_map(doubt).collect()

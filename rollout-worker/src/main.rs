@@ -47,13 +47,13 @@ fn start(options: Options) -> anyhow::Result<()> {
     }
     let result = runtime.block_on(async {
         let stop = Stop::default();
-        let asked = stop.clone();
+        let on_signal = stop.clone();
         tokio::spawn(async move {
             shutdown_signal().await;
             tracing::info!("asked to stop: finishing what is leased; a second signal gives it back at once");
-            asked.drain.cancel();
+            on_signal.drain.cancel();
             shutdown_signal().await;
-            asked.release.cancel();
+            on_signal.release.cancel();
         });
         run(options, stop).await
     });

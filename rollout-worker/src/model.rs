@@ -49,11 +49,11 @@ impl Model {
         &self,
         session: &Session,
         options: &Options,
-        shelf: &Shelf,
+        cache: &Shelf,
     ) -> Result<Vec<Sampler>, WorkerError> {
         if self.checkpoint.processor.is_contrastive() {
             // Neither servers nor the CUDA backend support contrastive models.
-            let engines = self.engines(session, &[Device::Cpu.into()], options.threads(), shelf).await?;
+            let engines = self.engines(session, &[Device::Cpu.into()], options.threads(), cache).await?;
             return Ok(engines.into_iter().map(Sampler::from).collect());
         }
         let vllm = !options.engine_url.is_empty() && options.server_kind() == ServerKind::Vllm;
@@ -61,7 +61,7 @@ impl Model {
             return Err(WorkerError::Unserved(reason));
         }
         if options.engine_url.is_empty() {
-            let engines = self.engines(session, &options.device, options.threads(), shelf).await?;
+            let engines = self.engines(session, &options.device, options.threads(), cache).await?;
             return Ok(engines.into_iter().map(Sampler::from).collect());
         }
         if let Some(reason) = session.config.unserved() {
@@ -126,7 +126,7 @@ impl Model {
         session: &Session,
         devices: &[Devices],
         threads: usize,
-        shelf: &Shelf,
+        cache: &Shelf,
     ) -> Result<Vec<Engine>, WorkerError> {
         let (model, bf16) = (&self.checkpoint, session.reply.frozen_bf16);
         let parts = &self.partition(session)?;
@@ -142,11 +142,11 @@ impl Model {
         // Detect unsupported shapes before transferring anything.
         drop(new()?);
         let total = FrozenSink::new(parts, bf16).total();
-        let passive = !shelf.keeps(Stream::Frozen, total);
+        let passive = !cache.keeps(Stream::Frozen, total);
         let began = Instant::now();
         let fetch = || async {
             let mut loading = Loading { parts, bf16, new: &new, sink: FrozenSink::new(parts, bf16), loaders: None };
-            let mut tee = shelf.tee(passive);
+            let mut tee = cache.tee(passive);
             let delivery = fetch_frozen(session, &mut Both(&mut loading, &mut tee)).await?;
             tee.finish(None);
             Ok((loading.loaders, delivery))
@@ -196,9 +196,9 @@ struct Loading<'a> {
 impl Sink for Loading<'_> {
     fn begin(&mut self, _: Stream, total: u64, _: &str) -> Result<(), ContentError> {
         self.sink = FrozenSink::new(self.parts, self.bf16);
-        let wanted = self.sink.total();
-        if total != wanted {
-            let reason = format!("they have {total} bytes but this model has {wanted} of them");
+        let expected = self.sink.total();
+        if total != expected {
+            let reason = format!("they have {total} bytes but this model has {expected} of them");
             return Err(ContentError::Refused(reason));
         }
         self.loaders = Some((self.new)().map_err(|e| ContentError::Refused(e.to_string()))?);

@@ -74,9 +74,9 @@ mod tests {
 
     #[test]
     fn parts_of_several_prompts_add_up_to_credit() {
-        let room = Room::new(16);
-        let mut shares: Vec<Share> = (0..16).map(|_| room.take()).collect();
-        let mut waiting = Box::pin(room.credit());
+        let capacity = Room::new(16);
+        let mut shares: Vec<Share> = (0..16).map(|_| capacity.take()).collect();
+        let mut waiting = Box::pin(capacity.credit());
         shares[..3].iter_mut().for_each(|share| share.shrink(50, 100));
         shares[3].shrink(5001, 10_000);
         assert_eq!(waiting.as_mut().now_or_never(), None, "just less than two prompts");
@@ -84,8 +84,8 @@ mod tests {
         assert_eq!(waiting.now_or_never(), Some(2));
         shares[3].shrink(2, 2);
         shares.pop();
-        assert_eq!(room.credit().now_or_never(), Some(3));
+        assert_eq!(capacity.credit().now_or_never(), Some(3));
         shares.clear();
-        assert_eq!(room.credit().now_or_never(), Some(16));
+        assert_eq!(capacity.credit().now_or_never(), Some(16));
     }
 }

@@ -23,9 +23,9 @@ impl Generator {
         // An evaluation leases each question for several task kinds in a row, and scores do not depend on the kind.
         let mut last: Option<(&v1::LeaseGrant, Vec<f32>)> = None;
         for ((LeasedPrompt { grant, .. }, prepared), answer) in work.iter().zip(prepared).zip(answers) {
-            let view = prepared.as_ref().ok().and_then(|prepared| prepared.views.get(&0));
-            let asked = grant.features || !grant.candidates.is_empty();
-            let (Some(view), Generated::Group(group), true) = (view, &mut *answer, asked) else { continue };
+            let augmented = prepared.as_ref().ok().and_then(|prepared| prepared.views.get(&0));
+            let requested = grant.features || !grant.candidates.is_empty();
+            let (Some(augmented), Generated::Group(group), true) = (augmented, &mut *answer, requested) else { continue };
             let known =
                 last.take().filter(|(was, _)| (&was.prompt, &was.candidates) == (&grant.prompt, &grant.candidates));
             let both = || {
@@ -33,8 +33,8 @@ impl Generator {
                     return Err(EngineError::Cancelled);
                 }
                 let scores =
-                    known.map_or_else(|| self.scores(weights, &view.prompt, &grant.candidates), |k| Ok(k.1))?;
-                Ok((scores, if grant.features { self.features(weights, &view.prompt)? } else { Vec::new() }))
+                    known.map_or_else(|| self.scores(weights, &augmented.prompt, &grant.candidates), |k| Ok(k.1))?;
+                Ok((scores, if grant.features { self.features(weights, &augmented.prompt)? } else { Vec::new() }))
             };
             match both() {
                 Ok(both) => {

@@ -63,14 +63,14 @@ impl Serving {
     pub async fn start(
         session: Session,
         options: &Options,
-        shelf: &Shelf,
+        cache: &Shelf,
         engines: &mut impl EngineSource,
     ) -> Result<Self, WorkerError> {
         let vitals = Arc::new(Vitals::default());
         let heartbeat = Heartbeat::start(&session, vitals.clone(), options.member.reconnect_patience());
-        let Engines { handles, trainable } = engines.engines(&session, options, shelf).await?;
+        let Engines { handles, trainable } = engines.engines(&session, options, cache).await?;
         Ok(Self {
-            weights: Mutex::new(WeightStore::new(trainable, shelf.clone()).following(&session, options)),
+            weights: Mutex::new(WeightStore::new(trainable, cache.clone()).following(&session, options)),
             engines: handles,
             servers: engines.servers(),
             asleep: AtomicBool::new(false),
@@ -228,14 +228,14 @@ impl Serving {
     ) -> Result<(), WorkerError> {
         let Some(mut version) = first.last().map(|l| l.version) else { return Ok(()) };
         let deadline_seconds = first.iter().map(|l| l.deadline_seconds).fold(f64::INFINITY, f64::min);
-        let room = Room::new(self.capacity());
+        let capacity = Room::new(self.capacity());
         let begin = |leases: &[v1::LeaseGrant], received: Instant| {
-            let seated = leases.iter().map(|l| (l.clone(), room.take())).collect();
+            let seated = leases.iter().map(|l| (l.clone(), capacity.take())).collect();
             self.batch(engine, seated, received).map_ok(move |()| received)
         };
         let partial = engine.batching == Batching::Partial;
         let ask =
-            |version, pause| closing.map(|closing| Box::pin(self.top_up(&room, (version, partial), pause, closing)));
+            |version, pause| closing.map(|closing| Box::pin(self.top_up(&capacity, (version, partial), pause, closing)));
         let versions = first.chunk_by(|a, b| a.version == b.version);
         let mut batches: FuturesUnordered<_> = versions.map(|part| begin(part, received)).collect();
         // When each running batch was leased, oldest first.
@@ -266,15 +266,15 @@ impl Serving {
     /// After `pause`, leases prompts for the capacity freed by finished responses. An empty engine leases as an idle one instead.
     async fn top_up(
         &self,
-        room: &Room,
+        capacity: &Room,
         (version, partial): (u64, bool),
         pause: Duration,
         closing: &CancellationToken,
     ) -> Result<TopUp, ClientError> {
         if !pause.is_zero() {
-            let _ = tokio::time::timeout(pause, room.emptied()).await;
+            let _ = tokio::time::timeout(pause, capacity.emptied()).await;
         }
-        let credit = room.credit().await;
+        let credit = capacity.credit().await;
         if closing.is_cancelled() || credit == self.capacity() {
             return Ok(TopUp::default());
         }

@@ -15,9 +15,9 @@ const LEAST: Duration = Duration::from_secs(2);
 
 /// Delivers `submissions` before `deadline` and logs each outcome. Failures never end the worker.
 pub async fn submit(session: &Session, submissions: Vec<SubmitRequest>, deadline: Instant) {
-    let patience = deadline.saturating_duration_since(Instant::now()).max(LEAST);
+    let timeout = deadline.saturating_duration_since(Instant::now()).max(LEAST);
     let calls = calls(submissions, SHARED.min(session.config.cluster.max_message_bytes / 2));
-    futures::future::join_all(calls.iter().map(|call| deliver(session, call, patience))).await;
+    futures::future::join_all(calls.iter().map(|call| deliver(session, call, timeout))).await;
 }
 
 /// Packs submissions into calls of at most `bytes`. A larger submission gets its own call.
@@ -37,10 +37,10 @@ fn calls(submissions: Vec<SubmitRequest>, bytes: usize) -> Vec<SubmitBatchReques
     calls
 }
 
-async fn deliver(session: &Session, call: &SubmitBatchRequest, patience: Duration) {
+async fn deliver(session: &Session, call: &SubmitBatchRequest, timeout: Duration) {
     let (link, groups) = (&session.link, call.submissions.len());
     let attempt = || async { link.call("SubmitBatch", CALL, link.rollout().submit_batch(call.clone())).await };
-    match session.retry("SubmitBatch", patience, attempt).await {
+    match session.retry("SubmitBatch", timeout, attempt).await {
         Ok(all) => call.submissions.iter().zip(&all.replies).for_each(|(submission, reply)| log(submission, reply)),
         Err(ClientError::Fenced { reason, .. }) => {
             tracing::info!(groups, reason, "groups dropped: their leases belong to an earlier epoch")

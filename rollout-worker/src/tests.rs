@@ -20,8 +20,8 @@ pub(crate) fn model() -> Arc<Checkpoint> {
     Arc::new(Checkpoint::open(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/qwen2_5_vl").as_ref()).unwrap())
 }
 
-pub(crate) fn version(version: u64, slab: Vec<f32>) -> Arc<PolicyVersion> {
-    Arc::new(PolicyVersion { version, slab, digest: format!("v{version}") })
+pub(crate) fn version(version: u64, params: Vec<f32>) -> Arc<PolicyVersion> {
+    Arc::new(PolicyVersion { version, slab: params, digest: format!("v{version}") })
 }
 
 fn config(set: &str) -> RunConfig {
@@ -31,8 +31,8 @@ fn config(set: &str) -> RunConfig {
 
 fn generator(set: &str) -> (Generator, Arc<PolicyVersion>) {
     let model = model();
-    let (engine, slab) = (Engine::new(&model.config, model.layout.clone(), 1).unwrap(), model.load_weights().unwrap());
-    (Generator::new(model, Arc::new(config(set)), engine), version(0, slab))
+    let (engine, params) = (Engine::new(&model.config, model.layout.clone(), 1).unwrap(), model.load_weights().unwrap());
+    (Generator::new(model, Arc::new(config(set)), engine), version(0, params))
 }
 
 /// Three samples of a question without images.
@@ -68,10 +68,10 @@ fn a_prompt_that_breaks_a_batch_fails_alone_and_a_cancelled_batch_is_not_tried_a
 fn self_certainty_is_a_mean_over_tokens() {
     let (generator, weights) = generator("rollout.reward=self_certainty");
     let Generated::Group(group) = generator.answer(&weights, &[leased(2)], &|| false).remove(0) else { panic!() };
-    let (said, prompt) = (&group.completions[0], model().processor.encode_prompt("Why?", &[]).unwrap());
-    let pack = Pack { prompt: &prompt, completions: vec![&said.tokens] };
+    let (completion, prompt) = (&group.completions[0], model().processor.encode_prompt("Why?", &[]).unwrap());
+    let pack = Pack { prompt: &prompt, completions: vec![&completion.tokens] };
     let tokens = generator.sampler.certainty(&weights, &pack, &generator.policy(1.0)).unwrap().remove(0);
-    assert_eq!(said.judged, Some(tokens[0].midpoint(tokens[1])));
+    assert_eq!(completion.judged, Some(tokens[0].midpoint(tokens[1])));
 }
 
 /// `LOAD` is process-wide, so no other test here may create tasks.
@@ -91,8 +91,8 @@ fn a_task_waits_runs_and_is_unwanted_once_nobody_listens() {
 #[test]
 fn a_moving_average_answers_for_the_teacher_once_it_has_moved() {
     let config = config("run.steps=9 teacher.samples=4 teacher.every=1 teacher.rate=0.5");
-    let of = |(purpose, version): (v1::Purpose, u64)| {
-        Author::of(&v1::LeaseGrant { purpose: purpose.into(), version, ..Default::default() }, &config)
+    let of = |(kind, version): (v1::Purpose, u64)| {
+        Author::of(&v1::LeaseGrant { purpose: kind.into(), version, ..Default::default() }, &config)
     };
     let authors = [(v1::Purpose::Teach, 0), (v1::Purpose::Teach, 1), (v1::Purpose::Train, 1)].map(of);
     assert!(authors == [Author::Policy(0), Author::Teacher(1), Author::Policy(1)]);

@@ -46,8 +46,8 @@ pub struct WeightStore {
 
 impl WeightStore {
     /// Creates a store for versions of `elements` weights, which are relayed from `cache`.
-    pub fn new(elements: usize, shelf: Shelf) -> Self {
-        Self { elements, held: BTreeMap::new(), dropped: BTreeMap::new(), shelf, arrivals: None }
+    pub fn new(elements: usize, cache: Shelf) -> Self {
+        Self { elements, held: BTreeMap::new(), dropped: BTreeMap::new(), shelf: cache, arrivals: None }
     }
 
     /// Also accepts versions that arrive by broadcast.
@@ -59,9 +59,9 @@ impl WeightStore {
     /// Follows broadcasts on the worker's fabric, if one is configured.
     #[cfg(feature = "nccl")]
     pub fn following(self, session: &Session, options: &Options) -> Self {
-        let (device, elements, shelf) = (options.first_device(), self.elements, self.shelf.clone());
+        let (device, elements, cache) = (options.first_device(), self.elements, self.shelf.clone());
         let fabric = options.member.fabric.as_deref();
-        self.with(fabric.map(|fabric| crate::follow::follow(session, fabric, device, elements, shelf)))
+        self.with(fabric.map(|fabric| crate::follow::follow(session, fabric, device, elements, cache)))
     }
 
     /// Does nothing, because an executable without NCCL rejects `--fabric` at startup.
@@ -144,9 +144,9 @@ impl WeightStore {
         }
         let start = Instant::now();
         let base = version.checked_sub(1).and_then(|before| self.held.get(&Author::Policy(before)));
-        let (elements, shelf, patience) = (self.elements, &self.shelf, self.patience());
+        let (elements, cache, timeout) = (self.elements, &self.shelf, self.patience());
         let fetched =
-            session.retry("FetchWeights", patience, || fetch_once(session, version, elements, base, shelf)).await?;
+            session.retry("FetchWeights", timeout, || fetch_once(session, version, elements, base, cache)).await?;
         let seconds = start.elapsed().as_secs_f64();
         let (digest, from) = (&fetched.weights.digest, &fetched.delivery.source);
         tracing::debug!(version, %digest, seconds, from, stream = ?fetched.stream, "weights fetched");
@@ -160,9 +160,9 @@ async fn fetch_once(
     version: u64,
     elements: usize,
     base: Option<&Arc<PolicyVersion>>,
-    shelf: &Shelf,
+    cache: &Shelf,
 ) -> Result<Fetched, ClientError> {
-    let mut tee = shelf.tee(!shelf.listens());
+    let mut tee = cache.tee(!cache.listens());
     let fetched = fetch_weights(session, version, elements, base.map(Arc::as_ref), &mut tee).await?;
     tee.finish(Some(&fetched.weights));
     Ok(fetched)

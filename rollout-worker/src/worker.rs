@@ -132,12 +132,12 @@ fn joined(session: &Session, join: &mut JoinOptions, options: &Options) {
 async fn serve(
     session: Session,
     options: &Options,
-    shelf: &Shelf,
+    cache: &Shelf,
     engines: &mut impl EngineSource,
     stop: &Stop,
     cut_off: &mut u32,
 ) -> Result<End, WorkerError> {
-    let (ended, sampled) = match Serving::start(session, options, shelf, engines).await {
+    let (ended, sampled) = match Serving::start(session, options, cache, engines).await {
         Ok(serving) => (serving.until_end(stop).await, serving.vitals.tokens.load(Ordering::Relaxed) > 0),
         Err(error) => (Err(error), false),
     };

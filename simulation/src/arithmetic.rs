@@ -18,13 +18,13 @@ pub fn start_weights() -> Vec<f32> {
 /// The group that a lease asks for: a function of weights, prompt and seeds.
 pub fn sample(weights: &[f32], lease: &v1::LeaseGrant, config: &RunConfig) -> anyhow::Result<v1::GroupMsg> {
     let (digest, row) = (quorum_core::digest::slab_digest(weights), lease.prompt.as_ref().map_or(0, |p| p.row));
-    let complete = |&v1::SampleSpec { sample, view }: &v1::SampleSpec| {
-        let key = (&digest, lease.seed, lease.purpose, lease.step, row, sample, view);
+    let complete = |&v1::SampleSpec { sample, view: augmentation }: &v1::SampleSpec| {
+        let key = (&digest, lease.seed, lease.purpose, lease.step, row, sample, augmentation);
         let bytes = *blake3::hash(format!("{key:?}").as_bytes()).as_bytes();
         let tokens = &bytes[2..3 + usize::from(bytes[0]) % 5];
         Completion {
             sample,
-            view,
+            view: augmentation,
             tokens: tokens.iter().map(|b| u32::from(*b)).collect(),
             logprobs: tokens.iter().map(|b| -f32::from(*b) / 100.0).collect(),
             finish: Finish::Stop,
@@ -35,8 +35,8 @@ pub fn sample(weights: &[f32], lease: &v1::LeaseGrant, config: &RunConfig) -> an
     };
     let completions: Vec<Completion> = lease.samples.iter().map(complete).collect();
     let vote = vote::vote(&vote::answers(&completions, &config.vote, config.rollout.truncated), &config.vote);
-    let (step, slot, version) = (lease.step, lease.slot, lease.version);
-    Ok(v1::GroupMsg::try_from(&Group { step, slot, prompt: row, version, completions, vote, rewards: Vec::new() })?)
+    let (step, prompt_index, version) = (lease.step, lease.slot, lease.version);
+    Ok(v1::GroupMsg::try_from(&Group { step, slot: prompt_index, prompt: row, version, completions, vote, rewards: Vec::new() })?)
 }
 
 /// The weights after a step. Most stay, so that a difference is worth sending.

@@ -39,12 +39,12 @@ pub struct Figures {
 /// # Errors
 /// The promise that was broken.
 pub fn judge(scenario: &Scenario) -> anyhow::Result<Figures> {
-    let (wanted, _) = run(&scenario.undisturbed()).context("without any fault")?;
-    let (found, figures) = run(scenario)?;
-    for ((name, wanted), (_, found)) in wanted.iter().zip(&found) {
-        ensure!(wanted == found, "D4: {name} is not that of the undisturbed run:\n{found:?}\n{wanted:?}");
+    let (expected, _) = run(&scenario.undisturbed()).context("without any fault")?;
+    let (found, stats) = run(scenario)?;
+    for ((name, expected), (_, found)) in expected.iter().zip(&found) {
+        ensure!(expected == found, "D4: {name} is not that of the undisturbed run:\n{found:?}\n{expected:?}");
     }
-    Ok(figures)
+    Ok(stats)
 }
 
 fn run(scenario: &Scenario) -> anyhow::Result<(EndState, Figures)> {
@@ -53,7 +53,7 @@ fn run(scenario: &Scenario) -> anyhow::Result<(EndState, Figures)> {
     hosts::write_data(scenario, dir.path())?;
     world(|w| *w = World { cut: scenario.cut.map_or(0, |Cut(n)| n), ..World::new(scenario.seed) });
     tracing::info!("{scenario:?}");
-    let figures = Driver::new(scenario, dir.path()).finish().with_context(|| format!("at {:.2?}", world(|w| w.now)))?;
+    let stats = Driver::new(scenario, dir.path()).finish().with_context(|| format!("at {:.2?}", world(|w| w.now)))?;
     let ledger = Ledger::inspect(&dir.path().join("run/ledger.db"))?;
     let left = [
         ("the digest of a version", format!("{:?}", ledger.steps.iter().map(|s| &s.digest).collect::<Vec<_>>())),
@@ -61,7 +61,7 @@ fn run(scenario: &Scenario) -> anyhow::Result<(EndState, Figures)> {
         ("the count of samples", ledger.samples.to_string()),
         ("metrics.jsonl", std::fs::read_to_string(dir.path().join("run/metrics.jsonl"))?),
     ];
-    Ok((left, figures))
+    Ok((left, stats))
 }
 
 struct Driver<'a> {

@@ -23,8 +23,8 @@ pub struct Dice {
 }
 
 impl Dice {
-    pub fn new(purpose: &str, seed: u64) -> Self {
-        Self { stream: Stream::named(purpose, &[seed]), thrown: 0 }
+    pub fn new(name: &str, seed: u64) -> Self {
+        Self { stream: Stream::named(name, &[seed]), thrown: 0 }
     }
 
     pub fn within(&mut self, range: Range<u64>) -> u64 {

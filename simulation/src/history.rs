@@ -42,21 +42,21 @@ impl History {
 
     /// A coordinator has read its ledger.
     pub fn recovered(&mut self, ledger: &quorum_coordinator::ledger::History) -> anyhow::Result<()> {
-        let (steps, told) = (ledger.steps.len() as u64, self.committed);
+        let (steps, acknowledged) = (ledger.steps.len() as u64, self.committed);
         ensure!(ledger.epoch > self.epoch, "INV-4: epoch {} follows {}", ledger.epoch, self.epoch);
-        ensure!(steps >= told, "INV-4: {told} steps were committed, the ledger has {steps}");
+        ensure!(steps >= acknowledged, "INV-4: {acknowledged} steps were committed, the ledger has {steps}");
         self.epoch = ledger.epoch;
-        for (_, step, slot) in self.accepted.iter().filter(|t| t.0 == v1::Purpose::Train && t.1 >= steps) {
+        for (_, step, prompt_index) in self.accepted.iter().filter(|t| t.0 == v1::Purpose::Train && t.1 >= steps) {
             ensure!(
-                ledger.open_groups.contains(&(*step, *slot)),
-                "INV-1: slot {slot} of step {step} was accepted and is lost"
+                ledger.open_groups.contains(&(*step, *prompt_index)),
+                "INV-1: slot {prompt_index} of step {step} was accepted and is lost"
             );
         }
         let answered: BTreeSet<_> =
             ledger.evals.iter().map(|row| (row.purpose.as_str(), row.version, row.slot)).collect();
-        for task @ (purpose, version, slot) in self.accepted.iter().filter(|t| t.0 != v1::Purpose::Train) {
-            let name = quorum_proto::wire::purpose((*purpose).into())?.name();
-            ensure!(answered.contains(&(name, *version, *slot)), "INV-1: {task:?} was accepted and is lost");
+        for task @ (kind, version, prompt_index) in self.accepted.iter().filter(|t| t.0 != v1::Purpose::Train) {
+            let name = quorum_proto::wire::purpose((*kind).into())?.name();
+            ensure!(answered.contains(&(name, *version, *prompt_index)), "INV-1: {task:?} was accepted and is lost");
         }
         Ok(())
     }
@@ -94,18 +94,18 @@ impl History {
         let (step, rollout) = (head.step, &config.rollout);
         let groups = || items.iter().filter_map(|item| item.group.as_ref());
         let rows: BTreeSet<u64> = groups().map(|group| group.prompt).collect();
-        let wanted = rollout.prompts_per_step as usize;
-        let whole = rows.len() == items.len() && (rows.len() == wanted || rollout.refill > 0 && rows.len() > wanted);
-        ensure!(whole, "INV-1: step {step} has {} groups of {} prompts, not {wanted}", items.len(), rows.len());
-        for v1::GroupMsg { slot, version, completions, rewards, .. } in groups() {
+        let expected = rollout.prompts_per_step as usize;
+        let whole = rows.len() == items.len() && (rows.len() == expected || rollout.refill > 0 && rows.len() > expected);
+        ensure!(whole, "INV-1: step {step} has {} groups of {} prompts, not {expected}", items.len(), rows.len());
+        for v1::GroupMsg { prompt_index, version, completions, rewards, .. } in groups() {
             let all = completions.iter().map(|c| c.sample).eq(0..rollout.group_size);
-            ensure!(all, "INV-2: slot {slot} of step {step} has {} samples", completions.len());
+            ensure!(all, "INV-2: slot {prompt_index} of step {step} has {} samples", completions.len());
             ensure!(
                 *version == step.saturating_sub(rollout.max_lag.into()),
                 "INV-3: step {step} has a group of version {version}"
             );
-            let paid = completions.iter().zip(rewards).any(|(c, reward)| c.text == NO_ANSWER && *reward > 0.0);
-            ensure!(!paid, "INV-9: slot {slot} of step {step} pays a missing answer");
+            let rewarded = completions.iter().zip(rewards).any(|(c, reward)| c.text == NO_ANSWER && *reward > 0.0);
+            ensure!(!rewarded, "INV-9: slot {prompt_index} of step {step} pays a missing answer");
         }
         for item in Batch::read(head, items.to_vec(), config)?.items {
             let sum: f32 = item.sequences.iter().map(|s| s.advantage).sum();

@@ -42,11 +42,11 @@ fn one(line: &str) -> anyhow::Result<Figures> {
         });
     }
     let run = command.args(line.split(' ')).output()?;
-    let said = if run.stderr.is_empty() { run.status.to_string() } else { String::from_utf8_lossy(&run.stderr).into() };
+    let message = if run.stderr.is_empty() { run.status.to_string() } else { String::from_utf8_lossy(&run.stderr).into() };
     ensure!(
         run.status.success(),
         "{line}: {}\nsee it again with: cargo run --release -p quorum-simulation -- {line} --log",
-        said.trim()
+        message.trim()
     );
     serde_json::from_slice(&run.stdout).context("a run printed no figures")
 }

@@ -20,8 +20,8 @@ fn a_kill_at_a_write_breaks_none() {
 
 #[test]
 fn a_seed_goes_the_same_way_each_time() {
-    let figures = || (0..5).map(|seed| simulate(&format!("seed {seed}"))).collect::<Vec<_>>();
-    let first = figures();
-    assert_eq!(first, figures());
+    let stats = || (0..5).map(|seed| simulate(&format!("seed {seed}"))).collect::<Vec<_>>();
+    let first = stats();
+    assert_eq!(first, stats());
     assert_ne!(first[0], first[1]);
 }

@@ -80,8 +80,8 @@ pub fn coordinator(args: &[&str]) -> Command {
 
 /// The coordinator of a fresh run of `tests/configs/small.toml` in `dir`.
 pub fn small(dir: &Path, workers: u32, sets: &[&str]) -> Command {
-    let (workers, place) = (workers.to_string(), format!("run.dir={}", dir.display()));
-    let mut command = coordinator(&["--config", "tests/configs/small.toml", "--workers", &workers, "--set", &place]);
+    let (workers, dir_setting) = (workers.to_string(), format!("run.dir={}", dir.display()));
+    let mut command = coordinator(&["--config", "tests/configs/small.toml", "--workers", &workers, "--set", &dir_setting]);
     command.args(sets.iter().flat_map(|set| ["--set", set]));
     command
 }
@@ -215,8 +215,8 @@ fn child_named(parent: u32, name: &str) -> Option<i32> {
         // pid (name) state ppid …; the name may hold spaces.
         let ppid: u32 = stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()?;
         let line = std::fs::read(entry.path().join("cmdline")).ok()?;
-        let mut words = line.split(|b| *b == 0);
-        let named = words.any(|w| w == b"--id") && words.next() == Some(name.as_bytes());
+        let mut argv = line.split(|b| *b == 0);
+        let named = argv.any(|w| w == b"--id") && argv.next() == Some(name.as_bytes());
         (ppid == parent && named).then_some(pid)
     })
 }

@@ -240,8 +240,8 @@ mod tests {
         rules.push_str("      - alert: NewOne\n        expr: quorum_nothing > 0\n");
         fs::write(root.path().join(ALERTS), rules).unwrap();
         let faults = of_alerts(root.path()).unwrap().join("\n");
-        for wanted in ["quorum_nothing", "\"NewOne fires\"", "\"NewOne is silent\"", "runbook.md does not say"] {
-            assert!(faults.contains(wanted), "{wanted}: {faults}");
+        for expected in ["quorum_nothing", "\"NewOne fires\"", "\"NewOne is silent\"", "runbook.md does not say"] {
+            assert!(faults.contains(expected), "{expected}: {faults}");
         }
     }
 }

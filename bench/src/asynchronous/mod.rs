@@ -52,8 +52,8 @@ pub struct Args {
 }
 
 /// Tokens of the responses to a prompt: the same in every run.
-fn lengths(step: u64, slot: u32) -> Vec<usize> {
-    let mut random = Stream::named("async", &[step, slot.into()]);
+fn lengths(step: u64, prompt_index: u32) -> Vec<usize> {
+    let mut random = Stream::named("async", &[step, prompt_index.into()]);
     let draw = |i: u64| lognormal(MEAN, P99, [random.uniform(2 * i), random.uniform(2 * i + 1)]);
     (0..SAMPLES.into()).map(draw).map(|tokens| (tokens.round() as usize).clamp(1, LONGEST)).collect()
 }
@@ -109,9 +109,9 @@ async fn step_seconds(args: &Args, train_rate: u32, batching: Batching, lag: u32
         workers.spawn(run_on(engine, Options::try_parse_from(line.split(' '))?, String::new(), Stop::default()));
     }
     let mut batches = Vec::new();
-    let train = |step, slots: &[u32]| {
+    let train = |step, prompt_indices: &[u32]| {
         batches.push(Instant::now());
-        let tokens: usize = slots.iter().flat_map(|&slot| lengths(step, slot)).sum();
+        let tokens: usize = prompt_indices.iter().flat_map(|&prompt_index| lengths(step, prompt_index)).sum();
         Duration::from_secs(tokens as u64) / train_rate / args.haste
     };
     tokio::select! {

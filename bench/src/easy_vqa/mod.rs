@@ -155,11 +155,11 @@ fn annotated(pictures: &[&Picture], args: &Args) -> Result<Vec<Record>> {
         let truth = fact_of(picture).with_context(|| format!("{}: its labels contradict each other", picture.name))?;
         for record in records(&[picture]) {
             let question = record.question.trim_start_matches("<image>");
-            let asked =
+            let kind =
                 Asked::of(question).with_context(|| format!("{}: {question:?} is of no known kind", picture.name))?;
             let row = out.len() as u64;
             let seen = careless(truth, args.wrong_rate, &mut Stream::named("easy-vqa annotator", &[args.seed, row]));
-            let answer = asked.answer(seen);
+            let answer = kind.answer(seen);
             let response = format!("It is a {} {}. \\boxed{{{answer}}}", seen.color, seen.shape);
             out.push(Record { row, answer: Some(answer.to_string()), response: Some(response), ..record });
         }

@@ -57,7 +57,7 @@ impl Asked {
 pub fn fact_behind<'a>(about: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Option<Fact> {
     let all = SHAPES.iter().flat_map(|shape| COLORS.iter().map(move |color| Fact { shape, color }));
     let mut fitting = all.filter(|fact| {
-        about.clone().all(|(question, answer)| Asked::of(question).is_some_and(|asked| asked.answer(*fact) == answer))
+        about.clone().all(|(question, answer)| Asked::of(question).is_some_and(|kind| kind.answer(*fact) == answer))
     });
     fitting.next().filter(|_| fitting.next().is_none())
 }

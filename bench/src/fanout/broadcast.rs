@@ -65,20 +65,20 @@ impl Scene {
             assert!(start.elapsed() < Duration::from_secs(20), "{workers} workers do not wait");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        let slab = slab(version);
-        self.cluster.publish(version, &slab);
-        self.broadcaster.begin(&self.session, &Arc::new(slab.clone()), version).await;
+        let params = slab(version);
+        self.cluster.publish(version, &params);
+        self.broadcaster.begin(&self.session, &Arc::new(params.clone()), version).await;
         // Leases come later in a run, too: after the commit.
         tokio::time::sleep(Duration::from_millis(500)).await;
-        slab
+        params
     }
 
     /// Takes `version` as a worker does; how it came, by the coordinator's books.
-    async fn take(&self, worker: &mut Client, version: u64, slab: &[f32]) -> (&'static str, String) {
+    async fn take(&self, worker: &mut Client, version: u64, params: &[f32]) -> (&'static str, String) {
         let weights = worker.get(version).await.unwrap();
         let precision = self.cluster.precision();
-        assert!(weights.version == version && policy_to_le(&weights.slab, precision) == policy_to_le(slab, precision));
-        assert_eq!(weights.digest, policy_digest(slab, precision));
+        assert!(weights.version == version && policy_to_le(&weights.slab, precision) == policy_to_le(params, precision));
+        assert_eq!(weights.digest, policy_digest(params, precision));
         let start = Instant::now();
         loop {
             match self.cluster.weights.fanout.whence(&worker.id).0 {
@@ -104,13 +104,13 @@ async fn workers_of_the_fabric_take_a_version_together() {
         let (mut a, mut b) = (scene.worker("a", FABRIC).await, scene.worker("b", FABRIC).await);
         let mut other = scene.worker("other", "another").await;
         for version in [0, 1, 2] {
-            let slab = scene.publish(version, 2).await;
-            assert_eq!(scene.take(&mut a, version, &slab).await, nccl());
-            assert_eq!(scene.take(&mut b, version, &slab).await, nccl());
-            assert_eq!(scene.take(&mut other, version, &slab).await, ("grpc", String::new()));
+            let params = scene.publish(version, 2).await;
+            assert_eq!(scene.take(&mut a, version, &params).await, nccl());
+            assert_eq!(scene.take(&mut b, version, &params).await, nccl());
+            assert_eq!(scene.take(&mut other, version, &params).await, ("grpc", String::new()));
             // The coordinator's fan-out is used up, so a worker that took part in the broadcast relays the version.
             let mut late = scene.worker(&format!("late-{version}"), "another").await;
-            let (transport, source) = scene.take(&mut late, version, &slab).await;
+            let (transport, source) = scene.take(&mut late, version, &params).await;
             assert!(transport == "relay" && ["a", "b"].contains(&source.as_str()), "{transport} from {source}");
         }
     }
@@ -135,10 +135,10 @@ async fn a_member_that_never_comes_costs_the_deadline() {
     let link = gone.session.link.clone();
     let hung = tokio::spawn(async move { link.cluster().broadcast_weights(request).await });
     let start = Instant::now();
-    let slab = scene.publish(0, 2).await;
+    let params = scene.publish(0, 2).await;
     let round = hung.await.unwrap().unwrap().into_inner();
     assert_eq!(round.members, ["learner", "a", "gone"]);
-    assert_eq!(scene.take(&mut a, 0, &slab).await, ("grpc", String::new()));
+    assert_eq!(scene.take(&mut a, 0, &params).await, ("grpc", String::new()));
     let (deadline, taken) = (Duration::from_secs_f64(round.seconds), start.elapsed());
     assert!(taken > deadline && taken < deadline + Duration::from_secs(5), "{taken:?} of {deadline:?}");
     // Without the one that hangs the next version goes well.
@@ -148,8 +148,8 @@ async fn a_member_that_never_comes_costs_the_deadline() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     tokio::time::sleep(Duration::from_millis(500)).await;
-    let slab = scene.publish(1, 1).await;
-    assert_eq!(scene.take(&mut a, 1, &slab).await, nccl());
+    let params = scene.publish(1, 1).await;
+    assert_eq!(scene.take(&mut a, 1, &params).await, nccl());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -160,10 +160,10 @@ async fn damaged_bytes_are_refused_and_fetched() {
     let mut scene = Scene::new(&["cluster.relay_fanout=0"]).await;
     let (mut a, mut b) = (scene.worker("a", FABRIC).await, scene.worker("b", FABRIC).await);
     damage(2);
-    let slab = scene.publish(0, 2).await;
-    assert_eq!(scene.take(&mut a, 0, &slab).await, nccl());
-    assert_eq!(scene.take(&mut b, 0, &slab).await, ("grpc", String::new()));
+    let params = scene.publish(0, 2).await;
+    assert_eq!(scene.take(&mut a, 0, &params).await, nccl());
+    assert_eq!(scene.take(&mut b, 0, &params).await, ("grpc", String::new()));
     // The fabric rests: the stream of chunks serves.
-    let slab = scene.publish(1, 2).await;
-    assert_eq!(scene.take(&mut a, 1, &slab).await, ("grpc", String::new()));
+    let params = scene.publish(1, 2).await;
+    assert_eq!(scene.take(&mut a, 1, &params).await, ("grpc", String::new()));
 }

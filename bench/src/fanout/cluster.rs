@@ -54,18 +54,18 @@ impl Cluster {
         let sets: Vec<String> = base.iter().map(|s| (*s).to_owned()).chain(sets.iter().cloned()).collect();
         let config = config::load(None, &sets)?;
         let precision = config.train.precision;
-        let slab_bytes = (elements * quorum_core::digest::weight_size(precision)) as u64;
+        let weight_bytes = (elements * quorum_core::digest::weight_size(precision)) as u64;
         let toml = config::to_toml(&config)?;
-        let model = Model { slab_bytes, ..Model::default() };
-        let material = Arc::new(Material::new(config, toml, train, None, model));
+        let model = Model { slab_bytes: weight_bytes, ..Model::default() };
+        let inputs = Arc::new(Material::new(config, toml, train, None, model));
         let run_dir = RunDir::create(&dir.join("run"))?;
         let (ledger, history) = Ledger::open(&run_dir.ledger())?;
         let recovery = recover(&history, None)?;
         let (weights, run_id, epoch) = (WeightStore::default(), "fanout".to_owned(), history.epoch);
-        let sockets = bind(&material.config.cluster)?;
+        let sockets = bind(&inputs.config.cluster)?;
         let address = sockets.grpc.local_addr()?;
         let handle = start(Parts {
-            material: material.clone(),
+            material: inputs.clone(),
             ledger,
             dir: run_dir,
             weights: weights.clone(),
@@ -77,7 +77,7 @@ impl Cluster {
         });
         let shared = Shared {
             run: handle.clone(),
-            material: material.clone(),
+            material: inputs.clone(),
             reader: None,
             payer: None,
             weights: weights.clone(),
@@ -85,7 +85,7 @@ impl Cluster {
             epoch,
         };
         let page = PrometheusBuilder::new().build_recorder().handle();
-        let server = serve(sockets, &material.config.cluster, &shared, page)?;
+        let server = serve(sockets, &inputs.config.cluster, &shared, page)?;
         let proxy = match rate {
             Some(rate) => Some(Proxy::start(address, Fault::Pace(rate)).await?),
             None => None,
@@ -96,8 +96,8 @@ impl Cluster {
     }
 
     /// Publishes `params` as `version`.
-    pub fn publish(&self, version: u64, slab: &[f32]) {
-        let bytes = policy_to_le(slab, self.precision);
+    pub fn publish(&self, version: u64, params: &[f32]) {
+        let bytes = policy_to_le(params, self.precision);
         let digest = sha256_hex(&bytes);
         self.weights.insert(Published { version, digest, body: Body::Memory(bytes.into()) });
     }
@@ -169,9 +169,9 @@ impl Client {
     /// The same worker on a fabric, with CUDA device number `device`.
     #[cfg(all(test, feature = "nccl"))]
     pub fn on(mut self, fabric: &str, device: usize, elements: usize) -> Self {
-        let shelf = self.relay.as_ref().map(|relay| relay.shelf.clone()).unwrap_or_default();
-        let arrivals = quorum_rollout_worker::follow::follow(&self.session, fabric, device, elements, shelf.clone());
-        self.store = quorum_rollout_worker::weights::WeightStore::new(elements, shelf).with(Some(arrivals));
+        let cache = self.relay.as_ref().map(|relay| relay.shelf.clone()).unwrap_or_default();
+        let arrivals = quorum_rollout_worker::follow::follow(&self.session, fabric, device, elements, cache.clone());
+        self.store = quorum_rollout_worker::weights::WeightStore::new(elements, cache).with(Some(arrivals));
         self
     }
 

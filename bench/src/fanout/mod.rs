@@ -80,9 +80,9 @@ async fn measure(args: &Args, fanout: u32, page: &PrometheusHandle) -> anyhow::R
     }
     let (mut last, mut mean, mut direct, mut relayed, mut deepest) = (Vec::new(), Vec::new(), 0.0, 0.0, 0);
     for version in 0..args.versions {
-        let slab = slab(version, elements);
+        let params = slab(version, elements);
         let before = (moved(page, "grpc"), moved(page, "relay"));
-        cluster.publish(version, &slab);
+        cluster.publish(version, &params);
         let took;
         (clients, took) = spread(clients, version).await?;
         if version == 0 {

@@ -85,16 +85,16 @@ impl Way {
                     return client_write.shutdown().await;
                 }
                 let Some(part) = buffer.get_mut(..n) else { return Ok(()) };
-                let inside = |place: u64| usize::try_from(place.wrapping_sub(at)).ok().filter(|i| *i < n);
+                let inside = |offset: u64| usize::try_from(offset.wrapping_sub(at)).ok().filter(|i| *i < n);
                 match fault {
                     Fault::Pace(rate) => self.wait(n, rate).await,
-                    Fault::Flip(place) => {
-                        if let Some(byte) = inside(place).and_then(|i| part.get_mut(i)) {
+                    Fault::Flip(offset) => {
+                        if let Some(byte) = inside(offset).and_then(|i| part.get_mut(i)) {
                             *byte ^= 0x10;
                         }
                     }
-                    Fault::Cut(place) | Fault::Hang(place) => {
-                        if let Some(i) = inside(place) {
+                    Fault::Cut(offset) | Fault::Hang(offset) => {
+                        if let Some(i) = inside(offset) {
                             client_write.write_all(part.get(..i).unwrap_or_default()).await?;
                             if matches!(fault, Fault::Hang(_)) {
                                 std::future::pending::<()>().await;

@@ -46,18 +46,18 @@ async fn a_thousand_damaged_transfers_leave_no_mixed_version() {
         // The rest that a failed relay is given ends here.
         cluster.weights.fanout.join("parent", relay.clone(), None);
         cluster.weights.fanout.join("child", String::new(), None);
-        let slab = slab(version, SMALL);
-        cluster.publish(version, &slab);
+        let params = slab(version, SMALL);
+        cluster.publish(version, &params);
         parent.get(version).await.unwrap();
-        let place = (random.uniform(version) * 1.2 * bytes as f64) as u64;
+        let offset = (random.uniform(version) * 1.2 * bytes as f64) as u64;
         parent.proxy.as_ref().unwrap().set(match version % 10 {
-            0..=4 => Fault::Flip(place),
-            5..=8 => Fault::Cut(place),
+            0..=4 => Fault::Flip(offset),
+            5..=8 => Fault::Cut(offset),
             _ => Fault::Pace(1e12),
         });
         let got = child.get(version).await.unwrap();
-        assert!(got.version == version && got.slab == slab, "version {version} is mixed");
-        assert_eq!(got.digest, sha256_hex(&f32_to_le(&slab)));
+        assert!(got.version == version && got.slab == params, "version {version} is mixed");
+        assert_eq!(got.digest, sha256_hex(&f32_to_le(&params)));
         match transport(&cluster, "child").0 {
             "relay" => relayed += 1,
             _ => direct += 1,

@@ -118,8 +118,8 @@ fn votes() -> anyhow::Result<Vec<(String, String)>> {
             .collect();
         let record = vote(&answers, &VoteRule::default());
         let winner = record.winner();
-        let paid = |i: u32| u8::from(winner.is_some_and(|c| c.samples.contains(&i)));
-        let rewards: Vec<u8> = (0..SAMPLES).map(paid).collect();
+        let reward = |i: u32| u8::from(winner.is_some_and(|c| c.samples.contains(&i)));
+        let rewards: Vec<u8> = (0..SAMPLES).map(reward).collect();
         Ok((serde_json::to_string(&record)?, serde_json::to_string(&rewards)?))
     };
     (0..500).map(&mut group).collect()
@@ -129,12 +129,12 @@ fn votes() -> anyhow::Result<Vec<(String, String)>> {
 fn step(args: &Args, votes: &[(String, String)], step: u64) -> Vec<Write> {
     let mut order = Stream::named("made-up questions", &[step]);
     let mut writes: Vec<Write> = (0..args.groups)
-        .map(|slot| {
-            let at = order.below(8000, u64::from(slot));
+        .map(|prompt_index| {
+            let at = order.below(8000, u64::from(prompt_index));
             let (vote, rewards) = votes[(at as usize + step as usize) % votes.len()].clone();
             Write::Group {
                 step,
-                slot,
+                slot: prompt_index,
                 prompt: at,
                 version: step,
                 samples: SAMPLES,
@@ -145,7 +145,7 @@ fn step(args: &Args, votes: &[(String, String)], step: u64) -> Vec<Write> {
             }
         })
         .collect();
-    let mut figures = |names: &[&str]| {
+    let mut random_metrics = |names: &[&str]| {
         let mut object = Map::new();
         object.insert("step".into(), step.into());
         for (i, name) in names.iter().filter(|name| !ABSENT.contains(name)).enumerate() {
@@ -161,8 +161,8 @@ fn step(args: &Args, votes: &[(String, String)], step: u64) -> Vec<Write> {
         step,
         version: step + 1,
         digest: format!("{step:064x}"),
-        metrics: figures(&METRICS),
-        timings: figures(&TIMINGS),
+        metrics: random_metrics(&METRICS),
+        timings: random_metrics(&TIMINGS),
         checkpoint: String::new(),
         manifest: String::new(),
     });

@@ -105,8 +105,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         for variant in &variants {
             let dir = args.out.join(format!("{}-{seed}", variant.name));
             finish(&dir, seed, &[&args.sets[..], &variant.sets].concat(), args.config.as_deref(), args.workers)?;
-            let (paid, gained) = (paid(&dir, &args.labels)?, Gained::read(&dir, seed)?);
-            let line = Line { variant: variant.name.clone(), seed, paid, gained, trip: trip_of(&dir)? };
+            let (rewarded, gained) = (paid(&dir, &args.labels)?, Gained::read(&dir, seed)?);
+            let line = Line { variant: variant.name.clone(), seed, paid: rewarded, gained, trip: trip_of(&dir)? };
             println!("{}", serde_json::to_string(&line)?);
             lines.push(line);
         }
@@ -123,8 +123,8 @@ fn paid(dir: &Path, labels: &Path) -> anyhow::Result<Value> {
     if !out.status.success() {
         bail!("{}: {}", dir.display(), String::from_utf8_lossy(&out.stderr).trim());
     }
-    let told: Value = serde_json::from_slice(&out.stdout).context("`coordinator ledger … rescore --json`")?;
-    Ok(told["was"].clone())
+    let rescored: Value = serde_json::from_slice(&out.stdout).context("`coordinator ledger … rescore --json`")?;
+    Ok(rescored["was"].clone())
 }
 
 #[cfg(test)]

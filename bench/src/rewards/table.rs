@@ -36,7 +36,7 @@ fn row(name: &str, runs: &[&Run<'_>]) -> String {
         sum.map(|sum| sum / runs.len() as f64)
     };
     let points = |gain: Option<f64>| gain.map_or("–".into(), |gain| format!("{gain:+.1}").replace('-', "−"));
-    let whole = |figure: Option<f64>| figure.map_or("–".into(), |figure| format!("{figure:.0}"));
+    let whole = |value: Option<f64>| value.map_or("–".into(), |value| format!("{value:.0}"));
     let cells = [
         name.to_owned(),
         points(mean(|run| Some(run.greedy))),

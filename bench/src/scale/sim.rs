@@ -141,10 +141,10 @@ fn arrivals(job: &Job, m: &Machines) -> Vec<f64> {
     for node in 1..=workers {
         let parent = (node - 1) / fan_out;
         let siblings = fan_out.min(workers - parent * fan_out) as f64;
-        let place = ((node - 1) % fan_out + 1) as f64;
-        first[node] = first[parent] + place * chunk / m.bandwidth;
+        let position = ((node - 1) % fan_out + 1) as f64;
+        first[node] = first[parent] + position * chunk / m.bandwidth;
         let own = first[node] + (chunks - 1.0) * siblings * chunk / m.bandwidth;
-        last[node] = own.max(last[parent] + place * chunk / m.bandwidth);
+        last[node] = own.max(last[parent] + position * chunk / m.bandwidth);
     }
     last.split_off(1)
 }
@@ -246,8 +246,8 @@ impl Sim<'_> {
         ensure!(publish == PublishVerdict::Keep, "{publish:?}");
         self.state.published(self.now, step + 1, &digest);
         self.published.push(self.now);
-        let verdict = self.state.judge_commit(step, step + 1, &digest);
-        ensure!(verdict == CommitVerdict::Fresh, "{verdict:?}");
+        let outcome = self.state.judge_commit(step, step + 1, &digest);
+        ensure!(outcome == CommitVerdict::Fresh, "{outcome:?}");
         self.state.commit(self.now, step, &digest);
         if self.state.phase() != Phase::Complete {
             self.open();

@@ -23,11 +23,11 @@ pub fn slab_bytes() -> anyhow::Result<usize> {
 
 /// Uploads made-up weights as `version`; their digest.
 pub async fn publish(session: &Session, version: u64, bytes: usize) -> anyhow::Result<String> {
-    let mut slab = vec![0u8; bytes];
-    slab.iter_mut().zip(version.to_le_bytes()).for_each(|(to, from)| *to = from);
-    let digest = sha256_hex(&slab);
+    let mut weights = vec![0u8; bytes];
+    weights.iter_mut().zip(version.to_le_bytes()).for_each(|(to, from)| *to = from);
+    let digest = sha256_hex(&weights);
     let mut caller = Some(session.caller(format!("version-{version}")));
-    let chunks: Vec<v1::PublishChunk> = slab
+    let chunks: Vec<v1::PublishChunk> = weights
         .chunks(CHUNK)
         .enumerate()
         .map(|(i, part)| {
@@ -57,8 +57,8 @@ pub async fn run(
 ) -> anyhow::Result<()> {
     let _heartbeat = Heartbeat::start(&session, Arc::new(Vitals::default()), PATIENCE);
     for step in 0..steps {
-        let slots = batch(&session, step).await?;
-        tokio::time::sleep(train(step, &slots)).await;
+        let prompt_indices = batch(&session, step).await?;
+        tokio::time::sleep(train(step, &prompt_indices)).await;
         let weights_digest = publish(&session, step + 1, bytes).await?;
         let request = v1::CommitRequest {
             caller: Some(session.caller(format!("commit-{step}"))),
@@ -81,20 +81,20 @@ async fn batch(session: &Session, step: u64) -> anyhow::Result<Vec<u32>> {
     loop {
         let request = v1::NextBatchRequest { caller: Some(session.caller("")), step, wait_seconds: 15.0 };
         let mut stream = link.call("NextBatch", CALL, link.learner().next_batch(request)).await?;
-        let mut slots = Vec::new();
+        let mut prompt_indices = Vec::new();
         let mut state = BatchState::Unspecified;
         let mut items = 0;
         while let Some(part) = link.next("NextBatch", CALL, &mut stream).await? {
             match part.part {
                 Some(Part::Head(head)) => (state, items) = (head.state(), head.items),
-                Some(Part::Item(item)) => slots.extend(item.group.map(|g| g.slot)),
+                Some(Part::Item(item)) => prompt_indices.extend(item.group.map(|g| g.slot)),
                 _ => {}
             }
         }
         match state {
             BatchState::Ready => {
-                ensure!(slots.len() == items as usize, "{} of {items} groups of step {step} arrived", slots.len());
-                return Ok(slots);
+                ensure!(prompt_indices.len() == items as usize, "{} of {items} groups of step {step} arrived", prompt_indices.len());
+                return Ok(prompt_indices);
             }
             BatchState::Pending => {}
             other => anyhow::bail!("the batch of step {step} is {other:?}"),

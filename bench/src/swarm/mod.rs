@@ -170,18 +170,18 @@ async fn drive(args: &Args) -> anyhow::Result<Line> {
     let join_seconds = joining.elapsed().as_secs_f64();
     let listen_overflows = process::listen_overflows() - overflows;
     let learner = Session::join(&options(&url, Role::Learner, "learner-0".into())).await?;
-    let slab_bytes = learner::slab_bytes()?;
-    learner::publish(&learner, 0, slab_bytes).await?;
+    let weight_bytes = learner::slab_bytes()?;
+    learner::publish(&learner, 0, weight_bytes).await?;
 
     let (cpu, own_cpu, began) = (coordinator.cpu_seconds(), process::own_cpu_seconds(), Instant::now());
     let groups = u64::from(args.prompts) * args.steps;
     let mut workers = set_out(args, sessions, &tally, began);
     let counting = tally.clone();
-    let train = move |_, slots: &[u32]| {
-        counting.learned(slots);
+    let train = move |_, prompt_indices: &[u32]| {
+        counting.learned(prompt_indices);
         Duration::ZERO
     };
-    let learning = tokio::spawn(learner::run(learner, args.steps, slab_bytes, train));
+    let learning = tokio::spawn(learner::run(learner, args.steps, weight_bytes, train));
     let accepted = tally.wait(if args.kill_after > 0 { args.kill_after.min(groups) } else { groups }).await?;
     let seconds = began.elapsed().as_secs_f64();
     let (cpu, own_cpu) = (coordinator.cpu_seconds() - cpu, process::own_cpu_seconds() - own_cpu);

@@ -79,14 +79,14 @@ impl Tally {
         }
     }
 
-    pub fn accepted(&self, step: u64, slot: u32, took: Duration, group_bytes: usize, wire_bytes: usize) {
+    pub fn accepted(&self, step: u64, prompt_index: u32, took: Duration, group_bytes: usize, wire_bytes: usize) {
         let mut seen = self.lock();
         seen.submit.add(took);
         seen.group_bytes = seen.group_bytes.max(group_bytes);
         seen.wire_bytes += wire_bytes;
         seen.accepted += 1;
-        let place = step as usize * self.prompts as usize + slot as usize;
-        let twice = seen.slots.get_mut(place).is_none_or(|n| {
+        let index = step as usize * self.prompts as usize + prompt_index as usize;
+        let twice = seen.slots.get_mut(index).is_none_or(|n| {
             *n = n.saturating_add(1);
             *n > 1
         });
@@ -109,12 +109,12 @@ impl Tally {
     }
 
     /// Waits until `target` groups are accepted.
-    pub async fn wait(&self, wanted: u64) -> anyhow::Result<u64> {
+    pub async fn wait(&self, target: u64) -> anyhow::Result<u64> {
         let mut count = self.count.subscribe();
         let mut moved = Instant::now();
         loop {
             let have = *count.borrow_and_update();
-            if have >= wanted {
+            if have >= target {
                 return Ok(have);
             }
             let changed = tokio::time::timeout(Duration::from_secs(1), count.changed()).await;
@@ -122,7 +122,7 @@ impl Tally {
                 Ok(_) => moved = Instant::now(),
                 Err(_) => ensure!(
                     moved.elapsed() < STILL,
-                    "no group was accepted for {STILL:?}; {have} of {wanted} are, {} calls failed",
+                    "no group was accepted for {STILL:?}; {have} of {target} are, {} calls failed",
                     self.lock().errors
                 ),
             }
@@ -130,9 +130,9 @@ impl Tally {
     }
 
     /// Records the prompt indices that the learner received, counting duplicates as errors.
-    pub fn learned(&self, slots: &[u32]) {
-        let distinct: BTreeSet<u32> = slots.iter().copied().collect();
-        self.lock().double += (slots.len() - distinct.len()) as u64;
+    pub fn learned(&self, prompt_indices: &[u32]) {
+        let distinct: BTreeSet<u32> = prompt_indices.iter().copied().collect();
+        self.lock().double += (prompt_indices.len() - distinct.len()) as u64;
     }
 
     /// (groups that stand in the ledger twice, groups that were accepted and do not stand in it).
@@ -144,8 +144,8 @@ impl Tally {
         let double = (history.open_groups.len() - open.len()) as u64;
         let seen = self.lock();
         let missing = seen.slots.iter().enumerate().filter(|(i, n)| {
-            let (step, slot) = (*i as u64 / u64::from(self.prompts), *i as u32 % self.prompts);
-            **n > 0 && step >= committed && !open.contains(&(step, slot))
+            let (step, prompt_index) = (*i as u64 / u64::from(self.prompts), *i as u32 % self.prompts);
+            **n > 0 && step >= committed && !open.contains(&(step, prompt_index))
         });
         Ok((double, missing.count() as u64))
     }

@@ -40,9 +40,9 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(stream: Box<dyn Duplex>, permit: Permit, patience: Patience) -> Self {
-        let alarm = Box::pin(sleep(patience.greeting));
-        Self { stream, permit, stranger: true, over: false, idle: patience.idle, active: Instant::now(), alarm }
+    pub(super) fn new(stream: Box<dyn Duplex>, permit: Permit, timeouts: Patience) -> Self {
+        let alarm = Box::pin(sleep(timeouts.greeting));
+        Self { stream, permit, stranger: true, over: false, idle: timeouts.idle, active: Instant::now(), alarm }
     }
 
     /// Returns the caller.

@@ -21,7 +21,7 @@ fn limit() -> Option<libc::rlimit> {
 /// Raises the open file limit as far as the system allows. The usual default is 1,024, and each connection takes a descriptor.
 pub fn raise_file_limit() {
     let Some(limit) = limit() else { return };
-    for rlim_cur in [OPEN_MAX, ENOUGH].map(|wanted| wanted.min(limit.rlim_max)) {
+    for rlim_cur in [OPEN_MAX, ENOUGH].map(|target| target.min(limit.rlim_max)) {
         if limit.rlim_cur < rlim_cur {
             // SAFETY: the pointer is valid for the call. If it fails, the old limit holds.
             unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur, ..limit }) };
@@ -30,15 +30,15 @@ pub fn raise_file_limit() {
 }
 
 /// Returns the maximum number of connections for a listener of this kind.
-pub(super) fn permits(purpose: Purpose) -> usize {
+pub(super) fn permits(kind: Purpose) -> usize {
     let files = limit().and_then(|l| usize::try_from(l.rlim_cur).ok()).unwrap_or(SHARED);
-    share(files, purpose)
+    share(files, kind)
 }
 
-fn share(files: usize, purpose: Purpose) -> usize {
+fn share(files: usize, kind: Purpose) -> usize {
     let left = (files - (files / 4).min(KEPT)).min(SHARED);
     let pages = (left / 4).max(1);
-    match purpose {
+    match kind {
         Purpose::Calls => left.saturating_sub(pages).max(1),
         Purpose::Pages => pages,
     }

@@ -40,12 +40,12 @@ pub struct Listener {
 
 impl Listener {
     /// Sizes the permits from the current open file limit, so raise the limit first.
-    pub fn new(socket: impl Into<Box<dyn Socket>>, purpose: Purpose) -> Self {
-        Self::with(socket.into(), files::permits(purpose), Patience::USUAL)
+    pub fn new(socket: impl Into<Box<dyn Socket>>, kind: Purpose) -> Self {
+        Self::with(socket.into(), files::permits(kind), Patience::USUAL)
     }
 
-    fn with(socket: Box<dyn Socket>, permits: usize, patience: Patience) -> Self {
-        Self { socket, permits: Permits::new(permits), patience, complained: false }
+    fn with(socket: Box<dyn Socket>, permits: usize, timeouts: Patience) -> Self {
+        Self { socket, permits: Permits::new(permits), patience: timeouts, complained: false }
     }
 
     /// Returns the bound address.

@@ -67,10 +67,10 @@ pub struct Heartbeat {
 
 impl Heartbeat {
     /// Starts sending heartbeats at the coordinator's interval. Gives up `timeout` after the last reply.
-    pub fn start(session: &Session, vitals: Arc<Vitals>, patience: Duration) -> Self {
+    pub fn start(session: &Session, vitals: Arc<Vitals>, timeout: Duration) -> Self {
         let (sender, pulse) = watch::channel(Pulse::Beating);
         let cancelled = Cancellations::default();
-        let beater = Beater { session: session.clone(), vitals, cancelled: cancelled.clone(), patience };
+        let beater = Beater { session: session.clone(), vitals, cancelled: cancelled.clone(), patience: timeout };
         let task = tokio::spawn(async move {
             let end = beater.run().await;
             let _ = sender.send(end);

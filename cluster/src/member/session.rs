@@ -107,12 +107,12 @@ impl Session {
     ///
     /// # Errors
     /// The first non-transient error, `Fenced` if the coordinator has moved to another address, or `Unreachable` with the last error.
-    pub async fn retry<T, F, A>(&self, call: &'static str, patience: Duration, mut attempt: F) -> Result<T, ClientError>
+    pub async fn retry<T, F, A>(&self, call: &'static str, timeout: Duration, mut attempt: F) -> Result<T, ClientError>
     where
         F: FnMut() -> A,
         A: Future<Output = Result<T, ClientError>>,
     {
-        retry(self.link.url(), call, &self.caller_id, patience, || {
+        retry(self.link.url(), call, &self.caller_id, timeout, || {
             let tried = attempt();
             async move {
                 let result = tried.await;
@@ -168,7 +168,7 @@ async fn retry<T, F, A>(
     url: &str,
     call: &'static str,
     who: &str,
-    patience: Duration,
+    timeout: Duration,
     mut attempt: F,
 ) -> Result<T, ClientError>
 where
@@ -176,23 +176,23 @@ where
     A: Future<Output = Result<T, ClientError>>,
 {
     let start = Instant::now();
-    let mut said: Option<Instant> = None;
+    let mut last_logged: Option<Instant> = None;
     for round in 0u32.. {
         let error = match attempt().await {
             Err(error) if error.is_transient() => error,
             done => return done,
         };
-        if call == "Join" && said.is_none_or(|at| at.elapsed() > REMINDER) {
-            said = Some(Instant::now());
+        if call == "Join" && last_logged.is_none_or(|at| at.elapsed() > REMINDER) {
+            last_logged = Some(Instant::now());
             tracing::info!(
                 "waiting for the coordinator at {url}: {:.0} s of at most {:.0} s ({error})",
                 start.elapsed().as_secs_f64(),
-                patience.as_secs_f64()
+                timeout.as_secs_f64()
             );
         }
         let pause = pause(who, round);
-        if start.elapsed() + pause > patience {
-            return Err(late(url, call, patience, error));
+        if start.elapsed() + pause > timeout {
+            return Err(late(url, call, timeout, error));
         }
         tracing::debug!(%error, round, "trying again");
         tokio::time::sleep(pause).await;
@@ -201,10 +201,10 @@ where
 }
 
 /// Turns the last transient error into `Unreachable`. Other errors, such as `Damaged`, are returned unchanged.
-fn late(url: &str, call: &'static str, patience: Duration, last: ClientError) -> ClientError {
+fn late(url: &str, call: &'static str, timeout: Duration, last: ClientError) -> ClientError {
     match last {
         ClientError::Transient { reason, .. } => {
-            ClientError::Unreachable { url: url.into(), call, seconds: patience.as_secs_f64(), last: reason }
+            ClientError::Unreachable { url: url.into(), call, seconds: timeout.as_secs_f64(), last: reason }
         }
         other => other,
     }

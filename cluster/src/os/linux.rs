@@ -115,7 +115,7 @@ fn parse_stat(stat: &str) -> Option<Process> {
 
 /// Returns candidate paths of the cgroup's OOM counter, given /proc/self/cgroup: for v2 or v1, as seen from the host or a container.
 fn places(own: &str) -> Vec<String> {
-    let mut places = Vec::new();
+    let mut paths = Vec::new();
     for line in own.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else { continue };
@@ -124,9 +124,9 @@ fn places(own: &str) -> Vec<String> {
             c if c.split(',').any(|c| c == "memory") => ("/sys/fs/cgroup/memory", "memory.oom_control"),
             _ => continue,
         };
-        places.extend([format!("{mount}{}/{file}", path.trim_end_matches('/')), format!("{mount}/{file}")]);
+        paths.extend([format!("{mount}{}/{file}", path.trim_end_matches('/')), format!("{mount}/{file}")]);
     }
-    places
+    paths
 }
 
 /// Parses the number after `oom_kill`.

@@ -30,8 +30,8 @@ pub fn children(parent: u32) -> Vec<Process> {
 
 /// The command line of a process; empty if it is gone.
 pub fn arguments(pid: u32) -> Vec<String> {
-    let words = |p: &sysinfo::Process| p.cmd().iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    inspect(pid, ProcessRefreshKind::nothing().with_cmd(UpdateKind::Always), words).unwrap_or_default()
+    let to_args = |p: &sysinfo::Process| p.cmd().iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    inspect(pid, ProcessRefreshKind::nothing().with_cmd(UpdateKind::Always), to_args).unwrap_or_default()
 }
 
 /// Makes the process started by `command` receive `signal` about a second after this process ends, for any reason.
@@ -58,13 +58,13 @@ fn watch(parent: u32, signal: libc::c_int) -> io::Result<()> {
     }
     let [own, parent, signal] = numbers.each_ref().map(|text| text.as_ptr().cast());
     let [shell, flag, script, name] = [c"/bin/sh", c"-c", WATCHER, c"quorum-watcher"].map(CStr::as_ptr);
-    let words = [shell, flag, script, name, own, parent, signal, std::ptr::null()];
+    let argv = [shell, flag, script, name, own, parent, signal, std::ptr::null()];
     // SAFETY: `argv` is a null-terminated list of C strings, and the new process does nothing but exec or exit.
     unsafe {
         match libc::fork() {
             -1 => Err(io::Error::last_os_error()),
             0 => {
-                libc::execv(shell, words.as_ptr());
+                libc::execv(shell, argv.as_ptr());
                 libc::_exit(127)
             }
             _ => Ok(()),

@@ -229,10 +229,10 @@ impl Assembly {
             };
             let mut hash = ShardedSha256::new(&located.shard_bytes);
             self.slab.reserve_exact(self.elements);
-            let slab = &mut self.slab;
+            let params = &mut self.slab;
             delta::decode(&delta, self.elements * size, precision, old, |bytes| {
                 hash.update(bytes);
-                policy_from_le(bytes, precision, slab);
+                policy_from_le(bytes, precision, params);
             })?;
             let found = hash.finish_hex();
             if found != located.weights_digest {
@@ -252,18 +252,18 @@ impl Sink for Assembly {
         self.slab.clear();
         self.rest.clear();
         self.delta = None;
-        let wanted = self.bytes() as u64;
+        let expected = self.bytes() as u64;
         match stream {
-            Stream::Whole(version) | Stream::Teacher(version) if version == self.version && total == wanted => {
+            Stream::Whole(version) | Stream::Teacher(version) if version == self.version && total == expected => {
                 self.slab.reserve_exact(self.elements);
                 Ok(())
             }
             // A delta is offered only if it is smaller than the full weights.
-            Stream::Delta(_, version) if version == self.version && total <= wanted => {
+            Stream::Delta(_, version) if version == self.version && total <= expected => {
                 self.delta = Some(Vec::new());
                 Ok(())
             }
-            _ => Err(ContentError::Size { total, wanted }),
+            _ => Err(ContentError::Size { total, wanted: expected }),
         }
     }
 
@@ -299,24 +299,24 @@ mod tests {
     use super::*;
     use quorum_core::digest::{f32_to_le, slab_digest};
 
-    fn located(stream: Stream, total: usize, slab: &[f32], base: &[f32]) -> Located {
-        Located::of(stream, total as u64, &slab_digest(slab), &slab_digest(base))
+    fn located(stream: Stream, total: usize, params: &[f32], base: &[f32]) -> Located {
+        Located::of(stream, total as u64, &slab_digest(params), &slab_digest(base))
     }
 
     #[test]
     fn parts_of_any_size_make_the_same_weights() {
-        let slab: Vec<f32> = (0..21).map(|i| (i as f32).sin()).collect();
-        let bytes = f32_to_le(&slab);
+        let params: Vec<f32> = (0..21).map(|i| (i as f32).sin()).collect();
+        let bytes = f32_to_le(&params);
         for size in 1..bytes.len() {
-            let mut assembly = Assembly::new(3, slab.len(), Precision::F32);
+            let mut assembly = Assembly::new(3, params.len(), Precision::F32);
             assembly.begin(Stream::Whole(3), 4, "").unwrap_err();
             assembly.begin(Stream::Whole(4), 84, "").unwrap_err();
             for _ in 0..2 {
                 assembly.begin(Stream::Whole(3), 84, "").unwrap();
                 bytes.chunks(size).for_each(|part| assembly.add(&Bytes::copy_from_slice(part)).unwrap());
             }
-            let weights = assembly.finish(&located(Stream::Whole(3), 84, &slab, &[]), None).unwrap();
-            assert_eq!((&weights.slab, weights.digest), (&slab, slab_digest(&slab)));
+            let weights = assembly.finish(&located(Stream::Whole(3), 84, &params, &[]), None).unwrap();
+            assert_eq!((&weights.slab, weights.digest), (&params, slab_digest(&params)));
         }
     }
 

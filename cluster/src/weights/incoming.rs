@@ -71,17 +71,17 @@ mod tests {
     #[test]
     fn only_the_bytes_of_the_version_make_it() {
         for precision in [Precision::F32, Precision::Bf16] {
-            let slab: Vec<f32> = (0..1001).map(|i| i as f32).collect();
-            let bytes = policy_to_le(&slab, precision);
+            let params: Vec<f32> = (0..1001).map(|i| i as f32).collect();
+            let bytes = policy_to_le(&params, precision);
             let round = v1::BroadcastReply {
                 members: vec!["learner".into(), "w".into()],
                 version: 4,
-                weights_digest: policy_digest(&slab, precision),
+                weights_digest: policy_digest(&params, precision),
                 weights_bytes: bytes.len() as u64,
                 ..Default::default()
             };
             let take = |bytes: &[u8]| {
-                let mut incoming = Incoming::new(&round, slab.len(), precision).unwrap();
+                let mut incoming = Incoming::new(&round, params.len(), precision).unwrap();
                 bytes.chunks(333).for_each(|part| incoming.add(part));
                 incoming.finish()
             };
@@ -92,7 +92,7 @@ mod tests {
             wrong[500] ^= 1;
             assert!(take(&wrong).unwrap_err().to_string().contains("SHA-256"));
             assert!(take(&bytes[..bytes.len() - 1]).unwrap_err().to_string().contains("SHA-256"));
-            let other = Incoming::new(&round, slab.len() + 1, precision).err().unwrap().to_string();
+            let other = Incoming::new(&round, params.len() + 1, precision).err().unwrap().to_string();
             assert!(other.contains("same model"), "{other}");
         }
     }

@@ -71,12 +71,12 @@ pub(super) struct Located {
 /// Asks the coordinator where to fetch `requested` from. The versions in `have` can serve as the base of a delta.
 pub(super) async fn locate(
     session: &Session,
-    wanted: Stream,
+    requested: Stream,
     have: &[u64],
     failed: &[v1::RelayFailure],
     passive: bool,
 ) -> Result<Located, ClientError> {
-    let (version, teacher) = (wanted.version(), matches!(wanted, Stream::Teacher(_)));
+    let (version, teacher) = (requested.version(), matches!(requested, Stream::Teacher(_)));
     let request = v1::LocateWeightsRequest {
         caller: Some(session.caller("")),
         version: version.unwrap_or_default(),
@@ -94,7 +94,7 @@ pub(super) async fn locate(
             (Stream::Whole(v), reply.weights_bytes, reply.weights_digest.clone(), String::new())
         }
         (Some(v), Some(d)) => (Stream::Delta(d.base_version, v), d.bytes, d.digest, d.base_digest),
-        _ => (wanted, reply.weights_bytes, reply.weights_digest.clone(), String::new()),
+        _ => (requested, reply.weights_bytes, reply.weights_digest.clone(), String::new()),
     };
     let v1::LocateWeightsReply { weights_digest, shard_bytes, directory, .. } = reply;
     Ok(Located { stream, total, digest, weights_digest, base_digest, relay, shard_bytes, directory })

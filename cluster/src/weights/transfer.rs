@@ -221,7 +221,7 @@ async fn open(
     stream: Stream,
     relay: Option<&v1::WeightSource>,
     offset: u64,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<tonic::Streaming<v1::WeightChunk>, Stopped> {
     let caller = Some(session.caller(""));
     let request = v1::FetchWeightsRequest {
@@ -235,8 +235,8 @@ async fn open(
     let Some(relay) = relay else {
         let mut coordinator = session.link.cluster();
         let opened = match stream {
-            Stream::Frozen => session.link.call("FetchFrozen", patience, coordinator.fetch_frozen(frozen)).await,
-            _ => session.link.call("FetchWeights", patience, coordinator.fetch_weights(request)).await,
+            Stream::Frozen => session.link.call("FetchFrozen", timeout, coordinator.fetch_frozen(frozen)).await,
+            _ => session.link.call("FetchWeights", timeout, coordinator.fetch_weights(request)).await,
         };
         return opened.map_err(Stopped::Own);
     };
@@ -249,7 +249,7 @@ async fn open(
             _ => client.fetch_weights(request).await,
         }
     };
-    let opened = tokio::time::timeout(patience, opened).await.map_err(|_| late("no answer", patience))?;
+    let opened = tokio::time::timeout(timeout, opened).await.map_err(|_| late("no answer", timeout))?;
     opened.map(tonic::Response::into_inner).map_err(|status| unusable(status.message().to_owned()))
 }
 

@@ -39,10 +39,10 @@ impl Ballot {
     }
 
     /// Builds a ballot from raw answers. Sums the spellings of one answer and, if there are choices, drops other answers.
-    pub fn of(material: &Material, record: &Record, said: impl IntoIterator<Item = (String, f32)>) -> Self {
-        let (grader, listed) = (material.grader(Some(record)), !material.choices(record).is_empty());
+    pub fn of(inputs: &Material, record: &Record, raw_answers: impl IntoIterator<Item = (String, f32)>) -> Self {
+        let (grader, listed) = (inputs.grader(Some(record)), !inputs.choices(record).is_empty());
         let (mut answers, mut keys, mut unlisted) = (Vec::<(String, f32)>::new(), Vec::new(), None);
-        for (text, p) in said {
+        for (text, p) in raw_answers {
             let text = text.trim().trim_end_matches('.').trim_end().to_owned();
             let name = if listed { grader.choice(&text) } else { Some(text.clone()) };
             let Some((key, name)) = name.and_then(|name| Some((grader.read(&name)?.key, name))) else {
@@ -68,23 +68,23 @@ impl Ballot {
     }
 
     /// Builds a ballot from one full response.
-    pub fn of_response(material: &Material, record: &Record, text: &str) -> Self {
-        let answer = material.config.vote.answer(text).map(|answer| (answer, 1.0));
-        Self::of(material, record, answer).with_response(material, Some(text.to_owned()))
+    pub fn of_response(inputs: &Material, record: &Record, text: &str) -> Self {
+        let answer = inputs.config.vote.answer(text).map(|answer| (answer, 1.0));
+        Self::of(inputs, record, answer).with_response(inputs, Some(text.to_owned()))
     }
 
     /// Builds a ballot from a voter's run: its choice scores, or else the frequencies of its greedy and sampled answers.
-    pub fn of_run(material: &Material, record: &Record, greedy: Graded, sampled: Option<Graded>) -> Self {
+    pub fn of_run(inputs: &Material, record: &Record, greedy: Graded, sampled: Option<Graded>) -> Self {
         let Graded { answers, scores, features, tail, truncated, .. } = greedy;
         let all = Vec::from_iter(answers.into_iter().chain(sampled.into_iter().flat_map(|sampled| sampled.answers)));
         let share = 1.0 / all.len() as f32;
-        let said =
+        let raw_answers =
             scores.map_or_else(|| all.into_iter().flatten().map(|answer| (answer, share)).collect(), |s| s.answers);
-        Self { features, ..Self::of(material, record, said) }.with_response(material, tail.filter(|_| truncated == 0))
+        Self { features, ..Self::of(inputs, record, raw_answers) }.with_response(inputs, tail.filter(|_| truncated == 0))
     }
 
-    fn with_response(self, material: &Material, text: Option<String>) -> Self {
-        let reasons = material.config.imitates() && !material.config.vote.extract.whole;
+    fn with_response(self, inputs: &Material, text: Option<String>) -> Self {
+        let reasons = inputs.config.imitates() && !inputs.config.vote.extract.whole;
         Self { response: text.filter(|_| reasons), ..self }
     }
 }
@@ -105,14 +105,14 @@ pub struct Proposals<'a> {
 
 impl<'a> Proposals<'a> {
     /// Collects the answers to rows without choices. If there are too many, keeps those with the most support.
-    pub fn of(material: &Material, ballots: impl Iterator<Item = (&'a Record, &'a Ballot)>) -> Self {
-        let grader = material.grader(None);
+    pub fn of(inputs: &Material, ballots: impl Iterator<Item = (&'a Record, &'a Ballot)>) -> Self {
+        let grader = inputs.grader(None);
         let mut found: BTreeMap<(String, Question), (&str, f32, bool)> = BTreeMap::new();
         for (record, ballot) in ballots {
-            for (place, (name, p)) in ballot.answers.iter().enumerate() {
+            for (rank, (name, p)) in ballot.answers.iter().enumerate() {
                 let Some(read) = grader.read(name) else { continue };
                 let (_, support, leads) = found.entry((read.key, question(record))).or_insert((name, 0.0, false));
-                (*support, *leads) = (*support + p, *leads || place == 0);
+                (*support, *leads) = (*support + p, *leads || rank == 0);
             }
         }
         let mut found =

@@ -73,45 +73,45 @@ pub enum Checked {
 ///
 /// # Errors
 /// What is wrong with the group, naming the field.
-pub fn read(material: &Material, task: Task, version: u64, group: &Group) -> Result<Vec<Option<String>>, Wrong> {
-    let record = material.record(task)?;
-    shape(material, task, version, record.row, group)?;
-    let rule = &material.config.vote;
-    let answers = vote::answers(&group.completions, rule, task.purpose.truncated(&material.config));
+pub fn read(inputs: &Material, task: Task, version: u64, group: &Group) -> Result<Vec<Option<String>>, Wrong> {
+    let record = inputs.record(task)?;
+    shape(inputs, task, version, record.row, group)?;
+    let rule = &inputs.config.vote;
+    let answers = vote::answers(&group.completions, rule, task.purpose.truncated(&inputs.config));
     let recount = vote::vote(&answers, rule);
     if recount != group.vote {
-        let told = |vote: &VoteRecord| format!("{:?} {:?}", vote.outcome, vote.majority);
-        return Err(Wrong::Vote { slot: task.slot, recount: told(&recount), submitted: told(&group.vote) });
+        let describe = |vote: &VoteRecord| format!("{:?} {:?}", vote.outcome, vote.majority);
+        return Err(Wrong::Vote { slot: task.slot, recount: describe(&recount), submitted: describe(&group.vote) });
     }
     Ok(answers)
 }
 
 /// Recomputes the group's vote from answers that the user's program extracted.
 pub fn voted(
-    material: &Material,
+    inputs: &Material,
     task: Task,
     group: Group,
     answers: Vec<Option<String>>,
 ) -> (Group, Vec<Option<String>>) {
-    let answers = vote::counted(&group.completions, answers, task.purpose.truncated(&material.config));
-    (Group { vote: vote::vote(&answers, &material.config.vote), ..group }, answers)
+    let answers = vote::counted(&group.completions, answers, task.purpose.truncated(&inputs.config));
+    (Group { vote: vote::vote(&answers, &inputs.config.vote), ..group }, answers)
 }
 
 /// Recounts the vote over `answers` with the question's choices, then rewards or grades the group by task kind.
 ///
 /// # Errors
 /// There is no such task.
-pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option<String>>) -> Result<Checked, Wrong> {
-    let record = material.record(task)?;
-    let grader = material.grader(Some(record));
-    let group = Group { vote: vote::vote_with(&answers, &material.config.vote, &grader), ..group };
+pub fn settle(inputs: &Material, task: Task, group: Group, answers: Vec<Option<String>>) -> Result<Checked, Wrong> {
+    let record = inputs.record(task)?;
+    let grader = inputs.grader(Some(record));
+    let group = Group { vote: vote::vote_with(&answers, &inputs.config.vote, &grader), ..group };
     let label = record.answer.as_deref().map(|label| grader.resolve_label(label));
-    let due = |vote, taught| Due {
+    let due = |vote, teacher_vote| Due {
         step: task.step,
         row: record.row,
         responses: &group.completions,
         vote,
-        taught,
+        taught: teacher_vote,
         label: label.as_deref(),
     };
     match task.purpose {
@@ -122,28 +122,28 @@ pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option
         }
         Purpose::Teach | Purpose::Blind | Purpose::Anchor => {
             let tokens = group.completions.iter().map(|c| c.tokens.len() as u64).sum();
-            if task.purpose != Purpose::Teach || !material.config.imitates() {
+            if task.purpose != Purpose::Teach || !inputs.config.imitates() {
                 return Ok(Checked::Taught(Lesson::of(group.vote), tokens));
             }
-            let rewards = pay_teacher(&material.config, &due(&group.vote, None));
-            let reward = material.config.rollout.reward;
-            let lesson =
+            let rewards = pay_teacher(&inputs.config, &due(&group.vote, None));
+            let reward = inputs.config.rollout.reward;
+            let teacher_answer =
                 Lesson::with_response(group.vote, &group.completions, &rewards, reward == RewardSource::Random);
-            return Ok(Checked::Taught(lesson, tokens));
+            return Ok(Checked::Taught(teacher_answer, tokens));
         }
         Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
             let label = record.answer.as_deref().unwrap_or_default();
             let graded = Graded::by(&grader, &group, answers, label);
-            if task.purpose == Purpose::EvalGreedy && material.sample_only.is_some_and(SampleOnly::keeps_responses) {
+            if task.purpose == Purpose::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::keeps_responses) {
                 let whole = group.completions.first().map(|c| c.text.clone());
                 return Ok(Checked::Eval(Graded { tail: whole, ..graded }));
             }
-            let for_a_judge = task.purpose == Purpose::EvalGreedy && material.config.run.steps == 0;
+            let for_a_judge = task.purpose == Purpose::EvalGreedy && inputs.config.run.steps == 0;
             return Ok(Checked::Eval(if for_a_judge { graded.with_tail(&group) } else { graded }));
         }
     }
-    let taught = material.teacher.of(task.step, record.row);
-    let rewards = pay(&material.config, &due(&group.vote, taught.as_ref().map(|lesson| &lesson.vote)));
+    let teacher_vote = inputs.teacher.of(task.step, record.row);
+    let rewards = pay(&inputs.config, &due(&group.vote, teacher_vote.as_ref().map(|teacher_answer| &teacher_answer.vote)));
     Ok(Checked::Train(Group { rewards, ..group }))
 }
 
@@ -152,20 +152,20 @@ pub fn settle(material: &Material, task: Task, group: Group, answers: Vec<Option
 /// # Errors
 /// The scores do not match the lease.
 pub fn scored(
-    material: &Material,
+    inputs: &Material,
     task: Task,
     candidates: &Candidates,
     mut group: Group,
     logprobs: &[f32],
 ) -> Result<Checked, Wrong> {
-    let (config, record) = (&material.config, material.record(task)?);
+    let (config, record) = (&inputs.config, inputs.record(task)?);
     same(task, group.version, record.row, &group)?;
     let scores = Scores::of(candidates, logprobs).ok_or(Wrong::Scores(candidates.prefixes.len()))?;
     if task.purpose == Purpose::Teach {
-        let vote = scores.vote(scores.draw(0.0, 0.0), &config.vote, &material.grader(Some(record)));
+        let vote = scores.vote(scores.draw(0.0, 0.0), &config.vote, &inputs.grader(Some(record)));
         return Ok(Checked::Taught(Lesson { scores: Some(scores), ..Lesson::of(vote) }, 0));
     }
-    if material.sample_only.is_some_and(SampleOnly::votes) {
+    if inputs.sample_only.is_some_and(SampleOnly::votes) {
         let scores = (task.purpose == Purpose::EvalGreedy).then(|| scores.without_negligible());
         return Ok(Checked::Eval(Graded { scores, tokens: 1, ..Graded::failed(0) }));
     }
@@ -174,12 +174,12 @@ pub fn scored(
     group.completions.clear();
     for (sample, _) in task.purpose.samples(config) {
         let name = scores.draw(task.purpose.sampling(config).temperature, stream.uniform(sample.into()));
-        let Response { text, tokens, .. } = material.spelled_response(name)?;
+        let Response { text, tokens, .. } = inputs.spelled_response(name)?;
         group.completions.push(Completion { text, tokens, ..Completion::blank(sample) });
         answers.push(Some(name.to_owned()));
     }
-    let shown = task.purpose == Purpose::EvalGreedy && material.sample_only.is_some_and(SampleOnly::keeps_responses);
-    Ok(match settle(material, task, group, answers)? {
+    let shown = task.purpose == Purpose::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::keeps_responses);
+    Ok(match settle(inputs, task, group, answers)? {
         Checked::Eval(graded) if shown => Checked::Eval(Graded { scores: Some(scores), ..graded }),
         other => other,
     })
@@ -189,12 +189,12 @@ pub fn scored(
 ///
 /// # Errors
 /// What is wrong with the group, naming the field.
-pub fn stored(material: &Material, task: Task, message: v1::GroupMsg) -> Result<(), Wrong> {
+pub fn stored(inputs: &Material, task: Task, message: v1::GroupMsg) -> Result<(), Wrong> {
     let given_up = message.completions.is_empty() && message.worker.is_empty();
     let group = Group::try_from(message)?;
-    let row = material.record(task)?.row;
-    let version = material.config.sampled_by(task.step);
-    if given_up { same(task, version, row, &group) } else { shape(material, task, version, row, &group) }
+    let row = inputs.record(task)?.row;
+    let version = inputs.config.sampled_by(task.step);
+    if given_up { same(task, version, row, &group) } else { shape(inputs, task, version, row, &group) }
 }
 
 fn same(task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
@@ -206,23 +206,23 @@ fn same(task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> 
     Ok(())
 }
 
-fn shape(material: &Material, task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
+fn shape(inputs: &Material, task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
     same(task, version, row, group)?;
-    let wanted = task.purpose.samples(&material.config);
+    let expected = task.purpose.samples(&inputs.config);
     let given: Vec<(u32, u32)> = group.completions.iter().map(|c| (c.sample, c.view)).collect();
-    if given != wanted {
-        return Err(Wrong::Samples { given, wanted });
+    if given != expected {
+        return Err(Wrong::Samples { given, wanted: expected });
     }
-    let most = task.purpose.sampling(&material.config).max_new_tokens as usize;
-    let said = material.config.rollout.reward.rule().judged.unwrap_or(0.0);
-    if let Some(c) = group.completions.iter().find(|c| c.judged.is_some_and(|judged| judged > said)) {
-        return Err(Wrong::Judged { sample: c.sample, most: said });
+    let most = task.purpose.sampling(&inputs.config).max_new_tokens as usize;
+    let max_judged = inputs.config.rollout.reward.rule().judged.unwrap_or(0.0);
+    if let Some(c) = group.completions.iter().find(|c| c.judged.is_some_and(|judged| judged > max_judged)) {
+        return Err(Wrong::Judged { sample: c.sample, most: max_judged });
     }
-    let newest = if material.config.is_partial(task.purpose) { task.step } else { version };
+    let newest = if inputs.config.is_partial(task.purpose) { task.step } else { version };
     if let Some(c) = group.completions.iter().find(|c| !spans_fit(c, version, newest)) {
         return Err(Wrong::Spans { sample: c.sample, version, newest });
     }
-    group.completions.iter().try_for_each(|c| response(material.vocabulary(), most, c))
+    group.completions.iter().try_for_each(|c| response(inputs.vocabulary(), most, c))
 }
 
 /// Whether every token was sampled by a version from `oldest` to `newest` (INV-3), and no span is empty.
@@ -286,9 +286,9 @@ mod tests {
             (check(&[], 0.0, Finish::Stop), "0 tokens"),
             (check(&[1, 1, 2], 0.0, Finish::Length), "the limit is 4"),
         ];
-        for (result, words) in wrong {
+        for (result, expected) in wrong {
             let reason = result.unwrap_err().to_string();
-            assert!(reason.contains("sample 5") && reason.contains(words), "{words}: {reason}");
+            assert!(reason.contains("sample 5") && reason.contains(expected), "{expected}: {reason}");
         }
     }
 }

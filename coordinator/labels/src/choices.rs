@@ -80,14 +80,14 @@ impl Material {
     }
 
     /// The spelling question at this index.
-    pub(super) fn spelled_record(&self, slot: usize) -> Option<&Record> {
-        let &(held_out, i) = self.scoring.spelled.get(slot)?;
+    pub(super) fn spelled_record(&self, index: usize) -> Option<&Record> {
+        let &(held_out, i) = self.scoring.spelled.get(index)?;
         if held_out { self.test()?.get(i) } else { self.train().get(i) }
     }
 
     /// Records the response to a spelling question.
-    pub fn add_spelled(&self, slot: u32, response: Response) {
-        self.scoring.responses.lock().unwrap_or_else(PoisonError::into_inner).insert(slot, response);
+    pub fn add_spelled(&self, index: u32, response: Response) {
+        self.scoring.responses.lock().unwrap_or_else(PoisonError::into_inner).insert(index, response);
     }
 
     /// How the model writes the first choice, if any question is scored.
@@ -101,8 +101,8 @@ impl Material {
         let processor = self.processor().ok_or_else(|| NoSuchTask::new("there is no tokenizer to spell choices"))?;
         let find = || {
             let responses = self.scoring.responses.lock().unwrap_or_else(PoisonError::into_inner);
-            let named = responses.iter().filter_map(|(&slot, response)| {
-                let record = self.record(Task { purpose: Purpose::Spell, step: 0, slot }).ok()?;
+            let named = responses.iter().filter_map(|(&index, response)| {
+                let record = self.record(Task { purpose: Purpose::Spell, step: 0, slot: index }).ok()?;
                 Some((response, self.choices(record).synonyms().concat()))
             });
             Speller::of(&Vec::from_iter(named), processor)

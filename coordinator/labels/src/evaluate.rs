@@ -106,8 +106,8 @@ pub struct Question {
 
 impl Question {
     /// The result for one task kind.
-    fn of(&self, purpose: Purpose) -> Option<&Graded> {
-        self.outcomes.get(&purpose)
+    fn of(&self, kind: Purpose) -> Option<&Graded> {
+        self.outcomes.get(&kind)
     }
 }
 
@@ -170,13 +170,13 @@ pub struct Gains {
 
 impl Evaluation {
     /// Adds one graded lease.
-    pub fn add(&mut self, slot: u32, row: u64, purpose: Purpose, outcome: Graded) {
+    pub fn add(&mut self, index: u32, row: u64, kind: Purpose, outcome: Graded) {
         // Scores and features are only read from the ledger, and would dominate the memory of a large run.
         let outcome = Graded { scores: None, features: None, ..outcome };
         self.figures.take();
-        let q = self.questions.entry(slot).or_default();
+        let q = self.questions.entry(index).or_default();
         q.row = row;
-        q.outcomes.insert(purpose, outcome);
+        q.outcomes.insert(kind, outcome);
     }
 
     /// Number of questions with at least one result.
@@ -186,7 +186,7 @@ impl Evaluation {
 
     /// The metrics, or `None` until every question has a result for every evaluation kind.
     pub fn figures(&self, questions: u32) -> Option<Figures> {
-        let complete = |q: &&Question| Purpose::EVALUATION.into_iter().all(|purpose| q.of(purpose).is_some());
+        let complete = |q: &&Question| Purpose::EVALUATION.into_iter().all(|kind| q.of(kind).is_some());
         if questions == 0 || self.questions.values().filter(complete).count() != questions as usize {
             return None;
         }
@@ -221,7 +221,7 @@ impl Evaluation {
         let share = |o: Option<&Graded>| o.map(Graded::share);
         let vote = |q: &Question| q.of(Purpose::EvalSampled).map(|o| f64::from(u8::from(o.vote_correct)));
         let of = |f: &dyn Fn(&Question) -> Option<f64>| {
-            let pairs = self.questions.iter().filter_map(|(slot, q)| Some((q, after.questions.get(slot)?)));
+            let pairs = self.questions.iter().filter_map(|(index, q)| Some((q, after.questions.get(index)?)));
             let differences: Option<Vec<f64>> = pairs.map(|(b, a)| Some(f(a)? - f(b)?)).collect();
             differences
                 .filter(|d| !d.is_empty())
@@ -264,11 +264,11 @@ impl Evaluation {
 /// The metrics of each complete evaluation as JSON, by version. The newest also has its `gain` over the start model.
 pub fn figures_by_version(evaluations: &BTreeMap<u64, Evaluation>, questions: u32) -> BTreeMap<u64, Value> {
     let of = |(version, e): (&u64, &Evaluation)| Some((*version, serde_json::to_value(e.figures(questions)?).ok()?));
-    let mut figures: BTreeMap<u64, Value> = evaluations.iter().filter_map(of).collect();
-    if let Some((version, newest)) = figures.range_mut(1..).next_back() {
+    let mut metrics: BTreeMap<u64, Value> = evaluations.iter().filter_map(of).collect();
+    if let Some((version, newest)) = metrics.range_mut(1..).next_back() {
         newest["gain"] = serde_json::json!(evaluations.get(&0).and_then(|start| start.gain(evaluations.get(version)?)));
     }
-    figures
+    metrics
 }
 
 fn ratio(part: usize, whole: usize) -> f64 {
@@ -320,11 +320,11 @@ mod tests {
     #[test]
     fn figures_wait_for_every_answer() {
         let mut e = Evaluation::default();
-        for slot in 0..4 {
-            e.add(slot, u64::from(slot), Purpose::EvalGreedy, outcome(&[slot != 0], false));
-            e.add(slot, u64::from(slot), Purpose::EvalSampled, outcome(&[true, slot > 1], slot > 1));
+        for index in 0..4 {
+            e.add(index, u64::from(index), Purpose::EvalGreedy, outcome(&[index != 0], false));
+            e.add(index, u64::from(index), Purpose::EvalSampled, outcome(&[true, index > 1], index > 1));
             assert!(e.figures(4).is_none());
-            e.add(slot, u64::from(slot), Purpose::EvalCool, outcome(&[true, true], true));
+            e.add(index, u64::from(index), Purpose::EvalCool, outcome(&[true, true], true));
         }
         let f = e.figures(4).unwrap();
         assert_eq!((f.greedy, f.mean, f.mean_cool, f.vote, f.n), (0.75, 0.75, 1.0, 0.5, 4));
@@ -332,8 +332,8 @@ mod tests {
         assert!(f.mean_cool_interval[0] < 0.5 && f.mean_cool_interval[1] == 1.0);
         assert_eq!(e.lines().lines().count(), 4);
         let mut better = e.clone();
-        for slot in 0..4 {
-            better.add(slot, u64::from(slot), Purpose::EvalGreedy, outcome(&[true], false));
+        for index in 0..4 {
+            better.add(index, u64::from(index), Purpose::EvalGreedy, outcome(&[true], false));
         }
         let g = e.gain(&better).unwrap();
         assert_eq!((g.greedy.change, g.mean.change, g.mean.interval), (0.25, 0.0, [-0.49, 0.49]));

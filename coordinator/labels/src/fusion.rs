@@ -45,15 +45,15 @@ pub struct Weighed {
 /// # Errors
 /// A row is not in the data, or its ballots are not those of the configured voters.
 pub(super) fn fused(
-    material: &Material,
+    inputs: &Material,
     config: &RunConfig,
     answered: &[(u64, impl Borrow<Lesson>)],
     threads: usize,
 ) -> Result<(Vec<(u64, Lesson)>, Fusion), NoSuchTask> {
     let voters = Voter::all(config).map_err(NoSuchTask::new)?;
     let (mut questions, mut members, mut rows) = (HashMap::new(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
-    for (row, lesson) in answered {
-        let (record, ballots) = (training_record(material, *row)?, &lesson.borrow().ballots[..]);
+    for (row, teacher_answer) in answered {
+        let (record, ballots) = (training_record(inputs, *row)?, &teacher_answer.borrow().ballots[..]);
         if ballots.len() != voters.len() {
             return Err(NoSuchTask::new(format!("row {row} was answered by other voters than teacher.voters names")));
         }
@@ -64,26 +64,26 @@ pub(super) fn fused(
     pools.sort_by_key(|rows| std::cmp::Reverse(rows.len()));
     let recurring = pools.len();
     pools.extend((!rare.is_empty()).then(|| rare.concat()));
-    let (mut lessons, mut questions) = (Vec::new(), Vec::new());
+    let (mut teacher_answers, mut questions) = (Vec::new(), Vec::new());
     for (i, pool) in pools.iter().enumerate() {
         let rows = Vec::from_iter(pool.iter().map(|&at| rows[at]));
-        questions.push(of_pool(material, &voters, &rows, i < recurring, threads, &mut lessons));
+        questions.push(of_pool(inputs, &voters, &rows, i < recurring, threads, &mut teacher_answers));
     }
-    lessons.sort_by_key(|(row, _)| *row);
+    teacher_answers.sort_by_key(|(row, _)| *row);
     let by_hand = voters.iter().map(|voter| voter.weight.is_some()).collect();
-    Ok((lessons, Fusion { voters: voters.into_iter().map(|voter| voter.name).collect(), by_hand, questions }))
+    Ok((teacher_answers, Fusion { voters: voters.into_iter().map(|voter| voter.name).collect(), by_hand, questions }))
 }
 
 /// Weighs the voters on one pool of rows and appends the fused teacher answers.
 fn of_pool(
-    material: &Material,
+    inputs: &Material,
     voters: &[Voter],
     rows: &[(&Record, &[Ballot])],
     one_question: bool,
     threads: usize,
-    lessons: &mut Vec<(u64, Lesson)>,
+    teacher_answers: &mut Vec<(u64, Lesson)>,
 ) -> Weighed {
-    let (numbered, names) = numbered(material, rows);
+    let (numbered, names) = numbered(inputs, rows);
     let fixed = Vec::from_iter(voters.iter().map(|voter| voter.weight));
     let weighing = fusion::weigh(&Vec::from_iter(numbered.iter().map(Vec::as_slice)), &fixed, one_question, threads);
     let mut trusted = Vec::from_iter(0..voters.len());
@@ -100,24 +100,24 @@ fn of_pool(
             response: ballot.response.clone(),
             error: ballot.error.clone(),
         };
-        let lesson = Lesson {
+        let teacher_answer = Lesson {
             scores: (!answers.is_empty()).then_some(Scores { answers, coverage: 1.0 }),
             features: seeing.and_then(|v| ballots[v].features.clone()),
             ballots: ballots.iter().zip(&numbered).map(brief).collect(),
-            ..Lesson::of(quorum_core::vote::vote(&[], &material.config.vote))
+            ..Lesson::of(quorum_core::vote::vote(&[], &inputs.config.vote))
         };
         if examples.len() < EXAMPLES && fusion::differ(numbered.iter().filter_map(fusion::Ballot::answer)) {
-            examples.push((record.row, lesson.ballots.iter().map(|b| b.answer().map(str::to_owned)).collect()));
+            examples.push((record.row, teacher_answer.ballots.iter().map(|b| b.answer().map(str::to_owned)).collect()));
         }
-        lessons.push((record.row, lesson));
+        teacher_answers.push((record.row, teacher_answer));
     }
     let question = one_question.then(|| without_images(&rows[0].0.question));
     Weighed { question, rows: rows.len(), weighing, examples }
 }
 
 /// Returns the ballots with answers replaced by ids, and the best-supported spelling of each id.
-fn numbered<'a>(material: &Material, rows: &[(&Record, &'a [Ballot])]) -> (Vec<Vec<fusion::Ballot>>, Vec<&'a str>) {
-    let grader = material.grader(None);
+fn numbered<'a>(inputs: &Material, rows: &[(&Record, &'a [Ballot])]) -> (Vec<Vec<fusion::Ballot>>, Vec<&'a str>) {
+    let grader = inputs.grader(None);
     let (mut keys, mut spellings) = (HashMap::new(), BTreeMap::<&str, (usize, f64)>::new());
     let mut ballot = |ballot: &'a Ballot| {
         let answer = |(name, p): &'a (String, f32)| {

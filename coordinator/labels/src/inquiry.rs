@@ -29,10 +29,10 @@ pub(super) struct About {
 
 impl fmt::Display for About {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Task { purpose, step, .. } = self.task;
-        if purpose.grades() {
+        let Task { purpose: kind, step, .. } = self.task;
+        if kind.grades() {
             write!(f, "evaluation of version {step}, row {} of data.test", self.row)
-        } else if purpose == Purpose::Teach {
+        } else if kind == Purpose::Teach {
             write!(f, "the teacher's answers, version {step}, row {}", self.row)
         } else {
             write!(f, "step {}, row {}", step + 1, self.row)
@@ -82,9 +82,9 @@ impl Inquiry {
             answers.retain(|(of, _), _| *of >= step);
             answers.entry(key).or_insert_with(|| self.begin(line)).clone()
         };
-        let said = answer.wait_for(Option::is_some).await.ok().and_then(|said| said.clone());
-        let said = said.unwrap_or_else(|| Err("ended abnormally; the coordinator's log says why".into()));
-        said.and_then(|said| read(&said)).map_err(|why| self.0.complaint(about, &why))
+        let reply = answer.wait_for(Option::is_some).await.ok().and_then(|reply| reply.clone());
+        let reply = reply.unwrap_or_else(|| Err("ended abnormally; the coordinator's log says why".into()));
+        reply.and_then(|reply| read(&reply)).map_err(|why| self.0.complaint(about, &why))
     }
 
     /// Runs the request in its own task, so that cancelling the caller does not lose the reply.
@@ -92,8 +92,8 @@ impl Inquiry {
         let (done, answer) = watch::channel(None);
         let inquiry = self.0.clone();
         tokio::spawn(async move {
-            let said = inquiry.programs.ask(&line).await.map_err(|silent| inquiry.silence(&silent.to_string()));
-            done.send_replace(Some(said));
+            let reply = inquiry.programs.ask(&line).await.map_err(|silent| inquiry.silence(&silent.to_string()));
+            done.send_replace(Some(reply));
         });
         answer
     }
@@ -103,8 +103,8 @@ impl Inner {
     /// Explains a missing reply, quoting the end of the program's log.
     fn silence(&self, silent: &str) -> String {
         match self.programs.last_words() {
-            words if words.is_empty() => silent.to_owned(),
-            words => format!("{silent}; logs/{} ends with `{}`", self.log, printable(&words, SHOWN)),
+            log_tail if log_tail.is_empty() => silent.to_owned(),
+            log_tail => format!("{silent}; logs/{} ends with `{}`", self.log, printable(&log_tail, SHOWN)),
         }
     }
 

@@ -121,24 +121,24 @@ impl Lesson {
         let reward = |c: &Completion| rewards.get(c.sample as usize).copied().unwrap_or(0.0);
         let ended = || completions.iter().filter(|c| c.finish == Finish::Stop);
         let most = ended().map(reward).fold(0.0, f32::max);
-        let paid: Vec<&Completion> = ended().filter(|c| most > 0.0 && reward(c) == most).collect();
-        let response = if paid.is_empty() {
+        let rewarded: Vec<&Completion> = ended().filter(|c| most > 0.0 && reward(c) == most).collect();
+        let response = if rewarded.is_empty() {
             let first = vote.clusters.first().map_or(&[][..], |cluster| &cluster.samples);
             let shown = usual(ended().filter(|c| first.contains(&c.sample)));
             shown.or_else(|| usual(ended())).or_else(|| usual(completions.iter())).map(|c| Response::of(c, false))
         } else if any {
-            paid.first().map(|c| Response::of(c, true))
+            rewarded.first().map(|c| Response::of(c, true))
         } else {
-            usual(paid.into_iter()).map(|c| Response::of(c, true))
+            usual(rewarded.into_iter()).map(|c| Response::of(c, true))
         };
         Self { response, ..Self::of(vote) }
     }
 }
 
 impl Response {
-    pub(super) fn of(c: &Completion, paid: bool) -> Self {
+    pub(super) fn of(c: &Completion, rewarded: bool) -> Self {
         let cut = c.finish == Finish::Length;
-        Self { sample: c.sample, text: c.text.clone(), tokens: c.tokens.clone(), paid, cut }
+        Self { sample: c.sample, text: c.text.clone(), tokens: c.tokens.clone(), paid: rewarded, cut }
     }
 }
 
@@ -169,8 +169,8 @@ mod tests {
         let completions: Vec<Completion> = completions.iter().enumerate().map(numbered).collect();
         let answers: Vec<_> = completions.iter().map(|c| Some(c.text.chars().last()?.to_string())).collect();
         let vote = vote(&answers, &VoteRule::default());
-        let paid = |c: &Completion| f32::from(vote.winner().is_some_and(|w| w.samples.contains(&c.sample)));
-        let rewards: Vec<f32> = completions.iter().map(paid).collect();
+        let rewarded = |c: &Completion| f32::from(vote.winner().is_some_and(|w| w.samples.contains(&c.sample)));
+        let rewards: Vec<f32> = completions.iter().map(rewarded).collect();
         Lesson::with_response(vote, &completions, &rewards, false)
     }
 

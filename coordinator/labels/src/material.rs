@@ -133,7 +133,7 @@ impl Material {
             model_files.push(v1::SideFile { name: name.clone(), hash, bytes: bytes.len() as u64 });
         }
         let config_digest = quorum_core::config::digest(&config);
-        let lessons = lessons(&config, train.len());
+        let teacher_questions = lessons(&config, train.len());
         let anchors = Anchors::of(&config, train.len());
         // Anchors are the rows that are trained on last, if at all.
         let anchor_indices = match anchors.all as usize {
@@ -154,7 +154,7 @@ impl Material {
             model_files,
             blobs,
             orders,
-            lessons,
+            lessons: teacher_questions,
             teacher,
             anchors,
             anchor_indices,
@@ -252,9 +252,9 @@ impl Material {
     }
 
     /// The data file that a task kind draws its questions from.
-    pub fn file_of(&self, purpose: Purpose) -> &Path {
+    pub fn file_of(&self, kind: Purpose) -> &Path {
         match &self.test {
-            Some(test) if purpose.grades() => test.path(),
+            Some(test) if kind.grades() => test.path(),
             _ => self.train.path(),
         }
     }
@@ -313,20 +313,20 @@ impl Material {
     /// # Errors
     /// There is no such task.
     pub fn record(&self, task: Task) -> Result<&Record, NoSuchTask> {
-        let slot = task.slot as usize;
+        let index = task.slot as usize;
         let found = match task.purpose {
-            Purpose::Train | Purpose::Blind => self.order(task.step).get(slot).and_then(|&i| self.train.get(i)),
+            Purpose::Train | Purpose::Blind => self.order(task.step).get(index).and_then(|&i| self.train.get(i)),
             Purpose::Anchor => {
                 let anchor = self.anchors.in_slot(task.step, task.slot);
                 anchor.and_then(|anchor| self.train.get(*self.anchor_indices.get(anchor)?))
             }
-            Purpose::Teach => self.lessons.get(&task.step).and_then(|l| l.get(slot)).and_then(|&i| self.train.get(i)),
-            Purpose::Spell => self.spelled_record(slot),
+            Purpose::Teach => self.lessons.get(&task.step).and_then(|l| l.get(index)).and_then(|&i| self.train.get(i)),
+            Purpose::Spell => self.spelled_record(index),
             Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
-                self.test.as_ref().filter(|_| task.slot < self.questions()).and_then(|t| t.get(slot))
+                self.test.as_ref().filter(|_| task.slot < self.questions()).and_then(|t| t.get(index))
             }
         };
-        found.ok_or_else(|| NoSuchTask(format!("there is no slot {slot} in step {} for {:?}", task.step, task.purpose)))
+        found.ok_or_else(|| NoSuchTask(format!("there is no slot {index} in step {} for {:?}", task.step, task.purpose)))
     }
 
     /// A training question by row number, as the ledger identifies it.

@@ -55,8 +55,8 @@ impl Outcome {
     /// The latest of several measurements of one model. Mentions an earlier one that disagrees, so remeasuring hides nothing.
     pub fn followed_by(self, later: &[Self]) -> Self {
         let Some((last, between)) = later.split_last() else { return self };
-        let said = |level| between.iter().rev().chain([&self]).find(|one| one.level == level && level != last.level);
-        match said(Level::Worse).or_else(|| said(Level::Improved)) {
+        let earlier_with = |level| between.iter().rev().chain([&self]).find(|one| one.level == level && level != last.level);
+        match earlier_with(Level::Worse).or_else(|| earlier_with(Level::Improved)) {
             Some(other) => {
                 Self { level: last.level, line: format!("{}. An earlier measurement said {other}", last.line) }
             }
@@ -66,11 +66,11 @@ impl Outcome {
 
     /// The outcome of the newest evaluation in the output of [`figures_by_version`](super::evaluate::figures_by_version).
     pub fn of_newest(evaluations: &Value) -> Self {
-        let of = |(version, figures): (&String, &Value)| {
+        let of = |(version, metrics): (&String, &Value)| {
             Some(Self::of(
                 version.parse().ok()?,
-                serde_json::from_value(figures.get("gain")?.clone()).ok(),
-                figures["n"].as_u64(),
+                serde_json::from_value(metrics.get("gain")?.clone()).ok(),
+                metrics["n"].as_u64(),
             ))
         };
         evaluations.as_object().into_iter().flatten().find_map(of).unwrap_or_default()
@@ -119,8 +119,8 @@ mod tests {
     fn of(right: &[u32]) -> Outcome {
         let evaluation = |&right: &u32| {
             let mut evaluation = Evaluation::default();
-            for (slot, purpose) in (0..100).flat_map(|slot| Purpose::EVALUATION.map(|purpose| (slot, purpose))) {
-                evaluation.add(slot, slot.into(), purpose, Graded { correct: vec![slot < right], ..Graded::failed(1) });
+            for (index, kind) in (0..100).flat_map(|index| Purpose::EVALUATION.map(|kind| (index, kind))) {
+                evaluation.add(index, index.into(), kind, Graded { correct: vec![index < right], ..Graded::failed(1) });
             }
             evaluation
         };

@@ -27,7 +27,7 @@ pub struct Due<'a> {
 pub fn pay(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
     match due.taught {
         _ if !config.teacher.votes() => amounts(config, due, due.vote),
-        Some(taught) if taught.outcome.pays() => amounts(config, due, taught),
+        Some(teacher_vote) if teacher_vote.outcome.pays() => amounts(config, due, teacher_vote),
         _ => Vec::new(),
     }
 }
@@ -44,10 +44,10 @@ pub fn answers(vote: &VoteRecord) -> Vec<Option<String>> {
 }
 
 /// The first `n` responses of a task kind, without text. Enough for code that reads only answers and augmentations.
-pub fn blanks(config: &RunConfig, purpose: Purpose, n: u32) -> Vec<Completion> {
-    let samples = purpose.samples(config);
-    let view = |i: u32| samples.get(i as usize).map_or(0, |(_, view)| *view);
-    (0..n).map(|i| Completion { view: view(i), ..Completion::blank(i) }).collect()
+pub fn blanks(config: &RunConfig, kind: Purpose, n: u32) -> Vec<Completion> {
+    let samples = kind.samples(config);
+    let augmentation = |i: u32| samples.get(i as usize).map_or(0, |(_, augmentation)| *augmentation);
+    (0..n).map(|i| Completion { view: augmentation(i), ..Completion::blank(i) }).collect()
 }
 
 fn amounts(config: &RunConfig, due: &Due<'_>, votes: &VoteRecord) -> Vec<f32> {
@@ -55,15 +55,15 @@ fn amounts(config: &RunConfig, due: &Due<'_>, votes: &VoteRecord) -> Vec<f32> {
     let mut coin = Stream::named("random reward", &[config.run.seed, due.step, due.row]);
     let uniform = &mut |i| coin.uniform(u64::from(i)) as f32;
     let pool = Pool { record: due.vote, votes, rule: &config.vote, label: due.label, responses: due.responses };
-    let mut paid = rewards(config.rollout.reward, &pool, uniform);
+    let mut shaped = rewards(config.rollout.reward, &pool, uniform);
     if config.rollout.overlong_buffer == 0 {
-        return paid;
+        return shaped;
     }
-    for (paid, response) in paid.iter_mut().zip(due.responses) {
-        *paid -= overlong(&config.rollout, response.tokens.len());
+    for (shaped, response) in shaped.iter_mut().zip(due.responses) {
+        *shaped -= overlong(&config.rollout, response.tokens.len());
     }
     // A short response without an answer must not come out ahead of a long one with an answer.
-    bounded(due.vote, paid)
+    bounded(due.vote, shaped)
 }
 
 /// The length penalty (DAPO, eq. 13): 0 up to the buffer, rising to 1 at the limit.
@@ -102,13 +102,13 @@ pub fn use_of(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> Use {
     };
     if config.objective.kind == ObjectiveKind::Dpo {
         // DPO pairs responses to the same augmentation, unless the reward compares augmentations.
-        let views = if config.rollout.reward.rule().between_views { 1 } else { config.view.count.max(1) as usize };
-        let differs = |view: usize| {
-            let mut paid = trained.iter().skip(view).step_by(views);
-            let first = paid.next();
-            paid.any(|reward| Some(reward) != first)
+        let augmentations = if config.rollout.reward.rule().between_views { 1 } else { config.view.count.max(1) as usize };
+        let differs = |augmentation: usize| {
+            let mut same_augmentation = trained.iter().skip(augmentation).step_by(augmentations);
+            let first = same_augmentation.next();
+            same_augmentation.any(|reward| Some(reward) != first)
         };
-        return if (0..views).any(differs) { Use::Teaches } else { Use::Flat };
+        return if (0..augmentations).any(differs) { Use::Teaches } else { Use::Flat };
     }
     let rule = AdvantageRule::from(&config.objective);
     if advantages(trained, &rule).iter().any(|a| *a != 0.0) { Use::Teaches } else { Use::Flat }
@@ -124,16 +124,16 @@ mod tests {
     }
 
     /// The rewards and use of a group with these answers, given the teacher's answers if any.
-    fn paid(set: &[&str], answers: &[&str], taught: Option<&[&str]>) -> (Vec<f32>, Use) {
+    fn paid(set: &[&str], answers: &[&str], teacher: Option<&[&str]>) -> (Vec<f32>, Use) {
         let config = config(set);
         let votes = |answers: &[&str]| {
             let answers: Vec<_> = answers.iter().map(|a| (!a.is_empty()).then(|| (*a).to_owned())).collect();
             vote(&answers, &config.vote)
         };
         let responses = blanks(&config, Purpose::Train, answers.len() as u32);
-        let (vote, taught) = (votes(answers), taught.map(votes));
+        let (vote, teacher) = (votes(answers), teacher.map(votes));
         let due =
-            Due { step: 3, row: 7, responses: &responses, vote: &vote, taught: taught.as_ref(), label: Some("5") };
+            Due { step: 3, row: 7, responses: &responses, vote: &vote, taught: teacher.as_ref(), label: Some("5") };
         let rewards = pay(&config, &due);
         let used = use_of(&config, &vote, &rewards);
         (rewards, used)
@@ -146,11 +146,11 @@ mod tests {
         assert_eq!(paid(&own, &["4", "4", "4"], None), (vec![1.0; 3], Use::Flat));
         assert_eq!(paid(&own, &["4", "5", "6"], None), (vec![0.0; 3], Use::Dropped));
         assert_eq!(paid(&own, &["4", "4", "5"], Some(&["5", "5"])).0, [1.0, 1.0, 0.0], "there is no teacher");
-        let taught = [&own[..], &["teacher.samples=3"]].concat();
-        assert_eq!(paid(&taught, &["4", "4", "5"], Some(&["5", "5", "4"])), (vec![0.0, 0.0, 1.0], Use::Teaches));
-        assert_eq!(paid(&taught, &["4", "5", "6"], Some(&["5", "5", "4"])).1, Use::Teaches, "whatever the group votes");
+        let with_teacher = [&own[..], &["teacher.samples=3"]].concat();
+        assert_eq!(paid(&with_teacher, &["4", "4", "5"], Some(&["5", "5", "4"])), (vec![0.0, 0.0, 1.0], Use::Teaches));
+        assert_eq!(paid(&with_teacher, &["4", "5", "6"], Some(&["5", "5", "4"])).1, Use::Teaches, "whatever the group votes");
         for silent in [None, Some(&["4", "5", "6"][..])] {
-            assert_eq!(paid(&taught, &["4", "4", "5"], silent), (Vec::new(), Use::Dropped));
+            assert_eq!(paid(&with_teacher, &["4", "4", "5"], silent), (Vec::new(), Use::Dropped));
         }
     }
 
@@ -170,8 +170,8 @@ mod tests {
             config(&["data.train=d", "model.path=m", "rollout.max_new_tokens=100", "rollout.overlong_buffer=20"]);
         let less = |tokens| overlong(&config.rollout, tokens);
         assert_eq!([1, 80, 85, 90, 100].map(less), [0.0, 0.0, 0.25, 0.5, 1.0]);
-        let said = |sample, tokens: usize| Completion { tokens: vec![1; tokens], ..Completion::blank(sample) };
-        let responses = [said(0, 10), said(1, 90), said(2, 100)];
+        let response = |sample, tokens: usize| Completion { tokens: vec![1; tokens], ..Completion::blank(sample) };
+        let responses = [response(0, 10), response(1, 90), response(2, 100)];
         let vote = vote(&["4", "4", "5"].map(|a| Some(a.to_owned())), &config.vote);
         let due = Due { step: 3, row: 7, responses: &responses, vote: &vote, taught: None, label: None };
         assert_eq!(pay(&config, &due), [1.0, 0.5, -1.0]);

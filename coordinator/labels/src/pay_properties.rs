@@ -27,20 +27,20 @@ const TEXTS: [(&str, bool); 11] = [
 fn response() -> impl Strategy<Value = (Completion, bool)> {
     let logprobs = prop::collection::vec(-3.0f32..0.0, 1..=10);
     let parts = (prop::sample::select(&TEXTS[..]), logprobs, 0u32..2, any::<bool>(), prop::option::of(0.0f32..1.0));
-    parts.prop_map(|((text, answers), logprobs, view, cut, judged)| {
+    parts.prop_map(|((text, answers), logprobs, augmentation, cut, judged)| {
         let (tokens, finish) = (vec![1; logprobs.len()], if cut { Finish::Length } else { Finish::Stop });
-        (Completion { view, tokens, logprobs, finish, text: text.into(), judged, ..Completion::blank(0) }, answers)
+        (Completion { view: augmentation, tokens, logprobs, finish, text: text.into(), judged, ..Completion::blank(0) }, answers)
     })
 }
 
 fn gates() -> impl Strategy<Value = RunConfig> {
     let truncated = prop::sample::select(&[Truncated::AsVoted, Truncated::Punish, Truncated::Mask][..]);
     let band = (0.0f32..0.6, 0.6f32..1.3, 0u32..4, 0.0f32..0.6);
-    (band, any::<[bool; 3]>(), truncated).prop_map(|(band, [first, taught, shaped], truncated)| {
+    (band, any::<[bool; 3]>(), truncated).prop_map(|(band, [first, has_teacher, shaped], truncated)| {
         let mut c = RunConfig::default();
         (c.vote.band_low, c.vote.band_high, c.vote.min_votes, c.vote.min_answered) = band;
         c.vote.tie = if first { TiePolicy::First } else { TiePolicy::Drop };
-        c.teacher.samples = if taught { 4 } else { 0 };
+        c.teacher.samples = if has_teacher { 4 } else { 0 };
         (c.rollout.max_new_tokens, c.rollout.overlong_buffer) = (10, if shaped { 5 } else { 0 });
         c.rollout.truncated = truncated;
         c
@@ -52,12 +52,12 @@ fn voted(c: &RunConfig, responses: &[Completion]) -> VoteRecord {
 }
 
 /// Simulates a reward program that returns 1 per token.
-fn paid(c: &RunConfig, responses: &[Completion], taught: &VoteRecord) -> Vec<f32> {
+fn paid(c: &RunConfig, responses: &[Completion], teacher_vote: &VoteRecord) -> Vec<f32> {
     let vote = voted(c, responses);
     if c.rollout.reward == RewardSource::Command {
         return bounded(&vote, responses.iter().map(|r| r.tokens.len() as f32).collect());
     }
-    pay(c, &Due { step: 3, row: 7, responses, vote: &vote, taught: Some(taught), label: Some("3") })
+    pay(c, &Due { step: 3, row: 7, responses, vote: &vote, taught: Some(teacher_vote), label: Some("3") })
 }
 
 proptest! {
@@ -74,13 +74,13 @@ proptest! {
         let numbered = |(sample, i): (u32, usize)| Completion { sample, ..group[i].0.clone() };
         let given: Vec<_> = (0..).zip(0..group.len()).map(numbered).collect();
         let moved: Vec<_> = (0..).zip(order.iter().copied()).map(numbered).collect();
-        let taught = voted(&c, &teacher.into_iter().map(|(response, _)| response).collect::<Vec<_>>());
+        let teacher_vote = voted(&c, &teacher.into_iter().map(|(response, _)| response).collect::<Vec<_>>());
         let punished = c.rollout.truncated == Truncated::Punish;
         let missing = |i: &usize| !group[*i].1 || (punished && group[*i].0.finish == Finish::Length);
         prop_assert_eq!(voted(&c, &given).missing as usize, (0..group.len()).filter(missing).count());
         for &reward in RewardSource::ALL {
             c.rollout.reward = reward;
-            let (a, b) = (paid(&c, &given, &taught), paid(&c, &moved, &taught));
+            let (a, b) = (paid(&c, &given, &teacher_vote), paid(&c, &moved, &teacher_vote));
             let (none, some): (Vec<usize>, Vec<usize>) = (0..a.len()).partition(missing);
             let least = some.iter().map(|i| a[*i]).fold(0.0, f32::min);
             // Length shaping must not favour a short response without an answer.

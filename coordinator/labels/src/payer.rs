@@ -88,7 +88,7 @@ mod tests {
     use quorum_core::vote::{VoteRule, vote};
 
     fn group() -> Group {
-        let said = [Some("1/2"), None, Some("0.5"), Some("3")];
+        let extracted = [Some("1/2"), None, Some("0.5"), Some("3")];
         let completion = |(i, answer): (usize, &Option<&str>)| Completion {
             sample: i as u32,
             view: 0,
@@ -99,13 +99,13 @@ mod tests {
             judged: None,
             spans: Vec::new(),
         };
-        let answers: Vec<_> = said.iter().map(|a| a.map(str::to_owned)).collect();
+        let answers: Vec<_> = extracted.iter().map(|a| a.map(str::to_owned)).collect();
         Group {
             step: 4,
             slot: 0,
             prompt: 17,
             version: 4,
-            completions: said.iter().enumerate().map(completion).collect(),
+            completions: extracted.iter().enumerate().map(completion).collect(),
             vote: vote(&answers, &VoteRule::default()),
             rewards: vec![0.0; 4],
         }
@@ -119,22 +119,22 @@ mod tests {
 
     #[test]
     fn a_program_is_told_texts_answers_and_votes() {
-        let told = told(&group(), "How much?");
-        assert_eq!((&told["question"], &told["step"], &told["row"]), (&json!("How much?"), &json!(5), &json!(17)));
-        assert_eq!(told["vote"], json!([{"answer": "0.5", "count": 2}, {"answer": "3", "count": 1}]));
-        let answers: Vec<&Value> = told["responses"].as_array().unwrap().iter().map(|r| &r["answer"]).collect();
+        let request = told(&group(), "How much?");
+        assert_eq!((&request["question"], &request["step"], &request["row"]), (&json!("How much?"), &json!(5), &json!(17)));
+        assert_eq!(request["vote"], json!([{"answer": "0.5", "count": 2}, {"answer": "3", "count": 1}]));
+        let answers: Vec<&Value> = request["responses"].as_array().unwrap().iter().map(|r| &r["answer"]).collect();
         assert_eq!(answers, [&json!("0.5"), &Value::Null, &json!("0.5"), &json!("3")]);
         let cut = json!({"text": "it is None", "answer": null, "tokens": 2, "mean_logprob": -0.75, "truncated": true});
-        assert_eq!(told["responses"][1], cut);
+        assert_eq!(request["responses"][1], cut);
     }
 
     #[tokio::test]
     async fn a_group_is_paid_once_whoever_brings_it() {
         let dir = tempfile::tempdir().unwrap();
         let command = "while read -r line; do echo \"$line\" >&2; echo '{\"rewards\": [1, 5, 0.25, -1]}'; done";
-        let payer = payer(dir.path(), command);
+        let program = payer(dir.path(), command);
         for _ in 0..2 {
-            assert_eq!(payer.pay(&group(), "How much?").await.unwrap(), [1.0, -1.0, 0.25, -1.0]);
+            assert_eq!(program.pay(&group(), "How much?").await.unwrap(), [1.0, -1.0, 0.25, -1.0]);
         }
         let log = std::fs::read_to_string(dir.path().join(LOG)).unwrap();
         let line: Value = serde_json::from_str(&log).unwrap();

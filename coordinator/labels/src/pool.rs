@@ -26,9 +26,9 @@ pub(super) fn decoded(features: &Option<String>) -> Option<Features> {
     Features::from_bytes(&BASE64_STANDARD.decode(features.as_ref()?).ok()?)
 }
 
-pub(super) fn training_record(material: &Material, row: u64) -> Result<&Record, NoSuchTask> {
+pub(super) fn training_record(inputs: &Material, row: u64) -> Result<&Record, NoSuchTask> {
     let missing = || NoSuchTask::new(format!("the training data has no row {row}; give its path with --data"));
-    material.training_record(row).ok_or_else(missing)
+    inputs.training_record(row).ok_or_else(missing)
 }
 
 pub(super) fn number<K: Hash + Eq>(numbers: &mut HashMap<K, usize>, key: K) -> usize {
@@ -51,11 +51,11 @@ struct Answer<'a> {
 /// # Errors
 /// A row is not in the data, or a choice cannot be tokenised.
 pub fn pooled(
-    material: &Material,
+    inputs: &Material,
     config: &RunConfig,
     answered: &[(u64, impl Borrow<Lesson>)],
 ) -> Result<Vec<(u64, Lesson)>, NoSuchTask> {
-    pooled_and_fused(material, config, answered).map(|pooled| pooled.lessons)
+    pooled_and_fused(inputs, config, answered).map(|pooled| pooled.lessons)
 }
 
 /// The pool stage's output for one generation.
@@ -70,60 +70,60 @@ pub struct Labelled {
 /// # Errors
 /// As for [`pooled`].
 pub fn pooled_and_fused(
-    material: &Material,
+    inputs: &Material,
     config: &RunConfig,
     answered: &[(u64, impl Borrow<Lesson>)],
 ) -> Result<Labelled, NoSuchTask> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     if !config.teacher.has_voters() {
-        return Ok(Labelled { lessons: of_pool(material, config, answered, threads)?, fusion: None });
+        return Ok(Labelled { lessons: of_pool(inputs, config, answered, threads)?, fusion: None });
     }
-    let (lessons, fusion) = fused(material, config, answered, threads)?;
-    Ok(Labelled { lessons: of_pool(material, config, &lessons, threads)?, fusion: Some(fusion) })
+    let (teacher_answers, fusion) = fused(inputs, config, answered, threads)?;
+    Ok(Labelled { lessons: of_pool(inputs, config, &teacher_answers, threads)?, fusion: Some(fusion) })
 }
 
 fn of_pool(
-    material: &Material,
+    inputs: &Material,
     config: &RunConfig,
     answered: &[(u64, impl Borrow<Lesson>)],
     threads: usize,
 ) -> Result<Vec<(u64, Lesson)>, NoSuchTask> {
     let (mut questions, mut numbers, mut answers) = (HashMap::new(), HashMap::new(), Vec::<Answer>::new());
     let (mut rows, mut own) = (Vec::new(), Vec::new());
-    for (row, lesson) in answered {
-        let lesson: &Lesson = lesson.borrow();
-        let record = training_record(material, *row)?;
+    for (row, teacher_answer) in answered {
+        let teacher_answer: &Lesson = teacher_answer.borrow();
+        let record = training_record(inputs, *row)?;
         let question = number(&mut questions, question(record));
-        let mut said = Vec::new();
-        for (key, name, cluster, p) in said_by(lesson) {
+        let mut probabilities = Vec::new();
+        for (key, name, cluster, p) in said_by(teacher_answer) {
             let at = number(&mut numbers, (question, key));
             if at == answers.len() {
                 answers.push(Answer { name, cluster, ..Answer::default() });
             }
-            answers[at].responses.extend(cluster.and_then(|cluster| response_of(lesson, cluster)));
-            said.push((at, p));
+            answers[at].responses.extend(cluster.and_then(|cluster| response_of(teacher_answer, cluster)));
+            probabilities.push((at, p));
         }
-        let vote = match &lesson.scores {
-            Some(scores) => scores.vote(scores.draw(0.0, 0.0), &config.vote, &material.grader(Some(record))),
-            None => lesson.vote.recounted(&config.vote),
+        let vote = match &teacher_answer.scores {
+            Some(scores) => scores.vote(scores.draw(0.0, 0.0), &config.vote, &inputs.grader(Some(record))),
+            None => teacher_answer.vote.recounted(&config.vote),
         };
         // The pool can break a tie, but does not overrule the filters of `[vote]`.
         let eligible = vote.outcome.pays() || vote.outcome == Outcome::Tie && vote.agreement >= config.vote.band_low;
-        let features = decoded(&lesson.features);
-        rows.push(Row { question, answers: said, voted: lesson.scores.is_none(), eligible, features });
-        own.push((*row, record, lesson, vote));
+        let features = decoded(&teacher_answer.features);
+        rows.push(Row { question, answers: probabilities, voted: teacher_answer.scores.is_none(), eligible, features });
+        own.push((*row, record, teacher_answer, vote));
     }
     let labels = match config.pool.is_on() {
         true => pseudo_labels(&rows, &config.pool, threads).into_iter().map(Some).collect(),
         false => vec![None; rows.len()],
     };
     answers.iter_mut().for_each(Answer::keep_usual_response);
-    let derive = |((row, record, lesson, vote), label): (
+    let derive = |((row, record, teacher_answer, vote), label): (
         (u64, &Record, &Lesson, VoteRecord),
         Option<Result<PseudoLabel, _>>,
     )| {
         let chosen = label.as_ref().and_then(|l| l.as_ref().ok()).map(|l| (&answers[l.candidates[0].answer], l.kept));
-        let mut derived = taught(material, config, (record, lesson), vote, chosen)?;
+        let mut derived = taught(inputs, config, (record, teacher_answer), vote, chosen)?;
         let named = |label| Pooled::Label(named(label, &answers, |at| answered[at as usize].0));
         derived.pool = Some(label.map_or(Pooled::Off, |label| label.map_or_else(Pooled::Skipped, named)));
         Ok((row, derived))
@@ -132,17 +132,17 @@ fn of_pool(
 }
 
 /// Key, name, cluster and probability of each answer, the likeliest first.
-fn said_by(lesson: &Lesson) -> Vec<(&str, &str, Option<&Cluster>, f32)> {
-    let share = |cluster: &Cluster| cluster.samples.len() as f32 / lesson.vote.pool() as f32;
-    match &lesson.scores {
+fn said_by(teacher_answer: &Lesson) -> Vec<(&str, &str, Option<&Cluster>, f32)> {
+    let share = |cluster: &Cluster| cluster.samples.len() as f32 / teacher_answer.vote.pool() as f32;
+    match &teacher_answer.scores {
         Some(scores) => scores.answers.iter().map(|(name, p)| (name.as_str(), name.as_str(), None, *p)).collect(),
-        None => lesson.vote.clusters.iter().map(|c| (c.key.as_str(), c.example.as_str(), Some(c), share(c))).collect(),
+        None => teacher_answer.vote.clusters.iter().map(|c| (c.key.as_str(), c.example.as_str(), Some(c), share(c))).collect(),
     }
 }
 
 /// The teacher's response, if it is not truncated and belongs to `cluster`.
-fn response_of<'a>(lesson: &'a Lesson, cluster: &Cluster) -> Option<&'a Response> {
-    lesson.response.as_ref().filter(|response| !response.cut && cluster.samples.contains(&response.sample))
+fn response_of<'a>(teacher_answer: &'a Lesson, cluster: &Cluster) -> Option<&'a Response> {
+    teacher_answer.response.as_ref().filter(|response| !response.cut && cluster.samples.contains(&response.sample))
 }
 
 impl Answer<'_> {
@@ -155,16 +155,16 @@ impl Answer<'_> {
 
 /// Rewrites a teacher answer to vote for the pool's `chosen` answer, if any. It is trained on only if the pool selected it.
 fn taught(
-    material: &Material,
+    inputs: &Material,
     config: &RunConfig,
-    (record, lesson): (&Record, &Lesson),
+    (record, teacher_answer): (&Record, &Lesson),
     mut vote: VoteRecord,
     chosen: Option<(&Answer, bool)>,
 ) -> Result<Lesson, NoSuchTask> {
-    if let Some((answer, kept)) = chosen {
-        let key = match (&lesson.scores, answer.cluster) {
+    if let Some((answer, selected)) = chosen {
+        let key = match (&teacher_answer.scores, answer.cluster) {
             (Some(scores), _) => {
-                vote.clusters = scores.vote(answer.name, &config.vote, &material.grader(Some(record))).clusters;
+                vote.clusters = scores.vote(answer.name, &config.vote, &inputs.grader(Some(record))).clusters;
                 vote.clusters.first().map(|cluster| cluster.key.clone())
             }
             (None, cluster) => {
@@ -173,7 +173,7 @@ fn taught(
                 cluster.map(|cluster| cluster.key.clone())
             }
         };
-        vote.majority = key.filter(|_| kept);
+        vote.majority = key.filter(|_| selected);
         vote.outcome = match (vote.majority.is_some(), vote.outcome.pays()) {
             (true, false) => Outcome::Used,
             (true, true) if vote.winner().is_some_and(|winner| winner.samples.is_empty()) => Outcome::Used,
@@ -181,56 +181,56 @@ fn taught(
             _ => vote.outcome,
         };
     }
-    let paid = |response: &Response| Response { paid: true, ..response.clone() };
-    let unpaid = || lesson.response.clone().map(|response| Response { paid: false, ..response });
-    let response = match (&lesson.scores, vote.winner()) {
+    let rewarded = |response: &Response| Response { paid: true, ..response.clone() };
+    let unrewarded = || teacher_answer.response.clone().map(|response| Response { paid: false, ..response });
+    let response = match (&teacher_answer.scores, vote.winner()) {
         _ if !config.imitates() => None,
-        (Some(_), _) => match vote.clusters.first().filter(|_| material.processor().is_some()) {
-            Some(one) if !lesson.ballots.is_empty() => {
-                let response = voters_response(material, (record, &lesson.ballots), &one.example)?;
+        (Some(_), _) => match vote.clusters.first().filter(|_| inputs.processor().is_some()) {
+            Some(one) if !teacher_answer.ballots.is_empty() => {
+                let response = voters_response(inputs, (record, &teacher_answer.ballots), &one.example)?;
                 Some(Response { paid: response.paid && vote.outcome.pays(), ..response })
             }
-            Some(one) => Some(Response { paid: vote.outcome.pays(), ..material.spelled_response(&one.example)? }),
+            Some(one) => Some(Response { paid: vote.outcome.pays(), ..inputs.spelled_response(&one.example)? }),
             None => None,
         },
-        (None, None) => unpaid(),
+        (None, None) => unrewarded(),
         (None, Some(winner)) => {
             // A bare answer can be reused for any image, but reasoning applies only to its own.
             let usual = chosen.filter(|_| config.vote.extract.whole).and_then(|(answer, _)| answer.responses.first());
             let sample = winner.samples.first().copied().unwrap_or(vote.pool());
             usual
-                .map(|usual| Response { sample, ..paid(usual) })
-                .or(response_of(lesson, winner).map(paid))
-                .or_else(unpaid)
+                .map(|usual| Response { sample, ..rewarded(usual) })
+                .or(response_of(teacher_answer, winner).map(rewarded))
+                .or_else(unrewarded)
         }
     };
-    let mut scores = lesson.scores.clone();
+    let mut scores = teacher_answer.scores.clone();
     scores.iter_mut().for_each(|scores| scores.answers.truncate(SHOWN));
-    let ballots = lesson.ballots.iter().map(|ballot| Ballot { response: None, ..ballot.clone() }).collect();
+    let ballots = teacher_answer.ballots.iter().map(|ballot| Ballot { response: None, ..ballot.clone() }).collect();
     Ok(Lesson { response, scores, ballots, ..Lesson::of(vote) })
 }
 
 /// The training response for a fused label: the label as the model spells it or, with reasoning, the first voter's
 /// response that gives the label. It is not trained on if it is too long, or if no voter's reasoning gives the label.
 fn voters_response(
-    material: &Material,
+    inputs: &Material,
     (record, ballots): (&Record, &[Ballot]),
     label: &str,
 ) -> Result<Response, NoSuchTask> {
-    let (config, grader) = (&material.config, material.grader(Some(record)));
+    let (config, grader) = (&inputs.config, inputs.grader(Some(record)));
     let gives = |text: &&String| config.vote.answer(text).is_some_and(|answer| grader.same(&answer, label));
     let reasoned = ballots.iter().filter_map(|ballot| ballot.response.as_ref()).find(gives).and_then(|text| {
-        Some(Response { sample: 0, tokens: material.tokens_of(text)?, text: text.clone(), paid: true, cut: false })
+        Some(Response { sample: 0, tokens: inputs.tokens_of(text)?, text: text.clone(), paid: true, cut: false })
     });
-    let response = reasoned.map_or_else(|| material.spelled_response(label), Ok)?;
-    let paid = (config.vote.extract.whole || gives(&&response.text))
+    let response = reasoned.map_or_else(|| inputs.spelled_response(label), Ok)?;
+    let rewarded = (config.vote.extract.whole || gives(&&response.text))
         && response.tokens.len() <= config.rollout.max_new_tokens as usize;
-    Ok(Response { paid, ..response })
+    Ok(Response { paid: rewarded, ..response })
 }
 
 /// Replaces answer ids with names, and neighbour indices with data rows.
 fn named(label: PseudoLabel, answers: &[Answer], row: impl Fn(u64) -> u64) -> PseudoLabel<String> {
-    let PseudoLabel { candidates, neighbours, alone, uncorrected, rank, of, kept } = label;
+    let PseudoLabel { candidates, neighbours, alone, uncorrected, rank, of, kept: selected } = label;
     let name = |Candidate { answer, own, share, corrected, confidence }: Candidate<usize>| Candidate {
         answer: answers[answer].name.to_owned(),
         own,
@@ -246,6 +246,6 @@ fn named(label: PseudoLabel, answers: &[Answer], row: impl Fn(u64) -> u64) -> Ps
         uncorrected,
         rank,
         of,
-        kept,
+        kept: selected,
     }
 }

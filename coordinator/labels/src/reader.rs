@@ -92,9 +92,9 @@ mod tests {
 
     #[test]
     fn it_is_told_the_question_and_the_texts() {
-        let told = told("What colour?", &responses());
-        assert_eq!((&told["question"], &told["responses"][0]["text"]), (&json!("What colour?"), &json!("I say red")));
-        assert_eq!(told["responses"].as_array().unwrap().len(), 3);
+        let request = told("What colour?", &responses());
+        assert_eq!((&request["question"], &request["responses"][0]["text"]), (&json!("What colour?"), &json!("I say red")));
+        assert_eq!(request["responses"].as_array().unwrap().len(), 3);
     }
 
     #[tokio::test]

@@ -64,7 +64,7 @@ impl Scores {
     /// A vote of one response that gives `name`. Its agreement is the likeliest choice's probability, to which the band of `rule` applies.
     pub fn vote(&self, name: &str, rule: &VoteRule, grader: &Grader) -> VoteRecord {
         let one = vote_with(&[Some(name.to_owned())], &VoteRule { min_votes: 1, ..VoteRule::default() }, grader);
-        let p = |place: usize| self.answers.get(place).map_or(0.0, |(_, p)| *p);
+        let p = |rank: usize| self.answers.get(rank).map_or(0.0, |(_, p)| *p);
         let outcome = match p(0) {
             _ if !one.outcome.pays() => one.outcome,
             p if p < rule.band_low => Outcome::BelowThreshold,

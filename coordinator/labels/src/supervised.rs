@@ -72,8 +72,8 @@ impl Material {
 
     /// The self-training group: the teacher's vote and response, with reward 1 if selected. Empty if there is no answer.
     fn imitated_group(&self, task: Task, row: u64) -> Group {
-        let (version, lesson) = self.teacher.newest(task.step, row).unzip();
-        let lesson = lesson.map_or_else(|| Lesson::of(vote::vote(&[], &self.config.vote)), |lesson| (*lesson).clone());
+        let (version, teacher_answer) = self.teacher.newest(task.step, row).unzip();
+        let teacher_answer = teacher_answer.map_or_else(|| Lesson::of(vote::vote(&[], &self.config.vote)), |teacher_answer| (*teacher_answer).clone());
         let completion = |response: Response| Completion {
             sample: response.sample,
             view: self.supervised_view(task),
@@ -84,16 +84,16 @@ impl Material {
             judged: None,
             spans: Vec::new(),
         };
-        let paid = lesson.response.as_ref().is_some_and(|response| response.paid);
-        let completions: Vec<Completion> = lesson.response.map(completion).into_iter().collect();
+        let rewarded = teacher_answer.response.as_ref().is_some_and(|response| response.paid);
+        let completions: Vec<Completion> = teacher_answer.response.map(completion).into_iter().collect();
         Group {
             step: task.step,
             slot: task.slot,
             prompt: row,
             version: version.unwrap_or(task.step),
             completions,
-            vote: lesson.vote,
-            rewards: vec![1.0; usize::from(paid)],
+            vote: teacher_answer.vote,
+            rewards: vec![1.0; usize::from(rewarded)],
         }
     }
 }

@@ -16,19 +16,19 @@ pub struct Votes {
 
 impl Votes {
     /// Adds the vote of `version` on a question.
-    pub fn add(&self, version: u64, row: u64, lesson: Lesson) {
+    pub fn add(&self, version: u64, row: u64, teacher_answer: Lesson) {
         let mut generations = self.generations.write().unwrap_or_else(PoisonError::into_inner);
-        generations.entry(version).or_default().insert(row, Arc::new(lesson));
+        generations.entry(version).or_default().insert(row, Arc::new(teacher_answer));
     }
 
     /// Restores votes from the ledger, as (version, row, teacher answer).
-    pub fn remember(&self, lessons: Vec<(u64, u64, Lesson)>) {
-        lessons.into_iter().for_each(|(version, row, lesson)| self.add(version, row, lesson));
+    pub fn remember(&self, teacher_answers: Vec<(u64, u64, Lesson)>) {
+        teacher_answers.into_iter().for_each(|(version, row, teacher_answer)| self.add(version, row, teacher_answer));
     }
 
     /// The vote that rewards this row's groups in `step`, from the newest generation whose version is at most `step`.
     pub fn of(&self, step: u64, row: u64) -> Option<Arc<Lesson>> {
-        self.newest(step, row).map(|(_, lesson)| lesson)
+        self.newest(step, row).map(|(_, teacher_answer)| teacher_answer)
     }
 
     /// Like `of`, but also returns the version that answered.
@@ -47,10 +47,10 @@ impl Votes {
     }
 
     /// A generation's teacher answers that match a predicate, by row.
-    pub fn those(&self, version: u64, wanted: impl Fn(&Lesson) -> bool) -> Generation {
+    pub fn those(&self, version: u64, predicate: impl Fn(&Lesson) -> bool) -> Generation {
         let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
-        let lessons = generations.get(&version).into_iter().flatten().filter(|(_, lesson)| wanted(lesson));
-        Vec::from_iter(BTreeMap::from_iter(lessons.map(|(row, lesson)| (*row, lesson.clone()))))
+        let teacher_answers = generations.get(&version).into_iter().flatten().filter(|(_, teacher_answer)| predicate(teacher_answer));
+        Vec::from_iter(BTreeMap::from_iter(teacher_answers.map(|(row, teacher_answer)| (*row, teacher_answer.clone()))))
     }
 
     /// Drops the generations of later versions.
@@ -62,9 +62,9 @@ impl Votes {
     pub fn forget_responses_before(&self, step: u64) {
         let mut generations = self.generations.write().unwrap_or_else(PoisonError::into_inner);
         let Some(needed) = generations.range(..=step).next_back().map(|(version, _)| *version) else { return };
-        for lesson in generations.range_mut(..needed).flat_map(|(_, votes)| votes.values_mut()) {
-            if lesson.response.is_some() {
-                *lesson = Arc::new(Lesson { response: None, ..Lesson::clone(lesson) });
+        for teacher_answer in generations.range_mut(..needed).flat_map(|(_, votes)| votes.values_mut()) {
+            if teacher_answer.response.is_some() {
+                *teacher_answer = Arc::new(Lesson { response: None, ..Lesson::clone(teacher_answer) });
             }
         }
     }
@@ -73,11 +73,11 @@ impl Votes {
     pub fn summary(&self, version: u64) -> Option<(usize, usize, f64)> {
         let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
         let votes = generations.get(&version).filter(|votes| !votes.is_empty())?;
-        let paying = votes.values().filter(|lesson| lesson.pays()).count();
+        let trained_on = votes.values().filter(|teacher_answer| teacher_answer.pays()).count();
         // Sum integer counts, so that hash map order cannot affect rounding.
         let agreeing: u64 = votes.values().map(|l| l.vote.clusters.first().map_or(0, |c| c.samples.len() as u64)).sum();
         let all: u64 = votes.values().map(|l| u64::from(l.vote.pool())).sum();
-        Some((votes.len(), paying, agreeing as f64 / all.max(1) as f64))
+        Some((votes.len(), trained_on, agreeing as f64 / all.max(1) as f64))
     }
 }
 
@@ -88,14 +88,14 @@ mod tests {
 
     #[test]
     fn the_newest_generation_before_a_step_votes() {
-        let said = |answers: &[&str]| {
+        let teacher_answer = |answers: &[&str]| {
             let answers: Vec<_> = answers.iter().map(|a| Some((*a).to_owned())).collect();
             Lesson::of(vote(&answers, &VoteRule { band_low: 0.6, ..VoteRule::default() }))
         };
         let votes = Votes::default();
-        votes.add(0, 7, said(&["1", "1", "2"]));
-        votes.add(0, 8, said(&["1", "2", "3"]));
-        votes.add(4, 7, said(&["2", "2", "2"]));
+        votes.add(0, 7, teacher_answer(&["1", "1", "2"]));
+        votes.add(0, 8, teacher_answer(&["1", "2", "3"]));
+        votes.add(4, 7, teacher_answer(&["2", "2", "2"]));
         let majority = |step| votes.of(step, 7).and_then(|l| l.vote.majority.clone());
         assert_eq!([0, 3, 4, 9].map(majority), ["1", "1", "2", "2"].map(|a| Some(a.to_owned())));
         assert!(votes.of(4, 8).is_none(), "an older generation does not speak for a newer one");

@@ -33,8 +33,8 @@ impl Vocabulary {
             return Err(Impossible::Token { sample: c.sample, token, size: self.size });
         }
         let end = c.tokens.iter().position(|t| self.stop.contains(t));
-        let wanted = (c.finish == Finish::Stop).then(|| c.tokens.len() - 1);
-        if end != wanted && !self.stop.is_empty() {
+        let expected = (c.finish == Finish::Stop).then(|| c.tokens.len() - 1);
+        if end != expected && !self.stop.is_empty() {
             let found = end.map_or("missing".to_owned(), |at| format!("number {}", at + 1));
             return Err(Impossible::End { sample: c.sample, finish: c.finish, tokens: c.tokens.len(), found });
         }

@@ -90,9 +90,9 @@ impl Board {
             matches!(self.entries[entry].state, TaskState::Leased(..)).then_some((id, Lease { entry, ..lease }))
         };
         self.leases = leases.into_iter().filter_map(stays).collect();
-        let of = |wanted: fn(TaskState) -> bool| {
+        let of = |is_match: fn(TaskState) -> bool| {
             let states = self.entries.iter().map(|entry| entry.state).enumerate();
-            states.filter(move |(_, state)| wanted(*state)).map(|(i, _)| i)
+            states.filter(move |(_, state)| is_match(*state)).map(|(i, _)| i)
         };
         self.doubled = of(|state| matches!(state, TaskState::Leased(_, Some(_)))).count();
         self.pending = of(|state| state == TaskState::Pending).collect();

@@ -49,9 +49,9 @@ fn a_prompt_is_given_up_only_when_two_workers_failed_or_there_is_but_one() {
     let mut s = ready();
     let good = s.grant(0.0, "w0", 1).unwrap()[0];
     assert_eq!(s.submit(0.0, "w0", good.lease, good.fence, 0).unwrap(), Admission::Record);
-    for slot in [1, 2, 3, 1] {
+    for prompt_index in [1, 2, 3, 1] {
         let g = s.grant(0.0, "w0", 1).unwrap()[0];
-        assert_eq!(g.task.slot, slot, "what it could not answer comes last");
+        assert_eq!(g.task.slot, prompt_index, "what it could not answer comes last");
         let failed = s.fail(0.0, "w0", g.lease, g.fence, "bad").unwrap();
         assert_eq!(failed == Failure::Quarantine(vec!["bad".into(), "bad".into()]), g.lease > good.lease + 3);
     }
@@ -65,8 +65,8 @@ fn a_worker_alone_that_can_answer_nothing_gives_no_prompt_up_and_another_is_wait
         s.fail(5.0, "w0", g.lease, g.fence, "no memory").unwrap()
     };
     assert!((0..7).all(|_| fail(&mut s) == Failure::Requeued));
-    let Failure::Barred(said) = fail(&mut s) else { panic!("it is asked for ever") };
-    assert!(said.contains("`w0` could answer none of its first 8 prompts") && said.contains("no memory"), "{said}");
+    let Failure::Barred(message) = fail(&mut s) else { panic!("it is asked for ever") };
+    assert!(message.contains("`w0` could answer none of its first 8 prompts") && message.contains("no memory"), "{message}");
     assert!(s.grant(5.0, "w0", 9).unwrap().is_empty());
     assert!(s.late(64.0, &[]).is_none() && s.late(66.0, &[]).unwrap().contains("no memory; no other rollout worker"));
     s.join(6.0, "w1", Member::new(Role::RolloutWorker, 6.0)).unwrap();
@@ -163,8 +163,8 @@ fn the_next_step_is_sampled_while_the_learner_is_at_this_one() {
     assert_eq!(answer(&mut s, 9), [(1, 0), (2, 1), (2, 1), (2, 1), (2, 1)], "no further: version 2 is not there");
     assert_eq!(s.phase(), Phase::Train { step: 1 });
     // A learner must resume early enough to reproduce the versions that sampling still needs.
-    let step = |step, slots: std::ops::Range<u32>| {
-        slots.map(move |slot| Task { purpose: quorum_core::Purpose::Train, step, slot })
+    let step = |step, indices: std::ops::Range<u32>| {
+        indices.map(move |prompt_index| Task { purpose: quorum_core::Purpose::Train, step, slot: prompt_index })
     };
     for (done, lacking) in [(step(1, 0..3), Some(0)), (step(1, 0..4), Some(1))] {
         let s = RunState::new(terms.clone(), recovered(1, &done.collect::<Vec<_>>()));

@@ -24,16 +24,16 @@ impl Complaints {
     /// If an error of `id` should be logged now, returns the number suppressed since its last logged one; otherwise `None`.
     pub fn about(&mut self, now: Seconds, id: &str) -> Option<u64> {
         let known = self.0.contains_key(id) || self.0.len() < CALLERS;
-        let told = self.0.entry(if known { id } else { "" }.to_owned()).or_default();
-        if told.lines == 0 || now - told.since >= SPAN {
-            (told.since, told.lines) = (now, 0);
+        let window = self.0.entry(if known { id } else { "" }.to_owned()).or_default();
+        if window.lines == 0 || now - window.since >= SPAN {
+            (window.since, window.lines) = (now, 0);
         }
-        if told.lines >= LINES {
-            told.left_out += 1;
+        if window.lines >= LINES {
+            window.left_out += 1;
             return None;
         }
-        told.lines += 1;
-        Some(std::mem::take(&mut told.left_out))
+        window.lines += 1;
+        Some(std::mem::take(&mut window.left_out))
     }
 }
 
@@ -44,8 +44,8 @@ mod tests {
     #[test]
     fn a_few_lines_a_minute_each_and_the_rest_is_counted() {
         let mut complaints = Complaints::default();
-        let said = (0..1000).filter_map(|i| complaints.about(f64::from(i) / 100.0, "loud")).collect::<Vec<_>>();
-        assert_eq!(said, [0; 5]);
+        let logged = (0..1000).filter_map(|i| complaints.about(f64::from(i) / 100.0, "loud")).collect::<Vec<_>>();
+        assert_eq!(logged, [0; 5]);
         assert_eq!(complaints.about(10.0, "quiet"), Some(0), "another caller has lines of its own");
         assert_eq!(complaints.about(60.0, "loud"), Some(995));
         assert_eq!(complaints.about(61.0, "loud"), Some(0));
@@ -54,7 +54,7 @@ mod tests {
     #[test]
     fn inventing_names_does_not_help() {
         let mut complaints = Complaints::default();
-        let said = (0..100_000).filter(|i| complaints.about(0.0, &format!("w{i}")).is_some()).count();
-        assert_eq!((said, complaints.0.len()), (CALLERS + LINES as usize, CALLERS + 1));
+        let logged = (0..100_000).filter(|i| complaints.about(0.0, &format!("w{i}")).is_some()).count();
+        assert_eq!((logged, complaints.0.len()), (CALLERS + LINES as usize, CALLERS + 1));
     }
 }

@@ -43,8 +43,8 @@ fn trained(s: &mut RunState, step: u64) {
 }
 
 /// Requests leases for a worker and returns their (step, prompt index).
-fn given(s: &mut RunState, now: Seconds, id: &str, room: u32) -> Vec<(u64, u32)> {
-    s.grant(now, id, room).unwrap().iter().map(|g| (g.task.step, g.task.slot)).collect()
+fn given(s: &mut RunState, now: Seconds, id: &str, capacity: u32) -> Vec<(u64, u32)> {
+    s.grant(now, id, capacity).unwrap().iter().map(|g| (g.task.step, g.task.slot)).collect()
 }
 
 fn by(worker: &str) -> Unusable {
@@ -69,8 +69,8 @@ fn it_tells_who_is_there_and_what_they_hold() {
     assert_eq!(s.members.count(Role::RolloutWorker), 2, "one name is one worker");
     (0..127).for_each(|n| join(&mut s, 1.0, &n.to_string()));
     assert_eq!((s.members.share_of_peers(1000), of(terms(), &[]).members.share_of_peers(1000)), (500, 1000));
-    let taught = Terms { lessons: [(0, 1), (2, 3), (3, 5), (4, 7)].into(), questions: 0, ..terms() };
-    assert_eq!((taught.questions_for_teachers(2), taught.evaluates(0)), (12, false));
+    let with_teacher = Terms { lessons: [(0, 1), (2, 3), (3, 5), (4, 7)].into(), questions: 0, ..terms() };
+    assert_eq!((with_teacher.questions_for_teachers(2), with_teacher.evaluates(0)), (12, false));
 }
 
 #[test]
@@ -213,8 +213,8 @@ fn those_who_spoilt_a_slot_are_barred_once_the_others_have_failed_at_it() {
     let mut s = of(Terms { lessons: [(0, 1)].into(), ..terms() }, &["a", "b"]);
     let g = one(&mut s, 0.0, "b");
     s.fail(0.0, "b", g.lease, g.fence, "no image").unwrap();
-    let told = [(); 3].map(|()| spoils(&mut s, 5.0, "a"));
-    assert!(matches!(&told[2], Spoilt::Barred(why) if why.contains("teacher's questions of version 0")), "{told:?}");
+    let outcomes = [(); 3].map(|()| spoils(&mut s, 5.0, "a"));
+    assert!(matches!(&outcomes[2], Spoilt::Barred(why) if why.contains("teacher's questions of version 0")), "{outcomes:?}");
     assert_eq!(s.members.workers().collect::<Vec<_>>(), ["b"]);
     // The wait for other workers starts when the last one is barred, not when it leaves.
     assert!(matches!(spoils(&mut s, 20.0, "b"), Spoilt::Barred(_)));

@@ -31,17 +31,17 @@ impl RunState {
         if !self.takes_prompts(now, id, capacity)? {
             return Ok(Vec::new());
         }
-        let (room, alone) = (capacity as usize, self.alone());
-        let most = self.first_part(now, id, room);
+        let (limit, alone) = (capacity as usize, self.alone());
+        let most = self.first_part(now, id, limit);
         let mut tasks = self.board.free(id, most + 1, alone, |version| self.has(version));
         let nothing_left = tasks.len() <= most;
         tasks.truncate(most);
         let waits = self.board.open() > 0 && tasks.first().is_some_and(|task| *task >= self.board.len());
-        let late = if waits && !alone { self.late_part(now, id, room) } else { Vec::new() };
+        let late = if waits && !alone { self.late_part(now, id, limit) } else { Vec::new() };
         if !late.is_empty() {
             tasks = late;
         } else if nothing_left && !alone {
-            tasks.extend(self.second_part(now, id, tasks.len(), room));
+            tasks.extend(self.second_part(now, id, tasks.len(), limit));
         }
         Ok(self.hand_out(now, id, &tasks, tasks.len()))
     }
@@ -54,7 +54,7 @@ impl RunState {
         // The new prompts take as long as the batch they join.
         let batch = self.members.get(id).map_or(0, |m| m.speed.batch).max(capacity as usize);
         let most = self.first_part(now, id, batch).min(capacity as usize);
-        let mut tasks = self.board.free(id, most, self.alone(), |asked| self.has(asked));
+        let mut tasks = self.board.free(id, most, self.alone(), |required| self.has(required));
         // Stop at the first prompt that needs another version: the engine must drain before it can load that version.
         let joins =
             |(task, version): (Task, u64)| version == engine.version || engine.partial && task.purpose.is_of_step();
@@ -112,24 +112,24 @@ impl RunState {
     }
 
     /// Number of unleased prompts that the worker may take.
-    fn first_part(&self, now: Seconds, id: &str, room: usize) -> usize {
-        if room <= 1 || self.alone() {
-            return room;
+    fn first_part(&self, now: Seconds, id: &str, capacity: usize) -> usize {
+        if capacity <= 1 || self.alone() {
+            return capacity;
         }
         let pending = self.board.pending();
         let Some(own) = self.members.get(id).and_then(|m| m.speed.cost()) else {
-            return FIRST.min(pending.div_ceil(self.members.count(Role::RolloutWorker))).clamp(1, room);
+            return FIRST.min(pending.div_ceil(self.members.count(Role::RolloutWorker))).clamp(1, capacity);
         };
         let others = self.members.peers(id).map(|m| m.speed);
         let others: Vec<_> = others.filter_map(|s| Some((s.free - now, s.cost()?))).collect();
-        part(self.members.share_of_peers(pending), room, own, &others)
+        part(self.members.share_of_peers(pending), capacity, own, &others)
     }
 
     /// Selects prompts of the slowest worker for second leases, if `id` would finish them sooner after its `taken` other prompts.
-    fn second_part(&mut self, now: Seconds, id: &str, taken: usize, room: usize) -> Vec<usize> {
+    fn second_part(&mut self, now: Seconds, id: &str, taken: usize, capacity: usize) -> Vec<usize> {
         let own = self.members.cost(id).unwrap_or(Cost::UNKNOWN);
         // If a faster worker was already refused, skip the search: `overdue` signals when a second lease becomes worthwhile.
-        if room <= taken || taken == 0 && self.idle.is_some_and(|quickest| own.of(1) >= quickest.of(1)) {
+        if capacity <= taken || taken == 0 && self.idle.is_some_and(|quickest| own.of(1) >= quickest.of(1)) {
             return Vec::new();
         }
         let Some(mut tasks) = self.worth(now, id, own, taken) else {
@@ -138,15 +138,15 @@ impl RunState {
             }
             return Vec::new();
         };
-        tasks.truncate(self.helping(&tasks).min(room - taken));
+        tasks.truncate(self.helping(&tasks).min(capacity - taken));
         tasks
     }
 
     /// Like `second_part`, but used when only prompts of later steps are pending, since the learner is waiting for the current step.
-    fn late_part(&self, now: Seconds, id: &str, room: usize) -> Vec<usize> {
+    fn late_part(&self, now: Seconds, id: &str, capacity: usize) -> Vec<usize> {
         let own = self.members.cost(id).unwrap_or(Cost::UNKNOWN);
         let mut tasks = self.worth(now, id, own, 0).unwrap_or_default();
-        tasks.truncate(self.helping(&tasks).min(room));
+        tasks.truncate(self.helping(&tasks).min(capacity));
         tasks
     }
 

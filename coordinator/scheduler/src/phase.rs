@@ -93,20 +93,20 @@ impl Terms {
     pub fn tasks(&self, phase: Phase) -> Vec<Task> {
         match phase {
             Phase::Sample { step } => {
-                let of = |purpose| move |slot| Task { purpose, step, slot };
+                let of = |kind| move |index| Task { purpose: kind, step, slot: index };
                 let blind = (0..self.blind).map(of(Purpose::Blind));
                 let anchors = (0..self.anchors.of_step(step)).map(of(Purpose::Anchor));
                 (0..self.leased_slots).map(of(Purpose::Train)).chain(blind).chain(anchors).collect()
             }
             Phase::Evaluate { version } => Purpose::EVALUATION
                 .into_iter()
-                .flat_map(|purpose| (0..self.questions).map(move |slot| Task { purpose, step: version, slot }))
+                .flat_map(|kind| (0..self.questions).map(move |index| Task { purpose: kind, step: version, slot: index }))
                 .collect(),
             Phase::Teach { version } => {
                 let questions = self.lessons.get(&version).copied().unwrap_or(0);
-                (0..questions).map(|slot| Task { purpose: Purpose::Teach, step: version, slot }).collect()
+                (0..questions).map(|index| Task { purpose: Purpose::Teach, step: version, slot: index }).collect()
             }
-            Phase::Spell => (0..self.spelled).map(|slot| Task { purpose: Purpose::Spell, step: 0, slot }).collect(),
+            Phase::Spell => (0..self.spelled).map(|index| Task { purpose: Purpose::Spell, step: 0, slot: index }).collect(),
             Phase::Train { .. } | Phase::Answer | Phase::Complete => Vec::new(),
         }
     }

@@ -16,8 +16,8 @@ impl RunState {
     }
 
     /// Restores the groups without a reward signal that an earlier coordinator recorded. Call before any other transition.
-    pub fn recall(&mut self, now: Seconds, unpaid: &[Task]) {
-        self.unpaid.extend(unpaid);
+    pub fn recall(&mut self, now: Seconds, no_signal: &[Task]) {
+        self.unpaid.extend(no_signal);
         self.advance(now);
     }
 
@@ -26,9 +26,9 @@ impl RunState {
         let mut tasks = self.terms.tasks(self.phase);
         let Phase::Sample { step } = self.phase else { return tasks };
         if self.terms.refill > 0 && tasks.iter().all(|task| self.done.contains(task)) {
-            let unpaid = tasks.iter().filter(|task| self.unpaid.contains(task)).count();
-            let further = (self.terms.leased_slots..).take(unpaid.min(self.terms.refill as usize));
-            tasks.extend(further.map(|slot| Task { purpose: Purpose::Train, step, slot }));
+            let no_signal = tasks.iter().filter(|task| self.unpaid.contains(task)).count();
+            let further = (self.terms.leased_slots..).take(no_signal.min(self.terms.refill as usize));
+            tasks.extend(further.map(|index| Task { purpose: Purpose::Train, step, slot: index }));
         }
         tasks
     }
@@ -45,8 +45,8 @@ mod tests {
     const STEP: Phase = Phase::Sample { step: 0 };
     const TRAIN: Phase = Phase::Train { step: 0 };
 
-    fn slot(slot: u32) -> Task {
-        Task { purpose: Purpose::Train, step: 0, slot }
+    fn slot(index: u32) -> Task {
+        Task { purpose: Purpose::Train, step: 0, slot: index }
     }
 
     fn state(refill: u32, done: &[u32]) -> RunState {
@@ -59,11 +59,11 @@ mod tests {
     }
 
     /// Leases and answers all tasks in reverse order; the listed prompts have no reward signal. Returns the leased prompt indices.
-    fn answer(s: &mut RunState, unpaid: &[u32]) -> Vec<u32> {
+    fn answer(s: &mut RunState, no_signal: &[u32]) -> Vec<u32> {
         let grants = s.grant(1.0, "w", 100).unwrap();
         for g in grants.iter().rev() {
             s.submit(1.0, "w", g.lease, g.fence, g.version).unwrap();
-            if unpaid.contains(&g.task.slot) {
+            if no_signal.contains(&g.task.slot) {
                 s.pays_nobody(g.task);
             }
             assert!(s.recorded(1.0, g.task));
@@ -73,17 +73,17 @@ mod tests {
 
     #[test]
     fn groups_that_pay_nobody_are_followed_by_as_many_further_ones() {
-        for (refill, unpaid, further) in
+        for (refill, no_signal, further) in
             [(0, &[0, 1][..], &[][..]), (3, &[], &[]), (3, &[2], &[4]), (3, &[0, 3], &[4, 5]), (1, &[0, 1, 2, 3], &[4])]
         {
             let mut s = state(refill, &[]);
-            assert_eq!(answer(&mut s, unpaid), [0, 1, 2, 3]);
+            assert_eq!(answer(&mut s, no_signal), [0, 1, 2, 3]);
             if !further.is_empty() {
-                assert_eq!(s.phase(), STEP, "{unpaid:?}");
+                assert_eq!(s.phase(), STEP, "{no_signal:?}");
                 // A step is refilled only once: the rewards of refill groups do not matter.
                 assert_eq!(answer(&mut s, &[4, 5]), further);
             }
-            assert_eq!(s.phase(), TRAIN, "{unpaid:?}");
+            assert_eq!(s.phase(), TRAIN, "{no_signal:?}");
         }
     }
 

@@ -295,8 +295,8 @@ impl RunState {
         self.members.touch(id, now)?;
         let ahead = self.board.is_ahead(lease);
         let admission = match (self.board.judge(id, lease, fence), self.board.version(lease)) {
-            (Admission::Record, Some(asked)) if asked != version => {
-                Admission::StaleVersion(format!("version {version} was used, the lease asks for {asked}"))
+            (Admission::Record, Some(required)) if required != version => {
+                Admission::StaleVersion(format!("version {version} was used, the lease asks for {required}"))
             }
             (admission, _) => admission,
         };

@@ -7,9 +7,9 @@ use quorum_core::Purpose;
 
 impl RunState {
     /// The initial state of a sample-only run, which has one task per question and given task kind, plus the groups of all steps.
-    pub fn sample_only(terms: Terms, recovered: Recovered, purposes: &[Purpose]) -> Self {
+    pub fn sample_only(terms: Terms, recovered: Recovered, kinds: &[Purpose]) -> Self {
         // The tasks of a question are adjacent, so that they reach one engine together and can share its prompt.
-        let of_question = |slot| purposes.iter().map(move |&purpose| Task { purpose, step: 0, slot });
+        let of_question = |index| kinds.iter().map(move |&kind| Task { purpose: kind, step: 0, slot: index });
         // A run that was started with a learner may have committed steps.
         let groups = (recovered.committed..terms.steps).flat_map(|step| terms.tasks(Phase::Sample { step }));
         let tasks: Vec<_> = (0..terms.questions).flat_map(of_question).chain(groups).collect();
@@ -52,9 +52,9 @@ mod tests {
         assert!(state.late(1e9, &[]).unwrap().starts_with("no rollout worker has joined"));
         state.join(0.0, "w", Member::new(Role::RolloutWorker, 0.0)).unwrap();
         let grants = state.grant(0.0, "w", 99).unwrap();
-        let asked: Vec<_> = grants.iter().map(|g| (g.task.purpose, g.task.step, g.task.slot)).collect();
+        let leased: Vec<_> = grants.iter().map(|g| (g.task.purpose, g.task.step, g.task.slot)).collect();
         assert_eq!(
-            asked,
+            leased,
             [(EvalGreedy, 0, 0), (EvalSampled, 0, 0), (EvalGreedy, 0, 1), (EvalSampled, 0, 1), (Train, 2, 0)]
         );
         for grant in grants {

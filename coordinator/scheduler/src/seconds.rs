@@ -5,8 +5,8 @@ use super::*;
 use proptest::prelude::*;
 use quorum_proto::v1::Role;
 
-fn of(slots: u32, workers: &[&str]) -> RunState {
-    let terms = Terms { questions: 0, steps: 8, leased_slots: slots, lease_seconds: 1e6, ..terms() };
+fn of(prompts: u32, workers: &[&str]) -> RunState {
+    let terms = Terms { questions: 0, steps: 8, leased_slots: prompts, lease_seconds: 1e6, ..terms() };
     let mut s = RunState::new(terms, Recovered { epoch: 1, ..Recovered::default() });
     s.join(0.0, LEARNER, Member::new(Role::Learner, 0.0)).unwrap();
     s.published(0.0, 0, &digest(0));
@@ -39,7 +39,7 @@ fn a_top_up_is_of_the_engines_version_and_never_a_second_lease() {
     let (mut s, by) = (of(4, &["a", "b"]), |version| super::TopUp { version, partial: false });
     let first = s.grant(0.0, "a", 1).unwrap().remove(0);
     s.submit(1.0, "a", first.lease, first.fence, 0).unwrap();
-    assert_eq!([(1, 1), (0, 0)].map(|(room, version)| s.top_up(1.0, "b", room, by(version)).unwrap().len()), [0, 0]);
+    assert_eq!([(1, 1), (0, 0)].map(|(capacity, version)| s.top_up(1.0, "b", capacity, by(version)).unwrap().len()), [0, 0]);
     assert_eq!([1.0, 2.0, 3.0].map(|now| s.top_up(now, "b", 1, by(0)).unwrap()[0].task.slot), [1, 2, 3]);
     assert_eq!(s.top_up(100.0, "a", 9, by(0)).unwrap(), []);
     assert_eq!(s.grant(100.0, "a", 9).unwrap().len(), 3, "all that is overdue, of whichever call");
@@ -156,7 +156,7 @@ fn a_lost_worker_leaves_its_prompt_to_the_other_one() {
 
 /// Simulates a run and returns each step's duration in seconds. A worker takes `fixed` per call plus `pace(worker, step)` per prompt, submits them together
 /// and requests more; it stops early if all its leases are cancelled. An idle worker waits until a step opens or a lease is overdue.
-fn steps(workers: usize, fixed: f64, pace: impl Fn(usize, u64) -> f64, prompts: u32, room: u32) -> Vec<f64> {
+fn steps(workers: usize, fixed: f64, pace: impl Fn(usize, u64) -> f64, prompts: u32, capacity: u32) -> Vec<f64> {
     let ids: Vec<String> = (0..workers).map(|w| format!("w{w}")).collect();
     let mut s = of(prompts, &ids.iter().map(String::as_str).collect::<Vec<_>>());
     let mut busy: Vec<(f64, Vec<Grant>)> = vec![(0.0, Vec::new()); workers];
@@ -164,8 +164,8 @@ fn steps(workers: usize, fixed: f64, pace: impl Fn(usize, u64) -> f64, prompts: 
     while s.phase() != Phase::Complete {
         let mut woken = s.overdue(now);
         for (id, (end, held)) in ids.iter().zip(&mut busy) {
-            let told = s.heartbeat(now, id, 0, 0.0, 0).unwrap().cancelled;
-            held.retain(|g| !told.contains(&g.lease));
+            let cancelled = s.heartbeat(now, id, 0, 0.0, 0).unwrap().cancelled;
+            held.retain(|g| !cancelled.contains(&g.lease));
             if *end > now && !held.is_empty() {
                 continue;
             }
@@ -183,7 +183,7 @@ fn steps(workers: usize, fixed: f64, pace: impl Fn(usize, u64) -> f64, prompts: 
             woken = true;
         }
         for (w, (end, held)) in busy.iter_mut().enumerate().filter(|(_, b)| woken && b.1.is_empty()) {
-            *held = s.grant(now, &ids[w], room).unwrap();
+            *held = s.grant(now, &ids[w], capacity).unwrap();
             if !held.is_empty() {
                 *end = now + fixed + pace(w, s.committed()) * held.len() as f64;
             }
@@ -195,14 +195,14 @@ fn steps(workers: usize, fixed: f64, pace: impl Fn(usize, u64) -> f64, prompts: 
 
 #[test]
 fn a_slow_worker_costs_a_step_no_more_than_a_tenth() {
-    for (prompts, room) in [(64, 16), (64, 4), (128, 16), (100, 8)] {
+    for (prompts, capacity) in [(64, 16), (64, 4), (128, 16), (100, 8)] {
         let mean = |steps: &[f64]| steps[4..].iter().sum::<f64>() / 4.0;
-        let healthy = mean(&steps(3, 0.0, |_, _| 1.0, prompts, room));
-        let always = mean(&steps(4, 0.0, |w, _| if w == 0 { 20.0 } else { 1.0 }, prompts, room));
-        let later = mean(&steps(4, 0.0, |w, step| if w == 0 && step > 1 { 20.0 } else { 1.0 }, prompts, room));
+        let healthy = mean(&steps(3, 0.0, |_, _| 1.0, prompts, capacity));
+        let always = mean(&steps(4, 0.0, |w, _| if w == 0 { 20.0 } else { 1.0 }, prompts, capacity));
+        let later = mean(&steps(4, 0.0, |w, step| if w == 0 && step > 1 { 20.0 } else { 1.0 }, prompts, capacity));
         assert!(
             healthy >= 0.9 * always && healthy >= 0.9 * later,
-            "{prompts} prompts, {room} a lease: {healthy} s; with a slow worker {always} s, with one that became slow {later} s"
+            "{prompts} prompts, {capacity} a lease: {healthy} s; with a slow worker {always} s, with one that became slow {later} s"
         );
     }
 }
@@ -221,10 +221,10 @@ proptest! {
 
     /// For any speeds, a step exceeds the ideal time by a few prompts of a typical worker, not by one prompt of the slowest.
     #[test]
-    fn nobody_waits_for_the_slowest(slowest in 1.0f64..500.0, others in prop::collection::vec(0.5f64..2.0, 2..6), prompts in 8u32..200, room in 1u32..32) {
+    fn nobody_waits_for_the_slowest(slowest in 1.0f64..500.0, others in prop::collection::vec(0.5f64..2.0, 2..6), prompts in 8u32..200, capacity in 1u32..32) {
         let ideal = f64::from(prompts) / others.iter().map(|p| 1.0 / p).sum::<f64>();
         let pace = |w: usize, _| others.get(w).copied().unwrap_or(slowest);
-        for seconds in &steps(others.len() + 1, 0.0, pace, prompts, room)[2..] {
+        for seconds in &steps(others.len() + 1, 0.0, pace, prompts, capacity)[2..] {
             prop_assert!(*seconds <= ideal + 8.0, "{seconds} s, {ideal} s without the slowest");
         }
     }

@@ -26,10 +26,10 @@ impl Cost {
 
     /// Number of prompts finished after `seconds`, in calls of `most` prompts.
     fn done(self, seconds: Seconds, most: usize) -> f64 {
-        let (call, room) = (self.of(most), most as f64);
+        let (call, capacity) = (self.of(most), most as f64);
         let calls = (seconds.max(0.0) / call).floor();
         let rest = (seconds.max(0.0) - calls * call - self.fixed) / self.each;
-        calls * room + rest.clamp(0.0, room)
+        calls * capacity + rest.clamp(0.0, capacity)
     }
 }
 

@@ -46,9 +46,9 @@ impl RunState {
             return Ok(None);
         }
         self.board.release(lease);
-        let spoilt = self.spoil(now, task, Unusable { worker: id.to_owned(), reason: reason.to_owned() });
+        let action = self.spoil(now, task, Unusable { worker: id.to_owned(), reason: reason.to_owned() });
         self.steer();
-        Ok(Some(spoilt))
+        Ok(Some(action))
     }
 
     /// Reopens recorded groups of the open step, given by prompt index, so that they are sampled again. Returns `None` and changes nothing if the step
@@ -60,8 +60,8 @@ impl RunState {
             return None;
         }
         let mut worst = Spoilt::Again;
-        for (slot, unusable) in groups {
-            let task = Task { purpose: Purpose::Train, step, slot: *slot };
+        for (prompt_index, unusable) in groups {
+            let task = Task { purpose: Purpose::Train, step, slot: *prompt_index };
             self.done.remove(&task);
             self.unpaid.remove(&task);
             match self.spoil(now, task, unusable.clone()) {
@@ -85,20 +85,20 @@ impl RunState {
             return Spoilt::Again;
         }
         let of = match task.purpose {
-            purpose if purpose.is_of_step() => format!("step {}", task.step + 1),
+            kind if kind.is_of_step() => format!("step {}", task.step + 1),
             Purpose::Teach => format!("the teacher's questions of version {}", task.step),
             _ => format!("the evaluation of version {}", task.step),
         };
-        let (slot, worker) = (task.slot, self.who(&last.worker));
+        let (prompt_index, worker) = (task.slot, self.who(&last.worker));
         let reason = format!(
-            "{n} groups for slot {slot} of {of} cannot be used, the last one by worker {worker}: {}",
+            "{n} groups for slot {prompt_index} of {of} cannot be used, the last one by worker {worker}: {}",
             last.reason
         );
         if n >= MOST {
             return Spoilt::Hopeless(reason);
         }
-        let spoilers: Vec<String> = self.spoilt[&task].iter().map(|u| u.worker.clone()).collect();
-        self.bar(now, &spoilers, &reason).map_or(Spoilt::Again, Spoilt::Barred)
+        let senders: Vec<String> = self.spoilt[&task].iter().map(|u| u.worker.clone()).collect();
+        self.bar(now, &senders, &reason).map_or(Spoilt::Again, Spoilt::Barred)
     }
 
     /// Bars workers from further prompts. Returns a message to log if any was newly barred.
@@ -122,13 +122,13 @@ impl RunState {
         let member = self.members.get_mut(id)?;
         member.doubts += 1;
         let n = member.doubts;
-        let told = || {
+        let message = || {
             format!(
                 "worker {} could answer none of its first {n} prompts, the last one because: {reason}",
                 self.who(id)
             )
         };
-        (n >= most).then(told).and_then(|told| self.bar(now, &[id.to_owned()], &told))
+        (n >= most).then(message).and_then(|message| self.bar(now, &[id.to_owned()], &message))
     }
 
     /// Whether every eligible worker has already failed the task.
@@ -144,7 +144,7 @@ impl RunState {
             true => Vec::new(),
             false => self.spoilt[task].iter().map(|u| u.worker.clone()).collect(),
         };
-        let kept: Vec<(Task, Vec<String>)> = self.spoilt.keys().map(|task| (*task, of(task))).collect();
-        kept.into_iter().for_each(|(task, from)| self.board.keep_from(task, &from));
+        let exclusions: Vec<(Task, Vec<String>)> = self.spoilt.keys().map(|task| (*task, of(task))).collect();
+        exclusions.into_iter().for_each(|(task, from)| self.board.keep_from(task, &from));
     }
 }

@@ -38,12 +38,12 @@ fn a_version_that_is_known_comes_back_with_its_digest_or_ends_the_run() {
     assert_eq!(s.judge_publish(1, &digest(1)), PublishVerdict::Keep);
     assert_eq!(s.judge_publish(0, &digest(0)), PublishVerdict::Known);
     assert_eq!(s.judge_commit(0, 1, &digest(1)), CommitVerdict::Replayed);
-    for (version, words) in [(0, "the model directory changed"), (1, "the replay of step 1")] {
-        let verdict = s.judge_publish(version, &digest(7));
-        assert!(matches!(&verdict, PublishVerdict::Diverged(why) if why.contains(words)), "{verdict:?}");
+    for (version, expected) in [(0, "the model directory changed"), (1, "the replay of step 1")] {
+        let outcome = s.judge_publish(version, &digest(7));
+        assert!(matches!(&outcome, PublishVerdict::Diverged(why) if why.contains(expected)), "{outcome:?}");
     }
-    let verdict = s.judge_commit(0, 1, &digest(7));
-    assert!(matches!(&verdict, CommitVerdict::Diverged(why) if why.contains(&digest(1))), "{verdict:?}");
+    let outcome = s.judge_commit(0, 1, &digest(7));
+    assert!(matches!(&outcome, CommitVerdict::Diverged(why) if why.contains(&digest(1))), "{outcome:?}");
     assert!(matches!(s.judge_publish(2, &digest(2)), PublishVerdict::Refused(_)), "not before step 1 is trained");
 }
 

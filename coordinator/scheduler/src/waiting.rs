@@ -17,8 +17,8 @@ impl Waiting {
         if self.own {
             return "it is starting or loading the model".into();
         }
-        let wanted = [("learner", "learner"), ("workers", "rollout-worker")];
-        let named = wanted.iter().filter(|(word, _)| self.whom.contains(word));
+        let programs = [("learner", "learner"), ("workers", "rollout-worker")];
+        let named = programs.iter().filter(|(word, _)| self.whom.contains(word));
         let all: Vec<String> = named.map(|(_, program)| format!("{program} --coordinator {url}")).collect();
         format!("start {}, or rerun with --workers 1", all.join(" and "))
     }

@@ -96,7 +96,7 @@ impl World {
             Op::Submit(w, i) => self.submit(w, i),
             Op::Fail(w, i) => self.fail(w, i),
             Op::Reject(w, i) => self.reject(w, i),
-            Op::SendBack(slot) => self.send_back(slot),
+            Op::SendBack(prompt_index) => self.send_back(prompt_index),
             Op::Durable => self.durable_one(),
             Op::Tick(dt) => {
                 self.now += dt;
@@ -184,16 +184,16 @@ impl World {
         }
     }
 
-    fn send_back(&mut self, slot: u32) {
+    fn send_back(&mut self, prompt_index: u32) {
         let (phase, step) = (self.state.phase(), self.committed);
         let unusable = Unusable { worker: WORKERS[0].into(), reason: "no group".into() };
-        if self.state.reopen(self.now, step, &[(slot, unusable)]).is_none() {
+        if self.state.reopen(self.now, step, &[(prompt_index, unusable)]).is_none() {
             return assert_eq!(self.state.phase(), phase);
         }
         assert_eq!((phase, self.state.phase()), (Phase::Train { step }, Phase::Sample { step }));
         let anchors = self.state.terms().anchors.of_step(step) as usize;
         assert_eq!(self.state.counts(), (4 + anchors, 1, 0, 1), "the other groups stay");
-        self.durable.remove(&Task { purpose: Purpose::Train, step, slot }).unwrap();
+        self.durable.remove(&Task { purpose: Purpose::Train, step, slot: prompt_index }).unwrap();
     }
 
     fn recent(&self, i: usize) -> Option<&(usize, Grant)> {
@@ -309,8 +309,8 @@ impl World {
             return;
         }
         if open {
-            let slots: HashSet<u32> = self.groups_of(step).collect();
-            assert_eq!(slots.len(), 4, "INV-2: a batch is whole");
+            let indices: HashSet<u32> = self.groups_of(step).collect();
+            assert_eq!(indices.len(), 4, "INV-2: a batch is whole");
         }
         self.learners.iter_mut().for_each(|l| *l = Some(step + 1));
         self.publish();
@@ -332,8 +332,8 @@ impl World {
     /// Lists each granted lease with its worker, task and duration, followed by the outcomes of submissions.
     pub(super) fn given(&self) -> String {
         let one = |(w, g): &(usize, Grant)| {
-            let Task { purpose, step, slot } = g.task;
-            format!("{}:{}{}.{slot}@{}+{:.1}", WORKERS[*w], purpose.name(), step, g.version, g.seconds)
+            let Task { purpose: kind, step, slot: prompt_index } = g.task;
+            format!("{}:{}{}.{prompt_index}@{}+{:.1}", WORKERS[*w], kind.name(), step, g.version, g.seconds)
         };
         format!("{} {}", self.grants.iter().map(one).collect::<Vec<_>>().join(" "), self.said)
     }

@@ -42,10 +42,10 @@ pub(super) fn ask(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
         !config.model.path.is_empty(),
         "give a model: coordinator ask --model MODEL QUESTION, or coordinator ask RUN_DIR QUESTION"
     );
-    let place = Scratch::new("ask");
-    config.data = one_row(&config.data, question, &options.image, &place.0)?;
-    let (_, config) = subject.with_weights(run.fetched(config, false)?, &place.0)?;
-    let row = rows_of(&Subruns::new(run, options.workers), &config, 0, &place.0)?.pop().unwrap_or_default();
+    let scratch = Scratch::new("ask");
+    config.data = one_row(&config.data, question, &options.image, &scratch.0)?;
+    let (_, config) = subject.with_weights(run.fetched(config, false)?, &scratch.0)?;
+    let row = rows_of(&Subruns::new(run, options.workers), &config, 0, &scratch.0)?.pop().unwrap_or_default();
     let response = row.response.with_context(|| format!("no answer: {}", row.error.unwrap_or_default()))?;
     if row.finish_reason.as_deref() == Some("length") {
         logging::tell("the response was truncated at the token limit; --set eval.max_new_tokens=N raises it");
@@ -54,9 +54,9 @@ pub(super) fn ask(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
 }
 
 /// Splits the arguments into an optional run directory and the question, which may also come from `--question`.
-fn run_and_question<'a>(words: &'a [String], flag: Option<&'a str>) -> anyhow::Result<(Option<&'a Path>, &'a str)> {
-    let run_dir = words.first().map(Path::new).filter(|dir| dir.join(LEDGER).is_file());
-    let rest: Vec<&str> = words.iter().skip(usize::from(run_dir.is_some())).map(String::as_str).chain(flag).collect();
+fn run_and_question<'a>(args: &'a [String], flag: Option<&'a str>) -> anyhow::Result<(Option<&'a Path>, &'a str)> {
+    let run_dir = args.first().map(Path::new).filter(|dir| dir.join(LEDGER).is_file());
+    let rest: Vec<&str> = args.iter().skip(usize::from(run_dir.is_some())).map(String::as_str).chain(flag).collect();
     match rest[..] {
         [question] if !question.trim().is_empty() => Ok((run_dir, question)),
         [] | [_] => bail!("give a question: coordinator ask --model MODEL --image FILE \"What is this?\""),

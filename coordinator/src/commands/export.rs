@@ -164,7 +164,7 @@ fn facts(
 ) -> anyhow::Result<Facts> {
     let recovery = recover(history, supervised_per_step(config))?;
     let evaluation = |version: u64| recovery.evaluations.get(&version);
-    let figures = |version: u64| evaluation(version).and_then(|e| e.figures(e.asked()));
+    let metrics = |version: u64| evaluation(version).and_then(|e| e.figures(e.asked()));
     let meta = |key: &str| history.meta.get(key).cloned().unwrap_or_default();
     let gain = evaluation(0).zip(evaluation(row.steps)).and_then(|(before, after)| before.gain(after));
     // Runs from older versions record no count of skipped rows, only a list that may be truncated.
@@ -186,8 +186,8 @@ fn facts(
         train_rows: meta("train_rows"),
         test_rows: meta("test_rows"),
         set_aside: meta("set_aside").parse().unwrap_or_else(|_| listed(list()) as u64),
-        before: figures(0),
-        after: figures(row.steps),
+        before: metrics(0),
+        after: metrics(row.steps),
         gain,
         compared: Comparisons::shown(run).of_weights(promised(history, row)),
         fusion: history.fusion(),

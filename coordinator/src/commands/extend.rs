@@ -44,9 +44,9 @@ pub(super) fn extend(run: RunOptions, options: &ExtendOptions) -> anyhow::Result
 
 /// Writes the extended configuration to the ledger, which is authoritative, then to its file. If interrupted in between, the same command finishes it.
 async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
-    let place = RunDir::open(dir)?;
+    let run_dir = RunDir::open(dir)?;
     resume::behind(&resume::stored(dir)?)?;
-    let meta = Ledger::inspect(&place.ledger())?.meta;
+    let meta = Ledger::inspect(&run_dir.ledger())?.meta;
     let stored = meta
         .get("config")
         .ok_or_else(|| anyhow!("run directory {} was interrupted before its run began", dir.display()))?;
@@ -67,17 +67,17 @@ async fn lengthen(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     let shown = config::to_toml(&shown)?;
     config::from_toml(&shown, "the longer run")?;
     if !half_done {
-        let (ledger, _) = Ledger::open(&place.ledger())?;
+        let (ledger, _) = Ledger::open(&run_dir.ledger())?;
         let meta = [("config", config::to_toml(&longer)?), ("config_digest", config::digest(&longer))];
         ledger.commit(meta.map(|(key, value)| Write::Meta { key, value }).into()).await?;
     }
-    place.write("config.resolved.toml", &shown)?;
+    run_dir.write("config.resolved.toml", &shown)?;
     let last = counts.run.extended_from.last().filter(|_| half_done).copied().unwrap_or(counts.run.steps);
     let after = dir.join("eval-after.jsonl");
     if after.is_file() {
         std::fs::rename(&after, dir.join(format!("eval-{last}.jsonl"))).with_context(|| after.display().to_string())?;
     }
-    place.remove(REPORT);
+    run_dir.remove(REPORT);
     Ok(longer)
 }
 

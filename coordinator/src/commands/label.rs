@@ -59,11 +59,11 @@ pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<
     let panel = Panel::of(&config, run)?;
     let data = unlabelled_data(&config)?;
     data.notes().iter().for_each(|note| tell(note));
-    let material = Material::new(config, String::new(), data, None, Model::default());
+    let run_inputs = Material::new(config, String::new(), data, None, Model::default());
     let work = std::path::absolute(options.to.with_added_extension("work"))?;
     let lock = claim(&work, "label")?;
-    let (run, place) = (run.clone(), Place { work: work.clone(), within: work.clone(), trains: false, workers });
-    let written = unless_stopped(move || labelled(&material, &panel, &run, &place))
+    let (run, setup) = (run.clone(), Place { work: work.clone(), within: work.clone(), trains: false, workers });
+    let written = unless_stopped(move || labelled(&run_inputs, &panel, &run, &setup))
         .and_then(|(rows, fusion)| write(&output, &rows, &fusion).map(|()| (rows, fusion)));
     drop(lock);
     let begun = std::fs::read_dir(&work).is_ok_and(|mut all| all.any(|entry| entry.is_ok_and(|e| e.path().is_dir())));
@@ -104,19 +104,19 @@ fn settings(run: &RunOptions, workers: u32) -> anyhow::Result<RunConfig> {
 }
 
 fn labelled(
-    material: &Material,
+    run_inputs: &Material,
     panel: &Panel,
     run: &RunOptions,
-    place: &Place,
+    setup: &Place,
 ) -> anyhow::Result<(Vec<Labelling>, Fusion)> {
-    let records = Vec::from_iter(material.train().records());
-    let lessons = panel.consult(material, &records, run, place)?;
-    let answered = Vec::from_iter(records.iter().map(|record| record.row).zip(lessons));
-    let Labelled { lessons, fusion } = pooled_and_fused(material, &material.config, &answered)?;
+    let records = Vec::from_iter(run_inputs.train().records());
+    let teacher_answers = panel.consult(run_inputs, &records, run, setup)?;
+    let answered = Vec::from_iter(records.iter().map(|record| record.row).zip(teacher_answers));
+    let Labelled { lessons: teacher_answers, fusion } = pooled_and_fused(run_inputs, &run_inputs.config, &answered)?;
     drop(answered);
-    let mut lessons = lessons.into_iter().peekable();
-    let row = |(number, row)| Labelling(row, lessons.next_if(|(of, _)| *of == number).map(|(_, lesson)| lesson));
-    Ok((inputs(material.train()).into_iter().map(row).collect(), fusion.context("there are no voters")?))
+    let mut teacher_answers = teacher_answers.into_iter().peekable();
+    let row = |(number, row)| Labelling(row, teacher_answers.next_if(|(of, _)| *of == number).map(|(_, teacher_answer)| teacher_answer));
+    Ok((inputs(run_inputs.train()).into_iter().map(row).collect(), fusion.context("there are no voters")?))
 }
 
 fn write(output: &TableFile, rows: &[Labelling], fusion: &Fusion) -> anyhow::Result<()> {
@@ -134,7 +134,7 @@ fn write(output: &TableFile, rows: &[Labelling], fusion: &Fusion) -> anyhow::Res
     }
     columns.push(("source", Column::text(|row: &Labelling| row.label().map(|_| credit.clone()))));
     let why = |row: &Labelling| {
-        let ballots = row.1.iter().flat_map(|lesson| lesson.ballots.iter().zip(&fusion.voters));
+        let ballots = row.1.iter().flat_map(|teacher_answer| teacher_answer.ballots.iter().zip(&fusion.voters));
         let errors = ballots.filter_map(|(ballot, name)| Some(format!("{name}: {}", ballot.error.as_ref()?)));
         row.0.error.clone().into_iter().chain(errors).reduce(|all, error| all + "; " + &error)
     };

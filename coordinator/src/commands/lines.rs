@@ -31,15 +31,15 @@ pub(super) fn judged(
     judge: impl Fn(&Value) -> anyhow::Result<Value>,
 ) -> anyhow::Result<()> {
     for (i, line) in input.lines().enumerate() {
-        let place = || format!("{name}, line {}", i + 1);
-        let line = line.with_context(place)?;
+        let location = || format!("{name}, line {}", i + 1);
+        let line = line.with_context(location)?;
         if line.trim().is_empty() {
             continue;
         }
         let object: Value = serde_json::from_str(&line)
             .context("the line is not JSON; write one object per line")
-            .with_context(place)?;
-        writeln!(output, "{}", inert(&judge(&object).with_context(place)?.to_string()))?;
+            .with_context(location)?;
+        writeln!(output, "{}", inert(&judge(&object).with_context(location)?.to_string()))?;
     }
     output.flush()?;
     Ok(())

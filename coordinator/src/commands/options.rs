@@ -224,8 +224,8 @@ impl RunOptions {
             ("--engine-url", self.engine_url.join(",")),
             ("--engine-launch", self.engine_launch.clone().unwrap_or_default()),
         ];
-        let said = flags.into_iter().filter(|(_, value)| !value.is_empty());
-        said.flat_map(|(flag, value)| [flag.to_owned(), value]).chain(self.engine_flags()).collect()
+        let given = flags.into_iter().filter(|(_, value)| !value.is_empty());
+        given.flat_map(|(flag, value)| [flag.to_owned(), value]).chain(self.engine_flags()).collect()
     }
 
     /// The inference server flags that are passed unchanged to every worker.

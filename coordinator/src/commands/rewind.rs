@@ -10,11 +10,11 @@ use quorum_store::rundir::{REPORT, RunDir, checkpoints};
 use std::path::Path;
 
 pub(super) fn rewind(dir: &Path, older: bool) -> anyhow::Result<()> {
-    let (kept, gone) =
+    let (retained, gone) =
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(take_back(dir, older))?;
     let done = match gone {
-        0 => format!("run {} has no step after its checkpoint of step {kept}: nothing changed", dir.display()),
-        _ => format!("run {} is at step {kept} again; {} will be redone", dir.display(), count(gone, "step")),
+        0 => format!("run {} has no step after its checkpoint of step {retained}: nothing changed", dir.display()),
+        _ => format!("run {} is at step {retained} again; {} will be redone", dir.display(), count(gone, "step")),
     };
     logging::tell(&format!(
         "{done}\nresume with: coordinator resume {}, and the same device flags as before",
@@ -29,23 +29,23 @@ pub(super) fn rewind(dir: &Path, older: bool) -> anyhow::Result<()> {
 /// # Errors
 /// Fails if there is no run, a coordinator is running it, the checkpoint is damaged or missing, or the ledger cannot be written.
 pub async fn take_back(dir: &Path, older: bool) -> anyhow::Result<(u64, u64)> {
-    let place = RunDir::open(dir)?;
+    let run_dir = RunDir::open(dir)?;
     let (history, _) = opened(dir)?;
     let named = history.checkpoints();
     let to = named.get(usize::from(older));
     if let Some(row) = to {
         let way = if older { "" } else { "; put it back, or go to the one before it with --older" };
-        checkpoints::verify(&place.checkpoint(&row.name), row)
+        checkpoints::verify(&run_dir.checkpoint(&row.name), row)
             .map_err(|fault| anyhow!("checkpoint {} cannot be used: {}{way}", row.name, fault.reason))?;
     }
-    let kept = to.map_or(0, |row| row.steps);
-    let gone = history.committed() - kept;
+    let retained = to.map_or(0, |row| row.steps);
+    let gone = history.committed() - retained;
     if gone > 0 {
         // Remove later checkpoints, which would make the ledger look like a stale copy.
-        place.remove_unnamed_checkpoints(named.get(usize::from(older)..).unwrap_or_default());
-        place.remove(REPORT);
-        place.rewrite_metrics(history.steps.get(..kept as usize).unwrap_or_default())?;
-        Ledger::open(&place.ledger())?.0.commit(vec![Write::Forget { step: kept, slots: Vec::new() }]).await?;
+        run_dir.remove_unnamed_checkpoints(named.get(usize::from(older)..).unwrap_or_default());
+        run_dir.remove(REPORT);
+        run_dir.rewrite_metrics(history.steps.get(..retained as usize).unwrap_or_default())?;
+        Ledger::open(&run_dir.ledger())?.0.commit(vec![Write::Forget { step: retained, slots: Vec::new() }]).await?;
     }
-    Ok((kept, gone))
+    Ok((retained, gone))
 }

@@ -76,7 +76,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         tracing::warn!("{}", quorum_preflight::prepare::BIASED);
     }
     check_flags(options, &config)?;
-    let place = mirror::wanted(&config.run.mirror).context("run.mirror")?;
+    let bucket = mirror::wanted(&config.run.mirror).context("run.mirror")?;
     let config = options.fetched(config, true)?;
     let mut sockets = bind(&config.cluster)?;
     // Validate the voters before creating the run.
@@ -104,22 +104,22 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     if prepared.material.config.rollout.partial {
         prepared.notes.push(PARTIAL.to_owned());
     }
-    let (material, dir) = (prepared.material.clone(), prepared.dir.clone());
+    let (inputs, dir) = (prepared.material.clone(), prepared.dir.clone());
     if complete(&prepared) && !options.stay {
-        conclude(&finish(&material, &dir)?, style);
+        conclude(&finish(&inputs, &dir)?, style);
         return Ok(ExitCode::SUCCESS);
     }
     let progress = Arc::new(Progress::new(style));
-    let mirror = match place {
-        Some(place) => Some(mirror_to(place, &prepared).await?),
+    let mirror = match bucket {
+        Some(bucket) => Some(mirror_to(bucket, &prepared).await?),
         None => None,
     };
     let (ledger, running) = begin(options, &traces, prepared, sockets, progress.clone(), mirror.clone())?;
-    let watchdog = watch_over(&running.handle, &material.config, &resuming(&dir, options))?;
+    let watchdog = watch_over(&running.handle, &inputs.config, &resuming(&dir, options))?;
     let (end, signal, preempted) = wait(&running.handle, &mut give_back, options.answers_only).await?;
     let over = matches!(end, RunEnd::Complete | RunEnd::Halted(_));
     if let Some(mirror) = mirror {
-        let left = preempted.map(|since| material.config.cluster.preempt_seconds - since.elapsed().as_secs_f64());
+        let left = preempted.map(|since| inputs.config.cluster.preempt_seconds - since.elapsed().as_secs_f64());
         logging::tell("finishing the copy in run.mirror; Ctrl-C gives it up");
         let mut stop = StopSignals::watch()?;
         tokio::select! {
@@ -129,7 +129,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     }
     if options.stay && over {
         progress.close();
-        conclude(&finish(&material, &dir)?, style);
+        conclude(&finish(&inputs, &dir)?, style);
         StopSignals::watch()?.next().await;
         running.end(&RunEnd::Stopped).await;
         dir.remove(ENDPOINTS);
@@ -141,7 +141,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     drop(ledger);
     progress.close();
     if over {
-        conclude(&finish(&material, &dir)?, style);
+        conclude(&finish(&inputs, &dir)?, style);
     }
     cut_short(end, signal, &dir, &resuming(&dir, options))
 }
@@ -211,8 +211,8 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
 fn resuming(dir: &RunDir, options: &RunOptions) -> String {
     let only = if options.answers_only { " --answers-only" } else { "" };
     let word = |word: &String| if word.starts_with("--") { word.clone() } else { shell::word(word).into_owned() };
-    let places: String = options.places().iter().map(|w| format!(" {}", word(w))).collect();
-    format!("coordinator resume {} --workers {}{places}{only}", shell::path(dir.path()), options.workers)
+    let device_flags: String = options.places().iter().map(|w| format!(" {}", word(w))).collect();
+    format!("coordinator resume {} --workers {}{device_flags}{only}", shell::path(dir.path()), options.workers)
 }
 
 /// The directory of the run that `--continue` resumes; `None` if the run has not started yet.
@@ -245,9 +245,9 @@ async fn from_mirror(options: &RunOptions, request: &mut RunRequest) -> anyhow::
 }
 
 /// Starts mirroring the run to a bucket.
-async fn mirror_to(place: Bucket, prepared: &Prepared) -> anyhow::Result<Mirror> {
+async fn mirror_to(bucket: Bucket, prepared: &Prepared) -> anyhow::Result<Mirror> {
     let keep = prepared.material.config.checkpoint.keep;
-    Ok(Mirror::start(place, &prepared.dir, &prepared.run_id, prepared.epoch, keep).await?)
+    Ok(Mirror::start(bucket, &prepared.dir, &prepared.run_id, prepared.epoch, keep).await?)
 }
 
 /// Prints a finished run's report as a table, or as a JSON line.
@@ -296,12 +296,12 @@ async fn until(run: &Handle, enough: impl Fn(&Value) -> bool) {
 }
 
 /// Writes report.json and the per-question files from the ledger.
-fn finish(material: &Material, dir: &RunDir) -> anyhow::Result<Report> {
+fn finish(inputs: &Material, dir: &RunDir) -> anyhow::Result<Report> {
     let history = Ledger::inspect(&dir.ledger())?;
-    let per_step = supervised_per_step(&material.config);
-    let questions = if material.config.eval.enabled { material.questions() } else { 0 };
-    let set_aside = aside::report(material, &history.quarantine);
-    let report = report(&history, &dir.path().display().to_string(), questions, per_step, set_aside)?;
+    let per_step = supervised_per_step(&inputs.config);
+    let questions = if inputs.config.eval.enabled { inputs.questions() } else { 0 };
+    let skipped = aside::report(inputs, &history.quarantine);
+    let report = report(&history, &dir.path().display().to_string(), questions, per_step, skipped)?;
     let recovery = quorum_store::ledger::recover(&history, per_step)?;
     for (version, evaluation) in &recovery.evaluations {
         dir.write_evaluation(*version, report.steps, evaluation)?;

@@ -53,24 +53,24 @@ pub(super) fn begin(
     let page = install_metrics()?;
     let (grpc, http) = (sockets.grpc.local_addr()?, sockets.http.local_addr()?);
     show_start(&progress, &prepared, grpc, http);
-    let Prepared { material, ledger, dir, recovery, run_id, epoch, .. } = prepared;
-    let weights = WeightStore::new(material.config.rollout.max_lag);
+    let Prepared { material: inputs, ledger, dir, recovery, run_id, epoch, .. } = prepared;
+    let weights = WeightStore::new(inputs.config.rollout.max_lag);
     // Locate the child executables first, so that a missing one fails before the run starts.
     let launches = match options.workers {
         0 => Vec::new(),
-        n if material.sample_only.is_some() => launcher::plan_workers(&wanted(options, &material, grpc, n))?,
-        n => launcher::plan(&wanted(options, &material, grpc, if has_leases(&material) { n } else { 0 }))?,
+        n if inputs.sample_only.is_some() => launcher::plan_workers(&wanted(options, &inputs, grpc, n))?,
+        n => launcher::plan(&wanted(options, &inputs, grpc, if has_leases(&inputs) { n } else { 0 }))?,
     };
-    let (tell, inbox) = launcher::hung();
+    let (hung, inbox) = launcher::hung();
     logging::about_run(&run_id, "coordinator", false);
-    let trace = Trace::start(traces, dir.path(), &run_id, epoch, material.config.run.steps)?.map(Arc::new);
+    let trace = Trace::start(traces, dir.path(), &run_id, epoch, inputs.config.run.steps)?.map(Arc::new);
     let hook = options.exec_on_step.as_deref().map(|command| Hook::start(command, dir.path(), &run_id)).transpose();
     let hook = hook.context("cannot start the thread of --exec-on-step")?.map(Arc::new);
-    let watch = Watch { progress, tell, mirror: mirror.clone(), trace: trace.clone(), hook: hook.clone() };
+    let watch = Watch { progress, tell: hung, mirror: mirror.clone(), trace: trace.clone(), hook: hook.clone() };
     let observer: Arc<dyn Observer> = Arc::new(watch);
     let children = Roster::default();
     let parts = Parts {
-        material: material.clone(),
+        material: inputs.clone(),
         ledger: ledger.clone(),
         dir: dir.clone(),
         weights: weights.clone(),
@@ -87,42 +87,42 @@ pub(super) fn begin(
             handle.stop(RunEnd::Failed(mirror.fenced().await)).await;
         });
     }
-    let (config, logs) = (&material.config, dir.logs());
-    let (reader, payer) = (Reader::of(config, &logs), Payer::of(config, &logs));
-    let shared = Shared { run: handle.clone(), material: material.clone(), reader, payer, weights, run_id, epoch };
-    let server = serve(sockets, &material.config.cluster, &shared, page)?;
+    let (config, logs) = (&inputs.config, dir.logs());
+    let (reader, reward_program) = (Reader::of(config, &logs), Payer::of(config, &logs));
+    let shared = Shared { run: handle.clone(), material: inputs.clone(), reader, payer: reward_program, weights, run_id, epoch };
+    let server = serve(sockets, &inputs.config.cluster, &shared, page)?;
     let launcher = match launches.is_empty() {
         true => None,
         false => Some(Launcher::start(launches, dir.logs(), children, inbox, reporter(handle.clone(), observer))?),
     };
-    announce(&dir, &material, grpc, http)?;
-    Ok((ledger, Running { handle, server, launcher, trace, hook, followed: material.within.is_some() }))
+    announce(&dir, &inputs, grpc, http)?;
+    Ok((ledger, Running { handle, server, launcher, trace, hook, followed: inputs.within.is_some() }))
 }
 
 fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: SocketAddr) {
-    let Prepared { material, dir, recovery, notes, .. } = prepared;
-    let (train_aside, questions_aside) = material.set_aside_counts();
+    let Prepared { material: inputs, dir, recovery, notes, .. } = prepared;
+    let (train_skipped, questions_skipped) = inputs.set_aside_counts();
     let opening = Start {
         run_dir: &dir.path().display().to_string(),
         grpc: &grpc.to_string(),
         http: &http.to_string(),
-        tls: !material.config.cluster.tls_cert.is_empty(),
-        steps: (recovery.recovered.committed, material.config.run.steps),
-        train: material.train_len() as u64,
-        train_aside,
-        questions: u64::from(material.questions()),
-        questions_aside,
+        tls: !inputs.config.cluster.tls_cert.is_empty(),
+        steps: (recovery.recovered.committed, inputs.config.run.steps),
+        train: inputs.train_len() as u64,
+        train_aside: train_skipped,
+        questions: u64::from(inputs.questions()),
+        questions_aside: questions_skipped,
         notes,
     };
-    match material.sample_only {
+    match inputs.sample_only {
         Some(kind) => progress.start_sampling(&opening, kind.purposes().len()),
         None => progress.start(&opening),
     }
 }
 
 /// Writes the endpoints file, through which remote processes find the run. Called last, once startup can no longer fail.
-fn announce(dir: &RunDir, material: &Material, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
-    let cluster = &material.config.cluster;
+fn announce(dir: &RunDir, inputs: &Material, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
+    let cluster = &inputs.config.cluster;
     let endpoints = serde_json::json!({
         "grpc": grpc.to_string(),
         "http": http.to_string(),
@@ -131,16 +131,16 @@ fn announce(dir: &RunDir, material: &Material, grpc: SocketAddr, http: SocketAdd
     });
     // Remove the stale report of a run that resumes after its sentinel halted it.
     dir.remove(REPORT);
-    material.within.iter().try_for_each(|whole| replace(whole, ENDPOINTS, &format!("{endpoints}\n")))?;
+    inputs.within.iter().try_for_each(|whole| replace(whole, ENDPOINTS, &format!("{endpoints}\n")))?;
     Ok(dir.write(ENDPOINTS, &format!("{endpoints}\n"))?)
 }
 
 impl Running {
     /// Gives members time to learn that the run ended and leave, then stops the children and the servers.
     pub async fn end(self, end: &RunEnd) {
-        let told = matches!(end, RunEnd::Complete | RunEnd::Failed(_) | RunEnd::Halted(_));
-        let patience = if told { FAREWELL } else { Duration::ZERO };
-        let deadline = tokio::time::Instant::now() + patience;
+        let notified = matches!(end, RunEnd::Complete | RunEnd::Failed(_) | RunEnd::Halted(_));
+        let timeout = if notified { FAREWELL } else { Duration::ZERO };
+        let deadline = tokio::time::Instant::now() + timeout;
         while tokio::time::Instant::now() < deadline && self.members().await > 0 {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -172,13 +172,13 @@ impl Running {
 }
 
 /// Whether workers have anything to answer.
-fn has_leases(material: &Material) -> bool {
-    let config = &material.config;
-    !material.supervised() || config.teacher.votes() || (config.eval.enabled && material.questions() > 0)
+fn has_leases(inputs: &Material) -> bool {
+    let config = &inputs.config;
+    !inputs.supervised() || config.teacher.votes() || (config.eval.enabled && inputs.questions() > 0)
 }
 
-fn wanted(options: &RunOptions, material: &Material, grpc: SocketAddr, workers: u32) -> Wanted {
-    let cluster = &material.config.cluster;
+fn wanted(options: &RunOptions, inputs: &Material, grpc: SocketAddr, workers: u32) -> Wanted {
+    let cluster = &inputs.config.cluster;
     let here = if !cluster.tls_cert.is_empty() {
         "localhost"
     } else if grpc.is_ipv4() {
@@ -188,11 +188,11 @@ fn wanted(options: &RunOptions, material: &Material, grpc: SocketAddr, workers: 
     };
     // The other ranks wait while rank 0 writes f32 weights and two moments.
     let checkpoint_bytes =
-        12 * material.slab_bytes() / quorum_core::digest::weight_size(material.config.train.precision) as u64;
+        12 * inputs.slab_bytes() / quorum_core::digest::weight_size(inputs.config.train.precision) as u64;
     Wanted {
         workers,
-        ranks: material.config.learner.ranks,
-        torch: material.config.learner.uses_torch(),
+        ranks: inputs.config.learner.ranks,
+        torch: inputs.config.learner.uses_torch(),
         group_seconds: options.group_seconds.unwrap_or(300 + checkpoint_bytes / SLOW_DISK),
         devices: options.devices(),
         engines: options.engine_url.clone(),
@@ -200,7 +200,7 @@ fn wanted(options: &RunOptions, material: &Material, grpc: SocketAddr, workers: 
         engine_flags: options.engine_flags(),
         url: url(cluster, grpc, here),
         cores: std::thread::available_parallelism().map_or(1, usize::from),
-        learner_threads: material.config.learner.threads,
+        learner_threads: inputs.config.learner.threads,
         token_file: cluster.token_file.clone(),
         tls_ca: cluster.tls_ca.clone(),
         tls_cert: cluster.tls_member_cert.clone(),

@@ -33,30 +33,30 @@ pub(super) fn sample(options: &RunOptions, kind: SampleOnly, within: Option<Path
     block_on(async {
         let mut prepared = prepare_as(Some(kind), &request, config).await?;
         Arc::get_mut(&mut prepared.material).context("the run is in use before it began")?.within = within;
-        let (material, dir) = (prepared.material.clone(), prepared.dir.clone());
+        let (inputs, dir) = (prepared.material.clone(), prepared.dir.clone());
         let done = prepared.recovery.recovered.done.len() / kind.purposes().len().max(1);
         prepared.notes.extend((done > 0).then(|| format!("resuming: {done} already answered")));
         if !complete(&prepared) {
             drive(options, prepared).await?;
         }
         if kind.keeps_responses() && !kind.votes() {
-            super::answer::rows::save(&material, &Ledger::inspect(&dir.ledger())?, &dir)?;
+            super::answer::rows::save(&inputs, &Ledger::inspect(&dir.ledger())?, &dir)?;
         }
         Ok(())
     })
 }
 
 async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
-    let (material, dir) = (prepared.material.clone(), prepared.dir.clone());
+    let (inputs, dir) = (prepared.material.clone(), prepared.dir.clone());
     let mut stop = StopSignals::watch()?;
     // JSON progress would go to stdout, which is for the command's result.
     let progress = Arc::new(Progress::new(match options.progress.resolved() {
         Style::Json => Style::Plain,
         style => style,
     }));
-    let sockets = bind(&material.config.cluster)?;
+    let sockets = bind(&inputs.config.cluster)?;
     let (_ledger, running) = begin(options, &trace::Wanted::default(), prepared, sockets, progress.clone(), None)?;
-    let _watchdog = watch_over(&running.handle, &material.config, "the same command")?;
+    let _watchdog = watch_over(&running.handle, &inputs.config, "the same command")?;
     tokio::select! {
         _ = running.handle.ended() => {}
         _ = stop.next() => running.handle.stop(RunEnd::Stopped).await,
@@ -65,7 +65,7 @@ async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
     running.end(&end).await;
     dir.remove(ENDPOINTS);
     // Remove the parent's endpoints file too, so that members wait for the next run's address.
-    let _ = material.within.as_ref().map(|whole| std::fs::remove_file(whole.join(ENDPOINTS)));
+    let _ = inputs.within.as_ref().map(|whole| std::fs::remove_file(whole.join(ENDPOINTS)));
     progress.close();
     match end {
         RunEnd::Complete => Ok(()),

@@ -68,15 +68,15 @@ impl Subject {
         let Some(run_dir) = &self.run_dir else { return Ok((config.model.path.clone(), config)) };
         let (history, _) = super::at_rest::opened(run_dir)?;
         let (row, _) = super::export::choose(run_dir, &history.checkpoints(), self.step)?;
-        let place = scratch.join("export");
+        let export_dir = scratch.join("export");
         // An interrupted command may have left another checkpoint, or half of one.
-        let cleared = if place.exists() { std::fs::remove_dir_all(&place) } else { Ok(()) };
+        let cleared = if export_dir.exists() { std::fs::remove_dir_all(&export_dir) } else { Ok(()) };
         cleared
-            .and_then(|()| std::fs::create_dir_all(&place))
-            .with_context(|| format!("cannot make {}", place.display()))?;
+            .and_then(|()| std::fs::create_dir_all(&export_dir))
+            .with_context(|| format!("cannot make {}", export_dir.display()))?;
         let export = ExportOptions {
             run_dir: run_dir.clone(),
-            to: place.join("model"),
+            to: export_dir.join("model"),
             dtype: Dtype::F32,
             step: Some(row.steps),
             adapter: false,

@@ -39,15 +39,15 @@ pub(super) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -
     // The digest is comparable only if the run skipped no rows, because those are not known here.
     let whole = history.meta.get("set_aside").is_some_and(|n| n == "0");
     let seen = history.meta.get("data_shown").filter(|_| whole);
-    let (material, gone) = looked_at(config, seen.map(String::as_str))?;
-    material.teacher.remember(std::mem::take(&mut recovery.taught));
+    let (inputs, gone) = looked_at(config, seen.map(String::as_str))?;
+    inputs.teacher.remember(std::mem::take(&mut recovery.taught));
     let note = gone.map(|e| {
         format!("questions and images are not shown, because the run's data was not found ({e}); give its new path with --data PATH")
     });
     if let Some(note) = &note {
         quorum_cluster::logging::tell(&format!("note: {note}"));
     }
-    Ok(Looked { history, recovery, material: Arc::new(material), note })
+    Ok(Looked { history, recovery, material: Arc::new(inputs), note })
 }
 
 /// Loads a run directory as a dashboard source. If its data is missing, everything but questions and images is shown.
@@ -57,12 +57,12 @@ pub(super) fn source(run_dir: &Path, data: Option<&Path>) -> anyhow::Result<Arc<
 
 /// Like `source`, for a directory that is already loaded.
 pub(super) fn source_of(run_dir: &Path, looked: Looked) -> anyhow::Result<Arc<Source>> {
-    let Looked { history, recovery, material, note } = looked;
+    let Looked { history, recovery, material: inputs, note } = looked;
     let questions: u32 = history.meta.get("test_rows").and_then(|n| n.parse().ok()).unwrap_or(0);
     let evaluations = serde_json::to_value(figures_by_version(&recovery.evaluations, questions))?;
     let run_id = history.meta.get("run_id").cloned().unwrap_or_default();
     let halted = history.halted().map(str::to_owned);
-    Ok(Source::at_rest(&run_dir.join(LEDGER), material, &run_id, run_dir, evaluations, note, halted))
+    Ok(Source::at_rest(&run_dir.join(LEDGER), inputs, &run_id, run_dir, evaluations, note, halted))
 }
 
 pub(super) fn view(run_dirs: &[PathBuf], http: &str, data: Option<&Path>) -> anyhow::Result<()> {

@@ -37,7 +37,7 @@ pub(super) fn watch(asking: &Asking) -> anyhow::Result<ExitCode> {
 
 async fn follow(asking: Asking) -> anyhow::Result<ExitCode> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    let mut view = View::open();
+    let mut display = View::open();
     let mut beats = tokio::time::interval(EVERY);
     beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut missed = 0;
@@ -55,21 +55,21 @@ async fn follow(asking: Asking) -> anyhow::Result<ExitCode> {
         match answer {
             Ok(status) => {
                 missed = 0;
-                if !view.show(status) {
+                if !display.show(status) {
                     return Ok(ExitCode::SUCCESS);
                 }
-                match view.state() {
+                match display.state() {
                     "complete" => return Ok(ExitCode::SUCCESS),
                     "running" => {}
-                    other => bail!("{}", view.ended(other)),
+                    other => bail!("{}", display.ended(other)),
                 }
             }
             Err(error) => {
                 missed += 1;
-                let Some(last) = &view.last else { return Err(error) };
+                let Some(last) = &display.last else { return Err(error) };
                 if missed == TRIES {
-                    let place = sentence(last);
-                    return Err(anyhow!("the coordinator went away; it was last seen at: {place} ({error:#})"));
+                    let last_status = sentence(last);
+                    return Err(anyhow!("the coordinator went away; it was last seen at: {last_status} ({error:#})"));
                 }
             }
         }

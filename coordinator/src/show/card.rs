@@ -99,7 +99,7 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
 
 /// A warning with advice, if rounding to bf16 loses more than a tenth of the update.
 pub(crate) fn rounding(config: &RunConfig, facts: &Facts) -> Option<String> {
-    let percent = 100.0 * facts.update_kept.filter(|kept| *kept < 0.9)?;
+    let percent = 100.0 * facts.update_kept.filter(|retained| *retained < 0.9)?;
     let advice = match (config.train.lora.rank, config.train.precision) {
         (0, Precision::Bf16) => {
             "as in the run's own evaluations; to keep all of it for further training, export with --dtype f32"
@@ -377,9 +377,9 @@ mod tests {
         ] {
             assert!(text.contains(word), "{word}:\n{text}");
         }
-        let mut asked = config.clone();
-        asked.data.template = "Which {{fruit}}?".into();
-        assert!(text.contains(r#""QUESTION""#) && card(&asked, &facts).contains(r#""IMAGE.png", "Which {fruit}?""#));
+        let mut templated = config.clone();
+        templated.data.template = "Which {{fruit}}?".into();
+        assert!(text.contains(r#""QUESTION""#) && card(&templated, &facts).contains(r#""IMAGE.png", "Which {fruit}?""#));
         let adapter = card(&config, &Facts { adapter: true, ..facts.clone() });
         assert!(adapter.contains("PeftModel.from_pretrained") && !adapter.contains("vllm"), "{adapter}");
         let plain = card(&config, &Facts { images: false, ..facts.clone() });

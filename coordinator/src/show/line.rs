@@ -55,13 +55,13 @@ pub(super) fn wrapped(text: &str, width: usize) -> Vec<String> {
 /// Like [`wrapped`], for metrics separated by two spaces. A metric is split only if it is too wide on its own.
 pub(super) fn wrapped_figures(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
-    for figure in text.split("  ") {
+    for metric in text.split("  ") {
         match lines.last_mut() {
-            Some(line) if measure_text_width(line) + 2 + measure_text_width(figure) <= width => {
-                line.extend(["  ", figure]);
+            Some(line) if measure_text_width(line) + 2 + measure_text_width(metric) <= width => {
+                line.extend(["  ", metric]);
             }
-            Some(_) => lines.extend(wrapped(&format!("    {figure}"), width)),
-            None => lines.extend(wrapped(figure, width)),
+            Some(_) => lines.extend(wrapped(&format!("    {metric}"), width)),
+            None => lines.extend(wrapped(metric, width)),
         }
     }
     lines

@@ -34,10 +34,10 @@ pub(crate) fn screen(status: &Value, width: usize, height: usize) -> Vec<String>
     lines.extend(newest_evaluation(status).iter().flat_map(|text| wrapped_figures(text, width)));
     let table = if members(status).is_empty() { Vec::new() } else { fleet(status, width) };
     lines.extend((!table.is_empty()).then(String::new));
-    let room = height.saturating_sub(lines.len());
-    let hidden = table.len().saturating_sub(room);
+    let free_lines = height.saturating_sub(lines.len());
+    let hidden = table.len().saturating_sub(free_lines);
     if hidden > 0 {
-        let shown = room.saturating_sub(1);
+        let shown = free_lines.saturating_sub(1);
         lines.extend(table.iter().take(shown).cloned());
         lines.push(format!("… and {} more; see all with --json", table.len() - shown.max(1)));
     } else {
@@ -153,8 +153,8 @@ fn times(status: &Value) -> Option<String> {
 fn newest_evaluation(status: &Value) -> Option<String> {
     let evaluations = status.get("evaluations")?.as_object()?;
     let newest = evaluations.iter().filter_map(|(v, f)| Some((v.parse::<u64>().ok()?, f))).max_by_key(|(v, _)| *v)?;
-    let figures: Figures = serde_json::from_value(newest.1.clone()).ok()?;
-    Some(evaluated(newest.0, &figures))
+    let metrics: Figures = serde_json::from_value(newest.1.clone()).ok()?;
+    Some(evaluated(newest.0, &metrics))
 }
 
 /// The table of members, header first.
@@ -224,7 +224,7 @@ mod tests {
     fn a_screen_holds_the_figures_and_fits() {
         let lines = screen(&status(), 200, 50);
         let text = console::strip_ansi_codes(&lines.join("\n")).into_owned();
-        let words = [
+        let expected = [
             "run r1 · runs/x · 1 min 23 s",
             "Watch  responses shrank\n  a second one\n",
             "step 7/20 ━━━━━━━━━╌",
@@ -234,7 +234,7 @@ mod tests {
             "version 12 on 10 held-out questions: greedy 60.0 % [0.0, 100.0]  mean 50.0 % [",
             "worker-1   rollout worker  cpu, avx512 and more        7       2      31      1234    0 s ago",
         ];
-        words.iter().for_each(|w| assert!(text.contains(w), "{w}: {text}"));
+        expected.iter().for_each(|w| assert!(text.contains(w), "{w}: {text}"));
         let learner = lines.iter().find(|l| l.starts_with("learner-0")).unwrap();
         assert_eq!(learner.matches('–').count(), 3, "{learner}");
         let narrow = screen(&status(), 80, 50);

@@ -122,26 +122,26 @@ impl Progress {
     /// Prints the run's directory, addresses and data sizes. Called once.
     pub fn start(&self, start: &Start<'_>) {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        let Start { run_dir, grpc, http, tls, steps, train, train_aside, questions, questions_aside, notes } = start;
+        let Start { run_dir, grpc, http, tls, steps, train, train_aside: train_skipped, questions, questions_aside: questions_skipped, notes } = start;
         shown.steps = *steps;
         shown.url = format!("{}://{grpc}", if *tls { "https" } else { "http" });
         if self.style == Style::Json {
             let line = json!({
                 "event": "start", "run_dir": run_dir, "grpc": grpc, "http": http,
-                "training_questions": train, "training_set_aside": train_aside,
-                "held_out_questions": questions, "held_out_set_aside": questions_aside, "notes": notes,
+                "training_questions": train, "training_set_aside": train_skipped,
+                "held_out_questions": questions, "held_out_set_aside": questions_skipped, "notes": notes,
             });
             say(&line.to_string());
             return;
         }
         let scheme = if *tls { "https" } else { "http" };
         self.say(&format!("run directory {run_dir} · gRPC {grpc} · {scheme}://{http}/"));
-        let aside = |n: u64| if n == 0 { String::new() } else { format!(" ({n} skipped)") };
+        let skipped_note = |n: u64| if n == 0 { String::new() } else { format!(" ({n} skipped)") };
         let held_out = match questions {
             0 => "no held-out questions".to_owned(),
-            n => format!("{}{}", count(*n, "held-out question"), aside(*questions_aside)),
+            n => format!("{}{}", count(*n, "held-out question"), skipped_note(*questions_skipped)),
         };
-        self.say(&format!("{}{} · {held_out}", count(*train, "training question"), aside(*train_aside)));
+        self.say(&format!("{}{} · {held_out}", count(*train, "training question"), skipped_note(*train_skipped)));
         for note in *notes {
             self.say(note);
         }
@@ -204,13 +204,13 @@ impl Progress {
         shown.each = Some(shown.phase_began.elapsed().as_secs_f64() / done.saturating_sub(before).max(1) as f64);
     }
 
-    fn step(&self, shown: &mut Shown, step: u64, steps: u64, figures: Vec<String>) {
+    fn step(&self, shown: &mut Shown, step: u64, steps: u64, step_metrics: Vec<String>) {
         shown.last_line = Instant::now();
         shown.steps = (step + 1, steps);
         if self.style == Style::Plain {
-            line(&format!("step {}/{steps}  {}", step + 1, figures.join("  ")));
+            line(&format!("step {}/{steps}  {}", step + 1, step_metrics.join("  ")));
         }
-        shown.figures = figures;
+        shown.figures = step_metrics;
         self.draw(shown);
     }
 
@@ -219,8 +219,8 @@ impl Progress {
         let same = waiting.map(|w| &w.whom) == shown.waiting.as_ref().map(|w| &w.whom);
         // The bar is usually too narrow for the instructions to the user.
         if let Some(now) = waiting.filter(|now| self.style == Style::Plain || (self.style == Style::Bar && !now.own)) {
-            let said = shown.waiting.as_ref().is_some_and(|w| same && w.seconds >= PATIENT);
-            if now.seconds >= PATIENT && (!said || shown.last_line.elapsed() > QUIET) {
+            let reported = shown.waiting.as_ref().is_some_and(|w| same && w.seconds >= PATIENT);
+            if now.seconds >= PATIENT && (!reported || shown.last_line.elapsed() > QUIET) {
                 shown.last_line = Instant::now();
                 line(&format!("{}; {}", now.text(), now.cure(&shown.url)));
             }
@@ -304,7 +304,7 @@ impl Observer for Progress {
                 self.step(&mut shown, *step, *steps, figures(metrics, *tokens_per_second, *seconds_left));
             }
             Event::Waiting(waiting) => self.waiting(&mut shown, waiting.as_ref()),
-            Event::Evaluated { version, figures } => self.say(&evaluated(*version, figures)),
+            Event::Evaluated { version, figures: eval_metrics } => self.say(&evaluated(*version, eval_metrics)),
             Event::Lost { id, pid, seconds } => self.say(&lost(id, *pid, *seconds)),
             Event::Checkpoint(_) | Event::Leased { .. } | Event::LeaseEnded { .. } | Event::Published { .. } => {}
             Event::Note(text) => self.say(text),
@@ -320,14 +320,14 @@ pub(super) fn figures(metrics: &Value, rate: f64, left: f64) -> Vec<String> {
         None => "–".into(),
     };
     // A supervised step has no vote.
-    let mut figures = match metrics.get("agreement_mean") {
+    let mut parts = match metrics.get("agreement_mean") {
         Some(_) => {
             vec![format!("reward {}", number("reward_mean", 3)), format!("agreement {}", number("agreement_mean", 3))]
         }
         None => vec![format!("loss {}", number("loss", 4))],
     };
-    figures.extend([format!("{} left", duration(left)), tok(rate)]);
-    figures
+    parts.extend([format!("{} left", duration(left)), tok(rate)]);
+    parts
 }
 
 /// Formats the breakdown of a step's seconds; `[sampling, waiting, training]` sum to `step`.

@@ -75,23 +75,23 @@ pub fn report(
     run_dir: &str,
     questions: u32,
     supervised_per_step: Option<u32>,
-    set_aside: AsideReport,
+    skipped: AsideReport,
 ) -> Result<Report, Contradiction> {
     let recovery = recover(history, supervised_per_step)?;
     let meta = |key: &str| history.meta.get(key).cloned().unwrap_or_default();
     let steps = history.committed();
-    let figures = |version: u64| recovery.evaluations.get(&version).and_then(|e| e.figures(questions));
-    let evaluation = |version: u64| recovery.evaluations.get(&version).filter(|_| figures(version).is_some());
+    let metrics = |version: u64| recovery.evaluations.get(&version).and_then(|e| e.figures(questions));
+    let evaluation = |version: u64| recovery.evaluations.get(&version).filter(|_| metrics(version).is_some());
     let gain = if steps > 0 { evaluation(0).zip(evaluation(steps)).and_then(|(b, a)| b.gain(a)) } else { None };
     let weights_sha256 = history.steps.last().map_or_else(|| meta("start_weights"), |s| s.digest.clone());
     let config = config::from_toml(&meta("config"), "the ledger").unwrap_or_default();
-    let judged = judged(history, recovery.evaluations.keys().filter_map(|v| Some((*v, figures(*v)?))), &config);
-    let own = Outcome::of(steps, gain, figures(steps).map(|after| after.n));
+    let judged = judged(history, recovery.evaluations.keys().filter_map(|v| Some((*v, metrics(*v)?))), &config);
+    let own = Outcome::of(steps, gain, metrics(steps).map(|after| after.n));
     Ok(Report {
         outcome: Comparisons::shown(run_dir.as_ref()).of_run(run_dir.as_ref(), &weights_sha256, own),
         verdict: judged,
         halted: history.halted().unwrap_or_default().to_owned(),
-        eval: EvalReport { before: figures(0), after: figures(steps), gain },
+        eval: EvalReport { before: metrics(0), after: metrics(steps), gain },
         steps,
         extended_from: config.run.extended_from,
         seconds: history.seconds,
@@ -103,7 +103,7 @@ pub fn report(
         checkpoint: recovery.checkpoints.first().map(|c| format!("checkpoints/{}", c.name)).unwrap_or_default(),
         epochs: history.epoch,
         quarantined: recovery.quarantined,
-        set_aside,
+        set_aside: skipped,
         workers: history.workers.clone(),
         groups_used: history.steps.iter().filter_map(|s| number(&s.metrics, "groups_used")).reduce(|a, b| a + b),
         mismatch_nats_max: history.steps.iter().filter_map(|s| number(&s.metrics, "mismatch_nats")).reduce(f64::max),
@@ -115,10 +115,10 @@ fn judged(history: &History, evaluations: impl Iterator<Item = (u64, Figures)>, 
     let lines = history.steps.iter().filter_map(|s| serde_json::from_str(&s.metrics).ok());
     let points: Vec<Point> = lines.map(|line: serde_json::Value| Point::of(&line)).collect();
     let probes: Vec<Probe> = evaluations.map(|(version, f)| f.probe(version)).collect();
-    let verdict = verdict(&points, &probes, config);
-    match verdict.level {
-        Level::Starting => verdict.line,
-        level => format!("{}: {}", level.word(), verdict.line),
+    let health = verdict(&points, &probes, config);
+    match health.level {
+        Level::Starting => health.line,
+        level => format!("{}: {}", level.word(), health.line),
     }
 }
 

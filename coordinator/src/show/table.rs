@@ -21,8 +21,8 @@ pub(crate) const MEASURES: [Measure; 4] = [
     ("vote", |f| (f.vote, f.vote_interval), |g| g.vote),
 ];
 
-pub(crate) fn cell(figures: &Figures, get: fn(&Figures) -> (f64, [f64; 2])) -> String {
-    let (value, [low, high]) = get(figures);
+pub(crate) fn cell(metrics: &Figures, get: fn(&Figures) -> (f64, [f64; 2])) -> String {
+    let (value, [low, high]) = get(metrics);
     format!("{:5.1} [{:4.1}, {:4.1}]", 100.0 * value, 100.0 * low, 100.0 * high)
 }
 
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn the_table_shows_changes_in_points() {
-        let figures = |greedy| Figures {
+        let metrics = |greedy| Figures {
             greedy,
             mean: 0.5,
             mean_cool: 0.5,
@@ -125,7 +125,7 @@ mod tests {
             truncated: 0.0,
         };
         let report = Report {
-            eval: EvalReport { before: Some(figures(0.7)), after: Some(figures(0.8)), gain: None },
+            eval: EvalReport { before: Some(metrics(0.7)), after: Some(metrics(0.8)), gain: None },
             verdict: "watch: responses shrank".into(),
             outcome: Default::default(),
             halted: String::new(),

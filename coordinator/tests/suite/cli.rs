@@ -33,7 +33,7 @@ fn bad_input_gets_one_line() {
         (&["--resume", &nowhere], &["nowhere", "holds no run"]),
         (&["export", &nowhere, "--to", "x"], &["nowhere", "holds no run"]),
     ];
-    for (args, words) in cases {
+    for (args, expected) in cases {
         let mut all: Vec<&str> =
             if args[0] == "export" { Vec::new() } else { [&PORTS[..], &["--set", &run_dir]].concat() };
         all.extend(args);
@@ -41,7 +41,7 @@ fn bad_input_gets_one_line() {
         let text = String::from_utf8(out.stderr).unwrap();
         assert_eq!(out.status.code(), Some(1), "{args:?}: {text}");
         assert_eq!(text.lines().count(), 1, "{args:?}: {text}");
-        assert!(text.starts_with("error: ") && words.iter().all(|w| text.contains(w)), "{args:?}: {text}");
+        assert!(text.starts_with("error: ") && expected.iter().all(|w| text.contains(w)), "{args:?}: {text}");
         assert!(!dir.exists(), "{args:?} left a run directory behind");
     }
 }
@@ -141,7 +141,7 @@ fn a_plan_tells_every_mistake_at_once() {
     // Long messages wrap onto indented lines; join them.
     let text = String::from_utf8(out.stdout).unwrap().replace("\n         ", " ");
     assert_eq!(out.status.code(), Some(1), "{text}");
-    let words = [
+    let expected = [
         "`run.steps`?",
         "optim.learning_rate",
         "objective.kind",
@@ -152,7 +152,7 @@ fn a_plan_tells_every_mistake_at_once() {
         "no/train.parquet",
         "no/test.parquet",
     ];
-    for word in words {
+    for word in expected {
         assert_eq!(
             text.lines().filter(|l| l.starts_with("  error: ") && l.contains(word)).count(),
             1,
@@ -162,10 +162,10 @@ fn a_plan_tells_every_mistake_at_once() {
     // Errors come last, so that a long plan does not scroll them away, and are repeated in one line on stderr.
     let tail: Vec<&str> = text.lines().rev().take(10).collect();
     assert!(tail[..9].iter().all(|l| l.starts_with("  error: ")) && tail[9].starts_with("9 mistakes"), "{text}");
-    let said = String::from_utf8(out.stderr).unwrap();
+    let stderr = String::from_utf8(out.stderr).unwrap();
     assert!(
-        said.starts_with("error: a run cannot start, 9 mistakes: ") && said.trim_end().lines().count() == 1,
-        "{said}"
+        stderr.starts_with("error: a run cannot start, 9 mistakes: ") && stderr.trim_end().lines().count() == 1,
+        "{stderr}"
     );
     assert!(!tmp.path().join("run").exists(), "plan wrote something");
 }

@@ -69,8 +69,8 @@ async fn always_late(mut w: Worker) -> usize {
             let (over, left) = held.into_iter().partition::<Vec<_>, _>(|(_, l)| cancelled.contains(&l.lease_id));
             held = left;
             for (group, lease) in over {
-                let said = w.submit(&lease, Some(group), "").await.unwrap().outcome();
-                assert!(matches!(said, SubmitOutcome::Duplicate | SubmitOutcome::StaleFence), "{said:?}");
+                let outcome = w.submit(&lease, Some(group), "").await.unwrap().outcome();
+                assert!(matches!(outcome, SubmitOutcome::Duplicate | SubmitOutcome::StaleFence), "{outcome:?}");
                 late += 1;
             }
         }
@@ -144,8 +144,8 @@ fn a_teacher_votes_before_the_steps_it_pays_and_a_crash_changes_nothing() {
     let (whole, crashed) = taught(&set, &[3, 12, 20]);
     assert_eq!(end_state(whole.path()), end_state(crashed.path()));
     let history = history(whole.path());
-    let asked = |version| history.evals.iter().filter(|e| e.purpose == "teach" && e.version == version).count();
-    assert!(asked(0) == 8 && asked(2) >= 6 && asked(1) + asked(3) == 0, "{} {}", asked(0), asked(2));
+    let teacher_answers = |version| history.evals.iter().filter(|e| e.purpose == "teach" && e.version == version).count();
+    assert!(teacher_answers(0) == 8 && teacher_answers(2) >= 6 && teacher_answers(1) + teacher_answers(3) == 0, "{} {}", teacher_answers(0), teacher_answers(2));
     let other = reference(&[0]);
     assert_ne!(end_state(whole.path()).0, end_state(other.path()).0, "its vote is paid by, not the groups'");
 }
@@ -253,18 +253,18 @@ fn after_a_crash_only_the_open_slots_are_leased() {
         let error = w.lease(1, 0.0).await.unwrap_err();
         assert!(matches!(error.code(), Code::Unavailable | Code::FailedPrecondition), "{error}");
         let mut w = Worker::join(&c.url, "w").await.unwrap();
-        let mut slots = Vec::new();
+        let mut leased = Vec::new();
         loop {
             let more = w.lease(2, 0.1).await.unwrap().leases;
             if more.is_empty() {
                 break;
             }
             assert!(more.iter().all(|l| l.fence > leases[1].fence && l.lease_id > leases[1].lease_id));
-            slots.extend(more.iter().map(|l| (l.slot, l.prompt.as_ref().unwrap().row)));
+            leased.extend(more.iter().map(|l| (l.slot, l.prompt.as_ref().unwrap().row)));
         }
-        assert_eq!(slots.iter().map(|s| s.0).collect::<Vec<_>>(), [0, 2, 3]);
+        assert_eq!(leased.iter().map(|s| s.0).collect::<Vec<_>>(), [0, 2, 3]);
         let first = leases[0].prompt.as_ref().unwrap().row;
-        assert_eq!(slots[0].1, first, "the same prompts stand in the same slots");
+        assert_eq!(leased[0].1, first, "the same prompts stand in the same slots");
         let goodbye = v1::LeaveRequest { caller: Some(w.caller()), reason: String::new() };
         w.cluster.leave(goodbye).await.unwrap();
         let worker = tokio::spawn(Worker::join(&c.url, "w").await.unwrap().work(Duration::ZERO));

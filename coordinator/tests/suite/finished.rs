@@ -81,9 +81,9 @@ fn finished_run(dir: &Path) -> (PathBuf, Vec<f32>) {
     let model = Checkpoint::open(&base).unwrap();
     let weights = model.load_weights().unwrap();
     let run = dir.join("run");
-    let place = p.dir.checkpoint("step-000001");
-    std::fs::create_dir_all(&place).unwrap();
-    quorum_model::save_safetensors(&place.join("model.safetensors"), &model.layout, &weights).unwrap();
+    let checkpoint_dir = p.dir.checkpoint("step-000001");
+    std::fs::create_dir_all(&checkpoint_dir).unwrap();
+    quorum_model::save_safetensors(&checkpoint_dir.join("model.safetensors"), &model.layout, &weights).unwrap();
     let commit = Write::Commit {
         step: 0,
         version: 1,
@@ -181,19 +181,19 @@ fn a_report_needs_neither_the_data_nor_a_writable_directory() {
     let report =
         |more: &[&str]| coordinator(&[&["report", run.to_str().unwrap(), "--to", to.to_str().unwrap()], more].concat());
     let out = report(&[]);
-    let said = String::from_utf8_lossy(&out.stderr).into_owned();
-    assert!(out.status.success() && !said.contains("note"), "{said}");
+    let stderr = String::from_utf8_lossy(&out.stderr).into_owned();
+    assert!(out.status.success() && !stderr.contains("note"), "{stderr}");
     let out = report(&["--data", gone.to_str().unwrap()]);
-    let said = String::from_utf8_lossy(&out.stderr).into_owned();
-    assert!(out.status.success() && said.contains("gone.parquet") && said.contains("--data"), "{said}");
+    let stderr = String::from_utf8_lossy(&out.stderr).into_owned();
+    assert!(out.status.success() && stderr.contains("gone.parquet") && stderr.contains("--data"), "{stderr}");
     assert!(std::fs::read_to_string(&to).unwrap().contains("questions and images are not shown"));
     // A different data set is not shown next to the run's votes.
     let out = report(&["--data", repository().join("assets/data/test.parquet").to_str().unwrap()]);
-    let said = String::from_utf8_lossy(&out.stderr).into_owned();
-    assert!(out.status.success() && said.contains("holds other questions or images"), "{said}");
+    let stderr = String::from_utf8_lossy(&out.stderr).into_owned();
+    assert!(out.status.success() && stderr.contains("holds other questions or images"), "{stderr}");
     // Commits that are only in the write-ahead log are not silently left out.
     std::fs::write(run.join("ledger.db-wal"), "x").unwrap();
     let out = report(&[]);
-    let said = String::from_utf8_lossy(&out.stderr).into_owned();
-    assert!(!out.status.success() && said.contains("write-ahead log") && said.contains("copy"), "{said}");
+    let stderr = String::from_utf8_lossy(&out.stderr).into_owned();
+    assert!(!out.status.success() && stderr.contains("write-ahead log") && stderr.contains("copy"), "{stderr}");
 }

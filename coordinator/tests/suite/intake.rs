@@ -63,9 +63,9 @@ async fn a_false_group_is_refused_by_name_and_its_lease_is_over() {
         ("row", with(&group, |g| g.prompt += 1)),
     ];
     for (word, group) in false_groups {
-        let said = bad.submit(&held, Some(group), "").await.unwrap();
-        assert_eq!(said.outcome(), SubmitOutcome::Invalid, "{word}");
-        assert!(said.reason.contains(word), "{word}: {}", said.reason);
+        let response = bad.submit(&held, Some(group), "").await.unwrap();
+        assert_eq!(response.outcome(), SubmitOutcome::Invalid, "{word}");
+        assert!(response.reason.contains(word), "{word}: {}", response.reason);
     }
     assert_eq!(bad.submit(&held, None, "").await.unwrap().outcome(), SubmitOutcome::Invalid);
 
@@ -147,10 +147,10 @@ async fn a_run_with_nobody_else_ends_with_who_sends_false_groups() {
 }
 
 /// Replaces the body of a stored group.
-async fn replace(ledger: &Ledger, step: u64, slot: u32, body: Vec<u8>) {
-    let forget = Write::Forget { step, slots: vec![slot] };
+async fn replace(ledger: &Ledger, step: u64, prompt_index: u32, body: Vec<u8>) {
+    let forget = Write::Forget { step, slots: vec![prompt_index] };
     let (vote, rewards, worker) = ("{}".to_owned(), "[]".to_owned(), "poisoner".to_owned());
-    let group = Write::Group { step, slot, prompt: 0, version: step, samples: 3, vote, rewards, worker, body };
+    let group = Write::Group { step, slot: prompt_index, prompt: 0, version: step, samples: 3, vote, rewards, worker, body };
     ledger.commit(vec![forget, group]).await.unwrap();
 }
 
@@ -214,8 +214,8 @@ async fn weights_of_whoever_is_not_the_learner_are_refused_before_they_come() {
     let first = v1::PublishChunk { caller: Some(worker.caller()), chunk: Some(chunk), ..Default::default() };
     let upload = tokio_stream::iter([first]).chain(tokio_stream::pending());
     let mut client = LearnerClient::connect(c.url.clone()).await.unwrap();
-    let said = tokio::time::timeout(Duration::from_secs(10), client.publish(upload)).await;
-    assert_eq!(said.expect("all of it is waited for").unwrap_err().code(), Code::PermissionDenied);
+    let response = tokio::time::timeout(Duration::from_secs(10), client.publish(upload)).await;
+    assert_eq!(response.expect("all of it is waited for").unwrap_err().code(), Code::PermissionDenied);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -225,8 +225,8 @@ async fn names_and_reasons_of_callers_are_plain() {
     for id in ["w\n2026 ERROR forged", "\x1b[2J", "../w", &"w".repeat(129)] {
         let refused = Worker::join(&c.url, id).await.err().unwrap();
         assert_eq!(refused.code(), Code::PermissionDenied);
-        let said = refused.message();
-        assert!(said.contains("--id") && !said.contains(['\n', '\x1b']) && said.len() < 400, "{said}");
+        let response = refused.message();
+        assert!(response.contains("--id") && !response.contains(['\n', '\x1b']) && response.len() < 400, "{response}");
     }
     let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
     learner.publish().await.unwrap();
@@ -252,8 +252,8 @@ async fn a_checkpoint_of_another_name_does_not_come_into_the_ledger() {
     let worker = tokio::spawn(Worker::join(&c.url, "w").await.unwrap().work(Duration::ZERO));
     let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
     learner.checkpoint_name = Some("../../elsewhere".into());
-    let said = learner.work(None).await.unwrap();
-    assert!(!said.accepted && said.reason.contains("is step-000001"), "{}", said.reason);
+    let response = learner.work(None).await.unwrap();
+    assert!(!response.accepted && response.reason.contains("is step-000001"), "{}", response.reason);
     assert!(history(dir.path()).steps.is_empty());
     let mut honest = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
     assert!(honest.work(None).await.unwrap().accepted);

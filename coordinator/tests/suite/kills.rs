@@ -39,7 +39,7 @@ fn learner(url: String, dir: PathBuf) -> JoinHandle<()> {
     tokio::spawn(async move {
         loop {
             if let Ok(mut learner) = Learner::join(&url, "learner", &dir).await
-                && learner.work(None).await.is_ok_and(|said| said.accepted)
+                && learner.work(None).await.is_ok_and(|reply| reply.accepted)
             {
                 return;
             }
@@ -115,10 +115,10 @@ fn whoever_is_killed_whenever_the_run_ends_with_the_same_bits() {
         // INV-1 and INV-3: every prompt is sampled once, from the version that the configuration specifies.
         let expected: Vec<_> = (0..STEPS).map(|step| (step, step.saturating_sub(lag), 4)).collect();
         assert_eq!(sampled(reference.path()), expected);
-        let (mut kills, wanted) = (0, all.div_ceil(3));
-        while kills < wanted {
+        let (mut kills, target) = (0, all.div_ceil(3));
+        while kills < target {
             let dir = tempfile::tempdir().unwrap();
-            kills += runtime.block_on(run(dir.path(), &set, &mut random, &mut drawn, wanted - kills));
+            kills += runtime.block_on(run(dir.path(), &set, &mut random, &mut drawn, target - kills));
             assert!(end_state(dir.path()) == end_state(reference.path()), "lag {lag}, seed {seed}, {kills} kills");
             assert_eq!((sampled(dir.path()), history(dir.path()).samples), (expected.clone(), STEPS * 4 * 3));
         }

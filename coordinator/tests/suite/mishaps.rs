@@ -73,17 +73,17 @@ async fn a_prompt_that_fails_twice_is_set_aside_and_the_run_goes_on() {
     let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
     learner.publish().await.unwrap();
     let mut w = Worker::join(&c.url, "w").await.unwrap();
-    for slot in [0, 1, 2, 3, 0] {
+    for prompt_index in [0, 1, 2, 3, 0] {
         let lease = w.lease(1, 1.0).await.unwrap().leases.remove(0);
-        assert_eq!(lease.slot, slot);
-        let said = match slot {
+        assert_eq!(lease.slot, prompt_index);
+        let response = match prompt_index {
             0 => w.submit(&lease, None, "image does not decode").await,
             _ => {
                 let group = w.group(&lease).await.unwrap();
                 w.submit(&lease, Some(group), "").await
             }
         };
-        assert_eq!(said.unwrap().outcome(), SubmitOutcome::Accepted);
+        assert_eq!(response.unwrap().outcome(), SubmitOutcome::Accepted);
     }
     let worker = tokio::spawn(w.work(Duration::ZERO));
     learner.work(None).await.unwrap();
@@ -111,7 +111,7 @@ async fn a_row_that_was_given_up_is_not_asked_for_again() {
     let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
     let mut w = Worker::join(&c.url, "w").await.unwrap();
     let training = tokio::spawn(async move { learner.work(None).await });
-    let (mut bad, mut asked) = (None, 0);
+    let (mut bad, mut attempts) = (None, 0);
     loop {
         w.beat().await.unwrap();
         let reply = w.lease(2, 0.1).await.unwrap();
@@ -121,7 +121,7 @@ async fn a_row_that_was_given_up_is_not_asked_for_again() {
         for lease in &reply.leases {
             let row = lease.prompt.as_ref().unwrap().row;
             if *bad.get_or_insert(row) == row {
-                asked += 1;
+                attempts += 1;
                 w.submit(lease, None, "image does not decode").await.unwrap();
             } else {
                 let group = w.group(lease).await.unwrap();
@@ -132,7 +132,7 @@ async fn a_row_that_was_given_up_is_not_asked_for_again() {
     assert!(training.await.unwrap().unwrap().accepted);
     assert_eq!(c.ended().await, RunEnd::Complete);
     // 16 prompts over 10 rows: the row comes up in the second epoch, too.
-    assert_eq!(asked, 2);
+    assert_eq!(attempts, 2);
     let h = history(dir.path());
     assert_eq!(h.quarantine.len(), 1);
     let empty: Vec<bool> = h.steps.iter().map(|s| s.metrics.contains("\"groups_quarantined\":1.0")).collect();
@@ -168,13 +168,13 @@ async fn a_replay_with_other_bits_ends_the_run_and_names_the_step() {
     learner.work(Some(1)).await.unwrap();
     let mut broken = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
     broken.wrong_from = Some(0);
-    let said = broken.work(None).await.unwrap();
-    assert!(!said.accepted);
+    let response = broken.work(None).await.unwrap();
+    assert!(!response.accepted);
     let RunEnd::Failed(reason) = c.ended().await else { panic!("the run did not fail") };
     let known = history(dir.path()).steps[0].digest.clone();
     assert!(reason.contains("step 1") && reason.contains(&known), "{reason}");
-    let told = worker.await.unwrap().unwrap_err();
-    assert!(told.code() == Code::Aborted && told.message() == reason, "{told}");
+    let status = worker.await.unwrap().unwrap_err();
+    assert!(status.code() == Code::Aborted && status.message() == reason, "{status}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

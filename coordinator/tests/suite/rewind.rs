@@ -27,7 +27,7 @@ async fn life(dir: &Path, set: &[&str], other: bool, stop_before: Option<u64>) -
 
 #[tokio::test(flavor = "multi_thread")]
 async fn steps_behind_the_checkpoint_are_done_anew_and_none_before_it() {
-    for (lag, stopped, kept) in [(0, 7, 4), (1, 7, 4), (3, 7, 4), (2, 3, 0)] {
+    for (lag, stopped, retained) in [(0, 7, 4), (1, 7, 4), (3, 7, 4), (2, 3, 0)] {
         let (scratch, lag) = (tempfile::tempdir().unwrap(), format!("rollout.max_lag={lag}"));
         let set = ["run.steps=9", "checkpoint.every=4", "eval.every=3", "cluster.heartbeat_seconds=5", &lag];
         let (dir, run) = (scratch.path(), scratch.path().join("run"));
@@ -35,9 +35,9 @@ async fn steps_behind_the_checkpoint_are_done_anew_and_none_before_it() {
         let (_, end) = life(dir, &set, true, None).await;
         assert!(matches!(&end, Some(RunEnd::Failed(why)) if why.contains("coordinator rewind")), "{lag}: {end:?}");
 
-        assert_eq!(take_back(&run, false).await.unwrap(), (kept, stopped - kept));
-        assert_eq!(take_back(&run, false).await.unwrap(), (kept, 0));
-        assert_eq!(life(dir, &set, true, None).await, ((kept..9).collect(), Some(RunEnd::Complete)), "{lag}");
+        assert_eq!(take_back(&run, false).await.unwrap(), (retained, stopped - retained));
+        assert_eq!(take_back(&run, false).await.unwrap(), (retained, 0));
+        assert_eq!(life(dir, &set, true, None).await, ((retained..9).collect(), Some(RunEnd::Complete)), "{lag}");
         assert_eq!(history(dir).samples, 9 * 4 * 3, "nothing counts twice");
     }
 }
@@ -65,7 +65,7 @@ async fn on_gpu(c: &Coordinator, dir: &Path, other: bool) -> Learner {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_on_gpus_returns_to_its_checkpoint_by_itself() {
-    for (lag, stopped, kept, crashes) in
+    for (lag, stopped, retained, crashes) in
         [(0, 7, 4, true), (0, 7, 4, false), (3, 7, 4, true), (1, 7, 4, false), (2, 3, 0, false)]
     {
         let (scratch, lag) = (tempfile::tempdir().unwrap(), format!("rollout.max_lag={lag}"));
@@ -82,7 +82,7 @@ async fn a_run_on_gpus_returns_to_its_checkpoint_by_itself() {
         let mut early = Worker::join(&c.url, "early").await.unwrap();
         let mut learner = on_gpu(&c, dir, true).await;
         assert!(learner.publish().await.unwrap().accepted);
-        assert_eq!(history(dir).committed(), kept, "{lag}");
+        assert_eq!(history(dir).committed(), retained, "{lag}");
         assert_eq!(
             early.lease(1, 0.0).await.unwrap_err().code(),
             tonic::Code::FailedPrecondition,
@@ -92,7 +92,7 @@ async fn a_run_on_gpus_returns_to_its_checkpoint_by_itself() {
         learner.work(None).await.unwrap();
         assert_eq!(c.ended().await, RunEnd::Complete, "{lag}");
         worker.abort();
-        assert!(learner.batches.iter().map(|(step, _)| *step).eq(kept..9), "{lag}");
+        assert!(learner.batches.iter().map(|(step, _)| *step).eq(retained..9), "{lag}");
         assert_eq!(history(dir).samples, 9 * 4 * 3, "nothing counts twice");
         assert_eq!(std::fs::read_to_string(dir.join("run/metrics.jsonl")).unwrap().lines().count(), 9);
     }

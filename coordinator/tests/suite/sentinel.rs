@@ -47,9 +47,9 @@ async fn collapse(dir: &Path, killed: Option<u64>) -> (Coordinator, String) {
     }
     let worker = worker(&c).await;
     // Learner and worker are both interrupted by the halt.
-    let told = Learner::join(&c.url, "learner", dir).await.unwrap().work(None).await.unwrap_err();
+    let status = Learner::join(&c.url, "learner", dir).await.unwrap().work(None).await.unwrap_err();
     let RunEnd::Halted(reason) = c.ended().await else { panic!("the run was not ended by its sentinel") };
-    assert_eq!((told.code(), told.message()), (tonic::Code::Aborted, reason.as_str()));
+    assert_eq!((status.code(), status.message()), (tonic::Code::Aborted, reason.as_str()));
     assert!(worker.await.unwrap().is_err());
     (c, reason)
 }

@@ -39,7 +39,7 @@ fn prompts_without_their_images_are_counted_and_change_nothing() {
 #[test]
 fn the_learner_is_told_which_majorities_need_no_image_also_in_a_replay() {
     let dir = tempfile::tempdir().unwrap();
-    let told = tokio::runtime::Runtime::new().unwrap().block_on(async {
+    let reported = tokio::runtime::Runtime::new().unwrap().block_on(async {
         let set =
             ["eval.enabled=false", "rollout.blind_share=1", "rollout.prompts_per_step=12", "rollout.group_size=7"];
         let c = Coordinator::start(dir.path(), &set);
@@ -60,9 +60,9 @@ fn the_learner_is_told_which_majorities_need_no_image_also_in_a_replay() {
         let vote = blind.iter().find(|vote| (vote.version, vote.slot) == (0, group.slot)).unwrap();
         first(&group.vote_json).is_some() && first(&vote.outcome) == first(&group.vote_json)
     };
-    let slots: Vec<u32> = told.1.iter().filter_map(|item| item.group.as_ref()).filter(same).map(|g| g.slot).collect();
-    assert!((1..12).contains(&slots.len()), "some are, and some are not: {slots:?}");
-    assert_eq!(told.0.same_blind, slots);
+    let indices: Vec<u32> = reported.1.iter().filter_map(|item| item.group.as_ref()).filter(same).map(|g| g.slot).collect();
+    assert!((1..12).contains(&indices.len()), "some are, and some are not: {indices:?}");
+    assert_eq!(reported.0.same_blind, indices);
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn anchors_are_held_against_the_first_steps_votes_on_the_same_questions() {
     let votes = |step: u64| -> std::collections::BTreeMap<u64, (serde_json::Value, usize, usize)> {
         let of = |outcome: &str| {
             let clusters = &serde_json::from_str::<serde_json::Value>(outcome).unwrap()["clusters"];
-            let size = |place: usize| clusters[place]["samples"].as_array().map_or(0, Vec::len);
+            let size = |index: usize| clusters[index]["samples"].as_array().map_or(0, Vec::len);
             (clusters[0]["key"].clone(), size(0), size(1))
         };
         history.evals.iter().filter(|e| e.version == step).map(|e| (e.row, of(&e.outcome))).collect()
@@ -88,7 +88,7 @@ fn anchors_are_held_against_the_first_steps_votes_on_the_same_questions() {
     let start = votes(0);
     assert_eq!([0, 1, 2].map(|step| votes(step).len()), [10, 3, 3]);
     assert!(votes(1).keys().all(|row| !votes(2).contains_key(row)) && !history.steps[0].metrics.contains("anchor"));
-    let (mut clear, mut kept) = (0, 0);
+    let (mut clear, mut retained) = (0, 0);
     for (step, row) in (0..).zip(&history.steps).skip(1) {
         let sure =
             |(_, first, second): &&(_, usize, usize)| (first - second).pow(2) >= 4 * (first + second) && *first > 0;
@@ -96,11 +96,11 @@ fn anchors_are_held_against_the_first_steps_votes_on_the_same_questions() {
         let pairs: Vec<_> = now.iter().filter_map(|(row, now)| Some((Some(&start[row]).filter(sure)?, now))).collect();
         let stand = pairs.iter().filter(|(start, now)| start.0 == now.0 && now.1 > now.2).count();
         let line: serde_json::Value = serde_json::from_str(&row.metrics).unwrap();
-        let told = line["anchor_groups"].as_f64().zip(line["anchor_kept_ratio"].as_f64());
-        assert_eq!(told.map_or((0, 0), |(n, share)| (n as usize, (n * share).round() as usize)), (pairs.len(), stand));
-        (clear, kept) = (clear + pairs.len(), kept + stand);
+        let reported = line["anchor_groups"].as_f64().zip(line["anchor_kept_ratio"].as_f64());
+        assert_eq!(reported.map_or((0, 0), |(n, share)| (n as usize, (n * share).round() as usize)), (pairs.len(), stand));
+        (clear, retained) = (clear + pairs.len(), retained + stand);
     }
-    assert!((1..clear).contains(&kept), "some stand, and some do not: {kept} of {clear}");
+    assert!((1..clear).contains(&retained), "some stand, and some do not: {retained} of {clear}");
 }
 
 #[test]
@@ -120,13 +120,13 @@ fn the_learner_is_told_where_the_teacher_doubts_also_in_a_replay() {
         assert_eq!(learner.batch_of(0, 1.0).await.unwrap().0.doubted, fresh.0.doubted, "not by the second teacher");
         fresh
     });
-    let taught = history(dir.path()).evals;
+    let teacher_answers = history(dir.path()).evals;
     let doubts = |group: &&GroupMsg| {
-        let vote = taught.iter().find(|vote| (vote.version, vote.row) == (0, group.prompt)).unwrap();
+        let vote = teacher_answers.iter().find(|vote| (vote.version, vote.row) == (0, group.prompt)).unwrap();
         let vote: serde_json::Value = serde_json::from_str(&vote.outcome).unwrap();
         vote["clusters"][0]["samples"].as_array().unwrap().len() < 5
     };
-    let slots: Vec<u32> = items.iter().filter_map(|item| item.group.as_ref()).filter(doubts).map(|g| g.slot).collect();
-    assert!((1..10).contains(&slots.len()), "some are, and some are not: {slots:?}");
-    assert_eq!(head.doubted, slots);
+    let indices: Vec<u32> = items.iter().filter_map(|item| item.group.as_ref()).filter(doubts).map(|g| g.slot).collect();
+    assert!((1..10).contains(&indices.len()), "some are, and some are not: {indices:?}");
+    assert_eq!(head.doubted, indices);
 }

@@ -84,13 +84,13 @@ async fn weights_that_find_no_room_pause_the_run() {
     // Larger than any disk.
     const LARGE: u64 = 1 << 60;
     let dir = tempfile::tempdir().unwrap();
-    let place = format!("run.dir={}", dir.path().join("run").display());
-    let material = material_of(dir.path(), &[&place, "cluster.heartbeat_seconds=5"], LARGE);
-    let c = Coordinator::of(dir.path(), material, Arc::new(()));
+    let run_dir = format!("run.dir={}", dir.path().join("run").display());
+    let inputs = material_of(dir.path(), &[&run_dir, "cluster.heartbeat_seconds=5"], LARGE);
+    let c = Coordinator::of(dir.path(), inputs, Arc::new(()));
     let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
     learner.total = LARGE;
-    let said = learner.publish().await.unwrap_err();
-    assert_eq!(said.code(), tonic::Code::Unavailable, "it is to be said again: {said}");
+    let error = learner.publish().await.unwrap_err();
+    assert_eq!(error.code(), tonic::Code::Unavailable, "it is to be said again: {error}");
     let status = c.until(|status| status["waiting"]["for"] == "room on the disk").await;
     assert_eq!(status["state"], "running");
 }

@@ -44,8 +44,8 @@ fn certs(dir: &Path) -> PathBuf {
         .output()
         .unwrap();
     assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
-    let said = String::from_utf8_lossy(&out.stdout).into_owned();
-    assert!(said.contains("--token-file") && said.contains("cluster.tls_client_ca"), "it prints the flags: {said}");
+    let stdout = String::from_utf8_lossy(&out.stdout).into_owned();
+    assert!(stdout.contains("--token-file") && stdout.contains("cluster.tls_client_ca"), "it prints the flags: {stdout}");
     dir.to_owned()
 }
 
@@ -140,29 +140,29 @@ async fn call(channel: Channel, path: &str, token: Option<&str>) -> Fate {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_rpc_wants_the_right_certificate_and_the_token() {
-    let place = Place::new("127.0.0.1:0", "127.0.0.1:0");
-    let foreign = certs(&place.certs.with_file_name("foreign"));
+    let fixture = Place::new("127.0.0.1:0", "127.0.0.1:0");
+    let foreign = certs(&fixture.certs.with_file_name("foreign"));
     let foreign = Some((text(foreign.join("member/cert.pem")), text(foreign.join("member/key.pem"))));
-    let right = Some(place.pair("member"));
-    let good = Some(place.token.as_str());
-    let wrong: String = place.token.chars().rev().collect();
+    let right = Some(fixture.pair("member"));
+    let good = Some(fixture.token.as_str());
+    let wrong: String = fixture.token.chars().rev().collect();
     let cases: [Case; 9] = [
         ("no certificate", None, "localhost", good, Fate::NoConnection),
         ("foreign authority", foreign, "localhost", good, Fate::NoConnection),
-        ("expired", Some(place.other.client(-1)), "localhost", good, Fate::NoConnection),
-        ("not for clients", Some(place.pair("coordinator")), "localhost", good, Fate::NoConnection),
+        ("expired", Some(fixture.other.client(-1)), "localhost", good, Fate::NoConnection),
+        ("not for clients", Some(fixture.pair("coordinator")), "localhost", good, Fate::NoConnection),
         ("coordinator of another name", right.clone(), "elsewhere", good, Fate::NoConnection),
         ("no token", right.clone(), "localhost", None, Fate::NoToken),
         ("wrong token", right.clone(), "localhost", Some(&wrong), Fate::NoToken),
         ("all right", right, "localhost", good, Fate::Answered),
-        ("all right, second authority", Some(place.other.client(1)), "localhost", good, Fate::Answered),
+        ("all right, second authority", Some(fixture.other.client(1)), "localhost", good, Fate::Answered),
     ];
     let rpcs = rpcs(&["Cluster", "Rollout", "Learner"]);
     assert!(rpcs.len() >= 12, "{rpcs:?}");
     let mut calls = 0;
     for (name, identity, server, token, expected) in cases {
         for path in &rpcs {
-            let channel = place.channel(identity.clone(), server);
+            let channel = fixture.channel(identity.clone(), server);
             let fate = tokio::time::timeout(std::time::Duration::from_secs(20), call(channel, path, token));
             assert_eq!(fate.await.expect("a call ends"), expected, "{name}: {path}");
             calls += 1;
@@ -170,7 +170,7 @@ async fn every_rpc_wants_the_right_certificate_and_the_token() {
     }
     assert_eq!(calls, 9 * rpcs.len());
     // A plain-text client cannot reach a TLS service.
-    let plain = Endpoint::from_shared(place.coordinator.url.clone()).unwrap().connect_lazy();
+    let plain = Endpoint::from_shared(fixture.coordinator.url.clone()).unwrap().connect_lazy();
     assert_eq!(call(plain, &rpcs[0], good).await, Fate::NoConnection);
 }
 
@@ -196,11 +196,11 @@ async fn without_client_certificates_the_token_still_guards() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_beyond_loopback_want_tls_and_the_token_except_for_probes() {
-    let place = Place::new("127.0.0.1:0", "0.0.0.0:0");
-    let ca = text(place.certs.join("member/ca.pem"));
-    let member = |file: &str| Some(place.certs.join("member").join(file));
+    let fixture = Place::new("127.0.0.1:0", "0.0.0.0:0");
+    let ca = text(fixture.certs.join("member/ca.pem"));
+    let member = |file: &str| Some(fixture.certs.join("member").join(file));
     let link = LinkOptions {
-        url: place.coordinator.url.clone(),
+        url: fixture.coordinator.url.clone(),
         token_file: member("token"),
         tls_cert: member("cert.pem"),
         tls_key: member("key.pem"),
@@ -209,8 +209,8 @@ async fn pages_beyond_loopback_want_tls_and_the_token_except_for_probes() {
     let options = PageOptions { listen: "0.0.0.0:0".into(), link, insecure: false };
     let announced = start_metrics(&options).await.unwrap();
     assert!(announced.starts_with("127.0.0.1:"), "{announced}");
-    let local = format!("127.0.0.1:{}", Place::port(&place.coordinator.http));
-    let bearer = format!("authorization: Bearer {}\r\n", place.token);
+    let local = format!("127.0.0.1:{}", Place::port(&fixture.coordinator.http));
+    let bearer = format!("authorization: Bearer {}\r\n", fixture.token);
     for (address, name) in [(local.as_str(), "localhost"), (&announced, MEMBER_NAME)] {
         let ask = |path: &'static str, more: String| get(address, name, &ca, path, more);
         assert_eq!(ask("/healthz", String::new()).await.unwrap().0, 200, "{name}");
@@ -218,25 +218,25 @@ async fn pages_beyond_loopback_want_tls_and_the_token_except_for_probes() {
         assert_eq!(ask("/metrics", "authorization: Bearer nonsense\r\n".into()).await.unwrap().0, 401, "{name}");
         assert_eq!(ask("/metrics", bearer.clone()).await.unwrap().0, 200, "{name}");
         assert!(get(address, "elsewhere", &ca, "/metrics", bearer.clone()).await.is_err(), "the name is checked");
-        assert!(get(address, name, &place.other.ca, "/metrics", bearer.clone()).await.is_err(), "and the authority");
+        assert!(get(address, name, &fixture.other.ca, "/metrics", bearer.clone()).await.is_err(), "and the authority");
     }
     // A browser sends the token once in the URL, and then as a cookie.
     let ask = |path: String, more: String| get(&local, "localhost", &ca, path, more);
     assert_eq!(ask("/sd?token=nonsense".into(), String::new()).await.unwrap().0, 401);
-    let (status, head) = ask(format!("/sd?token={}", place.token), String::new()).await.unwrap();
+    let (status, head) = ask(format!("/sd?token={}", fixture.token), String::new()).await.unwrap();
     assert!(status == 303 && head.contains("location: /sd\r\n") && head.contains("HttpOnly"), "{head}");
-    let (_, head) = ask(format!("//evil.example/?token={}", place.token), String::new()).await.unwrap();
+    let (_, head) = ask(format!("//evil.example/?token={}", fixture.token), String::new()).await.unwrap();
     assert!(head.contains("location: /evil.example/\r\n"), "no other site is named: {head}");
-    assert_eq!(ask("/sd".into(), format!("cookie: a=b; quorum_token={}\r\n", place.token)).await.unwrap().0, 200);
+    assert_eq!(ask("/sd".into(), format!("cookie: a=b; quorum_token={}\r\n", fixture.token)).await.unwrap().0, 200);
     assert_eq!(ask("/sd".into(), "cookie: quorum_token=nonsense\r\n".into()).await.unwrap().0, 401);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_directory_leads_to_a_coordinator_with_tls() {
-    let place = Place::new("127.0.0.1:0", "0.0.0.0:0");
-    let dir = place.certs.with_file_name("run");
-    let port = Place::port(&place.coordinator.url);
-    let endpoints = format!(r#"{{"http":"{}","url":"https://localhost:{port}"}}"#, place.coordinator.http);
+    let fixture = Place::new("127.0.0.1:0", "0.0.0.0:0");
+    let dir = fixture.certs.with_file_name("run");
+    let port = Place::port(&fixture.coordinator.url);
+    let endpoints = format!(r#"{{"http":"{}","url":"https://localhost:{port}"}}"#, fixture.coordinator.http);
     std::fs::write(dir.join("endpoints.json"), endpoints).unwrap();
     let status = |flags: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_coordinator"));
@@ -246,7 +246,7 @@ async fn a_run_directory_leads_to_a_coordinator_with_tls() {
         command.arg("status").arg(&dir);
         for flag in flags {
             let file = if *flag == "token-file" { "token".to_owned() } else { format!("{}.pem", &flag[4..]) };
-            command.arg(format!("--{flag}")).arg(place.certs.join("member").join(file));
+            command.arg(format!("--{flag}")).arg(fixture.certs.join("member").join(file));
         }
         let out = command.env_remove("QUORUM_ID").env_remove("QUORUM_COORDINATOR").output().unwrap();
         (
@@ -255,8 +255,8 @@ async fn a_run_directory_leads_to_a_coordinator_with_tls() {
             String::from_utf8_lossy(&out.stderr).into_owned(),
         )
     };
-    let (answered, said, error) = status(&["tls-ca", "tls-cert", "tls-key", "token-file"]);
-    assert!(answered && said.contains("\"run_id\": \"fake\""), "{said}{error}");
+    let (answered, stdout, error) = status(&["tls-ca", "tls-cert", "tls-key", "token-file"]);
+    assert!(answered && stdout.contains("\"run_id\": \"fake\""), "{stdout}{error}");
     let (answered, _, error) = status(&[]);
     assert!(!answered && error.contains("--tls-ca") && error.contains(&format!("https://localhost:{port}")), "{error}");
     let (answered, _, error) = status(&["tls-ca", "tls-cert", "tls-key"]);

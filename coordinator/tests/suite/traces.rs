@@ -27,8 +27,8 @@ impl Observer for Traced {
 }
 
 /// Four steps with two evaluations; one worker takes a lease and never answers.
-async fn traced_run(dir: &Path, wanted: &Wanted) {
-    let trace = Arc::new(Trace::start(wanted, dir, "fake", 1, 4).unwrap().unwrap());
+async fn traced_run(dir: &Path, options: &Wanted) {
+    let trace = Arc::new(Trace::start(options, dir, "fake", 1, 4).unwrap().unwrap());
     let set = ["cluster.heartbeat_seconds=5"];
     let c = Coordinator::observed(dir, &set, Arc::new(Traced(trace.clone())));
     let mut learner = Learner::join(&c.url, "learner", dir).await.unwrap();
@@ -122,8 +122,8 @@ mod collector {
         traced_run(dir.path(), &Wanted::of(false, Some(&url)).unwrap()).await;
         let requests = collector.0.lock().unwrap().clone();
         let resources: Vec<_> = requests.iter().flat_map(|r| &r.resource_spans).collect();
-        let said = format!("{:?}", resources[0].resource);
-        assert!(said.contains("service.name") && said.contains("quorum"), "{said}");
+        let resource = format!("{:?}", resources[0].resource);
+        assert!(resource.contains("service.name") && resource.contains("quorum"), "{resource}");
         let spans: Vec<&Span> = resources.iter().flat_map(|r| &r.scope_spans).flat_map(|s| &s.spans).collect();
         let by_id: HashMap<&[u8], &Span> = spans.iter().map(|s| (s.span_id.as_slice(), *s)).collect();
         assert_eq!(by_id.len(), spans.len(), "ids repeat");
@@ -133,14 +133,14 @@ mod collector {
             let inside = parent.start_time_unix_nano <= span.start_time_unix_nano
                 && span.end_time_unix_nano <= parent.end_time_unix_nano;
             assert!(inside, "{} does not lie inside {}", span.name, parent.name);
-            let wanted = match span.name.as_str() {
+            let expected = match span.name.as_str() {
                 "lease" if text(span, "purpose") == "train" => "sample",
                 "lease" => "evaluate",
                 "publish" | "checkpoint" => "train",
                 "evaluate" if parent.name == "end" => "end",
                 _ => "step",
             };
-            assert_eq!(parent.name, wanted, "{}", span.name);
+            assert_eq!(parent.name, expected, "{}", span.name);
         }
         let roots: Vec<_> = spans.iter().filter(|s| s.parent_span_id.is_empty()).map(|s| s.name.as_str()).collect();
         assert_eq!(roots, ["step", "step", "step", "step", "end"]);

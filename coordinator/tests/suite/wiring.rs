@@ -22,14 +22,14 @@ use tonic::Code;
 
 fn of(set: &[&str]) -> (tempfile::TempDir, Material) {
     let dir = tempfile::tempdir().unwrap();
-    let material = material(dir.path(), set);
-    (dir, material)
+    let run_inputs = material(dir.path(), set);
+    (dir, run_inputs)
 }
 
 /// Validates and rewards a group without any user program.
-fn check(material: &Material, task: Task, version: u64, group: Group) -> Result<Checked, Wrong> {
-    let answers = read(material, task, version, &group)?;
-    settle(material, task, group, answers)
+fn check(run_inputs: &Material, task: Task, version: u64, group: Group) -> Result<Checked, Wrong> {
+    let answers = read(run_inputs, task, version, &group)?;
+    settle(run_inputs, task, group, answers)
 }
 
 #[test]
@@ -112,32 +112,32 @@ fn a_teacher_is_asked_as_configured_and_pays() {
     assert_eq!((seen.rotate, seen.shift, own.rotate, own.shift), (4.0, 0.02, 8.0, 0.04));
     // The teacher gets each question of the upcoming steps once.
     for (version, questions) in m.lessons() {
-        let row = |purpose, step, slot| m.record(Task { purpose, step, slot }).unwrap().row;
-        let mut asked: Vec<u64> = (0..questions).map(|slot| row(Purpose::Teach, version, slot)).collect();
+        let row = |kind, step, prompt_index| m.record(Task { purpose: kind, step, slot: prompt_index }).unwrap().row;
+        let mut teacher_rows: Vec<u64> = (0..questions).map(|prompt_index| row(Purpose::Teach, version, prompt_index)).collect();
         let mut trained: Vec<u64> = (version..version + 2)
-            .flat_map(|step| (0..4).map(move |slot| (step, slot)))
+            .flat_map(|step| (0..4).map(move |prompt_index| (step, prompt_index)))
             .map(|(t, s)| row(Purpose::Train, t, s))
             .collect();
-        asked.sort_unstable();
+        teacher_rows.sort_unstable();
         trained.sort_unstable();
         trained.dedup();
-        assert_eq!(asked, trained, "version {version}");
+        assert_eq!(teacher_rows, trained, "version {version}");
     }
     assert_eq!(m.lessons().keys().copied().collect::<Vec<_>>(), [0, 2]);
 
     let row = m.record(FIRST).unwrap().row;
-    let pay = || match check(&m, FIRST, 0, group(&m, ["4", "4", "5"], &m.config.vote)).unwrap() {
+    let rewards = || match check(&m, FIRST, 0, group(&m, ["4", "4", "5"], &m.config.vote)).unwrap() {
         Checked::Train(group) => group.rewards,
         other => panic!("{other:?}"),
     };
-    assert!(pay().is_empty(), "no response is rewarded where the teacher said nothing");
-    let said = |answers: &[&str]| {
+    assert!(rewards().is_empty(), "no response is rewarded where the teacher said nothing");
+    let teacher_answer = |answers: &[&str]| {
         Lesson::of(vote::vote(&answers.iter().map(|a| Some((*a).to_owned())).collect::<Vec<_>>(), &m.config.vote))
     };
-    m.teacher.add(0, row, said(&["5", "5", "5", "4"]));
-    assert_eq!(pay(), [0.0, 0.0, 1.0]);
-    m.teacher.add(0, row, said(&["5", "5", "4", "4"]));
-    assert!(pay().is_empty(), "nor where it does not agree with itself");
+    m.teacher.add(0, row, teacher_answer(&["5", "5", "5", "4"]));
+    assert_eq!(rewards(), [0.0, 0.0, 1.0]);
+    m.teacher.add(0, row, teacher_answer(&["5", "5", "4", "4"]));
+    assert!(rewards().is_empty(), "nor where it does not agree with itself");
 }
 
 #[test]
@@ -151,28 +151,28 @@ fn what_stands_for_the_teachers_majority_is_imitated() {
         "rollout.group_size=2",
     ];
     let (_dir, m) = of(&keys);
-    let asked = Task { purpose: Purpose::Teach, ..FIRST };
-    let row = m.record(asked).unwrap().row;
+    let task = Task { purpose: Purpose::Teach, ..FIRST };
+    let row = m.record(task).unwrap().row;
     let answered = |m: &Material, answers: [&str; 3]| {
         let group = Group { prompt: row, ..group(m, answers, &m.config.vote) };
-        match check(m, asked, 0, group).unwrap() {
-            Checked::Taught(lesson, _) => lesson,
+        match check(m, task, 0, group).unwrap() {
+            Checked::Taught(teacher_answer, _) => teacher_answer,
             other => panic!("{other:?}"),
         }
     };
-    let slot = (0..4).find(|&slot| m.record(Task { slot, ..FIRST }).unwrap().row == row).unwrap();
-    let imitated = || m.supervised_group(Task { slot, ..FIRST }).unwrap();
+    let prompt_index = (0..4).find(|&prompt_index| m.record(Task { slot: prompt_index, ..FIRST }).unwrap().row == row).unwrap();
+    let imitated = || m.supervised_group(Task { slot: prompt_index, ..FIRST }).unwrap();
     assert!(imitated().completions.is_empty(), "the teacher said nothing yet");
-    let lesson = answered(&m, ["4", "5", "4"]);
-    let response = lesson.response.clone().unwrap();
-    m.teacher.add(0, row, lesson);
+    let teacher_answer = answered(&m, ["4", "5", "4"]);
+    let response = teacher_answer.response.clone().unwrap();
+    m.teacher.add(0, row, teacher_answer);
     let group = imitated();
     assert_eq!((&group.completions[0].text, &group.completions[0].tokens), (&response.text, &response.tokens));
     assert!(response.text.contains('4') && group.rewards == [1.0], "{response:?}");
     m.teacher.add(0, row, answered(&m, ["4", "5", "6"]));
     assert!(imitated().rewards.is_empty(), "what the teacher does not agree on is not learned");
-    let (_dir, paid) = of(&["teacher.samples=3", "teacher.views=2"]);
-    assert!(answered(&paid, ["4", "4", "4"]).response.is_none(), "responses are kept for imitation alone");
+    let (_dir, grpo) = of(&["teacher.samples=3", "teacher.views=2"]);
+    assert!(answered(&grpo, ["4", "4", "4"]).response.is_none(), "responses are kept for imitation alone");
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn no_prompt_comes_twice_in_a_step() {
     for seed in 0..8 {
         let (_dir, m) = of(&[&format!("run.seed={seed}"), "rollout.repeats=false"]);
         for step in 0..5 {
-            let row = |slot| m.record(Task { step, slot, ..FIRST }).unwrap().row;
+            let row = |prompt_index| m.record(Task { step, slot: prompt_index, ..FIRST }).unwrap().row;
             let mut rows: Vec<u64> = (0..4).map(row).collect();
             rows.sort_unstable();
             rows.dedup();
@@ -221,8 +221,8 @@ async fn a_program_that_does_not_pay_ends_the_run_and_a_better_one_goes_on() {
     let mut learner = Learner::join(&c.url, "learner", path).await.unwrap();
     learner.work(None).await.unwrap_err();
     let RunEnd::Failed(reason) = c.ended().await else { panic!("it goes on without rewards") };
-    let told = ["rollout.reward_command", "step 2", "out of judges", "--set"];
-    assert!(told.iter().all(|words| reason.contains(words)), "{reason}");
+    let expected = ["rollout.reward_command", "step 2", "out of judges", "--set"];
+    assert!(expected.iter().all(|part| reason.contains(part)), "{reason}");
     assert_eq!(worker.await.unwrap().unwrap_err().code(), Code::Aborted, "its group is no worse for it");
     c.crash(path).await;
     assert_eq!(history(path).steps.len(), 1);
@@ -234,9 +234,9 @@ async fn a_program_that_does_not_pay_ends_the_run_and_a_better_one_goes_on() {
     assert_eq!(c.ended().await, RunEnd::Complete);
     assert_eq!(worker.await.unwrap().unwrap(), 4, "what was paid is not sampled again");
     let ledger = Browser::new(&path.join("run/ledger.db"));
-    for (step, paid) in [(0, "[1.0,0.0,0.5]"), (1, "[0.0,0.0,2.0]")] {
+    for (step, expected_rewards) in [(0, "[1.0,0.0,0.5]"), (1, "[0.0,0.0,2.0]")] {
         let groups = ledger.whole_groups(step).unwrap();
-        assert!(groups.len() == 4 && groups.iter().all(|group| group.rewards == paid), "step {step}");
+        assert!(groups.len() == 4 && groups.iter().all(|group| group.rewards == expected_rewards), "step {step}");
     }
 }
 
@@ -303,7 +303,7 @@ fn groups_that_pay_nobody_are_followed_by_others_whoever_answers_and_whenever_it
                 let training = tokio::spawn(async move { learner.work(None).await });
                 let worker = tokio::spawn(Worker::join(&c.url, "w").await.unwrap().work(Duration::from_millis(30)));
                 let further = async {
-                    while !history(path).open_groups.iter().any(|(_, slot)| *slot >= 4) {
+                    while !history(path).open_groups.iter().any(|(_, prompt_index)| *prompt_index >= 4) {
                         tokio::time::sleep(Duration::from_millis(2)).await;
                     }
                 };
@@ -335,8 +335,8 @@ fn groups_that_pay_nobody_are_followed_by_others_whoever_answers_and_whenever_it
     let mut all = 0;
     for (step, line) in metrics.lines().enumerate() {
         let groups = ledger.whole_groups(step as u64).unwrap();
-        let unpaid = groups[..4].iter().filter(|group| !group.rewards.contains('1')).count();
-        assert_eq!(groups.len(), 4 + unpaid.min(2), "step {step}");
+        let no_signal = groups[..4].iter().filter(|group| !group.rewards.contains('1')).count();
+        assert_eq!(groups.len(), 4 + no_signal.min(2), "step {step}");
         let rows: std::collections::HashSet<u64> = groups.iter().map(|group| group.prompt).collect();
         assert_eq!(rows.len(), groups.len(), "no prompt comes twice in a step");
         let line: serde_json::Value = serde_json::from_str(line).unwrap();
@@ -349,7 +349,7 @@ fn groups_that_pay_nobody_are_followed_by_others_whoever_answers_and_whenever_it
 #[test]
 fn images_are_blanked_for_those_who_must_not_see() {
     let (_dir, m) = of(&["rollout.blind_share=1"]);
-    let of = |purpose| m.prompt(Task { purpose, step: 0, slot: 0 }).unwrap();
+    let of = |kind| m.prompt(Task { purpose: kind, step: 0, slot: 0 }).unwrap();
     let (seen, unseen) = (of(Purpose::Train), of(Purpose::Blind));
     assert_eq!((&seen.text, seen.row, seen.images.len()), (&unseen.text, unseen.row, unseen.images.len()));
     assert_ne!(seen.images, unseen.images);

@@ -56,7 +56,7 @@ pub fn relaxed_accuracy(answer: &str, references: &[String]) -> f64 {
         Some(if text.ends_with('%') { value / 100.0 } else { value })
     };
     let right = |reference: &String| match (number(answer), number(reference)) {
-        (Some(given), Some(wanted)) if wanted != 0.0 => ((given - wanted) / wanted).abs() <= 0.05,
+        (Some(given), Some(expected)) if expected != 0.0 => ((given - expected) / expected).abs() <= 0.05,
         _ => answer.to_lowercase() == reference.to_lowercase(),
     };
     f64::from(references.iter().any(right))

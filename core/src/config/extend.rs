@@ -19,21 +19,21 @@ impl RunConfig {
             return Vec::new();
         }
         let every = if self.teacher.every == 0 { u64::MAX } else { self.teacher.every };
-        let mut lessons = Vec::new();
+        let mut rounds = Vec::new();
         let mut from = 0;
         while from < self.run.steps {
             let regular = (from / every).saturating_add(1).saturating_mul(every);
             let to = regular.min(self.run.horizon(from));
-            lessons.push(from..to);
+            rounds.push(from..to);
             from = to;
         }
-        lessons
+        rounds
     }
 
     /// Whether the teacher labels at this version with its moving-average weights instead of the policy's.
     pub fn average_answers(&self, version: u64) -> bool {
-        let begins_lesson = version.is_multiple_of(self.teacher.every) || self.run.extended_from.contains(&version);
-        self.teacher.averages() && (1..self.run.steps).contains(&version) && begins_lesson
+        let begins_round = version.is_multiple_of(self.teacher.every) || self.run.extended_from.contains(&version);
+        self.teacher.averages() && (1..self.run.steps).contains(&version) && begins_round
     }
 
     /// Returns this configuration extended to `steps` steps, which must exceed its current length.

@@ -57,8 +57,8 @@ pub(super) fn merge(
                 mistakes.push(ConfigError::Value { key: path, message });
             }
             (Some(_), Value::Table(_)) => mistakes.push(unknown(&format!("{path}.…"))),
-            (Some(slot), value) => match coerce(slot, value, &path) {
-                Ok(value) => *slot = value,
+            (Some(current), value) => match coerce(current, value, &path) {
+                Ok(value) => *current = value,
                 Err(e) => mistakes.push(e),
             },
         }
@@ -66,8 +66,8 @@ pub(super) fn merge(
 }
 
 /// Checks that `value` has the default's type. Integers are converted to floats, and scalars to strings, where those are expected.
-fn coerce(slot: &Value, value: Value, path: &str) -> Result<Value, ConfigError> {
-    match (slot, value) {
+fn coerce(current: &Value, value: Value, path: &str) -> Result<Value, ConfigError> {
+    match (current, value) {
         (Value::Float(_), Value::Integer(i)) => Ok(Value::Float(i as f64)),
         (Value::String(_), v @ (Value::Integer(_) | Value::Float(_) | Value::Boolean(_))) => {
             Ok(Value::String(v.to_string()))

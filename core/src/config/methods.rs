@@ -34,20 +34,20 @@ const METHODS: [Method; 16] = methods![
 
 /// Name and first sentence of every method.
 pub fn methods() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let said = |text: &'static str| text.lines().next().unwrap_or_default().trim_start_matches("# ");
-    METHODS.into_iter().map(move |(name, _, text)| (name, said(text)))
+    let summary = |text: &'static str| text.lines().next().unwrap_or_default().trim_start_matches("# ");
+    METHODS.into_iter().map(move |(name, _, text)| (name, summary(text)))
 }
 
 /// Inserts the settings of the last requested method (`recipe = NAME`) just below the source that requested it, and returns its name and preset.
 /// If none is requested, voters imply `ensemble`, at a lower priority than every source.
 pub(super) fn apply(overlays: &mut Vec<Overlay>) -> Result<Option<(&'static str, &'static str)>, ConfigError> {
-    let mut asked = None;
+    let mut requested = None;
     for (at, overlay) in overlays.iter_mut().enumerate() {
-        asked = overlay.table.remove("recipe").map(|name| (at, name)).or(asked);
+        requested = overlay.table.remove("recipe").map(|name| (at, name)).or(requested);
     }
     let voters = overlays.iter().rev().find_map(|overlay| overlay.table.get("teacher")?.get("voters")?.as_array());
     let implied = voters.is_some_and(|voters| !voters.is_empty()).then(|| (0, Value::from("ensemble")));
-    let Some((at, name)) = asked.or(implied) else { return Ok(None) };
+    let Some((at, name)) = requested.or(implied) else { return Ok(None) };
     let name = if let Value::String(name) = name { name } else { name.to_string() };
     let Some((name, preset, text)) = METHODS.into_iter().find(|(known, ..)| *known == name) else {
         let names: Vec<&str> = METHODS.iter().map(|(name, ..)| *name).collect();
@@ -70,12 +70,12 @@ mod tests {
 
     #[test]
     fn every_method_is_a_run_on_ones_own_data_and_on_the_bundled() {
-        for (name, said) in methods() {
-            let asked = format!("recipe={name}");
-            let own = ["model.path=m", "data.train=d", "data.train_labels=l", &asked];
-            let (own, bundled) = (with(&own), with(&["data.train_labels=l", &asked]));
+        for (name, summary) in methods() {
+            let setting = format!("recipe={name}");
+            let own = ["model.path=m", "data.train=d", "data.train_labels=l", &setting];
+            let (own, bundled) = (with(&own), with(&["data.train_labels=l", &setting]));
             assert_eq!((own.objective.kind, own.rollout.reward), (bundled.objective.kind, bundled.rollout.reward));
-            assert!(said.contains(':') && bundled.model.path == "assets/model", "{name}: {said}");
+            assert!(summary.contains(':') && bundled.model.path == "assets/model", "{name}: {summary}");
         }
     }
 

@@ -90,14 +90,14 @@ impl RunConfig {
     }
 
     /// Whether the policy judges responses for this task kind. Only responses that get rewards are judged.
-    pub fn judges(&self, purpose: Purpose) -> bool {
-        let paid = match purpose {
+    pub fn judges(&self, kind: Purpose) -> bool {
+        let rewarded = match kind {
             Purpose::Train => self.objective.kind.samples() && self.objective.kind.is_paid(),
             Purpose::Teach => self.imitates(),
             Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => false,
             Purpose::Blind | Purpose::Anchor | Purpose::Spell => false,
         };
-        paid && self.rollout.reward.rule().judged.is_some()
+        rewarded && self.rollout.reward.rule().judged.is_some()
     }
 
     /// Why this run cannot sample on an external server instead of Quorum's engine; `None` if it can.
@@ -133,8 +133,8 @@ impl RunConfig {
     }
 
     /// Whether questions with choices are scored instead of sampled for this task kind.
-    pub fn scores(&self, purpose: Purpose) -> bool {
-        if purpose.grades() { self.eval.scores } else { purpose == Purpose::Teach && self.teacher.scores }
+    pub fn scores(&self, kind: Purpose) -> bool {
+        if kind.grades() { self.eval.scores } else { kind == Purpose::Teach && self.teacher.scores }
     }
 
     /// Whether the teacher's answers go through the pool stage before they are trained on.
@@ -143,8 +143,8 @@ impl RunConfig {
     }
 
     /// Whether responses of this task kind may continue with weights newer than their lease's, up to the version that their step trains.
-    pub fn is_partial(&self, purpose: crate::Purpose) -> bool {
-        self.rollout.partial && purpose.is_of_step()
+    pub fn is_partial(&self, kind: crate::Purpose) -> bool {
+        self.rollout.partial && kind.is_of_step()
     }
 
     /// The number of prompts in this share of a step, rounded up.

@@ -116,8 +116,8 @@ pub fn preset(name: &str) -> Table {
 
 /// Applies the data preset that the overlays (lowest priority first) select to the defaults.
 pub(super) fn apply<'a>(defaults: &mut Table, overlays: impl Iterator<Item = &'a Table>) {
-    let asked = overlays.filter_map(|o| o.get("data")?.get("preset")?.as_str()).last();
-    if let (Some(name), Some(Value::Table(data))) = (asked, defaults.get_mut("data")) {
+    let requested = overlays.filter_map(|o| o.get("data")?.get("preset")?.as_str()).last();
+    if let (Some(name), Some(Value::Table(data))) = (requested, defaults.get_mut("data")) {
         data.extend(preset(name));
     }
 }

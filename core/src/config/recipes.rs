@@ -21,12 +21,12 @@ pub(super) fn chosen(
     file: bool,
     fitting: Option<&'static str>,
 ) -> Result<Option<&'static str>, ConfigError> {
-    let asked = overlays.iter_mut().filter_map(|o| o.table.remove("preset")).last();
-    let says = |key: (&str, &str)| overlays.iter().any(|o| o.table.get(key.0).and_then(|t| t.get(key.1)).is_some());
-    match asked {
+    let requested = overlays.iter_mut().filter_map(|o| o.table.remove("preset")).last();
+    let is_set = |key: (&str, &str)| overlays.iter().any(|o| o.table.get(key.0).and_then(|t| t.get(key.1)).is_some());
+    match requested {
         Some(Value::String(name)) => known(&name).map(Some),
         Some(other) => known(&other.to_string()).map(Some),
-        None if file || says(("model", "path")) || says(("data", "train")) => Ok(None),
+        None if file || is_set(("model", "path")) || is_set(("data", "train")) => Ok(None),
         None => Ok(fitting.or(Some(BUNDLED))),
     }
 }

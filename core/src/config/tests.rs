@@ -207,6 +207,6 @@ fn a_group_has_at_most_one_rank_a_lane() {
 
 #[test]
 fn a_key_like_no_other_gets_no_guess() {
-    let said = load(None, &["run.qqqqqqqq=1".into()]).unwrap_err().to_string();
-    assert!(!said.contains("did you mean"), "{said}");
+    let message = load(None, &["run.qqqqqqqq=1".into()]).unwrap_err().to_string();
+    assert!(!message.contains("did you mean"), "{message}");
 }

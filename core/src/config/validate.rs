@@ -125,8 +125,8 @@ fn lag(c: &RunConfig, need: &mut Need) {
 
 fn views(c: &RunConfig, need: &mut Need) {
     need(c.view.count > 0, "view.count must be at least 1; 1 means no augmentation");
-    let (views, group) = (c.view.count, c.rollout.group_size.max(1));
-    let (seen, key) = if c.imitates() { (c.teacher.views, "teacher.views") } else { (views, "view.count") };
+    let (augmentations, group) = (c.view.count, c.rollout.group_size.max(1));
+    let (seen, key) = if c.imitates() { (c.teacher.views, "teacher.views") } else { (augmentations, "view.count") };
     let reward = c.rollout.reward.rule();
     need(
         seen > 1 || !reward.needs_views,
@@ -136,16 +136,16 @@ fn views(c: &RunConfig, need: &mut Need) {
         ),
     );
     need(
-        views <= group || !c.objective.kind.samples(),
+        augmentations <= group || !c.objective.kind.samples(),
         &format!(
-            "view.count is {views}, more than rollout.group_size {group}; set view.count to {group} or less (1 = no augmentation)"
+            "view.count is {augmentations}, more than rollout.group_size {group}; set view.count to {group} or less (1 = no augmentation)"
         ),
     );
     for (key, v) in [("shift", c.view.shift), ("scale", c.view.scale), ("contrast", c.view.contrast)] {
         need((0.0..=0.5).contains(&v), &format!("view.{key} must be between 0 and 0.5"));
     }
     need((0.0..=180.0).contains(&c.view.rotate), "view.rotate must be between 0 and 180 degrees");
-    let asks = |words: &String| words.matches("{question}").count() == 1 && !words.contains("<image>");
+    let asks = |paraphrase: &String| paraphrase.matches("{question}").count() == 1 && !paraphrase.contains("<image>");
     need(
         c.data.paraphrases.iter().all(asks),
         "data.paraphrases must hold {question} once each, and no <image>: the question brings its images along",

@@ -184,8 +184,8 @@ mod tests {
         let mut table: Table = to_toml(&RunConfig::default()).unwrap().parse().unwrap();
         let whole = table.clone();
         for (key, text) in YOUNGER.iter().copied().flatten() {
-            let slot = key.split('.').try_fold(&Value::Table(whole.clone()), |at, part| at.get(part)).cloned();
-            assert!(slot.is_some_and(|slot| slot.same_type(&before(text).unwrap())), "{key}");
+            let default = key.split('.').try_fold(&Value::Table(whole.clone()), |at, part| at.get(part)).cloned();
+            assert!(default.is_some_and(|default| default.same_type(&before(text).unwrap())), "{key}");
         }
         complete(&mut table);
         assert_eq!(table, whole, "a key that stands is left alone");

@@ -43,11 +43,11 @@ pub(super) fn of(rows: &[&Row], voters: usize, threads: usize) -> Option<Consist
     let by_row = |all: &Vec<Excess>| Vec::from_iter((0..rows.len()).map(|i| mean(all.iter().filter_map(|one| one[i]))));
     let pooled = Vec::from_iter(excesses.iter().map(by_row));
     let plain = Vec::from_iter(pooled.iter().map(|rows| mean(rows.iter().flatten().copied()).unwrap_or(0.0)));
-    let room = Vec::from_iter(chance.iter().map(|chance| (1.0 - chance).max(1e-9)));
-    let kappas = Vec::from_iter((0..voters).map(|v| plain[v] / room[v]));
+    let max_excess = Vec::from_iter(chance.iter().map(|chance| (1.0 - chance).max(1e-9)));
+    let kappas = Vec::from_iter((0..voters).map(|v| plain[v] / max_excess[v]));
     // Kappa favours a voter that distinguishes few answers, and the raw excess favours one that splits an answer. Use their geometric mean.
-    let widest = (0..voters).filter(|&v| kappas[v] >= MIN_KAPPA).map(|v| room[v]).reduce(f64::max).unwrap_or(1.0);
-    let scale = Vec::from_iter(room.iter().map(|room| 1.0 / (room * widest.max(*room)).sqrt()));
+    let widest = (0..voters).filter(|&v| kappas[v] >= MIN_KAPPA).map(|v| max_excess[v]).reduce(f64::max).unwrap_or(1.0);
+    let scale = Vec::from_iter(max_excess.iter().map(|max_excess| 1.0 / (max_excess * widest.max(*max_excess)).sqrt()));
     let scores = Vec::from_iter((0..voters).map(|v| (plain[v] * scale[v]).clamp(0.0, 1.0)));
 
     let first = leader(&scores);

@@ -128,7 +128,7 @@ fn voters_have_names_without_directories_and_imply_their_recipe() {
     assert_eq!(with(&["recipe=adapt"]).unwrap().train.lora.projector_rank, 0);
     let weighted = with(&[r#"teacher.weights=["start=0.25", "SigLIP=0.5"]"#]).unwrap();
     assert_eq!(Vec::from_iter(Voter::all(&weighted).unwrap().iter().map(|v| v.weight)), [Some(0.25), Some(0.5), None]);
-    for (set, words) in [
+    for (set, expected) in [
         (r#"teacher.weights=["ig=0.5"]"#, "exactly one of student, google/siglip, big.csv"),
         (r#"teacher.weights=["start=2"]"#, "from 0 to 1"),
         (r#"teacher.weights=["start=0.7", "big=0.7"]"#, "add up to 1.4"),
@@ -139,6 +139,6 @@ fn voters_have_names_without_directories_and_imply_their_recipe() {
         ("teacher.caption=a photo", "needs {}"),
     ] {
         let error = with(&[set]).unwrap_err();
-        assert!(error.contains(words) && !error.contains("secret"), "{set}: {error}");
+        assert!(error.contains(expected) && !error.contains("secret"), "{set}: {error}");
     }
 }

@@ -202,9 +202,9 @@ fn select(labels: &mut [PseudoLabel], rows: &[&Row], keep: f32) {
         labels.sort_by(|a, b| b.candidates[0].confidence.total_cmp(&a.candidates[0].confidence));
         let of = labels.len() as u32;
         // Shrink slightly, so that f32 rounding of `keep` cannot add a row.
-        let kept = (f64::from(keep) * f64::from(of) * (1.0 - 1e-7)).ceil() as u32;
+        let selected = (f64::from(keep) * f64::from(of) * (1.0 - 1e-7)).ceil() as u32;
         for (rank, label) in (1..).zip(labels) {
-            (label.rank, label.of, label.kept) = (rank, of, rank <= kept);
+            (label.rank, label.of, label.kept) = (rank, of, rank <= selected);
         }
     }
 }

@@ -47,20 +47,20 @@ pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) 
     let mut found = vec![Vec::new(); features.len()];
     let Some(width) = features.iter().flatten().next().map(|first| first.0.len()) else { return found };
     let usable = features.iter().enumerate().filter_map(|(i, f)| Some((i, f.filter(|f| f.0.len() == width)?)));
-    let (places, features): (Vec<usize>, Vec<&Features>) = usable.unzip();
+    let (indices, features): (Vec<usize>, Vec<&Features>) = usable.unzip();
     let mut mean = vec![0.0; width];
     for row in &features {
         mean.iter_mut().zip(row.values()).for_each(|(mean, x)| *mean += x / features.len() as f64);
     }
     let size = features.len().div_ceil(features.len().div_ceil(BLOCK));
-    for (places, block) in places.chunks(size).zip(features.chunks(size)) {
+    for (indices, block) in indices.chunks(size).zip(features.chunks(size)) {
         let units: Vec<i16> = block.iter().flat_map(|row| unit(row, &mean)).collect();
         let tile = |t: usize| Ok(of_tile(&units, width, t * TILE, k));
-        let tiles = parallel(threads, block.len().div_ceil(TILE), |words| words, tile);
+        let tiles = parallel(threads, block.len().div_ceil(TILE), |message| message, tile);
         // Only a bug can fail here, so panic rather than report a pool without neighbours.
-        for (&row, best) in places.iter().zip(tiles.unwrap_or_else(|words| panic!("{words}")).into_iter().flatten()) {
+        for (&row, best) in indices.iter().zip(tiles.unwrap_or_else(|message| panic!("{message}")).into_iter().flatten()) {
             found[row] =
-                best.into_iter().map(|(j, dot)| (places[j], (f64::from(dot) / (UNIT * UNIT)) as f32)).collect();
+                best.into_iter().map(|(j, dot)| (indices[j], (f64::from(dot) / (UNIT * UNIT)) as f32)).collect();
         }
     }
     found

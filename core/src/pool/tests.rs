@@ -19,12 +19,12 @@ fn the_most_confident_share_of_each_answer_is_kept() {
     let sure =
         |i: usize| if i < 20 { row(&[(0, 0.8 + i as f32 / 200.0)], &[]) } else { row(&[(1, i as f32 / 50.0)], &[]) };
     let mut rows: Vec<Row> = (0..30).map(sure).collect();
-    let kept = |rows: &[Row], keep| Vec::from_iter((0..30).filter(|&i| labelled(rows, 0.0, 0, keep)[i].kept));
-    assert_eq!(kept(&rows, 0.3), [14, 15, 16, 17, 18, 19, 27, 28, 29]);
-    assert_eq!(kept(&rows, 0.01), [19, 29], "rounded up");
-    assert_eq!(kept(&rows, 1.0).len(), 30);
+    let selected = |rows: &[Row], keep| Vec::from_iter((0..30).filter(|&i| labelled(rows, 0.0, 0, keep)[i].kept));
+    assert_eq!(selected(&rows, 0.3), [14, 15, 16, 17, 18, 19, 27, 28, 29]);
+    assert_eq!(selected(&rows, 0.01), [19, 29], "rounded up");
+    assert_eq!(selected(&rows, 1.0).len(), 30);
     rows[19].eligible = false;
-    assert_eq!(kept(&rows, 0.01), [18, 29]);
+    assert_eq!(selected(&rows, 0.01), [18, 29]);
     assert_eq!(labelled(&rows, 0.0, 0, 0.5).iter().map(|l| (l.rank, l.of)).nth(21), Some((9, 10)));
 }
 
@@ -155,8 +155,8 @@ fn neighbours_are_those_of_a_plain_search_on_any_number_of_threads() {
         let mut want: Vec<f32> = (0..70).filter(|&j| j != i).map(cosine).collect();
         want.sort_by(|a, b| b.total_cmp(a));
         assert_eq!(nearest.len(), 4);
-        for ((j, told), want) in nearest.into_iter().zip(want) {
-            assert!((told - want).abs() < 1e-3 && (cosine(j) - want).abs() < 1e-3, "row {i}");
+        for ((j, reported), want) in nearest.into_iter().zip(want) {
+            assert!((reported - want).abs() < 1e-3 && (cosine(j) - want).abs() < 1e-3, "row {i}");
         }
     }
 }

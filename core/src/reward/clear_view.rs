@@ -16,9 +16,9 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-fn pay(pool: &Pool, payment: &mut Payment) {
+fn pay(pool: &Pool, rewards: &mut Payment) {
     for &i in pool.record.clusters.iter().flat_map(|cluster| &cluster.samples) {
         let clear = pool.responses.get(i as usize).is_some_and(|response| response.view == 0);
-        payment.pay(&[i], f32::from(u8::from(clear)));
+        rewards.pay(&[i], f32::from(u8::from(clear)));
     }
 }

@@ -24,13 +24,13 @@ pub fn bounded(vote: &VoteRecord, mut rewards: Vec<f32>) -> Vec<f32> {
     let mut missing = vec![true; rewards.len()];
     let mut most = 0.0f32;
     for &i in vote.clusters.iter().flat_map(|cluster| &cluster.samples) {
-        if let (Some(missing), Some(paid)) = (missing.get_mut(i as usize), rewards.get(i as usize)) {
+        if let (Some(missing), Some(reward)) = (missing.get_mut(i as usize), rewards.get(i as usize)) {
             *missing = false;
-            most = most.min(*paid);
+            most = most.min(*reward);
         }
     }
-    for (paid, _) in rewards.iter_mut().zip(missing).filter(|(_, missing)| *missing) {
-        *paid = paid.min(most);
+    for (reward, _) in rewards.iter_mut().zip(missing).filter(|(_, missing)| *missing) {
+        *reward = reward.min(most);
     }
     rewards
 }

@@ -15,11 +15,11 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-fn pay(pool: &Pool, payment: &mut Payment) {
+fn pay(pool: &Pool, rewards: &mut Payment) {
     let weight = |samples: &[u32]| sum(samples.iter().map(|&i| pool.certainty(i).exp()));
     let weighed = pool.record.clusters.iter().map(|cluster| (weight(&cluster.samples), cluster));
     let most = weighed.reduce(|best, next| if next.0 > best.0 { next } else { best });
     if let Some((_, cluster)) = most {
-        payment.pay(&cluster.samples, 1.0);
+        rewards.pay(&cluster.samples, 1.0);
     }
 }

@@ -16,7 +16,7 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-fn pay(pool: &Pool, payment: &mut Payment) {
+fn pay(pool: &Pool, rewards: &mut Payment) {
     if !pool.record.outcome.pays() {
         return;
     }
@@ -28,8 +28,8 @@ fn pay(pool: &Pool, payment: &mut Payment) {
         let mut leading = clusters.iter().filter(|c| most > 0 && votes(&c.samples) == most);
         // If the other half's vote is tied, this half gets no reward.
         if let (Some(winner), None) = (leading.next(), leading.next()) {
-            let paid: Vec<u32> = winner.samples.iter().copied().filter(mine).collect();
-            payment.pay(&paid, 1.0);
+            let winners: Vec<u32> = winner.samples.iter().copied().filter(mine).collect();
+            rewards.pay(&winners, 1.0);
         }
     }
 }

@@ -15,8 +15,8 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-fn pay(pool: &Pool, payment: &mut Payment) {
+fn pay(pool: &Pool, rewards: &mut Payment) {
     for &i in pool.record.clusters.iter().flat_map(|cluster| &cluster.samples) {
-        payment.pay(&[i], pool.certainty(i).exp() as f32);
+        rewards.pay(&[i], pool.certainty(i).exp() as f32);
     }
 }

@@ -19,7 +19,7 @@ pub(super) static RULE: Rule = Rule {
 /// Number of contexts drawn per distinct answer.
 const CONTEXTS: u32 = 64;
 
-fn pay(pool: &Pool, payment: &mut Payment) {
+fn pay(pool: &Pool, rewards: &mut Payment) {
     let n = pool.responses.len();
     let size = n.div_ceil(2).max(2);
     if n < 2 || pool.record.answered < pool.rule.min_votes {
@@ -28,12 +28,12 @@ fn pay(pool: &Pool, payment: &mut Payment) {
     // Compute one expectation per answer, from draws independent of sample order, so that equal answers get equal rewards.
     let clusters = &pool.record.clusters;
     let mut all: Vec<Option<usize>> =
-        clusters.iter().enumerate().flat_map(|(place, c)| std::iter::repeat_n(Some(place), c.samples.len())).collect();
+        clusters.iter().enumerate().flat_map(|(index, c)| std::iter::repeat_n(Some(index), c.samples.len())).collect();
     all.resize(n, None);
-    payment.amounts.fill(expected(&all, None, size, payment.uniform).min(0.0));
-    for (place, cluster) in clusters.iter().enumerate() {
-        let amount = expected(&all, Some(place), size, payment.uniform);
-        payment.pay(&cluster.samples, amount);
+    rewards.amounts.fill(expected(&all, None, size, rewards.uniform).min(0.0));
+    for (index, cluster) in clusters.iter().enumerate() {
+        let amount = expected(&all, Some(index), size, rewards.uniform);
+        rewards.pay(&cluster.samples, amount);
     }
 }
 
@@ -43,7 +43,7 @@ fn expected(all: &[Option<usize>], own: Option<usize>, size: usize, uniform: &mu
     if let Some(at) = others.iter().position(|answer| *answer == own) {
         others.remove(at);
     }
-    let first = own.map_or(0, |place| place as u32 + 1) * CONTEXTS;
+    let first = own.map_or(0, |index| index as u32 + 1) * CONTEXTS;
     let mut sum = 0.0;
     for context in first..first + CONTEXTS {
         let mut drawn = others.clone();
@@ -69,12 +69,12 @@ fn advantage(own: Option<usize>, others: impl Iterator<Item = Option<usize>>, si
     let most = votes.iter().copied().max().unwrap_or(0);
     let mut leading = votes.iter().enumerate().filter(|(_, n)| **n == most && most > 0).map(|(at, _)| at);
     let (Some(winner), None) = (leading.next(), leading.next()) else { return 0.0 };
-    let (paid, size) = (f64::from(most), size as f64);
-    if paid == size {
+    let (winners, size) = (f64::from(most), size as f64);
+    if winners == size {
         return 0.0;
     }
-    let mean = paid / size;
-    let deviation = (paid * (1.0 - mean) / (size - 1.0)).sqrt();
+    let mean = winners / size;
+    let deviation = (winners * (1.0 - mean) / (size - 1.0)).sqrt();
     let reward = if own == Some(winner) { 1.0 } else { 0.0 };
     (reward - mean) / deviation
 }

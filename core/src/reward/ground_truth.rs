@@ -15,9 +15,9 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-fn pay(pool: &Pool, payment: &mut Payment) {
+fn pay(pool: &Pool, rewards: &mut Payment) {
     let Some(label) = pool.label.and_then(|label| pool.rule.grader().label(label)) else { return };
     for cluster in pool.record.clusters.iter().filter(|cluster| label.accepts_cluster(cluster)) {
-        payment.pay(&cluster.samples, 1.0);
+        rewards.pay(&cluster.samples, 1.0);
     }
 }

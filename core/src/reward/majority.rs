@@ -15,8 +15,8 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-fn pay(pool: &Pool, payment: &mut Payment) {
+fn pay(pool: &Pool, rewards: &mut Payment) {
     if let Some(key) = &pool.votes.majority {
-        payment.pay(pool.answering(key), 1.0);
+        rewards.pay(pool.answering(key), 1.0);
     }
 }

@@ -21,25 +21,25 @@ const IMPROBABLE: f64 = 0.125;
 /// Weight of a response's entropy relative to the group's mean.
 const DOUBT: f64 = 0.1;
 
-fn pay(pool: &Pool, payment: &mut Payment) {
+fn pay(pool: &Pool, rewards: &mut Payment) {
     let n = pool.responses.len().max(1) as f64;
     let entropy = |i: u32| -pool.certainty(i);
     let mean = sum((0..pool.responses.len() as u32).map(entropy)) / n;
     let share = |i: usize| pool.record.clusters.get(i).map_or(0.0, |c| c.samples.len() as f64 / n);
     // Compare in f32, as the record stores them, so that 4 of 10 reach a threshold of 0.4.
     let clear = pool.record.agreement >= pool.rule.margin_share && pool.record.margin > pool.rule.margin_lead;
-    payment.amounts.fill(-1.0);
-    for (place, cluster) in pool.record.clusters.iter().enumerate() {
-        let p = share(place);
+    rewards.amounts.fill(-1.0);
+    for (rank, cluster) in pool.record.clusters.iter().enumerate() {
+        let p = share(rank);
         for &i in &cluster.samples {
             let doubt = entropy(i) - mean;
-            let amount = match (clear, place) {
+            let amount = match (clear, rank) {
                 (true, 0) => 1.0 + (p - f64::from(pool.rule.margin_share)) - DOUBT * doubt,
                 (false, _) if p < IMPROBABLE && doubt >= 0.0 => (p - IMPROBABLE) - DOUBT * doubt - 1.0,
                 _ => 0.0,
             };
             // Never less than a response without an answer.
-            payment.pay(&[i], amount.max(-1.0) as f32);
+            rewards.pay(&[i], amount.max(-1.0) as f32);
         }
     }
 }

@@ -105,16 +105,16 @@ pub struct Pool<'a> {
 impl Pool<'_> {
     /// The group's samples whose answer matches cluster `key` of `votes`. A teacher's vote may have split that answer by different units.
     fn answering(&self, key: &str) -> &[u32] {
-        let Some(paid) = self.votes.clusters.iter().find(|c| c.key == key).map(|c| c.answer()) else { return &[] };
-        let matching = self.record.clusters.iter().filter(|c| c.answer().matches(&paid));
-        matching.min_by_key(|c| c.unit != paid.unit).map_or(&[], |c| &c.samples)
+        let Some(target) = self.votes.clusters.iter().find(|c| c.key == key).map(|c| c.answer()) else { return &[] };
+        let matching = self.record.clusters.iter().filter(|c| c.answer().matches(&target));
+        matching.min_by_key(|c| c.unit != target.unit).map_or(&[], |c| &c.samples)
     }
 
     /// Rewards each response that has an answer with the policy's own score for it.
-    fn pay_judgements(&self, payment: &mut Payment) {
+    fn pay_judgements(&self, rewards: &mut Payment) {
         for &i in self.record.clusters.iter().flat_map(|cluster| &cluster.samples) {
             let judged = self.responses.get(i as usize).and_then(|response| response.judged);
-            payment.pay(&[i], judged.unwrap_or(0.0));
+            rewards.pay(&[i], judged.unwrap_or(0.0));
         }
     }
 
@@ -141,8 +141,8 @@ struct Payment<'a> {
 impl Payment<'_> {
     fn pay(&mut self, samples: &[u32], amount: f32) {
         for &i in samples {
-            if let Some(paid) = self.amounts.get_mut(i as usize) {
-                *paid = amount;
+            if let Some(reward) = self.amounts.get_mut(i as usize) {
+                *reward = amount;
             }
         }
     }
@@ -150,7 +150,7 @@ impl Payment<'_> {
 
 /// Returns one reward per response. `uniform(i)` is the `i`-th number in [0, 1) of the group's random stream; only randomised rewards call it.
 pub fn rewards(source: RewardSource, pool: &Pool, uniform: &mut dyn FnMut(u32) -> f32) -> Vec<f32> {
-    let mut payment = Payment { amounts: vec![0.0; pool.responses.len()], uniform };
-    (source.rule().pay)(pool, &mut payment);
-    payment.amounts
+    let mut out = Payment { amounts: vec![0.0; pool.responses.len()], uniform };
+    (source.rule().pay)(pool, &mut out);
+    out.amounts
 }

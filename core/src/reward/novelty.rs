@@ -17,20 +17,20 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-fn pay(pool: &Pool, payment: &mut Payment) {
+fn pay(pool: &Pool, rewards: &mut Payment) {
     let Some(majority) = &pool.votes.majority else { return };
-    payment.amounts.fill(-1.0);
+    rewards.amounts.fill(-1.0);
     let bags: Vec<Bag> = pool.responses.iter().map(|r| Bag::of(&r.text)).collect();
-    let paid = pool.answering(majority);
+    let winners = pool.answering(majority);
     let others: Vec<u32> =
-        pool.record.clusters.iter().filter(|c| c.samples != paid).flat_map(|c| c.samples.clone()).collect();
-    for (part, low) in [(paid, 0.5), (&others[..], -1.0)] {
+        pool.record.clusters.iter().filter(|c| c.samples != winners).flat_map(|c| c.samples.clone()).collect();
+    for (part, low) in [(winners, 0.5), (&others[..], -1.0)] {
         let novel: Vec<f64> = part.iter().map(|&i| novelty(&bags, part, i as usize)).collect();
         let least = novel.iter().copied().fold(f64::INFINITY, f64::min);
         let range = novel.iter().copied().fold(f64::NEG_INFINITY, f64::max) - least;
         for (&i, value) in part.iter().zip(novel) {
-            let place = if range > 0.0 { (value - least) / range } else { 0.5 };
-            payment.pay(&[i], (low + 0.5 * place) as f32);
+            let scaled = if range > 0.0 { (value - least) / range } else { 0.5 };
+            rewards.pay(&[i], (low + 0.5 * scaled) as f32);
         }
     }
 }

@@ -15,9 +15,9 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-fn pay(pool: &Pool, payment: &mut Payment) {
+fn pay(pool: &Pool, rewards: &mut Payment) {
     for &i in pool.record.clusters.iter().flat_map(|cluster| &cluster.samples) {
-        let amount = if (payment.uniform)(i) < 0.5 { 1.0 } else { 0.0 };
-        payment.pay(&[i], amount);
+        let amount = if (rewards.uniform)(i) < 0.5 { 1.0 } else { 0.0 };
+        rewards.pay(&[i], amount);
     }
 }

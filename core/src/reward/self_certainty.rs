@@ -16,6 +16,6 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-fn pay(pool: &Pool, payment: &mut Payment) {
-    pool.pay_judgements(payment);
+fn pay(pool: &Pool, rewards: &mut Payment) {
+    pool.pay_judgements(rewards);
 }

@@ -15,13 +15,13 @@ pub(super) static RULE: Rule = Rule {
     pay,
 };
 
-fn pay(pool: &Pool, payment: &mut Payment) {
+fn pay(pool: &Pool, rewards: &mut Payment) {
     if !pool.votes.outcome.pays() {
         return;
     }
     // Assign the largest cluster last so that it wins: an answer without a unit may match several of a teacher's clusters.
     for cluster in pool.votes.clusters.iter().rev() {
         let share = cluster.samples.len() as f64 / f64::from(pool.votes.pool());
-        payment.pay(pool.answering(&cluster.key), share.powf(pool.rule.soft_power.into()) as f32);
+        rewards.pay(pool.answering(&cluster.key), share.powf(pool.rule.soft_power.into()) as f32);
     }
 }

@@ -187,11 +187,11 @@ fn percent(share: f64) -> String {
 pub fn verdict(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict {
     let rollbacks = rollback::Rollbacks::of(points);
     let since = points.get(rollbacks.since() as usize..).unwrap_or_default();
-    let mut verdict = of_stretch(since, &rollbacks.standing(probes), config);
+    let mut health = of_stretch(since, &rollbacks.standing(probes), config);
     if let Some(last) = rollbacks.all().last() {
-        verdict.line += &format!(" (since step {} rolled back to version {})", last.steps.end, last.to);
+        health.line += &format!(" (since step {} rolled back to version {})", last.steps.end, last.to);
     }
-    verdict
+    health
 }
 
 /// Assesses a sequence of steps that contains no rollback.
@@ -237,14 +237,14 @@ fn is_early(points: &[Point], head: &[Point], tail: &[Point]) -> bool {
     points.len() < FIRST || (votes && groups(head).min(groups(tail)) < ENOUGH)
 }
 
-fn early(points: &[Point], figures: Option<String>) -> String {
+fn early(points: &[Point], summary: Option<String>) -> String {
     let steps = count(points.len() as u64, "step");
     let of = match groups(points) {
         0.0 => String::new(),
         groups => format!(" with {}", count(groups as u64, "group")),
     };
-    let figures = figures.map(|f| format!(": {f}")).unwrap_or_default();
-    format!("too early to judge after {steps}{of}{figures}")
+    let summary = summary.map(|f| format!(": {f}")).unwrap_or_default();
+    format!("too early to judge after {steps}{of}{summary}")
 }
 
 /// Summarises the change in agreement in one line. Accuracy is reported with the run's outcome instead.

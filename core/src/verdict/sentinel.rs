@@ -141,12 +141,12 @@ impl Sentinel {
     fn turn(&self) -> u64 {
         let points = &self.points;
         let (head, now) = ends(points, window(points)).unwrap_or_default();
-        let held = |figure: &dyn Fn(&[Point]) -> Option<f64>, best: f64| {
-            let now = figure(now)?;
+        let held = |metric: &dyn Fn(&[Point]) -> Option<f64>, best: f64| {
+            let now = metric(now)?;
             let limit = best - (best - now) / 10.0;
             let good = |end: &usize| {
                 let few = points.get(end.saturating_sub(FEW)..*end).unwrap_or_default();
-                figure(few).is_some_and(|value| value >= limit)
+                metric(few).is_some_and(|value| value >= limit)
             };
             (best - now > 2.0 * SLIGHT).then(|| (1..=points.len()).rev().find(good).unwrap_or(0) as u64)
         };
@@ -224,9 +224,9 @@ mod tests {
 
     #[test]
     fn anchors_that_fall_at_once_trip_and_leave_no_step_sound() {
-        let run = |kept: f64| {
+        let run = |retained: f64| {
             let first = Point::of(&start());
-            [vec![first], vec![Point { anchors: Some(7.0), anchor_kept: Some(kept), ..first }; 40]].concat()
+            [vec![first], vec![Point { anchors: Some(7.0), anchor_kept: Some(retained), ..first }; 40]].concat()
         };
         assert_eq!(follow(&run(0.0), &[]), (Some((9, "drift")), 0));
         assert_eq!(follow(&run(0.6), &[]).0, None);
@@ -259,8 +259,8 @@ mod tests {
 
     #[test]
     fn a_drift_is_sound_until_its_first_anchors_fell() {
-        let kept = |step: usize| 1.0 - 0.01 * step.saturating_sub(30) as f64;
-        let point = |step| Point { anchors: Some(20.0), anchor_kept: Some(kept(step)), ..Point::of(&start()) };
+        let retained = |step: usize| 1.0 - 0.01 * step.saturating_sub(30) as f64;
+        let point = |step| Point { anchors: Some(20.0), anchor_kept: Some(retained(step)), ..Point::of(&start()) };
         // Steps 50 to 59 are 24.5 points down, and the fifth window beyond 20. Steps 31 to 33 are the last within a tenth of that.
         assert_eq!(follow(&(1..=90).map(point).collect::<Vec<_>>(), &[]), (Some((59, "drift")), 33));
     }

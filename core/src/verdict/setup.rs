@@ -51,13 +51,13 @@ fn no_question(recent: &[Point], found: &mut Reasons) {
 }
 
 fn set_aside(recent: &[Point], found: &mut Reasons) {
-    let Some(aside) = sum(recent, |p| p.quarantined) else { return };
-    let of = aside / (aside + groups(recent)).max(1.0);
+    let Some(skipped) = sum(recent, |p| p.quarantined) else { return };
+    let of = skipped / (skipped + groups(recent)).max(1.0);
     let text = format!(
         "{} of the prompts could not be answered and were skipped; set-aside.jsonl says why, one line each",
         percent(of)
     );
-    found.add("set_aside", level(Level::Failing, aside > 0.0 && of >= MOST, false), &["data.train"], text);
+    found.add("set_aside", level(Level::Failing, skipped > 0.0 && of >= MOST, false), &["data.train"], text);
 }
 
 fn missing(recent: &[Point], c: &RunConfig, found: &mut Reasons) {

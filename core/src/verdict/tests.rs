@@ -80,8 +80,8 @@ impl Case {
 }
 
 /// A run with constant metrics, assessed after 1, 3 and 20 steps.
-fn always(name: &'static str, figures: Value, level: Level, rule: &'static str, key: &'static str) -> [Case; 3] {
-    [1, 3, 20].map(|n| Case(name, n, figures.clone(), figures.clone(), level, Some(rule), key))
+fn always(name: &'static str, metrics: Value, level: Level, rule: &'static str, key: &'static str) -> [Case; 3] {
+    [1, 3, 20].map(|n| Case(name, n, metrics.clone(), metrics.clone(), level, Some(rule), key))
 }
 
 #[test]
@@ -91,58 +91,58 @@ fn a_teacher_is_told_of_as_one() {
     let unanimous = with(merged(outcomes("zero_variance", 127.0), json!({"agreement_mean": 0.99})));
     let points = line(40, &unanimous, &unanimous);
     assert!(verdict(&points, &[]).reasons.iter().any(|r| r.rule == "unanimous"));
-    let said = super::verdict(&points, &[], &imitating);
-    assert!(said.level == Level::Healthy && said.line.contains("the teacher's agreement"), "{said:?}");
+    let health = super::verdict(&points, &[], &imitating);
+    assert!(health.level == Level::Healthy && health.line.contains("the teacher's agreement"), "{health:?}");
     let tie = with(outcomes("tie", 120.0));
-    let said = super::verdict(&line(40, &tie, &tie), &[], &imitating);
-    assert!(said.line.contains("teacher.samples") && said.reasons[0].keys[0] == "teacher.samples", "{said:?}");
+    let health = super::verdict(&line(40, &tie, &tie), &[], &imitating);
+    assert!(health.line.contains("teacher.samples") && health.reasons[0].keys[0] == "teacher.samples", "{health:?}");
 }
 
 #[test]
 fn a_policy_that_drifts_is_told_by_as_many_anchors_as_it_takes() {
-    let told = |set: &str, anchors: f64, to: f64| {
+    let assess_with = |set: &str, anchors: f64, to: f64| {
         let config =
             crate::config::load(None, &["model.path=m", "data.train=d", "data.train_labels=l", set].map(str::to_owned))
                 .unwrap();
         let steps =
-            |kept: f64| vec![Point::of(&with(json!({"anchor_groups": anchors, "anchor_kept_ratio": kept}))); 25];
-        let said = super::verdict(&[steps(0.95), steps(to)].concat(), &[], &config);
-        assert!(said.reasons.iter().all(|reason| reason.rule == "drift"), "{said:?}");
-        said.level
+            |retained: f64| vec![Point::of(&with(json!({"anchor_groups": anchors, "anchor_kept_ratio": retained}))); 25];
+        let health = super::verdict(&[steps(0.95), steps(to)].concat(), &[], &config);
+        assert!(health.reasons.iter().all(|reason| reason.rule == "drift"), "{health:?}");
+        health.level
     };
     use Level::{Collapsing, Healthy, Watch};
     let own = "rollout.reward=majority";
-    assert_eq!([0.86, 0.84, 0.76, 0.74].map(|to| told(own, 20.0, to)), [Healthy, Watch, Watch, Collapsing]);
+    assert_eq!([0.86, 0.84, 0.76, 0.74].map(|to| assess_with(own, 20.0, to)), [Healthy, Watch, Watch, Collapsing]);
     // Twenty at each end: falls of 23, 25, 41 and 43 points are 1.96, 2.08, 2.97 and 3.08 standard errors.
-    assert_eq!([0.72, 0.7, 0.54, 0.52].map(|to| told(own, 2.0, to)), [Healthy, Watch, Watch, Collapsing]);
-    assert_eq!(told("rollout.reward=ground_truth", 20.0, 0.3), Healthy);
+    assert_eq!([0.72, 0.7, 0.54, 0.52].map(|to| assess_with(own, 2.0, to)), [Healthy, Watch, Watch, Collapsing]);
+    assert_eq!(assess_with("rollout.reward=ground_truth", 20.0, 0.3), Healthy);
 }
 
 #[test]
 fn fewer_answers_over_all_prompts_are_a_doubt() {
-    let told = |steps: usize, from: f64, to: f64| {
+    let assess_with = |steps: usize, from: f64, to: f64| {
         let of = |majorities: f64| vec![Point::of(&with(json!({"distinct_majorities": majorities}))); steps];
         verdict(&[of(from), of(to)].concat(), &[]).reasons.iter().map(|r| (r.rule, r.level)).collect::<Vec<_>>()
     };
-    assert_eq!([told(25, 20.0, 9.0), told(25, 4.0, 1.0)], [[("variety", Level::Watch)]; 2]);
-    assert_eq!([told(25, 20.0, 10.0), told(3, 4.0, 1.0)], [[]; 2]);
+    assert_eq!([assess_with(25, 20.0, 9.0), assess_with(25, 4.0, 1.0)], [[("variety", Level::Watch)]; 2]);
+    assert_eq!([assess_with(25, 20.0, 10.0), assess_with(3, 4.0, 1.0)], [[]; 2]);
 }
 
 #[test]
 fn a_policy_that_stops_looking_is_told_by_as_many_blind_votes_as_it_takes() {
-    let told = |share: f32, from: f64, to: f64| {
+    let assess_with = |share: f32, from: f64, to: f64| {
         let mut config = RunConfig::default();
         config.rollout.blind_share = share;
         let steps = |same: f64| vec![Point { blind: Some(same), ..Point::of(&start()) }; 25];
-        let said = super::verdict(&[steps(from), steps(to)].concat(), &[], &config);
-        assert!(said.reasons.iter().all(|reason| reason.rule == "blind"), "{said:?}");
-        said.level
+        let health = super::verdict(&[steps(from), steps(to)].concat(), &[], &config);
+        assert!(health.reasons.iter().all(|reason| reason.rule == "blind"), "{health:?}");
+        health.level
     };
     use Level::{Collapsing, Healthy, Watch};
-    assert_eq!([0.24, 0.26, 0.49, 0.51].map(|to| told(1.0, 0.1, to)), [Healthy, Watch, Watch, Collapsing]);
-    assert_eq!([0.69, 0.71].map(|to| told(1.0, 0.4, to)), [Watch, Collapsing]);
+    assert_eq!([0.24, 0.26, 0.49, 0.51].map(|to| assess_with(1.0, 0.1, to)), [Healthy, Watch, Watch, Collapsing]);
+    assert_eq!([0.69, 0.71].map(|to| assess_with(1.0, 0.4, to)), [Watch, Collapsing]);
     // Ten steps of 128 groups at each end: of 13 blind votes, chance explains 28 points.
-    assert_eq!([0.37, 0.39].map(|to| told(0.01, 0.1, to)), [Healthy, Watch]);
+    assert_eq!([0.37, 0.39].map(|to| assess_with(0.01, 0.1, to)), [Healthy, Watch]);
 }
 
 #[test]
@@ -421,9 +421,9 @@ fn a_line_of_metrics_is_read() {
 
 #[test]
 fn responses_that_end_at_once_are_told_from_those_without_a_box() {
-    let said = |length: f64| {
+    let reports_empty = |length: f64| {
         let step = with(merged(nothing_answered(), json!({ "response_length_mean": length })));
         verdict(&line(6, &step, &json!({})), &[]).reasons.iter().any(|r| r.text.contains("they end after"))
     };
-    assert!(said(2.0) && !said(2.5));
+    assert!(reports_empty(2.0) && !reports_empty(2.5));
 }

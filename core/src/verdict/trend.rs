@@ -86,9 +86,9 @@ fn votes(head: &[Point], tail: &[Point], found: &mut Reasons) {
 }
 
 /// The rule for a policy that starts to ignore the images. The `f64` argument is the share of groups also sampled without them.
-pub(super) fn blind(head: &[Point], tail: &[Point], asked: f64, found: &mut Reasons) {
+pub(super) fn blind(head: &[Point], tail: &[Point], blind_share: f64, found: &mut Reasons) {
     let Some((a, b)) = pair(head, tail, |p| p.blind) else { return };
-    let chance = chance(head, tail) / asked.sqrt();
+    let chance = chance(head, tail) / blind_share.sqrt();
     let text = format!(
         "{} of the majorities are the same without the images ({} at the start): the policy is starting to ignore them",
         percent(b),

@@ -21,11 +21,11 @@ fn corrected_losses_are_those_of_the_formulas() {
         let (epsilon_low, epsilon_high, aggregation) = (0.125, 0.25, Aggregation::Token);
         let plain = GrpoRule { epsilon_low, epsilon_high, aggregation, beta: 0.0, ..GrpoRule::default() };
         let rule = GrpoRule { clip, ratio, correction, importance_cap, importance_floor, ..plain };
-        for (advantage, wanted) in [1.0, -1.0].into_iter().zip(losses) {
+        for (advantage, expected) in [1.0, -1.0].into_iter().zip(losses) {
             let sampler = Some(&sampler[..]);
             let sequence = Sequence { logp: &logp, old: &old, reference: None, sampler, teacher: None, advantage };
             let found = grpo(&sequence, &rule, 4.0).unwrap().total();
-            assert!((found - wanted).abs() < 1e-8, "{name}, advantage {advantage}: {found}, not {wanted}");
+            assert!((found - expected).abs() < 1e-8, "{name}, advantage {advantage}: {found}, not {expected}");
         }
     }
 }

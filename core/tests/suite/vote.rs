@@ -34,19 +34,19 @@ fn pay(answers: &[&str], rule: &VoteRule, source: RewardSource, label: Option<&s
     let answers = pool(answers);
     let record = vote(&answers, rule);
     let pool = Pool { record: &record, votes: &record, rule, label, responses: &responses(&answers) };
-    let paid = rewards(source, &pool, &mut |i| if i % 2 == 0 { 0.0 } else { 0.9 });
-    (record, paid)
+    let rewarded = rewards(source, &pool, &mut |i| if i % 2 == 0 { 0.0 } else { 0.9 });
+    (record, rewarded)
 }
 
 #[test]
 fn equivalent_answers_are_counted_together() {
     let rule = VoteRule::default();
-    let (record, paid) = pay(&["1/2", "\\frac{1}{2}", "0.5", "2", "2", "3"], &rule, RewardSource::Majority, None);
+    let (record, rewarded) = pay(&["1/2", "\\frac{1}{2}", "0.5", "2", "2", "3"], &rule, RewardSource::Majority, None);
     assert_eq!(record.outcome, Outcome::Used);
     assert_eq!(record.majority.as_deref(), Some("1/2"));
     assert_eq!(record.clusters[0].samples, [0, 1, 2]);
     assert_eq!(record.clusters[0].example, "0.5");
-    assert_eq!(paid, [1.0, 1.0, 1.0, 0.0, 0.0, 0.0]);
+    assert_eq!(rewarded, [1.0, 1.0, 1.0, 0.0, 0.0, 0.0]);
     assert_eq!((record.agreement, record.distinct), (0.5, 3));
     assert!((record.margin - 1.0 / 6.0).abs() < 1e-6);
     let entropy = -(0.5f64 * 0.5f64.ln() + (1.0 / 3.0) * (1.0f64 / 3.0).ln() + (1.0 / 6.0) * (1.0f64 / 6.0).ln());
@@ -57,12 +57,12 @@ fn equivalent_answers_are_counted_together() {
 fn a_missing_answer_neither_wins_nor_is_paid() {
     let rule = VoteRule { min_answered: 0.0, ..VoteRule::default() };
     for source in RewardSource::ALL.iter().copied() {
-        let (record, paid) = pay(&["-", "-", "-", "-", "", " ", "4", "4"], &rule, source, Some(""));
+        let (record, rewarded) = pay(&["-", "-", "-", "-", "", " ", "4", "4"], &rule, source, Some(""));
         assert_eq!((record.answered, record.missing, record.distinct), (2, 6, 1));
         assert_eq!(record.agreement, 0.25, "the denominator is the whole pool");
         assert_eq!(record.outcome, Outcome::Used);
-        assert!(paid[..6].iter().all(|r| *r <= 0.0), "{source:?}: {paid:?}");
-        assert!(paid[..6].iter().all(|r| paid[6..].iter().all(|answered| r <= answered)), "{source:?}: {paid:?}");
+        assert!(rewarded[..6].iter().all(|r| *r <= 0.0), "{source:?}: {rewarded:?}");
+        assert!(rewarded[..6].iter().all(|r| rewarded[6..].iter().all(|answered| r <= answered)), "{source:?}: {rewarded:?}");
     }
     let (record, _) = pay(&["-", "-"], &rule, RewardSource::Majority, None);
     assert_eq!(record.outcome, Outcome::NoMajority);
@@ -74,8 +74,8 @@ fn a_missing_answer_neither_wins_nor_is_paid() {
 fn every_outcome_has_its_rule() {
     let rule = VoteRule { min_votes: 3, band_low: 0.4, band_high: 0.8, ..VoteRule::default() };
     let outcome = |answers: &[&str], rule: &VoteRule| {
-        let (record, paid) = pay(answers, rule, RewardSource::Majority, None);
-        assert_eq!(record.outcome.pays(), paid.iter().any(|r| *r > 0.0));
+        let (record, rewarded) = pay(answers, rule, RewardSource::Majority, None);
+        assert_eq!(record.outcome.pays(), rewarded.iter().any(|r| *r > 0.0));
         assert_eq!(record.outcome.pays(), record.majority.is_some());
         record.outcome
     };
@@ -113,10 +113,10 @@ fn each_source_pays_by_its_own_rule() {
 #[test]
 fn label_free_rewards_follow_their_formulas() {
     let rule = VoteRule { min_answered: 0.0, ..VoteRule::default() };
-    let paid = |source, said: &[(&str, &[f32])]| {
-        let answers = pool(&said.iter().map(|s| s.0).collect::<Vec<_>>());
+    let rewards_for = |source, samples: &[(&str, &[f32])]| {
+        let answers = pool(&samples.iter().map(|s| s.0).collect::<Vec<_>>());
         let record = vote(&answers, &rule);
-        let responses: Vec<_> = said.iter().enumerate().map(|(i, s)| response(i, s.0, s.1)).collect();
+        let responses: Vec<_> = samples.iter().enumerate().map(|(i, s)| response(i, s.0, s.1)).collect();
         let pool = Pool { record: &record, votes: &record, rule: &rule, label: None, responses: &responses };
         rewards(source, &pool, &mut |i| (i % 7) as f32 / 7.0)
     };
@@ -126,10 +126,10 @@ fn label_free_rewards_follow_their_formulas() {
     };
     // Certainty e^-2 thrice against one e^-0.5: 0.406 < 0.607.
     let doubted: [(&str, &[f32]); 4] = [("1", &[-2.0]), ("1", &[-2.0]), ("1", &[-3.0, -1.0]), ("2", &[-0.5])];
-    close(paid(RewardSource::ConfidenceWeighted, &doubted), &[0.0, 0.0, 0.0, 1.0]);
-    close(paid(RewardSource::Entropy, &doubted), &[0.135_335_28, 0.135_335_28, 0.135_335_28, 0.606_530_66]);
+    close(rewards_for(RewardSource::ConfidenceWeighted, &doubted), &[0.0, 0.0, 0.0, 1.0]);
+    close(rewards_for(RewardSource::Entropy, &doubted), &[0.135_335_28, 0.135_335_28, 0.135_335_28, 0.606_530_66]);
     // Clear: 3 of 4 against 1. H = 2, 2, 2, 0.5, mean 1.625: 1 + (0.75 − 0.375) − 0.1·0.375.
-    close(paid(RewardSource::Margin, &doubted), &[1.3375, 1.3375, 1.3375, 0.0]);
+    close(rewards_for(RewardSource::Margin, &doubted), &[1.3375, 1.3375, 1.3375, 0.0]);
     // Two of ten lead by one, which is not a clear majority. A share of 0.1 is rare, and penalised where H is at least the mean of 1.1.
     let open: Vec<(&str, &[f32])> = ["1", "1", "2", "3", "4", "5", "6", "7", "8", "9"]
         .into_iter()
@@ -137,16 +137,16 @@ fn label_free_rewards_follow_their_formulas() {
         .map(|(i, answer)| (answer, if i == 9 { &[-2.0][..] } else { &[-1.0][..] }))
         .collect();
     let expected = [0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, -1.0];
-    close(paid(RewardSource::Margin, &open), &expected);
+    close(rewards_for(RewardSource::Margin, &open), &expected);
     // A context is the response and one other. Two answers are either unanimous or tied, so the advantage is 0 either way.
-    close(paid(RewardSource::Expected, &doubted), &[0.0; 4]);
+    close(rewards_for(RewardSource::Expected, &doubted), &[0.0; 4]);
     // The majority gets [0.5, 1] and the rest [-1, -0.5], with the most unusual wording highest.
     let worded: [(&str, &[f32]); 4] = [("1", &[-1.0]), ("1", &[-1.0]), ("2", &[-1.0]), ("-", &[-1.0])];
     // Augmentations alternate. For the first and third responses, the other half votes "1" and "2"; for the second and fourth, "1" twice.
-    close(paid(RewardSource::CrossView, &doubted), &[0.0, 1.0, 0.0, 0.0]);
-    close(paid(RewardSource::Novelty, &worded), &[0.75, 0.75, -0.75, -1.0]);
+    close(rewards_for(RewardSource::CrossView, &doubted), &[0.0, 1.0, 0.0, 0.0]);
+    close(rewards_for(RewardSource::Novelty, &worded), &[0.75, 0.75, -0.75, -1.0]);
     // Augmentations alternate: the first and third responses saw the original images. The last has no answer.
-    close(paid(RewardSource::ClearView, &worded), &[1.0, 0.0, 1.0, 0.0]);
+    close(rewards_for(RewardSource::ClearView, &worded), &[1.0, 0.0, 1.0, 0.0]);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn the_expected_advantage_is_that_over_all_contexts() {
     };
     let all: Vec<_> = (0..200).map(drawn).collect();
     for (i, expected) in [(0, 0.346_41), (4, -0.692_82), (5, -0.692_82)] {
-        let mean = all.iter().map(|paid| paid[i]).sum::<f32>() / 200.0;
+        let mean = all.iter().map(|rewarded| rewarded[i]).sum::<f32>() / 200.0;
         assert!((mean - expected).abs() < 0.02, "{i}: {mean}");
     }
 }
@@ -186,8 +186,8 @@ fn novelty_orders_each_band() {
     let pool = Pool { record: &record, votes: &record, rule: &rule, label: None, responses: &responses };
     // Novelty in the majority is 5/18, 5/18, 1 and 13/18; of the others 2/3 and 1.
     let expected = [0.5, 0.5, 1.0, 0.5 + 4.0 / 13.0, -1.0, -0.5];
-    let paid = rewards(RewardSource::Novelty, &pool, &mut |_| 0.0);
-    assert!(paid.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-6), "{paid:?}");
+    let rewarded = rewards(RewardSource::Novelty, &pool, &mut |_| 0.0);
+    assert!(rewarded.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-6), "{rewarded:?}");
 }
 
 #[test]
@@ -270,10 +270,10 @@ proptest! {
             let sure = |i: usize| [-0.1 * i as f32, -0.7];
             let all: Vec<_> = (0..answers.len()).map(|i| response(i, &format!("so {} it is", i % 3), &sure(i))).collect();
             let moved: Vec<_> = order.iter().map(|i| all[*i].clone()).collect();
-            let mut paid = |r: &VoteRecord, responses: &[Completion]| rewards(source, &Pool { record: r, votes: r, rule: &rule, label: Some("3"), responses }, coin);
-            let (pa, pb) = (paid(&a, &all), paid(&b, &moved));
-            for (place, i) in order.iter().enumerate() {
-                prop_assert_eq!(pa[*i], pb[place]);
+            let mut rewarded = |r: &VoteRecord, responses: &[Completion]| rewards(source, &Pool { record: r, votes: r, rule: &rule, label: Some("3"), responses }, coin);
+            let (pa, pb) = (rewarded(&a, &all), rewarded(&b, &moved));
+            for (position, i) in order.iter().enumerate() {
+                prop_assert_eq!(pa[*i], pb[position]);
                 prop_assert!(answers[*i].is_some() || pa[*i] <= 0.0, "{:?}", source);
             }
         }

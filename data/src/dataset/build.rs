@@ -52,7 +52,7 @@ impl Builder<'_> {
     fn identify(&self) -> Skipped {
         let fits = |text: &String| text.len() as u64 <= self.loader.options.max_record_bytes;
         let question = match &self.chosen.question {
-            Some(_) => self.conversation().ok().map(|told| told.question),
+            Some(_) => self.conversation().ok().map(|chat| chat.question),
             None => Some(self.chosen.template.render(|_| None)),
         };
         let images = self.images_in(&self.chosen.images).ok().flatten().unwrap_or_default();
@@ -66,12 +66,12 @@ impl Builder<'_> {
 
     fn record(&self) -> Result<Built, Fault> {
         let (chosen, options, mut notes) = (self.chosen, self.loader.options, Vec::new());
-        let mut told = self.conversation()?;
+        let mut chat = self.conversation()?;
         notes.extend(
-            (told.more > 0).then_some(Note::LaterQuestions).into_iter().chain(told.rendered.then_some(Note::Rendered)),
+            (chat.more > 0).then_some(Note::LaterQuestions).into_iter().chain(chat.rendered.then_some(Note::Rendered)),
         );
-        let cells = self.images(&mut told, &mut notes)?;
-        let shown = self.shown(told.question)?;
+        let cells = self.images(&mut chat, &mut notes)?;
+        let shown = self.shown(chat.question)?;
         let mut question =
             chosen.template.render(|name| shown.iter().find(|(n, _)| *n == name).map(|(_, s)| s.clone()));
         let choices = if self.rules.prompts { self.complete(&mut question, &mut notes) } else { Vec::new() };
@@ -85,9 +85,9 @@ impl Builder<'_> {
         // A `solution` that is the label need not be text.
         let response =
             if self.rules.labels && chosen.response == chosen.answer { response.ok().flatten() } else { response? };
-        let response = response.or(told.response).filter(|r| !r.trim().is_empty());
+        let response = response.or(chat.response).filter(|r| !r.trim().is_empty());
         let system =
-            Some(told.system).filter(|s| !s.trim().is_empty()).or_else(|| self.prose(chosen.implied.system.as_ref()?));
+            Some(chat.system).filter(|s| !s.trim().is_empty()).or_else(|| self.prose(chosen.implied.system.as_ref()?));
         let id = self.text(chosen.id.as_ref())?;
         let length: usize =
             [&id, &Label::join(&labels.texts), &response, &system].into_iter().flatten().map(String::len).sum();
@@ -183,9 +183,9 @@ impl Builder<'_> {
             }
         }
         if implied.label {
-            let words = |text: &str| text.split_whitespace().filter(|word| word.contains(char::is_alphabetic)).count();
+            let word_count = |text: &str| text.split_whitespace().filter(|word| word.contains(char::is_alphabetic)).count();
             let is_marked = notes.iter().any(|note| matches!(note, Note::Unwrapped(_)));
-            texts.retain(|text| folded(column) != "solution" || is_marked || words(text) <= LABEL_WORDS);
+            texts.retain(|text| folded(column) != "solution" || is_marked || word_count(text) <= LABEL_WORDS);
             notes.extend((!texts.is_empty()).then(|| Note::GuessedLabel(column.clone())));
         }
         let lists_texts = |column: &String| matches!(self.row.column(column).items(), [Cell::Text(_), ..]);
@@ -204,7 +204,7 @@ impl Builder<'_> {
     }
 
     /// The question's images: those of its tags, else of the image columns, else of its turns.
-    fn images(&self, told: &mut Conversation, notes: &mut Vec<Note>) -> Result<Vec<ImageCell>, Fault> {
+    fn images(&self, conversation: &mut Conversation, notes: &mut Vec<Note>) -> Result<Vec<ImageCell>, Fault> {
         let chosen = self.chosen;
         let inline =
             |cells| picture::images(chosen.question.as_deref().unwrap_or_default(), &Cell::List(cells), self.rules);
@@ -213,31 +213,31 @@ impl Builder<'_> {
             None => self.images_in(&chosen.images)?,
         };
         if found.as_ref().is_none_or(Vec::is_empty) {
-            found = match told.images.is_empty() {
+            found = match conversation.images.is_empty() {
                 true => chosen.implied.spare_images.chunks(1).find_map(|spare| self.images_in(spare).ok()?).or(found),
-                false => inline(std::mem::take(&mut told.images))?,
+                false => inline(std::mem::take(&mut conversation.images))?,
             };
         }
         if self.rules.prompts {
             if found.is_some() {
-                told.question = markup::image_tokens(&told.question);
+                conversation.question = markup::image_tokens(&conversation.question);
             }
             let is_image = |name: &str| name.starts_with("data:image") || self.loader.locate(name).is_some();
-            let (text, tagged) = markup::image_tags(&told.question, is_image);
+            let (text, tagged) = markup::image_tags(&conversation.question, is_image);
             if !tagged.is_empty() && self.loader.options.columns.image != "none" {
-                told.question = text;
+                conversation.question = text;
                 found = found
                     .filter(|cells| cells.len() == tagged.len())
                     .map_or_else(|| inline(tagged), |cells| Ok(Some(cells)))?;
             }
-            self.check_media(&told.question, found.as_deref().unwrap_or_default())?;
-            if let Some(cells) = found.as_mut().filter(|_| told.later_images > 0) {
-                let own = told.question.matches(IMAGE_PLACEHOLDER).count();
-                cells.truncate(own.max(cells.len().saturating_sub(told.later_images)));
+            self.check_media(&conversation.question, found.as_deref().unwrap_or_default())?;
+            if let Some(cells) = found.as_mut().filter(|_| conversation.later_images > 0) {
+                let own = conversation.question.matches(IMAGE_PLACEHOLDER).count();
+                cells.truncate(own.max(cells.len().saturating_sub(conversation.later_images)));
             }
         }
         if let (None, Some(column)) = (&found, chosen.images.first()) {
-            if !self.rules.prompts || chosen.template.is_fixed() || told.question.contains("<image") {
+            if !self.rules.prompts || chosen.template.is_fixed() || conversation.question.contains("<image") {
                 return Err(Fault::new(Fault::MISSING_FIELD, format!("no image in column `{column}`")));
             }
             notes.push(Note::TextOnly);

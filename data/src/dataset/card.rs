@@ -89,9 +89,9 @@ impl Config {
     pub fn matcher(&self, split: Option<&str>) -> impl Fn(&Path) -> bool + use<> {
         let glob =
             |pattern: &str| GlobBuilder::new(pattern.trim_start_matches("./")).literal_separator(true).build().ok();
-        let wanted = self.patterns.iter().filter(|(name, _)| split.is_none() || name.as_deref() == split);
+        let selected = self.patterns.iter().filter(|(name, _)| split.is_none() || name.as_deref() == split);
         let globs: Vec<GlobMatcher> =
-            wanted.filter_map(|(_, pattern)| Some(glob(pattern)?.compile_matcher())).collect();
+            selected.filter_map(|(_, pattern)| Some(glob(pattern)?.compile_matcher())).collect();
         move |path| globs.iter().any(|glob| glob.is_match(path))
     }
 }

@@ -114,7 +114,7 @@ impl Conversation {
     /// Fails on a role or part that we cannot show, no turn of the user, or a question that follows an answer.
     fn read(column: &str, list: &[Cell], rules: Rules) -> Result<Self, Fault> {
         let mut this = Self::default();
-        let mut said: Vec<Role> = Vec::new();
+        let mut roles_seen: Vec<Role> = Vec::new();
         for turn in list {
             let role = role(column, turn)?;
             let content = turn.any(&CONTENT).unwrap_or(&Cell::Null);
@@ -131,12 +131,12 @@ impl Conversation {
                     this.response = Some(text?);
                 }
             }
-            said.push(role);
+            roles_seen.push(role);
         }
-        if !said.contains(&Role::User) {
+        if !roles_seen.contains(&Role::User) {
             return Err(wrong(column, "has no user turn"));
         }
-        if this.more > 0 && said.last() == Some(&Role::User) {
+        if this.more > 0 && roles_seen.last() == Some(&Role::User) {
             let reason = "ends with a question that follows an answer; a prompt of several turns is not read";
             return Err(wrong(column, reason));
         }
@@ -166,7 +166,7 @@ fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>, rules: Rules) -> R
         one => std::slice::from_ref(one),
     };
     let text = |part: &Cell| match part {
-        Cell::Text(words) => Ok(words.clone()),
+        Cell::Text(plain) => Ok(plain.clone()),
         Cell::Number(number) if rules.prompts => Ok(number.clone()),
         Cell::Map(_) => of_part(column, part, images, rules),
         _ => Err(wrong(column, "has a turn whose content is neither text nor a list of parts")),
@@ -175,7 +175,7 @@ fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>, rules: Rules) -> R
 }
 
 fn of_part(column: &str, part: &Cell, images: &mut Vec<Cell>, rules: Rules) -> Result<String, Fault> {
-    let words = || part.any(&["text", "content", "value"]).and_then(Cell::as_str).map(str::to_string);
+    let part_text = || part.any(&["text", "content", "value"]).and_then(Cell::as_str).map(str::to_string);
     let implied =
         || ["image", "image_url", "video", "audio"].into_iter().find(|key| rules.prompts && part.any(&[key]).is_some());
     match part.get("type").and_then(Cell::as_str).or_else(implied) {
@@ -185,7 +185,7 @@ fn of_part(column: &str, part: &Cell, images: &mut Vec<Cell>, rules: Rules) -> R
             images.extend(cell.map(|cell| cell.get("url").unwrap_or(cell).clone()));
             Ok(IMAGE_PLACEHOLDER.to_string())
         }
-        Some("text" | "input_text") | None => words().ok_or_else(|| wrong(column, "has a part without text")),
+        Some("text" | "input_text") | None => part_text().ok_or_else(|| wrong(column, "has a part without text")),
         Some(other) => Err(wrong(column, &format!("has a part of type `{}`; text and image are read", quoted(other)))),
     }
 }

@@ -94,8 +94,8 @@ mod tests {
             (b"\x1b[32mapple\x1b[0m\npear\n", "not text"),
             (b"PK\x03\x04\0\0\n\0\0", "not text"),
         ];
-        for (bytes, words) in wrong {
-            assert!(read(bytes).unwrap_err().contains(words), "{words}");
+        for (bytes, expected) in wrong {
+            assert!(read(bytes).unwrap_err().contains(expected), "{expected}");
         }
         assert!(read_choices(Path::new("no such file")).unwrap_err().contains("one answer a line"));
     }

@@ -67,8 +67,8 @@ impl Chosen {
             return Err(refusal(path, options, &missing, available));
         }
         for column in chosen.shown.iter().filter_map(|(_, column)| column.as_ref()) {
-            for (role, told) in [("answer", &chosen.answer), ("response", &chosen.response)] {
-                if told.as_ref() == Some(column) {
+            for (role, target) in [("answer", &chosen.answer), ("response", &chosen.response)] {
+                if target.as_ref() == Some(column) {
                     return Err(DataError::TemplateTells { column: quoted(column), role });
                 }
             }
@@ -87,10 +87,10 @@ impl Chosen {
     /// If no image column is chosen, finds an unused column whose name or type suggests images.
     fn likely_images(&self, options: &OpenOptions, available: &[Available], missing: &[Missing]) -> Option<Missing> {
         let spec = &options.columns.image;
-        let wanted = self.images.is_empty() && spec.trim() != "none" && !missing.iter().any(|m| m.role == "image");
+        let needed = self.images.is_empty() && spec.trim() != "none" && !missing.iter().any(|m| m.role == "image");
         let meant = |name: &String| missing.iter().any(|m| m.near.as_ref() == Some(name));
         let likely =
-            available.iter().find(|a| wanted && a.looks_like_images && !self.reads(&a.name) && !meant(&a.name));
+            available.iter().find(|a| needed && a.looks_like_images && !self.reads(&a.name) && !meant(&a.name));
         likely.map(|a| Missing::of("image", spec, Some(a.name.clone())))
     }
 
@@ -221,8 +221,8 @@ fn several(pattern: &str, available: &[Available], loose: bool) -> Vec<String> {
 
 impl Missing {
     fn of(role: &'static str, spec: &str, near: Option<String>) -> Self {
-        let wanted = spec.split('|').map(str::trim).filter(|n| *n != "none").map(|n| format!("`{}`", quoted(n)));
-        Self { role, wanted: wanted.collect::<Vec<_>>().join(" or "), near }
+        let expected = spec.split('|').map(str::trim).filter(|n| *n != "none").map(|n| format!("`{}`", quoted(n)));
+        Self { role, wanted: expected.collect::<Vec<_>>().join(" or "), near }
     }
 
     /// What to do about it.

@@ -40,9 +40,9 @@ pub struct Fields<const N: usize> {
 ///
 /// # Errors
 /// The file or one of its rows cannot be read.
-pub fn read_fields<const N: usize>(path: &Path, wanted: [&[&str]; N]) -> Result<Fields<N>, DataError> {
+pub fn read_fields<const N: usize>(path: &Path, requested: [&[&str]; N]) -> Result<Fields<N>, DataError> {
     let (table, header) = formats::open(path, kind_of(path).unwrap_or(Kind::Jsonl), &OpenOptions::default())?;
-    let found = wanted.map(|names| names.iter().find_map(|name| spelled(name, &header.columns, true)));
+    let found = requested.map(|names| names.iter().find_map(|name| spelled(name, &header.columns, true)));
     let (mut rows, mut error) = (Vec::new(), None);
     table.scan(&Vec::from_iter(found.iter().flatten().map(|name| (name.as_str(), formats::IMPLIED))), &mut |row| {
         let line = row.line.unwrap_or(row.number + 1) as usize;

@@ -100,11 +100,11 @@ fn undecodable(name: &str, error: &DecodeError) -> Fault {
 }
 
 /// The file that `name` means: relative to `data.image_root`, else to the file that names it, else to the data set.
-fn resolve(name: &str, place: &Loader) -> Result<PathBuf, Fault> {
-    let options = place.options;
+fn resolve(name: &str, loader: &Loader) -> Result<PathBuf, Fault> {
+    let options = loader.options;
     let fault = |reason: String| Fault::new(Fault::IMAGE_PATH, format!("image {}: {reason}", quoted(name)));
-    let root = options.image_root.as_deref().unwrap_or(place.root);
-    let starts = if options.image_root.is_some() { vec![root] } else { vec![place.base, root] };
+    let root = options.image_root.as_deref().unwrap_or(loader.root);
+    let starts = if options.image_root.is_some() { vec![root] } else { vec![loader.base, root] };
     // Files from Windows have their own separator.
     let slashed = name.replace('\\', "/");
     let find = |name: &str| starts.iter().map(|start| start.join(name)).find(|path| path.exists());
@@ -117,8 +117,8 @@ fn resolve(name: &str, place: &Loader) -> Result<PathBuf, Fault> {
     let real = path.canonicalize().map_err(|e| fault(e.to_string()))?;
     let home = as_directory(root).canonicalize().map_err(|e| fault(format!("{}: {e}", root.display())))?;
     // A data file that was found through a link to a directory has its images there.
-    let linked = options.image_root.is_none() && place.base.starts_with(root);
-    let base = as_directory(place.base).canonicalize().ok().filter(|_| linked);
+    let linked = options.image_root.is_none() && loader.base.starts_with(root);
+    let base = as_directory(loader.base).canonicalize().ok().filter(|_| linked);
     if real.starts_with(&home) || base.is_some_and(|b| real.starts_with(b)) || is_hub_blob(&real, &home, options) {
         return Ok(real);
     }

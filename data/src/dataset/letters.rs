@@ -71,11 +71,11 @@ impl Evidence {
         notes: &mut Vec<Note>,
     ) -> Option<usize> {
         let Readings { letter, text, position } = Readings::of(label, options);
-        let told = matches!(form, AnswerForm::Index | AnswerForm::IndexFromOne);
+        let explicit = matches!(form, AnswerForm::Index | AnswerForm::IndexFromOne);
         let first =
-            usize::from(if told { form == AnswerForm::IndexFromOne } else { self.past_the_end > 0 && self.zeros == 0 });
+            usize::from(if explicit { form == AnswerForm::IndexFromOne } else { self.past_the_end > 0 && self.zeros == 0 });
         let position = position.and_then(|n| n.checked_sub(first)).filter(|i| *i < options.len());
-        if told {
+        if explicit {
             return position.or(letter);
         }
         let by_text = form == AnswerForm::Letter;

@@ -103,8 +103,8 @@ impl Dataset {
         if self.set_aside.len() >= SET_ASIDE_KEPT {
             return;
         }
-        let aside = self.located(row, kind, reason);
-        self.set_aside.push(aside);
+        let skipped_row = self.located(row, kind, reason);
+        self.set_aside.push(skipped_row);
     }
 
     fn located(&self, row: u64, kind: &'static str, reason: String) -> SetAside {
@@ -142,9 +142,9 @@ impl Dataset {
     }
 
     /// Drops the records for which `keep` returns false, without counting them as bad.
-    pub fn retain(&mut self, wanted: impl FnMut(&Record) -> bool) {
+    pub fn retain(&mut self, keep: impl FnMut(&Record) -> bool) {
         self.digests.take();
-        self.records.retain(wanted);
+        self.records.retain(keep);
     }
 
     /// What a user should know of it before a run.

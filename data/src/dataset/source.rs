@@ -32,57 +32,57 @@ const OTHERS: usize = 1000;
 
 /// The files of `path`.
 pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataError> {
-    let (place, wanted) = match path.to_str().and_then(|p| p.rsplit_once('#')) {
-        Some((place, split)) if !path.exists() => (PathBuf::from(place), Some(split)),
+    let (location, requested_split) = match path.to_str().and_then(|p| p.rsplit_once('#')) {
+        Some((location, split)) if !path.exists() => (PathBuf::from(location), Some(split)),
         _ => (path.to_path_buf(), None),
     };
-    let (place, card, subset) = if options.rules().layouts { described(place) } else { (place, Card::default(), None) };
+    let (location, card, subset) = if options.rules().layouts { described(location) } else { (location, Card::default(), None) };
     let missing =
-        |e: std::io::Error| if e.kind() == ErrorKind::NotFound { not_found(path) } else { DataError::io(&place, e) };
-    if !fs::metadata(&place).map_err(missing)?.is_dir() {
+        |e: std::io::Error| if e.kind() == ErrorKind::NotFound { not_found(path) } else { DataError::io(&location, e) };
+    if !fs::metadata(&location).map_err(missing)?.is_dir() {
         // Excel's "Unicode Text" is TSV in UTF-16, named `.txt`.
         let unicode =
-            || super::stored::read_file(&place, 1).is_ok_and(|start| start == b"\xff\xfe").then_some(Kind::Csv);
-        let kind = kind_of(&place).or_else(unicode).filter(|k| *k != Kind::Image).ok_or_else(|| unknown(&place))?;
-        if wanted.is_some() {
+            || super::stored::read_file(&location, 1).is_ok_and(|start| start == b"\xff\xfe").then_some(Kind::Csv);
+        let kind = kind_of(&location).or_else(unicode).filter(|k| *k != Kind::Image).ok_or_else(|| unknown(&location))?;
+        if requested_split.is_some() {
             return Err(not_found(path));
         }
-        let root = place.parent().unwrap_or(Path::new("")).to_path_buf();
-        return Ok(Source { root, files: vec![Input { path: place, kind }], notes: Vec::new() });
+        let root = location.parent().unwrap_or(Path::new("")).to_path_buf();
+        return Ok(Source { root, files: vec![Input { path: location, kind }], notes: Vec::new() });
     }
     let mut found = Walk::default();
-    found.walk(&place, DEPTH)?;
+    found.walk(&location, DEPTH)?;
     found.files.retain(|f| options.rules().layouts || !matches!(f.kind, Kind::Arrow | Kind::Tar | Kind::Sheet));
     let has_images = found.files.iter().any(|f| f.kind == Kind::Image);
     let (stray, files): (Vec<_>, Vec<_>) =
-        found.files.into_iter().partition(|f| has_images && folder::is_stray(f, &place, options));
-    let files = select(&place, files, &card, (subset.as_deref(), wanted), options.rules())?;
+        found.files.into_iter().partition(|f| has_images && folder::is_stray(f, &location, options));
+    let files = select(&location, files, &card, (subset.as_deref(), requested_split), options.rules())?;
     if files.is_empty() {
-        return Err(nothing_in(&place, &found.others));
+        return Err(nothing_in(&location, &found.others));
     }
     if files.iter().any(|f| f.kind != Kind::Image) {
         found.others.clear();
         found.too_deep.clear();
     }
-    Ok(Source { root: place, files, notes: folder::skipped(&stray, &found.others, &found.too_deep) })
+    Ok(Source { root: location, files, notes: folder::skipped(&stray, &found.others, &found.too_deep) })
 }
 
 /// Returns the data set's directory and card, and the subset if `location` is `DIR/SUBSET` according to the card in `DIR`.
-fn described(place: PathBuf) -> (PathBuf, Card, Option<String>) {
+fn described(location: PathBuf) -> (PathBuf, Card, Option<String>) {
     let card = |dir: &Path| {
         let text = super::stored::read_file(&dir.join(CARD), 16 << 20).unwrap_or_default();
         Card::parse(&String::from_utf8_lossy(&text))
     };
-    if let (Some(dir), Some(name)) = (place.parent(), place.file_name().and_then(|name| name.to_str()))
-        && !place.is_file()
+    if let (Some(dir), Some(name)) = (location.parent(), location.file_name().and_then(|name| name.to_str()))
+        && !location.is_file()
         && let outer = card(dir)
         && outer.config(Some(name)).is_some()
     {
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
         return (dir.to_path_buf(), outer, Some(name.to_owned()));
     }
-    let own = card(&place);
-    (place, own, None)
+    let own = card(&location);
+    (location, own, None)
 }
 
 /// Files below a directory.

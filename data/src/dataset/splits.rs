@@ -31,7 +31,7 @@ const SPLIT_WORDS: [(&str, &str); 10] = [
 pub(super) fn one_split(
     dir: &Path,
     files: Vec<Input>,
-    wanted: Option<&str>,
+    requested: Option<&str>,
     rules: Rules,
 ) -> Result<Vec<Input>, DataError> {
     let mut splits = by_split(dir, files, rules);
@@ -42,7 +42,7 @@ pub(super) fn one_split(
     named.extend(unsplit.into_iter().flatten().take(NAMED).map(|f| stem(f).to_string()));
     let rest = if unsplit.is_some() { "; files of no split go by their names" } else { "" };
     let (available, path) = (named.join(", "), dir.to_path_buf());
-    let found: Vec<Input> = match wanted {
+    let found: Vec<Input> = match requested {
         Some(split) => match meant(split, splits.keys()).and_then(|name| splits.remove(&name)) {
             Some(files) => files,
             None => {
@@ -54,18 +54,18 @@ pub(super) fn one_split(
         None => return Err(DataError::SeveralSplits { path, available, example, rest }),
     };
     if found.is_empty() {
-        return Err(DataError::NoSplit { path, split: wanted.unwrap_or_default().to_string(), available });
+        return Err(DataError::NoSplit { path, split: requested.unwrap_or_default().to_string(), available });
     }
     whole(dir, &found)?;
     one_subset(dir, &found).map(|()| found)
 }
 
 /// The split of that name, or else its usual name, or else its only synonym.
-pub(super) fn meant<'a>(wanted: &str, names: impl Iterator<Item = &'a String>) -> Option<String> {
-    let synonyms: Vec<&String> = names.filter(|name| usual(name) == usual(wanted)).collect();
-    let named = |wanted: &str| synonyms.iter().find(|name| name.eq_ignore_ascii_case(wanted));
-    named(wanted)
-        .or_else(|| named(usual(wanted)))
+pub(super) fn meant<'a>(requested: &str, names: impl Iterator<Item = &'a String>) -> Option<String> {
+    let synonyms: Vec<&String> = names.filter(|name| usual(name) == usual(requested)).collect();
+    let named = |requested: &str| synonyms.iter().find(|name| name.eq_ignore_ascii_case(requested));
+    named(requested)
+        .or_else(|| named(usual(requested)))
         .or(synonyms.first().filter(|_| synonyms.len() == 1))
         .map(|s| (*s).clone())
 }

@@ -19,8 +19,8 @@ pub(super) fn of_file(bytes: &[u8]) -> Orientation {
         _ if bytes.starts_with(b"RIFF") && bytes.get(8..12) == Some(b"WEBP") => of_webp(bytes),
         _ => Found::default(),
     };
-    let told = found.exif.as_deref().and_then(of_exif).or_else(|| found.xmp.as_deref().and_then(of_xmp));
-    told.and_then(Orientation::from_exif).unwrap_or(Orientation::NoTransforms)
+    let declared = found.exif.as_deref().and_then(of_exif).or_else(|| found.xmp.as_deref().and_then(of_xmp));
+    declared.and_then(Orientation::from_exif).unwrap_or(Orientation::NoTransforms)
 }
 
 /// The metadata blocks of a file that may contain its orientation.
@@ -113,8 +113,8 @@ fn of_webp(bytes: &[u8]) -> Found<'_> {
 /// `tiff:Orientation="6"` or `<tiff:Orientation>6<`.
 fn of_xmp(packet: &[u8]) -> Option<u8> {
     const NAME: &[u8] = b"tiff:Orientation";
-    let places = packet.windows(NAME.len()).enumerate().filter(|(_, w)| *w == NAME);
-    places.filter_map(|(at, _)| packet.get(at + NAME.len()..)).find_map(|rest| {
+    let occurrences = packet.windows(NAME.len()).enumerate().filter(|(_, w)| *w == NAME);
+    occurrences.filter_map(|(at, _)| packet.get(at + NAME.len()..)).find_map(|rest| {
         let value = rest.strip_prefix(b"=\"").or_else(|| rest.strip_prefix(b">"))?;
         value.first().filter(|d| d.is_ascii_digit()).map(|d| d - b'0')
     })

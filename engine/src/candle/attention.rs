@@ -81,27 +81,27 @@ pub fn attend_backward(
 
 /// One decoding step: q `[rows, heads, hd]` attends to its group's prefix and its row's own keys. Returns `[rows, heads, hd]`.
 pub fn attend_step(q: &Tensor, kv: &StepKv, scale: f64) -> Result<Tensor> {
-    let (slots, heads, hd) = q.dims3()?;
+    let (sequences, heads, hd) = q.dims3()?;
     let (groups, kv_heads) = (kv.groups, kv.kv_heads);
-    let (rows, rep, len) = (slots / groups, heads / kv_heads, kv.prefix_k.dim(1)?);
-    let own_q = q.reshape((slots * kv_heads, rep, hd))?;
+    let (rows, rep, len) = (sequences / groups, heads / kv_heads, kv.prefix_k.dim(1)?);
+    let own_q = q.reshape((sequences * kv_heads, rep, hd))?;
     // [groups · kv, rows · rep, hd]: all rows of a group share one product with its prefix.
     let to_groups = |x: &Tensor, width: usize| {
         let x = x.reshape((groups, rows, kv_heads, rep, width))?.transpose(1, 2)?.contiguous()?;
         x.reshape((groups * kv_heads, rows * rep, width))
     };
-    let to_slots = |x: &Tensor, width: usize| {
+    let to_sequences = |x: &Tensor, width: usize| {
         let x = x.reshape((groups, kv_heads, rows, rep, width))?.transpose(1, 2)?.contiguous()?;
-        x.reshape((slots * kv_heads, rep, width))
+        x.reshape((sequences * kv_heads, rep, width))
     };
     let before = wide(&to_groups(q, hd)?.matmul(&turned(kv.prefix_k)?)?)?;
     let before = before.reshape((groups, kv_heads * rows * rep, len))?.broadcast_add(kv.prefix_mask)?;
-    let before = to_slots(&before, len)?;
+    let before = to_sequences(&before, len)?;
     let own = wide(&own_q.matmul(&turned(kv.own_k)?)?)?.broadcast_add(kv.own_mask)?;
     let p = softmax(&(Tensor::cat(&[before, own], D::Minus1)? * scale)?)?.to_dtype(q.dtype())?;
     let before = to_groups(&p.narrow(D::Minus1, 0, len)?, len)?.matmul(kv.prefix_v)?;
     let own = p.narrow(D::Minus1, len, kv.own_k.dim(1)?)?.contiguous()?.matmul(kv.own_v)?;
-    (to_slots(&before, hd)? + own)?.reshape((slots, heads, hd))
+    (to_sequences(&before, hd)? + own)?.reshape((sequences, heads, hd))
 }
 
 /// The rows and one more of zeros, which stands for "none".

@@ -98,7 +98,7 @@ impl Backend {
     /// Runs `work` for every shard, side by side; what they return, in their order.
     fn each<'s, R: Send>(&'s self, work: impl Fn(&'s Shard, Peer) -> Result<R> + Sync) -> Result<Vec<R>> {
         #[cfg(feature = "cuda")]
-        let _kept: Vec<_> = self.shards.iter().map(|shard| super::memory::KeepMemory::on(&shard.device)).collect();
+        let _memory_guards: Vec<_> = self.shards.iter().map(|shard| super::memory::KeepMemory::on(&shard.device)).collect();
         self.group.run(|peer| work(&self.shards[peer.rank()], peer))
     }
 
@@ -125,19 +125,19 @@ impl Backend {
 
     /// Bytes of weights on each device: the frozen ones and this version of the others.
     pub fn weight_bytes(&self, engine: &Engine, weights: &[f32]) -> Result<Vec<usize>> {
-        let slab = self.slab(engine, weights)?;
+        let host_params = self.slab(engine, weights)?;
         let bytes = |table: &Table| table.values().map(|t| t.elem_count() * t.dtype().size_in_bytes()).sum::<usize>();
-        self.each(|shard, _| Ok(bytes(&shard.frozen) + bytes(&*shard.version(slab)?)))
+        self.each(|shard, _| Ok(bytes(&shard.frozen) + bytes(&*shard.version(host_params)?)))
     }
 
     /// Log-probs and entropies of packs.
     pub fn score(&self, weights: &[f32], call: &Call) -> Result<Vec<PackScores>> {
-        let slab = self.slab(call.engine, weights)?;
+        let host_params = self.slab(call.engine, weights)?;
         self.one(|shard, peer| {
-            shard.run(peer, slab, call, |place, batch, policy, _, scores| {
-                let passed = place.forward(batch, Reach::NONE, &mut |_, _| Ok(()))?;
-                let predicting = place.predicting(batch, &passed.x)?;
-                place.share(|| place.head_scores(batch, &predicting, policy, scores))?;
+            shard.run(peer, host_params, call, |on_device, batch, policy, _, scores| {
+                let passed = on_device.forward(batch, Reach::NONE, &mut |_, _| Ok(()))?;
+                let predicting = on_device.predicting(batch, &passed.x)?;
+                on_device.share(|| on_device.head_scores(batch, &predicting, policy, scores))?;
                 Ok(())
             })
         })
@@ -152,19 +152,19 @@ impl Backend {
         ask: &Ask,
         lane: &mut [f32],
     ) -> Result<Vec<PackScores>> {
-        let slab = self.slab(call.engine, weights)?;
+        let host_params = self.slab(call.engine, weights)?;
         let results = self.each(|shard, peer| {
             let mut grads = Grads::new(&shard.slices);
-            let scores = shard.run(peer, slab, call, |place, batch, policy, members, scores| {
-                let reach = Reach::of(place.plan, batch, checkpointing);
-                let passed = place.forward(batch, reach, &mut |_, _| Ok(()))?;
-                let predicting = place.predicting(batch, &passed.x)?;
-                let wanted = place.share(|| {
-                    place.head_scores(batch, &predicting, policy, scores)?;
+            let scores = shard.run(peer, host_params, call, |on_device, batch, policy, members, scores| {
+                let reach = Reach::of(on_device.plan, batch, checkpointing);
+                let passed = on_device.forward(batch, reach, &mut |_, _| Ok(()))?;
+                let predicting = on_device.predicting(batch, &passed.x)?;
+                let dlogp = on_device.share(|| {
+                    on_device.head_scores(batch, &predicting, policy, scores)?;
                     members.iter().zip(&*scores).map(|(&i, s)| ask(i, s)).collect::<Result<Vec<_>>>()
                 })?;
-                let dx = place.head_backward(batch, &predicting, policy, &wanted, &mut grads)?;
-                place.backward(batch, passed, reach, dx, &mut grads)
+                let dx = on_device.head_backward(batch, &predicting, policy, &dlogp, &mut grads)?;
+                on_device.backward(batch, passed, reach, dx, &mut grads)
             })?;
             Ok((scores, grads))
         })?;
@@ -183,19 +183,19 @@ impl Backend {
         last: i32,
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<Vec<Vec<Sample>>> {
-        let slab = self.slab(engine, weights)?;
+        let host_params = self.slab(engine, weights)?;
         let rope = engine.pool.rope(&engine.plan, last);
         self.one(|shard, peer| {
             let job = Job { rope: &rope, groups, policies, rows: shard.rows(), cancel };
-            shard.place(&*shard.version(slab)?, peer).generate(&job)
+            shard.place(&*shard.version(host_params)?, peer).generate(&job)
         })
     }
 
     /// The tokens of some images.
     pub fn image_features(&self, engine: &Engine, weights: &[f32], images: &[&EncodedImage]) -> Result<Vec<f32>> {
-        let slab = self.slab(engine, weights)?;
+        let host_params = self.slab(engine, weights)?;
         self.one(|shard, peer| {
-            let (tokens, _) = shard.place(&*shard.version(slab)?, peer).see(images, Keeping::Nothing)?;
+            let (tokens, _) = shard.place(&*shard.version(host_params)?, peer).see(images, Keeping::Nothing)?;
             tokens.first().map_or(Ok(Vec::new()), host)
         })
     }
@@ -204,10 +204,10 @@ impl Backend {
     pub fn vision_trace(&self, engine: &Engine, weights: &[f32], images: &[&EncodedImage]) -> Result<VisionTrace> {
         let none = || EngineError::Request("the model has no vision tower".into());
         let vision = engine.plan.vision.as_ref().ok_or_else(none)?;
-        let slab = self.slab(engine, weights)?;
+        let host_params = self.slab(engine, weights)?;
         self.one(|shard, peer| {
-            let table = shard.version(slab)?;
-            let place = shard.place(&table, peer);
+            let table = shard.version(host_params)?;
+            let on_device = shard.place(&table, peer);
             let (mut patches, mut blocks) = (Vec::new(), Vec::new());
             let mut watch = |stage, x: &Tensor| {
                 match stage {
@@ -216,8 +216,8 @@ impl Backend {
                 }
                 Ok(())
             };
-            let tower = place.weights.whole();
-            let seen = tower.see(vision, images, Keeping::Nothing, place.dtype, place.device, &mut watch)?;
+            let tower = on_device.weights.whole();
+            let seen = tower.see(vision, images, Keeping::Nothing, on_device.dtype, on_device.device, &mut watch)?;
             let (rows, d) = (VisionRows::new(vision, images)?, vision.config.hidden_size);
             let mut patch_embed = vec![0.0; patches.len()];
             for (row, &to) in patches.chunks_exact(d).zip(&rows.source) {
@@ -230,14 +230,14 @@ impl Backend {
 
     /// Logits `[tokens, vocab]` of a prompt, which was checked.
     pub fn logits(&self, engine: &Engine, weights: &[f32], prompt: &EncodedPrompt, last: i32) -> Result<Vec<f32>> {
-        let slab = self.slab(engine, weights)?;
+        let host_params = self.slab(engine, weights)?;
         let mut batch = TokenBatch::default();
         batch.push(&engine.plan, &engine.pool.rope(&engine.plan, last), prompt, &[]);
         self.one(|shard, peer| {
-            let table = shard.version(slab)?;
-            let place = shard.place(&table, peer);
-            let passed = place.forward(&batch, Reach::NONE, &mut |_, _| Ok(()))?;
-            let logits = place.weights.linear(&place.plan.head, &place.head_norm(&passed.x)?)?;
+            let table = shard.version(host_params)?;
+            let on_device = shard.place(&table, peer);
+            let passed = on_device.forward(&batch, Reach::NONE, &mut |_, _| Ok(()))?;
+            let logits = on_device.weights.linear(&on_device.plan.head, &on_device.head_norm(&passed.x)?)?;
             host(&logits)
         })
     }

@@ -54,11 +54,11 @@ pub enum Keeping {
 
 impl Keeping {
     /// Keeps as much of a block's forward pass on x.
-    pub fn of(self, kept: Kept, x: &Tensor) -> Tape {
+    pub fn of(self, saved: Kept, x: &Tensor) -> Tape {
         match self {
             Self::Nothing => Tape::Nothing,
             Self::Input => Tape::Input(x.clone()),
-            Self::All => Tape::All(Box::new(kept)),
+            Self::All => Tape::All(Box::new(saved)),
         }
     }
 }
@@ -108,36 +108,36 @@ impl Weights<'_> {
 
     /// Gradient of the block's input from that of its output.
     pub fn block_backward(&self, b: &Block, rows: &Rows, tape: Tape, dy: &Tensor, grads: &mut Grads) -> Result<Tensor> {
-        let kept = match tape {
-            Tape::All(kept) => *kept,
+        let saved = match tape {
+            Tape::All(saved) => *saved,
             Tape::Input(x) => self.block(b, &x, rows)?.1,
             Tape::Nothing => {
                 return Err(EngineError::Device("a block was passed backward without its forward pass".into()));
             }
         };
-        let normed = self.norm(&b.norm2, &kept.x_mid)?;
-        let d_normed = self.mlp_backward(&b.mlp, &normed, &kept.hidden, &self.scaled(b, 1, dy)?, grads)?;
-        let dx = (dy + self.norm_backward(&b.norm2, &kept.x_mid, &d_normed, grads)?)?;
+        let normed = self.norm(&b.norm2, &saved.x_mid)?;
+        let d_normed = self.mlp_backward(&b.mlp, &normed, &saved.hidden, &self.scaled(b, 1, dy)?, grads)?;
+        let dx = (dy + self.norm_backward(&b.norm2, &saved.x_mid, &d_normed, grads)?)?;
         if let [first, second] = &b.scales[..] {
-            let attended = self.linear_sum(&b.out, &kept.mixed.flatten_from(1)?)?;
-            let fed = self.linear_sum(&b.mlp.down, &activate(b.mlp.act, &kept.hidden)?)?;
+            let attended = self.linear_sum(&b.out, &saved.mixed.flatten_from(1)?)?;
+            let fed = self.linear_sum(&b.mlp.down, &activate(b.mlp.act, &saved.hidden)?)?;
             for (scale, y, d) in [(first, &attended, &dx), (second, &fed, dy)] {
                 grads.add(scale, || (ops::wide(y)? * ops::wide(d)?)?.sum(0))?;
             }
         }
-        self.attention_backward(b, rows, &kept, &dx, grads)
+        self.attention_backward(b, rows, &saved, &dx, grads)
     }
 
     fn attention_backward(
         &self,
         b: &Block,
         rows: &Rows,
-        kept: &Kept,
+        saved: &Kept,
         dx: &Tensor,
         grads: &mut Grads,
     ) -> Result<Tensor> {
-        let (p, dy) = (&kept.projected, self.scaled(b, 0, dx)?);
-        self.linear_weights(&b.out, &kept.mixed.flatten_from(1)?, &dy, grads)?;
+        let (p, dy) = (&saved.projected, self.scaled(b, 0, dx)?);
+        self.linear_weights(&b.out, &saved.mixed.flatten_from(1)?, &dy, grads)?;
         let d_mixed = heads(&self.linear_input(&b.out, &dy)?, b.heads.heads)?;
         let (dq, dk, dv) = ops::attend_backward(&p.q, &p.k, &p.v, &d_mixed, &rows.index, f64::from(b.scale()))?;
         let mut dq = ops::rotate(&dq, &rows.cos, &rows.sin, -1.0)?;
@@ -147,9 +147,9 @@ impl Weights<'_> {
             dk = self.head_norm_backward(&n.k, n.eps, k, &dk, grads)?;
         }
         let d_qkv = Tensor::cat(&[dq.flatten_from(1)?, dk.flatten_from(1)?, dv.flatten_from(1)?], 1)?;
-        self.linear_weights(&b.qkv, &self.norm(&b.norm1, &kept.x_in)?, &d_qkv, grads)?;
+        self.linear_weights(&b.qkv, &self.norm(&b.norm1, &saved.x_in)?, &d_qkv, grads)?;
         let d_normed = self.sum(self.linear_input(&b.qkv, &d_qkv)?)?;
-        Ok((dx + self.norm_backward(&b.norm1, &kept.x_in, &d_normed, grads)?)?)
+        Ok((dx + self.norm_backward(&b.norm1, &saved.x_in, &d_normed, grads)?)?)
     }
 
     fn head_norm_backward(

@@ -20,27 +20,27 @@ pub struct Wanted {
 }
 
 /// Samples tokens and returns them with their log-probs, in request order.
-pub fn tokens(rows: &PolicyRows, wanted: &[Wanted], s: &Sampling, inverse_temperature: f32) -> Result<Vec<(u32, f32)>> {
+pub fn tokens(rows: &PolicyRows, requests: &[Wanted], s: &Sampling, inverse_temperature: f32) -> Result<Vec<(u32, f32)>> {
     let stats = Tensor::cat(&[&rows.max, &rows.sum.log()?], 1)?.to_vec2::<f32>()?;
-    if wanted.iter().any(|w| stats[w.row].iter().any(|x| !x.is_finite())) {
+    if requests.iter().any(|w| stats[w.row].iter().any(|x| !x.is_finite())) {
         return Err(EngineError::NotFinite("the logits".into()));
     }
     let ratio = 1.0 / (s.temperature * inverse_temperature);
     let chosen = if s.temperature == 0.0 {
         let best = rows.z.argmax(D::Minus1)?.to_vec1::<u32>()?;
-        wanted.iter().map(|w| best[w.row]).collect()
+        requests.iter().map(|w| best[w.row]).collect()
     } else if s.top_k > 0 || s.top_p < 1.0 {
-        filtered(rows, wanted, s, inverse_temperature)?
+        filtered(rows, requests, s, inverse_temperature)?
     } else if ratio == 1.0 {
-        by_blocks(&rows.p, wanted)?
+        by_blocks(&rows.p, requests)?
     } else {
-        by_blocks(&(rows.z.broadcast_sub(&rows.max)? * f64::from(ratio))?.exp()?, wanted)?
+        by_blocks(&(rows.z.broadcast_sub(&rows.max)? * f64::from(ratio))?.exp()?, requests)?
     };
     let vocab = rows.z.dim(1)?;
-    let at = wanted.iter().zip(&chosen).map(|(w, &token)| (w.row * vocab) as u32 + token).collect();
+    let at = requests.iter().zip(&chosen).map(|(w, &token)| (w.row * vocab) as u32 + token).collect();
     let z = picked(&rows.z.flatten_all()?, at)?.to_vec1::<f32>()?;
     let with_logprob = |((w, token), z): ((&Wanted, u32), f32)| (token, z - stats[w.row][0] - stats[w.row][1]);
-    Ok(wanted.iter().zip(chosen).zip(z).map(with_logprob).collect())
+    Ok(requests.iter().zip(chosen).zip(z).map(with_logprob).collect())
 }
 
 fn picked(x: &Tensor, rows: Vec<u32>) -> Result<Tensor> {
@@ -49,7 +49,7 @@ fn picked(x: &Tensor, rows: Vec<u32>) -> Result<Tensor> {
 }
 
 /// top-k and top-p: whole rows travel.
-fn filtered(rows: &PolicyRows, wanted: &[Wanted], s: &Sampling, inverse_temperature: f32) -> Result<Vec<u32>> {
+fn filtered(rows: &PolicyRows, requests: &[Wanted], s: &Sampling, inverse_temperature: f32) -> Result<Vec<u32>> {
     let (z, p) = (rows.z.to_vec2::<f32>()?, rows.p.to_vec2::<f32>()?);
     let max = rows.max.flatten_all()?.to_vec1::<f32>()?;
     let mut scratch = DrawScratch::default();
@@ -57,17 +57,17 @@ fn filtered(rows: &PolicyRows, wanted: &[Wanted], s: &Sampling, inverse_temperat
         let row = DrawRow { z: &z[w.row], p: &p[w.row], max: max[w.row], inverse_temperature };
         draw(row, s, || w.u, &mut scratch) as u32
     };
-    Ok(wanted.iter().map(one).collect())
+    Ok(requests.iter().map(one).collect())
 }
 
 /// Inverse CDF over weights `[n, vocab]`, first over blocks, then inside one.
-fn by_blocks(weights: &Tensor, wanted: &[Wanted]) -> Result<Vec<u32>> {
+fn by_blocks(weights: &Tensor, requests: &[Wanted]) -> Result<Vec<u32>> {
     let (n, vocab) = weights.dims2()?;
     let blocks = vocab.div_ceil(BLOCK);
     let weights = weights.pad_with_zeros(1, 0, blocks * BLOCK - vocab)?.reshape((n * blocks, BLOCK))?;
     let sums = weights.sum(1)?.reshape((n, blocks))?.to_vec2::<f32>()?;
-    let goals: Vec<(usize, f64)> = wanted.iter().map(|w| reach(&sums[w.row], w.u * total(&sums[w.row]))).collect();
-    let at = wanted.iter().zip(&goals).map(|(w, goal)| (w.row * blocks + goal.0) as u32).collect();
+    let goals: Vec<(usize, f64)> = requests.iter().map(|w| reach(&sums[w.row], w.u * total(&sums[w.row]))).collect();
+    let at = requests.iter().zip(&goals).map(|(w, goal)| (w.row * blocks + goal.0) as u32).collect();
     let inside = picked(&weights, at)?.to_vec2::<f32>()?;
     let token = |(row, (block, rest)): (&Vec<f32>, &(usize, f64))| (block * BLOCK + reach(row, *rest).0) as u32;
     Ok(inside.iter().zip(&goals).map(token).collect())

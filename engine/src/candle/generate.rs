@@ -141,10 +141,10 @@ impl OnDevice<'_> {
             let height = from[at + n - 1] - start + 1;
             let normed = self.head_norm(&x.narrow(0, start, height)?)?;
             let policy = self.policy_rows(&normed, &policies[group])?;
-            let mut wanted = |i: usize| Wanted { row: from[i] - start, u: rows[alive[i]].uniform() };
-            let wanted: Vec<Wanted> = (at..at + n).map(&mut wanted).collect();
+            let mut draws = |i: usize| Wanted { row: from[i] - start, u: rows[alive[i]].uniform() };
+            let draws: Vec<Wanted> = (at..at + n).map(&mut draws).collect();
             let inverse_temperature = job.policies[group].inverse_temperature;
-            all.extend(tokens(&policy, &wanted, &job.groups[group].sampling, inverse_temperature)?);
+            all.extend(tokens(&policy, &draws, &job.groups[group].sampling, inverse_temperature)?);
             at += n;
         }
         Ok(all)
@@ -162,8 +162,8 @@ impl OnDevice<'_> {
         let limit = |r: &Row| job.groups[r.group].sampling.max_new_tokens as usize;
         // Counted once, whatever the number of shards.
         let first = self.peer.first();
-        let room = rows.iter().filter(|r| first && r.finish.is_none()).map(|r| limit(r) - 1).sum();
-        let mut count = KvCount::new(room);
+        let capacity = rows.iter().filter(|r| first && r.finish.is_none()).map(|r| limit(r) - 1).sum();
+        let mut count = KvCount::new(capacity);
         let mut cache = Cache::new(&kv, grid.width, self.dtype, self.device)?;
         // The cache has its own.
         drop(prompts);
@@ -175,7 +175,7 @@ impl OnDevice<'_> {
                 step = Step::new(self, grid.slots.len(), cache.room)?;
             }
             let x = step.run(self, &cache, self.newest(job, t, &grid, rows))?;
-            let living = |slot: usize| grid.slots[slot].filter(|&i| rows[i].finish.is_none()).map(|i| (slot, i));
+            let living = |cell: usize| grid.slots[cell].filter(|&i| rows[i].finish.is_none()).map(|i| (cell, i));
             let (from, alive): (Vec<usize>, Vec<usize>) = (0..grid.slots.len()).filter_map(living).unzip();
             count.add(if first { alive.len() } else { 0 });
             self.next_tokens(job, policies, x, &from, &alive, rows)?;
@@ -185,7 +185,7 @@ impl OnDevice<'_> {
 
     /// The newest token of every grid cell, which is token `t` of its response.
     fn newest(&self, job: &Job, t: usize, grid: &Grid, rows: &[Row]) -> Newest {
-        let last = |slot: &Option<usize>| slot.and_then(|i| rows[i].tokens.last().copied()).unwrap_or(0);
+        let last = |cell: &Option<usize>| cell.and_then(|i| rows[i].tokens.last().copied()).unwrap_or(0);
         let mut newest = Newest { ids: grid.slots.iter().map(last).collect(), cos: Vec::new(), sin: Vec::new(), t };
         for &group in grid.groups.iter().flat_map(|g| std::iter::repeat_n(g, grid.width)) {
             let position = job.groups[group].prompt.next_position + t as i32;
@@ -206,8 +206,8 @@ impl Grid {
             }
         }
         let width = groups.iter().map(|g| g.1.len()).max()?;
-        let slots = groups.iter().flat_map(|(_, m)| (0..width).map(|r| m.get(r).copied())).collect();
-        Some(Self { groups: groups.iter().map(|g| g.0).collect(), width, slots })
+        let row_indices = groups.iter().flat_map(|(_, m)| (0..width).map(|r| m.get(r).copied())).collect();
+        Some(Self { groups: groups.iter().map(|g| g.0).collect(), width, slots: row_indices })
     }
 
     /// Drops finished rows if that at least halves the grid, and returns whether it did. `None` if nothing is left to decode.
@@ -217,11 +217,11 @@ impl Grid {
             return Ok(Some(false));
         }
         let group = |g: &usize| self.groups.iter().position(|old| old == g).unwrap_or(0) as u32;
-        let slot =
+        let cell =
             |s: &Option<usize>| s.and_then(|i| self.slots.iter().position(|old| *old == Some(i))).unwrap_or(0) as u32;
-        let (groups, slots): (Vec<u32>, Vec<u32>) =
-            (smaller.groups.iter().map(group).collect(), smaller.slots.iter().map(slot).collect());
-        cache.keep(&groups, &slots)?;
+        let (groups, row_indices): (Vec<u32>, Vec<u32>) =
+            (smaller.groups.iter().map(group).collect(), smaller.slots.iter().map(cell).collect());
+        cache.keep(&groups, &row_indices)?;
         *self = smaller;
         Ok(Some(true))
     }

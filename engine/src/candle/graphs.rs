@@ -28,10 +28,10 @@ impl Graphs {
     /// On that device, if its memory comes in the order of the stream and no tensor waits for another stream's; not with `QUORUM_GRAPHS=0` in
     /// the environment (to compare).
     pub fn new(device: &CudaDevice) -> Self {
-        let wanted = std::env::var_os("QUORUM_GRAPHS").is_none_or(|v| v != "0");
+        let requested = std::env::var_os("QUORUM_GRAPHS").is_none_or(|v| v != "0");
         let able = device.cuda_stream().context().has_async_alloc() && !device.is_event_tracking();
-        let workspace = if wanted && able { workspace(device) } else { None };
-        Self { device: device.clone(), enabled: AtomicBool::new(wanted && able), _workspace: workspace }
+        let workspace = if requested && able { workspace(device) } else { None };
+        Self { device: device.clone(), enabled: AtomicBool::new(requested && able), _workspace: workspace }
     }
 }
 
@@ -55,12 +55,12 @@ impl Recorder for Graphs {
 
     /// Uploads and caches the shapes and strides that kernels read on the device, since nothing can be uploaded while recording.
     fn prepare(&self, work: &dyn Fn() -> Result<()>) -> Result<()> {
-        let _kept = self.device.enable_cuda_graph_htod_cache();
+        let _cache_guard = self.device.enable_cuda_graph_htod_cache();
         work()
     }
 
     fn record(&self, work: &dyn Fn() -> Result<()>) -> Result<CudaGraph> {
-        let _kept = self.device.enable_cuda_graph_htod_cache();
+        let _cache_guard = self.device.enable_cuda_graph_htod_cache();
         let stream = self.device.cuda_stream();
         stream.begin_capture(CU_STREAM_CAPTURE_MODE_RELAXED).w()?;
         let worked = catch_unwind(AssertUnwindSafe(work));

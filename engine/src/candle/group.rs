@@ -63,11 +63,11 @@ impl Group {
         Self::with_patience(devices, PATIENCE)
     }
 
-    fn with_patience(devices: Devices, patience: Duration) -> Self {
+    fn with_patience(devices: Devices, timeout: Duration) -> Self {
         let all_reduce = AllReduce::new(&devices);
         let (state, calls) = (Mutex::default(), Mutex::default());
         let (met, done, turns) = (Condvar::new(), Condvar::new(), AtomicU64::new(0));
-        Self { devices, patience, all_reduce, calls, state, met, done, turns }
+        Self { devices, patience: timeout, all_reduce, calls, state, met, done, turns }
     }
 
     fn world(&self) -> usize {

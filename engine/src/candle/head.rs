@@ -29,8 +29,8 @@ impl DevicePolicy {
     fn certainty(&self, rows: &PolicyRows) -> Result<Tensor> {
         let allowed = (rows.z.dim(1)? - self.forbidden) as f64;
         // A forbidden logit vanishes in its bias, and leaves 0.
-        let kept = self.bias.as_ref().map_or_else(|| Ok(rows.z.clone()), |bias| rows.z.broadcast_sub(bias))?;
-        let mean = (kept.sum_keepdim(1)? / allowed)?;
+        let unbiased = self.bias.as_ref().map_or_else(|| Ok(rows.z.clone()), |bias| rows.z.broadcast_sub(bias))?;
+        let mean = (unbiased.sum_keepdim(1)? / allowed)?;
         Ok((((&rows.max + rows.sum.log()?)? - mean)? - allowed.ln())?.squeeze(1)?)
     }
 }
@@ -154,10 +154,10 @@ impl OnDevice<'_> {
             pieces.push(self.weights.norm_backward(&self.plan.norm, &x, &d_normed, grads)?);
         }
         // Maps each row to its index among the predicting rows. The other rows map to an extra row of zeros.
-        let mut place = vec![n as u32; batch.len()];
-        batch.head_rows.iter().enumerate().for_each(|(i, head)| place[head.row] = i as u32);
+        let mut head_index = vec![n as u32; batch.len()];
+        batch.head_rows.iter().enumerate().for_each(|(i, head)| head_index[head.row] = i as u32);
         let hidden = self.plan.hidden();
         pieces.push(Tensor::zeros((1, hidden), self.dtype, self.device)?);
-        Ok(Tensor::cat(&pieces, 0)?.index_select(&self.ids(place)?, 0)?)
+        Ok(Tensor::cat(&pieces, 0)?.index_select(&self.ids(head_index)?, 0)?)
     }
 }

@@ -92,14 +92,14 @@ impl Cache {
     pub fn step<'a>(
         &'a self,
         layer: usize,
-        places: &Tensor,
+        indices: &Tensor,
         own_mask: &'a Tensor,
         k: &Tensor,
         v: &Tensor,
     ) -> Result<StepKv<'a>> {
         let l = &self.layers[layer];
         for (own, new) in l.own.iter().zip([k, v]) {
-            own.scatter_set(places, &new.flatten_to(1)?.unsqueeze(1)?.contiguous()?, 1)?;
+            own.scatter_set(indices, &new.flatten_to(1)?.unsqueeze(1)?.contiguous()?, 1)?;
         }
         Ok(StepKv {
             groups: self.groups,
@@ -114,14 +114,14 @@ impl Cache {
     }
 
     /// Retains only these groups and sequences (indices into the current grid), in this order.
-    pub fn keep(&mut self, groups: &[u32], slots: &[u32]) -> Result<()> {
+    pub fn keep(&mut self, groups: &[u32], sequences: &[u32]) -> Result<()> {
         let device = self.prefix_mask.device().clone();
         let kv = self.kv_heads as u32;
         let spread = |of: &[u32]| {
             let all: Vec<u32> = of.iter().flat_map(|i| (0..kv).map(move |g| i * kv + g)).collect();
             Tensor::from_slice(&all, all.len(), &device)
         };
-        let (prefixes, owns) = (spread(groups)?, spread(slots)?);
+        let (prefixes, owns) = (spread(groups)?, spread(sequences)?);
         for l in &mut self.layers {
             for x in &mut l.prefix {
                 *x = x.index_select(&prefixes, 0)?;

@@ -33,10 +33,10 @@ fn keep(device: &Device, spare: fn(u64) -> u64) {
         unsafe {
             let pool = result::device::get_default_mem_pool(stream.context().cu_device())?;
             result::mem_pool::get_attribute(pool, CU_MEMPOOL_ATTR_USED_MEM_CURRENT, (&raw mut live).cast())?;
-            let mut kept = live.saturating_add(spare);
-            result::mem_pool::set_attribute(pool, CU_MEMPOOL_ATTR_RELEASE_THRESHOLD, (&raw mut kept).cast())?;
+            let mut threshold = live.saturating_add(spare);
+            result::mem_pool::set_attribute(pool, CU_MEMPOOL_ATTR_RELEASE_THRESHOLD, (&raw mut threshold).cast())?;
             // Without waiting for the stream, which may hold a collective that never ends.
-            result::mem_pool::trim_to(pool, usize::try_from(kept).unwrap_or(usize::MAX))
+            result::mem_pool::trim_to(pool, usize::try_from(threshold).unwrap_or(usize::MAX))
         }
     };
     if let Err(error) = set() {

@@ -104,9 +104,9 @@ impl OnDevice<'_> {
         let mut x = self.embed(batch, adapted.as_ref())?;
         let mut tape = Vec::with_capacity(plan.blocks.len());
         for (i, block) in plan.blocks.iter().enumerate() {
-            let (y, kept) = self.weights.block(block, &x, &rows)?;
-            watch(i, kept.projected())?;
-            tape.push(reach.block(i).of(kept, &x));
+            let (y, saved) = self.weights.block(block, &x, &rows)?;
+            watch(i, saved.projected())?;
+            tape.push(reach.block(i).of(saved, &x));
             x = y;
             if let Some(deep) = tokens.get(i + 1) {
                 x = x.index_add(&image_rows, deep, 0)?;

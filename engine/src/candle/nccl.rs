@@ -56,9 +56,9 @@ impl Ring {
         let Some(id) = id.as_ref() else { return Ok(()) };
         let cut = self.cut.clone();
         let interrupt = Arc::new(move || cut.load(Ordering::Acquire).then(|| "another shard failed".to_owned()));
-        let patience = Patience { deadline: PATIENCE, interrupt };
+        let timeout = Patience { deadline: PATIENCE, interrupt };
         let (rank, world, device) = (peer.rank(), peer.world(), self.peers[peer.rank()].0);
-        let formed = Communicator::form(id, rank, world, device, patience);
+        let formed = Communicator::form(id, rank, world, device, timeout);
         *self.held(rank) = Some(Held(formed.map_err(|e| EngineError::Device(e.to_string()))?));
         Ok(())
     }

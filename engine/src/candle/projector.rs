@@ -46,14 +46,14 @@ impl Weights<'_> {
     pub fn merge_backward(
         &self,
         m: &Projector,
-        kept: &Merged,
+        saved: &Merged,
         d_out: &Tensor,
         hidden: usize,
         order: &Order,
         grads: &mut Grads,
     ) -> Result<Tensor> {
         let mut dx = d_out.index_select(&order.raster, 0)?;
-        for (step, x) in m.steps.iter().zip(&kept.inputs).rev() {
+        for (step, x) in m.steps.iter().zip(&saved.inputs).rev() {
             let dy = dx.reshape((x.dim(0)?, ()))?;
             dx = match step {
                 Step::Norm(norm) => self.norm_backward(norm, x, &dy, grads)?,

@@ -97,7 +97,7 @@ impl PackIndex {
                 branches.push(Branches { prefix, own: map.rectangle(part, causal)? });
             }
         }
-        let place = Tensor::from_vec(map.place, n, device)?;
+        let positions = Tensor::from_vec(map.place, n, device)?;
         #[cfg(feature = "cuda")]
         let spans = if device.is_cuda() { Some(super::fused::spans(packs, n, causal, device)?) } else { None };
         Ok(Self {
@@ -105,7 +105,7 @@ impl PackIndex {
             spans,
             runs,
             branches,
-            place,
+            place: positions,
         })
     }
 }

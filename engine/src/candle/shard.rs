@@ -48,19 +48,19 @@ impl Shard {
     }
 
     /// The trainable weights on the device, uploaded again only if their fingerprint changed.
-    pub fn version(&self, slab: Slab) -> Result<Arc<Table>> {
-        let mut kept = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
-        let table = match kept.iter().position(|(p, _)| *p == slab.print) {
-            Some(i) => kept.remove(i).1,
+    pub fn version(&self, host: Slab) -> Result<Arc<Table>> {
+        let mut cached = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
+        let table = match cached.iter().position(|(p, _)| *p == host.print) {
+            Some(i) => cached.remove(i).1,
             None => {
                 // Evict first, to free memory for the upload.
-                while kept.len() >= if slab.weights.len() > GPU_LARGE_SLAB { 1 } else { 2 } {
-                    kept.remove(0);
+                while cached.len() >= if host.weights.len() > GPU_LARGE_SLAB { 1 } else { 2 } {
+                    cached.remove(0);
                 }
-                Arc::new(upload(&self.plan, &self.slices, slab.weights, slab.bf16, self.dtype, &self.device)?)
+                Arc::new(upload(&self.plan, &self.slices, host.weights, host.bf16, self.dtype, &self.device)?)
             }
         };
-        kept.push((slab.print, table.clone()));
+        cached.push((host.print, table.clone()));
         Ok(table)
     }
 
@@ -86,20 +86,20 @@ impl Shard {
     pub fn run(
         &self,
         peer: Peer,
-        slab: Slab,
+        host: Slab,
         call: &Call,
         mut step: impl FnMut(&OnDevice, &TokenBatch, &DevicePolicy, &[usize], &mut [PackScores]) -> Result<()>,
     ) -> Result<Vec<PackScores>> {
-        let table = self.version(slab)?;
-        let place = self.place(&table, peer);
-        let policy = place.policy(call.policy)?;
+        let table = self.version(host)?;
+        let on_device = self.place(&table, peer);
+        let policy = on_device.policy(call.policy)?;
         let rope = call.engine.pool.rope(&call.engine.plan, call.last);
         let mut all = Vec::with_capacity(call.members.len());
         for part in packs_within(call.packs, call.members, Sharing::Prompt, self.rows()) {
             let members = &call.members[part];
             let (batch, mut scores) = call.engine.batch(call.packs, members, Sharing::Prompt, &rope);
             if !batch.head_rows.is_empty() {
-                step(&place, &batch, &policy, members, &mut scores)?;
+                step(&on_device, &batch, &policy, members, &mut scores)?;
             }
             all.extend(scores);
         }

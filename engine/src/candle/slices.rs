@@ -150,38 +150,38 @@ impl Cut {
     }
 
     /// A layer whose outputs are shared out: some of its rows. An adapter's A is everywhere, and its gradient a sum over the shards.
-    fn rows(&mut self, l: &Linear, kept: &[Range<usize>]) -> Linear {
+    fn rows(&mut self, l: &Linear, selected: &[Range<usize>]) -> Linear {
         let slice = |rows: &[Range<usize>], width| Some(Slice { rows: rows.to_vec(), columns: 0..width, width });
-        self.hold(&l.weight.param, slice(kept, l.n_in));
+        self.hold(&l.weight.param, slice(selected, l.n_in));
         if let Some(bias) = &l.bias {
-            self.hold(bias, slice(kept, 1));
+            self.hold(bias, slice(selected, 1));
         }
         let mut own = l.clone();
-        own.n_out = kept.iter().map(Range::len).sum();
+        own.n_out = selected.iter().map(Range::len).sum();
         own.weight.n_out = own.n_out;
         for a in &mut own.adapters {
             let (from, to) = (a.first, a.first + a.up.n_out);
             let inside = |r: &Range<usize>| r.start.clamp(from, to) - from..r.end.clamp(from, to) - from;
-            let rows: Vec<_> = kept.iter().map(inside).filter(|r| !r.is_empty()).collect();
+            let rows: Vec<_> = selected.iter().map(inside).filter(|r| !r.is_empty()).collect();
             self.hold(&a.down.param, None);
             self.hold(&a.up.param, slice(&rows, a.up.n_in));
             a.up.n_out = rows.iter().map(Range::len).sum();
-            a.first = kept.iter().map(|r| r.end.min(from).saturating_sub(r.start)).sum();
+            a.first = selected.iter().map(|r| r.end.min(from).saturating_sub(r.start)).sum();
         }
         own
     }
 
     /// A layer whose inputs are shared out: some of its columns. Its bias is everywhere; so is an adapter's B, whose gradient is a sum.
-    fn columns(&mut self, l: &Linear, kept: Range<usize>) -> Linear {
-        let slice = |rows, width| Some(Slice { rows: iter::once(0..rows).collect(), columns: kept.clone(), width });
+    fn columns(&mut self, l: &Linear, selected: Range<usize>) -> Linear {
+        let slice = |rows, width| Some(Slice { rows: iter::once(0..rows).collect(), columns: selected.clone(), width });
         self.hold(&l.weight.param, slice(l.n_out, l.n_in));
         let mut own = l.clone();
-        own.n_in = kept.len();
+        own.n_in = selected.len();
         own.weight.n_in = own.n_in;
         for Adapter { down, up, .. } in &mut own.adapters {
             self.hold(&down.param, slice(down.n_out, down.n_in));
             self.hold(&up.param, None);
-            down.n_in = kept.len();
+            down.n_in = selected.len();
         }
         own
     }
@@ -206,8 +206,8 @@ mod tests {
         assert_eq!(share, [2.0, 3.0, 6.0, 7.0, 10.0, 11.0, 14.0, 15.0, 18.0, 19.0, 22.0, 23.0]);
         let mut whole = vec![0.0; 24];
         columns.add(&p, &share, &mut whole);
-        let kept: Vec<f32> = values.iter().map(|&x| if x as usize % 4 >= 2 { x } else { 0.0 }).collect();
-        assert_eq!(whole, kept);
+        let expected: Vec<f32> = values.iter().map(|&x| if x as usize % 4 >= 2 { x } else { 0.0 }).collect();
+        assert_eq!(whole, expected);
         // Held whole with a part of the gradient; held whole with the same gradient as the first shard.
         assert_eq!(*of(None).share(&p, 0, &values), values);
         assert!(of(None).counts(&p) && !of(None).counts(&Param { range: 0..9, ..p.clone() }));

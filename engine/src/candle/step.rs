@@ -38,39 +38,39 @@ pub struct Newest {
 
 impl Step {
     /// Allocates a step for `sequences` sequences of up to `capacity` generated tokens each.
-    pub fn new(place: &OnDevice, slots: usize, room: usize) -> Result<Self> {
-        let device = place.device;
-        let table = || Tensor::zeros((slots, place.plan.config.text.head_dim / 2), DType::F32, device);
+    pub fn new(on_device: &OnDevice, sequences: usize, capacity: usize) -> Result<Self> {
+        let device = on_device.device;
+        let table = || Tensor::zeros((sequences, on_device.plan.config.text.head_dim / 2), DType::F32, device);
         Ok(Self {
-            ids: Tensor::zeros(slots, DType::U32, device)?,
+            ids: Tensor::zeros(sequences, DType::U32, device)?,
             cos: table()?,
             sin: table()?,
             at: Tensor::zeros(1, DType::U32, device)?,
-            own_mask: Tensor::zeros(room, DType::F32, device)?,
-            x: Tensor::zeros((slots, place.plan.hidden()), place.dtype, device)?,
+            own_mask: Tensor::zeros(capacity, DType::F32, device)?,
+            x: Tensor::zeros((sequences, on_device.plan.hidden()), on_device.dtype, device)?,
             #[cfg(feature = "cuda")]
             recording: super::recording::Recording::default(),
         })
     }
 
     /// Runs the newest tokens, caches their keys and values, and returns the last block's output `[sequences, hidden]`.
-    pub fn run(&mut self, place: &OnDevice, cache: &Cache, newest: Newest) -> Result<&Tensor> {
+    pub fn run(&mut self, on_device: &OnDevice, cache: &Cache, newest: Newest) -> Result<&Tensor> {
         self.set(newest)?;
         #[cfg(feature = "cuda")]
-        if let Some(graphs) = place.graphs {
+        if let Some(graphs) = on_device.graphs {
             // After an error it is gone, as it should be.
             let mut recording = std::mem::take(&mut self.recording);
-            recording.run(graphs, &self.x, &|| self.compute(place, cache))?;
+            recording.run(graphs, &self.x, &|| self.compute(on_device, cache))?;
             self.recording = recording;
             return Ok(&self.x);
         }
-        self.compute(place, cache)?;
+        self.compute(on_device, cache)?;
         Ok(&self.x)
     }
 
     fn set(&self, newest: Newest) -> Result<()> {
-        let (room, t) = (self.own_mask.elem_count(), newest.t);
-        let mask = (0..room).map(|i| if i <= t { 0.0 } else { NEVER }).collect();
+        let (capacity, t) = (self.own_mask.elem_count(), newest.t);
+        let mask = (0..capacity).map(|i| if i <= t { 0.0 } else { NEVER }).collect();
         write(&self.ids, newest.ids)?;
         write(&self.cos, newest.cos)?;
         write(&self.sin, newest.sin)?;
@@ -79,14 +79,14 @@ impl Step {
     }
 
     /// All that is recorded: from token to token nothing changes but the tensors' values.
-    fn compute(&self, place: &OnDevice, cache: &Cache) -> Result<()> {
-        let mut x = place.embed_tokens(&self.ids)?;
-        let places = cache.places(&self.at)?;
-        for (layer, block) in place.plan.blocks.iter().enumerate() {
-            let p = place.weights.project(block, &x, &self.cos, &self.sin)?;
-            let kv = cache.step(layer, &places, &self.own_mask, &p.k, &p.v)?;
+    fn compute(&self, on_device: &OnDevice, cache: &Cache) -> Result<()> {
+        let mut x = on_device.embed_tokens(&self.ids)?;
+        let indices = cache.places(&self.at)?;
+        for (layer, block) in on_device.plan.blocks.iter().enumerate() {
+            let p = on_device.weights.project(block, &x, &self.cos, &self.sin)?;
+            let kv = cache.step(layer, &indices, &self.own_mask, &p.k, &p.v)?;
             let mixed = ops::attend_step(&p.q, &kv, f64::from(block.scale()))?;
-            x = place.weights.finish(block, &x, &mixed)?.2;
+            x = on_device.weights.finish(block, &x, &mixed)?.2;
         }
         self.x.slice_set(&x, 0, 0)?;
         Ok(())

@@ -87,11 +87,11 @@ impl<'a> Grads<'a> {
     }
 
     /// Adds all gradients to a flat buffer in the layout of the trainable parameters.
-    pub fn into_slab(self, slab: &mut [f32]) -> Result<()> {
+    pub fn into_slab(self, flat: &mut [f32]) -> Result<()> {
         let mut values = Vec::new();
         for (p, sum) in self.sums.into_values() {
             fetch(&sum.flatten_all()?, &mut values)?;
-            self.slices.add(&p, &values, &mut slab[p.range.clone()]);
+            self.slices.add(&p, &values, &mut flat[p.range.clone()]);
         }
         Ok(())
     }
@@ -154,10 +154,10 @@ fn block_norms<'a>(b: &'a Block, all: &mut Vec<(&'a Param, Vec<usize>)>) {
 }
 
 /// Uploads a shard's part of the trainable weights in the compute type, rounded through bf16 if the policy computes with bf16 weights.
-pub fn upload(plan: &Plan, slices: &Slices, slab: &[f32], bf16: bool, dtype: DType, device: &Device) -> Result<Table> {
+pub fn upload(plan: &Plan, slices: &Slices, flat: &[f32], bf16: bool, dtype: DType, device: &Device) -> Result<Table> {
     let mut table = Table::new();
     for (p, shape) in params(plan).into_iter().filter(|(p, _)| p.trained()) {
-        let mut t = Tensor::from_slice(&slices.share(p, 0, &slab[p.range.clone()]), shape, device)?;
+        let mut t = Tensor::from_slice(&slices.share(p, 0, &flat[p.range.clone()]), shape, device)?;
         if bf16 {
             t = t.to_dtype(DType::BF16)?;
         }

@@ -106,8 +106,8 @@ impl Weights<'_> {
         let (mut tape, mut deep) = (Vec::with_capacity(v.blocks.len()), Vec::new());
         for (i, block) in v.blocks.iter().enumerate() {
             let rows = if v.config.full_attention_blocks.contains(&i) { &full } else { &windows };
-            let (y, kept) = self.block(block, &x, rows)?;
-            tape.push(keep.of(kept, &x));
+            let (y, saved) = self.block(block, &x, rows)?;
+            tape.push(keep.of(saved, &x));
             x = y;
             watch(Stage::Block, &x)?;
             for (_, projector) in v.deepstack.iter().filter(|(at, _)| *at == i) {
@@ -137,8 +137,8 @@ impl Weights<'_> {
         }
         for (i, (block, tape)) in v.blocks.iter().zip(seen.tape).enumerate().rev() {
             let deep = v.deepstack.iter().zip(&seen.deep).zip(d_deep);
-            for (((_, projector), kept), d) in deep.filter(|(((at, _), _), _)| *at == i) {
-                dx = (dx + self.merge_backward(projector, kept, d, width, &seen.order, grads)?)?;
+            for (((_, projector), saved), d) in deep.filter(|(((at, _), _), _)| *at == i) {
+                dx = (dx + self.merge_backward(projector, saved, d, width, &seen.order, grads)?)?;
             }
             let rows = if v.config.full_attention_blocks.contains(&i) { &seen.full } else { &seen.windows };
             dx = self.block_backward(block, rows, tape, &dx, grads)?;

@@ -100,9 +100,9 @@ pub struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    pub(crate) fn new(engine: &'a Engine, slab: &'a [f32]) -> Result<Self, EngineError> {
-        let panels = engine.pool.panels(&engine.plan, slab, engine.threads)?;
-        Ok(Self { engine, slab, panels, steps: Vec::new() })
+    pub(crate) fn new(engine: &'a Engine, params: &'a [f32]) -> Result<Self, EngineError> {
+        let panels = engine.pool.panels(&engine.plan, params, engine.threads)?;
+        Ok(Self { engine, slab: params, panels, steps: Vec::new() })
     }
 
     /// Reads prompts and draws the first token of each response: a rollout a request, in order. Adjacent requests with the same prompt, such as

@@ -13,8 +13,8 @@ static ROOM: AtomicUsize = AtomicUsize::new(0);
 
 /// Share of the rooms for keys and values of responses that is filled, over all batches of this process; 0 while nothing is decoded.
 pub fn kv_usage_ratio() -> f64 {
-    let (stored, room) = (STORED.load(Ordering::Relaxed), ROOM.load(Ordering::Relaxed));
-    if room == 0 { 0.0 } else { (stored as f64 / room as f64).min(1.0) }
+    let (stored, capacity) = (STORED.load(Ordering::Relaxed), ROOM.load(Ordering::Relaxed));
+    if capacity == 0 { 0.0 } else { (stored as f64 / capacity as f64).min(1.0) }
 }
 
 /// The part of one batch in [`kv_usage_ratio`], for as long as it lives.

@@ -20,8 +20,8 @@ impl Matrix {
     }
 
     /// Fills the panels of a trainable matrix, `panels` being all of its own.
-    pub fn pack<T: Element>(&self, slab: &[f32], panels: &mut [T]) {
-        pack_transposed(self.n_in, self.n_out, &slab[self.param.range.clone()], self.n_in, panels);
+    pub fn pack<T: Element>(&self, params: &[f32], panels: &mut [T]) {
+        pack_transposed(self.n_in, self.n_out, &params[self.param.range.clone()], self.n_in, panels);
     }
 
     /// y (rows `ld` apart) = init + x·Wᵀ.

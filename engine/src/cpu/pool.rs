@@ -25,8 +25,8 @@ pub struct Panels {
 
 impl Panels {
     /// Pairs these panels with the flat parameters that they were packed from.
-    pub fn weights<'a>(&'a self, slab: &'a [f32]) -> Weights<'a> {
-        Weights { slab, panels: &self.panels, rounded: self.rounded.as_ref(), frozen: &self.frozen }
+    pub fn weights<'a>(&'a self, params: &'a [f32]) -> Weights<'a> {
+        Weights { slab: params, panels: &self.panels, rounded: self.rounded.as_ref(), frozen: &self.frozen }
     }
 }
 
@@ -79,51 +79,51 @@ impl Pool {
 
     /// A rotary table that covers positions up to `last`.
     pub fn rope(&self, plan: &Plan, last: i32) -> Arc<RopeTable> {
-        let mut slot = lock(&self.rope);
+        let mut cached = lock(&self.rope);
         let needed = usize::try_from(last).unwrap_or(0) + 1;
-        match &*slot {
+        match &*cached {
             Some(t) if t.positions() >= needed => t.clone(),
             _ => {
                 let t = Arc::new(RopeTable::new(&plan.config.text, needed.next_multiple_of(256)));
-                *slot = Some(t.clone());
+                *cached = Some(t.clone());
                 t
             }
         }
     }
 
     /// Returns the panels of `params`, packing them again only if the contents changed.
-    pub fn panels(&self, plan: &Plan, slab: &[f32], threads: usize) -> Result<Arc<Panels>, EngineError> {
+    pub fn panels(&self, plan: &Plan, params: &[f32], threads: usize) -> Result<Arc<Panels>, EngineError> {
         let expected = plan.sizes.trainable;
-        if slab.len() != expected {
-            return Err(EngineError::SlabLength { what: "the parameter buffer", found: slab.len(), expected });
+        if params.len() != expected {
+            return Err(EngineError::SlabLength { what: "the parameter buffer", found: params.len(), expected });
         }
-        let print = fingerprint(slab);
-        let mut kept = lock(&self.panels);
-        let panels = match kept.iter().position(|(p, _)| *p == print) {
-            Some(i) => kept.remove(i).1,
+        let print = fingerprint(params);
+        let mut cached = lock(&self.panels);
+        let panels = match cached.iter().position(|(p, _)| *p == print) {
+            Some(i) => cached.remove(i).1,
             None => {
                 // Reuse the least recently used buffers if they have no other reader.
                 let versions = if plan.sizes.panels > LARGE_SLAB { 1 } else { VERSIONS };
-                let old = if kept.len() < versions { None } else { Some(kept.remove(0).1) };
+                let old = if cached.len() < versions { None } else { Some(cached.remove(0).1) };
                 let old = old.and_then(|p| Arc::try_unwrap(p).ok()).map(|p| p.panels);
                 let buffer = old.unwrap_or_else(|| Numbers::zeros(plan.sizes.panels, self.bf16));
-                Arc::new(self.pack(plan, slab, buffer, threads))
+                Arc::new(self.pack(plan, params, buffer, threads))
             }
         };
-        kept.push((print, panels.clone()));
+        cached.push((print, panels.clone()));
         Ok(panels)
     }
 
-    fn pack(&self, plan: &Plan, slab: &[f32], mut panels: Numbers, threads: usize) -> Panels {
+    fn pack(&self, plan: &Plan, params: &[f32], mut panels: Numbers, threads: usize) -> Panels {
         let mut matrices: Vec<&Matrix> = plan.trained_matrices().collect();
         matrices.sort_by_key(|m| m.at);
         match &mut panels {
-            Numbers::F32(v) => fill(&matrices, slab, v, threads),
-            Numbers::Bf16(v) => fill(&matrices, slab, v, threads),
+            Numbers::F32(v) => fill(&matrices, params, v, threads),
+            Numbers::Bf16(v) => fill(&matrices, params, v, threads),
         }
         let rounded = self.bf16.then(|| {
             let mut table = Table::new(self.vectors.iter().cloned());
-            table.fill(|start, out| through_bf16(&slab[start..start + out.len()], out));
+            table.fill(|start, out| through_bf16(&params[start..start + out.len()], out));
             table
         });
         Panels { panels, rounded, frozen: self.frozen.clone() }
@@ -131,7 +131,7 @@ impl Pool {
 }
 
 /// Packs matrices that lie one after another, each on whichever thread is free.
-fn fill<T: Element>(matrices: &[&Matrix], slab: &[f32], panels: &mut [T], threads: usize) {
+fn fill<T: Element>(matrices: &[&Matrix], params: &[f32], panels: &mut [T], threads: usize) {
     let mut rest = panels;
     let mut jobs = Vec::with_capacity(matrices.len());
     for m in matrices {
@@ -139,20 +139,20 @@ fn fill<T: Element>(matrices: &[&Matrix], slab: &[f32], panels: &mut [T], thread
         jobs.push((*m, own));
         rest = others;
     }
-    let threads = if slab.len() < 1 << 18 { 1 } else { threads };
+    let threads = if params.len() < 1 << 18 { 1 } else { threads };
     let jobs = Mutex::new(jobs.into_iter());
     all(0..threads, &|_| {
         loop {
             let Some((m, out)) = lock(&jobs).next() else { return };
-            m.pack(slab, out);
+            m.pack(params, out);
         }
     });
 }
 
 simd! {
     /// Hashes every element into 32 lanes. A single change always alters the result, and several changes collide with probability 2⁻³² per lane.
-    fn mix(slab: &[f32], lanes: &mut [u32; 32]) {
-        let chunks = slab.chunks_exact(32);
+    fn mix(params: &[f32], lanes: &mut [u32; 32]) {
+        let chunks = params.chunks_exact(32);
         let rest = chunks.remainder();
         for c in chunks {
             for l in 0..32 {
@@ -169,11 +169,11 @@ simd! {
 const PART: usize = 1 << 24;
 
 /// A non-cryptographic 128-bit fingerprint that distinguishes weight versions. It is needed on every call, so large buffers use all cores.
-pub fn fingerprint(slab: &[f32]) -> u128 {
-    if slab.len() <= PART {
-        return mixed(slab);
+pub fn fingerprint(params: &[f32]) -> u128 {
+    if params.len() <= PART {
+        return mixed(params);
     }
-    let parts: Vec<&[f32]> = slab.chunks(PART).collect();
+    let parts: Vec<&[f32]> = params.chunks(PART).collect();
     // A part whose thread panicked would be mixed again.
     let prints = each(&parts, |part| Some(mixed(part)), || None);
     let fold = |h: u128, (print, part): (Option<u128>, &&[f32])| {
@@ -181,13 +181,13 @@ pub fn fingerprint(slab: &[f32]) -> u128 {
             .wrapping_mul(0x2360_ED05_1FC6_5DA4_4385_DF64_9FCC_F645)
             .rotate_left(47)
     };
-    prints.into_iter().zip(&parts).fold(slab.len() as u128, fold)
+    prints.into_iter().zip(&parts).fold(params.len() as u128, fold)
 }
 
-fn mixed(slab: &[f32]) -> u128 {
+fn mixed(params: &[f32]) -> u128 {
     let mut lanes = [0x1234_5678u32; 32];
-    mix(slab, &mut lanes);
-    let mut h = slab.len() as u128;
+    mix(params, &mut lanes);
+    let mut h = params.len() as u128;
     for l in lanes {
         h = (h ^ u128::from(l)).wrapping_mul(0x2360_ED05_1FC6_5DA4_4385_DF64_9FCC_F645).rotate_left(47);
     }

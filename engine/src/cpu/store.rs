@@ -22,12 +22,12 @@ impl Table {
     /// Allocates storage for the tensors with these ranges, which must be ascending.
     pub fn new(ranges: impl IntoIterator<Item = Range<usize>>) -> Self {
         let mut at = 0;
-        let mut places = Vec::new();
+        let mut offsets = Vec::new();
         for r in ranges {
-            places.push((r.start, at));
+            offsets.push((r.start, at));
             at += r.len();
         }
-        Self { places, values: vec![0.0; at] }
+        Self { places: offsets, values: vec![0.0; at] }
     }
 
     fn find(&self, range: &Range<usize>) -> Range<usize> {
@@ -135,7 +135,7 @@ impl Filler {
         let vectors = Table::new(vectors);
         let tied = linears.iter().find(|m| m.param.range == embedding).cloned();
         let rows = if tied.is_some() { 0 } else { embedding.len() };
-        let place = match tied {
+        let location = match tied {
             Some(head) => Embedding::Panels(head),
             None => Embedding::Rows,
         };
@@ -143,7 +143,7 @@ impl Filler {
             vectors,
             panels: Numbers::zeros(plan.sizes.frozen_panels, bf16),
             rows: Numbers::zeros(rows, bf16),
-            embedding: place,
+            embedding: location,
             tokens: embedding,
         };
         Self { frozen, linears, bf16, seen: HashSet::new(), threads }

@@ -43,8 +43,8 @@ impl Tape {
         if self.blocks.len() <= i {
             self.blocks.resize_with(i + 1, Default::default);
         }
-        let (kept, own) = &mut self.blocks[i];
-        *kept = what;
+        let (saved, own) = &mut self.blocks[i];
+        *saved = what;
         if what == Keep::Input {
             keep(&mut own.x_in, &x[..rows.n * block.norm1.width()]);
         }
@@ -77,9 +77,9 @@ impl Tape {
         grads: &mut Grads,
         s: &mut BlockScratch,
     ) {
-        let (kept, own) = &self.blocks[i];
-        debug_assert_ne!(*kept, Keep::Nothing);
-        if *kept == Keep::All {
+        let (saved, own) = &self.blocks[i];
+        debug_assert_ne!(*saved, Keep::Nothing);
+        if *saved == Keep::All {
             block.backward(w, rows, own, dx, grads, s);
             return;
         }

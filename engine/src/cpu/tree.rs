@@ -22,13 +22,13 @@ impl Tree {
                 parents[own.start] = Some(last(stem));
             }
         }
-        let (mut children, mut slots, mut states) = (vec![0; n], vec![0; n], 0);
+        let (mut children, mut state_indices, mut states) = (vec![0; n], vec![0; n], 0);
         parents.iter().flatten().for_each(|&parent| children[parent] += 1);
         for (row, parent) in parents.iter().enumerate() {
-            slots[row] = parent.filter(|&p| children[p] == 1).map_or(states, |p| slots[p]);
-            states = states.max(slots[row] + 1);
+            state_indices[row] = parent.filter(|&p| children[p] == 1).map_or(states, |p| state_indices[p]);
+            states = states.max(state_indices[row] + 1);
         }
-        Self { parents, slots, states }
+        Self { parents, slots: state_indices, states }
     }
 
     /// The row, its parent, and so on.
@@ -38,25 +38,25 @@ impl Tree {
 
     /// The index of the state that a row's state is copied from, if the row starts a branch.
     fn fork(&self, row: usize) -> Option<usize> {
-        self.parents[row].map(|parent| self.slots[parent]).filter(|&slot| slot != self.slots[row])
+        self.parents[row].map(|parent| self.slots[parent]).filter(|&state_index| state_index != self.slots[row])
     }
 
     /// Gives each row the state of `size` elements that its parent left, or zeros.
     pub fn forward(&self, size: usize, mut step: impl FnMut(usize, &mut [f32])) {
         let mut states = vec![0.0; self.states * size];
-        for (row, slot) in self.slots.iter().enumerate() {
+        for (row, state_index) in self.slots.iter().enumerate() {
             if let Some(from) = self.fork(row) {
-                states.copy_within(from * size..(from + 1) * size, slot * size);
+                states.copy_within(from * size..(from + 1) * size, state_index * size);
             }
-            step(row, &mut states[slot * size..][..size]);
+            step(row, &mut states[state_index * size..][..size]);
         }
     }
 
     /// Gives each row, last first, the sum of what its children left.
     pub fn backward(&self, size: usize, mut step: impl FnMut(usize, &mut [f32])) {
         let mut states = vec![0.0; self.states * size];
-        for (row, slot) in self.slots.iter().enumerate().rev() {
-            let (earlier, own) = states.split_at_mut(slot * size);
+        for (row, state_index) in self.slots.iter().enumerate().rev() {
+            let (earlier, own) = states.split_at_mut(state_index * size);
             step(row, &mut own[..size]);
             if let Some(to) = self.fork(row) {
                 add_assign(&mut earlier[to * size..][..size], &own[..size]);

@@ -54,8 +54,8 @@ pub struct Grads<'a> {
 
 impl<'a> Grads<'a> {
     /// Wraps a buffer in the layout of the trainable parameters.
-    pub fn new(slab: &'a mut [f32]) -> Self {
-        Self { slab }
+    pub fn new(flat: &'a mut [f32]) -> Self {
+        Self { slab: flat }
     }
 
     /// Whether the tensor is trained; what is not costs no gradient.

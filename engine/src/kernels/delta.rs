@@ -98,11 +98,11 @@ simd! {
             for (ds, q) in ds.iter_mut().zip(q) {
                 *ds = d_out.mul_add(*q, *ds);
             }
-            let (recalled, d_update, kept) = (dot(s, k), dot(ds, k), dot(ds, s));
+            let (recalled, d_update, d_retained) = (dot(s, k), dot(ds, k), dot(ds, s));
             let error = t.v[j] - t.decay * recalled;
             dv[j] = t.beta * d_update;
             d_beta += d_update * error;
-            d_decay += kept - dv[j] * recalled;
+            d_decay += d_retained - dv[j] * recalled;
             let (update, d_recalled) = (t.beta * error, -t.decay * dv[j]);
             for ((((dq, dk), ds), &s), &k) in dq.iter_mut().zip(&mut *dk).zip(ds).zip(s).zip(k) {
                 *dq = d_out.mul_add(update.mul_add(k, t.decay * s), *dq);

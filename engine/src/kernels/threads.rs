@@ -54,7 +54,7 @@ pub fn all<P: Send>(parts: impl ExactSizeIterator<Item = P>, job: &(impl Fn(P) +
         return parts.for_each(job);
     }
     let start = || ThreadPoolBuilder::new().num_threads(others).thread_name(|_| "engine-helper".into()).build().ok();
-    let Some(helpers) = HELPERS.take().filter(|kept| kept.current_num_threads() >= others).or_else(start) else {
+    let Some(helpers) = HELPERS.take().filter(|cached| cached.current_num_threads() >= others).or_else(start) else {
         return parts.for_each(job);
     };
     helpers.in_place_scope(|scope| {

@@ -115,8 +115,8 @@ impl RopeAxis {
         Self((0..positions).map(|p| frequencies.iter().map(|&f| cos_sin(p as i32, f)).collect()).collect())
     }
 
-    fn extend(&self, place: [usize; 2], cos: &mut Vec<f32>, sin: &mut Vec<f32>) {
-        for p in place {
+    fn extend(&self, position: [usize; 2], cos: &mut Vec<f32>, sin: &mut Vec<f32>) {
+        for p in position {
             cos.extend(self.0[p].iter().map(|x| x.0));
             sin.extend(self.0[p].iter().map(|x| x.1));
         }

@@ -34,11 +34,11 @@ impl Case {
 }
 
 /// All cases go through the trainer at once, over two lanes and two threads; candle takes them one by one.
-fn check(what: &str, config: &ModelConfig, layout: &Arc<Layout>, slab: &[f32], cases: &[Case], policy: &PolicyDist) {
-    let candle = CandleModel::new(config, layout.clone(), slab, &device()).unwrap();
+fn check(what: &str, config: &ModelConfig, layout: &Arc<Layout>, params: &[f32], cases: &[Case], policy: &PolicyDist) {
+    let candle = CandleModel::new(config, layout.clone(), params, &device()).unwrap();
     let packs: Vec<Pack> = cases.iter().map(|case| pack(&case.prompt, &case.completions)).collect();
     let mut trainer = Trainer::new(Engine::new(config, layout.clone(), 2).unwrap(), 2, AdamW::default());
-    let scores = trainer.accumulate(slab, &packs, policy, &|i, _| cases[i].factors.clone()).unwrap();
+    let scores = trainer.accumulate(params, &packs, policy, &|i, _| cases[i].factors.clone()).unwrap();
 
     let mut expected = vec![0.0f32; layout.total()];
     let mut worst_score = 0.0f32;
@@ -58,12 +58,12 @@ fn check(what: &str, config: &ModelConfig, layout: &Arc<Layout>, slab: &[f32], c
 }
 
 fn check_small(what: &str, config: ModelConfig, seed: u64, grids: &[&[[usize; 3]]]) {
-    let (layout, slab) = random_weights(&config, seed);
+    let (layout, params) = random_weights(&config, seed);
     let lengths: [&[usize]; 4] = [&[5, 1, 3], &[4], &[0, 7, 2, 2], &[6, 6]];
     let cases = grids.iter().enumerate().map(|(i, grids)| Case::new(&config, seed + 10 + i as u64, grids, lengths[i]));
     let cases: Vec<Case> = cases.collect();
-    check(&format!("{what}, temperature 0.7"), &config, &layout, &slab, &cases, &policy());
-    check(&format!("{what}, unmasked"), &config, &layout, &slab, &cases, &PolicyDist::unmasked());
+    check(&format!("{what}, temperature 0.7"), &config, &layout, &params, &cases, &policy());
+    check(&format!("{what}, unmasked"), &config, &layout, &params, &cases, &PolicyDist::unmasked());
 }
 
 #[test]

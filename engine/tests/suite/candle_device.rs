@@ -20,9 +20,9 @@ fn engine(on: Device, m: &Model, train: &TrainSection, threads: usize) -> Engine
     loaded(on, &m.checkpoint, &m.weights, train, false, threads).unwrap()
 }
 
-fn sampled<'a>(m: &'a Model, e: &Engine, slab: &[f32]) -> (Vec<GenRequest<'a>>, Vec<Vec<Sample>>) {
+fn sampled<'a>(m: &'a Model, e: &Engine, params: &[f32]) -> (Vec<GenRequest<'a>>, Vec<Vec<Sample>>) {
     let groups = vec![m.request(0, 3, 12), m.request(1, 2, 40), m.request(3, 2, 9), m.request(2, 4, 20)];
-    let samples = e.generate(slab, &groups, &|| false).unwrap();
+    let samples = e.generate(params, &groups, &|| false).unwrap();
     (groups, samples)
 }
 
@@ -37,17 +37,17 @@ fn assert_scores(what: &str, found: &[PackScores], expected: &[PackScores]) {
 /// Scores and gradients of both backends on packs sampled by the `cpu` backend.
 fn compare(what: &str, m: &Model, train: &TrainSection, checkpointing: bool) -> Vec<f32> {
     let (cpu, candle) = (engine(Device::Cpu, m, train, 2), engine(Device::CandleCpu, m, train, 1));
-    let slab = m.slab(&cpu);
-    let (groups, samples) = sampled(m, &cpu, &slab);
+    let params = m.slab(&cpu);
+    let (groups, samples) = sampled(m, &cpu, &params);
     let packs = m.packs(&groups, &samples);
     assert_scores(
         what,
-        &candle.score(&slab, &packs, &m.policy()).unwrap(),
-        &cpu.score(&slab, &packs, &m.policy()).unwrap(),
+        &candle.score(&params, &packs, &m.policy()).unwrap(),
+        &cpu.score(&params, &packs, &m.policy()).unwrap(),
     );
     let gradient = |e: Engine| {
         let mut t = Trainer::new(e, 2, AdamW::default()).with_checkpointing(checkpointing);
-        let scores = t.accumulate(&slab, &packs, &m.policy(), &objective).unwrap();
+        let scores = t.accumulate(&params, &packs, &m.policy(), &objective).unwrap();
         (t.gradient().to_vec(), scores)
     };
     let layout = cpu.layout().clone();
@@ -82,8 +82,8 @@ fn scores_and_gradients_of_every_family_agree() {
 #[test]
 fn checkpointing_changes_no_bit() {
     let m = model_of("qwen3_vl");
-    let kept = compare("kept", &m, &TrainSection::default(), false);
-    assert!(kept == compare("again", &m, &TrainSection::default(), true));
+    let baseline = compare("kept", &m, &TrainSection::default(), false);
+    assert!(baseline == compare("again", &m, &TrainSection::default(), true));
 }
 
 #[test]

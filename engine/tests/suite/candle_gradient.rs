@@ -24,16 +24,16 @@ struct Problem {
 
 impl Problem {
     fn new(config: ModelConfig, grids: &[[usize; 3]], seed: u64) -> Self {
-        let (layout, slab) = random_weights(&config, seed);
+        let (layout, params) = random_weights(&config, seed);
         let mut rng = Rng(seed + 1);
         let prompt = random_prompt(&config, &mut rng, grids);
         let completions = random_completions(&mut rng, &[4, 0, 2]);
         let factors = random_factors(&mut rng, &completions);
-        Self { config, layout, slab, prompt, completions, factors }
+        Self { config, layout, slab: params, prompt, completions, factors }
     }
 
-    fn model(&self, slab: &[f32], dtype: DType) -> CandleModel {
-        CandleModel::with_dtype(&self.config, self.layout.clone(), slab, &device(), dtype).unwrap()
+    fn model(&self, params: &[f32], dtype: DType) -> CandleModel {
+        CandleModel::with_dtype(&self.config, self.layout.clone(), params, &device(), dtype).unwrap()
     }
 
     fn gradient(&self, dtype: DType) -> Vec<f32> {
@@ -42,8 +42,8 @@ impl Problem {
     }
 
     /// The sum in f64 at other weights.
-    fn value(&self, slab: &[f32]) -> f64 {
-        let model = self.model(slab, DType::F64);
+    fn value(&self, params: &[f32]) -> f64 {
+        let model = self.model(params, DType::F64);
         let rows = self.completions.iter().zip(&self.factors).filter(|(completion, _)| !completion.is_empty());
         let sums = rows.map(|(completion, factors)| {
             let log_probs = model.log_probs(&self.prompt, completion, &policy()).unwrap().to_vec1::<f64>().unwrap();

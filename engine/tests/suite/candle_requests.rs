@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 fn setup() -> (CandleModel, EncodedPrompt) {
     let config = small_vl(false);
-    let (layout, slab) = random_weights(&config, 11);
+    let (layout, params) = random_weights(&config, 11);
     let prompt = random_prompt(&config, &mut Rng(12), &[[1, 4, 6]]);
-    (CandleModel::new(&config, layout, &slab, &device()).unwrap(), prompt)
+    (CandleModel::new(&config, layout, &params, &device()).unwrap(), prompt)
 }
 
 /// The definition, in f64: softmax of logits / temperature over what is allowed.
@@ -76,11 +76,11 @@ fn bad_requests_are_refused_by_name() {
 #[test]
 fn a_slab_or_layout_of_another_model_is_refused() {
     let config = small_vl(false);
-    let (layout, slab) = random_weights(&config, 14);
-    let error = |layout: Arc<Layout>, slab: &[f32]| {
-        CandleModel::new(&config, layout, slab, &device()).err().unwrap().to_string()
+    let (layout, params) = random_weights(&config, 14);
+    let error = |layout: Arc<Layout>, params: &[f32]| {
+        CandleModel::new(&config, layout, params, &device()).err().unwrap().to_string()
     };
-    assert!(error(layout, &slab[1..]).contains("parameter buffer"));
+    assert!(error(layout, &params[1..]).contains("parameter buffer"));
     let other = Arc::new(Layout::of(&small_vl(true)));
     assert!(error(other.clone(), &vec![0.0; other.total()]).contains("lm_head.weight"));
 }

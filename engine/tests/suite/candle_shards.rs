@@ -32,8 +32,8 @@ fn off(found: &[PackScores], expected: &[PackScores]) -> f32 {
 /// Compares the engine's operations on `count` devices with those on one.
 fn compare(what: &str, m: &Model, train: &TrainSection, count: usize, checkpointing: bool) {
     let (one, many) = (engine(1, m, train), engine(count, m, train));
-    let slab = m.slab(&one);
-    let logits = |e: &Engine| e.logits(&slab, &m.prompts[3]).unwrap();
+    let params = m.slab(&one);
+    let logits = |e: &Engine| e.logits(&params, &m.prompts[3]).unwrap();
     let logit = max_abs_diff(&logits(&many), &logits(&one));
     assert!(logit <= SCORE, "{what}: a logit is {logit} off");
 
@@ -41,7 +41,7 @@ fn compare(what: &str, m: &Model, train: &TrainSection, count: usize, checkpoint
     let mut groups: Vec<GenRequest> = vec![m.request(0, 3, 70), m.request(1, 2, 20), m.request(2, 4, 20)];
     groups[0].sampling.temperature = 0.0;
     groups[1].sampling.top_k = 5;
-    let (found, samples) = (many.generate(&slab, &groups, &|| false).unwrap(), one.generate(&slab, &groups, &|| false));
+    let (found, samples) = (many.generate(&params, &groups, &|| false).unwrap(), one.generate(&params, &groups, &|| false));
     let samples = samples.unwrap();
     for (f, e) in found.iter().flatten().zip(samples.iter().flatten()) {
         assert_eq!((&f.tokens, f.finish), (&e.tokens, e.finish), "{what}");
@@ -51,11 +51,11 @@ fn compare(what: &str, m: &Model, train: &TrainSection, count: usize, checkpoint
     let packs = m.packs(&groups, &samples);
     let train = |e: &Engine| {
         let mut t = Trainer::new(e.clone(), 2, AdamW::default()).with_checkpointing(checkpointing);
-        let scores = t.accumulate(&slab, &packs, &m.policy(), &objective).unwrap();
+        let scores = t.accumulate(&params, &packs, &m.policy(), &objective).unwrap();
         (t.gradient().to_vec(), scores)
     };
     let ((found, scores), (expected, reference)) = (train(&many), train(&one));
-    let off = off(&scores, &reference).max(off(&many.score(&slab, &packs, &m.policy()).unwrap(), &reference));
+    let off = off(&scores, &reference).max(off(&many.score(&params, &packs, &m.policy()).unwrap(), &reference));
     assert!(off <= SCORE, "{what}: a score is {off} nats off");
     let (distance, tensor) = worst_tensor(one.layout(), &found, &expected);
     println!("{what}: scores {off:.1e} nats, gradient {distance:.1e} relative at {tensor}");

@@ -106,10 +106,10 @@ fn variants_of_a_checkpoint_have_the_logits_of_transformers() {
         make(variant, dir.path());
         let checkpoint = Checkpoint::open(dir.path()).unwrap_or_else(|e| panic!("{name}: {e}"));
         let ids: Vec<u32> = serde_json::from_value(variant["ids"].clone()).unwrap();
-        let wanted: Vec<f32> = serde_json::from_value(variant["logits"].clone()).unwrap();
+        let expected_logits: Vec<f32> = serde_json::from_value(variant["logits"].clone()).unwrap();
         let ours = logits(&checkpoint, &ids);
-        assert_eq!(ours.len(), wanted.len(), "{name}");
-        let differ = ours.iter().zip(&wanted).fold(0f32, |w, (a, b)| w.max((a - b).abs()));
+        assert_eq!(ours.len(), expected_logits.len(), "{name}");
+        let differ = ours.iter().zip(&expected_logits).fold(0f32, |w, (a, b)| w.max((a - b).abs()));
         assert!(differ < TOLERANCE, "{name}: {differ}");
         worst = worst.max(differ);
         // What is exported is the same model, whoever opens it.
@@ -129,15 +129,15 @@ fn variants_of_a_checkpoint_have_the_logits_of_transformers() {
 fn two_different_matrices_are_both_kept_and_said() {
     let expected = std::fs::read(common::fixture("checkpoints/expected.json")).unwrap();
     let variants: Vec<Value> = serde_json::from_slice(&expected).unwrap();
-    let kept = |name: &str| {
+    let head_status = |name: &str| {
         let variant = variants.iter().find(|v| v["name"] == name).unwrap();
         let dir = tempfile::tempdir().unwrap();
         make(variant, dir.path());
         let checkpoint = Checkpoint::open(dir.path()).unwrap();
         (!checkpoint.config.tie_word_embeddings, checkpoint.notes().iter().any(|n| n.contains("both are kept")))
     };
-    assert_eq!(kept("tied, two different matrices"), (true, true));
-    assert_eq!(kept("tied vision-language model, two different matrices"), (true, true));
-    assert_eq!(kept("tied, both stored and equal"), (false, false));
-    assert_eq!(kept("tied, only lm_head stored"), (false, false));
+    assert_eq!(head_status("tied, two different matrices"), (true, true));
+    assert_eq!(head_status("tied vision-language model, two different matrices"), (true, true));
+    assert_eq!(head_status("tied, both stored and equal"), (false, false));
+    assert_eq!(head_status("tied, only lm_head stored"), (false, false));
 }

@@ -200,8 +200,8 @@ fn top_k_of_one_is_greedy() {
 fn cancelling_and_bad_input_are_errors() {
     let m = model();
     let engine = m.engine(2);
-    let asked = AtomicUsize::new(0);
-    let cancel = || asked.fetch_add(1, Ordering::Relaxed) >= 5;
+    let polls = AtomicUsize::new(0);
+    let cancel = || polls.fetch_add(1, Ordering::Relaxed) >= 5;
     assert_eq!(engine.generate(&m.weights, &m.requests(), &cancel), Err(EngineError::Cancelled));
     let mut damaged = m.weights.clone();
     damaged[m.checkpoint.layout.get("model.norm.weight").unwrap().range.start] = f32::NAN;

@@ -10,23 +10,23 @@ use quorum_model::adapter::merged_but_projector;
 use quorum_model::{Layout, Part, Partition, RawTensor, SaveDtype};
 
 /// An engine for `train` whose frozen weights come from `params`.
-fn engine(m: &Model, slab: &[f32], train: &TrainSection, bf16: bool, threads: usize) -> Engine {
-    loaded(Device::Cpu, &m.checkpoint, slab, train, bf16, threads).unwrap()
+fn engine(m: &Model, params: &[f32], train: &TrainSection, bf16: bool, threads: usize) -> Engine {
+    loaded(Device::Cpu, &m.checkpoint, params, train, bf16, threads).unwrap()
 }
 
 /// Extracts the trainable parameters from those of the whole model.
-fn cut(layout: &Layout, all: &Layout, slab: &[f32]) -> Vec<f32> {
-    layout.entries().iter().flat_map(|e| slab[all.get(&e.name).unwrap().range.clone()].to_vec()).collect()
+fn cut(layout: &Layout, all: &Layout, params: &[f32]) -> Vec<f32> {
+    layout.entries().iter().flat_map(|e| params[all.get(&e.name).unwrap().range.clone()].to_vec()).collect()
 }
 
 /// W + scale · B·A for every adapter.
-fn merged(m: &Model, engine: &Engine, slab: &[f32]) -> Vec<f32> {
+fn merged(m: &Model, engine: &Engine, params: &[f32]) -> Vec<f32> {
     let mut out = m.weights.clone();
     let parts = engine.partition();
     for e in m.checkpoint.layout.entries() {
         let Some((a, b)) = parts.adapter(&e.name) else { continue };
         let (rank, n) = (a.shape[0], a.shape[1]);
-        let (a, b) = (&slab[a.range.clone()], &slab[b.range.clone()]);
+        let (a, b) = (&params[a.range.clone()], &params[b.range.clone()]);
         for (i, w) in out[e.range.clone()].iter_mut().enumerate() {
             let sum: f64 = (0..rank).map(|r| f64::from(b[i / n * rank + r]) * f64::from(a[r * n + i % n])).sum();
             *w += (sum * f64::from(parts.lora.as_ref().unwrap().scale())) as f32;
@@ -35,9 +35,9 @@ fn merged(m: &Model, engine: &Engine, slab: &[f32]) -> Vec<f32> {
     out
 }
 
-fn gradient(engine: Engine, slab: &[f32], m: &Model, packs: &[Pack]) -> (Vec<f32>, Vec<PackScores>) {
+fn gradient(engine: Engine, params: &[f32], m: &Model, packs: &[Pack]) -> (Vec<f32>, Vec<PackScores>) {
     let mut trainer = Trainer::new(engine, 2, AdamW::default());
-    let scores = trainer.accumulate(slab, packs, &m.policy(), &objective).unwrap();
+    let scores = trainer.accumulate(params, packs, &m.policy(), &objective).unwrap();
     (trainer.gradient().to_vec(), scores)
 }
 
@@ -50,10 +50,10 @@ fn fresh_adapters_change_no_bit_of_the_policy() {
     for family in ["qwen2_5_vl", "qwen3_text", "qwen3_5"] {
         let m = model_of(family);
         let e = engine(&m, &m.weights, &lora(4, &ADAPTED), false, 2);
-        let slab = e.partition().fresh_adapters(1);
-        assert!(norm(&slab) > 0.1 && slab.len() * 3 < m.weights.len());
+        let params = e.partition().fresh_adapters(1);
+        assert!(norm(&params) > 0.1 && params.len() * 3 < m.weights.len());
         assert_eq!(
-            e.logits(&slab, &m.prompts[1]).unwrap(),
+            e.logits(&params, &m.prompts[1]).unwrap(),
             m.engine(1).logits(&m.weights, &m.prompts[1]).unwrap(),
             "{family}"
         );
@@ -67,9 +67,9 @@ fn adapters_are_the_merged_model() {
     {
         let m = model_of(family);
         let e = engine(&m, &m.weights, &lora(3, targets), false, 1);
-        let slab = adapters(&e);
-        let ours = e.logits(&slab, &m.prompts[0]).unwrap();
-        let want = m.engine(1).logits(&merged(&m, &e, &slab), &m.prompts[0]).unwrap();
+        let params = adapters(&e);
+        let ours = e.logits(&params, &m.prompts[0]).unwrap();
+        let want = m.engine(1).logits(&merged(&m, &e, &params), &m.prompts[0]).unwrap();
         let plain = m.engine(1).logits(&m.weights, &m.prompts[0]).unwrap();
         let off = |a: &[f32], b: &[f32]| a.iter().zip(b).map(|(x, y)| (x - y).abs()).fold(0.0, f32::max);
         assert!(off(&plain, &want) > 0.05, "the adapters do something: {}", off(&plain, &want));
@@ -82,17 +82,17 @@ fn rollout_logprobs_are_those_of_training_with_adapters() {
     for (family, bf16) in [("qwen2_5_vl", false), ("qwen3_text", true)] {
         let m = model_of(family);
         let e = engine(&m, &m.weights, &lora(5, &ADAPTED), bf16, 2);
-        let slab = adapters(&e);
+        let params = adapters(&e);
         let groups = m.requests();
-        let samples = e.generate(&slab, &groups, &|| false).unwrap();
+        let samples = e.generate(&params, &groups, &|| false).unwrap();
         let sampled = bits(samples.iter().flatten().map(|s| &s.logprobs));
         let packs = m.packs(&groups, &samples);
-        let scores = e.score(&slab, &packs, &m.policy()).unwrap();
+        let scores = e.score(&params, &packs, &m.policy()).unwrap();
         assert_eq!(bits(scores.iter().flat_map(|s| &s.logprobs)), sampled, "{family}");
-        assert_eq!(gradient(e, &slab, &m, &packs).1, scores);
+        assert_eq!(gradient(e, &params, &m, &packs).1, scores);
         let alone = engine(&m, &m.weights, &lora(5, &ADAPTED), bf16, 1);
         for (g, want) in groups.iter().zip(&samples) {
-            assert_eq!(&alone.generate(&slab, std::slice::from_ref(g), &|| false).unwrap()[0], want);
+            assert_eq!(&alone.generate(&params, std::slice::from_ref(g), &|| false).unwrap()[0], want);
         }
     }
 }
@@ -102,17 +102,17 @@ fn rollout_logprobs_are_those_of_training_with_adapters() {
 fn adapter_gradients_follow_from_the_merged_models() {
     let m = model_of("qwen2_5_vl");
     let e = engine(&m, &m.weights, &lora(3, &ADAPTED), false, 2);
-    let (slab, parts) = (adapters(&e), e.partition().clone());
-    let whole = merged(&m, &e, &slab);
+    let (params, parts) = (adapters(&e), e.partition().clone());
+    let whole = merged(&m, &e, &params);
     let (groups, samples) = sampled(&m);
     let packs = m.packs(&groups, &samples);
     let full = gradient(m.engine(2), &whole, &m, &packs).0;
-    let ours = gradient(e, &slab, &m, &packs).0;
+    let ours = gradient(e, &params, &m, &packs).0;
     let scale = f64::from(parts.lora.as_ref().unwrap().scale());
     for entry in m.checkpoint.layout.entries() {
         let Some((a, b)) = parts.adapter(&entry.name) else { continue };
         let (rank, n, rows) = (a.shape[0], a.shape[1], b.shape[0]);
-        let (g, av, bv) = (&full[entry.range.clone()], &slab[a.range.clone()], &slab[b.range.clone()]);
+        let (g, av, bv) = (&full[entry.range.clone()], &params[a.range.clone()], &params[b.range.clone()]);
         let da = (0..rank * n).map(|i| {
             (0..rows).map(|o| f64::from(bv[o * rank + i / n]) * f64::from(g[o * n + i % n])).sum::<f64>() * scale
         });
@@ -146,13 +146,13 @@ fn what_is_not_frozen_gets_the_gradient_of_full_training() {
         let m = model_of(family);
         let train = TrainSection { freeze: freeze.iter().map(|s| s.to_string()).collect(), ..TrainSection::default() };
         let e = engine(&m, &m.weights, &train, false, 2);
-        let slab = cut(e.layout(), &m.checkpoint.layout, &m.weights);
-        assert!(slab.len() < m.weights.len());
+        let params = cut(e.layout(), &m.checkpoint.layout, &m.weights);
+        assert!(params.len() < m.weights.len());
         let (groups, samples) = sampled(&m);
         let packs = m.packs(&groups, &samples);
         let full = gradient(m.engine(2), &m.weights, &m, &packs);
         let layout = e.layout().clone();
-        let ours = gradient(e, &slab, &m, &packs);
+        let ours = gradient(e, &params, &m, &packs);
         assert_eq!(ours.1, full.1, "{family} {freeze:?}: scores");
         assert!(ours.0 == cut(&layout, &m.checkpoint.layout, &full.0), "{family} {freeze:?}: gradients differ");
         assert!(norm(&ours.0) > 0.0);
@@ -169,10 +169,10 @@ fn frozen_bf16_is_the_f32_engine_on_the_same_values() {
         }
         let train = lora(4, &ADAPTED);
         let (wide, narrow) = (engine(&m, &rounded, &train, false, 2), engine(&m, &m.weights, &train, true, 1));
-        let slab = adapters(&wide);
+        let params = adapters(&wide);
         let (groups, samples) = sampled(&m);
         let packs = m.packs(&groups, &samples);
-        let (a, b) = (gradient(wide, &slab, &m, &packs), gradient(narrow, &slab, &m, &packs));
+        let (a, b) = (gradient(wide, &params, &m, &packs), gradient(narrow, &params, &m, &packs));
         assert!(a == b && norm(&a.0) > 0.0, "{family}");
     }
 }
@@ -247,36 +247,36 @@ fn the_projectors_adapter_is_the_merged_model_and_gets_its_gradient() {
     for family in ["smolvlm", "qwen2_vl", "qwen2_5_vl", "qwen3_vl", "qwen3_5", "internvl"] {
         let m = model_of(family);
         let e = engine(&m, &m.weights, &with_projector(lora(2, &["v_proj"])), false, 2);
-        let (slab, parts) = (adapters(&e), e.partition().clone());
+        let (params, parts) = (adapters(&e), e.partition().clone());
         let (a, b, scale) = parts.projector_adapter().unwrap();
         assert_eq!((a.shape[0], scale), (3, 4.0));
-        let logits = |e: &Engine, slab: &[f32]| e.logits(slab, &m.prompts[3]).unwrap();
+        let logits = |e: &Engine, params: &[f32]| e.logits(params, &m.prompts[3]).unwrap();
         let off = |a: &[f32], b: &[f32]| a.iter().zip(b).map(|(x, y)| (x - y).abs()).fold(0.0, f32::max);
-        let ours = logits(&e, &slab);
-        let whole = quorum_model::merged(&m.checkpoint, &parts, &slab).unwrap();
+        let ours = logits(&e, &params);
+        let whole = quorum_model::merged(&m.checkpoint, &parts, &params).unwrap();
         assert!(off(&ours, &logits(&m.engine(1), &whole)) < 3e-4, "{family}");
-        assert!(off(&ours, &logits(&m.engine(1), &merged(&m, &e, &slab))) > 0.01, "{family}: it does something");
+        assert!(off(&ours, &logits(&m.engine(1), &merged(&m, &e, &params))) > 0.01, "{family}: it does something");
         for on in [Device::Cpu, Device::CandleCpu].into_iter().filter(|&on| on == Device::Cpu || family != "qwen3_5") {
-            let (beside, values) = merged_but_projector(m.checkpoint.clone(), &parts, &slab).unwrap();
+            let (beside, values) = merged_but_projector(m.checkpoint.clone(), &parts, &params).unwrap();
             let frozen = frozen(on, &beside, &values, None);
             assert!(off(&ours, &logits(&frozen, &[])) < 3e-4, "{family} on {on}");
         }
 
         let (groups, samples) = sampled(&m);
         let packs = m.packs(&groups, &samples);
-        let loss = |slab: &[f32]| {
-            let scores = e.score(slab, &packs, &m.policy()).unwrap();
+        let loss = |params: &[f32]| {
+            let scores = e.score(params, &packs, &m.policy()).unwrap();
             let terms = scores.iter().enumerate().map(|(i, s)| (objective(i, s).concat(), s.logprobs.concat()));
             terms.flat_map(|(g, l)| g.into_iter().zip(l)).map(|(g, l)| f64::from(g * l)).sum::<f64>()
         };
-        let found = gradient(e.clone(), &slab, &m, &packs).0;
+        let found = gradient(e.clone(), &params, &m, &packs).0;
         for matrix in [a, b] {
             let (range, step) = (matrix.range.clone(), 1e-3);
             let size = norm(&found[range.clone()]);
             let moved = |by: f64| {
-                let mut slab = slab.clone();
-                range.clone().for_each(|i| slab[i] += (by * f64::from(found[i]) / size) as f32);
-                loss(&slab)
+                let mut params = params.clone();
+                range.clone().for_each(|i| params[i] += (by * f64::from(found[i]) / size) as f32);
+                loss(&params)
             };
             let slope = (moved(step) - moved(-step)) / (2.0 * step);
             assert!(size > 0.1 && (slope / size - 1.0).abs() < 0.03, "{family} {}: {slope}, {size}", matrix.name);

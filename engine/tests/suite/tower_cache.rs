@@ -22,10 +22,10 @@ fn roomy(dir: &Path) -> Option<FeatureCache> {
 
 /// Samples, and the bits of their gradient.
 fn step(m: &Model, engine: &Engine) -> (Vec<Vec<Sample>>, Vec<Vec<u32>>) {
-    let (slab, groups) = (m.slab(engine), [0, 1, 2, 3].map(|i| m.request(i, 2, 3)));
-    let samples = engine.generate(&slab, &groups, &|| false).unwrap();
+    let (params, groups) = (m.slab(engine), [0, 1, 2, 3].map(|i| m.request(i, 2, 3)));
+    let samples = engine.generate(&params, &groups, &|| false).unwrap();
     let mut trainer = Trainer::new(engine.clone(), 1, AdamW::default());
-    trainer.accumulate(&slab, &m.packs(&groups, &samples), &m.policy(), &objective).unwrap();
+    trainer.accumulate(&params, &m.packs(&groups, &samples), &m.policy(), &objective).unwrap();
     (samples, bits([&trainer.gradient().to_vec()]))
 }
 

@@ -45,10 +45,10 @@ pub fn broadcast(group: &mut Communicator, start: Instant, total: u64, mut way: 
             group.finish(NAME, start)?;
         }
         if i < count {
-            let (place, bytes) = (at(buffer, half(i)), len(i));
+            let (address, bytes) = (at(buffer, half(i)), len(i));
             group.begin(NAME, start, |nccl, communicator, stream| {
                 // SAFETY: the half holds the part, and is not touched until the stream is idle.
-                unsafe { (nccl.broadcast)(place, place, bytes, BYTE, 0, communicator, stream) }
+                unsafe { (nccl.broadcast)(address, address, bytes, BYTE, 0, communicator, stream) }
             })?;
         }
         if let (Some(before), Way::Take(take)) = (i.checked_sub(1), &mut way) {

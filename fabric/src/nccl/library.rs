@@ -130,9 +130,9 @@ impl Functions {
             return Ok(());
         }
         // SAFETY: takes any code and returns a constant string.
-        let words = unsafe { (self.error_string)(code) };
+        let message = unsafe { (self.error_string)(code) };
         // SAFETY: the string lives for ever.
-        let words = (!words.is_null()).then(|| unsafe { CStr::from_ptr(words) }.to_string_lossy().into_owned());
-        Err(GpuError::Nccl { code, words })
+        let message = (!message.is_null()).then(|| unsafe { CStr::from_ptr(message) }.to_string_lossy().into_owned());
+        Err(GpuError::Nccl { code, words: message })
     }
 }

@@ -95,7 +95,7 @@ impl Communicator {
         rank: usize,
         world: usize,
         device: usize,
-        patience: Patience,
+        timeout: Patience,
     ) -> Result<Self, CollectiveError> {
         const FORM: &str = "forming the group";
         let start = Instant::now();
@@ -111,7 +111,7 @@ impl Communicator {
         for (to, &from) in unique.internal.iter_mut().zip(id) {
             *to = from as _;
         }
-        let mut group = Self { functions, handle: std::ptr::null_mut(), device, rank, world, patience };
+        let mut group = Self { functions, handle: std::ptr::null_mut(), device, rank, world, patience: timeout };
         let mut config = configuration();
         // SAFETY: writes the communicator; the device's context is current on this thread; NCCL copies the configuration.
         let code = unsafe { (functions.init)(&mut group.handle, world as c_int, unique, rank as c_int, &mut config) };

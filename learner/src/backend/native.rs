@@ -76,8 +76,8 @@ impl Backend for Native {
             }
             None => (0, start_weights(&cx)?, None),
         };
-        let or_start = |kept: Option<Vec<f32>>| match kept {
-            Some(kept) => Ok(kept),
+        let or_start = |stored: Option<Vec<f32>>| match stored {
+            Some(stored) => Ok(stored),
             None if step == 0 => Ok(weights.clone()),
             None => start_weights(&cx),
         };
@@ -121,11 +121,11 @@ impl Backend for Native {
     }
 
     fn follow(&mut self, teacher: Teacher, rate: f32) -> Result<(), LearnerError> {
-        let kept = match teacher {
+        let teacher_weights = match teacher {
             Teacher::Reference => self.reference.as_mut(),
             Teacher::Average => self.average.as_mut().map(Arc::make_mut),
         };
-        kept.into_iter().for_each(|kept| follow(kept, &self.weights, rate));
+        teacher_weights.into_iter().for_each(|teacher_weights| follow(teacher_weights, &self.weights, rate));
         Ok(())
     }
 

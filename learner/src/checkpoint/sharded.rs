@@ -53,17 +53,17 @@ pub fn write(
     held: Contents<'_>,
     optim: OptimState<'_>,
 ) -> Result<Written, LearnerError> {
-    let place = group.share();
+    let share = group.share();
     // Rank 0 makes the directory, everybody a file in it, rank 0 the rest.
     let (draft, temporary) = Draft::begin_together(group, run_dir, held.state.step)?;
-    let own = write_own(&temporary, place.rank, place.world, optim).map_err(LearnerError::from);
+    let own = write_own(&temporary, share.rank, share.world, optim).map_err(LearnerError::from);
     let entries = group.agree("writing a checkpoint", own)?;
     let written = match draft {
         Some(draft) => finish(draft, held, &entries).map_err(LearnerError::from),
         None => Ok(Vec::new()),
     };
-    let told = group.agree("finishing a checkpoint", written)?;
-    told.first().and_then(|bytes| serde_json::from_slice(bytes).ok()).ok_or_else(unsaid)
+    let replies = group.agree("finishing a checkpoint", written)?;
+    replies.first().and_then(|bytes| serde_json::from_slice(bytes).ok()).ok_or_else(unsaid)
 }
 
 fn unsaid() -> LearnerError {
@@ -99,10 +99,10 @@ pub(super) fn write_all(
     optim: OptimState<'_>,
 ) -> Result<BTreeMap<String, Entry>, CheckpointError> {
     let ranges = shares(optim.m.len(), stretches);
-    let ended = |words: String| damaged(dir, format!("writing it ended abnormally: {words}"));
+    let ended = |message: String| damaged(dir, format!("writing it ended abnormally: {message}"));
     let written = parallel(stretches, ranges.len(), ended, |i| {
         let own = ranges.get(i).cloned().unwrap_or_default();
-        let of = |slab| <[f32]>::get(slab, own.clone()).unwrap_or_default();
+        let of = |buffer| <[f32]>::get(buffer, own.clone()).unwrap_or_default();
         write_stretch(dir, i, stretches, OptimState { m: of(optim.m), v: of(optim.v), t: optim.t })
     })?;
     Ok(written.into_iter().flatten().collect())
@@ -110,14 +110,14 @@ pub(super) fn write_all(
 
 fn finish(draft: Draft, held: Contents<'_>, entries: &[Vec<u8>]) -> Result<Vec<u8>, CheckpointError> {
     let mut moments: BTreeMap<String, Entry> = BTreeMap::new();
-    let place = draft.temporary.clone();
+    let draft_dir = draft.temporary.clone();
     for bytes in entries {
         let files: BTreeMap<String, Entry> =
-            serde_json::from_slice(bytes).map_err(|e| damaged(&place, format!("a rank's entry: {e}")))?;
+            serde_json::from_slice(bytes).map_err(|e| damaged(&draft_dir, format!("a rank's entry: {e}")))?;
         moments.extend(files);
     }
     let written = draft.finish(held, moments)?;
-    serde_json::to_vec(&written).map_err(|e| damaged(&place, e.to_string()))
+    serde_json::to_vec(&written).map_err(|e| damaged(&draft_dir, e.to_string()))
 }
 
 /// The stretch `owned` of both moments from the files of another number of ranks (or the same).
@@ -140,14 +140,14 @@ pub(super) fn load(
         return Err(damaged(dir, format!("its optimizer files are {}, not {}", files.join(", "), names.join(", "))));
     }
     for (path, stretch) in stretches {
-        let wanted = stretch.start.max(owned.start)..stretch.end.min(owned.end);
-        if wanted.is_empty() {
+        let overlap = stretch.start.max(owned.start)..stretch.end.min(owned.end);
+        if overlap.is_empty() {
             continue;
         }
-        let slabs = load_slabs(&path, &flat(stretch.len()), &PREFIXES)?;
-        for (slab, out) in slabs.iter().zip(&mut out) {
-            let from = slab.get(wanted.start - stretch.start..wanted.end - stretch.start);
-            let to = out.get_mut(wanted.start - owned.start..wanted.end - owned.start);
+        let buffers = load_slabs(&path, &flat(stretch.len()), &PREFIXES)?;
+        for (buffer, out) in buffers.iter().zip(&mut out) {
+            let from = buffer.get(overlap.start - stretch.start..overlap.end - stretch.start);
+            let to = out.get_mut(overlap.start - owned.start..overlap.end - owned.start);
             if let (Some(from), Some(to)) = (from, to) {
                 to.copy_from_slice(from);
             }

@@ -54,7 +54,7 @@ pub trait Collective {
     ///
     /// # Errors
     /// As for `reduce_scatter`.
-    fn all_gather(&mut self, slab: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError>;
+    fn all_gather(&mut self, params: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError>;
 
     /// `send[r]` goes to rank r, and `receive[r]` is what rank r sent here. Both hold one slice a rank; lengths are agreed on beforehand
     /// (what rank a sends to b is as long as what b receives from a; it may be empty). The own part is copied.

@@ -36,14 +36,14 @@ impl Mpi {
     ///
     /// # Errors
     /// The process was not started by mpirun or srun, or as another rank.
-    pub fn form(rank: usize, world: usize, patience: Patience) -> Result<Self, CollectiveError> {
+    pub fn form(rank: usize, world: usize, timeout: Patience) -> Result<Self, CollectiveError> {
         let started = Instant::now();
         let failed = |reason: String| CollectiveError::Failed {
             operation: "MPI_Init".into(),
             seconds: started.elapsed().as_secs_f64(),
             reason,
         };
-        let guard = watchdog(patience.deadline, "MPI_Init: other ranks are late or lost");
+        let guard = watchdog(timeout.deadline, "MPI_Init: other ranks are late or lost");
         let universe = mpi::initialize_with_threading(Threading::Funneled);
         drop(guard);
         let (universe, _) = universe.ok_or_else(|| failed("it was called before in this process".into()))?;
@@ -57,7 +57,7 @@ impl Mpi {
             (comm, (rank as usize, size as usize))
         };
         let universe = ManuallyDrop::new(universe);
-        let mut mpi = Self { universe, comm, rank, world, patience, calls: 0, broken: found != (rank, world) };
+        let mut mpi = Self { universe, comm, rank, world, patience: timeout, calls: 0, broken: found != (rank, world) };
         if mpi.broken {
             let (is, of) = found;
             let reason = format!("MPI counts this process as rank {is} of {of}, not {rank} of {world}");
@@ -127,19 +127,19 @@ impl Collective for Mpi {
         Ok(())
     }
 
-    fn all_gather(&mut self, slab: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError> {
+    fn all_gather(&mut self, params: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError> {
         const CALL: &str = "all_gather";
-        check_ranges(CALL, ranges, self.world, slab.len())?;
+        check_ranges(CALL, ranges, self.world, params.len())?;
         let started = Instant::now();
         self.roll_call(CALL, started)?;
         let piece = (STAGE / self.world).max(1);
         let longest = ranges.iter().map(Range::len).max().unwrap_or(0);
         for at in (0..longest).step_by(piece) {
             let parts: Vec<Range<usize>> = ranges.iter().map(|r| cut(r, at, piece)).collect();
-            let (lengths, places) = counts(parts.iter().map(Range::len));
-            let mine = parts.get(self.rank).and_then(|r| slab.get(r.clone())).unwrap_or_default().to_vec();
+            let (lengths, offsets) = counts(parts.iter().map(Range::len));
+            let mine = parts.get(self.rank).and_then(|r| params.get(r.clone())).unwrap_or_default().to_vec();
             let (own, total) = (mine.len() as c_int, parts.iter().map(Range::len).sum());
-            let tables = vec![lengths, places];
+            let tables = vec![lengths, offsets];
             let (_, all) = self.staged(CALL, started, mine, total, tables, |s, r, t, comm, request| unsafe {
                 let kind = ffi::RSMPI_FLOAT;
                 // SAFETY: as in `reduce_scatter`; the lengths and offsets describe the receiving buffer.
@@ -148,7 +148,7 @@ impl Collective for Mpi {
             let mut rest = all.as_slice();
             for part in parts {
                 let (theirs, others) = rest.split_at_checked(part.len()).unwrap_or_default();
-                if let Some(to) = slab.get_mut(part) {
+                if let Some(to) = params.get_mut(part) {
                     to.copy_from_slice(theirs);
                 }
                 rest = others;
@@ -205,8 +205,8 @@ impl Collective for Mpi {
             let reason = format!("messages of {total} bytes together, more than 2 GiB");
             return Err(CollectiveError::Arguments { operation: CALL, reason });
         }
-        let (sizes, places) = counts(lengths.iter().map(|n| *n as usize));
-        let tables = vec![sizes.clone(), places];
+        let (sizes, offsets) = counts(lengths.iter().map(|n| *n as usize));
+        let tables = vec![sizes.clone(), offsets];
         let (_, all) =
             self.staged(CALL, started, mine.to_vec(), total as usize, tables, |s, r, t, comm, request| unsafe {
                 let kind = ffi::RSMPI_UINT8_T;

@@ -30,8 +30,8 @@ impl Collective for OneRank {
         copy("reduce_scatter", ranges.first().and_then(|r| input.get(r.clone())), Some(out))
     }
 
-    fn all_gather(&mut self, slab: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError> {
-        check_ranges("all_gather", ranges, 1, slab.len())
+    fn all_gather(&mut self, params: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError> {
+        check_ranges("all_gather", ranges, 1, params.len())
     }
 
     fn all_to_all(&mut self, send: &[&[f32]], receive: &mut [&mut [f32]]) -> Result<(), CollectiveError> {

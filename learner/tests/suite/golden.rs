@@ -32,22 +32,22 @@ fn configuration(case: &Value) -> RunConfig {
         }
     }
     if case["objective"]["kind"] == "distillation" {
-        let words = &golden()["paraphrase"];
-        text += &format!("[view]\ncount = 2\n[data]\nparaphrases = [{words}]\n");
+        let paraphrase_text = &golden()["paraphrase"];
+        text += &format!("[view]\ncount = 2\n[data]\nparaphrases = [{paraphrase_text}]\n");
     }
     config::from_toml(&text, "a golden case").unwrap()
 }
 
 /// The groups of one step as the coordinator hands them over.
-fn items(golden: &Value, step: u64, supervised: bool, view: u32) -> Vec<v1::BatchItem> {
+fn items(golden: &Value, step: u64, supervised: bool, augmentation: u32) -> Vec<v1::BatchItem> {
     let text = golden["text"].as_str().unwrap();
-    let slots = golden["groups"].as_array().unwrap().iter().zip(golden["rewards"].as_array().unwrap());
-    let item = |(slot, (group, rewards)): (usize, (&Value, &Value))| {
+    let groups = golden["groups"].as_array().unwrap().iter().zip(golden["rewards"].as_array().unwrap());
+    let item = |(prompt_index, (group, rewards)): (usize, (&Value, &Value))| {
         let completion = |(sample, c): (usize, &Value)| {
             let tokens: Vec<u32> = serde_json::from_value(c["tokens"].clone()).unwrap();
             let finish = if c["cut"] == true { Finish::Length } else { Finish::Stop };
             let logprobs = vec![golden["sampler"].as_f64().unwrap() as f32; tokens.len()];
-            Completion { view, tokens, logprobs, finish, ..Completion::blank(sample as u32) }
+            Completion { view: augmentation, tokens, logprobs, finish, ..Completion::blank(sample as u32) }
         };
         let mut completions: Vec<Completion> = group.as_array().unwrap().iter().enumerate().map(completion).collect();
         let mut rewards: Vec<f32> = serde_json::from_value(rewards.clone()).unwrap();
@@ -55,13 +55,13 @@ fn items(golden: &Value, step: u64, supervised: bool, view: u32) -> Vec<v1::Batc
             completions.truncate(1);
             rewards = vec![1.0];
         }
-        let prompt = v1::PromptSpec { row: 40 + slot as u64, text: text.to_owned(), ..Default::default() };
+        let prompt = v1::PromptSpec { row: 40 + prompt_index as u64, text: text.to_owned(), ..Default::default() };
         let answers: Vec<_> = (0..completions.len()).map(|i| Some(i.to_string())).collect();
         let vote = vote(&answers, &Default::default());
-        let group = Group { step, slot: slot as u32, prompt: prompt.row, version: step, completions, vote, rewards };
+        let group = Group { step, slot: prompt_index as u32, prompt: prompt.row, version: step, completions, vote, rewards };
         v1::BatchItem { prompt: Some(prompt), group: Some(v1::GroupMsg::try_from(&group).unwrap()) }
     };
-    slots.enumerate().map(item).collect()
+    groups.enumerate().map(item).collect()
 }
 
 fn near(what: &str, got: f64, want: f64, relative: f64, absolute: f64) {
@@ -77,15 +77,15 @@ fn as_trl(case: &Value) -> bool {
 fn compare(case: &Value, outcome: &Outcome, model: &Checkpoint) {
     let name = case["name"].as_str().unwrap();
     outcome.result.as_ref().unwrap();
-    for (step, figures) in case["steps"].as_array().unwrap().iter().enumerate() {
-        for (figure, want) in figures.as_object().unwrap() {
-            let got = outcome.metric(step, figure);
+    for (step, metrics) in case["steps"].as_array().unwrap().iter().enumerate() {
+        for (metric_name, want) in metrics.as_object().unwrap() {
+            let got = outcome.metric(step, metric_name);
             if want.is_null() {
-                assert!(got.is_nan(), "{name}, step {step}: {figure} is {got}, but the step has none");
+                assert!(got.is_nan(), "{name}, step {step}: {metric_name} is {got}, but the step has none");
                 continue;
             }
-            let (relative, absolute) = if figure == "loss" && as_trl(case) { (0.0, 8e-5) } else { (1e-3, 1e-5) };
-            near(&format!("{name}, step {step}, {figure}"), got, want.as_f64().unwrap(), relative, absolute);
+            let (relative, absolute) = if metric_name == "loss" && as_trl(case) { (0.0, 8e-5) } else { (1e-3, 1e-5) };
+            near(&format!("{name}, step {step}, {metric_name}"), got, want.as_f64().unwrap(), relative, absolute);
         }
     }
     let (start, weights) = (model.load_weights().unwrap(), outcome.fake.inside().weights[&2].clone());
@@ -98,9 +98,9 @@ fn compare(case: &Value, outcome: &Outcome, model: &Checkpoint) {
         near(&of("norm"), norm, expected, 1e-3, 1e-7);
         near(&of("sum"), change.iter().sum(), want["sum"].as_f64().unwrap(), 1e-3, 2e-3 * expected);
         let usual = expected / (change.len() as f64).sqrt();
-        for (place, value) in want["places"].as_array().unwrap().iter().zip(want["values"].as_array().unwrap()) {
-            let place = place.as_u64().unwrap() as usize;
-            near(&of(&format!("element {place}")), change[place], value.as_f64().unwrap(), 2e-3, 5e-3 * usual);
+        for (index, value) in want["places"].as_array().unwrap().iter().zip(want["values"].as_array().unwrap()) {
+            let index = index.as_u64().unwrap() as usize;
+            near(&of(&format!("element {index}")), change[index], value.as_f64().unwrap(), 2e-3, 5e-3 * usual);
         }
     }
 }
@@ -110,8 +110,8 @@ fn every_setting_does_what_another_implementation_says() {
     let (golden, model) = (golden(), Checkpoint::open(&learning::support::fixture(MODEL)).unwrap());
     let encoded = model.processor.encode_prompt(golden["text"].as_str().unwrap(), &[]).unwrap();
     assert_eq!(serde_json::json!(encoded.ids), golden["ids"]);
-    let words = [golden["paraphrase"].as_str().unwrap().to_owned()];
-    let other = quorum_data::paraphrase(golden["text"].as_str().unwrap(), 1, &words);
+    let paraphrases = [golden["paraphrase"].as_str().unwrap().to_owned()];
+    let other = quorum_data::paraphrase(golden["text"].as_str().unwrap(), 1, &paraphrases);
     assert_eq!(serde_json::json!(model.processor.encode_prompt(&other, &[]).unwrap().ids), golden["paraphrased"]);
     assert_eq!(serde_json::json!(model.processor.forbidden_tokens()), golden["forbidden"]);
     let cases = golden["cases"].as_array().unwrap();

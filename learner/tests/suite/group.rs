@@ -63,7 +63,7 @@ fn a_rank_that_does_not_come_is_named_within_the_deadline() {
 #[test]
 fn all_ranks_hear_of_the_failure_of_one_and_of_difference() {
     let world = Threads::world(3, DEADLINE);
-    let said = together(world, |rank| {
+    let results = together(world, |rank| {
         let number = rank.rank();
         let lent = std::mem::replace(rank, Threads::world(1, DEADLINE).remove(0));
         let mut group = Group::new(Box::new(lent), 8);
@@ -72,7 +72,7 @@ fn all_ranks_hear_of_the_failure_of_one_and_of_difference() {
         let apart = group.same("names", if number == 2 { "b" } else { "a" }).unwrap_err().to_string();
         (failed, apart, group.same("all", "alike").is_ok())
     });
-    for (rank, (failed, apart, alike)) in said.iter().enumerate() {
+    for (rank, (failed, apart, alike)) in results.iter().enumerate() {
         assert!(*alike);
         assert!(apart.contains("rank 2") || rank == 2, "{apart}");
         let text = failed.to_string();
@@ -87,9 +87,9 @@ fn all_ranks_hear_of_the_failure_of_one_and_of_difference() {
 /// Two steps of the loop with `ranks`, the first with a checkpoint; or from that checkpoint, the second alone.
 fn two_steps(config: &RunConfig, dir: &Path, items: &[v1::BatchItem], ranks: usize, resume: bool) -> Outcome {
     let (first, second) = (at(0, items), at(1, items));
-    let mut kept = head(0, &first);
-    kept.checkpoint = true;
-    let mut batches = vec![(kept, first), (head(1, &second), second)];
+    let mut checkpointed = head(0, &first);
+    checkpointed.checkpoint = true;
+    let mut batches = vec![(checkpointed, first), (head(1, &second), second)];
     let mut start = v1::LearnerStart::default();
     if resume {
         batches.remove(0);

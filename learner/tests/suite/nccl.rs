@@ -49,11 +49,11 @@ fn sums_stretches_and_messages_arrive() {
             for (i, &sum) in ranges[me].clone().zip(&out) {
                 assert_eq!(sum, (0..world).map(|rank| value(rank, i)).sum::<f32>());
             }
-            let mut slab = vec![f32::NAN; total];
-            slab[ranges[me].clone()].copy_from_slice(&mine[ranges[me].clone()]);
-            group.all_gather(&mut slab, ranges).unwrap();
+            let mut params = vec![f32::NAN; total];
+            params[ranges[me].clone()].copy_from_slice(&mine[ranges[me].clone()]);
+            group.all_gather(&mut params, ranges).unwrap();
             for (rank, range) in ranges.iter().enumerate() {
-                assert!(range.clone().all(|i| slab[i] == value(rank, i)));
+                assert!(range.clone().all(|i| params[i] == value(rank, i)));
             }
             // Rank a sends a + 2b elements to b, nothing from 0 to 0.
             let sent: Vec<Vec<f32>> = (0..world).map(|to| vec![(me * 10 + to) as f32; me + 2 * to]).collect();
@@ -80,8 +80,8 @@ fn a_rank_that_never_comes_is_an_error_in_time() {
     let error = Communicator::form(&id, 0, 2, 0, patience(300)).err().unwrap();
     assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
     assert!(matches!(error, CollectiveError::Late { .. }));
-    let words = error.to_string();
-    assert!(words.contains("forming the group: waited 0.3 s") && words.contains("rank 1 is late"), "{words}");
+    let message = error.to_string();
+    assert!(message.contains("forming the group: waited 0.3 s") && message.contains("rank 1 is late"), "{message}");
     assert_eq!(aborts(), 1);
 }
 
@@ -90,19 +90,19 @@ fn a_rank_that_stops_calling_is_an_error_in_time() {
     if !inside("nccl::a_rank_that_stops_calling_is_an_error_in_time") {
         return;
     }
-    let words = ranks(2, 400, |mut group| {
+    let error_text = ranks(2, 400, |mut group| {
         if group.rank() == 1 {
             std::thread::sleep(Duration::from_millis(1200));
             return String::new();
         }
         let start = Instant::now();
-        let words = group.barrier("weights").unwrap_err().to_string();
+        let error_text = group.barrier("weights").unwrap_err().to_string();
         assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
         let next = group.barrier("next").unwrap_err().to_string();
         assert!(next.contains("the group has ended"), "{next}");
-        words
+        error_text
     });
-    assert!(words[0].contains("barrier weights: waited 0.4 s") && words[0].contains("rank 1 is late"), "{}", words[0]);
+    assert!(error_text[0].contains("barrier weights: waited 0.4 s") && error_text[0].contains("rank 1 is late"), "{}", error_text[0]);
     // One at the deadline, one when the other rank drops its group.
     assert_eq!(aborts(), 2);
 }
@@ -112,7 +112,7 @@ fn the_end_of_one_rank_reaches_the_others_before_their_deadline() {
     if !inside("nccl::the_end_of_one_rank_reaches_the_others_before_their_deadline") {
         return;
     }
-    let words = ranks(3, 20_000, |mut group| {
+    let messages = ranks(3, 20_000, |mut group| {
         if group.rank() == 2 {
             std::thread::sleep(Duration::from_millis(200));
             group.abort("test");
@@ -123,8 +123,8 @@ fn the_end_of_one_rank_reaches_the_others_before_their_deadline() {
         assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
         error.to_string()
     });
-    assert!(words[0].contains("all_gather_bytes: NCCL: remote process exited"), "{}", words[0]);
-    assert_eq!(words[0].split('(').next(), words[1].split('(').next());
+    assert!(messages[0].contains("all_gather_bytes: NCCL: remote process exited"), "{}", messages[0]);
+    assert_eq!(messages[0].split('(').next(), messages[1].split('(').next());
 }
 
 /// Freeing device memory waits for what runs on the device, and a communicator that does not end may still run there.
@@ -166,9 +166,9 @@ fn what_is_wrong_with_the_machine_is_said() {
         return;
     }
     let id = new_id().unwrap();
-    let words =
+    let message =
         |id: &[u8], rank, device| Communicator::form(id, rank, 2, device, patience(100)).err().unwrap().to_string();
-    assert!(words(&id, 0, 7).contains("CUDA device 7: cuDeviceGet: CUDA_ERROR_INVALID_DEVICE"));
-    assert!(words(&id[1..], 0, 0).contains("an id of 127 bytes"));
-    assert!(words(&id, 2, 0).contains("rank 2 of 2"));
+    assert!(message(&id, 0, 7).contains("CUDA device 7: cuDeviceGet: CUDA_ERROR_INVALID_DEVICE"));
+    assert!(message(&id[1..], 0, 0).contains("an id of 127 bytes"));
+    assert!(message(&id, 2, 0).contains("rank 2 of 2"));
 }

@@ -15,15 +15,15 @@ fn outline(prompts: usize, without: &[usize]) -> Outline {
 #[test]
 fn slots_are_cut_contiguously_even_when_uneven() {
     let parts = gradient_batches(&outline(7, &[]), 3, Share::all(8));
-    let slots: Vec<_> = parts.iter().map(|p| p.slots.clone()).collect();
-    assert_eq!(slots, [0..2, 2..4, 4..7]);
+    let prompt_indices: Vec<_> = parts.iter().map(|p| p.slots.clone()).collect();
+    assert_eq!(prompt_indices, [0..2, 2..4, 4..7]);
     assert_eq!(parts.iter().map(|p| p.packs.clone()).collect::<Vec<_>>(), [0..4, 4..8, 8..14]);
 }
 
 #[test]
 fn missing_packs_do_not_shift_the_cuts_and_empty_parts_are_left_out() {
     let parts = gradient_batches(&outline(6, &[0, 2, 3]), 3, Share::all(8));
-    let part = |slots, packs: std::ops::Range<usize>| Part { slots, own: packs.clone(), packs };
+    let part = |prompt_indices, packs: std::ops::Range<usize>| Part { slots: prompt_indices, own: packs.clone(), packs };
     assert_eq!(parts, [part(0..2, 0..2), part(4..6, 2..6)]);
     assert!(gradient_batches(&outline(4, &[0, 1, 2, 3]), 2, Share::all(8)).is_empty());
 }
@@ -78,7 +78,7 @@ fn flat_groups_are_computed_for_their_kl_unless_they_are_skipped() {
 #[test]
 fn packs_that_are_dealt_by_tokens_give_ranks_equal_work() {
     let tokens = [900, 100, 800, 200, 700, 300, 600, 400];
-    let packs = (0..tokens.len()).map(|slot| (slot, 0, 0)).collect();
+    let packs = (0..tokens.len()).map(|prompt_index| (prompt_index, 0, 0)).collect();
     let by_lane = Outline { packs, prompts: tokens.len(), ..Outline::default() };
     let work = |outline: &Outline| {
         [0, 1].map(|rank| {
@@ -86,7 +86,7 @@ fn packs_that_are_dealt_by_tokens_give_ranks_equal_work() {
             let parts = gradient_batches(outline, 2, share);
             let own = own_packs(outline, &parts, share);
             assert_eq!(parts[1].own.end, own.len());
-            own.iter().map(|(slot, ..)| tokens[*slot]).sum::<usize>()
+            own.iter().map(|(prompt_index, ..)| tokens[*prompt_index]).sum::<usize>()
         })
     };
     assert_eq!(work(&by_lane), [3000, 1000]);

@@ -59,9 +59,9 @@ fn a_resumed_run_ends_in_the_same_bits() {
     let items = sample(&config);
     let dir = tempfile::tempdir().unwrap();
     let (first, second) = (at(0, &items), at(1, &items));
-    let mut kept = head(0, &first);
-    kept.checkpoint = true;
-    let batches = vec![(kept, first.clone()), (head(1, &second), second.clone())];
+    let mut checkpointed = head(0, &first);
+    checkpointed.checkpoint = true;
+    let batches = vec![(checkpointed, first.clone()), (head(1, &second), second.clone())];
     let whole = learn(&config, dir.path(), v1::LearnerStart::default(), batches, 1);
     assert_eq!(whole.commits[0].checkpoint, "step-000001");
     let manifest = std::fs::read(dir.path().join("checkpoints/step-000001/MANIFEST.json")).unwrap();
@@ -139,12 +139,12 @@ fn a_worker_that_computes_alike_and_differs_is_named_and_nothing_is_trained() {
     let mut config = training();
     let mut items = sample(&config);
     let by = |items: &mut [v1::BatchItem], set: &str| {
-        for (slot, group) in items.iter_mut().filter_map(|i| i.group.as_mut()).enumerate() {
-            (group.worker, group.instruction_set) = (format!("worker-{slot}"), set.to_owned());
+        for (prompt_index, group) in items.iter_mut().filter_map(|i| i.group.as_mut()).enumerate() {
+            (group.worker, group.instruction_set) = (format!("worker-{prompt_index}"), set.to_owned());
         }
     };
-    let shift = |items: &mut [v1::BatchItem], slot: usize, nats: f32| {
-        let completion = &mut items[slot].group.as_mut().unwrap().completions[2];
+    let shift = |items: &mut [v1::BatchItem], prompt_index: usize, nats: f32| {
+        let completion = &mut items[prompt_index].group.as_mut().unwrap().completions[2];
         completion.logprobs[0] =
             if nats == 0.0 { completion.logprobs[0].next_down() } else { completion.logprobs[0] - nats };
     };
@@ -302,9 +302,9 @@ fn a_group_in_several_passes_has_the_same_gradient() {
         assert_ne!(split.digest(0), whole.digest(0), "sums are taken in another order");
         let apart = weights(&whole).iter().zip(weights(&split)).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
         assert!(apart < 1e-4 * moved, "{apart} of {moved}");
-        for figure in ["loss", "kl", "entropy", "grad_norm", "tokens", "groups_used"] {
-            let (a, b) = (whole.metric(0, figure), split.metric(0, figure));
-            assert!((a - b).abs() <= 1e-5 * a.abs().max(1e-3), "{figure}: {a} and {b}");
+        for metric_name in ["loss", "kl", "entropy", "grad_norm", "tokens", "groups_used"] {
+            let (a, b) = (whole.metric(0, metric_name), split.metric(0, metric_name));
+            assert!((a - b).abs() <= 1e-5 * a.abs().max(1e-3), "{metric_name}: {a} and {b}");
         }
         assert_eq!(split.metric(0, "mismatch_nats"), 0.0);
     }
@@ -315,9 +315,9 @@ fn masked_responses_count_in_the_baseline_and_teach_nothing() {
     let mut config = training();
     let items = sample(&config);
     let mut cut = items.clone();
-    for (slot, item) in cut.iter_mut().enumerate() {
+    for (prompt_index, item) in cut.iter_mut().enumerate() {
         for (i, c) in item.group.as_mut().unwrap().completions.iter_mut().enumerate() {
-            c.finish = if slot == 0 && i < 2 { v1::Finish::Length } else { v1::Finish::Stop }.into();
+            c.finish = if prompt_index == 0 && i < 2 { v1::Finish::Length } else { v1::Finish::Stop }.into();
         }
     }
     let as_voted = one_step(&config, &cut, 1);

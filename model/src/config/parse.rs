@@ -52,10 +52,10 @@ impl ModelConfig {
             Some(&known) => token(&root, known, text.vocab_size),
         };
         // transformers 4.5x writes it into text_config alone.
-        let says = |c: &Object| Ok::<_, ModelError>(c.boolean("tie_word_embeddings")?.unwrap_or(false));
+        let is_tied = |c: &Object| Ok::<_, ModelError>(c.boolean("tie_word_embeddings")?.unwrap_or(false));
         let tied = match family.has_own_processor() {
             true => root.boolean("tie_word_embeddings")?.unwrap_or(true),
-            false => !family.is_contrastive() && (says(&root)? || says(&body)?),
+            false => !family.is_contrastive() && (is_tied(&root)? || is_tied(&body)?),
         };
         let config = Self {
             family,

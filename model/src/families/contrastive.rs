@@ -102,9 +102,9 @@ fn read(root: &Object, c: &Object, tower: &'static Tower, text: &TextConfig) -> 
     if vision.position_grid() == 0 {
         return Err(c.error("image_size", format!("is less than one patch of {patch_size} pixels")));
     }
-    let words = root.object("text_config", "text_config.")?.ok_or_else(|| root.missing("text_config"))?;
-    if activation(&words, tower)? != vision.activation {
-        return Err(words.error("hidden_act", "differs from vision_config.hidden_act, which is not supported"));
+    let text_config = root.object("text_config", "text_config.")?.ok_or_else(|| root.missing("text_config"))?;
+    if activation(&text_config, tower)? != vision.activation {
+        return Err(text_config.error("hidden_act", "differs from vision_config.hidden_act, which is not supported"));
     }
     let out_hidden_size =
         if is_clip(tower) { root.size_or("projection_dim", MAX_WIDTH, 512)? } else { vision.hidden_size };

@@ -94,7 +94,7 @@ fn side(c: &Object, key: &str, max: usize, default: usize) -> Result<usize, Mode
 
 fn read(root: &Object, c: &Object, tower: &'static Tower, text: &TextConfig) -> Result<VisionConfig, ModelError> {
     let decoder = root.object("text_config", "text_config.")?.ok_or_else(|| root.missing("text_config"))?;
-    for (place, key, only) in [
+    for (section, key, only) in [
         (&decoder, "model_type", json!("qwen2")),
         (root, "downsample_ratio", json!(0.5)),
         (root, "projector_hidden_act", json!("gelu")),
@@ -106,8 +106,8 @@ fn read(root: &Object, c: &Object, tower: &'static Tower, text: &TextConfig) -> 
         (c, "use_mean_pooling", json!(true)),
         (c, "use_absolute_position_embeddings", json!(true)),
     ] {
-        if let Some(other) = place.get(key).filter(|given| **given != only) {
-            return Err(place.error(key, format!("is {other}; only {only} is supported, as in InternVL3 up to 14B")));
+        if let Some(other) = section.get(key).filter(|given| **given != only) {
+            return Err(section.error(key, format!("is {other}; only {only} is supported, as in InternVL3 up to 14B")));
         }
     }
     let d = &tower.defaults;

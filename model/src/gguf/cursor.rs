@@ -77,11 +77,11 @@ impl<'a> Cursor<'a> {
     /// A count of things of at least `least` bytes each; more than the rest of the file can hold is refused.
     pub fn count(&mut self, least: usize, what: &str) -> Result<usize, GgufError> {
         let count = self.u64(what)?;
-        let room = self.remaining() / least.max(1);
+        let max_count = self.remaining() / least.max(1);
         usize::try_from(count)
             .ok()
-            .filter(|&n| n <= room)
-            .ok_or_else(|| GgufError::Truncated(format!("it declares {count} {what}, but has room for at most {room}")))
+            .filter(|&n| n <= max_count)
+            .ok_or_else(|| GgufError::Truncated(format!("it declares {count} {what}, but has room for at most {max_count}")))
     }
 
     /// Length and bytes of a string.

@@ -57,7 +57,7 @@ pub fn import(file: &Path, dir: &Path, dtype: SaveDtype) -> Result<Imported, Mod
     let blame = |problem: GgufError| ModelError::gguf(file, problem);
     let head = Gguf::parse(&first).map_err(blame)?;
     let paths = match split::place(&head.metadata).map_err(blame)? {
-        Some(place) => split::parts(file, place).map_err(blame)?,
+        Some(position) => split::parts(file, position).map_err(blame)?,
         None => Vec::new(),
     };
     let parts = paths.into_iter().map(|path| Ok((map(&path)?, path))).collect::<Result<Vec<_>, ModelError>>()?;

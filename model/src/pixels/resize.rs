@@ -62,14 +62,14 @@ fn resized(
     // Rows `held` of the horizontal pass.
     let (mut narrowed, mut held) = (Vec::new(), 0..0);
     for band in down.chunks(BAND) {
-        let wanted = band[0].first..band.iter().map(|t| t.first + t.weights.len()).fold(held.end, usize::max);
-        narrowed.drain(..(wanted.start - held.start) * stride);
-        let new = &source[held.end * in_stride..wanted.end * in_stride];
+        let needed = band[0].first..band.iter().map(|t| t.first + t.weights.len()).fold(held.end, usize::max);
+        narrowed.drain(..(needed.start - held.start) * stride);
+        let new = &source[held.end * in_stride..needed.end * in_stride];
         match &mut narrower {
             Some(narrower) => narrower.append(new, &mut narrowed),
             None => horizontal(new, from.0, &across, &mut narrowed),
         }
-        held = wanted;
+        held = needed;
         for t in band {
             let rows = &narrowed[(t.first - held.start) * stride..];
             match wide.filter(|_| stride >= wide::COLUMNS) {
@@ -183,10 +183,10 @@ mod tests {
             let source: Vec<u8> =
                 (0..w * h * CHANNELS).map(|i| ((i * 7919) >> 3) as u8 * u8::from(i % 5 != 0)).collect();
             for filter in [BICUBIC, LANCZOS] {
-                let wanted = whole(&source, (w, h), (to_w, to_h), filter);
+                let expected = whole(&source, (w, h), (to_w, to_h), filter);
                 for wide in [None, wide::Wide::of_this_processor()] {
                     assert!(
-                        resized(&source, (w, h), (to_w, to_h), filter, wide) == wanted,
+                        resized(&source, (w, h), (to_w, to_h), filter, wide) == expected,
                         "{w} × {h} to {to_w} × {to_h}"
                     );
                 }

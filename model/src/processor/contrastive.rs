@@ -39,10 +39,10 @@ impl Processor {
             let problem = "is missing or not in the vocabulary; take the file from the checkpoint's source";
             ids.resize(most, pad.ok_or_else(|| ModelError::key("tokenizer_config.json", "pad_token", problem))?);
         }
-        let Some(kept) = &self.kept else { return Ok(ids) };
-        let place = |id| kept.binary_search(id).ok().map(|at| at as u32);
+        let Some(retained) = &self.kept else { return Ok(ids) };
+        let index_of = |id| retained.binary_search(id).ok().map(|at| at as u32);
         let problem = || ModelError::Prompt(format!("the caption `{text}` has tokens that the pruned model lacks"));
-        ids.iter().map(place).collect::<Option<_>>().ok_or_else(problem)
+        ids.iter().map(index_of).collect::<Option<_>>().ok_or_else(problem)
     }
 
     pub(crate) fn pruned_to(self, tokens: Arc<[u32]>) -> Self {

@@ -20,8 +20,8 @@ pub(super) fn most_tokens(files: &BTreeMap<String, Vec<u8>>) -> Result<usize, Mo
     if images.boolean("do_pan_and_scan")? == Some(true) {
         return Err(images.error("do_pan_and_scan", "is true, which is not supported; set it to false"));
     }
-    let said = images.size_opt("max_soft_tokens", 1 << 20)?.or(root.size_opt("image_seq_length", 1 << 20)?);
-    Ok(said.unwrap_or(280) + FRAME)
+    let configured = images.size_opt("max_soft_tokens", 1 << 20)?.or(root.size_opt("image_seq_length", 1 << 20)?);
+    Ok(configured.unwrap_or(280) + FRAME)
 }
 
 impl Processor {

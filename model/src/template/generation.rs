@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn only_the_two_statements_are_exchanged() {
-        for (given, wanted) in [
+        for (given, expected) in [
             ("a{% generation %}b{% endgeneration %}c", "a{% with %}b{% endwith %}c"),
             ("{%- generation -%} x {%+ endgeneration +%}", "{%- with -%} x {%+ endwith +%}"),
             ("{%generation%}{%endgeneration%}", "{%with%}{%endwith%}"),
@@ -87,7 +87,7 @@ mod tests {
             ("{% generations %}{ {%", "{% generations %}{ {%"),
             ("{\"a\": {% generation %}é{% endgeneration %}}", "{\"a\": {% with %}é{% endwith %}}"),
         ] {
-            assert_eq!(as_scopes(given), wanted, "{given}");
+            assert_eq!(as_scopes(given), expected, "{given}");
         }
     }
 }

@@ -102,7 +102,7 @@ fn unnamed(files: &BTreeSet<&str>) -> Option<String> {
         let (width, total) = (number.len(), end.parse::<usize>().ok().filter(|&n| n <= MAX_SHARDS)?);
         number.parse::<usize>().ok()?;
         let shard = |i: usize| format!("{stem}-{i:0width$}-of-{end}.safetensors");
-        (1..=total).map(shard).find(|wanted| !files.contains(wanted.as_str()))
+        (1..=total).map(shard).find(|expected| !files.contains(expected.as_str()))
     })
 }
 

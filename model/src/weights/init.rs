@@ -19,9 +19,9 @@ const RESIDUAL: [&str; 5] =
 /// A tensor's values depend only on the seed, its name and its size, not on its position in the layout.
 pub fn random_weights(config: &ModelConfig, seed: u64) -> Vec<f32> {
     let (spec, layout) = (config.spec(), Layout::of(config));
-    let mut slab = vec![0.0; layout.total()];
+    let mut params = vec![0.0; layout.total()];
     for entry in layout.entries() {
-        let values = &mut slab[entry.range.clone()];
+        let values = &mut params[entry.range.clone()];
         let name = entry.name.as_str();
         if name.ends_with(".bias") {
             continue;
@@ -39,7 +39,7 @@ pub fn random_weights(config: &ModelConfig, seed: u64) -> Vec<f32> {
         };
         fill_normal(values, &mut Stream::named(&format!("initial weights of {name}"), &[seed]), std);
     }
-    slab
+    params
 }
 
 /// Box–Muller: two normals from two uniforms.

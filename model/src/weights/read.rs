@@ -131,19 +131,19 @@ impl StoredWeights {
     }
 
     /// Maps files of our own writing: exactly the tensors of `layout` under their names after each prefix.
-    fn own(place: &Path, files: &[PathBuf], layout: &Layout, prefixes: &[&str]) -> Result<Self, ModelError> {
+    fn own(location: &Path, files: &[PathBuf], layout: &Layout, prefixes: &[&str]) -> Result<Self, ModelError> {
         let shape = |names: &[String]| {
             let name = names.first()?;
             let entry = prefixes.iter().find_map(|p| layout.get(name.strip_prefix(p)?))?;
             Some((name.clone(), entry.shape.as_slice()))
         };
-        let mut reader = Reader::new(place);
+        let mut reader = Reader::new(location);
         for file in files {
             reader.read(file, |name| Meaning::Weight(vec![name.to_owned()]), &shape)?;
         }
         let entries = layout.entries();
-        let wanted = prefixes.iter().flat_map(|p| entries.iter().map(move |e| format!("{p}{}", e.name)));
-        reader.finish(wanted, true, Vec::new())
+        let expected = prefixes.iter().flat_map(|p| entries.iter().map(move |e| format!("{p}{}", e.name)));
+        reader.finish(expected, true, Vec::new())
     }
 
     /// The stored values of an entry of the layout it was opened with. They may not be finite.
@@ -264,9 +264,9 @@ impl StoredWeights {
         if Vec::<u8>::new().try_reserve_exact(bytes).is_err() {
             return Err(ModelError::weights(&self.place, format!("its {bytes} bytes in f32 do not fit in memory")));
         }
-        let mut slab = vec![0.0; layout.total()];
+        let mut flat = vec![0.0; layout.total()];
         let mut pieces = Vec::new();
-        let mut rest = slab.as_mut_slice();
+        let mut rest = flat.as_mut_slice();
         for (at, entry) in layout.entries().iter().enumerate() {
             let Some(raw) = self.tensor(&format!("{prefix}{}", entry.name)) else { continue };
             let (mine, others) = rest.split_at_mut(entry.range.len());
@@ -278,7 +278,7 @@ impl StoredWeights {
             pieces.extend(mine.chunks_mut(PIECE).enumerate().map(|(k, out)| Piece { at, raw, from: k * PIECE, out }));
         }
         match widen(pieces).and_then(|at| layout.entries().get(at)) {
-            None => Ok(slab),
+            None => Ok(flat),
             Some(entry) => Err(self.not_finite(prefix, entry)),
         }
     }

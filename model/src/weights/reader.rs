@@ -30,8 +30,8 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub fn new(place: &Path) -> Self {
-        let stored = StoredWeights { place: place.to_path_buf(), ..StoredWeights::default() };
+    pub fn new(location: &Path) -> Self {
+        let stored = StoredWeights { place: location.to_path_buf(), ..StoredWeights::default() };
         Self { stored, unexpected: Vec::new(), held: BTreeSet::new() }
     }
 
@@ -58,7 +58,7 @@ impl Reader {
             self.held.insert(name.to_owned());
             let Meaning::Weight(names) = meaning(name) else { continue };
             match shape(&names) {
-                Some((hub, wanted)) => self.take(path, hub, wanted, &view, &bytes)?,
+                Some((hub, expected)) => self.take(path, hub, expected, &view, &bytes)?,
                 None => self.unexpected.push(name.to_owned()),
             }
         }
@@ -95,14 +95,14 @@ impl Reader {
         &mut self,
         path: &Path,
         name: String,
-        wanted: &[usize],
+        expected: &[usize],
         view: &TensorView,
         file: &[u8],
     ) -> Result<(), ModelError> {
         let error = |problem: String| Err(ModelError::weights(path, format!("tensor {name} {problem}")));
-        if view.shape() != wanted {
+        if view.shape() != expected {
             return error(format!(
-                "has shape {:?} but config.json gives {wanted:?}; weights and config.json belong to different models",
+                "has shape {:?} but config.json gives {expected:?}; weights and config.json belong to different models",
                 view.shape()
             ));
         }
@@ -129,12 +129,12 @@ impl Reader {
     /// Tensors are missing, or, where the file must be `exact`, there are others.
     pub fn finish(
         self,
-        wanted: impl Iterator<Item = String>,
+        expected: impl Iterator<Item = String>,
         exact: bool,
         notes: Vec<String>,
     ) -> Result<StoredWeights, ModelError> {
         let Self { mut stored, mut unexpected, .. } = self;
-        let mut missing: Vec<String> = wanted.filter(|n| !stored.found.contains_key(n)).collect();
+        let mut missing: Vec<String> = expected.filter(|n| !stored.found.contains_key(n)).collect();
         missing.sort_unstable();
         unexpected.sort_unstable();
         if missing.is_empty() && (unexpected.is_empty() || !exact) {

@@ -29,8 +29,8 @@ pub fn shards<'a>(stem: &str, layout: &'a Layout) -> Vec<Shard<'a>> {
 }
 
 /// The digest of flat weights when they are published as shards.
-pub fn sharded_digest(layout: &Layout, slab: &[f32], precision: Precision) -> String {
-    let of = |shard: &Shard| policy_digest(slab.get(shard.range.clone()).unwrap_or_default(), precision);
+pub fn sharded_digest(layout: &Layout, weights: &[f32], precision: Precision) -> String {
+    let of = |shard: &Shard| policy_digest(weights.get(shard.range.clone()).unwrap_or_default(), precision);
     combined(&each(&shards("", layout), of, String::new))
 }
 

@@ -97,19 +97,19 @@ impl Default for ShardLimit {
 ///
 /// # Errors
 /// The buffer's length differs from the layout's, a value is not finite, or the file cannot be written. An existing file stays intact.
-pub fn save_safetensors(path: &Path, layout: &Layout, slab: &[f32]) -> Result<(), ModelError> {
-    save_slabs(path, layout, &[("", slab)])
+pub fn save_safetensors(path: &Path, layout: &Layout, flat: &[f32]) -> Result<(), ModelError> {
+    save_slabs(path, layout, &[("", flat)])
 }
 
 /// Writes several flat buffers of one layout into one file. Each buffer's tensors carry its prefix, e.g. `("m.", m)`, `("v.", v)`.
 ///
 /// # Errors
 /// As for [`save_safetensors`].
-pub fn save_slabs(path: &Path, layout: &Layout, slabs: &[(&str, &[f32])]) -> Result<(), ModelError> {
+pub fn save_slabs(path: &Path, layout: &Layout, buffers: &[(&str, &[f32])]) -> Result<(), ModelError> {
     let mut tensors = Vec::new();
-    for (prefix, slab) in slabs {
-        check_length(path, layout, slab)?;
-        tensors.extend(layout.entries().iter().map(|e| tensor(prefix, e, slab)));
+    for (prefix, flat) in buffers {
+        check_length(path, layout, flat)?;
+        tensors.extend(layout.entries().iter().map(|e| tensor(prefix, e, flat)));
     }
     write_tensors(path, &tensors, SaveDtype::F32)
 }
@@ -118,12 +118,12 @@ pub fn save_slabs(path: &Path, layout: &Layout, slabs: &[(&str, &[f32])]) -> Res
 pub(crate) fn write_model(
     dir: &Path,
     layout: &Layout,
-    slab: &[f32],
+    flat: &[f32],
     dtype: SaveDtype,
     limit: ShardLimit,
 ) -> Result<(), ModelError> {
-    check_length(dir, layout, slab)?;
-    let tensors: Vec<Tensor> = layout.entries().iter().map(|e| tensor("", e, slab)).collect();
+    check_length(dir, layout, flat)?;
+    let tensors: Vec<Tensor> = layout.entries().iter().map(|e| tensor("", e, flat)).collect();
     write_sharded(dir, &tensors, dtype, limit)
 }
 
@@ -139,7 +139,7 @@ pub(crate) fn write_sharded(
         return write_tensors(&dir.join("model.safetensors"), tensors, dtype);
     }
     let name = |i: usize| format!("model-{:05}-of-{:05}.safetensors", i + 1, shards.len());
-    let ended = |words| ModelError::weights(dir, format!("writing it ended abnormally: {words}"));
+    let ended = |message| ModelError::weights(dir, format!("writing it ended abnormally: {message}"));
     parallel(WRITERS, shards.len(), ended, |i| write_tensors(&dir.join(name(i)), shards[i], dtype))?;
     let mut weight_map = Map::new();
     for (i, shard) in shards.iter().enumerate() {
@@ -175,20 +175,20 @@ impl Values for &[f32] {
     }
 }
 
-fn tensor<'a>(prefix: &str, entry: &'a Entry, slab: &'a [f32]) -> Tensor<'a> {
-    let values = Box::new(&slab[entry.range.clone()]);
+fn tensor<'a>(prefix: &str, entry: &'a Entry, flat: &'a [f32]) -> Tensor<'a> {
+    let values = Box::new(&flat[entry.range.clone()]);
     Tensor { name: format!("{prefix}{}", entry.name), shape: &entry.shape, values }
 }
 
-fn check_length(path: &Path, layout: &Layout, slab: &[f32]) -> Result<(), ModelError> {
-    if slab.len() == layout.total() {
+fn check_length(path: &Path, layout: &Layout, flat: &[f32]) -> Result<(), ModelError> {
+    if flat.len() == layout.total() {
         return Ok(());
     }
     Err(ModelError::weights(
         path,
         format!(
             "the parameter buffer has {} values but the layout has {}; it belongs to another model",
-            slab.len(),
+            flat.len(),
             layout.total()
         ),
     ))
@@ -261,11 +261,11 @@ mod tests {
     #[test]
     fn a_model_beyond_the_limit_is_sharded_and_reads_back() {
         let dir = tempfile::tempdir().unwrap();
-        let slab: Vec<f32> = (0..11).map(|i| i as f32 * 0.3).collect();
-        write_model(dir.path(), &layout(), &slab, SaveDtype::F32, ShardLimit(24)).unwrap();
+        let flat: Vec<f32> = (0..11).map(|i| i as f32 * 0.3).collect();
+        write_model(dir.path(), &layout(), &flat, SaveDtype::F32, ShardLimit(24)).unwrap();
         assert!(dir.path().join("model-00002-of-00002.safetensors").is_file());
         assert!(!dir.path().join("model.safetensors").exists());
-        assert_eq!(load_model(dir.path(), &layout(), false).unwrap(), slab);
+        assert_eq!(load_model(dir.path(), &layout(), false).unwrap(), flat);
         let mut seen: std::collections::BTreeMap<std::path::PathBuf, Vec<u8>> = Default::default();
         let stored = crate::weights::StoredWeights::open(dir.path(), &layout(), false).unwrap();
         stored.check(&layout(), |path, part| seen.entry(path.into()).or_default().extend(part)).unwrap();

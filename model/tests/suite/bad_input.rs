@@ -63,7 +63,7 @@ fn a_missing_directory_or_file_is_named() {
 
 #[test]
 fn broken_side_files_are_named() {
-    for (file, content, wanted) in [
+    for (file, content, expected) in [
         ("config.json", "{", "config.json: not valid JSON"),
         ("config.json", "[]", "the top is not an object"),
         ("tokenizer.json", "{\"model\": 3}", "tokenizer.json cannot be read"),
@@ -75,7 +75,7 @@ fn broken_side_files_are_named() {
         let dir = copy();
         std::fs::write(dir.path().join(file), content).unwrap();
         let error = open_error(dir.path());
-        assert!(error.contains(wanted), "{error}");
+        assert!(error.contains(expected), "{error}");
         assert!(error.contains(&dir.path().display().to_string()), "{error}");
     }
     let dir = copy();

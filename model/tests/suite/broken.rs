@@ -24,10 +24,10 @@ fn use_all(dir: &Path) -> Result<(), ModelError> {
 }
 
 /// Asserts that `result` is a one-line error containing each `|`-separated part of `expected`.
-fn expect(what: &str, result: Result<(), ModelError>, wanted: &str) {
+fn expect(what: &str, result: Result<(), ModelError>, expected: &str) {
     let error = result.expect_err(what).to_string();
     assert!(!error.contains('\n') && error.len() < 1000, "{what}: {error}");
-    for part in wanted.split('|') {
+    for part in expected.split('|') {
         assert!(error.contains(part), "{what}: {error:?} does not say {part:?}");
     }
 }
@@ -60,12 +60,12 @@ fn weights() -> Vec<(String, Vec<u8>, &'static str)> {
         cases.push((format!("header length {length}"), lying, "header"));
     }
     let norm = "model.norm.weight";
-    let mut change = |what: &str, wanted: &'static str, edit: &dyn Fn(&mut Value)| {
+    let mut change = |what: &str, expected: &'static str, edit: &dyn Fn(&mut Value)| {
         let mut map = json.clone();
         edit(&mut map);
         let mut bytes = raw(&map.to_string(), 0);
         bytes.extend(&good[8 + header..]);
-        cases.push((what.to_owned(), bytes, wanted));
+        cases.push((what.to_owned(), bytes, expected));
     };
     change("offsets past the end", "offsets|model.norm.weight", &|h| {
         h[norm]["data_offsets"] = json!([data + 96, data + 192])
@@ -323,31 +323,31 @@ fn indexes() -> Vec<(&'static str, &'static str)> {
 #[test]
 fn every_broken_input_gives_one_clear_error() {
     let mut count = 0;
-    for (what, bytes, wanted) in weights() {
+    for (what, bytes, expected) in weights() {
         let dir = copy("qwen2_text");
         std::fs::write(dir.path().join("model.safetensors"), bytes).unwrap();
-        expect(&what, use_all(dir.path()), &format!("{}|{wanted}", dir.path().display()));
+        expect(&what, use_all(dir.path()), &format!("{}|{expected}", dir.path().display()));
         count += 1;
     }
-    for (family, change, wanted) in configs() {
+    for (family, change, expected) in configs() {
         let dir = copy(family);
         let path = dir.path().join("config.json");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         change(&mut config);
         std::fs::write(&path, config.to_string()).unwrap();
-        expect(&format!("{family} config: {wanted}"), use_all(dir.path()), &format!("config.json|{wanted}"));
+        expect(&format!("{family} config: {expected}"), use_all(dir.path()), &format!("config.json|{expected}"));
         count += 1;
     }
-    for (family, file, content, wanted) in side_files() {
+    for (family, file, content, expected) in side_files() {
         let dir = copy(family);
         std::fs::write(dir.path().join(file), content).unwrap();
-        expect(&format!("{family} {file}: {wanted}"), use_all(dir.path()), wanted);
+        expect(&format!("{family} {file}: {expected}"), use_all(dir.path()), expected);
         count += 1;
     }
-    for (content, wanted) in indexes() {
+    for (content, expected) in indexes() {
         let dir = copy("qwen3_text");
         std::fs::write(dir.path().join("model.safetensors.index.json"), content).unwrap();
-        expect(content, use_all(dir.path()), wanted);
+        expect(content, use_all(dir.path()), expected);
         count += 1;
     }
     println!("{count} broken inputs, each refused with one clear error");

@@ -120,11 +120,11 @@ fn fused_views_are_contiguous() {
 fn fresh_weights_follow_the_seed_and_the_stated_spread() {
     let config = ModelConfig::from_json(read("config.json")).unwrap();
     let layout = Layout::of(&config);
-    let slab = random_weights(&config, 7);
-    assert_eq!(slab, random_weights(&config, 7));
-    assert_ne!(slab, random_weights(&config, 8));
+    let params = random_weights(&config, 7);
+    assert_eq!(params, random_weights(&config, 7));
+    assert_ne!(params, random_weights(&config, 8));
     let spread = |name: &str| {
-        let values = &slab[layout.get(name).unwrap().range.clone()];
+        let values = &params[layout.get(name).unwrap().range.clone()];
         let mean = values.iter().map(|&x| f64::from(x)).sum::<f64>() / values.len() as f64;
         (values.iter().map(|&x| (f64::from(x) - mean).powi(2)).sum::<f64>() / values.len() as f64).sqrt()
     };
@@ -134,6 +134,6 @@ fn fresh_weights_follow_the_seed_and_the_stated_spread() {
     assert!(near("model.layers.0.mlp.down_proj.weight", 0.5 / 384f64.sqrt()));
     assert!(near("visual.blocks.0.attn.proj.weight", 0.5 / 64f64.sqrt()));
     assert!(near("model.layers.0.mlp.gate_proj.weight", 1.0 / 128f64.sqrt()));
-    assert!(slab[layout.get("model.norm.weight").unwrap().range.clone()].iter().all(|&x| x == 1.0));
-    assert!(slab[layout.get("visual.blocks.0.attn.qkv.bias").unwrap().range.clone()].iter().all(|&x| x == 0.0));
+    assert!(params[layout.get("model.norm.weight").unwrap().range.clone()].iter().all(|&x| x == 1.0));
+    assert!(params[layout.get("visual.blocks.0.attn.qkv.bias").unwrap().range.clone()].iter().all(|&x| x == 0.0));
 }

@@ -39,8 +39,8 @@ fn made(files: &[(&str, &str)]) -> TempDir {
     dir
 }
 
-fn says(error: &str, words: &[&str]) {
-    for word in words {
+fn says(error: &str, expected: &[&str]) {
+    for word in expected {
         assert!(error.contains(word), "{error:?} does not say {word:?}");
     }
 }
@@ -64,15 +64,15 @@ fn what_is_no_model_directory_is_known_by_its_files() {
         (&[("model_world_size_8_rank_0.pt", "")], &["merge it into Hugging Face's layout"]),
         (&[("README.md", "")], &["no config.json", "Hugging Face"]),
     ];
-    for (files, words) in cases {
-        says(&refusal(made(files).path()), words);
+    for (files, expected) in cases {
+        says(&refusal(made(files).path()), expected);
     }
     let tmp = tempfile::tempdir().unwrap();
-    for (name, words) in
+    for (name, expected) in
         [("a.gguf", "coordinator import"), ("model.safetensors", "the directory it lies in"), ("m.zip", "unpack it")]
     {
         std::fs::write(tmp.path().join(name), "").unwrap();
-        says(&refusal(&tmp.path().join(name)), &["is not a directory", words]);
+        says(&refusal(&tmp.path().join(name)), &["is not a directory", expected]);
     }
     let hub: PathBuf = tmp.path().join("Qwen/Qwen2.5-VL-7B-Instruct");
     says(&refusal(&hub), &["does not exist", "hf download Qwen/Qwen2.5-VL-7B-Instruct --local-dir"]);
@@ -93,11 +93,11 @@ fn directories_without_readable_weights_say_which_and_what_to_do() {
         ),
         ("model.safetensors", "<!DOCTYPE html><html>", &["web page"]),
     ];
-    for (name, content, words) in cases {
+    for (name, content, expected) in cases {
         let dir = copy("qwen2_text");
         std::fs::remove_file(dir.path().join("model.safetensors")).unwrap();
         std::fs::write(dir.path().join(name), content).unwrap();
-        says(&refusal(dir.path()), words);
+        says(&refusal(dir.path()), expected);
     }
     let dir = copy("qwen2_text");
     std::fs::write(dir.path().join("tokenizer.json"), "version https://git-lfs.github.com/spec/v1\noid").unwrap();
@@ -133,7 +133,7 @@ fn a_set_of_shards_must_be_whole() {
 fn further_files_and_tensors_are_named_and_left_alone() {
     let dir = copy("qwen2_text");
     let base = Checkpoint::open(&fixture("qwen2_text")).unwrap();
-    let slab = base.load_weights().unwrap();
+    let params = base.load_weights().unwrap();
     let mut more: Tensors = tensors(&base);
     more.insert("v_head.summary.weight".to_owned(), (vec![1, 2], vec![f32::NAN, 0.0]));
     let norm = more["model.norm.weight"].clone();
@@ -141,7 +141,7 @@ fn further_files_and_tensors_are_named_and_left_alone() {
     write(&dir.path().join("model.safetensors"), &more);
     std::fs::write(dir.path().join("model-00001-of-00009.safetensors"), "left over").unwrap();
     let stored = Checkpoint::open(dir.path()).unwrap().stored().unwrap();
-    assert!(stored.load(&base.layout).unwrap() == slab);
+    assert!(stored.load(&base.layout).unwrap() == params);
     let notes = stored.notes().join("|");
     says(&notes, &["v_head.summary.weight", "model-00001-of-00009.safetensors: not read"]);
     let plain = copy("qwen2_text");

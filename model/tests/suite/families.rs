@@ -69,12 +69,12 @@ fn what_sets_a_family_apart_is_read() {
 
 #[test]
 fn rotary_frequencies_equal_the_reference() {
-    let check = |c: &ModelConfig, wanted: &serde_json::Value, what: &str| {
-        let wanted: Vec<f64> = serde_json::from_value(wanted.clone()).unwrap();
+    let check = |c: &ModelConfig, expected: &serde_json::Value, what: &str| {
+        let expected: Vec<f64> = serde_json::from_value(expected.clone()).unwrap();
         let ours = c.text.rope_frequencies();
-        assert_eq!(ours.len(), wanted.len());
+        assert_eq!(ours.len(), expected.len());
         // The reference computes in f32.
-        for (a, b) in ours.iter().zip(wanted) {
+        for (a, b) in ours.iter().zip(expected) {
             assert!((a / b - 1.0).abs() < 2e-6, "{what}: {a} {b}");
         }
     };
@@ -132,15 +132,15 @@ fn fused_views_of_every_family_are_contiguous() {
 fn weights_of_every_family_survive_a_save_bit_for_bit() {
     for family in FIXTURES {
         let checkpoint = Checkpoint::open(&fixture(family)).unwrap();
-        let slab = checkpoint.load_weights().unwrap();
+        let params = checkpoint.load_weights().unwrap();
         let dir = tempfile::tempdir().unwrap();
         // qwen3_text mixes f16 matrices with f32 norms; only f32 holds both exactly.
         let dtype = if family == "qwen3_text" { SaveDtype::F32 } else { SaveDtype::Bf16 };
         let target = dir.path().join("out");
-        checkpoint.save(&target, &slab, dtype).unwrap();
+        checkpoint.save(&target, &params, dtype).unwrap();
         let again = Checkpoint::open(&target).unwrap();
         assert_eq!((&again.config, &again.layout), (&checkpoint.config, &checkpoint.layout), "{family}");
-        assert!(again.load_weights().unwrap() == slab, "{family}");
+        assert!(again.load_weights().unwrap() == params, "{family}");
         if dtype == SaveDtype::Bf16 {
             assert!(stored(&target) == stored(&fixture(family)), "{family}");
         }
@@ -151,7 +151,7 @@ fn weights_of_every_family_survive_a_save_bit_for_bit() {
 fn every_tools_names_are_read() {
     for family in FIXTURES {
         let checkpoint = Checkpoint::open(&fixture(family)).unwrap();
-        let slab = checkpoint.load_weights().unwrap();
+        let params = checkpoint.load_weights().unwrap();
         let renamings: [Renaming; 4] = [
             ("transformers 5", |n| match n.strip_prefix("model.language_model.").or(n.strip_prefix("model.")) {
                 Some(rest) if !rest.starts_with("visual.") => format!("model.language_model.{rest}"),
@@ -179,7 +179,7 @@ fn every_tools_names_are_read() {
             renamed.insert("model.layers.0.self_attn.rotary_emb.inv_freq".to_owned(), (vec![4], vec![0.0; 4]));
             write(&dir.path().join("model.safetensors"), &renamed);
             let read = Checkpoint::open(dir.path()).unwrap().load_weights();
-            assert!(read.unwrap_or_else(|e| panic!("{family}, {who}: {e}")) == slab, "{family}, {who}");
+            assert!(read.unwrap_or_else(|e| panic!("{family}, {who}: {e}")) == params, "{family}, {who}");
         }
     }
 }

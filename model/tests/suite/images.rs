@@ -69,9 +69,9 @@ fn pixel_values_equal_the_reference() {
             assert_eq!(serde_json::json!(encoded.grid), case["grid_thw"]);
             let dim = case["dim"].as_u64().unwrap() as usize;
             assert_eq!(patches.len(), case["n_patches"].as_u64().unwrap() as usize * dim);
-            let mut check = |got: &[f32], wanted: Vec<f32>| {
-                assert_eq!(got.len(), wanted.len());
-                worst = got.iter().zip(wanted).fold(worst, |w, (a, b)| w.max((a - b).abs()));
+            let mut check = |got: &[f32], expected_values: Vec<f32>| {
+                assert_eq!(got.len(), expected_values.len());
+                worst = got.iter().zip(expected_values).fold(worst, |w, (a, b)| w.max((a - b).abs()));
             };
             check(&patches[..8], serde_json::from_value(case["first8"].clone()).unwrap());
             check(&patches[patches.len() - 8..], serde_json::from_value(case["last8"].clone()).unwrap());
@@ -82,13 +82,13 @@ fn pixel_values_equal_the_reference() {
             );
             let name = format!("{part}.{}.pixel_values_t0", file.strip_suffix(".png").unwrap());
             let Ok(view) = tensors.tensor(&name) else { continue };
-            let wanted: Vec<f32> = view.data().as_chunks::<4>().0.iter().map(|b| f32::from_le_bytes(*b)).collect();
+            let expected_values: Vec<f32> = view.data().as_chunks::<4>().0.iter().map(|b| f32::from_le_bytes(*b)).collect();
             // The fixture keeps the first of the two equal time steps of every channel.
             let area = dim / 6;
             let first: Vec<f32> = patches.chunks(area).step_by(2).flatten().copied().collect();
             let second: Vec<f32> = patches.chunks(area).skip(1).step_by(2).flatten().copied().collect();
             assert_eq!(first, second);
-            check(&first, wanted);
+            check(&first, expected_values);
             full += 1;
         }
     }

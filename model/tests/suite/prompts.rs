@@ -39,28 +39,28 @@ fn check_case(family: &str, processor: &Processor, tensors: &SafeTensors, case: 
     };
     let grids: Vec<[usize; 3]> = prompt.images.iter().map(|i| i.grid).collect();
     assert_eq!(serde_json::json!(grids), case["image_grid_thw"], "{name}");
-    let wanted: Vec<i32> = view.data().as_chunks::<8>().0.iter().map(|b| i64::from_le_bytes(*b) as i32).collect();
-    assert_eq!(prompt.positions.concat(), wanted, "{name}");
+    let expected: Vec<i32> = view.data().as_chunks::<8>().0.iter().map(|b| i64::from_le_bytes(*b) as i32).collect();
+    assert_eq!(prompt.positions.concat(), expected, "{name}");
 }
 
 #[test]
 fn marked_text_equals_the_same_conversation() {
     let processor = Checkpoint::open(&fixture("qwen2_5_vl")).unwrap().processor;
     let cases = json("qwen2_5_vl/expected.json");
-    let wanted =
+    let expected =
         |name: &str| ids(&cases["cases"].as_array().unwrap().iter().find(|c| c["name"] == name).unwrap()["input_ids"]);
     let two = [rgb("images/img_84x56.png"), rgb("images/img_56x56.png")];
     assert_eq!(
         processor.encode_prompt("Compare: <image><image>Which is larger?", &two).unwrap().ids,
-        wanted("two_images")
+        expected("two_images")
     );
-    assert_eq!(processor.encode_prompt("What is 3x + 7 when x = 5?", &[]).unwrap().ids, wanted("text_only"));
+    assert_eq!(processor.encode_prompt("What is 3x + 7 when x = 5?", &[]).unwrap().ids, expected("text_only"));
     let system = processor.encode_prompt_with_system(
         Some("Answer with the option letter."),
         "<image>Find the angle. Choices: (A) 10 (B) 12",
         &[rgb("images/img_100x75.png")],
     );
-    assert_eq!(system.unwrap().ids, wanted("img100"));
+    assert_eq!(system.unwrap().ids, expected("img100"));
 }
 
 #[test]

@@ -31,8 +31,8 @@ const AS_TRANSFORMERS: [(&str, &str); 12] = [
 
 #[test]
 fn what_transformers_renders_is_rendered() {
-    for (source, wanted) in AS_TRANSFORMERS {
-        assert_eq!(render(source).as_deref(), Ok(wanted), "{source}");
+    for (source, expected) in AS_TRANSFORMERS {
+        assert_eq!(render(source).as_deref(), Ok(expected), "{source}");
     }
 }
 
@@ -51,14 +51,14 @@ fn the_published_training_template_renders() {
         {"role": "assistant", "content": "A cat."},
         {"role": "user", "content": "Sure?"}
     ]);
-    let wanted = "<|im_start|>system\nYou are a helpful assistant.<|im_end|>\n<|im_start|>user\n<|vision_start|><|image_pad|><|vision_end|>What?<|im_end|>\n\
+    let expected = "<|im_start|>system\nYou are a helpful assistant.<|im_end|>\n<|im_start|>user\n<|vision_start|><|image_pad|><|vision_end|>What?<|im_end|>\n\
                   <|im_start|>assistant\nA cat.<|im_end|>\n<|im_start|>user\nSure?<|im_end|>\n<|im_start|>assistant\n";
-    assert_eq!(template.render(&messages, true, &Map::new()).unwrap(), wanted);
+    assert_eq!(template.render(&messages, true, &Map::new()).unwrap(), expected);
 }
 
 #[test]
 fn templates_are_taken_from_where_transformers_takes_them() {
-    let said = |family: &str, files: &[(&str, String)]| {
+    let rendered = |family: &str, files: &[(&str, String)]| {
         let mut all = Checkpoint::open(&fixture(family)).unwrap().side_files().clone();
         all.remove("chat_template.json");
         all.extend(files.iter().map(|(name, text)| ((*name).to_owned(), text.clone().into_bytes())));
@@ -69,16 +69,16 @@ fn templates_are_taken_from_where_transformers_takes_them() {
     let jinja = ("chat_template.jinja", "raw".to_owned());
     let legacy = ("chat_template.json", named("legacy"));
     let pre = ("processor_config.json", named("processor"));
-    assert_eq!(said("qwen2_5_vl", &[jinja.clone(), legacy.clone()]).as_deref(), Ok("legacy"));
-    assert_eq!(said("qwen2_5_vl", &[jinja.clone(), legacy.clone(), pre]).as_deref(), Ok("processor"));
-    assert_eq!(said("qwen2_text", &[jinja, legacy.clone()]).as_deref(), Ok("raw"));
+    assert_eq!(rendered("qwen2_5_vl", &[jinja.clone(), legacy.clone()]).as_deref(), Ok("legacy"));
+    assert_eq!(rendered("qwen2_5_vl", &[jinja.clone(), legacy.clone(), pre]).as_deref(), Ok("processor"));
+    assert_eq!(rendered("qwen2_text", &[jinja, legacy.clone()]).as_deref(), Ok("raw"));
     let list = |name: &str| {
         (
             "tokenizer_config.json",
             json!({"eos_token": "<|im_end|>", "chat_template": [{"name": name, "template": "one"}]}).to_string(),
         )
     };
-    assert_eq!(said("qwen2_text", &[legacy.clone(), list("default")]).as_deref(), Ok("one"));
-    let error = said("qwen2_text", &[list("tool_use")]).unwrap_err();
+    assert_eq!(rendered("qwen2_text", &[legacy.clone(), list("default")]).as_deref(), Ok("one"));
+    let error = rendered("qwen2_text", &[list("tool_use")]).unwrap_err();
     assert!(error.contains("no template named \"default\" (but tool_use)"), "{error}");
 }

@@ -33,11 +33,11 @@ fn each_family_has_its_stop_and_forbidden_tokens() {
 #[test]
 fn an_eos_of_any_form_stops() {
     let mut files = files("llama_text");
-    for (eos, wanted) in
+    for (eos, expected_output) in
         [(json!(2), vec![2]), (json!([0, 2]), vec![0, 2]), (json!([0]), vec![0, 2]), (Value::Null, vec![2])]
     {
         put(&mut files, "generation_config.json", &json!({"eos_token_id": eos}));
-        assert_eq!(Checkpoint::from_files(&files).unwrap().processor.stop_tokens(), wanted, "{eos}");
+        assert_eq!(Checkpoint::from_files(&files).unwrap().processor.stop_tokens(), expected_output, "{eos}");
     }
     // The tokenizer's own end may be named in special_tokens_map.json alone.
     put(&mut files, "tokenizer_config.json", &json!({"chat_template": "{{ messages[0]['content'] }}"}));
@@ -109,7 +109,7 @@ fn thinking_tools_and_system_reach_the_template() {
             other => other,
         };
         // The processor always asks for an answer.
-        let (true, Some(wanted)) = (case[2].as_bool().unwrap(), case[4].as_str()) else { continue };
+        let (true, Some(expected_output)) = (case[2].as_bool().unwrap(), case[4].as_str()) else { continue };
         let mut variables = case[3].as_object().unwrap().clone();
         if let Some(t) = variables.get_mut("tools").filter(|t| !t.is_array()) {
             *t = expected["tools"].clone();
@@ -119,7 +119,7 @@ fn thinking_tools_and_system_reach_the_template() {
         let options = TemplateOptions::from_variables(variables);
         let checkpoint = Checkpoint::open(&fixture(family)).unwrap().with_template_options(options);
         let got = checkpoint.processor.render(&expected["conversations"][conversation]).unwrap();
-        assert_eq!(got, wanted, "{template} {conversation} {}", case[3]);
+        assert_eq!(got, expected_output, "{template} {conversation} {}", case[3]);
     }
     assert!(thinking > 5 && tools > 5, "{thinking} {tools}");
     let system = TemplateOptions { system: Some("Be brief.".to_owned()), ..TemplateOptions::default() };

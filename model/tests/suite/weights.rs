@@ -26,12 +26,12 @@ pub fn write(path: &Path, tensors: &Tensors) {
 
 /// The checkpoint's tensors as f32, by hub name.
 pub fn tensors(checkpoint: &Checkpoint) -> Tensors {
-    let slab = checkpoint.load_weights().unwrap();
+    let params = checkpoint.load_weights().unwrap();
     checkpoint
         .layout
         .entries()
         .iter()
-        .map(|e| (e.name.clone(), (e.shape.clone(), slab[e.range.clone()].to_vec())))
+        .map(|e| (e.name.clone(), (e.shape.clone(), params[e.range.clone()].to_vec())))
         .collect()
 }
 
@@ -76,16 +76,16 @@ fn saved_as_bf16_every_tensor_is_bit_identical() {
 #[test]
 fn saved_as_f32_or_f16_the_config_says_so() {
     let checkpoint = open();
-    let slab = checkpoint.load_weights().unwrap();
+    let params = checkpoint.load_weights().unwrap();
     let dir = tempfile::tempdir().unwrap();
     for (dtype, name, tolerance) in [(SaveDtype::F32, "float32", 0.0), (SaveDtype::F16, "float16", 1e-3)] {
         let target = dir.path().join(name);
-        checkpoint.save(&target, &slab, dtype).unwrap();
+        checkpoint.save(&target, &params, dtype).unwrap();
         let again = Checkpoint::open(&target).unwrap();
         assert_eq!(again.config, checkpoint.config);
         let config: serde_json::Value = serde_json::from_slice(&again.side_files()["config.json"]).unwrap();
         assert_eq!(config["torch_dtype"], name);
-        let worst = again.load_weights().unwrap().iter().zip(&slab).fold(0f32, |w, (a, b)| w.max((a - b).abs()));
+        let worst = again.load_weights().unwrap().iter().zip(&params).fold(0f32, |w, (a, b)| w.max((a - b).abs()));
         assert!(worst <= tolerance, "{name}: {worst}");
     }
 }

@@ -94,8 +94,8 @@ impl Relay {
         let listener = network::bind(address).await.map_err(|e| wrong(e.to_string()))?;
         let bound = listener.local_addr().map_err(|e| wrong(e.to_string()))?;
         let url = format!("{}://{bound}", if tls { "https" } else { "http" });
-        let shelf = Shelf::new(options.dir.clone());
-        Ok(Self { url, shelf, options, listener: Some(listener), server: None })
+        let cache = Shelf::new(options.dir.clone());
+        Ok(Self { url, shelf: cache, options, listener: Some(listener), server: None })
     }
 
     /// Serves this session's weights. The first call starts the server.
@@ -112,8 +112,8 @@ impl Relay {
         let mut builder =
             Server::builder().http2_keepalive_interval(Some(KEEPALIVE)).http2_keepalive_timeout(Some(KEEPALIVE));
         if self.url.starts_with("https://") {
-            let asked = !session.config.cluster.tls_client_ca.is_empty();
-            builder = builder.tls_config(tls(link, asked, &wrong)?).map_err(|e| wrong(e.to_string()))?;
+            let client_auth = !session.config.cluster.tls_client_ca.is_empty();
+            builder = builder.tls_config(tls(link, client_auth, &wrong)?).map_err(|e| wrong(e.to_string()))?;
         }
         let service = RelayService { shelf: self.shelf.clone(), served: Arc::default() };
         let router = builder.add_service(RelayServer::with_interceptor(service, guard));
@@ -142,7 +142,7 @@ fn address(listen: &str, wrong: &dyn Fn(String) -> WorkerError) -> Result<Socket
 }
 
 /// Server TLS with the worker's certificate. If the coordinator requires client certificates, so does the relay, from the same CA.
-fn tls(link: &LinkOptions, asked: bool, wrong: &dyn Fn(String) -> WorkerError) -> Result<ServerTlsConfig, WorkerError> {
+fn tls(link: &LinkOptions, client_auth: bool, wrong: &dyn Fn(String) -> WorkerError) -> Result<ServerTlsConfig, WorkerError> {
     choose_provider();
     let read = |what: &str, path: &Option<PathBuf>| {
         let path = path.as_ref().ok_or_else(|| wrong(format!("{what} is missing")))?;
@@ -150,7 +150,7 @@ fn tls(link: &LinkOptions, asked: bool, wrong: &dyn Fn(String) -> WorkerError) -
     };
     let identity = Identity::from_pem(read("--tls-cert", &link.tls_cert)?, read("--tls-key", &link.tls_key)?);
     let config = ServerTlsConfig::new().identity(identity);
-    if !asked {
+    if !client_auth {
         return Ok(config);
     }
     Ok(config.client_ca_root(Certificate::from_pem(read("--tls-ca", &link.tls_ca)?)))

@@ -64,28 +64,28 @@ impl RelayService {
 impl Reader {
     /// Returns the next chunk or keepalive, and the reader unless the stream has ended.
     async fn next(mut self) -> Option<(Result<v1::WeightChunk, Status>, Option<Self>)> {
-        let patience = self.shelf.patience();
-        let sign = Instant::now() + patience / SIGNS;
+        let timeout = self.shelf.patience();
+        let sign = Instant::now() + timeout / SIGNS;
         loop {
-            let (mut shelf, found) = (self.shelf.changes(), self.shelf.get(self.stream));
-            let Some(stash) = self.stash.clone().or(found) else {
-                if self.began.elapsed() > patience {
+            let (mut cache_changes, found) = (self.shelf.changes(), self.shelf.get(self.stream));
+            let Some(cached) = self.stash.clone().or(found) else {
+                if self.began.elapsed() > timeout {
                     return Some((Err(Status::not_found("this relay was never asked to fetch that")), None));
                 }
-                if tokio::time::timeout_at(sign, shelf.changed()).await.is_err() {
+                if tokio::time::timeout_at(sign, cache_changes.changed()).await.is_err() {
                     let waiting = chunk(self.stream, "", 0, 0, Bytes::new());
                     return Some((Ok(waiting), Some(self)));
                 }
                 continue;
             };
-            self.stash = Some(stash.clone());
-            if self.offset >= stash.total {
+            self.stash = Some(cached.clone());
+            if self.offset >= cached.total {
                 return None;
             }
-            let mut changes = stash.changes();
-            match stash.read(self.offset) {
+            let mut changes = cached.changes();
+            match cached.read(self.offset) {
                 Read::Data(data) => {
-                    let sent = chunk(self.stream, &stash.digest, self.offset, stash.total, data);
+                    let sent = chunk(self.stream, &cached.digest, self.offset, cached.total, data);
                     self.offset += sent.data.len() as u64;
                     metric::WEIGHT_SYNC_BYTES.with(["relay"]).increment(sent.data.len() as u64);
                     return Some((Ok(sent), Some(self)));
@@ -93,7 +93,7 @@ impl Reader {
                 Read::Gone => return Some((Err(Status::aborted("this relay's own source failed")), None)),
                 Read::Wait(have) => {
                     if tokio::time::timeout_at(sign, changes.changed()).await.is_err() {
-                        let waiting = chunk(self.stream, &stash.digest, have, stash.total, Bytes::new());
+                        let waiting = chunk(self.stream, &cached.digest, have, cached.total, Bytes::new());
                         return Some((Ok(waiting), Some(self)));
                     }
                 }

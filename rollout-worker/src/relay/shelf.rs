@@ -60,7 +60,7 @@ impl Shelf {
                 stashes: BTreeMap::new(),
             },
         );
-        old.stashes.values().for_each(|stash| stash.fail());
+        old.stashes.values().for_each(|cached| cached.fail());
     }
 
     pub fn run_id(&self) -> String {
@@ -97,17 +97,17 @@ impl Shelf {
         self.open && self.inside().fanout > 0 && !(large && stream == Stream::Frozen)
     }
 
-    fn put(&self, stash: Stash) -> Arc<Stash> {
-        let stash = Arc::new(stash);
+    fn put(&self, cached: Stash) -> Arc<Stash> {
+        let cached = Arc::new(cached);
         let mut inside = self.inside();
-        if stash.stream != Stream::Frozen {
+        if cached.stream != Stream::Frozen {
             // A cached version keeps its weights alive. If they are large, only one fits, as in the worker's own store.
-            let kept = if stash.total > LARGE_VERSION as u64 { 1 } else { VERSIONS as u64 } + inside.lag;
-            let new = newest(stash.stream);
-            let stays = |stream: &Stream| *stream == Stream::Frozen || newest(*stream).saturating_add(kept) > new;
+            let retained = if cached.total > LARGE_VERSION as u64 { 1 } else { VERSIONS as u64 } + inside.lag;
+            let new = newest(cached.stream);
+            let stays = |stream: &Stream| *stream == Stream::Frozen || newest(*stream).saturating_add(retained) > new;
             inside.stashes.retain(|stream, _| stays(stream));
         }
-        if let Some(old) = inside.stashes.insert(stash.stream, stash.clone()) {
+        if let Some(old) = inside.stashes.insert(cached.stream, cached.clone()) {
             old.fail();
         }
         // The frozen weights sort first and stay.
@@ -121,15 +121,15 @@ impl Shelf {
         }
         drop(inside);
         self.changed.send_replace(());
-        stash
+        cached
     }
 
     /// Makes these weights available to other workers, if relaying is enabled.
     pub fn hold(&self, weights: &Arc<PolicyVersion>) {
         let precision = self.inside().precision;
-        let stash = Stash::of(weights.clone(), precision);
-        if self.keeps(stash.stream, stash.total) {
-            self.put(stash);
+        let cached = Stash::of(weights.clone(), precision);
+        if self.keeps(cached.stream, cached.total) {
+            self.put(cached);
         }
     }
 
@@ -157,22 +157,22 @@ impl Tee {
             // On failure, other workers fall back to the coordinator.
             let _ = self.begin(Stream::Whole(weights.version), shards.total(), &weights.digest);
         }
-        if let Some(stash) = self.stash.take() {
-            stash.complete_in_files(shards);
+        if let Some(cached) = self.stash.take() {
+            cached.complete_in_files(shards);
         }
     }
 
     /// Marks the transfer as complete and verified. `weights` is the resulting version, or `None` for the frozen weights.
     pub fn finish(mut self, weights: Option<&Arc<PolicyVersion>>) {
-        let Some(stash) = self.stash.take() else { return };
+        let Some(cached) = self.stash.take() else { return };
         let precision = self.shelf.inside().precision;
-        match (stash.stream, weights) {
-            (Stream::Whole(_), Some(weights)) => stash.complete(Some((weights.clone(), precision))),
+        match (cached.stream, weights) {
+            (Stream::Whole(_), Some(weights)) => cached.complete(Some((weights.clone(), precision))),
             (Stream::Delta(..), Some(weights)) => {
-                stash.complete(None);
+                cached.complete(None);
                 self.shelf.put(Stash::of(weights.clone(), precision));
             }
-            _ => stash.complete(None),
+            _ => cached.complete(None),
         }
     }
 }
@@ -186,15 +186,15 @@ impl Sink for Tee {
             return Ok(());
         }
         match Stash::arriving(stream, total, digest, self.shelf.dir.as_deref()) {
-            Ok(stash) => self.stash = Some(self.shelf.put(stash)),
+            Ok(cached) => self.stash = Some(self.shelf.put(cached)),
             Err(error) => tracing::warn!(%error, dir = ?self.shelf.dir, "nothing is handed on: no file for it"),
         }
         Ok(())
     }
 
     fn add(&mut self, part: &Bytes) -> Result<(), ContentError> {
-        if let Some(stash) = &self.stash {
-            stash.add(part);
+        if let Some(cached) = &self.stash {
+            cached.add(part);
         }
         Ok(())
     }
@@ -206,8 +206,8 @@ impl Sink for Tee {
 
 impl Drop for Tee {
     fn drop(&mut self) {
-        if let Some(stash) = &self.stash {
-            stash.fail();
+        if let Some(cached) = &self.stash {
+            cached.fail();
         }
     }
 }
@@ -218,13 +218,13 @@ mod tests {
 
     #[test]
     fn a_version_that_came_as_a_difference_is_handed_on_whole_too() {
-        let shelf = Shelf::new(None);
-        shelf.inside().fanout = 1;
-        assert!(shelf.keeps(Stream::Frozen, IN_MEMORY) && !shelf.keeps(Stream::Frozen, IN_MEMORY + 1));
-        let mut tee = shelf.tee(false);
+        let cache = Shelf::new(None);
+        cache.inside().fanout = 1;
+        assert!(cache.keeps(Stream::Frozen, IN_MEMORY) && !cache.keeps(Stream::Frozen, IN_MEMORY + 1));
+        let mut tee = cache.tee(false);
         tee.begin(Stream::Delta(2, 3), 1, "difference").unwrap();
         tee.add(&Bytes::from_static(b"x")).unwrap();
         tee.finish(Some(&Arc::new(PolicyVersion { version: 3, slab: vec![0.0; 5], digest: "whole".into() })));
-        assert_eq!([Stream::Delta(2, 3), Stream::Whole(3)].map(|s| shelf.get(s).unwrap().total), [1, 20]);
+        assert_eq!([Stream::Delta(2, 3), Stream::Whole(3)].map(|s| cache.get(s).unwrap().total), [1, 20]);
     }
 }

@@ -100,7 +100,7 @@ impl Stash {
     pub fn add(&self, part: &Bytes) {
         let mut inside = self.inside();
         let at = inside.have;
-        let kept = match &mut inside.store {
+        let written = match &mut inside.store {
             Store::Chunks(chunks) => {
                 chunks.push((at, part.clone()));
                 Ok(())
@@ -109,7 +109,7 @@ impl Stash {
             Store::Nowhere | Store::Slab(..) | Store::Shards(_) => Ok(()),
         };
         inside.have += part.len() as u64;
-        if let Err(error) = kept {
+        if let Err(error) = written {
             tracing::warn!(%error, "what arrives cannot be kept for others");
             inside.state = State::Failed;
         }
@@ -124,8 +124,8 @@ impl Stash {
             inside.store = Store::Slab(weights, precision);
             (inside.have, inside.state) = (self.total, State::Whole);
         } else if inside.state == State::Arriving {
-            let kept = !matches!(inside.store, Store::Nowhere);
-            inside.state = if kept { State::Whole } else { State::Failed };
+            let buffered = !matches!(inside.store, Store::Nowhere);
+            inside.state = if buffered { State::Whole } else { State::Failed };
         }
         drop(inside);
         self.changed.send_replace(());
@@ -203,9 +203,9 @@ mod tests {
     use super::*;
     use quorum_core::digest::{f32_to_le, slab_digest};
 
-    fn all(stash: &Stash) -> Vec<u8> {
+    fn all(cached: &Stash) -> Vec<u8> {
         let mut out = Vec::new();
-        while let Read::Data(part) = stash.read(out.len() as u64) {
+        while let Read::Data(part) = cached.read(out.len() as u64) {
             out.extend_from_slice(&part);
         }
         out
@@ -222,14 +222,14 @@ mod tests {
         };
         for n in [1000, 1 << 20, 5 << 20] {
             let total = bytes.len() as u64;
-            for stash in [Stash::arriving(Stream::Frozen, total, "", None).unwrap(), file(total)] {
-                assert_eq!(stash.read(0), Read::Wait(0));
-                chunks(n).iter().for_each(|part| stash.add(part));
-                assert!(all(&stash) == bytes[..bytes.len() - CHUNK as usize], "chunks of {n}");
-                stash.complete(None);
-                assert!(all(&stash) == bytes);
-                stash.fail();
-                assert!(all(&stash) == bytes, "what is whole stays so");
+            for cached in [Stash::arriving(Stream::Frozen, total, "", None).unwrap(), file(total)] {
+                assert_eq!(cached.read(0), Read::Wait(0));
+                chunks(n).iter().for_each(|part| cached.add(part));
+                assert!(all(&cached) == bytes[..bytes.len() - CHUNK as usize], "chunks of {n}");
+                cached.complete(None);
+                assert!(all(&cached) == bytes);
+                cached.fail();
+                assert!(all(&cached) == bytes, "what is whole stays so");
             }
             let failed = Stash::arriving(Stream::Frozen, total, "", None).unwrap();
             failed.fail();
@@ -240,15 +240,15 @@ mod tests {
 
     #[test]
     fn large_versions_without_a_directory_wait_for_their_weights() {
-        let slab: Vec<f32> = (0..700_001).map(|i| i as f32).collect();
-        let weights = Arc::new(PolicyVersion { version: 2, digest: slab_digest(&slab), slab });
+        let params: Vec<f32> = (0..700_001).map(|i| i as f32).collect();
+        let weights = Arc::new(PolicyVersion { version: 2, digest: slab_digest(&params), slab: params });
         let total = weights.slab.len() as u64 * 4;
         let inside = Inside { store: Store::Nowhere, have: 0, state: State::Arriving };
-        let stash = Stash::new(Stream::Whole(2), total, "", inside);
-        stash.add(&Bytes::from(vec![0; 2 << 20]));
-        assert_eq!(stash.read(0), Read::Wait(2 << 20));
-        stash.complete(Some((weights.clone(), Precision::F32)));
-        assert!(all(&stash) == f32_to_le(&weights.slab));
+        let cached = Stash::new(Stream::Whole(2), total, "", inside);
+        cached.add(&Bytes::from(vec![0; 2 << 20]));
+        assert_eq!(cached.read(0), Read::Wait(2 << 20));
+        cached.complete(Some((weights.clone(), Precision::F32)));
+        assert!(all(&cached) == f32_to_le(&weights.slab));
         let Read::Data(odd) = Stash::of(weights.clone(), Precision::F32).read(3) else { panic!("it is whole") };
         assert!(odd == f32_to_le(&weights.slab)[3..3 + CHUNK as usize]);
     }

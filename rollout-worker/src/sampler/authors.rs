@@ -36,12 +36,12 @@ pub(super) struct Authors<'a> {
 
 impl Authors<'_> {
     /// Returns the spans of a response that later versions sampled.
-    pub fn spans(&self, told: &[Labelled]) -> Result<Vec<Span>, Wrong> {
-        if told.is_empty() {
+    pub fn spans(&self, reported: &[Labelled]) -> Result<Vec<Span>, Wrong> {
+        if reported.is_empty() {
             return Err(Wrong::Server("a response does not say by which weights it was sampled: it is too old".into()));
         }
         let (mut spans, mut before) = (Vec::new(), (self.version, self.label));
-        for Labelled { version: label, start } in told {
+        for Labelled { version: label, start } in reported {
             if label != before.1 {
                 let foreign = || Wrong::Passing("its weights are no longer ours: does another run use it?".into());
                 let version = self.later.and_then(|handed| handed.after(before.0, label)).ok_or_else(foreign)?;
@@ -63,9 +63,9 @@ mod tests {
         for (version, label) in [(3, "c"), (4, "d"), (5, "e"), (6, "d")] {
             handed.add(version, label);
         }
-        let of = |later, told: &[(&str, u32)]| {
-            let told: Vec<_> = told.iter().map(|&(label, start)| Labelled { version: label.into(), start }).collect();
-            let spans = Authors { version: 4, label: "d", later }.spans(&told)?;
+        let of = |later, reported: &[(&str, u32)]| {
+            let reported: Vec<_> = reported.iter().map(|&(label, start)| Labelled { version: label.into(), start }).collect();
+            let spans = Authors { version: 4, label: "d", later }.spans(&reported)?;
             Ok(spans.into_iter().map(|span| (span.start, span.version)).collect::<Vec<_>>())
         };
         assert_eq!(of(Some(&handed), &[("d", 0), ("e", 7), ("d", 9)]), Ok(vec![(7, 5), (9, 6)]));

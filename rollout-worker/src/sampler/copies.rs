@@ -53,10 +53,10 @@ struct Home {
 }
 
 impl Home {
-    fn make(place: &Path) -> std::io::Result<Self> {
-        fs::create_dir_all(place)?;
-        sweep(place);
-        let name = |n: u32| place.join(format!("{OURS}{}-{}-{n}", host(), std::process::id()));
+    fn make(root: &Path) -> std::io::Result<Self> {
+        fs::create_dir_all(root)?;
+        sweep(root);
+        let name = |n: u32| root.join(format!("{OURS}{}-{}-{n}", host(), std::process::id()));
         let mut n = 0;
         let dir = loop {
             match fs::create_dir(name(n)) {
@@ -83,8 +83,8 @@ impl Drop for Home {
 
 impl Copies {
     /// Copies will be stored under `dir`. Nothing is written yet.
-    pub fn new(place: &Path) -> Self {
-        Self { place: place.to_owned(), inside: Mutex::default() }
+    pub fn new(dir: &Path) -> Self {
+        Self { place: dir.to_owned(), inside: Mutex::default() }
     }
 
     /// Returns the version's copy, calling `write` to create it unless it already exists. Concurrent callers wait.
@@ -113,8 +113,8 @@ impl Copies {
 }
 
 /// Removes directories left by killed workers, recognized by their free locks.
-fn sweep(place: &Path) {
-    for left in fs::read_dir(place).into_iter().flatten().flatten() {
+fn sweep(root: &Path) {
+    for left in fs::read_dir(root).into_iter().flatten().flatten() {
         let free = || File::open(left.path().join(LOCK)).is_ok_and(|lock| lock.try_lock().is_ok());
         if left.file_name().to_string_lossy().starts_with(OURS) && free() {
             let _ = fs::remove_dir_all(left.path());
@@ -128,11 +128,11 @@ mod tests {
 
     #[test]
     fn servers_share_a_copy_that_goes_with_the_last_of_them() {
-        let place = tempfile::tempdir().unwrap();
-        let left = place.path().join(format!("{OURS}gone-1-0"));
+        let root = tempfile::tempdir().unwrap();
+        let left = root.path().join(format!("{OURS}gone-1-0"));
         fs::create_dir_all(left.join("0/old")).unwrap();
         File::create(left.join(LOCK)).unwrap();
-        let (copies, other) = (Copies::new(place.path()), Copies::new(place.path()));
+        let (copies, other) = (Copies::new(root.path()), Copies::new(root.path()));
         let write = |dir: &Path| Ok(fs::create_dir(dir)?);
         let one = copies.of("a", write).unwrap();
         assert!(!left.exists(), "its owner is dead");
@@ -152,6 +152,6 @@ mod tests {
         assert!(failed.is_err_and(|e| e.to_string() == "no room") && !half.exists(), "a half is not left");
         copies.of("a", write).unwrap();
         drop((theirs, copies, other));
-        assert_eq!(fs::read_dir(place.path()).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn write(
     dir: &Path,
     model: &Checkpoint,
     parts: &Partition,
-    slab: &[f32],
+    weights: &[f32],
     fused: &[&[&str]],
 ) -> anyhow::Result<()> {
     if let Some(lora) = &parts.lora {
@@ -36,16 +36,16 @@ pub(super) fn write(
         let mut targets = lora.targets.clone();
         targets.extend(needed.filter(|name| !is_target(name)).map(|name| (*name).to_owned()));
         let lora = LoraSection { rank: lora.rank as u32, alpha: lora.alpha, targets, ..LoraSection::default() };
-        return write_adapters(dir, model, parts, slab, lora);
+        return write_adapters(dir, model, parts, weights, lora);
     }
     begin(dir, model)?;
-    write_slab(&dir.join(MODEL), &parts.trainable, slab, parts.precision)
+    write_slab(&dir.join(MODEL), &parts.trainable, weights, parts.precision)
 }
 
-fn write_slab(path: &Path, layout: &Layout, slab: &[f32], precision: Precision) -> anyhow::Result<()> {
+fn write_slab(path: &Path, layout: &Layout, weights: &[f32], precision: Precision) -> anyhow::Result<()> {
     let fill = |mut file: File| {
         file.write_all(&header(layout, |_| precision == Precision::Bf16))?;
-        slab.chunks(1 << 18).try_for_each(|part| file.write_all(&policy_to_le(part, precision)))
+        weights.chunks(1 << 18).try_for_each(|part| file.write_all(&policy_to_le(part, precision)))
     };
     File::create(path).and_then(fill).with_context(|| path.display().to_string())
 }
@@ -55,7 +55,7 @@ fn write_adapters(
     dir: &Path,
     model: &Checkpoint,
     parts: &Partition,
-    slab: &[f32],
+    weights: &[f32],
     lora: LoraSection,
 ) -> anyhow::Result<()> {
     let train = TrainSection { lora, ..TrainSection::default() };
@@ -63,7 +63,7 @@ fn write_adapters(
     let mut values = vec![0.0; padded.trainable.total()];
     for entry in padded.trainable.entries() {
         if let Some(trained) = parts.trainable.get(&entry.name) {
-            values[entry.range.clone()].copy_from_slice(&slab[trained.range.clone()]);
+            values[entry.range.clone()].copy_from_slice(&weights[trained.range.clone()]);
         }
     }
     let (layout, mut config) = peft_format(model, &padded, "")?;

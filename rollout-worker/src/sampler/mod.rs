@@ -96,17 +96,17 @@ impl Sampler {
     pub fn generate(
         &self,
         weights: &Arc<PolicyVersion>,
-        asked: Vec<Asked<'_>>,
+        batch: Vec<Asked<'_>>,
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<Vec<Answer>, SampleError> {
         match self {
             Self::Own(engine) => {
-                let requests: Vec<GenRequest> = asked.into_iter().map(|a| a.request).collect();
+                let requests: Vec<GenRequest> = batch.into_iter().map(|a| a.request).collect();
                 Ok(engine.generate(&weights.slab, &requests, cancel)?.into_iter().map(Ok).collect())
             }
             Self::Served(served) => {
-                let mut answers = vec![Ok(Vec::new()); asked.len()];
-                served.each(Wanted { weights, newest: None }, &asked, cancel, &mut |i, answer| answers[i] = answer)?;
+                let mut answers = vec![Ok(Vec::new()); batch.len()];
+                served.each(Wanted { weights, newest: None }, &batch, cancel, &mut |i, answer| answers[i] = answer)?;
                 Ok(answers)
             }
         }

@@ -27,17 +27,17 @@ async fn scripted(
     let app = axum::Router::new().fallback(move |uri: Uri, body: String| {
         let (body, longest) = (serde_json::from_str(&body).unwrap_or_default(), (kind == Sglang).then_some(9));
         let little = json!({"choices": [], "meta_info": {"weight_version": ""}, "data": [{"max_model_len": longest}]});
-        let (status, said) = if uri.path() == route { (status, answer(&body)) } else { (200, little) };
+        let (status, reply) = if uri.path() == route { (status, answer(&body)) } else { (200, little) };
         heard.lock().unwrap().push((uri.path().into(), body));
-        std::future::ready((StatusCode::from_u16(status).unwrap(), axum::Json(said)))
+        std::future::ready((StatusCode::from_u16(status).unwrap(), axum::Json(reply)))
     });
     tokio::spawn(async move { axum::serve(listener, app).await });
     (Server::new(kind, &url, None, adapters), calls)
 }
 
 async fn load(server: &Server, adapters: bool) -> Result<(), Wrong> {
-    let place = tempfile::tempdir().unwrap();
-    let copy = Copies::new(place.path()).of("v7", |_| Ok(())).unwrap();
+    let root = tempfile::tempdir().unwrap();
+    let copy = Copies::new(root.path()).of("v7", |_| Ok(())).unwrap();
     let source = if adapters { Source::Adapters(copy) } else { Source::Model(copy) };
     server.load(&[Version { label: "v7".into(), before: None, fresh: true, midway: false, source }]).await
 }
@@ -51,7 +51,7 @@ fn asked(prompt: &EncodedPrompt, max_new_tokens: u32) -> Asked<'_> {
 
 #[tokio::test]
 async fn a_refusal_of_weights_says_whether_the_server_is_still_of_use() {
-    for (kind, route, words, expected, names_files) in [
+    for (kind, route, message, expected, names_files) in [
         ((Vllm, false), ("/collective_rpc", 500), "", "Err(Spoilt", true),
         ((Vllm, false), ("/collective_rpc", 300), "", "Err(Passing", false),
         ((Vllm, false), ("/resume", 500), "", "Err(Passing", true),
@@ -62,9 +62,9 @@ async fn a_refusal_of_weights_says_whether_the_server_is_still_of_use() {
         ((Sglang, false), ("/update_weights_from_disk", 400), "Failed to update", "Err(Spoilt", true),
         ((Sglang, false), ("/update_weights_from_disk", 400), "no such path", "Err(Server", true),
     ] {
-        let (server, _) = scripted(kind, route, move |_| json!({"error": words})).await;
-        let told = format!("{:?}", load(&server, kind.1).await);
-        assert!(told.starts_with(expected) && told.contains("--engine-dir") == names_files, "{route:?}: {told}");
+        let (server, _) = scripted(kind, route, move |_| json!({"error": message})).await;
+        let outcome = format!("{:?}", load(&server, kind.1).await);
+        assert!(outcome.starts_with(expected) && outcome.contains("--engine-dir") == names_files, "{route:?}: {outcome}");
         assert!(server.is_well().await);
     }
 }
@@ -72,8 +72,8 @@ async fn a_refusal_of_weights_says_whether_the_server_is_still_of_use() {
 #[tokio::test]
 async fn log_probs_must_move_apart_in_the_cold_unless_they_are_equal() {
     for (cold, warm, taken) in [(0.8, 0.5, true), (0.75, 0.5, false), (0.0, 0.0, true)] {
-        let answer = move |asked: &Value| {
-            let gap = if asked["sampling_params"]["temperature"] == 0.5 { cold } else { warm };
+        let answer = move |request: &Value| {
+            let gap = if request["sampling_params"]["temperature"] == 0.5 { cold } else { warm };
             let token = json!({"logprob": -1.0, "top_logprobs": [{"logprob": -1.0 - gap}, {"logprob": -1.0}]});
             json!({"choices": [{"index": 0, "logprobs": {"content": [token]}}]})
         };
@@ -85,7 +85,7 @@ async fn log_probs_must_move_apart_in_the_cold_unless_they_are_equal() {
 #[tokio::test]
 async fn what_differs_in_an_answer_is_named() {
     let prompt = EncodedPrompt { ids: vec![1, 2, 3], positions: Default::default(), next_position: 3, images: vec![] };
-    for (ids, tokens, words) in [
+    for (ids, tokens, message) in [
         (&[1, 2, 4][..], 4, "token 2 of a prompt is 4 there and 3 here"),
         (&[1, 4], 4, "a prompt has 2 tokens there and 3 here"),
         (&[1, 2, 3], 4, "1 tokens came with 0 log-probs"),
@@ -95,7 +95,7 @@ async fn what_differs_in_an_answer_is_named() {
             move |_: &Value| json!({"prompt_token_ids": ids, "output_ids": [7], "meta_info": {"weight_version": "v7"}});
         let (server, _) = scripted((Sglang, false), ("/generate", 200), answer).await;
         load(&server, false).await.unwrap();
-        let told = format!(
+        let outcome = format!(
             "{:?}",
             server
                 .sample(
@@ -105,21 +105,21 @@ async fn what_differs_in_an_answer_is_named() {
                 )
                 .await
         );
-        assert!(told.contains(words), "{told}");
+        assert!(outcome.contains(message), "{outcome}");
     }
 }
 
 /// Samples with the adapters of each version, on a separate thread as an engine does. Returns the error messages.
 async fn drive(server: Server, program: Option<Program>, versions: u64, prompt: Option<EncodedPrompt>) -> String {
-    let (model, mut config, place) = (model(), RunConfig::default(), tempfile::tempdir().unwrap());
+    let (model, mut config, root) = (model(), RunConfig::default(), tempfile::tempdir().unwrap());
     config.train.lora.rank = 2;
     let parts = Partition::of(&model.config, &model.layout, &config.train).unwrap();
-    let (slab, way) = (parts.fresh_adapters(0), Way::Files(Arc::new(Copies::new(place.path()))));
+    let (params, way) = (parts.fresh_adapters(0), Way::Files(Arc::new(Copies::new(root.path()))));
     let (sampler, (done, end)) =
         (Sampler::Served(Arc::new(Served::new(server, program, way, model, parts))), tokio::sync::oneshot::channel());
     std::thread::spawn(move || {
         let ask =
-            |n| sampler.generate(&version(n, slab.clone()), prompt.iter().map(|p| asked(p, 1)).collect(), &|| false);
+            |n| sampler.generate(&version(n, params.clone()), prompt.iter().map(|p| asked(p, 1)).collect(), &|| false);
         done.send((0..versions).map(ask).filter_map(Result::err).map(|e| e.to_string()).collect())
     });
     end.await.unwrap()
@@ -129,9 +129,9 @@ async fn drive(server: Server, program: Option<Program>, versions: u64, prompt: 
 async fn adapters_replace_each_other_and_each_image_has_one_mark() {
     let (server, calls) = scripted((Sglang, true), ("", 200), Value::clone).await;
     assert_eq!(drive(server, None, 2, None).await, "");
-    let told = |(path, body): &(String, Value)| format!("{path} {}", body["lora_name"].as_str().unwrap_or("-"));
+    let describe = |(path, body): &(String, Value)| format!("{path} {}", body["lora_name"].as_str().unwrap_or("-"));
     let calls: Vec<_> =
-        calls.lock().unwrap().iter().map(told).filter(|c| c.contains("lora") || c.contains("continue")).collect();
+        calls.lock().unwrap().iter().map(describe).filter(|c| c.contains("lora") || c.contains("continue")).collect();
     assert_eq!(
         calls,
         ["/continue_generation -", "/load_lora_adapter v0", "/load_lora_adapter v1", "/unload_lora_adapter v0"]
@@ -155,8 +155,8 @@ async fn silence_is_borne_for_five_minutes_and_an_hour_more_from_one_that_starts
     let starting = Program::start(Vllm, "sleep 600", 0, NOWHERE, &Needs::default()).await.unwrap();
     for (program, seconds) in [(Some(starting), 3900), (None, 300)] {
         let began = Instant::now();
-        let told = drive(server(), program, 1, None).await;
-        assert!(told.contains(NOWHERE) && told.ends_with("asked again for 300 s"), "{told}");
+        let outcome = drive(server(), program, 1, None).await;
+        assert!(outcome.contains(NOWHERE) && outcome.ends_with("asked again for 300 s"), "{outcome}");
         assert!((seconds..seconds + 250).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
     }
 }
@@ -180,8 +180,8 @@ async fn a_program_waits_for_its_port_has_a_key_of_its_own_and_can_be_ended() {
 
 #[test]
 fn each_copy_has_a_place_of_its_own_and_outlasts_the_making_of_another() {
-    let place = tempfile::tempdir().unwrap();
-    let copies = [(); 2].map(|()| Copies::new(place.path()));
+    let root = tempfile::tempdir().unwrap();
+    let copies = [(); 2].map(|()| Copies::new(root.path()));
     let [_first, a, b] = [(0, "a"), (1, "a"), (1, "b")].map(|(n, digest)| copies[n].of(digest, |_| Ok(())).unwrap());
     assert!(b.dir().to_str().unwrap().ends_with("-1/1/b"), "{}", b.dir().display());
     assert_eq!(copies[1].of("a", |_| panic!("it is there")).unwrap().dir(), a.dir());

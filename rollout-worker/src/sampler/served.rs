@@ -157,8 +157,8 @@ impl Served {
     /// Calls `done` with each prompt's index and answer as it completes. Blocks.
     pub(crate) fn each(
         &self,
-        wanted: Wanted<'_>,
-        asked: &[Asked<'_>],
+        spec: Wanted<'_>,
+        requests: &[Asked<'_>],
         cancel: &dyn Fn() -> bool,
         done: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), SampleError> {
@@ -171,21 +171,21 @@ impl Served {
             tokio::select! {
                 // Dropping the requests also cancels them on the server.
                 () = unwanted => Err(EngineError::Cancelled.into()),
-                answers = self.answers(wanted, asked, done) => answers,
+                answers = self.answers(spec, requests, done) => answers,
             }
         })
     }
 
     async fn answers(
         &self,
-        wanted: Wanted<'_>,
-        asked: &[Asked<'_>],
+        spec: Wanted<'_>,
+        requests: &[Asked<'_>],
         done: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), SampleError> {
-        let mut open: BTreeSet<usize> = (0..asked.len()).collect();
+        let mut open: BTreeSet<usize> = (0..requests.len()).collect();
         let mut failing: Option<Instant> = None;
         loop {
-            let reason = match self.once(wanted, asked, &mut open, done).await {
+            let reason = match self.once(spec, requests, &mut open, done).await {
                 Ok(()) => {
                     self.program.iter().for_each(|program| program.worked());
                     return Ok(());
@@ -231,16 +231,16 @@ impl Served {
     /// Makes one attempt at every unanswered request. A transient failure of one does not hold up the others.
     async fn once(
         &self,
-        wanted: Wanted<'_>,
-        asked: &[Asked<'_>],
+        spec: Wanted<'_>,
+        requests: &[Asked<'_>],
         open: &mut BTreeSet<usize>,
         done: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), Wrong> {
-        let _claim = self.holding(wanted).await?;
-        let (Wanted { weights, newest }, mut stranded) = (wanted, self.stranded.subscribe());
+        let _claim = self.holding(spec).await?;
+        let (Wanted { weights, newest }, mut stranded) = (spec, self.stranded.subscribe());
         let authors =
             Authors { version: weights.version, label: &weights.digest, later: newest.and(Some(&self.handed)) };
-        let ask = |i: usize| async move { (i, self.ask(&asked[i], authors).await) };
+        let ask = |i: usize| async move { (i, self.ask(&requests[i], authors).await) };
         let mut running: FuturesUnordered<_> = open.iter().copied().map(ask).collect();
         let (mut sick, mut passing) = (pin!(self.server.until_sick()), Ok(()));
         let ended = loop {
@@ -261,20 +261,20 @@ impl Served {
         ended.inspect_err(|_| self.doubted.store(true, Ordering::Relaxed))
     }
 
-    async fn ask(&self, asked: &Asked<'_>, authors: Authors<'_>) -> Result<Answer, Wrong> {
-        match self.server.sample(asked, self.checkpoint.processor.unexpanded_ids(asked.request.prompt), authors).await {
+    async fn ask(&self, request: &Asked<'_>, authors: Authors<'_>) -> Result<Answer, Wrong> {
+        match self.server.sample(request, self.checkpoint.processor.unexpanded_ids(request.request.prompt), authors).await {
             Err(Wrong::Prompt(reason)) => Ok(Err(EngineError::Request(reason).into())),
             other => other.map(Ok),
         }
     }
 
     /// Ensures that the server has acceptable weights for as long as the returned claim is held.
-    async fn holding(&self, wanted: Wanted<'_>) -> Result<Claim<'_>, Wrong> {
+    async fn holding(&self, spec: Wanted<'_>) -> Result<Claim<'_>, Wrong> {
         let _turn = self.turn.lock().await;
         let mut held = self.held.clone().read_owned().await;
         let known = held.as_ref().filter(|_| !self.doubted.load(Ordering::Relaxed));
-        if self.asleep.load(Ordering::Relaxed) || !known.is_some_and(|known| wanted.takes(known)) {
-            let midway = wanted.newest.is_some() && known.is_some_and(|known| known.version < wanted.weights.version);
+        if self.asleep.load(Ordering::Relaxed) || !known.is_some_and(|known| spec.takes(known)) {
+            let midway = spec.newest.is_some() && known.is_some_and(|known| known.version < spec.weights.version);
             drop(held);
             let changing = self.held.clone().write_owned().await;
             if changing.is_none() {
@@ -283,9 +283,9 @@ impl Served {
             if !midway {
                 drop(self.partial.write().await);
             }
-            held = self.hand_over(wanted, changing, midway).await?.downgrade();
+            held = self.hand_over(spec, changing, midway).await?.downgrade();
         }
-        Ok(if wanted.newest.is_some() { Either::Right(self.partial.read().await) } else { Either::Left(held) })
+        Ok(if spec.newest.is_some() { Either::Right(self.partial.read().await) } else { Either::Left(held) })
     }
 
     async fn hand_over(
@@ -345,8 +345,8 @@ impl Served {
             #[cfg(feature = "nccl")]
             Way::Nccl(device) => {
                 let (layout, precision) = (self.parts.frozen.clone(), self.parts.precision);
-                let slab = quorum_model::StoredWeights::open(frozen.copy.dir(), &layout, false)?.load(&layout)?;
-                let weights = Arc::new(PolicyVersion { version: 0, slab, digest: frozen.digest.clone() });
+                let params = quorum_model::StoredWeights::open(frozen.copy.dir(), &layout, false)?.load(&layout)?;
+                let weights = Arc::new(PolicyVersion { version: 0, slab: params, digest: frozen.digest.clone() });
                 Ok(Source::Nccl(super::transfer::Transfer { device, weights, layout, precision }))
             }
         }

@@ -60,7 +60,7 @@ impl Server {
     }
 
     async fn load_one(&self, version: &Version) -> Result<(), Wrong> {
-        let told = |reason: String| match &version.source {
+        let with_hint = |reason: String| match &version.source {
             Source::Model(copy) | Source::Adapters(copy) => {
                 format!(
                     "{reason} (it was to read {}; --engine-dir names a directory that both see)",
@@ -72,9 +72,9 @@ impl Server {
         };
         self.dialect.load(&self.http, version).await.map_err(|wrong| match wrong {
             // No prompt is involved, so a rejection is the server's fault.
-            Wrong::Prompt(reason) | Wrong::Server(reason) => Wrong::Server(told(reason)),
-            Wrong::Spoilt(reason) => Wrong::Spoilt(told(reason)),
-            Wrong::Passing(reason) if reason.contains("status 5") => Wrong::Passing(told(reason)),
+            Wrong::Prompt(reason) | Wrong::Server(reason) => Wrong::Server(with_hint(reason)),
+            Wrong::Spoilt(reason) => Wrong::Spoilt(with_hint(reason)),
+            Wrong::Passing(reason) if reason.contains("status 5") => Wrong::Passing(with_hint(reason)),
             other => other,
         })
     }
@@ -167,16 +167,16 @@ impl Server {
     /// Samples one prompt with the weights in `authors`. `marked` is its token ids with one placeholder per image.
     pub(super) async fn sample(
         &self,
-        asked: &Asked<'_>,
+        sample_request: &Asked<'_>,
         marked: Vec<u32>,
         authors: Authors<'_>,
     ) -> Result<Vec<Sample>, Wrong> {
-        let (request, ids, label) = (&asked.request, &asked.request.prompt.ids, authors.label);
+        let (request, ids, label) = (&sample_request.request, &sample_request.request.prompt.ids, authors.label);
         let (samples, sampling) = (request.samples.len(), request.sampling);
         self.check_length(ids.len(), sampling.max_new_tokens as usize)?;
         // The server's own resizing would round differently from the learner's.
         let resized = |i: usize| request.prompt.images.get(i)?.resized();
-        let images = asked
+        let images = sample_request
             .images
             .iter()
             .enumerate()

@@ -97,10 +97,10 @@ impl Transfer {
         let kind = if self.precision == Precision::Bf16 { BF16 } else { FLOAT };
         for entry in self.layout.entries() {
             let values = &self.weights.slab[entry.range.clone()];
-            let place = upload(&mut group, &entry.name, &policy_to_le(values, self.precision))?;
+            let address = upload(&mut group, &entry.name, &policy_to_le(values, self.precision))?;
             group.call(&entry.name, Instant::now(), |nccl, communicator, stream| {
                 // SAFETY: the buffer holds the tensor in this type, and is not touched until the stream is idle.
-                unsafe { (nccl.broadcast)(place, place, values.len(), kind, 0, communicator, stream) }
+                unsafe { (nccl.broadcast)(address, address, values.len(), kind, 0, communicator, stream) }
             })?;
         }
         Ok(group)

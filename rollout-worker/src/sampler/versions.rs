@@ -32,10 +32,10 @@ pub(crate) struct VersionFiles {
 }
 
 impl VersionFiles {
-    pub fn new(model: Arc<Checkpoint>, parts: &Partition, copies: Arc<Copies>, same_view: bool) -> Self {
+    pub fn new(model: Arc<Checkpoint>, parts: &Partition, copies: Arc<Copies>, shared_filesystem: bool) -> Self {
         let header = files::header(&parts.trainable, |_| parts.precision == Precision::Bf16);
         let bytes = (parts.trainable.total() * weight_size(parts.precision)) as u64;
-        Self { held: Mutex::default(), fetched: AtomicU64::new(0), model, header, bytes, same_view, copies }
+        Self { held: Mutex::default(), fetched: AtomicU64::new(0), model, header, bytes, same_view: shared_filesystem, copies }
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {
@@ -52,8 +52,8 @@ impl VersionFiles {
         &self,
         session: &Session,
         stream: Stream,
-        shelf: &Shelf,
-        patience: Duration,
+        cache: &Shelf,
+        timeout: Duration,
     ) -> Result<Arc<PolicyVersion>, WorkerError> {
         let (start, of_policy) = (Instant::now(), matches!(stream, Stream::Whole(_)));
         self.held().retain(|(weights, _)| weights.strong_count() > 0);
@@ -64,14 +64,14 @@ impl VersionFiles {
             .map_err(|e| WorkerError::EngineDir(format!("{e:#}")))?;
         let dir = copy.dir();
         let fetch = || async {
-            let (mut sink, mut tee) = (FileSink::new(dir, &self.header), shelf.tee(!(of_policy && shelf.listens())));
+            let (mut sink, mut tee) = (FileSink::new(dir, &self.header), cache.tee(!(of_policy && cache.listens())));
             let link = |from: &Path| {
                 self.link(from, dir).inspect_err(|error| tracing::debug!(%error, "weights are copied")).is_ok()
             };
             let fetched = fetch_into(session, stream, &mut Both(&mut sink, &mut tee), link).await?;
             Ok((fetched, sink, tee))
         };
-        let (fetched, sink, tee) = session.retry("FetchWeights", patience, fetch).await?;
+        let (fetched, sink, tee) = session.retry("FetchWeights", timeout, fetch).await?;
         sink.finish()?;
         let shards =
             Shards::open(dir, self.bytes).map_err(|e| WorkerError::EngineDir(format!("{}: {e}", dir.display())))?;

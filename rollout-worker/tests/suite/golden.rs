@@ -21,8 +21,8 @@ fn checkpoint() -> Arc<Checkpoint> {
     Arc::new(Checkpoint::open(&path).unwrap())
 }
 
-fn work(golden: &Value, lease: &Value, slot: u32) -> LeasedPrompt {
-    let purpose = match lease["purpose"].as_str().unwrap() {
+fn work(golden: &Value, lease: &Value, prompt_index: u32) -> LeasedPrompt {
+    let kind = match lease["purpose"].as_str().unwrap() {
         "train" => v1::Purpose::Train,
         "eval_greedy" => v1::Purpose::EvalGreedy,
         "eval_sampled" => v1::Purpose::EvalSampled,
@@ -32,9 +32,9 @@ fn work(golden: &Value, lease: &Value, slot: u32) -> LeasedPrompt {
     let number = |name: &str| lease["sampling"][name].as_f64().unwrap() as f32;
     let samples = 0..lease["answers"].as_array().unwrap().len() as u32;
     let grant = v1::LeaseGrant {
-        purpose: purpose.into(),
+        purpose: kind.into(),
         step,
-        slot,
+        slot: prompt_index,
         version: step,
         seed: golden["seed"].as_u64().unwrap(),
         prompt: Some(v1::PromptSpec { row, text: golden["text"].as_str().unwrap().into(), ..Default::default() }),

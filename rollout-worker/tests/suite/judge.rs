@@ -14,7 +14,7 @@ use std::sync::Arc;
 const SAMPLES: u32 = 4;
 
 /// Samples the groups of these rows in one batch, for one task kind.
-fn groups(purpose: v1::Purpose, rows: &[usize], set: &[&str]) -> Vec<v1::GroupMsg> {
+fn groups(kind: v1::Purpose, rows: &[usize], set: &[&str]) -> Vec<v1::GroupMsg> {
     let assets = Path::new(env!("CARGO_MANIFEST_DIR")).join("../assets");
     let own = [
         "preset=digits-grpo",
@@ -32,7 +32,7 @@ fn groups(purpose: v1::Purpose, rows: &[usize], set: &[&str]) -> Vec<v1::GroupMs
     let work = rows.iter().map(|&row| {
         let record = data.get(row).unwrap();
         let grant = v1::LeaseGrant {
-            purpose: purpose.into(),
+            purpose: kind.into(),
             seed: 1,
             prompt: Some(v1::PromptSpec { row: row as u64, text: record.question.clone(), ..Default::default() }),
             sampling: Some(v1::SamplingSpec { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens: 3 }),
@@ -71,7 +71,7 @@ fn a_judgement_depends_on_its_response_alone() {
 
 #[test]
 fn only_what_is_paid_is_judged() {
-    for (purpose, set) in [
+    for (kind, set) in [
         (v1::Purpose::EvalSampled, &[][..]),
         (v1::Purpose::Blind, &[]),
         (v1::Purpose::Anchor, &[]),
@@ -80,8 +80,8 @@ fn only_what_is_paid_is_judged() {
         // Three tokens are too few for a boxed answer.
         (v1::Purpose::Train, &["vote.extract.whole=false"]),
     ] {
-        for group in groups(purpose, &[3, 8], set) {
-            assert_eq!(judged(&group), [None; SAMPLES as usize], "{purpose:?} {set:?}");
+        for group in groups(kind, &[3, 8], set) {
+            assert_eq!(judged(&group), [None; SAMPLES as usize], "{kind:?} {set:?}");
         }
     }
 }

@@ -16,10 +16,10 @@ const QUESTION: &str = "Why?";
 /// Versions differ only in the final norm, so they share a KV cache and a response's log-probs can be checked by scoring it.
 fn weights(version: u64) -> Arc<PolicyVersion> {
     let model = checkpoint();
-    let mut slab = model.load_weights().unwrap();
+    let mut params = model.load_weights().unwrap();
     let last = model.layout.get("model.norm.weight").unwrap();
-    slab[last.range.clone()].iter_mut().for_each(|w| *w *= 0.1 * (1 + version) as f32);
-    Arc::new(PolicyVersion { version, slab, digest: format!("v{version}") })
+    params[last.range.clone()].iter_mut().for_each(|w| *w *= 0.1 * (1 + version) as f32);
+    Arc::new(PolicyVersion { version, slab: params, digest: format!("v{version}") })
 }
 
 /// Sends an engine one lease per (task kind, step, version), all at once, and returns the answers.
@@ -28,9 +28,9 @@ async fn answered(partial: bool, leases: &[(Purpose, u64, u64)]) -> Vec<Generate
     (config.rollout.max_lag, config.rollout.partial, config.rollout.max_new_tokens) = (2, partial, 400);
     let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
     let handle = EngineHandle::start(Generator::new(model, Arc::new(config), engine)).unwrap();
-    let job = |&(purpose, step, version): &(Purpose, u64, u64)| {
+    let job = |&(kind, step, version): &(Purpose, u64, u64)| {
         let grant = v1::LeaseGrant {
-            purpose: purpose.into(),
+            purpose: kind.into(),
             step,
             version,
             prompt: Some(v1::PromptSpec { text: QUESTION.into(), ..Default::default() }),
@@ -62,8 +62,8 @@ fn authors(answer: &Generated) -> Vec<Vec<u64>> {
         let by =
             |t: usize| c.spans.iter().rfind(|span| span.start as usize <= t).map_or(group.version, |span| span.version);
         let mut versions: Vec<u64> = (0..c.tokens.len()).map(by).collect();
-        let wanted: Vec<f32> = versions.iter().enumerate().map(|(t, v)| scores[*v as usize][i][t]).collect();
-        assert_eq!(c.logprobs, wanted, "sample {i}: {:?}", c.spans);
+        let expected: Vec<f32> = versions.iter().enumerate().map(|(t, v)| scores[*v as usize][i][t]).collect();
+        assert_eq!(c.logprobs, expected, "sample {i}: {:?}", c.spans);
         versions.dedup();
         versions
     };
@@ -82,8 +82,8 @@ async fn responses_go_on_by_newer_weights_and_older_leases_join_them() {
 
 #[tokio::test]
 async fn evaluations_and_exact_runs_keep_their_weights() {
-    for (partial, purpose) in [(true, Purpose::EvalSampled), (false, Purpose::Train)] {
-        let answers = answered(partial, &[(purpose, 1, 0), (Purpose::Train, 3, 1), (purpose, 1, 0)]).await;
+    for (partial, kind) in [(true, Purpose::EvalSampled), (false, Purpose::Train)] {
+        let answers = answered(partial, &[(kind, 1, 0), (Purpose::Train, 3, 1), (kind, 1, 0)]).await;
         assert_eq!(answers.iter().map(authors).collect::<Vec<_>>(), [[[0]], [[1]], [[0]]]);
     }
 }

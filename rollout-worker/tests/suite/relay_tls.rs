@@ -122,9 +122,9 @@ async fn a_relay_wants_the_certificate_and_the_token() {
         let codes = calls(channel(&url, &right.ca, Some(&right)), token).await;
         assert_eq!(codes, [Code::Unauthenticated; 2], "{token:?}");
     }
-    let mut asked = Request::new(v1::FetchWeightsRequest::default());
-    asked.metadata_mut().insert("authorization", format!("Bearer {TOKEN}").parse().unwrap());
-    let refused = RelayClient::new(channel(&url, &right.ca, Some(&viewer))).fetch_weights(asked).await.unwrap_err();
+    let mut request = Request::new(v1::FetchWeightsRequest::default());
+    request.metadata_mut().insert("authorization", format!("Bearer {TOKEN}").parse().unwrap());
+    let refused = RelayClient::new(channel(&url, &right.ca, Some(&viewer))).fetch_weights(request).await.unwrap_err();
     assert!(refused.message().contains("viewer"), "{refused}");
     let served = calls(channel(&url, &right.ca, Some(&right)), Some(TOKEN)).await;
     assert!(!no_connection(served) && served.iter().all(|c| *c != Code::Unauthenticated), "all right: {served:?}");

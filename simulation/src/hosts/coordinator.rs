@@ -56,15 +56,15 @@ fn material(scenario: &Scenario, dir: &Path) -> anyhow::Result<Material> {
 }
 
 pub async fn run(scenario: &Scenario, dir: &Path) -> anyhow::Result<()> {
-    let material = Arc::new(material(scenario, dir)?);
-    let path = Path::new(&material.config.run.dir);
+    let inputs = Arc::new(material(scenario, dir)?);
+    let path = Path::new(&inputs.config.run.dir);
     let dir = if path.join(LEDGER).exists() { RunDir::open(path) } else { RunDir::create(path) }?;
-    dir.write(CONFIG, &material.config_toml)?;
+    dir.write(CONFIG, &inputs.config_toml)?;
     let (ledger, recovery) = resume(&dir).await?;
     let (run_id, epoch) = ("simulated".to_owned(), recovery.recovered.epoch);
-    let weights = WeightStore::new(material.config.rollout.max_lag);
+    let weights = WeightStore::new(inputs.config.rollout.max_lag);
     let run = start(Parts {
-        material: material.clone(),
+        material: inputs.clone(),
         ledger,
         dir,
         weights: weights.clone(),
@@ -74,7 +74,7 @@ pub async fn run(scenario: &Scenario, dir: &Path) -> anyhow::Result<()> {
         epoch,
         children: Default::default(),
     });
-    let shared = Shared { run, material, reader: None, payer: None, weights, run_id, epoch };
+    let shared = Shared { run, material: inputs, reader: None, payer: None, weights, run_id, epoch };
     let listen = |port| bind((Host::Coordinator.address(), port).into());
     let sockets = Sockets { grpc: listen(GRPC).await?, http: listen(GRPC + 1).await? };
     let page = PrometheusBuilder::new().build_recorder().handle();
@@ -112,10 +112,10 @@ async fn behind_a_disk(writer: impl Future<Output = ()>) {
             self.0.notify_one();
         }
     }
-    let asked = Arc::new(Asked(Notify::new()));
-    let (waker, mut writer) = (Waker::from(asked.clone()), std::pin::pin!(writer));
+    let requested = Arc::new(Asked(Notify::new()));
+    let (waker, mut writer) = (Waker::from(requested.clone()), std::pin::pin!(writer));
     while writer.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
-        asked.0.notified().await;
+        requested.0.notified().await;
         work(Host::Coordinator, DISK).await;
     }
 }

@@ -22,9 +22,9 @@ const BATCH: Duration = Duration::from_millis(300);
 
 pub async fn run(number: u8, engines: usize) -> anyhow::Result<()> {
     let host = Host::Worker(number);
-    let (coordinator, own, patience) = (url(Host::Coordinator, GRPC), host.address(), PATIENCE.as_secs());
+    let (coordinator, own, timeout) = (url(Host::Coordinator, GRPC), host.address(), PATIENCE.as_secs());
     let line = format!(
-        "rollout-worker --coordinator {coordinator} --id worker-{number} --relay {own}:{RELAY} --insecure --join-seconds {patience}"
+        "rollout-worker --coordinator {coordinator} --id worker-{number} --relay {own}:{RELAY} --insecure --join-seconds {timeout}"
     );
     let options = Options::try_parse_from(line.split(' '))?;
     Ok(run_on(Hashing { host, engines }, options, String::new(), Stop::default()).await?)

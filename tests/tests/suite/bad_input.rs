@@ -90,9 +90,9 @@ fn resuming_nothing_names_the_directory() {
 fn a_device_that_the_build_lacks_is_refused_with_the_build_command() {
     let scratch = tempfile::tempdir().expect("scratch");
     let dir = scratch.path().join("run");
-    let place = format!("run.dir={}", dir.display());
+    let dir_setting = format!("run.dir={}", dir.display());
     for (device, word) in [("cuda:9", "--features cuda"), ("cpu,gpu", "no device is called")] {
-        fails_saying(&["--workers", "1", "--device", device, "--set", &place], &[device, word]);
+        fails_saying(&["--workers", "1", "--device", device, "--set", &dir_setting], &[device, word]);
         assert!(!dir.exists(), "{device} left a run directory behind");
     }
 }

@@ -74,9 +74,9 @@ fn every_file_of_the_model_and_every_data_set_is_bundled() {
 fn a_local_path_wins_and_a_substitute_is_announced() {
     let scratch = tempfile::tempdir().unwrap();
     let home = scratch.path().canonicalize().unwrap();
-    let said = |line| String::from_utf8(at(&home, line).output().unwrap().stderr).unwrap();
-    assert_eq!(said("config"), "");
-    assert!(said("config --model=assets/model").contains("assets/model is not in this folder"));
+    let stderr = |line| String::from_utf8(at(&home, line).output().unwrap().stderr).unwrap();
+    assert_eq!(stderr("config"), "");
+    assert!(stderr("config --model=assets/model").contains("assets/model is not in this folder"));
     assert_eq!(path_of(&mut at(&home, "config --model=my/assets/model"), "/model/path"), home.join("my/assets/model"));
     copy_model(&home.join("assets/model"));
     assert_eq!(path_of(&mut at(&home, "config"), "/model/path"), home.join("assets/model"));
@@ -91,6 +91,6 @@ fn a_copy_with_foreign_files_is_not_used() {
     assert!(model().join("config.json").exists() && !model().join("chat_template.jinja").exists());
 
     let out = at(home.path(), SHORT_RUN).env("TMPDIR", foreign).output().unwrap();
-    let said = String::from_utf8_lossy(&out.stderr);
-    assert!(!out.status.success() && said.contains("set cache.dir or TMPDIR"), "{said}");
+    let stderr = String::from_utf8_lossy(&out.stderr);
+    assert!(!out.status.success() && stderr.contains("set cache.dir or TMPDIR"), "{stderr}");
 }

@@ -19,8 +19,8 @@ fn extend(dir: &Path, steps: &str) -> Cluster {
 
 /// Flips a bit in the middle, or wherever `text` stands.
 fn flipped(mut bytes: Vec<u8>, text: &str) -> Vec<u8> {
-    let places: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes())).collect();
-    for at in if places.is_empty() { vec![bytes.len() / 2] } else { places } {
+    let offsets: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes())).collect();
+    for at in if offsets.is_empty() { vec![bytes.len() / 2] } else { offsets } {
         bytes[at] ^= 1;
     }
     bytes
@@ -35,7 +35,7 @@ fn damage_is_said_and_never_leads_to_another_end() {
     copy(&run, &older);
     let digest = extend(&run, "4").finish(LIMIT)["weights_sha256"].as_str().unwrap().to_owned();
     copy(&run, &whole);
-    let wanted = extend(&whole, "5").finish(LIMIT)["weights_sha256"].clone();
+    let expected = extend(&whole, "5").finish(LIMIT)["weights_sha256"].clone();
 
     let of_checkpoint = ["model.safetensors", "optimizer.safetensors", "state.json", "MANIFEST.json"]
         .map(|f| format!("checkpoints/step-000004/{f}"));
@@ -53,11 +53,11 @@ fn damage_is_said_and_never_leads_to_another_end() {
             fs::write(dir.join(file), damaged).unwrap();
             let mut cluster = extend(&dir, "5");
             let went_on = cluster.status(LIMIT).success();
-            let said = cluster.log() + &fs::read_to_string(dir.join("logs/learner-0.log")).unwrap();
-            let found = ["damaged", "is older than", "another configuration"].iter().any(|word| said.contains(word));
-            assert!(found && went_on == (file != "ledger.db"), "{kind} {file}:\n{said}");
+            let logs = cluster.log() + &fs::read_to_string(dir.join("logs/learner-0.log")).unwrap();
+            let found = ["damaged", "is older than", "another configuration"].iter().any(|word| logs.contains(word));
+            assert!(found && went_on == (file != "ledger.db"), "{kind} {file}:\n{logs}");
             match went_on {
-                true => assert_eq!(report(&dir)["weights_sha256"], wanted, "{kind} {file}"),
+                true => assert_eq!(report(&dir)["weights_sha256"], expected, "{kind} {file}"),
                 false => assert!(dir.join(&of_checkpoint[0]).exists(), "{kind} {file}: a checkpoint is lost"),
             }
             fs::remove_dir_all(dir).unwrap();

@@ -83,20 +83,20 @@ fn what_the_teacher_of_another_run_answered_is_learned_as_if_it_were_ones_own() 
     let set =
         ["run.steps=2", "eval.enabled=false", "objective.kind=imitation", "objective.beta=0", "teacher.samples=4"];
     let (first, second) = (scratch.path().join("first"), scratch.path().join("second"));
-    let taught = Cluster::fresh(&first, 1, &set).finish(LIMIT);
+    let original = Cluster::fresh(&first, 1, &set).finish(LIMIT);
     let of = format!("teacher.run={}", first.display());
     let learned = Cluster::fresh(&second, 1, &[&set[..], &[&of]].concat()).finish(LIMIT);
-    assert!(end_state(&learned, &second) == end_state(&taught, &first));
+    assert!(end_state(&learned, &second) == end_state(&original, &first));
     let log = |dir: &Path| std::fs::read_to_string(format!("{}.log", dir.display())).expect("a log");
-    let asked = "version 0 answers as teacher";
-    assert!(log(&first).contains(asked) && !log(&second).contains(asked), "nobody was asked again: {}", log(&second));
+    let teacher_line = "version 0 answers as teacher";
+    assert!(log(&first).contains(teacher_line) && !log(&second).contains(teacher_line), "nobody was asked again: {}", log(&second));
 }
 
 #[test]
 fn a_run_that_a_moving_average_teaches_ends_with_the_same_bits() {
     let distils = ["objective.kind=distillation", "objective.teacher_rate=0.25", "objective.entropy_bonus=0.001"];
-    let views = ["view.count=2", "view.ramp_steps=3", r#"data.paraphrases=["Look closely. {question}"]"#];
-    survives(&[&distils[..], &views[..]].concat());
+    let augmentations = ["view.count=2", "view.ramp_steps=3", r#"data.paraphrases=["Look closely. {question}"]"#];
+    survives(&[&distils[..], &augmentations[..]].concat());
 }
 
 #[test]
@@ -183,13 +183,13 @@ fn whoever_disturbs_his_own_run_is_told_that_it_ends_the_same() {
     let line = ["--config", "tests/configs/small.toml", "--workers", "2", "chaos", "--kills", "4", "--to", &to];
     let test = |more: &[&str]| coordinator(&[&line, more].concat()).output().expect("coordinator starts");
     let out = test(&[]);
-    let said = String::from_utf8_lossy(&out.stdout).into_owned();
+    let printed = String::from_utf8_lossy(&out.stdout).into_owned();
     assert!(
-        out.status.success() && said.contains("bitwise identical"),
-        "{said}{}",
+        out.status.success() && printed.contains("bitwise identical"),
+        "{printed}{}",
         String::from_utf8_lossy(&out.stderr)
     );
-    assert!(!said.contains("it was over before"), "{said}");
+    assert!(!printed.contains("it was over before"), "{printed}");
     let other = test(&["--set", "run.seed=8"]);
     assert!(!other.status.success() && String::from_utf8_lossy(&other.stderr).contains("run.seed (was 7, is 8)"));
 }
@@ -261,9 +261,9 @@ fn a_run_that_collapses_goes_on_more_carefully_and_ends_with_the_same_bits() {
     let whole = end_state(&Cluster::fresh(&dir, 1, &set).finish(LIMIT), &dir);
     let lines = figures(&whole.1);
     let back = lines.iter().position(|line| line["rollback_to"] == 0.0).expect("a rollback to the start model");
-    let figure = |step: usize, key: &str| lines[step][key].as_f64().unwrap();
-    assert!(figure(back, "answered_ratio") < 0.3 && figure(back + 1, "answered_ratio") > 0.7, "{}", whole.1);
-    assert_eq!([back - 1, back, back + 1].map(|step| figure(step, "learning_rate") as f32), [0.03, 0.0, 0.015]);
+    let metric = |step: usize, key: &str| lines[step][key].as_f64().unwrap();
+    assert!(metric(back, "answered_ratio") < 0.3 && metric(back + 1, "answered_ratio") > 0.7, "{}", whole.1);
+    assert_eq!([back - 1, back, back + 1].map(|step| metric(step, "learning_rate") as f32), [0.03, 0.0, 0.015]);
 
     // Before the only checkpoint: the rollback is replayed.
     let dir = scratch.path().join("killed");

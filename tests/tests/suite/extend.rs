@@ -34,10 +34,10 @@ fn more_steps_end_where_a_run_with_them_from_the_start_does() {
     let refused = extend(&grown, "2");
     assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("already has 2 steps"));
     let done = extend(&grown, "4");
-    let said = String::from_utf8_lossy(&done.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&done.stderr).into_owned();
     assert!(
-        done.status.success() && said.contains("from step 2 to step 4") && said.contains("coordinator resume"),
-        "{said}"
+        done.status.success() && stderr.contains("from step 2 to step 4") && stderr.contains("coordinator resume"),
+        "{stderr}"
     );
     assert!(!grown.join("report.json").exists() && grown.join("eval-2.jsonl").is_file());
     // Cut off between ledger and file, the same command finishes its work.

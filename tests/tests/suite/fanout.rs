@@ -15,10 +15,10 @@ fn end_state(report: &Value, dir: &Path) -> (String, String) {
 
 fn start(dir: &Path, sets: &[&str]) -> Cluster {
     let config = repository().join("tests/configs/small.toml");
-    let place = format!("run.dir={}", dir.display());
+    let dir_setting = format!("run.dir={}", dir.display());
     let config = config.to_str().expect("utf-8");
     let mut args =
-        vec!["--config", config, "--workers", "3", "--log", "info,quorum_rollout_worker=debug", "--set", &place];
+        vec!["--config", config, "--workers", "3", "--log", "info,quorum_rollout_worker=debug", "--set", &dir_setting];
     for set in sets {
         args.extend(["--set", set]);
     }

@@ -29,18 +29,18 @@ cp "$PLACE/run/metrics.jsonl" "$PLACE/run/report.json" "$OUT"
 #[test]
 fn a_full_disk_pauses_the_run_until_there_is_room() {
     let scratch = tempfile::tempdir().unwrap();
-    let (place, out) = (scratch.path().join("place"), scratch.path().join("out"));
-    std::fs::create_dir(&place).unwrap();
+    let (mount_point, out) = (scratch.path().join("place"), scratch.path().join("out"));
+    std::fs::create_dir(&mount_point).unwrap();
     std::fs::create_dir(&out).unwrap();
     let sets = ["eval.enabled=false", "checkpoint.every=2"];
     let config = repository().join("tests/configs/small.toml");
-    let run_dir = format!("run.dir={}", place.join("run").display());
+    let run_dir = format!("run.dir={}", mount_point.join("run").display());
     let seconds = LIMIT.as_secs().to_string();
     let status = Command::new("timeout")
         .args([&seconds, "unshare", "--map-root-user", "--mount", "sh", "-c", SCRIPT, "sh", "--config"])
         .arg(config)
         .args(["--workers", "1", "--progress", "plain", "--set", &run_dir, "--set", sets[0], "--set", sets[1]])
-        .envs([("PLACE", &place), ("OUT", &out), ("COORDINATOR", &executable("coordinator"))])
+        .envs([("PLACE", &mount_point), ("OUT", &out), ("COORDINATOR", &executable("coordinator"))])
         .current_dir(repository())
         .status();
     let log = std::fs::read_to_string(out.join("log")).unwrap_or_default();
@@ -49,8 +49,8 @@ fn a_full_disk_pauses_the_run_until_there_is_room() {
         Ok(status) if status.code() != Some(NO_MOUNT) && out.join("log").exists() => panic!("{status}\n{log}"),
         other => return eprintln!("not run: no file system can be mounted here ({other:?})"),
     }
-    let said = log.lines().filter(|line| line.contains("disk full")).collect::<Vec<_>>();
-    assert!(said.len() == 1 && said[0].contains("step-000002") && said[0].contains("free some space"), "{log}");
+    let warnings = log.lines().filter(|line| line.contains("disk full")).collect::<Vec<_>>();
+    assert!(warnings.len() == 1 && warnings[0].contains("step-000002") && warnings[0].contains("free some space"), "{log}");
     assert!(log.contains("room on the disk again"), "{log}");
     assert_eq!(std::fs::read_to_string(out.join("left")).unwrap(), "", "a draft that failed is removed at once");
     let dir = scratch.path().join("undisturbed");

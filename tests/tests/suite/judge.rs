@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 /// Serves `reply(prompt)` to who has the key, and is too busy for the fourth call; its address.
 fn judge(reply: fn(&str) -> &'static str) -> String {
-    serve(move |n, asked| {
-        assert_eq!(asked["temperature"], 0);
-        (if n == 3 { 429 } else { 200 }, message(reply(asked["messages"][0]["content"].as_str().unwrap()).into()))
+    serve(move |n, request| {
+        assert_eq!(request["temperature"], 0);
+        (if n == 3 { 429 } else { 200 }, message(reply(request["messages"][0]["content"].as_str().unwrap()).into()))
     })
 }
 
@@ -60,12 +60,12 @@ fn the_judge_adds_a_figure_and_its_failure_loses_none() {
     let dir = tempfile::tempdir().unwrap();
     let [unjudged, judged] = ["a.jsonl", "b.jsonl"].map(|name| dir.path().join(name).display().to_string());
     let rambles = judge(|prompt| if prompt.contains("Which is") { "Perhaps" } else { likes_one(prompt) });
-    let (ok, seen, said) = eval(dir.path(), &rambles, "secret", &["--to", &unjudged]);
-    assert!(!ok && said.contains("10 of 10") && said.contains("Perhaps"), "{said}");
+    let (ok, seen, stderr) = eval(dir.path(), &rambles, "secret", &["--to", &unjudged]);
+    assert!(!ok && stderr.contains("10 of 10") && stderr.contains("Perhaps"), "{stderr}");
     assert!(seen["all"]["figures"]["greedy"]["mean"] == 0.0 && seen["all"]["figures"]["judged"].is_null(), "{seen}");
 
-    let (ok, seen, said) = eval(dir.path(), &judge(likes_one), "secret", &["--to", &judged, "--against", &unjudged]);
-    assert!(ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && said.contains("1 of 10"), "{seen} {said}");
+    let (ok, seen, stderr) = eval(dir.path(), &judge(likes_one), "secret", &["--to", &judged, "--against", &unjudged]);
+    assert!(ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && stderr.contains("1 of 10"), "{seen} {stderr}");
     assert!(seen["change"]["figures"]["judged"].is_null() && seen["change"]["n"] == 10, "{seen}");
     for line in std::fs::read_to_string(judged).unwrap().lines().filter(|line| !line.contains("\"row\":9")) {
         let line: Value = serde_json::from_str(line).unwrap();
@@ -82,24 +82,24 @@ fn a_judge_of_no_use_is_refused_before_anything_is_sampled() {
         ("https://127.0.0.1:1/v1".into(), "secret", "does not answer"),
         ("localhost:8000".into(), "secret", "http://HOST"),
     ] {
-        let (ok, seen, said) = eval(dir.path(), &url, key, &[]);
-        assert!(!ok && seen.is_null() && said.contains(word), "{word}: {said}");
+        let (ok, seen, stderr) = eval(dir.path(), &url, key, &[]);
+        assert!(!ok && seen.is_null() && stderr.contains(word), "{word}: {stderr}");
     }
 }
 
 #[test]
 fn a_rate_limited_reasoning_model_that_answers_in_parts_judges() {
     let mut open = None;
-    let url = serve(move |_, asked| {
+    let url = serve(move |_, request| {
         if Instant::now() < *open.get_or_insert_with(|| Instant::now() + Duration::from_secs(2)) {
             return (429, Value::Null);
         }
-        if asked.get("temperature").is_some() {
+        if request.get("temperature").is_some() {
             return (400, json!({"error": {"param": "temperature", "code": "unsupported_value"}}));
         }
-        let verdict = likes_one(asked["messages"][0]["content"].as_str().unwrap());
-        (200, message(json!([{"type": "reasoning", "text": "No. Or is it"}, {"type": "text", "text": verdict}])))
+        let judgement = likes_one(request["messages"][0]["content"].as_str().unwrap());
+        (200, message(json!([{"type": "reasoning", "text": "No. Or is it"}, {"type": "text", "text": judgement}])))
     });
-    let (ok, seen, said) = eval(tempfile::tempdir().unwrap().path(), &url, "secret", &[]);
-    assert!(ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && said.contains("temperature 0"), "{seen} {said}");
+    let (ok, seen, stderr) = eval(tempfile::tempdir().unwrap().path(), &url, "secret", &[]);
+    assert!(ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && stderr.contains("temperature 0"), "{seen} {stderr}");
 }

@@ -82,7 +82,7 @@ fn a_run_is_asked_what_it_paid_and_would_have_paid() {
     assert!(written.contains(" responses") && !written.contains("null"), "{written}");
     assert!(std::fs::read(&table).unwrap().starts_with(b"PAR1"));
 
-    for (args, words) in [
+    for (args, expected) in [
         (&["show", "1", "9999"][..], "no group in slot 9999 of step 1"),
         (&["rescore", "--set", "run.seed=3"], "only vote.…"),
         (&["rescore", "--reward", "generous"], "rollout.reward"),
@@ -90,7 +90,7 @@ fn a_run_is_asked_what_it_paid_and_would_have_paid() {
     ] {
         let output = ledger(&dir, args);
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.code() == Some(1) && text.contains(words), "{args:?}: {text}");
+        assert!(output.status.code() == Some(1) && text.contains(expected), "{args:?}: {text}");
     }
 }
 

@@ -13,12 +13,12 @@ fn readme_line(model: &Path, data: &Path) -> Vec<String> {
     let readme = std::fs::read_to_string(repository().join("README.md")).expect("there is a README");
     let line = "coordinator --model DIR --data PATH --workers 2";
     assert!(readme.contains(&format!("`{line}`")), "the README does not say `{line}`");
-    let place = |word: &str| match word {
+    let substitute = |word: &str| match word {
         "DIR" => model.display().to_string(),
         "PATH" => data.display().to_string(),
         other => other.to_owned(),
     };
-    line.split(' ').skip(1).map(place).collect()
+    line.split(' ').skip(1).map(substitute).collect()
 }
 
 /// A tiny Qwen2.5-VL, and photographs of one or more bars.
@@ -46,23 +46,23 @@ fn own_images_and_questions_run_with_settings_that_fit() {
         .collect();
     std::fs::write(home.path().join("questions.jsonl"), questions).unwrap();
     let run = home.path().join("run");
-    let place = format!("run.dir={}", run.display());
+    let dir_setting = format!("run.dir={}", run.display());
     let mut args = readme_line(&home.path().join("tiny"), &home.path().join("questions.jsonl"));
     // Beside other runs of this machine.
-    for set in [place.as_str(), "cluster.listen=127.0.0.1:0", "cluster.http=127.0.0.1:0"] {
+    for set in [dir_setting.as_str(), "cluster.listen=127.0.0.1:0", "cluster.http=127.0.0.1:0"] {
         args.extend(["--set".into(), set.into()]);
     }
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let cluster = Cluster::start(&run, &args);
     cluster.wait_for_steps(1, DEADLINE);
-    let said = cluster.log();
+    let output = cluster.log();
     for part in [
         "responses of at most 512 tokens instead of 2048",
         "30 prompts per step instead of 512",
         "evaluation is off",
         "optim.learning_rate = 1e-6 is low for a model of 1.2 M",
     ] {
-        assert!(said.contains(part), "it is not said: {part}\n{said}");
+        assert!(output.contains(part), "it is not said: {part}\n{output}");
     }
     let used = std::fs::read_to_string(run.join("config.resolved.toml")).unwrap();
     assert!(
@@ -77,7 +77,7 @@ fn images_alone_get_one_line_that_says_what_to_set() {
     belongings(home.path());
     let args = readme_line(&home.path().join("tiny"), &home.path().join("pictures"));
     let out = Command::new(executable("coordinator")).args(&args).current_dir(home.path()).output().unwrap();
-    let said = String::from_utf8_lossy(&out.stderr);
-    assert!(!out.status.success() && said.trim().lines().count() == 1 && said.contains("data.template"), "{said}");
+    let output = String::from_utf8_lossy(&out.stderr);
+    assert!(!out.status.success() && output.trim().lines().count() == 1 && output.contains("data.template"), "{output}");
     assert!(!home.path().join("runs").exists(), "a run was begun");
 }

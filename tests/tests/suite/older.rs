@@ -20,9 +20,9 @@ fn a_run_of_version_0_1_0_ends_as_one_of_today() {
     copy_dir(&repository().join("tests/fixtures/run-0.1.0"), &old);
     let digest = |report: serde_json::Value| report["weights_sha256"].as_str().map(str::to_owned);
     let data = "assets/data/validation.parquet";
-    let places = ["model.path=assets/model".to_owned(), format!("data.train={data}"), format!("data.test={data}")];
+    let path_settings = ["model.path=assets/model".to_owned(), format!("data.train={data}"), format!("data.test={data}")];
     let mut command = coordinator(&["--workers", "1", "--progress", "plain", "--resume"]);
-    command.arg(&old).args(places.iter().flat_map(|place| ["--set", place]));
+    command.arg(&old).args(path_settings.iter().flat_map(|setting| ["--set", setting]));
     let gone_on = digest(Cluster::spawn(&old, &mut command).finish(LIMIT));
     let as_then = [&SETTINGS[..], &["learner.share_prefixes=false"]].concat();
     assert!(gone_on.is_some() && gone_on == digest(Cluster::fresh(&new, 1, &as_then).finish(LIMIT)));

@@ -15,8 +15,8 @@ fn every_prompt_is_trained_once_and_no_token_is_older_than_the_lag() {
     let report = Cluster::killed_three_ways(&dir, &set, Duration::from_secs(120));
     assert_eq!((&report["steps"], &report["samples"]), (&12.into(), &(12 * 10 * 128).into()));
     let mut spans = 0;
-    for (step, slot) in (1..=12u64).flat_map(|step| (0..10).map(move |slot| (step, slot))) {
-        let line = ["ledger", dir.to_str().unwrap(), "show", &step.to_string(), &slot.to_string()];
+    for (step, prompt_index) in (1..=12u64).flat_map(|step| (0..10).map(move |prompt_index| (step, prompt_index))) {
+        let line = ["ledger", dir.to_str().unwrap(), "show", &step.to_string(), &prompt_index.to_string()];
         let shown = String::from_utf8(coordinator(&line).output().unwrap().stdout).unwrap();
         let number = |rest: &str| rest.split([' ', ',']).next().unwrap().parse::<u64>().unwrap();
         let versions: Vec<u64> = shown.split(", version ").skip(1).map(number).collect();

@@ -26,10 +26,10 @@ fn succeeds(mut cluster: Cluster) -> String {
 /// The weights of `model` after it has learned from the answers of `teacher`, by two runs in `dir`.
 fn taught(dir: &Path, model: &Path, teacher: &Path, set: &[&str]) -> String {
     let (answers, set) = (dir.with_extension("answers"), [&IMITATES[..], set].concat());
-    let said =
+    let output =
         succeeds(Cluster::spawn(&answers, small(&answers, 1, &set).arg("--model").arg(teacher).arg("--answers-only")));
     let from = format!("teacher.run={}", answers.display());
-    assert!(said.contains(&from) || answers.join("report.json").exists(), "{said}");
+    assert!(output.contains(&from) || answers.join("report.json").exists(), "{output}");
     succeeds(Cluster::spawn(dir, small(dir, 1, &set).arg("--model").arg(model).args(["--set", &from])));
     digest(dir)
 }

@@ -30,15 +30,15 @@ fn the_quickstart_runs_and_its_results_are_available_as_json() {
     let home = home.path();
     let page = std::fs::read_to_string(repository().join("docs/quickstart.md")).unwrap();
     for line in page.lines().filter_map(|line| line.strip_prefix("coordinator ")) {
-        let mut words: Vec<&str> = line.split(' ').collect();
-        if words[0] == "train" {
-            words.extend(SHORTER.iter().flat_map(|set| ["--set", set]));
+        let mut args: Vec<&str> = line.split(' ').collect();
+        if args[0] == "train" {
+            args.extend(SHORTER.iter().flat_map(|set| ["--set", set]));
         }
-        if words[0] == "resume" {
+        if args[0] == "resume" {
             // Leaves it something to do.
-            assert!(output(home, &format!("extend {} --steps 3", words[1])).status.success());
+            assert!(output(home, &format!("extend {} --steps 3", args[1])).status.success());
         }
-        let mut command = Cluster::spawn(&home.join(words[0]), coordinator(&words).current_dir(home));
+        let mut command = Cluster::spawn(&home.join(args[0]), coordinator(&args).current_dir(home));
         assert!(command.status(DEADLINE).success(), "{line}\n{}", command.log());
     }
     assert_eq!(report(&home.join("runs/digits"))["steps"], 3);

@@ -148,12 +148,12 @@ fn a_table_that_is_killed_in_its_stages_goes_on_to_the_same_figures() {
     assert_eq!(table("killed", "3", &moments), whole);
 
     let file = scratch.path().join("whole.toml");
-    let refused = |changed: &Path, bytes: Vec<u8>, words: &str| {
+    let refused = |changed: &Path, bytes: Vec<u8>, expected: &str| {
         let before = std::fs::read(changed).unwrap();
         std::fs::write(changed, bytes).unwrap();
         let other = coordinator(&["table", file.to_str().unwrap()]).output().unwrap();
-        let said = String::from_utf8_lossy(&other.stderr);
-        assert!(!other.status.success() && said.contains(words), "{words}: {said}");
+        let stderr = String::from_utf8_lossy(&other.stderr);
+        assert!(!other.status.success() && stderr.contains(expected), "{expected}: {stderr}");
         std::fs::write(changed, before).unwrap();
     };
     refused(&file, read(&file).replace("--each=4", "--each=5").into(), "(--each=4, now --each=5)");

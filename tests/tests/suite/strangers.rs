@@ -66,14 +66,14 @@ fn allowed() -> usize {
 }
 
 fn healthy(http: SocketAddr) -> bool {
-    let asked = || {
+    let request_health = || {
         let mut stream = TcpStream::connect_timeout(&http, Duration::from_secs(1))?;
         stream.set_read_timeout(Some(Duration::from_secs(5)))?;
         stream.write_all(b"GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")?;
         let mut text = String::new();
         stream.read_to_string(&mut text).map(|_| text)
     };
-    asked().is_ok_and(|text| text.starts_with("HTTP/1.1 200"))
+    request_health().is_ok_and(|text| text.starts_with("HTTP/1.1 200"))
 }
 
 #[test]

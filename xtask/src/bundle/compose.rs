@@ -10,8 +10,8 @@ use png::{BitDepth, ColorType, DeflateCompression, Encoder, Filter};
 pub fn compose(pair: &[Scan; 2], params: &Params, draw: &mut Draw) -> Result<Vec<u8>> {
     let side = params.side;
     let mut canvas = vec![0f64; side * side];
-    for (slot, scan) in pair.iter().enumerate() {
-        let centre_x = side as f64 * (0.25 + 0.5 * slot as f64) + draw.around(params.jitter_x);
+    for (index, scan) in pair.iter().enumerate() {
+        let centre_x = side as f64 * (0.25 + 0.5 * index as f64) + draw.around(params.jitter_x);
         let centre_y = side as f64 * 0.5 + draw.around(params.jitter_y);
         let scale = 1.0 + draw.around(params.jitter_scale);
         paste(&mut canvas, side, scan, centre_x, centre_y, scale);

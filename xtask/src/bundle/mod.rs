@@ -88,7 +88,7 @@ impl Deck {
 
     /// Two fresh scans for each of `images` images.
     fn deal(&mut self, images: usize) -> Result<Vec<[mnist::Scan; 2]>> {
-        let wanted = self.order.get(self.next..self.next + 2 * images).with_context(|| {
+        let indices = self.order.get(self.next..self.next + 2 * images).with_context(|| {
             format!(
                 "{images} images need {} digit scans, {} are left of {}",
                 2 * images,
@@ -97,7 +97,7 @@ impl Deck {
             )
         })?;
         self.next += 2 * images;
-        wanted.chunks_exact(2).map(|pair| Ok([self.scans.get(pair[0])?, self.scans.get(pair[1])?])).collect()
+        indices.chunks_exact(2).map(|pair| Ok([self.scans.get(pair[0])?, self.scans.get(pair[1])?])).collect()
     }
 }
 

@@ -33,10 +33,10 @@ pub fn make(params: &Params, name: &str, pairs: &[[Scan; 2]], labels: Labels) ->
         let key = format!("bundle {name}");
         let image = compose(pair, params, &mut Draw::new(&key, &[params.seed, i as u64]))?;
         let image = ImageBytes::new(image, Some(format!("{name}-{i:05}.png")));
-        let mut asked = Vec::new();
+        let mut used = Vec::new();
         for q in 0..questions {
             let mut draw = Draw::new(&format!("{key} question"), &[params.seed, i as u64, q as u64]);
-            let operation = fresh_operation(&mut draw, &mut asked)?;
+            let operation = fresh_operation(&mut draw, &mut used)?;
             let question = operation.question(&mut draw);
             let row = items.len() as u64;
             let (answer, response) = annotate(params, labels, operation, [pair[0].digit, pair[1].digit], &mut draw);
@@ -57,13 +57,13 @@ pub fn make(params: &Params, name: &str, pairs: &[[Scan; 2]], labels: Labels) ->
 }
 
 /// Draws an operation that has not been used for this image, starting over once all have been used.
-fn fresh_operation(draw: &mut Draw, asked: &mut Vec<Operation>) -> Result<Operation> {
-    if asked.len() >= OPERATIONS.len() {
-        asked.clear();
+fn fresh_operation(draw: &mut Draw, used: &mut Vec<Operation>) -> Result<Operation> {
+    if used.len() >= OPERATIONS.len() {
+        used.clear();
     }
-    let left: Vec<Operation> = OPERATIONS.into_iter().filter(|o| !asked.contains(o)).collect();
+    let left: Vec<Operation> = OPERATIONS.into_iter().filter(|o| !used.contains(o)).collect();
     let operation = *draw.pick(&left).context("no operation")?;
-    asked.push(operation);
+    used.push(operation);
     Ok(operation)
 }
 

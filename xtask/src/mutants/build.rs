@@ -83,14 +83,14 @@ pub fn build(
             return Ok((programs, without));
         }
         let before = without.len();
-        for (file, at, told) in &errors {
+        for (file, at, diagnostic) in &errors {
             let branches = written.get(file.as_path()).map(Vec::as_slice).unwrap_or_default();
             // An error may point at the signature before a branch, or at what follows from it.
             let distance =
                 |b: &&source::Branch| b.text.start.saturating_sub(at.start) + at.end.saturating_sub(b.text.end);
             match branches.iter().min_by_key(|b| (distance(b), b.text.len())) {
                 Some(branch) => without.insert(branch.number),
-                None => bail!("does not compile, and not by a mutant:\n{told}"),
+                None => bail!("does not compile, and not by a mutant:\n{diagnostic}"),
             };
         }
         if without.len() == before {
@@ -139,19 +139,19 @@ fn compile(tree: &Path) -> Result<(Vec<Program>, Errors)> {
     let run = cargo.current_dir(tree).stderr(Stdio::inherit()).output()?;
     let (mut programs, mut errors) = (Vec::new(), Errors::new());
     for line in run.stdout.split(|b| *b == b'\n') {
-        let Ok(told) = serde_json::from_slice::<serde_json::Value>(line) else { continue };
+        let Ok(event) = serde_json::from_slice::<serde_json::Value>(line) else { continue };
         // `layout` reads the sources, which have branches here; and the copy keeps tests that the repository has lost.
-        let source = Path::new(told["target"]["src_path"].as_str().unwrap_or_default());
+        let source = Path::new(event["target"]["src_path"].as_str().unwrap_or_default());
         let is_ours = source.strip_prefix(tree).is_ok_and(Path::exists);
-        let is_test = is_ours && told["profile"]["test"] == true && told["target"]["name"] != "layout";
-        if let (Some(path), true) = (told["executable"].as_str(), is_test) {
-            let manifest = PathBuf::from(told["manifest_path"].as_str().unwrap_or_default());
+        let is_test = is_ours && event["profile"]["test"] == true && event["target"]["name"] != "layout";
+        if let (Some(path), true) = (event["executable"].as_str(), is_test) {
+            let manifest = PathBuf::from(event["manifest_path"].as_str().unwrap_or_default());
             let folder = manifest.parent().unwrap_or(tree).to_owned();
             let package = folder.strip_prefix(tree).unwrap_or(&folder).display();
-            let name = format!("{package}/{}", told["target"]["name"].as_str().unwrap_or_default());
+            let name = format!("{package}/{}", event["target"]["name"].as_str().unwrap_or_default());
             programs.push(Program { name, path: path.into(), folder });
         }
-        let message = &told["message"];
+        let message = &event["message"];
         if message["level"] == "error" {
             let spans = message["spans"].as_array().map(Vec::as_slice).unwrap_or_default();
             let Some(span) = spans.iter().find(|s| s["is_primary"] == true) else { continue };

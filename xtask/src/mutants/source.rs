@@ -24,9 +24,9 @@ struct Wrap {
 
 /// `text` with a branch for each of `numbers`; mutants of kinds that have no branch, or whose code a macro hides, are left out.
 pub fn branched(text: &str, mutants: &[Mutant], numbers: &[usize]) -> Result<(String, Vec<Branch>)> {
-    let mut places = Places { lines: lines(text), text, expressions: HashMap::new(), arms: HashMap::new() };
-    places.visit_file(&syn::parse_file(text)?);
-    let mut wraps: Vec<Wrap> = numbers.iter().filter_map(|&n| places.wrap(n, &mutants[n])).collect();
+    let mut index = Places { lines: lines(text), text, expressions: HashMap::new(), arms: HashMap::new() };
+    index.visit_file(&syn::parse_file(text)?);
+    let mut wraps: Vec<Wrap> = numbers.iter().filter_map(|&n| index.wrap(n, &mutants[n])).collect();
     wraps.sort_by_key(|w| (w.part.start, std::cmp::Reverse(w.part.end)));
 
     let (mut out, mut at, mut branches) = (String::with_capacity(2 * text.len()), 0, Vec::new());
@@ -68,15 +68,15 @@ struct Places<'a> {
 }
 
 impl Places<'_> {
-    fn offset(&self, place: Place) -> usize {
-        let start = self.lines[place.line - 1];
+    fn offset(&self, position: Place) -> usize {
+        let start = self.lines[position.line - 1];
         let line = &self.text[start..];
-        start + line.char_indices().nth(place.column - 1).map_or(line.len(), |(i, _)| i)
+        start + line.char_indices().nth(position.column - 1).map_or(line.len(), |(i, _)| i)
     }
 
     fn range(&self, of: &impl Spanned) -> Range<usize> {
-        let place = |at: proc_macro2::LineColumn| self.offset(Place { line: at.line, column: at.column + 1 });
-        place(of.span().start())..place(of.span().end())
+        let offset_of = |at: proc_macro2::LineColumn| self.offset(Place { line: at.line, column: at.column + 1 });
+        offset_of(of.span().start())..offset_of(of.span().end())
     }
 
     fn wrap(&self, number: usize, mutant: &Mutant) -> Option<Wrap> {

@@ -48,11 +48,11 @@ pub fn survey(programs: &[Program], jobs: usize) -> Result<Vec<Test>> {
 }
 
 fn tests_of(program: &Program) -> Result<Vec<Test>> {
-    let kept = program.path.with_extension("tests.json");
+    let cache_path = program.path.with_extension("tests.json");
     let changed = |path: &Path| path.metadata().and_then(|m| m.modified()).ok();
     let started = ["../coordinator", "../learner", "../rollout-worker"].map(|name| program.path.with_file_name(name));
-    if started.iter().chain([&program.path]).all(|path| changed(path) < changed(&kept)) {
-        return Ok(serde_json::from_slice(&std::fs::read(&kept)?)?);
+    if started.iter().chain([&program.path]).all(|path| changed(path) < changed(&cache_path)) {
+        return Ok(serde_json::from_slice(&std::fs::read(&cache_path)?)?);
     }
     let list = Command::new(&program.path).args(["--list", "--format=terse"]).output()?;
     ensure!(list.status.success(), "{} does not list its tests", program.name);
@@ -71,7 +71,7 @@ fn tests_of(program: &Program) -> Result<Vec<Test>> {
         let reaches = std::fs::read_to_string(seen.path())?.lines().filter_map(|n| n.parse().ok()).collect();
         tests.push(Test { seconds, reaches, ..test });
     }
-    std::fs::write(kept, serde_json::to_vec(&tests)?)?;
+    std::fs::write(cache_path, serde_json::to_vec(&tests)?)?;
     Ok(tests)
 }
 
@@ -100,8 +100,8 @@ impl Test {
 
     /// Runs it without a mutant; the numbers of those that it reaches are added to `seen`.
     fn pass(&self, seen: &Path) -> Result<()> {
-        if let Some(said) = self.failure("QUORUM_MUTANTS_SEEN", seen.as_os_str())? {
-            bail!("{self} fails without any mutant: {said}");
+        if let Some(output) = self.failure("QUORUM_MUTANTS_SEEN", seen.as_os_str())? {
+            bail!("{self} fails without any mutant: {output}");
         }
         self.passed.store(true, Relaxed);
         Ok(())
@@ -115,7 +115,7 @@ impl Test {
     /// Returns the test's output if it fails or takes several times its usual time.
     fn failure(&self, key: &str, value: &OsStr) -> Result<Option<String>> {
         let (scratch, log) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
-        let said = File::options().append(true).open(log.path())?;
+        let output = File::options().append(true).open(log.path())?;
         let mut child = Command::new("timeout")
             .args(["--signal=KILL", &self.deadline().to_string(), "prlimit", "--core=0"])
             .args([format!("--data={MOST_BYTES}"), format!("--cpu={}", (8.0 * self.seconds + 0.5).ceil())])
@@ -130,14 +130,14 @@ impl Test {
             .env_remove("FREEZE")
             .env(key, value)
             .stdin(Stdio::null())
-            .stdout(said.try_clone()?)
-            .stderr(said)
+            .stdout(output.try_clone()?)
+            .stderr(output)
             .process_group(0)
             .spawn()?;
         let status = child.wait()?;
         // SAFETY: a signal to the group that was made for this test, for those whom it left behind.
         unsafe { libc::kill(-(child.id() as i32), libc::SIGKILL) };
-        let said = std::fs::read(log.path())?;
-        Ok((!status.success()).then(|| format!("{status}\n{}", String::from_utf8_lossy(&said))))
+        let output = std::fs::read(log.path())?;
+        Ok((!status.success()).then(|| format!("{status}\n{}", String::from_utf8_lossy(&output))))
     }
 }

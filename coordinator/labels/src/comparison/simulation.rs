@@ -25,8 +25,8 @@ impl World {
     /// Draws `rows` random rows and returns the judgements of those that differ.
     fn rows(self, rows: u64, seed: u64) -> Vec<Judgement> {
         let mut stream = Stream::named("simulated rows", &[seed]);
-        let places = (0..rows).map(|row| stream.uniform(row) / self.differs).filter(|place| *place < 1.0);
-        places.map(|u| Judgement { candidate_right: u < self.win, start_right: u >= 1.0 - self.loss }).collect()
+        let draws = (0..rows).map(|row| stream.uniform(row) / self.differs).filter(|draw| *draw < 1.0);
+        draws.map(|u| Judgement { candidate_right: u < self.win, start_right: u >= 1.0 - self.loss }).collect()
     }
 }
 

@@ -48,7 +48,7 @@ pub fn batch(c: &RunConfig, train: u64, test: u64) -> Amounts {
         every => (c.run.steps.saturating_sub(1)) / every,
     };
     let evaluations = if c.eval.enabled && test > 0 { (1 + u64::from(c.run.steps > 0)) + inner } else { 0 };
-    let lessons: Vec<u64> =
+    let generation_sizes: Vec<u64> =
         c.lessons().into_iter().map(|steps| ((steps.end - steps.start) * prompts).min(train)).collect();
     Amounts {
         prompts_per_step: prompts,
@@ -62,8 +62,8 @@ pub fn batch(c: &RunConfig, train: u64, test: u64) -> Amounts {
         epochs: if train == 0 { 0.0 } else { (c.run.steps * prompts) as f64 / train as f64 },
         training_leases: if supervised { 0 } else { c.run.steps * prompts },
         anchor_leases: Anchors::of(c, train as usize).of_run(c.run.steps),
-        teacher_leases: lessons.iter().sum(),
-        most_taught: lessons.iter().copied().max().unwrap_or(0),
+        teacher_leases: generation_sizes.iter().sum(),
+        most_taught: generation_sizes.iter().copied().max().unwrap_or(0),
         evaluation_leases: evaluations * 3 * test,
         evaluations,
     }

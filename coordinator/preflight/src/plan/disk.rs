@@ -37,18 +37,18 @@ impl Disk {
 /// Estimates disk use. A checkpoint holds `copies` arrays of `trainable` elements, and a response at most `tokens` tokens.
 pub fn disk(
     elements: u64,
-    (trainable, slabs): (u64, u64),
+    (trainable, copies): (u64, u64),
     published: u64,
     keep: u64,
     every: u64,
     batch: &Amounts,
     tokens: u64,
 ) -> Disk {
-    let checkpoint = slabs * trainable * 4;
+    let checkpoint = copies * trainable * 4;
     let groups = batch.training_leases;
     let unpruned = (2 * every).min(batch.steps) * batch.samples_per_step;
     // In self-training, one teacher response is stored per question.
-    let lessons = if batch.training_leases == 0 { batch.teacher_leases * tokens * TOKEN } else { 0 };
+    let teacher_responses = if batch.training_leases == 0 { batch.teacher_leases * tokens * TOKEN } else { 0 };
     let whole = if batch.training_leases > 0 { unpruned * tokens * TOKEN } else { 0 };
     Disk {
         checkpoint,
@@ -57,7 +57,7 @@ pub fn disk(
         ledger: groups * (GROUP + batch.group_size * SAMPLE)
             + whole
             + (batch.evaluation_leases + batch.teacher_leases + batch.anchor_leases) * ANSWER
-            + lessons,
+            + teacher_responses,
         export: elements * 2,
     }
 }

@@ -32,9 +32,9 @@ impl Gpus {
     pub fn read(text: &str) -> Option<Self> {
         let (count, kind) = text.split_once(['x', '×'])?;
         let size = kind.rsplit(['-', ' ']).next()?;
-        let room = size.strip_suffix("GB").or_else(|| size.strip_suffix("GiB"))?.parse::<u64>().ok()?;
-        let count = count.parse().ok().filter(|n| (1..=1024).contains(n) && (1..=4096).contains(&room))?;
-        Some(Self { count, room: room << 30 })
+        let capacity = size.strip_suffix("GB").or_else(|| size.strip_suffix("GiB"))?.parse::<u64>().ok()?;
+        let count = count.parse().ok().filter(|n| (1..=1024).contains(n) && (1..=4096).contains(&capacity))?;
+        Some(Self { count, room: capacity << 30 })
     }
 
     /// As `--device` names them.
@@ -55,9 +55,9 @@ pub struct Places {
 
 impl Places {
     /// Assigns `devices` to workers and ranks as the launcher does.
-    pub fn new(devices: &Devices, workers: u64, ranks: u32, room: Option<u64>) -> Self {
+    pub fn new(devices: &Devices, workers: u64, ranks: u32, capacity: Option<u64>) -> Self {
         let of = |i| devices.of_worker(workers as usize, i);
-        Self { workers: (0..workers as usize).map(of).collect(), learner: devices.of_learner(ranks).to_vec(), room }
+        Self { workers: (0..workers as usize).map(of).collect(), learner: devices.of_learner(ranks).to_vec(), room: capacity }
     }
 }
 
@@ -109,31 +109,31 @@ pub struct GpuPlan {
 
 impl GpuPlan {
     /// Plans GPU memory for a placement. `None` if no process uses a GPU.
-    pub fn of(s: &Shapes, d: &Demand, places: &Places) -> Option<Self> {
+    pub fn of(s: &Shapes, d: &Demand, placement: &Places) -> Option<Self> {
         let joined = |devices: &[String]| devices.first().map_or(1, |d| d.split('+').count() as u64);
-        let (worker, learner) = (places.workers.first().map_or(&[][..], |w| w), &places.learner[..]);
+        let (worker, learner) = (placement.workers.first().map_or(&[][..], |w| w), &placement.learner[..]);
         let mut plan = Self {
             worker: if on_gpu(worker) { of_worker(s, d, joined(worker)) } else { OnGpu::default() },
             learner: if on_gpu(learner) { of_learner(s, d, joined(learner)) } else { OnGpu::default() },
             gpus: Vec::new(),
-            room: places.room,
+            room: placement.room,
             remedy: None,
             phases: Vec::new(),
         };
         if d.colocate {
-            plan.phases = torch::turns(s, d, plan.learner.total(), places.room).into();
+            plan.phases = torch::turns(s, d, plan.learner.total(), placement.room).into();
         }
         let peak = plan.phases.iter().map(|turn| turn.server + turn.learner).max().unwrap_or(plan.learner.total());
-        let ranks = places.learner.len();
-        for (rank, device) in places.learner.iter().enumerate() {
+        let ranks = placement.learner.len();
+        for (rank, device) in placement.learner.iter().enumerate() {
             let who = if ranks > 1 { format!("learner rank {rank}") } else { "learner".to_owned() };
             plan.put(device, &if d.colocate { format!("{who} and vLLM in turn") } else { who }, peak);
         }
-        for (i, devices) in places.workers.iter().enumerate() {
+        for (i, devices) in placement.workers.iter().enumerate() {
             devices.iter().for_each(|device| plan.put(device, &format!("worker {i}"), plan.worker.total()));
         }
         for gpu in &mut plan.gpus {
-            gpu.fits = plan.room.map(|room| gpu.used <= room);
+            gpu.fits = plan.room.map(|capacity| gpu.used <= capacity);
         }
         plan.gpus.sort_by_key(|gpu| gpu.name.trim_start_matches("cuda:").parse::<u64>().unwrap_or(u64::MAX));
         (!plan.gpus.is_empty()).then_some(plan)
@@ -160,7 +160,7 @@ impl GpuPlan {
 
     /// Bytes over capacity, summed over all GPUs.
     pub fn excess(&self) -> u64 {
-        self.room.map_or(0, |room| self.gpus.iter().map(|gpu| gpu.used.saturating_sub(room)).sum())
+        self.room.map_or(0, |capacity| self.gpus.iter().map(|gpu| gpu.used.saturating_sub(capacity)).sum())
     }
 
     /// Whether every GPU has enough memory. True if the capacity is unknown.
@@ -242,9 +242,9 @@ fn of_learner(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
 fn of_worker(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
     let b = &s.text;
     let token = 2 * b.count * b.kv_heads.div_ceil(joined.max(1)) * b.head_dim * d.panel_bytes;
-    let room = |tokens: u64| ROOM * tokens.div_ceil(ROOM).next_power_of_two();
-    let sampled = d.answers * room(d.max_new_tokens);
-    let evaluated = if d.eval_tokens > 0 { d.eval_samples.max(1) * room(d.eval_tokens) } else { 0 };
+    let capacity = |tokens: u64| ROOM * tokens.div_ceil(ROOM).next_power_of_two();
+    let sampled = d.answers * capacity(d.max_new_tokens);
+    let evaluated = if d.eval_tokens > 0 { d.eval_samples.max(1) * capacity(d.eval_tokens) } else { 0 };
     // Prefixes are stored twice: first per prompt, then batched.
     let prefixes = 2 * d.asked_views.max(1) * d.prompt.longest_tokens;
     OnGpu {

@@ -272,11 +272,11 @@ fn scoring_workspace(s: &Shapes, d: &Demand, pack_rows: u64, head_rows: u64) -> 
 }
 
 /// Bytes of resized pixels and tokens for `prompts` prompts, with `augmentations` each.
-fn encoded(s: &Shapes, d: &Demand, prompts: u64, views: u64) -> u64 {
-    let views = views.max(1);
+fn encoded(s: &Shapes, d: &Demand, prompts: u64, augmentations: u64) -> u64 {
+    let augmentations = augmentations.max(1);
     let patch = s.vision.map_or(0, |v| v.patch_bytes);
     let usual = prompts.saturating_sub(1) * d.prompt.usual_patches + d.prompt.longest_patches;
-    usual * patch * views + prompts * views * d.prompt.longest_tokens * 24
+    usual * patch * augmentations + prompts * augmentations * d.prompt.longest_tokens * 24
 }
 
 /// Bytes of KV cache for one lease batch: one prefix per (prompt, augmentation), plus each sample's own tokens.

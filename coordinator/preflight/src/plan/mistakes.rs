@@ -99,8 +99,8 @@ fn model(found: &mut Found, of_hub: bool, plan: &mut Plan) {
     }
     let bf16 = checkpoint.side_files().get("config.json").is_some_and(|c| says_bf16(c));
     found.model = Some(Model::new(checkpoint.config.clone(), bf16));
-    let (config, said) = fit_positions(found.config.clone(), checkpoint.processor.max_positions());
-    plan.notes.extend(said);
+    let (config, notes) = fit_positions(found.config.clone(), checkpoint.processor.max_positions());
+    plan.notes.extend(notes);
     found.config = config;
     found.processor = Some(checkpoint.processor);
 }

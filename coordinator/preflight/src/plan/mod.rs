@@ -208,19 +208,19 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
         let devices = setting.devices.learner.join(",");
         plan.mistakes.push(LaunchError::Devices { ranks, devices }.to_string());
     }
-    let places = Places::new(setting.devices, setting.workers, ranks, setting.room);
+    let placement = Places::new(setting.devices, setting.workers, ranks, setting.room);
     let served = setting.served || found.config.cluster.colocate;
-    plan.mistakes.extend(found.config.uncolocated(true, on_gpu(&places.learner)).map(str::to_owned));
+    plan.mistakes.extend(found.config.uncolocated(true, on_gpu(&placement.learner)).map(str::to_owned));
     let demand = Demand {
         in_files: served && train.lora.rank == 0 && !found.config.cluster.weight_delta,
-        worker_elsewhere: served || places.workers.first().is_some_and(|devices| on_gpu(devices)),
-        learner_elsewhere: on_gpu(&places.learner),
+        worker_elsewhere: served || placement.workers.first().is_some_and(|devices| on_gpu(devices)),
+        learner_elsewhere: on_gpu(&placement.learner),
         ..training.apply(&demand(plan, found, machine.cores, setting.workers))
     };
-    let places = if served { Places { workers: Vec::new(), ..places } } else { places };
-    plan.gpus = GpuPlan::of(shapes, &demand, &places);
+    let placement = if served { Places { workers: Vec::new(), ..placement } } else { placement };
+    plan.gpus = GpuPlan::of(shapes, &demand, &placement);
     if let Some(gpus) = plan.gpus.as_mut().filter(|gpus| !gpus.fits()) {
-        gpus.remedy = remedies::on_gpus(model, train, &demand, &places);
+        gpus.remedy = remedies::on_gpus(model, train, &demand, &placement);
     }
     if demand.colocate && demand.learner_elsewhere {
         let (share, model) = (torch::SERVER_SHARE, text::bytes(shapes.elements * demand.panel_bytes));
@@ -241,9 +241,9 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
         };
         let keep = u64::from(settings.keep) + lasting + guarded;
         let tokens = u64::from(c.rollout.max_new_tokens);
-        let slabs = 3 + u64::from(c.objective.averages() || c.teacher.averages());
+        let copies = 3 + u64::from(c.objective.averages() || c.teacher.averages());
         let need =
-            disk(shapes.elements, (training.trainable, slabs), demand.spilled_bytes(), keep, every, batch, tokens);
+            disk(shapes.elements, (training.trainable, copies), demand.spilled_bytes(), keep, every, batch, tokens);
         let free = free(Path::new(&c.run.dir));
         let run_directory = need.run_directory();
         plan.disk = Some(DiskPlan { need, run_directory, free, fits: free.is_none_or(|f| f >= run_directory) });
@@ -295,10 +295,10 @@ impl Processes {
 fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
     let c = &found.config;
     let (r, t, sampled) = (&c.rollout, &c.teacher, c.objective.kind.samples());
-    let (group, views) = if sampled { (r.group_size.max(1), c.view.count.max(1)) } else { (1, 1) };
+    let (group, augmentations) = if sampled { (r.group_size.max(1), c.view.count.max(1)) } else { (1, 1) };
     let group = u64::from(group);
     // The responses of two teacher generations are held at once.
-    let lessons = plan.batch.as_ref().filter(|_| c.imitates()).map_or(0, |b| b.teacher_leases.min(2 * b.most_taught));
+    let teacher_responses = plan.batch.as_ref().filter(|_| c.imitates()).map_or(0, |b| b.teacher_leases.min(2 * b.most_taught));
     let assumed = PromptSize { longest_tokens: ASSUMED_TOKENS, usual_tokens: ASSUMED_TOKENS, ..PromptSize::default() };
     let sets = || [&found.train, &found.test].into_iter().flatten();
     let images = sets().map(data_bytes).sum::<u64>() + sets().map(Dataset::buffer_bytes).max().unwrap_or(0);
@@ -322,9 +322,9 @@ fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
         train_size: if r.train_size == 0 { group } else { u64::from(r.train_size) },
         answers: group.max(t.samples.into()),
         eval_samples: if c.eval.enabled { u64::from(c.eval.samples.max(1)) } else { 0 },
-        views: views.into(),
-        asked_views: u64::from(if t.votes() { views.max(t.views) } else { views }),
-        lesson_tokens: lessons * u64::from(r.max_new_tokens),
+        views: augmentations.into(),
+        asked_views: u64::from(if t.votes() { augmentations.max(t.views) } else { augmentations }),
+        lesson_tokens: teacher_responses * u64::from(r.max_new_tokens),
         prompts_per_lease: u64::from(c.cluster.prompts_per_lease.max(1)),
         max_new_tokens: u64::from(r.max_new_tokens),
         eval_tokens: if c.eval.enabled { u64::from(c.eval_tokens()) } else { 0 },

@@ -70,7 +70,7 @@ pub fn measure(config: &RunConfig, processor: &Processor, data: &Dataset, sample
     let indices: Vec<usize> = (0..take).map(|i| i * n / take.max(1)).collect();
     let lengths = ruler.lengths(data, &indices, Followed::of_training(config));
     let mut first: Vec<String> = data.set_aside().iter().take(LISTED).map(ToString::to_string).collect();
-    let mut aside = data.set_aside_count();
+    let mut skipped = data.set_aside_count();
     let mut good: Vec<Length> = Vec::with_capacity(lengths.len());
     for (&i, length) in indices.iter().zip(lengths) {
         let fault = match length {
@@ -81,7 +81,7 @@ pub fn measure(config: &RunConfig, processor: &Processor, data: &Dataset, sample
             Err(error) => Some(error.to_string()),
         };
         if let Some(reason) = fault {
-            aside += 1;
+            skipped += 1;
             let row = data.get(i).map_or(0, |r| r.row);
             first.push(format!("{}, row {row}: {reason}", data.path().display()));
         }
@@ -95,8 +95,8 @@ pub fn measure(config: &RunConfig, processor: &Processor, data: &Dataset, sample
         image_tokens: spread(|l| l.prompt.image_tokens),
         patches: spread(|l| l.prompt.patches),
         positions: processor.max_positions() as u64,
-        set_aside: aside,
-        too_long: aside - data.set_aside_count(),
+        set_aside: skipped,
+        too_long: skipped - data.set_aside_count(),
         first,
     }
 }

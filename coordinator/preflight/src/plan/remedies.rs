@@ -93,13 +93,13 @@ struct Setup {
 }
 
 /// Applies changes, cheapest first, until the run fits on the GPUs or no further change helps.
-pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, places: &Places) -> Option<Remedy> {
+pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, placement: &Places) -> Option<Remedy> {
     let plan = |setup: &Setup| {
         let demand = training(&setup.train, &model.config, &model.layout, model.stored_bf16).ok()?.apply(&setup.demand);
         GpuPlan::of(&model.shapes, &demand, &setup.places)
     };
-    let (train, demand, places) = (train.clone(), demand.clone(), places.clone());
-    let mut setup = Setup { changes: Vec::new(), train, demand, places };
+    let (train, demand, placement) = (train.clone(), demand.clone(), placement.clone());
+    let mut setup = Setup { changes: Vec::new(), train, demand, places: placement };
     let mut found = plan(&setup)?;
     // After each improvement, start again from the cheapest change.
     let changes = [apart, checkpointed, one_response, half_the_lease, narrow, adapted];
@@ -132,8 +132,8 @@ fn apart(s: &Setup) -> Option<Setup> {
     shared.then(|| {
         let devices = Devices { workers: others.clone(), learner: s.places.learner.clone() };
         let workers = s.places.workers.len().min(others.len()) as u64;
-        let places = Places::new(&devices, workers, s.places.learner.len() as u32, s.places.room);
-        Setup { places, ..s.clone() }
+        let placement = Places::new(&devices, workers, s.places.learner.len() as u32, s.places.room);
+        Setup { places: placement, ..s.clone() }
             .with("--learner-device ", devices.learner.join(","))
             .with("--device ", others.join(","))
             .with("--workers ", workers)

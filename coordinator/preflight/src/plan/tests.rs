@@ -193,8 +193,8 @@ fn the_papers_run_fits_eight_colocated_ranks_but_not_one() {
     let planned = |ranks: u32| {
         let d = Demand { torch: true, colocate: true, ranks: ranks.into(), ..paper(&m).1 };
         let devices = Devices { workers: Vec::new(), learner: (0..ranks).map(|i| format!("cuda:{i}")).collect() };
-        let places = Places::new(&devices, 1, ranks, Some(80 << 30));
-        (GpuPlan::of(&m.shapes, &d, &places).unwrap(), learner(&m.shapes, &d).total())
+        let placement = Places::new(&devices, 1, ranks, Some(80 << 30));
+        (GpuPlan::of(&m.shapes, &d, &placement).unwrap(), learner(&m.shapes, &d).total())
     };
     let (plan, host) = planned(8);
     assert!(plan.fits() && plan.gpus.len() == 8 && !planned(1).0.fits());

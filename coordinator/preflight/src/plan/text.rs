@@ -204,17 +204,17 @@ fn memory_text(out: &mut Sheet, m: &MemoryPlan) {
     let total =
         format!("{} of {} RAM ({} available now)", bytes(m.total), bytes(m.machine.ram), bytes(m.machine.available));
     line(out, "all together", total);
-    let verdict = match (m.fits, m.total <= m.machine.ram) {
+    let status = match (m.fits, m.total <= m.machine.ram) {
         (true, _) => "fits",
         (false, true) => "does not fit in the memory that is currently free",
         (false, false) => "does not fit",
     };
-    line(out, "verdict", verdict);
+    line(out, "verdict", status);
     if !m.remedies.is_empty() {
         let _ = writeln!(out, "  what would help");
         for r in &m.remedies {
-            let verdict = if r.fits { "fits" } else { "still does not fit" };
-            out.text += &hanging(&format!("    {:>10}  {verdict:<18}  ", bytes(r.total)), &r.change, 36, out.width);
+            let status = if r.fits { "fits" } else { "still does not fit" };
+            out.text += &hanging(&format!("    {:>10}  {status:<18}  ", bytes(r.total)), &r.change, 36, out.width);
         }
     }
     let _ = writeln!(out);
@@ -234,32 +234,32 @@ fn gpu_text(out: &mut Sheet, plan: &GpuPlan) {
         line(out, &format!("while {}", turn.phase), format!("{all}: vLLM {server}, learner {learner}"));
     }
     for gpu in &plan.gpus {
-        let room = plan.room.map(|room| format!(" of {}", bytes(room))).unwrap_or_default();
-        let verdict = match gpu.fits {
+        let capacity = plan.room.map(|capacity| format!(" of {}", bytes(capacity))).unwrap_or_default();
+        let status = match gpu.fits {
             Some(true) => ": fits",
             Some(false) => ": does not fit",
             None => "",
         };
-        line(out, &gpu.name, format!("{}{room}{verdict} ({})", bytes(gpu.used), gpu.holds.join(", ")));
+        line(out, &gpu.name, format!("{}{capacity}{status} ({})", bytes(gpu.used), gpu.holds.join(", ")));
     }
     if let Some(r) = &plan.remedy {
-        let verdict = if r.fits { "fits with" } else { "still does not fit with" };
-        line(out, "what would help", format!("{} on the fullest: {verdict} {}", bytes(r.total), r.change));
+        let status = if r.fits { "fits with" } else { "still does not fit with" };
+        line(out, "what would help", format!("{} on the fullest: {status} {}", bytes(r.total), r.change));
     }
     let _ = writeln!(out);
 }
 
 fn disk_text(out: &mut Sheet, d: &DiskPlan) {
     let _ = writeln!(out, "disk");
-    let kept = d.need.checkpoints / d.need.checkpoint.max(1);
-    line(out, "checkpoints", format!("{} ({kept} × {})", bytes(d.need.checkpoints), bytes(d.need.checkpoint)));
+    let retained = d.need.checkpoints / d.need.checkpoint.max(1);
+    line(out, "checkpoints", format!("{} ({retained} × {})", bytes(d.need.checkpoints), bytes(d.need.checkpoint)));
     if d.need.published > 0 {
         line(out, "published weights", format!("{} while it runs", bytes(d.need.published)));
     }
     line(out, "ledger, at most", bytes(d.need.ledger));
     let free = d.free.map_or_else(|| "unknown".to_owned(), bytes);
-    let verdict = if d.fits { "fits" } else { "does not fit; lower checkpoint.keep or choose another run.dir" };
-    line(out, "run directory", format!("{}, free {free}: {verdict}", bytes(d.run_directory)));
+    let status = if d.fits { "fits" } else { "does not fit; lower checkpoint.keep or choose another run.dir" };
+    line(out, "run directory", format!("{}, free {free}: {status}", bytes(d.run_directory)));
     line(out, "export in bf16", bytes(d.need.export));
     let _ = writeln!(out);
 }

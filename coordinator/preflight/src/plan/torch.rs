@@ -26,12 +26,12 @@ pub struct Turn {
 }
 
 /// Memory in both phases, for a rank that needs `learner` bytes on a GPU with `capacity` bytes.
-pub(super) fn turns(s: &Shapes, d: &Demand, learner: u64, room: Option<u64>) -> [Turn; 2] {
+pub(super) fn turns(s: &Shapes, d: &Demand, learner: u64, capacity: Option<u64>) -> [Turn; 2] {
     // vLLM fills its share with KV cache, and needs room for at least one sequence.
     let token = 2 * s.text.count * s.text.kv_heads * s.text.head_dim;
     let longest = d.prompt.longest_tokens + d.max_new_tokens.max(d.eval_tokens);
     let least = (s.elements + token * longest) * d.panel_bytes + IDLE_SERVER;
-    let server = least.max((room.unwrap_or(0) as f64 * SERVER_SHARE) as u64);
+    let server = least.max((capacity.unwrap_or(0) as f64 * SERVER_SHARE) as u64);
     [Turn { phase: "sampling", server, learner: IDLE_RANK }, Turn { phase: "training", server: IDLE_SERVER, learner }]
 }
 

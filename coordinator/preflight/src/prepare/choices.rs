@@ -10,25 +10,25 @@ const FRAME_TOKENS: usize = 4;
 
 /// # Errors
 /// A question has no choices and cannot be sampled either, or a choice is longer than a response may be.
-pub(super) fn check(material: &Material) -> Result<(), PrepareError> {
-    let (c, unfit) = (&material.config, |why: String| Err(PrepareError::Unfit(why)));
-    if material.sample_only.is_some_and(SampleOnly::votes) {
+pub(super) fn check(inputs: &Material) -> Result<(), PrepareError> {
+    let (c, unfit) = (&inputs.config, |why: String| Err(PrepareError::Unfit(why)));
+    if inputs.sample_only.is_some_and(SampleOnly::votes) {
         return Ok(());
     }
     let without = |data: &Dataset| {
-        let record = data.records().iter().find(|record| material.choices(record).is_empty())?;
+        let record = data.records().iter().find(|record| inputs.choices(record).is_empty())?;
         Some(data.told(record.row, "no options to score"))
     };
     if let Some(row) = (c.teacher.scores && c.teacher.samples == 0 && !c.teacher.has_voters())
-        .then(|| without(material.train()))
+        .then(|| without(inputs.train()))
         .flatten()
     {
         return unfit(format!("data.train {row}; give --choices FILE, or set teacher.samples to vote on such rows"));
     }
-    if let Some(row) = material.test().filter(|_| c.eval.scores).and_then(without) {
+    if let Some(row) = inputs.test().filter(|_| c.eval.scores).and_then(without) {
         return unfit(format!("{row}; give --choices FILE, or set eval.scores=false"));
     }
-    let Some(processor) = material.processor().filter(|_| c.teacher.scores) else { return Ok(()) };
+    let Some(processor) = inputs.processor().filter(|_| c.teacher.scores) else { return Ok(()) };
     let most = c.rollout.max_new_tokens as usize;
     for name in c.data.choices.iter().flat_map(|names| names.first()) {
         let tokens = processor.encode_text(name)?.len() + FRAME_TOKENS;

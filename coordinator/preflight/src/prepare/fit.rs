@@ -31,15 +31,15 @@ pub fn unevaluated(c: &RunConfig) -> Option<String> {
 /// Caps prompts per step at the number of usable questions and gradient batches at the number of prompts, and
 /// converts epochs to steps. Returns a note for each change.
 pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
-    let mut said = Vec::new();
+    let mut notes = Vec::new();
     if questions == 0 {
-        return (c, said);
+        return (c, notes);
     }
-    let asked = c.rollout.prompts_per_step;
-    if u64::from(asked) > questions {
-        c.rollout.prompts_per_step = u32::try_from(questions).unwrap_or(asked);
-        said.push(format!(
-            "{} per step instead of {asked}: the data has {} (rollout.prompts_per_step)",
+    let requested = c.rollout.prompts_per_step;
+    if u64::from(requested) > questions {
+        c.rollout.prompts_per_step = u32::try_from(questions).unwrap_or(requested);
+        notes.push(format!(
+            "{} per step instead of {requested}: the data has {} (rollout.prompts_per_step)",
             count(questions, "prompt"),
             count(questions, "usable question")
         ));
@@ -47,7 +47,7 @@ pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
     let prompts = c.rollout.prompts_per_step.max(1);
     if c.optim.gradient_batches > prompts {
         let batches = std::mem::replace(&mut c.optim.gradient_batches, prompts);
-        said.push(format!(
+        notes.push(format!(
             "{} per step instead of {batches}: one prompt each (optim.gradient_batches)",
             count(prompts.into(), "gradient batch")
         ));
@@ -57,33 +57,33 @@ pub fn fit(mut c: RunConfig, questions: u64) -> (RunConfig, Vec<String>) {
         // The epsilon stops floating-point error from rounding up to an extra step.
         let steps = (epochs * questions as f64 / f64::from(prompts) - 1e-9).ceil().max(1.0);
         c.run.steps = steps as u64;
-        said.push(format!(
+        notes.push(format!(
             "{}: {epochs} epoch{} of {} (run.epochs; run.steps sets them directly)",
             count(c.run.steps, "step"),
             if epochs == 1.0 { "" } else { "s" },
             count(questions, "question")
         ));
     }
-    (c, said)
+    (c, notes)
 }
 
 /// Lowers any response limit that leaves no space for a prompt to half the context length. Returns a note for each change.
 pub fn fit_positions(mut c: RunConfig, positions: usize) -> (RunConfig, Vec<String>) {
-    let room = u32::try_from(positions / 2).unwrap_or(u32::MAX).max(1);
+    let max_response = u32::try_from(positions / 2).unwrap_or(u32::MAX).max(1);
     let limits = [
         ("rollout.max_new_tokens", &mut c.rollout.max_new_tokens),
         ("eval.max_new_tokens", &mut c.eval.max_new_tokens),
     ];
-    let mut said = Vec::new();
+    let mut notes = Vec::new();
     for (key, limit) in limits {
         if *limit as usize >= positions {
-            said.push(format!(
-                "responses of at most {room} tokens instead of {limit}: the model has {positions} positions, for prompt and response ({key})"
+            notes.push(format!(
+                "responses of at most {max_response} tokens instead of {limit}: the model has {positions} positions, for prompt and response ({key})"
             ));
-            *limit = room;
+            *limit = max_response;
         }
     }
-    (c, said)
+    (c, notes)
 }
 
 #[cfg(test)]
@@ -100,9 +100,9 @@ mod tests {
     #[test]
     fn prompts_batches_and_steps_follow_the_data() {
         let fitted = |c: RunConfig, n| {
-            let (c, said) = fit(c, n);
+            let (c, notes) = fit(c, n);
             assert_eq!(c.run.epochs, 0.0);
-            (c.rollout.prompts_per_step, c.optim.gradient_batches, c.run.steps, said.len())
+            (c.rollout.prompts_per_step, c.optim.gradient_batches, c.run.steps, notes.len())
         };
         assert_eq!(fitted(RunConfig::default(), 200), (200, 4, 15, 2));
         assert_eq!(fitted(RunConfig::default(), 3), (3, 3, 15, 3));
@@ -117,13 +117,13 @@ mod tests {
 
     #[test]
     fn one_is_no_plural() {
-        let (_, said) = fit(config(512, 4, 0, 1.0), 1);
+        let (_, notes) = fit(config(512, 4, 0, 1.0), 1);
         let begins = [
             "1 prompt per step instead of 512: the data has 1 usable question ",
             "1 gradient batch per step",
             "1 step: 1 epoch of 1 question ",
         ];
-        assert!(said.len() == 3 && said.iter().zip(begins).all(|(line, start)| line.starts_with(start)), "{said:?}");
+        assert!(notes.len() == 3 && notes.iter().zip(begins).all(|(line, start)| line.starts_with(start)), "{notes:?}");
     }
 
     #[test]
@@ -137,8 +137,8 @@ mod tests {
         let fitted = |positions| {
             let mut c = RunConfig::default();
             c.eval.max_new_tokens = 16_384;
-            let (c, said) = fit_positions(c, positions);
-            (c.rollout.max_new_tokens, c.eval.max_new_tokens, said.len())
+            let (c, notes) = fit_positions(c, positions);
+            (c.rollout.max_new_tokens, c.eval.max_new_tokens, notes.len())
         };
         assert_eq!(fitted(1024), (512, 512, 2));
         assert_eq!(fitted(8192), (2048, 4096, 1));

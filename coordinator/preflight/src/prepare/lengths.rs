@@ -67,12 +67,12 @@ impl<'a> Ruler<'a> {
         let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
         let mut prompt = self.processor.prompt_length_with_system(record.system.as_deref(), &text, &sizes)?;
         // Training also uses paraphrases, so take the longest.
-        let words = &self.config.data.paraphrases;
-        let views = if followed == Followed::Evaluated { 0..0 } else { 1..1 + words.len() as u32 };
-        for view in views {
+        let paraphrases = &self.config.data.paraphrases;
+        let augmentations = if followed == Followed::Evaluated { 0..0 } else { 1..1 + paraphrases.len() as u32 };
+        for augmentation in augmentations {
             let other = self.processor.prompt_length_with_system(
                 record.system.as_deref(),
-                &quorum_data::paraphrase(&text, view, words),
+                &quorum_data::paraphrase(&text, augmentation, paraphrases),
                 &sizes,
             )?;
             prompt = if other.tokens > prompt.tokens { other } else { prompt };

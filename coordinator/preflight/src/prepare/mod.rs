@@ -76,11 +76,11 @@ impl Prepared {
     /// # Errors
     /// The ledger cannot be read.
     pub fn reopened(self) -> Result<Self, PrepareError> {
-        let Self { material, ledger, dir, run_id, notes, .. } = self;
+        let Self { material: inputs, ledger, dir, run_id, notes, .. } = self;
         drop(ledger);
         let (ledger, history) = Ledger::open(&dir.ledger())?;
-        let recovery = recover(&history, supervised_per_step(&material.config))?;
-        Ok(Self { material, ledger, dir, recovery, epoch: history.epoch, history, run_id, notes })
+        let recovery = recover(&history, supervised_per_step(&inputs.config))?;
+        Ok(Self { material: inputs, ledger, dir, recovery, epoch: history.epoch, history, run_id, notes })
     }
 }
 
@@ -159,13 +159,13 @@ pub async fn prepare_as(
         Some(stored) => (resume::same_configuration(stored, config)?, true),
         None => (config, false),
     };
-    let Opened { material, hashes, fitted, unusual, row_system } = material(config, begun, sample_only)?;
+    let Opened { material: inputs, hashes, fitted, unusual, row_system } = material(config, begun, sample_only)?;
     let mut notes = match sample_only {
         _ if begun => Vec::new(),
-        None | Some(SampleOnly::Probe) => notes(request, &material.config, fitted, unusual),
+        None | Some(SampleOnly::Probe) => notes(request, &inputs.config, fitted, unusual),
         Some(_) => fitted,
     };
-    let path = Path::new(&material.config.run.dir);
+    let path = Path::new(&inputs.config.run.dir);
     let dir = match request.resume {
         None => RunDir::create(path)?,
         Some(_) => RunDir::open(path)?,
@@ -174,15 +174,15 @@ pub async fn prepare_as(
         resume::same_content(stored, &hashes)?;
         notes.extend(resume::behind(stored)?);
     }
-    dir.write(CONFIG, &material.config_toml)?;
+    dir.write(CONFIG, &inputs.config_toml)?;
     let run_id = match &stored {
         Some(stored) => stored.run_id.clone(),
         None => {
             let id = new_run_id(path);
-            let (taught, told) = taught::taken_over(&material)?;
-            notes.extend(told);
+            let (teacher_writes, teacher_note) = taught::taken_over(&inputs)?;
+            notes.extend(teacher_note);
             let system = row_system.map(|value| Write::Meta { key: "row_system", value });
-            let rows = first_rows(&id, &material, hashes).into_iter().chain(system).chain(taught);
+            let rows = first_rows(&id, &inputs, hashes).into_iter().chain(system).chain(teacher_writes);
             Ledger::create(&dir.ledger(), &rows.collect::<Vec<_>>())?;
             id
         }
@@ -192,31 +192,31 @@ pub async fn prepare_as(
         ledger.commit(vec![Write::Meta { key: SAMPLE_ONLY, value: true.to_string() }]).await?;
     }
     notes.extend(mended(&history));
-    let per_step = supervised_per_step(&material.config);
+    let per_step = supervised_per_step(&inputs.config);
     let recovery = recover(&history, per_step)?;
     dir.rewrite_metrics(&history.steps)?;
-    let evaluations = figures_by_version(&recovery.evaluations, material.questions());
+    let evaluations = figures_by_version(&recovery.evaluations, inputs.questions());
     if let Err(e) = quorum_store::record::tensorboard::begin(dir.path(), &history.steps, &evaluations) {
         tracing::warn!("the TensorBoard file cannot be written: {e}");
     }
-    dir.write(aside::FILE, &aside::lines(&aside::all(&material, &history.quarantine)))?;
+    dir.write(aside::FILE, &aside::lines(&aside::all(&inputs, &history.quarantine)))?;
     dir.remove_unnamed_checkpoints(&recovery.checkpoints);
     let epoch = history.epoch;
-    Ok(Prepared { material: Arc::new(material), ledger, dir, recovery, history, run_id, epoch, notes })
+    Ok(Prepared { material: Arc::new(inputs), ledger, dir, recovery, history, run_id, epoch, notes })
 }
 
 /// The metadata rows that identify a run and begin its ledger.
-fn first_rows(run_id: &str, material: &Material, hashes: Hashes) -> Vec<Write> {
-    let (aside_train, aside_test) = material.set_aside_counts();
+fn first_rows(run_id: &str, inputs: &Material, hashes: Hashes) -> Vec<Write> {
+    let (skipped_train, skipped_test) = inputs.set_aside_counts();
     let own = [
         ("run_id", run_id.to_owned()),
-        ("config_digest", material.config_digest.clone()),
-        ("config", material.config_toml.clone()),
-        ("train_rows", material.train_len().to_string()),
-        ("test_rows", material.questions().to_string()),
-        ("positions", material.positions().to_string()),
-        ("set_aside", (aside_train + aside_test).to_string()),
-        ("data_shown", material.shown_digest()),
+        ("config_digest", inputs.config_digest.clone()),
+        ("config", inputs.config_toml.clone()),
+        ("train_rows", inputs.train_len().to_string()),
+        ("test_rows", inputs.questions().to_string()),
+        ("positions", inputs.positions().to_string()),
+        ("set_aside", (skipped_train + skipped_test).to_string()),
+        ("data_shown", inputs.shown_digest()),
         ("quorum_version", env!("CARGO_PKG_VERSION").to_owned()),
     ];
     own.into_iter().chain(hashes).map(|(key, value)| Write::Meta { key, value }).collect()
@@ -228,8 +228,8 @@ fn notes(request: &RunRequest, config: &RunConfig, fitted: Vec<String>, unusual:
     let misplaced = preset.and_then(|name| unusual::misplaced(name, config));
     // A preset's own settings are consistent, so only report overrides that have no effect.
     let unusual = if preset.is_some() && misplaced.is_none() { unusual::without_effect(config) } else { unusual };
-    let said = preset.map(config::said_of).into_iter().chain(misplaced).chain(implied(request, config));
-    said.chain(fitted).chain(unevaluated(config)).chain(unusual).collect()
+    let preset_notes = preset.map(config::said_of).into_iter().chain(misplaced).chain(implied(request, config));
+    preset_notes.chain(fitted).chain(unevaluated(config)).chain(unusual).collect()
 }
 
 /// A note on the extra settings that `--recipe adapt` or `ensemble` implies, unless they were overridden.
@@ -264,18 +264,18 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
     let positions = checkpoint.processor.max_positions();
     let (config, mut fitted) = if begun { (config, Vec::new()) } else { fit_positions(config, positions) };
     let (train, mut test) = usable_datasets(&config, &Ruler::new(&config, &checkpoint.processor), sample_only)?;
-    if let Some(asked) = test.as_mut().filter(|_| checkpoint.processor.is_contrastive()) {
-        let tokens = caption_tokens(&config, asked, &checkpoint.processor)?;
-        data::any_left(data::QUESTIONS, asked)?;
+    if let Some(questions) = test.as_mut().filter(|_| checkpoint.processor.is_contrastive()) {
+        let tokens = caption_tokens(&config, questions, &checkpoint.processor)?;
+        data::any_left(data::QUESTIONS, questions)?;
         checkpoint = checkpoint.pruned_to(tokens)?;
     }
-    let (slab_bytes, frozen, mut hashes) = weights(&config, &checkpoint, sample_only.is_none())?;
+    let (trainable_bytes, frozen, mut hashes) = weights(&config, &checkpoint, sample_only.is_none())?;
     hashes.push(("data_train", train.digest()));
     hashes.push(("data_test", test.as_ref().map(Dataset::digest).unwrap_or_default()));
     let (mut config, by_data) = if begun { (config, Vec::new()) } else { fit(config, train.len() as u64) };
     fitted.extend(by_data);
-    let asked = test.as_ref().filter(|_| train.is_empty()).unwrap_or(&train);
-    fitted.extend(tiles::fit_tiles(&mut config, &checkpoint.processor, asked));
+    let questions = test.as_ref().filter(|_| train.is_empty()).unwrap_or(&train);
+    fitted.extend(tiles::fit_tiles(&mut config, &checkpoint.processor, questions));
     if !begun {
         fitted.extend(thought::fit_thought(&mut config, &checkpoint.processor));
     }
@@ -297,16 +297,16 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
     };
     let model = Model {
         side_files: checkpoint.side_files().clone(),
-        slab_bytes,
+        slab_bytes: trainable_bytes,
         frozen,
         processor: Some(checkpoint.processor),
         vocabulary: Some(vocabulary),
     };
     let toml = config::to_toml(&config)?;
-    let mut material = Material::new(config, toml, train, test, model);
-    material.sample_only = sample_only;
-    choices::check(&material)?;
-    Ok(Opened { material, hashes, fitted, unusual, row_system })
+    let mut inputs = Material::new(config, toml, train, test, model);
+    inputs.sample_only = sample_only;
+    choices::check(&inputs)?;
+    Ok(Opened { material: inputs, hashes, fitted, unusual, row_system })
 }
 
 /// Opens a run's training questions for viewing, without the model or test data. If the data is missing or its digest

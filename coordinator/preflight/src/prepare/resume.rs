@@ -55,9 +55,9 @@ pub fn stored(dir: &Path) -> Result<Stored, PrepareError> {
         return Err(RunDirError::NoRun { path: dir.to_path_buf(), missing: LEDGER }.into());
     }
     let cut_off = || {
-        let told = quorum_core::shell::path(dir);
+        let quoted_dir = quorum_core::shell::path(dir);
         PrepareError::Unfit(format!(
-            "run directory {told} was interrupted before its run began; start it with `--set run.dir={told}`"
+            "run directory {quoted_dir} was interrupted before its run began; start it with `--set run.dir={quoted_dir}`"
         ))
     };
     let History { meta, steps, .. } = match Ledger::inspect(&path) {
@@ -128,11 +128,11 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     }
     let ranks = keys.iter().any(|key| key.starts_with("learner.ranks"));
     let why = if ranks { "; with learner.reduction = \"fast\" rounding depends on the number of ranks" } else { "" };
-    let (had, asked) = (then.run.steps, now.run.steps);
+    let (had, requested) = (then.run.steps, now.run.steps);
     let way = match keys.iter().any(|key| key.starts_with("run.steps ")) {
-        true if asked > had => {
+        true if requested > had => {
             format!(
-                ". Give it more steps with `coordinator extend {} --steps {asked}`",
+                ". Give it more steps with `coordinator extend {} --steps {requested}`",
                 quorum_core::shell::path(&stored.path)
             )
         }
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn a_run_goes_on_under_the_command_that_began_it() {
-        let asked = RunConfig::default();
+        let requested = RunConfig::default();
         let stored = |then: &RunConfig| Stored {
             steps: 0,
             run_id: "r".into(),
@@ -267,11 +267,11 @@ mod tests {
             config: config::to_toml(then).unwrap(),
             meta: [("train_rows", "30"), ("positions", "1024")].map(|(k, v)| (k.to_owned(), v.to_owned())).into(),
         };
-        let fitted = fit(fit_positions(asked.clone(), 1024).0, 30).0;
-        assert_eq!(same_configuration(&stored(&fitted), asked.clone()).unwrap(), fitted);
+        let fitted = fit(fit_positions(requested.clone(), 1024).0, 30).0;
+        assert_eq!(same_configuration(&stored(&fitted), requested.clone()).unwrap(), fitted);
         assert_eq!(same_configuration(&stored(&fitted), fitted.clone()).unwrap(), fitted);
         // An older run that repeats questions within a step keeps doing so.
-        let mut older = asked.clone();
+        let mut older = requested.clone();
         (older.run.steps, older.run.epochs) = (7, 0.0);
         assert_eq!(same_configuration(&stored(&older), older.clone()).unwrap(), older);
         let steps = |n: u64| {
@@ -281,7 +281,7 @@ mod tests {
         };
         assert!(steps(9).contains("`coordinator extend p --steps 9`"), "{}", steps(9));
         assert!(steps(5).contains("not taken away") && !steps(5).contains("extend"), "{}", steps(5));
-        let mut other = asked;
+        let mut other = requested;
         other.rollout.group_size = 4;
         let e = same_configuration(&stored(&fitted), other).unwrap_err().to_string();
         assert!(e.contains("different: rollout.group_size (was 10, is 4)."), "{e}");

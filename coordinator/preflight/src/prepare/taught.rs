@@ -18,8 +18,8 @@ use std::path::Path;
 ///
 /// # Errors
 /// There is no such run, or none of its answers can be used.
-pub(super) fn taken_over(material: &Material) -> Result<(Vec<Write>, Option<String>), PrepareError> {
-    let config = &material.config;
+pub(super) fn taken_over(inputs: &Material) -> Result<(Vec<Write>, Option<String>), PrepareError> {
+    let config = &inputs.config;
     if config.teacher.run.is_empty() {
         return Ok((Vec::new(), None));
     }
@@ -30,7 +30,7 @@ pub(super) fn taken_over(material: &Material) -> Result<(Vec<Write>, Option<Stri
         return Err(unfit(format!("it holds no run ({LEDGER} is missing)")));
     }
     let history = Ledger::inspect(&path.join(LEDGER))?;
-    if history.meta.get("data_shown") != Some(&material.shown_digest()) {
+    if history.meta.get("data_shown") != Some(&inputs.shown_digest()) {
         return Err(unfit(
             "its questions are not those of this run; both need the same data.train, with the same records skipped"
                 .into(),
@@ -48,78 +48,78 @@ pub(super) fn taken_over(material: &Material) -> Result<(Vec<Write>, Option<Stri
         }
     }
     let answered = newest(&history).map_err(|e| unfit(format!("its answers cannot be read: {e}")))?;
-    let questions = material.lessons().get(&0).copied().unwrap_or(0);
+    let questions = inputs.lessons().get(&0).copied().unwrap_or(0);
     let mut writes = Vec::new();
-    let mut paying = 0;
-    for slot in 0..questions {
-        let task = Task { purpose: Purpose::Teach, step: 0, slot };
-        let row = material.record(task).map_err(|e| unfit(e.to_string()))?.row;
-        let Some(lesson) = answered.get(&row) else { continue };
-        let features = lesson.features.clone();
-        let lesson = match &lesson.scores {
-            Some(scores) if !is_scored_alike(material, row, scores) => {
+    let mut pseudo_labelled = 0;
+    for index in 0..questions {
+        let task = Task { purpose: Purpose::Teach, step: 0, slot: index };
+        let row = inputs.record(task).map_err(|e| unfit(e.to_string()))?.row;
+        let Some(teacher_answer) = answered.get(&row) else { continue };
+        let features = teacher_answer.features.clone();
+        let teacher_answer = match &teacher_answer.scores {
+            Some(scores) if !is_scored_alike(inputs, row, scores) => {
                 return Err(unfit("it scored other choices than this run does; give both the same --choices".into()));
             }
-            Some(_) => lesson.clone(),
+            Some(_) => teacher_answer.clone(),
             None if config.teacher.scores
-                && material.training_record(row).is_some_and(|r| !material.choices(r).is_empty()) =>
+                && inputs.training_record(row).is_some_and(|r| !inputs.choices(r).is_empty()) =>
             {
                 return Err(unfit("it voted where this run scores choices; set teacher.scores=false".into()));
             }
-            None => own(material, row, lesson).ok_or_else(|| {
+            None => own(inputs, row, teacher_answer).ok_or_else(|| {
                 unfit("it kept no responses to imitate; its own objective.kind must be \"imitation\", too".into())
             })?,
         };
-        let lesson = Lesson { features, ..lesson };
-        paying += u32::from(lesson.pays());
-        let outcome = serde_json::to_string(&lesson).map_err(|e| unfit(e.to_string()))?;
-        writes.push(Write::Eval { version: 0, purpose: Purpose::Teach.name(), slot, row, outcome });
+        let teacher_answer = Lesson { features, ..teacher_answer };
+        pseudo_labelled += u32::from(teacher_answer.pays());
+        let outcome = serde_json::to_string(&teacher_answer).map_err(|e| unfit(e.to_string()))?;
+        writes.push(Write::Eval { version: 0, purpose: Purpose::Teach.name(), slot: index, row, outcome });
     }
     if writes.is_empty() {
         return Err(unfit("its teacher has answered none of the questions of this run (teacher.samples)".into()));
     }
-    let mut told = format!("the teacher of {} answered {} of {questions} questions", path.display(), writes.len());
+    let mut note = format!("the teacher of {} answered {} of {questions} questions", path.display(), writes.len());
     if !config.pools() {
-        told += &format!("; {paying} of them have a pseudo-label");
+        note += &format!("; {pseudo_labelled} of them have a pseudo-label");
     }
-    Ok((writes, Some(told)))
+    Ok((writes, Some(note)))
 }
 
 /// Whether this run would score the row, and with these choices.
-fn is_scored_alike(material: &Material, row: u64, scores: &Scores) -> bool {
-    let lists = material.training_record(row).map(|record| material.choices(record).synonyms()).unwrap_or_default();
+fn is_scored_alike(inputs: &Material, row: u64, scores: &Scores) -> bool {
+    let lists = inputs.training_record(row).map(|record| inputs.choices(record).synonyms()).unwrap_or_default();
     let known = scores.answers.iter().all(|(name, _)| lists.iter().any(|names| names[0] == *name));
-    material.config.teacher.scores && known && scores.answers.len() == lists.len().min(KEPT)
+    inputs.config.teacher.scores && known && scores.answers.len() == lists.len().min(KEPT)
 }
 
 /// A run's newest teacher answer for each row.
 fn newest(history: &History) -> Result<HashMap<u64, Lesson>, quorum_store::ledger::Contradiction> {
-    let taught = history.evals.iter().filter(|e| Purpose::named(&e.purpose) == Some(Purpose::Teach));
-    let mut rows: Vec<_> = taught.collect();
+    let teacher_rows = history.evals.iter().filter(|e| Purpose::named(&e.purpose) == Some(Purpose::Teach));
+    let mut rows: Vec<_> = teacher_rows.collect();
     rows.sort_by_key(|e| e.version);
     rows.into_iter().map(|e| Ok((e.row, e.read()?))).collect()
 }
 
 /// Converts a teacher answer to this run's vote rules and tokenizer. `None` if a response is needed but missing.
-fn own(material: &Material, row: u64, lesson: &Lesson) -> Option<Lesson> {
-    let config = &material.config;
-    let grader = material.grader(material.training_record(row));
-    let mut vote = vote::vote_with(&answers(&lesson.vote), &config.vote, &grader);
+fn own(inputs: &Material, row: u64, teacher_answer: &Lesson) -> Option<Lesson> {
+    let config = &inputs.config;
+    let grader = inputs.grader(inputs.training_record(row));
+    let mut vote = vote::vote_with(&answers(&teacher_answer.vote), &config.vote, &grader);
     // A cluster's example may lack the unit that its other answers had.
     for cluster in vote.clusters.iter_mut().filter(|cluster| cluster.unit.is_empty() && config.vote.rules >= 2) {
-        cluster.unit.extend(lesson.vote.clusters.iter().find(|c| c.key == cluster.key).map(|c| c.unit.as_str()));
+        cluster.unit.extend(teacher_answer.vote.clusters.iter().find(|c| c.key == cluster.key).map(|c| c.unit.as_str()));
     }
     if !config.imitates() {
         return Some(Lesson::of(vote));
     }
-    let Some(response) = &lesson.response else { return (vote.pool() == 0).then(|| Lesson::of(vote)) };
-    let label = material.training_record(row).and_then(|record| Some(grader.resolve_label(record.answer.as_ref()?)));
+    let Some(response) = &teacher_answer.response else { return (vote.pool() == 0).then(|| Lesson::of(vote)) };
+    let label = inputs.training_record(row).and_then(|record| Some(grader.resolve_label(record.answer.as_ref()?)));
     let label = label.as_deref();
     let responses = blanks(config, Purpose::Teach, vote.pool());
     let amounts = pay_teacher(config, &Due { step: 0, row, responses: &responses, vote: &vote, taught: None, label });
     let most = amounts.iter().copied().fold(0.0, f32::max);
     let best = most > 0.0 && amounts.get(response.sample as usize) == Some(&most);
-    let tokens = material.own_tokens(response)?;
+    let tokens = inputs.own_tokens(response)?;
     let fits = tokens.len() <= config.rollout.max_new_tokens as usize;
     let response = Response { tokens, paid: best && fits && !response.cut, ..response.clone() };
     Some(Lesson { response: Some(response), ..Lesson::of(vote) })

@@ -83,14 +83,14 @@ impl Transport {
         match self {
             Self::One => {
                 // Explicit, because inside a batch job the environment's rank and world size count other tasks.
-                let place = ["--rank", "0", "--world", "1"].map(str::to_owned);
-                vec![plain("learner-0".into(), rank("learner-0", devices.first(), &place))]
+                let rank_args = ["--rank", "0", "--world", "1"].map(str::to_owned);
+                vec![plain("learner-0".into(), rank("learner-0", devices.first(), &rank_args))]
             }
             Self::Nccl | Self::Torch => (0..ranks)
                 .map(|r| {
                     let name = format!("learner-{r}");
-                    let place = ["--rank".to_owned(), r.to_string(), "--world".into(), ranks.to_string()];
-                    let mut args = rank(&name, devices.get(r as usize), &place);
+                    let rank_args = ["--rank".to_owned(), r.to_string(), "--world".into(), ranks.to_string()];
+                    let mut args = rank(&name, devices.get(r as usize), &rank_args);
                     args.extend(["--backend", "torch"].into_iter().filter(|_| self == Self::Torch).map(str::to_owned));
                     plain(name, args)
                 })

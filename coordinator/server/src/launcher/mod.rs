@@ -112,9 +112,9 @@ impl Launcher {
     }
 
     /// Called when the run is over: waits for the children to exit, then sends SIGTERM, then SIGKILL.
-    pub fn finish(mut self, patience: Duration) {
+    pub fn finish(mut self, timeout: Duration) {
         self.order.store(FINISHING, Ordering::Release);
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         while Instant::now() < deadline && self.thread.as_ref().is_some_and(|t| !t.is_finished()) {
             std::thread::sleep(POLL);
         }

@@ -60,27 +60,27 @@ impl Devices {
 ///
 /// # Errors
 /// An executable is missing.
-pub fn plan(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
-    let (ranks, devices) = (wanted.ranks.max(1), &wanted.devices.learner);
-    let threads = match wanted.learner_threads {
-        0 => (wanted.cores / ranks as usize).max(1),
+pub fn plan(spec: &Wanted) -> Result<Vec<Launch>, LaunchError> {
+    let (ranks, devices) = (spec.ranks.max(1), &spec.devices.learner);
+    let threads = match spec.learner_threads {
+        0 => (spec.cores / ranks as usize).max(1),
         n => n as usize,
     };
-    let transport = if wanted.torch { Transport::Torch } else { Transport::of(ranks, devices) };
-    let mut flags = common_flags(wanted);
-    flags.extend(["--group-seconds".to_owned(), wanted.group_seconds.to_string()]);
+    let transport = if spec.torch { Transport::Torch } else { Transport::of(ranks, devices) };
+    let mut flags = common_flags(spec);
+    flags.extend(["--group-seconds".to_owned(), spec.group_seconds.to_string()]);
     let mut launches = transport.launches(&executable("learner")?, ranks, threads, devices, &flags);
-    launches.extend(plan_workers(wanted)?);
+    launches.extend(plan_workers(spec)?);
     Ok(launches)
 }
 
-fn common_flags(wanted: &Wanted) -> Vec<String> {
-    let mut common = vec!["--coordinator".to_owned(), wanted.url.clone(), "--log".into(), wanted.log.clone()];
+fn common_flags(spec: &Wanted) -> Vec<String> {
+    let mut common = vec!["--coordinator".to_owned(), spec.url.clone(), "--log".into(), spec.log.clone()];
     let files = [
-        ("--token-file", &wanted.token_file),
-        ("--tls-ca", &wanted.tls_ca),
-        ("--tls-cert", &wanted.tls_cert),
-        ("--tls-key", &wanted.tls_key),
+        ("--token-file", &spec.token_file),
+        ("--tls-ca", &spec.tls_ca),
+        ("--tls-cert", &spec.tls_cert),
+        ("--tls-key", &spec.tls_key),
     ];
     for (flag, value) in files {
         if !value.is_empty() {
@@ -91,28 +91,28 @@ fn common_flags(wanted: &Wanted) -> Vec<String> {
 }
 
 /// As [`plan`], for the rollout workers alone.
-pub fn plan_workers(wanted: &Wanted) -> Result<Vec<Launch>, LaunchError> {
-    let (all, common, mut launches) = (wanted.cores.max(1), common_flags(wanted), Vec::new());
-    if wanted.workers > 0 {
+pub fn plan_workers(spec: &Wanted) -> Result<Vec<Launch>, LaunchError> {
+    let (all, common, mut launches) = (spec.cores.max(1), common_flags(spec), Vec::new());
+    if spec.workers > 0 {
         let worker = executable("rollout-worker")?;
-        for i in 0..wanted.workers as usize {
+        for i in 0..spec.workers as usize {
             let name = format!("worker-{i}");
             let mut args = common.clone();
             args.extend(["--id".to_owned(), name.clone(), "--threads".into()]);
-            args.push(share(all, wanted.workers as usize, i).to_string());
-            let devices = wanted.devices.of_worker(wanted.workers as usize, i);
+            args.push(share(all, spec.workers as usize, i).to_string());
+            let devices = spec.devices.of_worker(spec.workers as usize, i);
             if !devices.is_empty() {
                 args.extend(["--device".to_owned(), devices.join(",")]);
             }
-            if !wanted.engines.is_empty() {
-                let own = dealt(&wanted.engines, wanted.workers as usize, i);
+            if !spec.engines.is_empty() {
+                let own = dealt(&spec.engines, spec.workers as usize, i);
                 args.extend(["--engine-url".to_owned(), own.join(",")]);
                 // A worker numbers its own servers; here they have one number in all.
-                let of = |url| wanted.engines.iter().position(|u| u == url).unwrap_or(0).to_string();
+                let of = |url| spec.engines.iter().position(|u| u == url).unwrap_or(0).to_string();
                 let launches =
-                    wanted.engine_launch.iter().flat_map(|l| own.iter().map(|url| l.replace("{n}", &of(url))));
+                    spec.engine_launch.iter().flat_map(|l| own.iter().map(|url| l.replace("{n}", &of(url))));
                 args.extend(launches.flat_map(|launch| ["--engine-launch".to_owned(), launch]));
-                args.extend_from_slice(&wanted.engine_flags);
+                args.extend_from_slice(&spec.engine_flags);
             }
             launches.push(Launch { name, program: worker.clone(), args, group: false });
         }

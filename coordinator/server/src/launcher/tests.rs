@@ -17,10 +17,10 @@ fn start_watched(
     logs: &std::path::Path,
 ) -> (Launcher, mpsc::Receiver<ChildEvent>, Hung, Roster) {
     let (send, events) = mpsc::channel();
-    let (tell, inbox) = hung();
+    let (reporter, inbox) = hung();
     let roster = Roster::default();
     let launcher = Launcher::start(launches, logs.into(), roster.clone(), inbox, move |e| drop(send.send(e))).unwrap();
-    (launcher, events, tell, roster)
+    (launcher, events, reporter, roster)
 }
 
 const WAIT: Duration = Duration::from_secs(20);
@@ -97,7 +97,7 @@ fn who_leaves_because_the_run_is_over_is_done_and_the_rest_is_stopped() {
 #[test]
 fn a_stopped_child_is_killed_and_started_again() {
     let tmp = tempfile::tempdir().unwrap();
-    let (_launcher, events, tell, roster) = start_watched(vec![shell("w", "exec sleep 600")], tmp.path());
+    let (_launcher, events, reporter, roster) = start_watched(vec![shell("w", "exec sleep 600")], tmp.path());
     let running = |than: u32| {
         let began = Instant::now();
         loop {
@@ -114,9 +114,9 @@ fn a_stopped_child_is_killed_and_started_again() {
     let pid = running(0);
     // SAFETY: a signal to a child of this test.
     unsafe { libc::kill(i32::try_from(pid).unwrap(), libc::SIGSTOP) };
-    tell.process(pid + 1_000_000);
+    reporter.process(pid + 1_000_000);
     assert!(events.recv_timeout(Duration::from_millis(200)).is_err(), "a foreign process is nobody's business");
-    tell.process(pid);
+    reporter.process(pid);
     assert_eq!(events.recv_timeout(WAIT).unwrap(), ChildEvent::Gone { pid });
     let ChildEvent::Restart { why, .. } = events.recv_timeout(WAIT).unwrap() else { panic!("no restart") };
     assert!(why.contains("stopped responding") && why.contains(&pid.to_string()), "{why}");
@@ -127,14 +127,14 @@ fn a_stopped_child_is_killed_and_started_again() {
 fn a_silent_child_that_computes_is_left_alone_and_one_that_does_not_is_ended() {
     let tmp = tempfile::tempdir().unwrap();
     let children = vec![shell("busy", "while :; do :; done"), shell("idle", "exec sleep 600")];
-    let (_launcher, events, tell, roster) = start_watched(children, tmp.path());
+    let (_launcher, events, reporter, roster) = start_watched(children, tmp.path());
     let began = Instant::now();
     while roster.list().len() < 2 {
         assert!(began.elapsed() < WAIT, "they do not run");
         std::thread::sleep(POLL);
     }
     let pids = roster.list();
-    pids.iter().for_each(|(_, pid)| tell.process(*pid));
+    pids.iter().for_each(|(_, pid)| reporter.process(*pid));
     assert_eq!(events.recv_timeout(WAIT).unwrap(), ChildEvent::Gone { pid: pids[1].1 });
     assert!(matches!(events.recv_timeout(WAIT).unwrap(), ChildEvent::Restart { name, .. } if name == "idle"));
     assert_eq!(roster.list()[0], pids[0], "the busy one is the same process");
@@ -168,7 +168,7 @@ fn a_stopped_rank_ends_its_whole_group() {
     let file = tmp.path().join("rank");
     let script = format!("trap '' HUP; sleep 600 & echo $! > {f}.tmp; mv {f}.tmp {f}; wait", f = file.display());
     let starter = Launch { group: true, ..shell("learner", &script) };
-    let (_launcher, events, tell, _) = start_watched(vec![starter], tmp.path());
+    let (_launcher, events, reporter, _) = start_watched(vec![starter], tmp.path());
     let began = Instant::now();
     let rank = loop {
         match std::fs::read_to_string(&file) {
@@ -182,7 +182,7 @@ fn a_stopped_rank_ends_its_whole_group() {
         unsafe { libc::kill(i32::try_from(rank).unwrap(), signal) };
     };
     signal(libc::SIGSTOP);
-    tell.process(rank);
+    reporter.process(rank);
     assert!(matches!(events.recv_timeout(WAIT).unwrap(), ChildEvent::Gone { .. }));
     assert_eq!(events.recv_timeout(WAIT).unwrap(), ChildEvent::GroupGone);
     assert!(matches!(events.recv_timeout(WAIT).unwrap(), ChildEvent::Restart { name, .. } if name == "learner"));

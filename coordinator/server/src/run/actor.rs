@@ -75,20 +75,20 @@ pub(super) struct Actor {
 }
 
 /// Derives the state machine's parameters from the configuration and the data.
-pub fn terms_of(material: &Material) -> Terms {
-    let c = &material.config;
+pub fn terms_of(inputs: &Material) -> Terms {
+    let c = &inputs.config;
     Terms {
         steps: c.run.steps,
         ranks: c.learner.ranks,
-        leased_slots: if material.supervised() { 0 } else { c.rollout.prompts_per_step },
-        max_lag: if material.supervised() { 0 } else { c.rollout.max_lag.into() },
-        refill: material.refill(),
-        blind: material.blind(),
-        anchors: material.anchors,
-        spelled: material.spelled(),
-        questions: if c.eval.enabled { material.questions() } else { 0 },
+        leased_slots: if inputs.supervised() { 0 } else { c.rollout.prompts_per_step },
+        max_lag: if inputs.supervised() { 0 } else { c.rollout.max_lag.into() },
+        refill: inputs.refill(),
+        blind: inputs.blind(),
+        anchors: inputs.anchors,
+        spelled: inputs.spelled(),
+        questions: if c.eval.enabled { inputs.questions() } else { 0 },
         eval_every: c.eval.every,
-        lessons: material.lessons(),
+        lessons: inputs.lessons(),
         lease_seconds: c.lease_seconds(),
         heartbeat_seconds: c.cluster.heartbeat_seconds,
         join_seconds: c.cluster.join_seconds,
@@ -97,10 +97,10 @@ pub fn terms_of(material: &Material) -> Terms {
 }
 
 /// Builds the run state from the ledger alone.
-pub fn state_of(material: &Material, recovered: Recovered) -> RunState {
-    match material.sample_only {
-        Some(kind) => RunState::sample_only(terms_of(material), recovered, kind.purposes()),
-        None => RunState::new(terms_of(material), recovered).colocated(material.config.cluster.colocate),
+pub fn state_of(inputs: &Material, recovered: Recovered) -> RunState {
+    match inputs.sample_only {
+        Some(kind) => RunState::sample_only(terms_of(inputs), recovered, kind.purposes()),
+        None => RunState::new(terms_of(inputs), recovered).colocated(inputs.config.cluster.colocate),
     }
 }
 
@@ -122,7 +122,7 @@ pub fn start(parts: Parts) -> Handle {
     metric::COORDINATOR_EPOCH.with([]).set(parts.epoch as f64);
     let mut recovery = parts.recovery;
     parts.material.teacher.remember(std::mem::take(&mut recovery.taught));
-    recovery.spelled.drain(..).for_each(|(slot, response)| parts.material.add_spelled(slot, response));
+    recovery.spelled.drain(..).for_each(|(prompt_index, response)| parts.material.add_spelled(prompt_index, response));
     if let Some(second) = recovery.checkpoints.get(1) {
         parts.material.teacher.forget_responses_before(second.steps);
     }
@@ -156,16 +156,16 @@ pub fn start(parts: Parts) -> Handle {
 }
 
 /// Builds the state at startup, and reloads the stored versions that are still sampled from.
-fn recalled(recovered: Recovered, material: &Material, dir: &RunDir, weights: &WeightStore) -> RunState {
+fn recalled(recovered: Recovered, inputs: &Material, dir: &RunDir, weights: &WeightStore) -> RunState {
     let (committed, digests) = (recovered.committed, recovered.digests.clone());
-    let mut state = state_of(material, recovered);
-    if material.samples_ahead() {
+    let mut state = state_of(inputs, recovered);
+    if inputs.samples_ahead() {
         // A teacher's own weights are not stored: the learner publishes them again, with the policy's weights of that version.
-        let end = committed + u64::from(!material.config.average_answers(committed));
-        for version in material.config.sampled_by(committed)..end {
+        let end = committed + u64::from(!inputs.config.average_answers(committed));
+        for version in inputs.config.sampled_by(committed)..end {
             let digest = digests.get(&version).map_or("", String::as_str);
-            if let Some(kept) = kept::load(dir.path(), version, digest, material.slab_bytes()) {
-                weights.insert(kept);
+            if let Some(loaded) = kept::load(dir.path(), version, digest, inputs.slab_bytes()) {
+                weights.insert(loaded);
                 state.published(0.0, version, digest);
             }
         }
@@ -252,12 +252,12 @@ impl Actor {
                 drop(reply.send(self.first_speaks(&caller).map(|()| self.state.judge_teacher(version))));
             }
             Command::Publish { caller, published, reply } => {
-                let verdict = self.publish(&caller, *published).await;
-                drop(reply.send(verdict));
+                let outcome = self.publish(&caller, *published).await;
+                drop(reply.send(outcome));
             }
             Command::Commit { request, reply } => {
-                let verdict = self.commit(*request).await;
-                drop(reply.send(verdict));
+                let outcome = self.commit(*request).await;
+                drop(reply.send(outcome));
             }
             Command::Refuse { request, reply } => {
                 let done = self.refuse(&request).await;

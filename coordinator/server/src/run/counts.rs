@@ -14,7 +14,7 @@ use std::time::UNIX_EPOCH;
 const TRAIN: &str = "train";
 
 /// Initialises the metrics at the start of a run.
-pub(super) fn begin(material: &Material, dir: &RunDir, newest_checkpoint: Option<&str>) {
+pub(super) fn begin(inputs: &Material, dir: &RunDir, newest_checkpoint: Option<&str>) {
     let zero = |counter: metrics::Counter| counter.increment(0);
     for outcome in ["accepted", "duplicate", "stale_fence", "stale_version", "invalid"] {
         zero(metric::COORDINATOR_SUBMISSIONS.with([outcome]));
@@ -37,7 +37,7 @@ pub(super) fn begin(material: &Material, dir: &RunDir, newest_checkpoint: Option
     for reason in ["bad_json", "missing_field", "image_decode", "too_long", "unfit"] {
         zero(metric::DATA_RECORDS_REJECTED.with([TRAIN, reason]));
     }
-    for (set, kind, count) in material.set_aside_by_kind() {
+    for (set, kind, count) in inputs.set_aside_by_kind() {
         metric::DATA_RECORDS_REJECTED.with([set, kind]).increment(count);
     }
     let written = newest_checkpoint.and_then(|name| std::fs::metadata(dir.checkpoint(name)).ok()?.modified().ok());
@@ -70,8 +70,8 @@ pub(super) fn group(group: &Group, source: &'static str) {
     metric::VOTE_ENTROPY_NATS.with([TRAIN]).record(f64::from(group.vote.entropy_nats));
     metric::VOTE_UNPARSED_ANSWERS.with([TRAIN]).increment(u64::from(group.vote.missing));
     metric::VOTE_GROUPS.with([TRAIN, group.vote.outcome.label()]).increment(1);
-    let paid = metric::REWARD_VALUE.with([source]);
-    group.rewards.iter().for_each(|r| paid.record(f64::from(*r)));
+    let histogram = metric::REWARD_VALUE.with([source]);
+    group.rewards.iter().for_each(|r| histogram.record(f64::from(*r)));
     metric::REWARD_GROUP_STD.with([]).record(deviation(&group.rewards));
 }
 

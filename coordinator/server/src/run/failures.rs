@@ -34,11 +34,11 @@ impl Actor {
         let (Failure::Quarantine(reasons), Some(task)) = (&failure, task) else {
             let outcome = if failure == Failure::Ignored { SubmitOutcome::StaleFence } else { SubmitOutcome::Accepted };
             if let Some(left_out) = self.observed.complaints.about(self.epoch.now(), &caller.caller_id) {
-                let (step, slot) = (task.map(|w| w.step + 1), task.map(|w| w.slot));
-                tracing::info!(worker = caller.caller_id, step, slot, reason, left_out, "a prompt failed");
+                let (step, prompt_index) = (task.map(|w| w.step + 1), task.map(|w| w.slot));
+                tracing::info!(worker = caller.caller_id, step, slot = prompt_index, reason, left_out, "a prompt failed");
             }
-            if let Failure::Barred(said) = failure {
-                self.observed.note(said);
+            if let Failure::Barred(message) = failure {
+                self.observed.note(message);
             }
             self.wake();
             return drop(reply.send(Ok(reply_of(outcome, ""))));
@@ -51,8 +51,8 @@ impl Actor {
         }
         match self.quarantine_writes(task, reasons) {
             Ok(writes) => {
-                let set_aside = |write: &Write| matches!(write, Write::Quarantine { .. });
-                self.observed.tally.quarantined += u64::from(writes.iter().any(set_aside));
+                let is_quarantine = |write: &Write| matches!(write, Write::Quarantine { .. });
+                self.observed.tally.quarantined += u64::from(writes.iter().any(is_quarantine));
                 self.answers.wait(task, SubmitOutcome::Accepted, reply);
                 self.write(task, 0, writes).await;
             }
@@ -62,14 +62,14 @@ impl Actor {
 
     /// Counts a skipped prompt, and returns whether all of its step's prompts have failed. Then the model or the machine is at fault, not the data.
     fn whole_step_failed(&mut self, task: Task) -> bool {
-        let slots = match task.purpose {
+        let prompt_count = match task.purpose {
             Purpose::Train => self.material.config.rollout.prompts_per_step,
             Purpose::Teach => self.state.terms().lessons.get(&task.step).copied().unwrap_or(0),
             Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => return false,
             Purpose::Blind | Purpose::Anchor | Purpose::Spell => return false,
         };
         // Refill prompts do not count.
-        task.slot < slots && self.given_up.count(task) >= slots && slots > 1
+        task.slot < prompt_count && self.given_up.count(task) >= prompt_count && prompt_count > 1
     }
 
     /// The ledger writes for a skipped prompt: an empty group or a wrong answer in its place, and the reasons.
@@ -102,14 +102,14 @@ impl Actor {
                 self.eval_write(task, Graded::failed(samples))?
             }
         };
-        let aside = aside::of_row(&self.material, task.purpose, task.step, row, reasons);
-        self.observed.note(format!("skipped: {aside}"));
+        let skipped_row = aside::of_row(&self.material, task.purpose, task.step, row, reasons);
+        self.observed.note(format!("skipped: {skipped_row}"));
         // The file is regenerated at every start, so a line lost to a full disk need not end the run.
-        let listed = self.dir.append(aside::FILE, aside::lines(&[aside]).trim_end());
+        let listed = self.dir.append(aside::FILE, aside::lines(&[skipped_row]).trim_end());
         listed.or_else(|e| if e.is_full() { Ok(()) } else { Err(e) })?;
         let reasons_json = serde_json::to_string(reasons)?;
-        let purpose = task.purpose.name();
-        let quarantine = Write::Quarantine { purpose, step: task.step, slot: task.slot, row, reasons: reasons_json };
+        let kind = task.purpose.name();
+        let quarantine = Write::Quarantine { purpose: kind, step: task.step, slot: task.slot, row, reasons: reasons_json };
         Ok(vec![stand_in, quarantine])
     }
 

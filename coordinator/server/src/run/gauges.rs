@@ -63,7 +63,7 @@ impl Gauges {
     }
 
     /// Sets the gauges, at most once a second.
-    pub(super) fn set(&mut self, now: Seconds, state: &RunState, tally: &Tally, material: &Material, dir: &RunDir) {
+    pub(super) fn set(&mut self, now: Seconds, state: &RunState, tally: &Tally, inputs: &Material, dir: &RunDir) {
         if self.set_at.is_some_and(|at| now - at < EVERY) {
             return;
         }
@@ -72,7 +72,7 @@ impl Gauges {
         for (name, n) in [("ready", pending), ("leased", leased), ("graded", tasks - open)] {
             metric::COORDINATOR_PROMPTS.with([name]).set(n as f64);
         }
-        let trained = state.committed() * u64::from(material.config.rollout.prompts_per_step);
+        let trained = state.committed() * u64::from(inputs.config.rollout.prompts_per_step);
         metric::COORDINATOR_PROMPTS.with(["trained"]).set(trained as f64);
         metric::COORDINATOR_PROMPTS.with(["quarantined"]).set(tally.quarantined as f64);
         metric::LEARNER_STEP.with([]).set(state.committed() as f64);

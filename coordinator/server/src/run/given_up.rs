@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn the_teachers_questions_are_not_those_of_the_step_that_follows() {
         let mut given_up = GivenUp::new(BTreeMap::new());
-        let mut count = |purpose, step| given_up.count(Task { purpose, step, slot: 0 });
+        let mut count = |kind, step| given_up.count(Task { purpose: kind, step, slot: 0 });
         assert_eq!([count(Purpose::Teach, 0), count(Purpose::Teach, 0)], [1, 2]);
         assert_eq!([count(Purpose::Train, 0), count(Purpose::Train, 0), count(Purpose::Train, 1)], [1, 2, 1]);
     }

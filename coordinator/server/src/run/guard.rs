@@ -16,10 +16,10 @@ pub(super) struct Guard {
 
 impl Guard {
     /// Replays the committed steps into a new sentinel.
-    pub fn begin(recovery: &Recovery, material: &Material) -> Self {
+    pub fn begin(recovery: &Recovery, inputs: &Material) -> Self {
         let mut guard = Self { sentinel: Sentinel::default(), named: recovery.good_checkpoint };
-        let probes = probes(&recovery.evaluations, material);
-        recovery.points.iter().zip(0..).for_each(|(point, step)| guard.add(*point, step, &probes, &material.config));
+        let probes = probes(&recovery.evaluations, inputs);
+        recovery.points.iter().zip(0..).for_each(|(point, step)| guard.add(*point, step, &probes, &inputs.config));
         guard
     }
 
@@ -31,13 +31,13 @@ impl Guard {
 }
 
 /// The complete evaluations by version; empty unless evaluation is periodic.
-pub(super) fn probes(evaluations: &BTreeMap<u64, Evaluation>, material: &Material) -> Vec<Probe> {
-    let c = &material.config.eval;
+pub(super) fn probes(evaluations: &BTreeMap<u64, Evaluation>, inputs: &Material) -> Vec<Probe> {
+    let c = &inputs.config.eval;
     if !c.enabled || c.every == 0 {
         return Vec::new();
     }
-    let figures = evaluations.iter().filter_map(|(version, e)| Some((*version, e.figures(material.questions())?)));
-    figures.map(|(version, f)| f.probe(version)).collect()
+    let metrics = evaluations.iter().filter_map(|(version, e)| Some((*version, e.figures(inputs.questions())?)));
+    metrics.map(|(version, f)| f.probe(version)).collect()
 }
 
 #[cfg(test)]

@@ -155,7 +155,7 @@ impl Actor {
                     Err(error) => return self.fail(error.to_string()).await,
                 }
             }
-            Checked::Taught(lesson, tokens) => match self.lesson_write(task, lesson) {
+            Checked::Taught(teacher_answer, tokens) => match self.lesson_write(task, teacher_answer) {
                 Ok(write) => (write, tokens),
                 Err(error) => return self.fail(error.to_string()).await,
             },

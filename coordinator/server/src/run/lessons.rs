@@ -13,21 +13,21 @@ use quorum_store::ledger::Write;
 /// The ledger write for a self-training group. It has the teacher's votes and one response, but stores one reward per vote.
 pub(super) fn imitated_row(group: &Group) -> Result<Write, RunError> {
     let sample = group.completions.first().map(|c| c.sample).filter(|_| !group.rewards.is_empty());
-    let rewards = sample.map_or_else(Vec::new, |paid| (0..group.vote.pool()).map(|i| f32::from(i == paid)).collect());
+    let rewards = sample.map_or_else(Vec::new, |rewarded| (0..group.vote.pool()).map(|i| f32::from(i == rewarded)).collect());
     let mut row = group_row(group, "", "")?;
-    if let Write::Group { rewards: told, .. } = &mut row {
-        *told = serde_json::to_string::<Vec<f32>>(&rewards)?;
+    if let Write::Group { rewards: rewards_json, .. } = &mut row {
+        *rewards_json = serde_json::to_string::<Vec<f32>>(&rewards)?;
     }
     Ok(row)
 }
 
 impl Actor {
     /// Applies a teacher, spelling, blind or anchor vote on a question, and returns the ledger write.
-    pub(super) fn lesson_write(&mut self, task: Task, lesson: Lesson) -> Result<Write, RunError> {
+    pub(super) fn lesson_write(&mut self, task: Task, answer: Lesson) -> Result<Write, RunError> {
         let row = self.material.record(task)?.row;
-        let json = serde_json::to_string(&lesson)?;
-        match (task.purpose, lesson) {
-            (Purpose::Teach, lesson) => self.material.teacher.add(task.step, row, lesson),
+        let json = serde_json::to_string(&answer)?;
+        match (task.purpose, answer) {
+            (Purpose::Teach, answer) => self.material.teacher.add(task.step, row, answer),
             (Purpose::Spell, Lesson { response: Some(response), .. }) => self.material.add_spelled(task.slot, response),
             _ => {}
         }
@@ -37,19 +37,19 @@ impl Actor {
     /// Indices of the step's prompts on which the teacher's agreement is below `objective.negative_below`.
     pub(super) fn doubted(&self, step: u64, groups: &[v1::GroupMsg]) -> Vec<u32> {
         let below = self.material.config.objective.negative_below;
-        let doubts = |row| self.material.teacher.of(step, row).is_some_and(|lesson| lesson.vote.agreement < below);
+        let doubts = |row| self.material.teacher.of(step, row).is_some_and(|answer| answer.vote.agreement < below);
         groups.iter().filter(|group| doubts(group.prompt)).map(|group| group.slot).collect()
     }
 
     /// Reports the teacher's agreement once it has answered all questions.
     pub(super) fn announce_lesson(&mut self, version: u64) {
-        let Some((questions, paying, agreement)) = self.material.teacher.summary(version) else { return };
+        let Some((questions, labelled, agreement)) = self.material.teacher.summary(version) else { return };
         self.observed.tally.pace.taught(self.epoch.now(), questions);
         if self.material.config.pools() {
             return;
         }
         self.observed.note(format!(
-            "teacher (version {version}): {questions} questions answered, mean agreement {:.1} %; {paying} of them have a pseudo-label",
+            "teacher (version {version}): {questions} questions answered, mean agreement {:.1} %; {labelled} of them have a pseudo-label",
             100.0 * agreement
         ));
     }

@@ -32,8 +32,8 @@ pub(super) struct Observed {
 
 impl Observed {
     /// Starts from the totals of earlier epochs.
-    pub(super) fn begin(observer: Arc<dyn Observer>, recovery: &Recovery, material: &Material, dir: &RunDir) -> Self {
-        counts::begin(material, dir, recovery.checkpoints.first().map(|c| c.name.as_str()));
+    pub(super) fn begin(observer: Arc<dyn Observer>, recovery: &Recovery, inputs: &Material, dir: &RunDir) -> Self {
+        counts::begin(inputs, dir, recovery.checkpoints.first().map(|c| c.name.as_str()));
         let tally = Tally { samples: recovery.samples, quarantined: recovery.quarantined, ..Tally::default() };
         Self {
             observer,
@@ -66,8 +66,8 @@ impl Observed {
     }
 
     /// Updates the gauges.
-    pub(super) fn look(&mut self, now: Seconds, state: &RunState, material: &Material, dir: &RunDir) {
-        self.gauges.set(now, state, &self.tally, material, dir);
+    pub(super) fn look(&mut self, now: Seconds, state: &RunState, inputs: &Material, dir: &RunDir) {
+        self.gauges.set(now, state, &self.tally, inputs, dir);
     }
 
     /// Records that a member holding `leases` leases is gone.
@@ -88,7 +88,7 @@ impl Observed {
     }
 
     /// Records granted leases.
-    pub(super) fn leased(&mut self, now: Seconds, worker: &str, grants: &[Grant], material: &Material) {
+    pub(super) fn leased(&mut self, now: Seconds, worker: &str, grants: &[Grant], inputs: &Material) {
         if !grants.is_empty() && self.tally.first_lease.is_none() {
             self.tally.first_lease = Some(now);
         }
@@ -101,7 +101,7 @@ impl Observed {
         metric::COORDINATOR_LEASES_GRANTED.with([]).increment(grants.len() as u64);
         if self.observer.traces() {
             for &Grant { lease, task, .. } in grants {
-                let row = material.record(task).ok().map(|r| r.row);
+                let row = inputs.record(task).ok().map(|r| r.row);
                 self.observer.event(&Event::Leased { lease, task, row, worker: worker.to_owned() });
             }
         }
@@ -121,9 +121,9 @@ impl Observed {
     }
 
     /// Records an accepted training group.
-    pub(super) fn group(&mut self, group: &Group, material: &Material) {
+    pub(super) fn group(&mut self, group: &Group, inputs: &Material) {
         self.tally.samples += group.completions.len() as u64;
-        counts::group(group, material.config.rollout.reward.rule().name);
+        counts::group(group, inputs.config.rollout.reward.rule().name);
     }
 
     /// Records a durable answer of `tokens` tokens.
@@ -196,21 +196,21 @@ impl Observed {
     }
 
     /// Reports a complete evaluation.
-    pub(super) fn evaluated(&self, version: u64, figures: Figures, dir: &RunDir) {
+    pub(super) fn evaluated(&self, version: u64, metrics: Figures, dir: &RunDir) {
         for (mode, value) in [
-            ("greedy", figures.greedy),
-            ("mean", figures.mean),
-            ("mean_cool", figures.mean_cool),
-            ("mean_t03", figures.mean_cool),
-            ("vote", figures.vote),
+            ("greedy", metrics.greedy),
+            ("mean", metrics.mean),
+            ("mean_cool", metrics.mean_cool),
+            ("mean_t03", metrics.mean_cool),
+            ("vote", metrics.vote),
         ] {
             metric::EVAL_ACCURACY_RATIO.with(["test", mode]).set(value);
         }
-        metric::VOTE_LABEL_ACCURACY_RATIO.with(["test"]).set(figures.vote);
-        if let Ok(figures) = serde_json::to_value(&figures) {
-            extra(tensorboard::add_evaluation(dir.path(), version, &figures));
+        metric::VOTE_LABEL_ACCURACY_RATIO.with(["test"]).set(metrics.vote);
+        if let Ok(metrics) = serde_json::to_value(&metrics) {
+            extra(tensorboard::add_evaluation(dir.path(), version, &metrics));
         }
-        self.observer.event(&Event::Evaluated { version, figures });
+        self.observer.event(&Event::Evaluated { version, figures: metrics });
     }
 }
 

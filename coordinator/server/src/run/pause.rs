@@ -83,10 +83,10 @@ mod tests {
         let mut pause = Pause::default();
         assert_eq!(pause.look(0.0, None), Room::Enough);
         let full = || Some("ledger.db".to_owned());
-        assert!(matches!(pause.look(1.0, full()), Room::Short(Some(told)) if told.contains("ledger.db")));
+        assert!(matches!(pause.look(1.0, full()), Room::Short(Some(message)) if message.contains("ledger.db")));
         assert_eq!((pause.look(2.0, full()), pause.waiting(3.0).map(|w| w.seconds)), (Room::Short(None), Some(2.0)));
         assert!(matches!(pause.look(3602.0, full()), Room::GivenUp(why) if why.contains("60 minutes")));
-        assert!(matches!(pause.look(3603.0, None), Room::Short(Some(told)) if told.contains("continue")));
+        assert!(matches!(pause.look(3603.0, None), Room::Short(Some(message)) if message.contains("continue")));
         assert_eq!((pause.look(3604.0, None), pause.waiting(3604.0).is_none()), (Room::Enough, true));
     }
 

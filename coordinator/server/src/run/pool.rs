@@ -22,40 +22,40 @@ impl Actor {
             return Ok(());
         }
         for (version, answered) in self.material.teacher.unpooled() {
-            let asked = self.state.terms().lessons.get(&version).map_or(0, |&questions| questions as usize);
-            if answered.len() < asked || phase == (Phase::Teach { version }) {
+            let expected = self.state.terms().lessons.get(&version).map_or(0, |&questions| questions as usize);
+            if answered.len() < expected || phase == (Phase::Teach { version }) {
                 continue;
             }
-            let material = self.material.clone();
-            let lessons = tokio::task::spawn_blocking(move || pooled_and_fused(&material, &material.config, &answered));
-            let Labelled { lessons, fusion } =
-                lessons.await.map_err(|e| NoSuchTask::new(format!("the pool stage ended abnormally: {e}")))??;
-            let write = |(slot, (row, lesson)): (u32, &(u64, Lesson))| {
-                Ok(Write::Eval { version, purpose: POOLED, slot, row: *row, outcome: serde_json::to_string(lesson)? })
+            let inputs = self.material.clone();
+            let answers = tokio::task::spawn_blocking(move || pooled_and_fused(&inputs, &inputs.config, &answered));
+            let Labelled { lessons: answers, fusion } =
+                answers.await.map_err(|e| NoSuchTask::new(format!("the pool stage ended abnormally: {e}")))??;
+            let write = |(index, (row, answer)): (u32, &(u64, Lesson))| {
+                Ok(Write::Eval { version, purpose: POOLED, slot: index, row: *row, outcome: serde_json::to_string(answer)? })
             };
             let weighed =
                 fusion.iter().map(|fusion| Ok(Write::Meta { key: FUSION, value: serde_json::to_string(fusion)? }));
-            self.ledger.commit((0..).zip(&lessons).map(write).chain(weighed).collect::<Result<_, RunError>>()?).await?;
+            self.ledger.commit((0..).zip(&answers).map(write).chain(weighed).collect::<Result<_, RunError>>()?).await?;
             self.forgive_stall();
-            let told = fusion.iter().flat_map(voters::lines).chain(notes(version, &lessons));
-            told.for_each(|note| self.observed.note(note));
-            lessons.into_iter().for_each(|(row, lesson)| self.material.teacher.add(version, row, lesson));
+            let messages = fusion.iter().flat_map(voters::lines).chain(notes(version, &answers));
+            messages.for_each(|note| self.observed.note(note));
+            answers.into_iter().for_each(|(row, answer)| self.material.teacher.add(version, row, answer));
         }
         Ok(())
     }
 }
 
 /// Messages that summarise the stage, and the rows for which parts of it were disabled.
-fn notes(version: u64, lessons: &[(u64, Lesson)]) -> Vec<String> {
-    let rows = |is: &dyn Fn(&Lesson) -> bool| lessons.iter().filter(|(_, lesson)| is(lesson)).count() as u64;
-    let labelled = |is: &dyn Fn(&PseudoLabel<String>) -> bool| rows(&|lesson| lesson.pseudo_label().is_some_and(is));
+fn notes(version: u64, answers: &[(u64, Lesson)]) -> Vec<String> {
+    let rows = |is: &dyn Fn(&Lesson) -> bool| answers.iter().filter(|(_, answer)| is(answer)).count() as u64;
+    let labelled = |is: &dyn Fn(&PseudoLabel<String>) -> bool| rows(&|answer| answer.pseudo_label().is_some_and(is));
     let mut notes = vec![format!(
         "pseudo-labels (version {version}): {} of {} kept; the pool changed the answer of {}",
         rows(&Lesson::pays),
-        lessons.len(),
-        rows(&|lesson| lesson.pays() && lesson.is_overruled())
+        answers.len(),
+        rows(&|answer| answer.pays() && answer.is_overruled())
     )];
-    let skipped = |why| rows(&|lesson| lesson.pool == Some(Pooled::Skipped(why)));
+    let skipped = |why| rows(&|answer| answer.pool == Some(Pooled::Skipped(why)));
     let (all, own) = ("prior, neighbours and selection are", "; each keeps its own answer");
     let off = [
         (skipped(Unpooled::RareQuestion), all, format!("fewer than {MIN_ROWS} rows have their question{own}")),
@@ -78,7 +78,7 @@ fn notes(version: u64, lessons: &[(u64, Lesson)]) -> Vec<String> {
     ];
     let off = off.into_iter().filter(|(rows, ..)| *rows > 0);
     notes.extend(off.map(|(rows, steps, why)| format!("{steps} off for {}: {why}", count(rows, "row"))));
-    let covered: Vec<f32> = lessons.iter().filter_map(|(_, lesson)| Some(lesson.scores.as_ref()?.coverage)).collect();
+    let covered: Vec<f32> = answers.iter().filter_map(|(_, answer)| Some(answer.scores.as_ref()?.coverage)).collect();
     let coverage = covered.iter().sum::<f32>() / covered.len() as f32;
     if coverage < LOW_COVERAGE {
         notes.push(format!(

@@ -24,14 +24,14 @@ impl Preempt {
     }
 
     /// Whether the wait for the checkpoint has exceeded `timeout`. Without one, the ledger still has every group, and trained steps are replayed.
-    pub(super) fn overdue(&self, now: Seconds, patience: Seconds) -> bool {
-        self.since.is_some_and(|since| now - since > patience)
+    pub(super) fn overdue(&self, now: Seconds, timeout: Seconds) -> bool {
+        self.since.is_some_and(|since| now - since > timeout)
     }
 
     /// Whether to checkpoint `step`; `due` is whether the schedule calls for it. The decision for a step never changes.
     pub(super) fn checkpoint(&mut self, step: u64, due: bool) -> bool {
         let due = match self.handed {
-            Some((handed, told)) if handed == step => told,
+            Some((handed, decided)) if handed == step => decided,
             _ => self.asked() || due,
         };
         self.handed = Some((step, due));

@@ -14,8 +14,8 @@ impl Actor {
     /// Indices of a step's refill prompts, given its original groups.
     pub(super) fn further(&self, own: &Stored) -> Range<u32> {
         let terms = self.state.terms();
-        let unpaid = if terms.refill == 0 { 0 } else { self.unpaid(own).count() as u32 };
-        terms.leased_slots..terms.leased_slots + unpaid.min(terms.refill)
+        let no_signal_count = if terms.refill == 0 { 0 } else { self.unpaid(own).count() as u32 };
+        terms.leased_slots..terms.leased_slots + no_signal_count.min(terms.refill)
     }
 
     /// Restores the state machine's list of the open step's groups that have no reward signal. Called at startup and after a rewind.
@@ -26,9 +26,9 @@ impl Actor {
         }
         match self.stored(step).await {
             Ok(stored) => {
-                let of = |slot| Task { purpose: Purpose::Train, step, slot };
-                let unpaid: Vec<Task> = self.unpaid(&stored).map(of).collect();
-                self.state.recall(self.epoch.now(), &unpaid);
+                let of = |prompt_index| Task { purpose: Purpose::Train, step, slot: prompt_index };
+                let tasks: Vec<Task> = self.unpaid(&stored).map(of).collect();
+                self.state.recall(self.epoch.now(), &tasks);
             }
             Err(error) => self.fail(error.to_string()).await,
         }
@@ -36,10 +36,10 @@ impl Actor {
 
     /// Indices of the groups without a reward signal. Unreadable groups are resampled and classified then.
     fn unpaid<'a>(&'a self, stored: &'a Stored) -> impl Iterator<Item = u32> + 'a {
-        let unpaid = move |group: &v1::GroupMsg| {
+        let lacks_signal = move |group: &v1::GroupMsg| {
             let vote = serde_json::from_str::<VoteRecord>(&group.vote_json);
             vote.is_ok_and(|vote| pays_nobody(&self.material.config, &vote, &group.rewards))
         };
-        stored.iter().filter(move |(_, group)| group.as_ref().is_ok_and(unpaid)).map(|(slot, _)| *slot)
+        stored.iter().filter(move |(_, group)| group.as_ref().is_ok_and(lacks_signal)).map(|(prompt_index, _)| *prompt_index)
     }
 }

@@ -49,18 +49,18 @@ impl Actor {
 
 /// The error message: the mismatch, the workers involved, and what to do.
 fn sentence(step: u64, refused: &[v1::RefusedGroup], stored: &[v1::GroupMsg], dir: &str) -> String {
-    let of = |slot: u32| stored.iter().find(|g| g.slot == slot);
+    let of = |prompt_index: u32| stored.iter().find(|g| g.slot == prompt_index);
     let workers: BTreeSet<&str> = refused.iter().filter_map(|g| of(g.slot)).map(|g| g.worker.as_str()).collect();
     let mut named: Vec<String> = workers.iter().take(NAMED).map(|id| format!("`{id}`")).collect();
     if workers.len() > NAMED {
         named.push(format!("{} more", workers.len() - NAMED));
     }
     let worst = refused.iter().max_by(|a, b| a.nats.total_cmp(&b.nats));
-    let (slot, nats) = worst.map_or((0, f64::NAN), |g| (g.slot, g.nats));
-    let set = of(slot).map_or("", |g| g.instruction_set.as_str());
+    let (prompt_index, nats) = worst.map_or((0, f64::NAN), |g| (g.slot, g.nats));
+    let set = of(prompt_index).map_or("", |g| g.instruction_set.as_str());
     let groups = quorum_core::words::count(refused.len() as u64, "group");
     format!(
-        "step {} was not trained: worker {} sent log-probs that differ from the learner's by up to {nats:.3e} nats (slot {slot}; {groups}), but both compute with Quorum's own kernels on {set}, where the difference is 0. One of the machines or builds is wrong: run one build everywhere, check the model files and memory of that worker and of the learner, then run coordinator resume {dir} (the groups were dropped and are sampled again)",
+        "step {} was not trained: worker {} sent log-probs that differ from the learner's by up to {nats:.3e} nats (slot {prompt_index}; {groups}), but both compute with Quorum's own kernels on {set}, where the difference is 0. One of the machines or builds is wrong: run one build everywhere, check the model files and memory of that worker and of the learner, then run coordinator resume {dir} (the groups were dropped and are sampled again)",
         step + 1,
         named.join(", ")
     )
@@ -72,15 +72,15 @@ mod tests {
 
     #[test]
     fn workers_groups_and_the_largest_difference_are_named() {
-        let group = |slot, worker: &str| v1::GroupMsg {
-            slot,
+        let group = |prompt_index, worker: &str| v1::GroupMsg {
+            slot: prompt_index,
             worker: worker.into(),
             instruction_set: "avx2".into(),
             ..v1::GroupMsg::default()
         };
-        let stored: Vec<_> = (0..6).map(|slot| group(slot, ["a", "b", "c", "d", "e", "f"][slot as usize])).collect();
-        let refused = |slots: &[(u32, f64)]| {
-            slots.iter().map(|&(slot, nats)| v1::RefusedGroup { slot, nats, reason: String::new() }).collect::<Vec<_>>()
+        let stored: Vec<_> = (0..6).map(|prompt_index| group(prompt_index, ["a", "b", "c", "d", "e", "f"][prompt_index as usize])).collect();
+        let refused = |entries: &[(u32, f64)]| {
+            entries.iter().map(|&(prompt_index, nats)| v1::RefusedGroup { slot: prompt_index, nats, reason: String::new() }).collect::<Vec<_>>()
         };
         let one = sentence(4, &refused(&[(1, 184.0)]), &stored, "runs/x");
         for part in ["step 5", "worker `b` sent", "1.840e2 nats (slot 1; 1 group)", "avx2", "resume runs/x"] {

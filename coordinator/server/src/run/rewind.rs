@@ -42,13 +42,13 @@ impl Actor {
             self.state.published(self.epoch.now(), version.version, &version.digest);
             self.weights.insert(version);
         }
-        let place = if to == 0 {
+        let target = if to == 0 {
             "the start, as there is no checkpoint yet".to_owned()
         } else {
             format!("the checkpoint of step {to}")
         };
         self.observed.note(format!(
-            "returning to {place}: this learner is not bitwise reproducible, so {} will be redone",
+            "returning to {target}: this learner is not bitwise reproducible, so {} will be redone",
             count(committed - to, "step")
         ));
         Ok(())
@@ -62,23 +62,23 @@ impl Actor {
 
     /// Rebuilds all state that is derived from the ledger.
     async fn reload(&mut self) -> Result<(), RunError> {
-        let (history, material) = (Ledger::inspect(&self.dir.ledger())?, self.material.clone());
-        let recovery = recover(&history, supervised_per_step(&material.config))?;
+        let (history, inputs) = (Ledger::inspect(&self.dir.ledger())?, self.material.clone());
+        let recovery = recover(&history, supervised_per_step(&inputs.config))?;
         self.forgive_stall();
-        self.guard = Guard::begin(&recovery, &material);
+        self.guard = Guard::begin(&recovery, &inputs);
         let tally = &mut self.observed.tally;
         (tally.samples, tally.quarantined, tally.rewinds) = (recovery.samples, recovery.quarantined, tally.rewinds + 1);
         (self.evaluations, self.given_up, self.sound) = (recovery.evaluations, GivenUp::new(recovery.bad_rows), None);
-        material.teacher.forget_after(history.committed());
+        inputs.teacher.forget_after(history.committed());
         self.weights.clear();
         self.state.rewind(self.epoch.now(), recovery.recovered).iter().for_each(|id| self.weights.fanout.lose(id));
         self.recall_unpaid().await;
         self.dir.rewrite_metrics(&history.steps)?;
-        self.dir.write(aside::FILE, &aside::lines(&aside::all(&material, &history.quarantine)))?;
+        self.dir.write(aside::FILE, &aside::lines(&aside::all(&inputs, &history.quarantine)))?;
         if let Err(e) = tensorboard::begin(
             self.dir.path(),
             &history.steps,
-            &figures_by_version(&self.evaluations, material.questions()),
+            &figures_by_version(&self.evaluations, inputs.questions()),
         ) {
             tracing::warn!("the TensorBoard file cannot be written: {e}");
         }

@@ -41,7 +41,7 @@ impl Actor {
             OnTrip::Rollback if sentinel.rollbacks().all().len() >= rollback::MOST || sentinel.incurable(config) => {
                 OnTrip::Stop
             }
-            wanted => wanted,
+            action => action,
         }
     }
 
@@ -100,9 +100,9 @@ impl Actor {
 
     /// The current rollback target. It depends only on the steps, unless that checkpoint was removed or the settings differed when it was due.
     fn way_back(&self) -> u64 {
-        let wanted = self.guard.sentinel.last_good();
-        if wanted == 0 || self.there().any(|c| c.steps == wanted) {
-            wanted
+        let target = self.guard.sentinel.last_good();
+        if target == 0 || self.there().any(|c| c.steps == target) {
+            target
         } else {
             self.good_checkpoint().unwrap_or(0)
         }
@@ -182,9 +182,9 @@ mod tests {
     fn the_end_says_why_and_how_to_go_on() {
         let reason = |level| Reason { rule: "kl", level, text: "it is lost".into(), keys: &["objective.beta"] };
         let mut config = RunConfig::default();
-        let say =
+        let message =
             |config: &RunConfig, level, good| sentence(Path::new("runs/x y"), config, (70, 5, 0), &reason(level), good);
-        let text = say(&config, Level::Collapsing, Some(50));
+        let text = message(&config, Level::Collapsing, Some(50));
         for part in [
             "after step 70: collapsing for 5 steps: it is lost;",
             "coordinator export 'runs/x y' --step 50 --to 'runs/x y-step-50' && ",
@@ -196,9 +196,9 @@ mod tests {
         let text = sentence(Path::new("x"), &config, (70, 5, 3), &reason(Level::Collapsing), Some(50));
         assert!(text.contains("step 70 and 3 rollbacks:") && text.contains("learning_rate=6.25e-8;"), "{text}");
         config.run.mirror = "s3://b/p".into();
-        let text = say(&config, Level::Failing, Some(50));
+        let text = message(&config, Level::Failing, Some(50));
         assert!(text.contains("--set run.dir= --set run.mirror=;") && !text.contains("learning_rate"), "{text}");
-        let text = say(&config, Level::Failing, None);
+        let text = message(&config, Level::Failing, None);
         assert!(text.contains("no checkpoint is from before") && text.contains("(objective.beta)"), "{text}");
     }
 }

@@ -48,8 +48,8 @@ impl Actor {
         if let Err(error) = self.rewind_for(&caller.caller_id, &published).await {
             return self.unwritten(error).await.map(PublishVerdict::Refused);
         }
-        let verdict = self.state.judge_publish(published.version, &published.digest);
-        match &verdict {
+        let outcome = self.state.judge_publish(published.version, &published.digest);
+        match &outcome {
             PublishVerdict::Keep => {
                 let (version, digest) = (published.version, published.digest.clone());
                 if version == 0 && self.state.digest(0).is_none() {
@@ -75,7 +75,7 @@ impl Actor {
             PublishVerdict::Refused(_) => {}
             PublishVerdict::Diverged(reason) => self.fail(reason.clone()).await,
         }
-        Ok(verdict)
+        Ok(outcome)
     }
 
     /// On a full disk, asks the learner to retry. Any other error fails the run and is returned as the reason for refusing.
@@ -132,25 +132,25 @@ impl Actor {
 
     /// Loads every group of a step, including refills: from the ledger, or from the data set in supervised training.
     pub(super) async fn stored(&self, step: u64) -> Result<Stored, RunError> {
-        let slots = self.material.config.rollout.prompts_per_step;
+        let prompt_count = self.material.config.rollout.prompts_per_step;
         if self.material.supervised() {
-            let group = |slot| {
-                let group = self.material.supervised_group(Task { purpose: Purpose::Train, step, slot })?;
-                Ok((slot, v1::GroupMsg::try_from(&group).map_err(Unreadable::from)))
+            let group = |prompt_index| {
+                let group = self.material.supervised_group(Task { purpose: Purpose::Train, step, slot: prompt_index })?;
+                Ok((prompt_index, v1::GroupMsg::try_from(&group).map_err(Unreadable::from)))
             };
-            return (0..slots).map(group).collect();
+            return (0..prompt_count).map(group).collect();
         }
         let mut rows: Rows = self.ledger.groups(step).await?.into_iter().collect();
-        let mut stored = self.decoded(step, 0..slots, &mut rows)?;
+        let mut stored = self.decoded(step, 0..prompt_count, &mut rows)?;
         let further = self.further(&stored);
         stored.extend(self.decoded(step, further, &mut rows)?);
         Ok(stored)
     }
 
     /// Decodes the groups of a step at the given prompt indices.
-    fn decoded(&self, step: u64, slots: Range<u32>, rows: &mut Rows) -> Result<Stored, RunError> {
-        let decode = |slot| {
-            let group = match rows.remove(&slot) {
+    fn decoded(&self, step: u64, indices: Range<u32>, rows: &mut Rows) -> Result<Stored, RunError> {
+        let decode = |prompt_index| {
+            let group = match rows.remove(&prompt_index) {
                 None => Err(Unreadable::Missing),
                 Some(Ok(None)) => {
                     let each = checkpoints::none_usable(self.dir.path(), step, &self.kept());
@@ -159,9 +159,9 @@ impl Actor {
                 Some(Ok(Some(body))) => v1::GroupMsg::decode(body.as_slice()).map_err(Unreadable::from),
                 Some(Err(damage)) => Err(damage.into()),
             };
-            Ok((slot, group))
+            Ok((prompt_index, group))
         };
-        slots.map(decode).collect()
+        indices.map(decode).collect()
     }
 
     fn checkpoint_due(&self, step: u64) -> bool {
@@ -172,11 +172,11 @@ impl Actor {
     pub(super) async fn commit(&mut self, mut request: Committing) -> Result<CommitVerdict, Refusal> {
         let caller = request.caller.clone().unwrap_or_default();
         self.first_speaks(&caller)?;
-        let mut verdict = self.state.judge_commit(request.step, request.version, &request.weights_digest);
-        if verdict == CommitVerdict::Fresh {
-            verdict = self.book_rollback(&mut request);
+        let mut outcome = self.state.judge_commit(request.step, request.version, &request.weights_digest);
+        if outcome == CommitVerdict::Fresh {
+            outcome = self.book_rollback(&mut request);
         }
-        match &verdict {
+        match &outcome {
             CommitVerdict::Replayed => {
                 self.state.learner_lives(self.epoch.now());
                 if let Some(row) = checkpoint_of(&request)
@@ -202,7 +202,7 @@ impl Actor {
                 }
             }
         }
-        Ok(verdict)
+        Ok(outcome)
     }
 
     async fn commit_fresh(&mut self, request: &Committing) -> Result<(), RunError> {
@@ -215,8 +215,8 @@ impl Actor {
         let mut writes = self.writes(request, &record);
         if self.material.config.imitates() {
             // No worker submitted these groups, but they must be browsable like any others. Some may remain from a commit that was undone.
-            let slots = groups.iter().map(|group| group.slot).collect();
-            writes.insert(0, Write::Forget { step, slots });
+            let indices = groups.iter().map(|group| group.slot).collect();
+            writes.insert(0, Write::Forget { step, slots: indices });
             writes.extend(groups.iter().map(imitated_row).collect::<Result<Vec<_>, _>>()?);
         }
         self.ledger.commit(writes).await.map_err(RunError::Uncommitted)?;
@@ -254,11 +254,11 @@ impl Actor {
     /// Reports the metrics of a finished evaluation and writes its per-question file.
     pub(super) fn announce_evaluation(&mut self, version: u64) {
         let Some(evaluation) = self.evaluations.get(&version) else { return };
-        let Some(figures) = evaluation.figures(self.state.terms().questions) else { return };
+        let Some(metrics) = evaluation.figures(self.state.terms().questions) else { return };
         if let Err(e) = self.dir.write_evaluation(version, self.state.terms().steps, evaluation) {
             tracing::warn!("{e}");
         }
-        self.observed.evaluated(version, figures, &self.dir);
+        self.observed.evaluated(version, metrics, &self.dir);
     }
 }
 

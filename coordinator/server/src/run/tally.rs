@@ -43,42 +43,42 @@ impl Tally {
     pub(super) fn record(
         &mut self,
         epoch: &Epoch,
-        material: &Material,
+        inputs: &Material,
         groups: &[Group],
         (unseen, anchors): (&Unseen, Kept),
         request: &Committing,
     ) -> StepRecord {
-        if material.supervised() {
+        if inputs.supervised() {
             self.step.tokens = groups.iter().flat_map(|g| &g.completions).map(|c| c.tokens.len() as u64).sum();
         }
         let took = self.step.took(epoch.now());
         let (step, version, digest) = (request.step, request.version, &request.weights_digest);
-        let blank = groups.iter().filter(|g| material.asks_nothing(g.prompt)).count();
+        let blank = groups.iter().filter(|g| inputs.asks_nothing(g.prompt)).count();
         let mut own = vec![
             ("step_seconds", took.seconds),
             ("run_seconds", epoch.run_seconds()),
             ("tokens_per_second", took.tokens_per_second),
         ];
         own.extend(took.parts);
-        let mut figures = request.metrics.clone();
-        if material.refill() > 0 {
-            let own = material.config.rollout.prompts_per_step as usize;
-            figures.insert("groups_refilled".into(), groups.len().saturating_sub(own) as f64);
+        let mut values = request.metrics.clone();
+        if inputs.refill() > 0 {
+            let own = inputs.config.rollout.prompts_per_step as usize;
+            values.insert("groups_refilled".into(), groups.len().saturating_sub(own) as f64);
         }
-        figures.extend(unseen.share().map(|same| ("blind_agreement_ratio".into(), same)));
-        if let Some(kept) = anchors.share() {
-            figures.extend([("anchor_kept_ratio".into(), kept), ("anchor_groups".into(), anchors.clear.into())]);
+        values.extend(unseen.share().map(|same| ("blind_agreement_ratio".into(), same)));
+        if let Some(ratio) = anchors.share() {
+            values.extend([("anchor_kept_ratio".into(), ratio), ("anchor_groups".into(), anchors.clear.into())]);
         }
         let flat = groups.iter().filter(|g| g.rewards.windows(2).all(|w| w[0] == w[1])).count();
         let metrics =
-            step_metrics::line(step, version, digest, groups, Responses::of(&material.config), blank, &figures);
+            step_metrics::line(step, version, digest, groups, Responses::of(&inputs.config), blank, &values);
         StepRecord {
             figures: serde_json::from_str(&metrics).unwrap_or_default(),
             metrics,
             timings: step_metrics::timing_line(step, &request.timings, &own),
             took,
-            flat: (!material.supervised()).then(|| flat as f64 / groups.len().max(1) as f64),
-            given: if material.supervised() { groups.iter().map(|g| g.completions.len() as u64).sum() } else { 0 },
+            flat: (!inputs.supervised()).then(|| flat as f64 / groups.len().max(1) as f64),
+            given: if inputs.supervised() { groups.iter().map(|g| g.completions.len() as u64).sum() } else { 0 },
         }
     }
 }

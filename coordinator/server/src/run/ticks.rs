@@ -66,7 +66,7 @@ impl Actor {
         let full = self.ledger.full().or(heard).or(weights).or(behind);
         match self.pause.look(now, full) {
             Room::Enough => return,
-            Room::Short(told) => told.into_iter().for_each(|told| self.observed.note(told)),
+            Room::Short(message) => message.into_iter().for_each(|message| self.observed.note(message)),
             Room::GivenUp(reason) => self.fail(reason).await,
         }
         self.state.learner_lives(now);

@@ -17,7 +17,7 @@ pub(super) struct Unseen(BTreeMap<u32, bool>);
 impl Unseen {
     /// Indices of the groups whose majority is the same, ascending.
     pub(super) fn slots(&self) -> Vec<u32> {
-        self.0.iter().filter(|(_, same)| **same).map(|(slot, _)| *slot).collect()
+        self.0.iter().filter(|(_, same)| **same).map(|(prompt_index, _)| *prompt_index).collect()
     }
 
     /// The fraction of such groups; `None` if no group was compared.
@@ -56,8 +56,8 @@ impl Actor {
     }
 
     /// A step's votes of one task kind, by row.
-    async fn side_votes(&self, step: u64, purpose: Purpose) -> Result<HashMap<u64, VoteRecord>, RunError> {
-        let rows = self.ledger.side_votes(step, purpose).await?.into_iter();
+    async fn side_votes(&self, step: u64, kind: Purpose) -> Result<HashMap<u64, VoteRecord>, RunError> {
+        let rows = self.ledger.side_votes(step, kind).await?.into_iter();
         rows.map(|vote| Ok((vote.row, vote.read::<Lesson>()?.vote))).collect()
     }
 }

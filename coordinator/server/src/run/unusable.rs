@@ -60,8 +60,8 @@ impl Actor {
             return Vec::new();
         }
         let sound = self.sound == Some(step) || step < self.state.committed();
-        let wrong = |(slot, group): &(u32, Result<v1::GroupMsg, Unreadable>)| {
-            let task = Task { purpose: Purpose::Train, step, slot: *slot };
+        let wrong = |(prompt_index, group): &(u32, Result<v1::GroupMsg, Unreadable>)| {
+            let task = Task { purpose: Purpose::Train, step, slot: *prompt_index };
             let (worker, reason) = match group {
                 Ok(_) if sound => return None,
                 Ok(group) => {
@@ -71,7 +71,7 @@ impl Actor {
             };
             // Older ledgers stored these texts unsanitised.
             let plain = |text: &str| printable(text, REASON);
-            Some((*slot, Unusable { worker: plain(worker), reason: plain(&reason) }))
+            Some((*prompt_index, Unusable { worker: plain(worker), reason: plain(&reason) }))
         };
         let found: Vec<_> = stored.iter().filter_map(wrong).collect();
         self.sound = found.is_empty().then_some(step);
@@ -83,11 +83,11 @@ impl Actor {
     /// # Errors
     /// The disk is full; retry later.
     pub(super) async fn sample_again(&mut self, step: u64, groups: Vec<(u32, Unusable)>) -> Result<(), Refusal> {
-        let Some((slot, first)) = groups.first() else { return Ok(()) };
+        let Some((prompt_index, first)) = groups.first() else { return Ok(()) };
         let more = if groups.len() > 1 { format!(" (and {} more)", groups.len() - 1) } else { String::new() };
         let by = if first.worker.is_empty() { String::new() } else { format!(" of worker `{}`", first.worker) };
-        let said = format!("step {}: the group{by} for slot {slot}{more} cannot be used: {}", step + 1, first.reason);
-        let write = Write::Forget { step, slots: groups.iter().map(|(slot, _)| *slot).collect() };
+        let message = format!("step {}: the group{by} for slot {prompt_index}{more} cannot be used: {}", step + 1, first.reason);
+        let write = Write::Forget { step, slots: groups.iter().map(|(prompt_index, _)| *prompt_index).collect() };
         match self.ledger.commit(vec![write]).await {
             Err(error) if error.is_full() => return Err(Refusal::Later(error.to_string())),
             Err(error) => {
@@ -99,15 +99,15 @@ impl Actor {
         self.sound = None;
         let Some(spoilt) = self.state.reopen(self.epoch.now(), step, &groups) else {
             let dir = quorum_core::shell::path(self.dir.path());
-            self.fail(format!("{said}; it is sampled again with coordinator resume {dir}")).await;
+            self.fail(format!("{message}; it is sampled again with coordinator resume {dir}")).await;
             return Ok(());
         };
         let samples = Purpose::Train.samples(&self.material.config).len() * groups.len();
         self.observed.tally.samples = self.observed.tally.samples.saturating_sub(samples as u64);
-        for (slot, Unusable { worker, reason }) in &groups {
-            tracing::info!(step = step + 1, slot, worker, reason, "unusable group dropped");
+        for (prompt_index, Unusable { worker, reason }) in &groups {
+            tracing::info!(step = step + 1, slot = prompt_index, worker, reason, "unusable group dropped");
         }
-        self.observed.note(format!("{said}; sampling it again"));
+        self.observed.note(format!("{message}; sampling it again"));
         self.judge(spoilt).await;
         Ok(())
     }
@@ -116,7 +116,7 @@ impl Actor {
     async fn judge(&mut self, spoilt: Spoilt) {
         match spoilt {
             Spoilt::Again => {}
-            Spoilt::Barred(said) => self.observed.note(said),
+            Spoilt::Barred(message) => self.observed.note(message),
             Spoilt::Hopeless(reason) => {
                 let dir = quorum_core::shell::path(self.dir.path());
                 self.fail(format!("{reason}. {ONE_BUILD}, then run coordinator resume {dir}")).await;

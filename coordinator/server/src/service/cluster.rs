@@ -31,13 +31,13 @@ pub(super) struct ClusterService {
 impl ClusterService {
     /// Reads a blob. A changed image fails the run, which can be resumed, because skipping its prompt would change what is learned.
     async fn blob(&self, hash: &str) -> Result<Arc<[u8]>, Status> {
-        let (material, wanted) = (self.shared.material.clone(), hash.to_owned());
-        let read = if material.is_on_disk(hash) {
+        let (inputs, requested) = (self.shared.material.clone(), hash.to_owned());
+        let read = if inputs.is_on_disk(hash) {
             let permit = READS.acquire().await;
-            let task = tokio::task::spawn_blocking(move || (material.read_blob(&wanted), permit).0);
+            let task = tokio::task::spawn_blocking(move || (inputs.read_blob(&requested), permit).0);
             task.await.map_err(|e| Status::unavailable(e.to_string()))?
         } else {
-            material.read_blob(hash)
+            inputs.read_blob(hash)
         };
         match read {
             Ok(blob) => blob.ok_or_else(|| Status::not_found(format!("there is no blob {}", entry::name(hash)))),
@@ -57,7 +57,7 @@ impl ClusterService {
             Ok(request) => request,
             Err(reason) => return refuse(reason),
         };
-        let material = &self.shared.material;
+        let inputs = &self.shared.material;
         if request.protocol_version != PROTOCOL_VERSION {
             return refuse(format!(
                 "protocol {} is spoken here, the caller speaks {} (Quorum {}): run processes of one version",
@@ -67,22 +67,22 @@ impl ClusterService {
         if !request.run_id.is_empty() && request.run_id != self.shared.run_id {
             return refuse(format!("this is run {}, the caller wants run {}", self.shared.run_id, request.run_id));
         }
-        if !request.config_digest.is_empty() && request.config_digest != material.config_digest {
+        if !request.config_digest.is_empty() && request.config_digest != inputs.config_digest {
             return refuse(format!(
                 "this run has configuration {}, the caller wants {}",
-                material.config_digest, request.config_digest
+                inputs.config_digest, request.config_digest
             ));
         }
         match Role::try_from(request.role) {
-            Ok(Role::Learner) if material.within.is_some() => {
+            Ok(Role::Learner) if inputs.within.is_some() => {
                 Err(Status::unavailable("the voters are still answering; raise --join-seconds to wait for them"))
             }
-            Ok(Role::Learner) if material.sample_only.is_some() => {
+            Ok(Role::Learner) if inputs.sample_only.is_some() => {
                 refuse("this run only samples and takes no learner".into())
             }
-            Ok(Role::Learner) if request.world.max(1) != material.config.learner.ranks => refuse(format!(
+            Ok(Role::Learner) if request.world.max(1) != inputs.config.learner.ranks => refuse(format!(
                 "this run has learner.ranks = {}, the caller is rank {} of {}",
-                material.config.learner.ranks, request.rank, request.world
+                inputs.config.learner.ranks, request.rank, request.world
             )),
             Ok(Role::Unspecified) | Err(_) => refuse(format!("role {} is not known", request.role)),
             Ok(role) => Ok((role, request)),
@@ -110,21 +110,21 @@ impl Cluster for ClusterService {
         };
         let joined = self.shared.run.join(request.caller_id.clone(), member).await?;
         self.shared.weights.fanout.join(&request.caller_id, request.relay_address, address);
-        let material = &self.shared.material;
+        let inputs = &self.shared.material;
         Ok(Response::new(v1::JoinReply {
             run_id: self.shared.run_id.clone(),
             epoch: self.shared.epoch,
-            config_toml: material.config_toml.clone(),
-            config_digest: material.config_digest.clone(),
-            model_files: material.model_files().to_vec(),
+            config_toml: inputs.config_toml.clone(),
+            config_digest: inputs.config_digest.clone(),
+            model_files: inputs.model_files().to_vec(),
             start_weights_digest: joined.start_weights_digest,
-            heartbeat_seconds: material.config.cluster.heartbeat_seconds,
-            max_message_bytes: material.config.cluster.max_message_bytes as u64,
+            heartbeat_seconds: inputs.config.cluster.heartbeat_seconds,
+            max_message_bytes: inputs.config.cluster.max_message_bytes as u64,
             learner: joined.learner,
-            frozen_digest: material.frozen().map(|f| f.digest.clone()).unwrap_or_default(),
-            frozen_bf16: material.frozen().is_some_and(|f| f.source.bf16()),
-            sample_only: material.sample_only.is_some(),
-            followed: material.within.is_some(),
+            frozen_digest: inputs.frozen().map(|f| f.digest.clone()).unwrap_or_default(),
+            frozen_bf16: inputs.frozen().is_some_and(|f| f.source.bf16()),
+            sample_only: inputs.sample_only.is_some(),
+            followed: inputs.within.is_some(),
         }))
     }
 

@@ -71,10 +71,10 @@ pub(super) fn commit(request: v1::CommitRequest) -> Result<v1::CommitRequest, St
     }
     let (checkpoint, manifest) = (&request.checkpoint, &request.checkpoint_manifest);
     if !checkpoint.is_empty() {
-        let wanted = format!("step-{:06}", request.version);
-        if *checkpoint != wanted {
+        let expected = format!("step-{:06}", request.version);
+        if *checkpoint != expected {
             return wrong(format!(
-                "names checkpoint `{}`; that of version {} is {wanted}",
+                "names checkpoint `{}`; that of version {} is {expected}",
                 name(checkpoint),
                 request.version
             ));
@@ -83,12 +83,12 @@ pub(super) fn commit(request: v1::CommitRequest) -> Result<v1::CommitRequest, St
             return wrong(format!("has manifest digest `{}`, which is no SHA-256 in hex", name(manifest)));
         }
     }
-    let figures = request.metrics.keys().chain(request.timings.keys());
+    let metric_names = request.metrics.keys().chain(request.timings.keys());
     let odd = |key: &&String| key.len() > LONGEST_ID || !key.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
-    if let Some(key) = figures.clone().find(odd) {
+    if let Some(key) = metric_names.clone().find(odd) {
         return wrong(format!("has a metric named `{}`; names are letters, digits and _", name(key)));
     }
-    match figures.count() {
+    match metric_names.count() {
         n if n > FIGURES => wrong(format!("has {n} metrics; at most {FIGURES} are kept")),
         _ => Ok(v1::CommitRequest { caller: Some(caller(request.caller.clone())), ..request }),
     }

@@ -22,11 +22,11 @@ struct Page {
 pub(super) fn router(shared: Shared, look: Look, metrics: PrometheusHandle) -> Router {
     let source = look.source.clone();
     tokio::spawn(source.clone().warm());
-    let figures =
+    let shared_routes =
         Router::new().route("/metrics", get(metrics_page)).route("/status", get(status)).route("/sd", get(discovery));
     source
         .snapshots
-        .share(figures)
+        .share(shared_routes)
         .route("/healthz", get(health))
         .route("/readyz", get(ready))
         .with_state(Page { shared, look, metrics })

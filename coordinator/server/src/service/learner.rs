@@ -62,11 +62,11 @@ impl LearnerService {
         if !teacher {
             return self.0.run.publish(caller, published).await;
         }
-        let verdict = self.0.run.judge_teacher(caller, published.version).await?;
-        if verdict == PublishVerdict::Keep {
+        let outcome = self.0.run.judge_teacher(caller, published.version).await?;
+        if outcome == PublishVerdict::Keep {
             self.0.weights.insert_teacher(published);
         }
-        Ok(verdict)
+        Ok(outcome)
     }
 
     /// The reply to an abandoned upload. On a full disk it makes the learner retry.
@@ -84,8 +84,8 @@ impl LearnerService {
     }
 }
 
-fn reply(verdict: PublishVerdict) -> Response<v1::PublishReply> {
-    Response::new(match verdict {
+fn reply(outcome: PublishVerdict) -> Response<v1::PublishReply> {
+    Response::new(match outcome {
         PublishVerdict::Keep | PublishVerdict::Known => v1::PublishReply { accepted: true, reason: String::new() },
         PublishVerdict::Refused(reason) | PublishVerdict::Diverged(reason) => {
             v1::PublishReply { accepted: false, reason }
@@ -207,8 +207,8 @@ impl Learner for LearnerService {
             Ok(request) => request,
             Err(reason) => return Ok(Response::new(v1::CommitReply { accepted: false, reason })),
         };
-        let verdict = self.0.run.commit(request).await?;
-        Ok(Response::new(match verdict {
+        let outcome = self.0.run.commit(request).await?;
+        Ok(Response::new(match outcome {
             CommitVerdict::Fresh | CommitVerdict::Replayed => v1::CommitReply { accepted: true, reason: String::new() },
             CommitVerdict::Refused(reason) | CommitVerdict::Diverged(reason) => {
                 v1::CommitReply { accepted: false, reason }

@@ -37,20 +37,20 @@ impl Look {
         }
         let evaluations = self.source.evaluations(&status);
         let judged = async { (self.source.judged(evaluations.clone()).await, self.source.outcome(&evaluations).await) };
-        let (verdict, outcome) = match tokio::time::timeout(PATIENCE, judged).await {
-            Ok((Ok((_, _, verdict)), Ok(outcome))) => (serde_json::to_value(verdict).unwrap_or_default(), outcome),
+        let (health, outcome) = match tokio::time::timeout(PATIENCE, judged).await {
+            Ok((Ok((_, _, health)), Ok(outcome))) => (serde_json::to_value(health).unwrap_or_default(), outcome),
             // The disk is busy; a later reply will include the health again.
             _ => (Value::Null, Outcome::of_newest(&evaluations)),
         };
-        status.as_object_mut()?.insert("verdict".into(), verdict);
+        status.as_object_mut()?.insert("verdict".into(), health);
         status["outcome"] = serde_json::json!(outcome);
         Some(status)
     }
 
     /// Waits briefly if a client is watching, so that it sees the end.
     pub(super) async fn farewell(&self) {
-        let asked = *self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-        if asked.is_some_and(|at| at.elapsed() < WATCHING) {
+        let last_request = *self.asked.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_request.is_some_and(|at| at.elapsed() < WATCHING) {
             tokio::time::sleep(FAREWELL).await;
         }
     }

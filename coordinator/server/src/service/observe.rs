@@ -86,10 +86,10 @@ fn name_of(path: &str) -> &'static str {
 
 /// Classifies the rejections that tonic makes before a handler runs. Missing tokens and untrusted callers are counted where they are rejected.
 fn rejection(status: &Status) -> Option<&'static str> {
-    let said = |text: &str| status.message().contains(text);
+    let mentions = |text: &str| status.message().contains(text);
     match status.code() {
-        Code::OutOfRange if said("message length too large") => Some("too_large"),
-        Code::Internal if said("failed to decode") => Some("malformed"),
+        Code::OutOfRange if mentions("message length too large") => Some("too_large"),
+        Code::Internal if mentions("failed to decode") => Some("malformed"),
         _ => None,
     }
 }

@@ -44,78 +44,78 @@ const MOST_FEATURES: usize = 1 << 15;
 
 impl RolloutService {
     fn grant(&self, grant: Grant) -> Result<v1::LeaseGrant, Status> {
-        let material = &self.shared.material;
-        let Task { purpose, step, slot } = grant.task;
-        let prompt = material.prompt(grant.task).map_err(|e| Status::internal(e.to_string()))?;
-        let scored = material.candidates(grant.task).map_err(|e| Status::internal(e.to_string()))?;
-        let samples = if scored.is_some() { vec![(0, 0)] } else { purpose.samples(&material.config) };
-        let samples = samples.into_iter().map(|(sample, view)| v1::SampleSpec { sample, view });
+        let inputs = &self.shared.material;
+        let Task { purpose: kind, step, slot: prompt_index } = grant.task;
+        let prompt = inputs.prompt(grant.task).map_err(|e| Status::internal(e.to_string()))?;
+        let scored = inputs.candidates(grant.task).map_err(|e| Status::internal(e.to_string()))?;
+        let samples = if scored.is_some() { vec![(0, 0)] } else { kind.samples(&inputs.config) };
+        let samples = samples.into_iter().map(|(sample, augmentation)| v1::SampleSpec { sample, view: augmentation });
         let candidates =
             scored.iter().flat_map(|all| &all.prefixes).map(|(tokens, _)| v1::Candidate { tokens: tokens.clone() });
         Ok(v1::LeaseGrant {
             lease_id: grant.lease,
             fence: grant.fence,
-            purpose: v1::Purpose::from(purpose).into(),
+            purpose: v1::Purpose::from(kind).into(),
             step,
-            slot,
+            slot: prompt_index,
             version: grant.version,
-            seed: material.config.run.seed,
+            seed: inputs.config.run.seed,
             prompt: Some(prompt),
-            sampling: Some(purpose.sampling(&material.config).into()),
+            sampling: Some(kind.sampling(&inputs.config).into()),
             samples: samples.collect(),
             deadline_seconds: grant.seconds,
             candidates: candidates.collect(),
-            features: self.wants_features(purpose),
+            features: self.wants_features(kind),
         })
     }
 
-    fn wants_features(&self, purpose: Purpose) -> bool {
-        let material = &self.shared.material;
-        purpose == Purpose::Teach && material.config.pool.neighbours > 0
-            || purpose == Purpose::EvalGreedy && material.sample_only.is_some_and(SampleOnly::votes)
+    fn wants_features(&self, kind: Purpose) -> bool {
+        let inputs = &self.shared.material;
+        kind == Purpose::Teach && inputs.config.pool.neighbours > 0
+            || kind == Purpose::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::votes)
     }
 
     /// Validates a sampled group and computes its rewards.
     async fn sampled(&self, caller: &v1::Caller, task: Task, lease: u64, mut group: Group) -> Result<Checked, Unfit> {
-        let material = &self.shared.material;
+        let inputs = &self.shared.material;
         // The state machine checks the version: a stale group is not a malformed one.
-        let mut answers = check::read(material, task, group.version, &group).map_err(Unfit::group)?;
-        let question = material.record(task).map(|r| r.question.as_str()).unwrap_or_default();
-        let payer = self.shared.payer.as_ref().filter(|_| task.purpose.trains());
+        let mut answers = check::read(inputs, task, group.version, &group).map_err(Unfit::group)?;
+        let question = inputs.record(task).map(|r| r.question.as_str()).unwrap_or_default();
+        let reward_program = self.shared.payer.as_ref().filter(|_| task.purpose.trains());
         // A user program may outlast the lease, so hold it. The program is not run on a group that is no longer needed.
-        let asks = (self.shared.reader.is_some() || payer.is_some())
+        let asks = (self.shared.reader.is_some() || reward_program.is_some())
             && self.shared.run.hold(caller, lease).await.map_err(Unfit::Call)?;
         if let Some(reader) = self.shared.reader.as_ref().filter(|_| asks) {
-            let said =
+            let extracted =
                 reader.answers(task, group.prompt, question, &group.completions).await.map_err(Unfit::Program)?;
-            (group, answers) = check::voted(material, task, group, said);
+            (group, answers) = check::voted(inputs, task, group, extracted);
         }
-        let mut checked = check::settle(material, task, group, answers).map_err(Unfit::group)?;
-        if let (Checked::Train(group), Some(payer)) = (&mut checked, payer.filter(|_| asks)) {
-            group.rewards = payer.pay(group, question).await.map_err(Unfit::Program)?;
+        let mut checked = check::settle(inputs, task, group, answers).map_err(Unfit::group)?;
+        if let (Checked::Train(group), Some(reward_program)) = (&mut checked, reward_program.filter(|_| asks)) {
+            group.rewards = reward_program.pay(group, question).await.map_err(Unfit::Program)?;
         }
         Ok(checked)
     }
 
     /// Converts a submission's sampled or scored group into the form that is recorded.
     async fn answer(&self, caller: &v1::Caller, task: Task, submission: v1::SubmitRequest) -> Result<Delivery, Unfit> {
-        let material = &self.shared.material;
+        let inputs = &self.shared.material;
         let mut message =
             submission.group.ok_or_else(|| Unfit::group("neither a group nor a failure was submitted"))?;
         let (scores, features) = (std::mem::take(&mut message.scores), std::mem::take(&mut message.features));
         let group = Group::try_from(message).map_err(Unfit::group)?;
         let version = group.version;
-        let mut checked = match material.candidates(task).map_err(Unfit::group)? {
-            Some(candidates) => check::scored(material, task, &candidates, group, &scores).map_err(Unfit::group)?,
+        let mut checked = match inputs.candidates(task).map_err(Unfit::group)? {
+            Some(candidates) => check::scored(inputs, task, &candidates, group, &scores).map_err(Unfit::group)?,
             None => self.sampled(caller, task, submission.lease_id, group).await?,
         };
-        if let Checked::Taught(Lesson { features: kept, .. }, _) | Checked::Eval(Graded { features: kept, .. }) =
+        if let Checked::Taught(Lesson { features: stored, .. }, _) | Checked::Eval(Graded { features: stored, .. }) =
             &mut checked
             && self.wants_features(task.purpose)
             && !features.is_empty()
         {
             let usable = pool::encoded(&features).filter(|_| features.len() <= MOST_FEATURES);
-            *kept = Some(usable.ok_or_else(|| Unfit::group("its image features are too many, or not finite"))?);
+            *stored = Some(usable.ok_or_else(|| Unfit::group("its image features are too many, or not finite"))?);
         }
         let row = match &checked {
             Checked::Train(group) => {

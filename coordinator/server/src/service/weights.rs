@@ -94,8 +94,8 @@ pub(super) async fn broadcast(shared: &Shared, request: v1::BroadcastRequest) ->
         all.tell(&id, &fabric, outcome.version, entry::reason(&outcome.failure));
     }
     if request.collective_id.is_empty() {
-        let patience = poll::patience(request.wait_seconds);
-        return Ok(all.wait(&id, &fabric, request.version, patience).await.unwrap_or_default());
+        let timeout = poll::patience(request.wait_seconds);
+        return Ok(all.wait(&id, &fabric, request.version, timeout).await.unwrap_or_default());
     }
     let published = held(shared, request.version.unwrap_or_default())?;
     Ok(all.begin(Announced {

@@ -163,10 +163,10 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let path = scratch.path().join(FILE);
         let long = format!("{{\"name\": \"{}", "x".repeat(10_000));
-        for (left, kept) in [("", "[\n"), ("[", "[\n"), ("[\n{},\n", "[\n{},\n"), ("[\n{},\n{\"na", "[\n{},\n")] {
+        for (left, expected) in [("", "[\n"), ("[", "[\n"), ("[\n{},\n", "[\n{},\n"), ("[\n{},\n{\"na", "[\n{},\n")] {
             std::fs::write(&path, left).unwrap();
             File::open(&path).unwrap().close();
-            assert_eq!(std::fs::read_to_string(&path).unwrap(), kept, "{left:?}");
+            assert_eq!(std::fs::read_to_string(&path).unwrap(), expected, "{left:?}");
         }
         std::fs::write(&path, format!("[\n{long}")).unwrap();
         File::open(&path).unwrap().close();

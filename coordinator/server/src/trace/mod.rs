@@ -41,12 +41,12 @@ impl Trace {
     ///
     /// # Errors
     /// The file cannot be written, or the collector's address is invalid.
-    pub fn start(wanted: &Wanted, dir: &Path, run_id: &str, epoch: u64, steps: u64) -> anyhow::Result<Option<Self>> {
+    pub fn start(options: &Wanted, dir: &Path, run_id: &str, epoch: u64, steps: u64) -> anyhow::Result<Option<Self>> {
         let mut sinks: Vec<Box<dyn Sink>> = Vec::new();
-        if wanted.file {
+        if options.file {
             sinks.push(Box::new(chrome::File::open(&dir.join(FILE))?));
         }
-        if let Some(url) = &wanted.otlp {
+        if let Some(url) = &options.otlp {
             sinks.push(exporter(url, run_id)?);
         }
         Ok((!sinks.is_empty()).then(|| Self(Mutex::new(Tracer::new(run_id, epoch, steps, sinks)))))

@@ -89,9 +89,9 @@ impl Tracer {
             Event::Published { .. } => self.published = Some(at),
             Event::Step { metrics, timings, tokens_per_second, .. } => {
                 self.learned(timings, at);
-                let figure = |key: &'static str| Some((key, Value::Number(metrics.get(key)?.as_f64()?)));
+                let attribute = |key: &'static str| Some((key, Value::Number(metrics.get(key)?.as_f64()?)));
                 if let Some((_, root)) = &mut self.root {
-                    root.attributes.extend(["reward_mean", "agreement_mean", "loss"].into_iter().filter_map(figure));
+                    root.attributes.extend(["reward_mean", "agreement_mean", "loss"].into_iter().filter_map(attribute));
                     root.attributes.push(("tokens_per_second", Value::Number(*tokens_per_second)));
                 }
             }
@@ -238,8 +238,8 @@ mod tests {
 
     #[test]
     fn spans_nest_and_a_lost_lease_is_seen() {
-        let kept = Kept::default();
-        let mut tracer = Tracer::new("r", 1, 1, vec![Box::new(kept.clone())]);
+        let recorder = Kept::default();
+        let mut tracer = Tracer::new("r", 1, 1, vec![Box::new(recorder.clone())]);
         let at = |s: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(s);
         let task = Task { purpose: Purpose::Train, step: 0, slot: 3 };
         let leased = |lease, worker: &str| Event::Leased { lease, task, row: Some(9), worker: worker.into() };
@@ -268,10 +268,10 @@ mod tests {
         ];
         events.iter().for_each(|(s, event)| tracer.event(event, at(*s)));
         tracer.close(at(30));
-        let spans = kept.0.lock().unwrap().clone();
+        let spans = recorder.0.lock().unwrap().clone();
         let times = |span: &Span| [span.start, span.end].map(|t| t.duration_since(at(0)).unwrap().as_secs());
         let seen: Vec<_> = spans.iter().map(|s| (s.name, s.by.as_str(), times(s), s.failed)).collect();
-        let wanted = [
+        let expected = [
             ("lease", "a", [1, 5], Some("expired")),
             ("lease", "b", [5, 9], None),
             ("sample", "", [0, 10], None),
@@ -283,7 +283,7 @@ mod tests {
             ("evaluate", "", [20, 30], None),
             ("end", "", [20, 30], None),
         ];
-        assert_eq!(seen, wanted);
+        assert_eq!(seen, expected);
         let parent = |i: usize| spans.iter().position(|s| Some(s.id) == spans[i].parent).map(|p| spans[p].name);
         let parents: Vec<_> = (0..spans.len()).map(|i| parent(i).unwrap_or("-")).collect();
         assert_eq!(parents, ["sample", "sample", "step", "train", "train", "step", "-", "evaluate", "end", "-"]);

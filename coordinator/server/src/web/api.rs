@@ -40,13 +40,13 @@ pub(super) struct Steps {
 }
 
 pub(super) async fn steps(State(source): State<Arc<Source>>, query: Result<Query<Steps>, QueryRejection>) -> Served {
-    let Query(asked) = query.map_err(bad)?;
+    let Query(params) = query.map_err(bad)?;
     let found = move |source: &Source| {
-        let names: Vec<&str> = asked.keys.split(',').filter(|k| !k.is_empty()).collect();
+        let names: Vec<&str> = params.keys.split(',').filter(|k| !k.is_empty()).collect();
         let columns = source.columns()?;
         let known = columns.names();
         match names.iter().find(|name| !known.contains(*name)) {
-            None => Ok(columns.json(asked.from, &names)),
+            None => Ok(columns.json(params.from, &names)),
             Some(name) => {
                 let known = known.into_iter().collect::<Vec<_>>().join(", ");
                 Err(ApiError::Bad(format!("keys: no step has {name:?}; there are {known}")))
@@ -71,8 +71,8 @@ pub(super) async fn list(State(source): State<Arc<Source>>, query: Result<Query<
 }
 
 pub(super) async fn detail(State(source): State<Arc<Source>>, at: Result<Path<(u64, u32)>, PathRejection>) -> Served {
-    let Path((step, slot)) = at.map_err(misplaced)?;
-    source.read(move |source| groups::detail(source, step, slot)).await.map(Json)
+    let Path((step, prompt_index)) = at.map_err(misplaced)?;
+    source.read(move |source| groups::detail(source, step, prompt_index)).await.map(Json)
 }
 
 pub(super) async fn prompt(State(source): State<Arc<Source>>, row: Result<Path<u64>, PathRejection>) -> Served {
@@ -91,8 +91,8 @@ pub(super) async fn image(
     hash: Result<Path<String>, PathRejection>,
 ) -> Result<Response, ApiError> {
     let Path(hash) = hash.map_err(misplaced)?;
-    let wanted = hash.clone();
-    let bytes = source.read(move |source| Ok(source.material.blob(&wanted))).await?;
+    let requested = hash.clone();
+    let bytes = source.read(move |source| Ok(source.material.blob(&requested))).await?;
     let bytes = bytes.ok_or_else(|| ApiError::NotFound(format!("there is no image {hash}")))?;
     let kind = image_type(&bytes).ok_or_else(|| ApiError::NotFound(format!("{hash} is no image")))?;
     // Content-addressed data never changes.

@@ -147,9 +147,9 @@ mod tests {
 
     #[test]
     fn numbers_are_short_whatever_their_size() {
-        for (value, wanted) in [(1234567.0, 1234570.0), (1.0e-9 / 3.0, 3.33333e-10), (-0.5, -0.5)] {
+        for (value, expected) in [(1234567.0, 1234570.0), (1.0e-9 / 3.0, 3.33333e-10), (-0.5, -0.5)] {
             let got = short(value).as_f64().unwrap();
-            assert!((got - wanted).abs() <= wanted.abs() * 1e-12, "{got} {wanted}");
+            assert!((got - expected).abs() <= expected.abs() * 1e-12, "{got} {expected}");
         }
         assert_eq!(short(f64::NAN), Value::Null);
     }

@@ -129,12 +129,12 @@ fn pick(
     for (row, vote) in rows {
         let change = earlier.get(&(row.step, row.slot)).copied();
         let record = source.material.training_record(row.prompt);
-        let wanted = filter.outcome.is_none_or(|o| o == vote.outcome)
+        let passes = filter.outcome.is_none_or(|o| o == vote.outcome)
             && (!filter.missing || vote.missing > 0)
             && filter.max_agreement.is_none_or(|most| f64::from(vote.agreement) <= most)
             && needle.is_none_or(|needle| needle.is_in(row.prompt, vote, record))
             && (filter.order != Order::Change || change.is_some());
-        if !wanted {
+        if !passes {
             continue;
         }
         let key = match filter.order {
@@ -151,12 +151,12 @@ fn pick(
 ///
 /// # Errors
 /// There is no such group.
-pub fn detail(source: &Source, step: u64, slot: u32) -> Result<Value, ApiError> {
+pub fn detail(source: &Source, step: u64, prompt_index: u32) -> Result<Value, ApiError> {
     let at = step.checked_sub(1).ok_or_else(|| ApiError::Bad("step 0: steps are counted from 1".into()))?;
     let row = source
         .ledger
-        .group(at, slot)?
-        .ok_or_else(|| ApiError::NotFound(format!("there is no group in slot {slot} of step {step} (yet)")))?;
+        .group(at, prompt_index)?
+        .ok_or_else(|| ApiError::NotFound(format!("there is no group in slot {prompt_index} of step {step} (yet)")))?;
     let vote: VoteRecord =
         serde_json::from_str(&row.vote).map_err(|e| ApiError::Bad(format!("its vote cannot be read: {e}")))?;
     let rewards: Vec<f64> = serde_json::from_str(&row.rewards).unwrap_or_default();
@@ -166,19 +166,19 @@ pub fn detail(source: &Source, step: u64, slot: u32) -> Result<Value, ApiError> 
         .map(|i| {
             let at = i as usize;
             // A self-training group holds only one of the responses that voted.
-            let said = body.as_ref().and_then(|b| b.completions.iter().find(|c| c.sample == i));
+            let completion = body.as_ref().and_then(|b| b.completions.iter().find(|c| c.sample == i));
             // The log-probs of a self-training response were not stored.
-            let sampled = said.filter(|_| !source.material.config.imitates());
+            let sampled = completion.filter(|_| !source.material.config.imitates());
             let logprob: Option<f64> = sampled.map(|c| c.logprobs.iter().map(|p| f64::from(*p)).sum());
             json!({
                 "sample": i,
                 "answer": answers.get(at),
                 "reward": rewards.get(at),
-                "text": said.map(|c| c.text.as_str()),
-                "tokens": said.map(|c| c.tokens.len()),
+                "text": completion.map(|c| c.text.as_str()),
+                "tokens": completion.map(|c| c.tokens.len()),
                 "logprob": logprob,
-                "view": said.map(|c| c.view),
-                "finish": said.map(|c| if c.finish() == v1::Finish::Length { "length" } else { "stop" }),
+                "view": completion.map(|c| c.view),
+                "finish": completion.map(|c| if c.finish() == v1::Finish::Length { "length" } else { "stop" }),
             })
         })
         .collect();
@@ -195,8 +195,8 @@ pub fn detail(source: &Source, step: u64, slot: u32) -> Result<Value, ApiError> 
         object.insert("note".into(), record.is_none().then(|| absent(source, row.prompt)).into());
         object.insert("responses".into(), responses.into());
         object.insert("visits".into(), history(source, row.prompt)?);
-        let taught = source.material.teacher.of(row.step, row.prompt);
-        object.insert("teacher".into(), taught.map(|lesson| taught_by(source, row.step, row.prompt, &lesson)).into());
+        let teacher_answer = source.material.teacher.of(row.step, row.prompt);
+        object.insert("teacher".into(), teacher_answer.map(|answer| taught_by(source, row.step, row.prompt, &answer)).into());
     }
     Ok(group)
 }
@@ -209,8 +209,8 @@ pub fn history(source: &Source, prompt: u64) -> Result<Value, ApiError> {
     let visits = source.visits()?.of(prompt);
     let mut groups = Vec::with_capacity(visits.len());
     let mut last = None;
-    for (step, slot) in visits {
-        let Some(row) = source.ledger.group(step, slot)? else { continue };
+    for (step, prompt_index) in visits {
+        let Some(row) = source.ledger.group(step, prompt_index)? else { continue };
         // One teacher answer is trained on in many steps; list it once.
         if last.replace(row.version) == Some(row.version) {
             continue;
@@ -224,9 +224,9 @@ pub fn history(source: &Source, prompt: u64) -> Result<Value, ApiError> {
 /// Why a question and its images cannot be shown.
 fn absent(source: &Source, row: u64) -> String {
     let from = source.material.file_of(Purpose::Train).display();
-    let aside = source.material.set_aside().find(|(set, s)| *set == "train" && s.row == row);
-    match (aside, &source.note) {
-        (Some((_, aside)), _) => format!("question and image not shown: {aside}"),
+    let skipped = source.material.set_aside().find(|(set, s)| *set == "train" && s.row == row);
+    match (skipped, &source.note) {
+        (Some((_, skipped)), _) => format!("question and image not shown: {skipped}"),
         (None, Some(_)) => format!("question and image not found at {from}"),
         (None, None) => format!("question and image not found: {from} no longer has row {row}"),
     }

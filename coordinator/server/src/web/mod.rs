@@ -71,7 +71,7 @@ pub fn router(source: Arc<Source>, further: Vec<Arc<Source>>) -> Router {
 
 /// The API of one run.
 fn routes(source: Arc<Source>) -> Router {
-    let figures = Router::new()
+    let data_routes = Router::new()
         .route("/run", get(api::run))
         .route("/steps", get(api::steps))
         .route("/steps.csv", get(api::csv))
@@ -79,6 +79,6 @@ fn routes(source: Arc<Source>) -> Router {
         .route("/groups/{step}/{slot}", get(api::detail))
         .route("/voters", get(api::voters))
         .route("/prompts/{row}", get(api::prompt));
-    let figures = if source.is_live() { source.snapshots.share(figures) } else { figures };
-    figures.route("/images/{hash}", get(api::image)).route("/events", get(api::events)).with_state(source)
+    let data_routes = if source.is_live() { source.snapshots.share(data_routes) } else { data_routes };
+    data_routes.route("/images/{hash}", get(api::image)).route("/events", get(api::events)).with_state(source)
 }

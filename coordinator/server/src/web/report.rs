@@ -34,15 +34,15 @@ fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
     let steps = source.columns()?.json(0, &[]);
     let (list, details) = samples(source)?;
     let mut images = Map::new();
-    let mut room = IMAGES;
+    let mut budget = IMAGES;
     let voters = super::voters::weighed(source, &Default::default())?;
     let of_groups = details.iter().filter_map(|(_, g)| g.get("images")?.as_array()).flatten();
     let of_voters = voters["rows"].as_array().into_iter().flatten().map(|row| &row["image"]);
     let hashes: BTreeSet<&str> = of_groups.chain(of_voters).filter_map(Value::as_str).collect();
     for hash in hashes {
         let Some(bytes) = source.material.blob(hash) else { continue };
-        let Some(kind) = image_type(&bytes).filter(|_| bytes.len() <= room) else { continue };
-        room -= bytes.len();
+        let Some(kind) = image_type(&bytes).filter(|_| bytes.len() <= budget) else { continue };
+        budget -= bytes.len();
         images.insert(hash.to_owned(), format!("data:{kind};base64,{}", STANDARD.encode(&*bytes)).into());
     }
     let mut answers = Map::new();
@@ -58,23 +58,23 @@ fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
 fn samples(source: &Source) -> Result<(Value, Vec<(String, Value)>), ApiError> {
     let filter =
         |order, outcome: Option<Outcome>, limit| Filter { order, outcome, limit: Some(limit), ..Filter::default() };
-    let mut wanted = vec![
+    let mut filters = vec![
         filter(Order::Newest, Some(Outcome::Used), NEWEST),
         filter(Order::Agreement, None, LEAST),
         filter(Order::Change, None, NEWEST),
     ];
-    wanted.extend(Outcome::ALL.map(|o| filter(Order::Newest, Some(o), OF_OUTCOME)));
+    filters.extend(Outcome::ALL.map(|o| filter(Order::Newest, Some(o), OF_OUTCOME)));
     let mut seen = BTreeSet::new();
     let (mut groups, mut details) = (Vec::new(), Vec::new());
     let mut whole = json!({});
-    for filter in &wanted {
+    for filter in &filters {
         let found = groups::list(source, filter)?;
         for group in found.get("groups").and_then(Value::as_array).into_iter().flatten() {
             let number = |key: &str| group.get(key).and_then(Value::as_u64).unwrap_or(0);
-            let (step, slot) = (number("step"), number("slot") as u32);
-            if seen.insert((step, slot)) {
+            let (step, prompt_index) = (number("step"), number("slot") as u32);
+            if seen.insert((step, prompt_index)) {
                 groups.push(group.clone());
-                details.push((format!("groups/{step}/{slot}"), groups::detail(source, step, slot)?));
+                details.push((format!("groups/{step}/{prompt_index}"), groups::detail(source, step, prompt_index)?));
             }
         }
         whole = found;

@@ -57,10 +57,10 @@ impl Snapshots {
     }
 
     async fn answer(&self, uri: Uri, make: impl Future<Output = Response>) -> Response {
-        let (asked, slot) = (Instant::now(), self.slot(uri));
-        let mut latest = slot.lock().await;
+        let (requested_at, entry) = (Instant::now(), self.slot(uri));
+        let mut latest = entry.lock().await;
         let pause = self.charge(SENDING);
-        let snapshot = match latest.take().filter(|snapshot| snapshot.begun > asked) {
+        let snapshot = match latest.take().filter(|snapshot| snapshot.begun > requested_at) {
             Some(snapshot) => snapshot,
             None => {
                 tokio::time::sleep(pause).await;
@@ -77,11 +77,11 @@ impl Snapshots {
     }
 
     fn slot(&self, uri: Uri) -> Arc<Slot> {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
-        slots.retain(|_, slot| slot.strong_count() > 0);
-        let slot = slots.get(&uri).and_then(Weak::upgrade).unwrap_or_default();
-        slots.insert(uri, Arc::downgrade(&slot));
-        slot
+        let mut entries = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.retain(|_, entry| entry.strong_count() > 0);
+        let entry = entries.get(&uri).and_then(Weak::upgrade).unwrap_or_default();
+        entries.insert(uri, Arc::downgrade(&entry));
+        entry
     }
 
     /// Charges `taken` to the budget, and returns how long the next response must wait.
@@ -108,11 +108,11 @@ mod tests {
         };
         let client = async |_| {
             while start.elapsed().as_secs() < 100 {
-                let asked = start.elapsed().as_millis();
+                let requested_at = start.elapsed().as_millis();
                 let answer = snapshots.answer(Uri::from_static("/run"), make()).await;
                 let body = to_bytes(answer.into_body(), 99).await.unwrap();
-                assert!(String::from_utf8_lossy(&body).parse::<u128>().unwrap() >= asked);
-                assert!(start.elapsed().as_millis() < asked + 1100, "nobody waits in turn");
+                assert!(String::from_utf8_lossy(&body).parse::<u128>().unwrap() >= requested_at);
+                assert!(start.elapsed().as_millis() < requested_at + 1100, "nobody waits in turn");
             }
         };
         futures::future::join_all((0..16).map(client)).await;

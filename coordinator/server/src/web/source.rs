@@ -83,15 +83,15 @@ pub struct Source {
 
 impl Source {
     /// A source for a live run.
-    pub fn live(ledger: &Path, material: Arc<Material>, run_id: &str, run: Handle) -> Arc<Self> {
-        let run_dir = material.config.run.dir.clone();
-        Arc::new(Self { live: Some(run), ..Self::new(ledger, material, run_id, run_dir) })
+    pub fn live(ledger: &Path, inputs: Arc<Material>, run_id: &str, run: Handle) -> Arc<Self> {
+        let run_dir = inputs.config.run.dir.clone();
+        Arc::new(Self { live: Some(run), ..Self::new(ledger, inputs, run_id, run_dir) })
     }
 
     /// A source for a finished or stopped run. `note` explains what cannot be shown, and `halted` why the sentinel ended it, if it did.
     pub fn at_rest(
         ledger: &Path,
-        material: Arc<Material>,
+        inputs: Arc<Material>,
         run_id: &str,
         run_dir: &Path,
         evaluations: Value,
@@ -99,13 +99,13 @@ impl Source {
         halted: Option<String>,
     ) -> Arc<Self> {
         let run_dir = run_dir.display().to_string();
-        Arc::new(Self { evaluations, note, halted, ..Self::new(ledger, material, run_id, run_dir) })
+        Arc::new(Self { evaluations, note, halted, ..Self::new(ledger, inputs, run_id, run_dir) })
     }
 
-    fn new(ledger: &Path, material: Arc<Material>, run_id: &str, run_dir: String) -> Self {
+    fn new(ledger: &Path, inputs: Arc<Material>, run_id: &str, run_dir: String) -> Self {
         Self {
             ledger: Browser::new(ledger),
-            material,
+            material: inputs,
             run_id: run_id.to_owned(),
             run_dir,
             live: None,
@@ -166,8 +166,8 @@ impl Source {
     pub(super) fn visits(&self) -> Result<MutexGuard<'_, Visits>, ApiError> {
         let mut visits = self.visits.lock().unwrap_or_else(PoisonError::into_inner);
         let from = visits.next();
-        for (step, slot, prompt) in self.ledger.visits(from)? {
-            visits.push(step, slot, prompt);
+        for (step, prompt_index, prompt) in self.ledger.visits(from)? {
+            visits.push(step, prompt_index, prompt);
         }
         Ok(visits)
     }
@@ -227,9 +227,9 @@ impl Source {
         let status = self.status().await;
         let evaluations = self.evaluations(&status);
         // Take the count from the evaluations, since the test data is not opened for a run that is not live.
-        let asked =
+        let evaluated =
             evaluations.as_object().into_iter().flatten().filter_map(|(_, f)| f.get("n")?.as_u64()).max().unwrap_or(0);
-        let (steps, digest, verdict) = self.judged(evaluations.clone()).await?;
+        let (steps, digest, health) = self.judged(evaluations.clone()).await?;
         let outcome = self.outcome(&evaluations).await?;
         let now = status.get("reason").filter(|_| status.get("state").is_some_and(|state| state == "halted"));
         let halted = now.and_then(Value::as_str).or(self.halted.as_deref());
@@ -245,9 +245,9 @@ impl Source {
             "extended_from": self.material.config.run.extended_from,
             "group_size": self.material.config.rollout.group_size,
             "train_questions": self.material.train_len(),
-            "test_questions": asked.max(u64::from(self.material.questions())),
+            "test_questions": evaluated.max(u64::from(self.material.questions())),
             "outcome": outcome,
-            "verdict": verdict,
+            "verdict": health,
             "note": self.note,
             "halted": halted,
             "evaluations": evaluations,
@@ -259,8 +259,8 @@ impl Source {
 /// Assesses the run's health from the columns and the evaluations (`EvalMetrics` by version).
 fn judge(columns: &Columns, evaluations: &Value, config: &RunConfig) -> Verdict {
     let mut probes: Vec<Probe> = Vec::new();
-    for (version, figures) in evaluations.as_object().into_iter().flatten() {
-        let get = |key: &str| figures.get(key).and_then(Value::as_f64);
+    for (version, metrics) in evaluations.as_object().into_iter().flatten() {
+        let get = |key: &str| metrics.get(key).and_then(Value::as_f64);
         if let (Ok(version), Some(n), Some(greedy), Some(mean)) =
             (version.parse(), get("n"), get("greedy"), get("mean"))
         {

@@ -41,8 +41,8 @@ async fn page(dir: &Path) -> String {
     ledger.commit(vec![group, step]).await.unwrap();
     let config = quorum_core::config::load(None, &["preset=digits-grpo".into()]).unwrap();
     let data = Dataset::absent(Path::new("/nonexistent/questions.parquet"));
-    let material = Arc::new(Material::new(config, String::new(), data, None, Model::default()));
-    let source = Source::at_rest(&path, material, "run", dir, Value::Null, Some("gone".into()), Some("lost".into()));
+    let inputs = Arc::new(Material::new(config, String::new(), data, None, Model::default()));
+    let source = Source::at_rest(&path, inputs, "run", dir, Value::Null, Some("gone".into()), Some("lost".into()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move { axum::serve(listener, local_names(router(source, Vec::new()))).await });

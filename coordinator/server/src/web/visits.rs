@@ -22,16 +22,16 @@ impl Visits {
     }
 
     /// Adds a group; duplicates are ignored.
-    pub fn push(&mut self, step: u64, slot: u32, prompt: u64) {
+    pub fn push(&mut self, step: u64, prompt_index: u32, prompt: u64) {
         if step > self.next {
             self.open.clear();
             self.next = step;
         }
-        if step < self.next || self.open.contains(&(step, slot)) {
+        if step < self.next || self.open.contains(&(step, prompt_index)) {
             return;
         }
-        self.open.push((step, slot));
-        self.by_prompt.entry(prompt).or_default().push_back((step, slot));
+        self.open.push((step, prompt_index));
+        self.by_prompt.entry(prompt).or_default().push_back((step, prompt_index));
         self.order.push_back(prompt);
         if self.order.len() > KEPT
             && let Some(oldest) = self.order.pop_front()
@@ -62,12 +62,12 @@ mod tests {
     #[test]
     fn an_open_step_is_read_again_without_doubles() {
         let mut v = Visits::default();
-        for (step, slot, prompt) in [(0, 0, 7), (0, 1, 8), (1, 0, 7)] {
-            v.push(step, slot, prompt);
+        for (step, prompt_index, prompt) in [(0, 0, 7), (0, 1, 8), (1, 0, 7)] {
+            v.push(step, prompt_index, prompt);
         }
         assert_eq!(v.next(), 1);
-        for (step, slot, prompt) in [(1, 0, 7), (1, 1, 9), (2, 0, 7)] {
-            v.push(step, slot, prompt);
+        for (step, prompt_index, prompt) in [(1, 0, 7), (1, 1, 9), (2, 0, 7)] {
+            v.push(step, prompt_index, prompt);
         }
         assert_eq!(v.of(7), [(0, 0), (1, 0), (2, 0)]);
         assert_eq!((v.of(9), v.before(7, 2), v.before(7, 0)), (vec![(1, 1)], Some((1, 0)), None));

@@ -24,22 +24,22 @@ pub(super) fn weighed(source: &Source, page: &Page) -> Result<Value, ApiError> {
     let stored = source.ledger.meta(FUSION)?.and_then(|json| serde_json::from_str::<Fusion>(&json).ok());
     let Some(fusion) = stored else { return Ok(Value::Null) };
     let question = |weighed: &Weighed| {
-        let mut told = json!(weighed);
-        (told["heading"], told["table"]) = (weighed.heading().into(), fusion.table(weighed).into());
-        told["warning"] = fusion.doubt(weighed).into();
-        told
+        let mut object = json!(weighed);
+        (object["heading"], object["table"]) = (weighed.heading().into(), fusion.table(weighed).into());
+        object["warning"] = fusion.doubt(weighed).into();
+        object
     };
-    let material = &source.material;
-    let differing = material
+    let inputs = &source.material;
+    let differing = inputs
         .teacher
-        .those(0, |lesson| lesson.pool.is_some() && differ(lesson.ballots.iter().filter_map(Ballot::answer)));
-    let row = |(row, lesson): &(u64, std::sync::Arc<Lesson>)| {
+        .those(0, |answer| answer.pool.is_some() && differ(answer.ballots.iter().filter_map(Ballot::answer)));
+    let row = |(row, answer): &(u64, std::sync::Arc<Lesson>)| {
         json!({
             "row": row,
-            "image": material.training_record(*row).and_then(|record| Some(record.images.first()?.hash())),
-            "answers": Vec::from_iter(lesson.ballots.iter().map(Ballot::answer)),
-            "label": lesson.answer(),
-            "confidence": lesson.confidence(),
+            "image": inputs.training_record(*row).and_then(|record| Some(record.images.first()?.hash())),
+            "answers": Vec::from_iter(answer.ballots.iter().map(Ballot::answer)),
+            "label": answer.answer(),
+            "confidence": answer.confidence(),
         })
     };
     Ok(json!({

@@ -108,18 +108,18 @@ impl Broadcasts {
         id: &str,
         fabric: &str,
         holds: Option<u64>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Option<v1::BroadcastReply> {
         let (answer, answered) = oneshot::channel();
-        let place = {
+        let registration = {
             let mut inside = self.inside();
             inside.tickets += 1;
             let ticket = inside.tickets;
             inside.waiting.insert(id.to_owned(), Waiting { fabric: fabric.to_owned(), holds, ticket, answer });
             Ticket { inside: self.inside.clone(), id: id.to_owned(), ticket }
         };
-        let round = tokio::time::timeout(patience, answered).await.ok()?.ok();
-        drop(place);
+        let round = tokio::time::timeout(timeout, answered).await.ok()?.ok();
+        drop(registration);
         round
     }
 
@@ -212,25 +212,25 @@ impl Inside {
     /// Logs and returns a round's outcome. Lost members drop out of the next round anyway, but a failure with all members present would
     /// recur, so it puts the fabric into cooldown.
     fn conclude(&mut self, fabric: &str, round: Round, now: Seconds) -> Verdict {
-        let mut verdict = Verdict { version: round.version, late: Vec::new(), failed: Vec::new() };
+        let mut result = Verdict { version: round.version, late: Vec::new(), failed: Vec::new() };
         let members = round.members.len();
         for (id, outcome) in round.members {
             match outcome {
-                None => verdict.late.push(id),
-                Some(failure) if !failure.is_empty() => verdict.failed.push((id, failure)),
+                None => result.late.push(id),
+                Some(failure) if !failure.is_empty() => result.failed.push((id, failure)),
                 Some(_) => {}
             }
         }
         let (version, seconds) = (round.version, now - round.began);
-        if verdict.late.is_empty() && verdict.failed.is_empty() {
+        if result.late.is_empty() && result.failed.is_empty() {
             tracing::debug!(version, fabric, members, seconds, "weights broadcast");
-            return verdict;
+            return result;
         }
-        if verdict.late.is_empty() {
+        if result.late.is_empty() {
             self.rests_until.insert(fabric.to_owned(), now + REST);
         }
-        let late = verdict.late.join(", ");
-        let failed = verdict.failed.iter().map(|(id, why)| format!("{id}: {why}")).collect::<Vec<_>>().join("; ");
+        let late = result.late.join(", ");
+        let failed = result.failed.iter().map(|(id, why)| format!("{id}: {why}")).collect::<Vec<_>>().join("; ");
         tracing::warn!(
             version,
             fabric,
@@ -239,7 +239,7 @@ impl Inside {
             failed,
             "a weight broadcast failed: the stream of chunks serves"
         );
-        verdict
+        result
     }
 }
 
@@ -270,13 +270,13 @@ mod tests {
 
     /// Registers waiting workers, which stay eligible while the returned receivers live.
     fn waiting(all: &Broadcasts, workers: &[(&str, &str, Option<u64>)]) -> Vec<oneshot::Receiver<v1::BroadcastReply>> {
-        let place = |&(id, fabric, holds): &(&str, &str, Option<u64>)| {
+        let register = |&(id, fabric, holds): &(&str, &str, Option<u64>)| {
             let (answer, answered) = oneshot::channel();
             let waiting = Waiting { fabric: fabric.to_owned(), holds, ticket: 0, answer };
             all.inside().waiting.insert(id.to_owned(), waiting);
             answered
         };
-        workers.iter().map(place).collect()
+        workers.iter().map(register).collect()
     }
 
     #[tokio::test]
@@ -284,14 +284,14 @@ mod tests {
         let all = Broadcasts::default();
         let workers =
             [("c", "ib", None), ("a", "ib", Some(3)), ("b", "roce", None), ("d", "ib", Some(4)), ("e", "ib", None)];
-        let mut places = waiting(&all, &workers);
-        drop(places.pop());
-        let told = all.begin(announced(4, "ib"));
-        assert_eq!(told.members, ["learner", "a", "c"], "not: another fabric, one that holds it, one that has gone");
-        assert_eq!((told.version, told.weights_digest.as_str(), told.seconds), (4, "d", 12.0));
-        let mut answers: Vec<_> = places.iter_mut().map(|p| p.try_recv().ok()).collect();
-        assert_eq!(answers.remove(0), Some(told.clone()));
-        assert_eq!(answers, [Some(told), None, None]);
+        let mut receivers = waiting(&all, &workers);
+        drop(receivers.pop());
+        let reply = all.begin(announced(4, "ib"));
+        assert_eq!(reply.members, ["learner", "a", "c"], "not: another fabric, one that holds it, one that has gone");
+        assert_eq!((reply.version, reply.weights_digest.as_str(), reply.seconds), (4, "d", 12.0));
+        let mut answers: Vec<_> = receivers.iter_mut().map(|p| p.try_recv().ok()).collect();
+        assert_eq!(answers.remove(0), Some(reply.clone()));
+        assert_eq!(answers, [Some(reply), None, None]);
         assert!(all.begin(announced(5, "nvlink")).members.is_empty(), "nobody waits there");
         // The round's members no longer wait, so the next version goes to the remaining workers.
         assert_eq!(all.begin(announced(5, "ib")).members, ["learner", "d"]);
@@ -300,24 +300,24 @@ mod tests {
     #[tokio::test]
     async fn who_says_nothing_is_late_and_the_others_go_on() {
         let all = Broadcasts::default();
-        let _places = waiting(&all, &[("a", "ib", None), ("b", "ib", None)]);
+        let _receivers = waiting(&all, &[("a", "ib", None), ("b", "ib", None)]);
         all.begin(announced(1, "ib"));
         assert_eq!(all.tell("a", "ib", 1, "waited 12 s".into()), None);
         assert_eq!(all.tell("a", "ib", 7, String::new()), None, "another version");
         assert_eq!(all.tell("learner", "ib", 1, "waited 12 s".into()), None);
         let ticket = all.inside().rounds["ib"].ticket;
         assert_eq!(all.end("ib", ticket - 1), None, "the clock of a round before");
-        let verdict = all.end("ib", ticket).unwrap();
-        assert_eq!((verdict.late, verdict.failed.len()), (vec!["b".to_owned()], 2));
+        let result = all.end("ib", ticket).unwrap();
+        assert_eq!((result.late, result.failed.len()), (vec!["b".to_owned()], 2));
         assert_eq!(all.end("ib", ticket), None);
-        let _places = waiting(&all, &[("a", "ib", None)]);
+        let _receivers = waiting(&all, &[("a", "ib", None)]);
         assert_eq!(all.begin(announced(2, "ib")).members, ["learner", "a"], "without b it may work");
     }
 
     #[tokio::test]
     async fn a_round_that_a_newer_version_overtakes_has_nobody_late() {
         let all = Broadcasts::default();
-        let _places = waiting(&all, &[("a", "ib", None)]);
+        let _receivers = waiting(&all, &[("a", "ib", None)]);
         all.begin(announced(1, "ib"));
         all.tell("learner", "ib", 1, String::new());
         let overtaken = |by| all.inside().rounds["ib"].is_overtaken(by);
@@ -329,12 +329,12 @@ mod tests {
     #[tokio::test]
     async fn a_fabric_that_fails_with_everybody_there_rests() {
         let all = Broadcasts::default();
-        let _places = waiting(&all, &[("a", "ib", None)]);
+        let _receivers = waiting(&all, &[("a", "ib", None)]);
         all.begin(announced(1, "ib"));
         assert_eq!(all.tell("learner", "ib", 1, String::new()), None);
-        let verdict = all.tell("a", "ib", 1, "another SHA-256".into()).unwrap();
-        assert_eq!(verdict.failed, [("a".to_owned(), "another SHA-256".to_owned())]);
-        let _places = waiting(&all, &[("a", "ib", None), ("b", "roce", None)]);
+        let result = all.tell("a", "ib", 1, "another SHA-256".into()).unwrap();
+        assert_eq!(result.failed, [("a".to_owned(), "another SHA-256".to_owned())]);
+        let _receivers = waiting(&all, &[("a", "ib", None), ("b", "roce", None)]);
         assert!(all.begin(announced(2, "ib")).members.is_empty());
         assert_eq!(all.begin(announced(2, "roce")).members, ["learner", "b"]);
         all.inside().rests_until.insert("ib".into(), 0.0);

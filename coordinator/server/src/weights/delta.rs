@@ -46,21 +46,21 @@ impl Delta {
 mod tests {
     use super::*;
 
-    fn published(version: u64, slab: &[f32]) -> Published {
-        let bytes = digest::f32_to_le(slab);
+    fn published(version: u64, params: &[f32]) -> Published {
+        let bytes = digest::f32_to_le(params);
         Published { version, digest: digest::sha256_hex(&bytes), body: Body::Memory(bytes.into()) }
     }
 
     #[test]
     fn a_difference_that_does_not_pay_is_not_offered() {
-        let slab: Vec<f32> = (0..10_000).map(|i| (i as f32).sin()).collect();
-        let near: Vec<f32> = slab.iter().map(|v| v * 1.0001).collect();
+        let params: Vec<f32> = (0..10_000).map(|i| (i as f32).sin()).collect();
+        let near: Vec<f32> = params.iter().map(|v| v * 1.0001).collect();
         let noise: Vec<f32> = (0..10_000u32).map(|i| f32::from_bits(i.wrapping_mul(2_654_435_761))).collect();
-        let (a, b) = (published(1, &slab), published(2, &near));
+        let (a, b) = (published(1, &params), published(2, &near));
         let delta = Delta::make(&a, &b, Precision::F32).expect("small steps pay");
         assert_eq!((delta.base_version, &delta.base_digest, delta.published.version), (1, &a.digest, 2));
         assert!(delta.published.body.size() * 10 < b.body.size() * 9);
         assert!(Delta::make(&a, &published(2, &noise), Precision::F32).is_none());
-        assert!(Delta::make(&a, &published(2, &slab[1..]), Precision::F32).is_none());
+        assert!(Delta::make(&a, &published(2, &params[1..]), Precision::F32).is_none());
     }
 }

@@ -134,8 +134,8 @@ pub enum Untaken {
 
 impl Untaken {
     fn kept(version: u64, dir: &Path, error: &std::io::Error) -> Self {
-        let told = format!("version {version} of the weights cannot be kept in {}: {error}", dir.display());
-        if quorum_cluster::disk::is_full(error) { Self::Full(told) } else { Self::Wrong(told) }
+        let message = format!("version {version} of the weights cannot be kept in {}: {error}", dir.display());
+        if quorum_cluster::disk::is_full(error) { Self::Full(message) } else { Self::Wrong(message) }
     }
 }
 
@@ -235,18 +235,18 @@ impl Upload {
     /// # Errors
     /// The chunk is damaged, out of order, or of another version.
     pub fn add(&mut self, chunk: &WeightChunk) -> Result<(), Untaken> {
-        let place = self.have;
+        let offset = self.have;
         if (chunk.version, chunk.total, chunk.weights_digest.as_str())
             != (self.version, self.total as u64, self.digest.as_str())
         {
             let (found, version) = (chunk.version, self.version);
             return Err(format!("a chunk of version {found} came among those of version {version}").into());
         }
-        if chunk.offset != place as u64 || chunk.data.len() > self.total - place {
-            return Err(format!("the chunk at {} was expected at {place} of {}", chunk.offset, self.total).into());
+        if chunk.offset != offset as u64 || chunk.data.len() > self.total - offset {
+            return Err(format!("the chunk at {} was expected at {offset} of {}", chunk.offset, self.total).into());
         }
         if blake3::hash(&chunk.data).as_bytes() != chunk.chunk_digest.as_ref() {
-            return Err(format!("the chunk at {place} of version {} is damaged", self.version).into());
+            return Err(format!("the chunk at {offset} of version {} is damaged", self.version).into());
         }
         self.hash.0.update(&chunk.data);
         self.room.add(&chunk.data).map_err(|e| Untaken::kept(self.version, &self.dir, &e))?;
@@ -337,13 +337,13 @@ mod tests {
     fn a_file_serves_what_memory_would_and_leaves_no_name() {
         let dir = tempfile::tempdir().unwrap();
         let bytes: Vec<u8> = (0..3 * CHUNK + 5).map(|i| (i % 253) as u8).collect();
-        let mut room = Room::new(LARGE_VERSION + 1, dir.path(), 7, false).unwrap();
-        bytes.chunks(1000).for_each(|part| room.add(part).unwrap());
-        let Room::File(file) = room else { panic!("a large version is kept in a file") };
+        let mut buffer = Room::new(LARGE_VERSION + 1, dir.path(), 7, false).unwrap();
+        bytes.chunks(1000).for_each(|part| buffer.add(part).unwrap());
+        let Room::File(file) = buffer else { panic!("a large version is kept in a file") };
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
-        let wanted = published(7, bytes);
-        let body = Body::File(Arc::new(file), wanted.body.size());
-        assert_eq!(chunks(&Published { body, ..wanted.clone() }), chunks(&wanted));
+        let expected = published(7, bytes);
+        let body = Body::File(Arc::new(file), expected.body.size());
+        assert_eq!(chunks(&Published { body, ..expected.clone() }), chunks(&expected));
     }
 
     #[test]

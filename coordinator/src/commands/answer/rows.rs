@@ -78,10 +78,10 @@ pub(crate) fn wide(p: f32) -> Option<f64> {
 }
 
 /// Writes the rows of a complete run.
-pub(crate) fn save(material: &Material, history: &History, dir: &RunDir) -> anyhow::Result<()> {
-    let mut rows = material.test().map(inputs).unwrap_or_default();
+pub(crate) fn save(run_inputs: &Material, history: &History, dir: &RunDir) -> anyhow::Result<()> {
+    let mut rows = run_inputs.test().map(inputs).unwrap_or_default();
     for failed in &history.quarantine {
-        rows.entry(failed.row).and_modify(|row| row.error = Some(aside::quarantined(material, failed).reason));
+        rows.entry(failed.row).and_modify(|row| row.error = Some(aside::quarantined(run_inputs, failed).reason));
     }
     for answered in history.evals.iter().filter(|e| Purpose::named(&e.purpose).is_some_and(Purpose::grades)) {
         let row = rows.get_mut(&answered.row).with_context(|| format!("the data has no row {}", answered.row))?;
@@ -97,8 +97,8 @@ pub(crate) fn save(material: &Material, history: &History, dir: &RunDir) -> anyh
             row.probabilities = graded.scores.map(|s| s.answers.into_iter().map(|(name, p)| (name, wide(p))).collect());
             row.answer = graded.answers.into_iter().next().flatten();
         } else {
-            let grader = material.grader(material.test().and_then(|data| data.by_row(answered.row)));
-            let most = vote_with(&graded.answers, &material.config.vote, &grader).votes(0);
+            let grader = run_inputs.grader(run_inputs.test().and_then(|data| data.by_row(answered.row)));
+            let most = vote_with(&graded.answers, &run_inputs.config.vote, &grader).votes(0);
             (row.vote, row.agreement) = (graded.vote, Some(f64::from(most) / graded.answers.len() as f64));
         }
     }

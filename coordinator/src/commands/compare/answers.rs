@@ -20,9 +20,9 @@ const OPTIONAL: [&str; 4] = ["vote", "agreement", "probability", "probabilities"
 pub(super) fn pseudo_labels(history: &History, pools: bool) -> anyhow::Result<BTreeMap<u64, String>> {
     let mut labels = BTreeMap::new();
     for row in history.lessons().filter(|row| row.version == 0) {
-        let lesson: Lesson = row.read()?;
-        if lesson.pays() && (!pools || lesson.pool.is_some()) {
-            labels.extend(lesson.vote.winner().map(|winner| (row.row, winner.example.clone())));
+        let teacher_answer: Lesson = row.read()?;
+        if teacher_answer.pays() && (!pools || teacher_answer.pool.is_some()) {
+            labels.extend(teacher_answer.vote.winner().map(|winner| (row.row, winner.example.clone())));
         }
     }
     Ok(labels)

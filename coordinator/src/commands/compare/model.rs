@@ -48,21 +48,21 @@ pub(super) fn judge(judge: Judge, mut sample: Sample) -> anyhow::Result<Sample> 
     unless_stopped(move || {
         let mut undecided = Vec::new();
         for pairs in open.chunks(judge.calls) {
-            let said = parallel(judge.calls, pairs.len(), |panic| anyhow!(panic), |at| Ok(ask(&judge, &pairs[at])))?;
+            let outcome = parallel(judge.calls, pairs.len(), |panic| anyhow!(panic), |at| Ok(ask(&judge, &pairs[at])))?;
             let decided =
-                pairs.iter().zip(&said).filter_map(|(pair, said)| Some((pair, *said.as_ref().ok()?.as_ref().ok()?)));
+                pairs.iter().zip(&outcome).filter_map(|(pair, outcome)| Some((pair, *outcome.as_ref().ok()?.as_ref().ok()?)));
             sample.record(decided)?;
-            for (pair, said) in pairs.iter().zip(said) {
-                let said =
-                    said.with_context(|| format!("row {} is not judged; the same command resumes", pair.record.row))?;
-                undecided.extend(said.err().map(|Undecided(why)| (pair, why)));
+            for (pair, outcome) in pairs.iter().zip(outcome) {
+                let outcome =
+                    outcome.with_context(|| format!("row {} is not judged; the same command resumes", pair.record.row))?;
+                undecided.extend(outcome.err().map(|Undecided(why)| (pair, why)));
             }
         }
         if let Some((pair, why)) = undecided.first() {
             let size = sample.pairs().len();
-            let said = format!("no verdict on {} of {size} rows; row {}: {why}", undecided.len(), pair.record.row);
-            ensure!(undecided.len() * UNDECIDED <= size, "{said}; take another --judge-model, one that accepts images");
-            tell(&format!("warning: {said}; these count as ties"));
+            let outcome = format!("no verdict on {} of {size} rows; row {}: {why}", undecided.len(), pair.record.row);
+            ensure!(undecided.len() * UNDECIDED <= size, "{outcome}; take another --judge-model, one that accepts images");
+            tell(&format!("warning: {outcome}; these count as ties"));
         }
         undecided.iter().for_each(|(pair, _)| sample.pass_over(pair));
         Ok(sample)

@@ -120,17 +120,17 @@ impl Comparison {
     /// Pairs the start model's and the candidate's `answers` to `records`.
     pub fn paired(
         mut self,
-        material: &Material,
+        inputs: &Material,
         records: Vec<Record>,
         answers: [&[Row]; 2],
         trained_on: &HashSet<u64>,
     ) -> anyhow::Result<Self> {
-        let asked = answers.map(|rows| rows.iter().filter(|row| row.response.is_some()));
-        let by_row = asked.map(|rows| rows.map(|row| (row.row, &row.answer)).collect::<HashMap<_, _>>());
+        let responded = answers.map(|rows| rows.iter().filter(|row| row.response.is_some()));
+        let by_row = responded.map(|rows| rows.map(|row| (row.row, &row.answer)).collect::<HashMap<_, _>>());
         let mut unanswered = 0;
         for record in records {
             let [Some(start), Some(candidate)] = by_row.each_ref().map(|rows| rows.get(&record.row)) else { continue };
-            let (grader, answers) = (material.grader(Some(&record)), [(*start).clone(), (*candidate).clone()]);
+            let (grader, answers) = (inputs.grader(Some(&record)), [(*start).clone(), (*candidate).clone()]);
             let labelled = by_label(&grader, &record, &answers);
             self.rows += 1;
             self.trained_on += usize::from(trained_on.contains(&record.row));

@@ -119,8 +119,8 @@ impl Sample {
             Line { item: pair.item.clone(), row: pair.record.row, start, candidate, judgement }
         };
         let new: Vec<Line> = new.into_iter().map(line).collect();
-        let kept = self.lines.iter().filter(|old| new.iter().all(|line| line.item != old.item));
-        self.save(kept.chain(&new).cloned().collect())
+        let retained = self.lines.iter().filter(|old| new.iter().all(|line| line.item != old.item));
+        self.save(retained.chain(&new).cloned().collect())
     }
 
     /// Counts a row as a tie without saving that, so that the next command asks again.

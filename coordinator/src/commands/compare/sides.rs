@@ -93,10 +93,10 @@ impl Sides {
 
     /// Generates both sides' answers unless they are cached, and pairs them.
     pub fn answered(mut self) -> anyhow::Result<Comparison> {
-        let asked = without_steps(&self.config, Path::new(""));
+        let eval_config = without_steps(&self.config, Path::new(""));
         let rows = Vec::from_iter(self.records.iter().map(|record| record.row));
         let start_model = self.history.meta.get("model_files");
-        let questions = key(&json!([start_model, quorum_core::config::digest(&asked), self.data.shown_digest(), rows]));
+        let questions = key(&json!([start_model, quorum_core::config::digest(&eval_config), self.data.shown_digest(), rows]));
         let (name, file) = match &self.candidate {
             Candidate::Checkpoint(w) => (format!("step-{:06}-{:.16}", w.step, w.weights_sha256), "trained.jsonl"),
             Candidate::PseudoLabels(labels) => {
@@ -120,8 +120,8 @@ impl Sides {
             folder,
             ..Comparison::default()
         };
-        let material = Material::new(asked, String::new(), self.data, None, Model::default());
-        comparison.paired(&material, self.records, [&start, &candidate], &self.trained_on)
+        let inputs = Material::new(eval_config, String::new(), self.data, None, Model::default());
+        comparison.paired(&inputs, self.records, [&start, &candidate], &self.trained_on)
     }
 
     fn start_answers(&self, work: &Path) -> anyhow::Result<Vec<Row>> {

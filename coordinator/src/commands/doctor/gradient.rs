@@ -75,10 +75,10 @@ impl Trial<'_> {
             &ranks.to_string(),
         ]);
         command.args(STEP.into_iter().chain(own.iter().map(String::as_str)).flat_map(|setting| ["--set", setting]));
-        self.deadline.ask(command.env_remove("QUORUM_SET")).map_err(|said| {
+        self.deadline.ask(command.env_remove("QUORUM_SET")).map_err(|output| {
             // Prefer the learner's own error, since its log is deleted with the scratch directory.
             let log = std::fs::read_to_string(dir.join("logs/learner-0.log")).unwrap_or_default();
-            log.lines().find_map(|line| line.strip_prefix("error: ")).map_or(said, str::to_owned)
+            log.lines().find_map(|line| line.strip_prefix("error: ")).map_or(output, str::to_owned)
         })?;
         let step: Value = super::super::scratch::read_json(&dir.join("metrics.jsonl")).map_err(|e| format!("{e:#}"))?;
         Ok(["loss", "grad_norm"].map(|name| step[name].as_f64().unwrap_or(f64::NAN)))
@@ -87,11 +87,11 @@ impl Trial<'_> {
 
 fn compare([loss, norm]: [f64; 2], found: [f64; 2]) -> Finding {
     let apart = [(found[0] - loss).abs(), (found[1] / norm - 1.0).abs()];
-    let told = format!("loss and gradient norm differ from the CPU's by {:.0e} and {:.0e}", apart[0], apart[1]);
+    let message = format!("loss and gradient norm differ from the CPU's by {:.0e} and {:.0e}", apart[0], apart[1]);
     match apart.iter().all(|x| *x <= TOLERANCE) {
-        true => Ok(told),
+        true => Ok(message),
         false => Err(format!(
-            "{told}, more than {TOLERANCE}; unset NVIDIA_TF32_OVERRIDE, then try another device or the other learner.backend"
+            "{message}, more than {TOLERANCE}; unset NVIDIA_TF32_OVERRIDE, then try another device or the other learner.backend"
         )),
     }
 }

@@ -56,9 +56,9 @@ struct Deadline(Instant);
 
 impl Deadline {
     fn ask(self, command: &mut Command) -> Finding {
-        let late = |said| {
+        let late = |output| {
             if Instant::now() < self.0 {
-                said
+                output
             } else {
                 "it did not finish in time; allow more with --seconds".to_owned()
             }
@@ -81,16 +81,16 @@ pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Resul
     let config = quorum_preflight::prepare::configuration(&run.request())?;
     RunOptions { workers: 1, ..run.clone() }.check_engines(&config)?;
     let mut checks = Vec::new();
-    let mut tell = |found: Vec<Check>| {
+    let mut report = |found: Vec<Check>| {
         for Check { name, status, detail } in found.iter().filter(|_| !options.json) {
             say(&format!("{status:<8} {name:<22} {detail}"));
         }
         checks.extend(found);
     };
     let (driver, devices) = driver::check(run.devices().learner, deadline);
-    tell(vec![driver]);
+    report(vec![driver]);
     let (libraries, backends) = libraries(config.learner.uses_torch(), &devices[0], deadline);
-    tell(libraries);
+    report(libraries);
     let scratch = Scratch::new("doctor");
     for backend in backends {
         let kernels = together(&devices, |device| {
@@ -98,13 +98,13 @@ pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Resul
             Check::of(&format!("{backend} on {device}"), found.map(|_| "a kernel ran".into()))
         });
         let sound = !kernels.iter().any(Check::failed);
-        tell(kernels.into_iter().filter(|check| devices[0] != "cpu" || check.failed()).collect());
+        report(kernels.into_iter().filter(|check| devices[0] != "cpu" || check.failed()).collect());
         if sound {
-            tell(Trial { backend, devices: &devices, ranks: config.learner.ranks, dir: &scratch.0, deadline }.checks());
+            report(Trial { backend, devices: &devices, ranks: config.learner.ranks, dir: &scratch.0, deadline }.checks());
         }
     }
     // Run this last and on its own, because a starting server measures the free GPU memory.
-    tell(engines(run, deadline));
+    report(engines(run, deadline));
     if options.json {
         say(&serde_json::to_string_pretty(&serde_json::json!({"checks": checks}))?);
     }
@@ -119,7 +119,7 @@ fn libraries(wants_torch: bool, device: &str, deadline: Deadline) -> (Vec<Check>
     let absent = |found: &Finding| {
         found
             .as_ref()
-            .is_err_and(|e| ["built without", "lacks the package", "not on PATH"].iter().any(|words| e.contains(words)))
+            .is_err_and(|e| ["built without", "lacks the package", "not on PATH"].iter().any(|phrase| e.contains(phrase)))
     };
     let optional = [wants_torch || absent(&native) && torch.is_ok(), !wants_torch && absent(&torch) && native.is_ok()];
     let mut there = Vec::new();

@@ -108,8 +108,8 @@ fn part(questions: &[&Answered], range: [f64; 2], value: impl Fn(&Answered, fn(&
     let mean = |of: fn(&Answered) -> f64| mean_of(&questions.iter().map(|a| value(a, of)).collect::<Vec<_>>(), range);
     let judged = questions.iter().all(|a| a.judge.is_some()).then_some(&JUDGED);
     let scored = METRICS.iter().filter(|(metric, _)| questions.iter().any(|a| a.metrics.contains_key(metric)));
-    let figures = FIGURES.iter().chain(judged).chain(scored.map(|(_, figure)| figure));
-    Part { n: questions.len(), figures: figures.map(|(name, of)| (*name, mean(*of))).collect() }
+    let metrics = FIGURES.iter().chain(judged).chain(scored.map(|(_, named)| named));
+    Part { n: questions.len(), figures: metrics.map(|(name, of)| (*name, mean(*of))).collect() }
 }
 
 impl Seen {

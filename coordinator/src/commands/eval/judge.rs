@@ -54,13 +54,13 @@ Reply with one word: Yes or No."
 
 /// Parses yes or no after any thinking: a lone word at the end (`Answer: Yes`), or else at the start (`No, it …`, not `No unit is …`).
 fn verdict(reply: &str) -> Option<bool> {
-    let said = reply.rsplit("</think>").next()?.trim().to_lowercase();
+    let text = reply.rsplit("</think>").next()?.trim().to_lowercase();
     let of = |word: &str| match word.trim_matches(|c: char| !c.is_alphanumeric()) {
         "yes" => Some(true),
         "no" => Some(false),
         _ => None,
     };
-    of(said.rsplit(['\n', ':']).next()?).or_else(|| of(said.split(['\n', ',', '.']).next()?))
+    of(text.rsplit(['\n', ':']).next()?).or_else(|| of(text.split(['\n', ',', '.']).next()?))
 }
 
 /// Why a reachable judge gave no verdict on a response, e.g. a content filter or a reply in prose.
@@ -87,11 +87,11 @@ impl Judge {
         );
         let judge = Self { chat: Chat::new(url, &model, std::env::var(KEY).ok()), model, calls: calls.into() };
         for (tail, right) in [("So there are five.", true), ("So there are six.", false)] {
-            let said =
+            let accepted =
                 judge.ask(&prompt("What is 2 + 3?", "5", tail).into(), 1)?.map_err(|Undecided(why)| anyhow!(why))?;
-            let called = if said { "right" } else { "wrong" };
+            let called = if accepted { "right" } else { "wrong" };
             ensure!(
-                said == right,
+                accepted == right,
                 "--judge-model {} calls {tail:?} a {called} answer to 2 + 3: take a larger model",
                 judge.model
             );
@@ -108,28 +108,28 @@ impl Judge {
         };
         let (prompts, model) = (answers.iter().map(of).collect::<Vec<_>>(), self.model.clone());
         quorum_cluster::logging::tell(&format!("{model} judges {} responses", prompts.len()));
-        let verdicts = unless_stopped(move || {
+        let judgements = unless_stopped(move || {
             let failed = AtomicBool::new(false);
             let one = |i: usize| {
                 // A question without a response counts as wrong, as in every other metric.
                 let Some((row, prompt)) = prompts[i].as_ref().filter(|_| !failed.load(Ordering::Relaxed)) else {
                     return Ok(Ok(false));
                 };
-                let said =
+                let outcome =
                     self.ask(&prompt.as_str().into(), RETRIES).with_context(|| format!("row {row} is not judged"));
-                said.inspect_err(|_| failed.store(true, Ordering::Relaxed))
+                outcome.inspect_err(|_| failed.store(true, Ordering::Relaxed))
             };
             parallel(self.calls, prompts.len(), |panic| anyhow!(panic), one)
         })?;
         let undecided: Vec<_> =
-            answers.iter().zip(&verdicts).filter_map(|(a, v)| Some((a.row, v.as_ref().err()?))).collect();
+            answers.iter().zip(&judgements).filter_map(|(a, v)| Some((a.row, v.as_ref().err()?))).collect();
         if let Some((row, Undecided(why))) = undecided.first() {
-            let said = format!("no verdict on {} of {} responses; row {row}: {why}", undecided.len(), answers.len());
-            ensure!(undecided.len() * UNDECIDED <= answers.len(), "{said}; take another --judge-model");
-            quorum_cluster::logging::tell(&format!("{said}; the rules grade these"));
+            let outcome = format!("no verdict on {} of {} responses; row {row}: {why}", undecided.len(), answers.len());
+            ensure!(undecided.len() * UNDECIDED <= answers.len(), "{outcome}; take another --judge-model");
+            quorum_cluster::logging::tell(&format!("{outcome}; the rules grade these"));
         }
-        for (answered, verdict) in answers.iter_mut().zip(verdicts) {
-            (answered.judged, answered.judge) = (verdict.ok(), Some(model.clone()));
+        for (answered, judgement) in answers.iter_mut().zip(judgements) {
+            (answered.judged, answered.judge) = (judgement.ok(), Some(model.clone()));
         }
         Ok(())
     }
@@ -143,11 +143,11 @@ impl Judge {
         })?;
         let (status, reply) = (answer.status, answer.text());
         let reply = reply.as_deref();
-        let said = format!("judge at {url} answers {status} `{}`", printable(reply.unwrap_or(&answer.body), 300));
+        let message = format!("judge at {url} answers {status} `{}`", printable(reply.unwrap_or(&answer.body), 300));
         match status {
-            200 | 400 => Ok(reply.and_then(verdict).ok_or_else(|| Undecided(format!("{said}, neither Yes nor No")))),
-            401 | 403 => bail!("{said}; check {KEY}"),
-            _ => bail!("{said}; check --judge-url and --judge-model"),
+            200 | 400 => Ok(reply.and_then(judgement).ok_or_else(|| Undecided(format!("{message}, neither Yes nor No")))),
+            401 | 403 => bail!("{message}; check {KEY}"),
+            _ => bail!("{message}; check --judge-url and --judge-model"),
         }
     }
 }
@@ -164,7 +164,7 @@ mod tests {
             assert_eq!(verdict(yes), Some(true), "{yes}");
         }
         assert_eq!(
-            ["No.", "", "No doubt", "Yesterday", "It says yes"].map(verdict),
+            ["No.", "", "No doubt", "Yesterday", "It says yes"].map(judgement),
             [Some(false), None, None, None, None]
         );
     }

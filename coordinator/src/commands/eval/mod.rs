@@ -59,32 +59,32 @@ pub struct EvalOptions {
 
 pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()> {
     let subject = Subject::new(run, options.run_dir.as_deref(), options.step)?;
-    let (place, mut asked) = (Scratch::new("eval"), subject.configuration(&[])?);
-    let train = std::mem::take(&mut asked.data.train);
+    let (scratch, mut config) = (Scratch::new("eval"), subject.configuration(&[])?);
+    let train = std::mem::take(&mut config.data.train);
     ensure!(
-        !asked.model.path.is_empty(),
+        !config.model.path.is_empty(),
         "give a model: coordinator eval --model DIR --test PATH, or coordinator eval RUN_DIR"
     );
-    ensure!(!asked.data.test.is_empty(), "give labelled questions: --test PATH");
-    let asked = run.fetched(asked, false)?;
+    ensure!(!config.data.test.is_empty(), "give labelled questions: --test PATH");
+    let config = run.fetched(config, false)?;
     // Validate everything before sampling.
-    let inputs = subject.inputs(&asked).data(&train).files(&options.against);
+    let inputs = subject.inputs(&config).data(&train).files(&options.against);
     let output = options.to.as_deref().map(|path| Output::new(path, &inputs)).transpose().context("--to")?;
-    let test = test_data(&asked)?;
+    let test = test_data(&config)?;
     let rows: HashMap<u64, String> = test.records().iter().map(|r| (r.row, digest(r))).collect();
-    let scorer = Scorer::new(&options.metric, test.records(), asked.vote.notation)?;
-    let mut other = against(options, &asked, &rows)?;
+    let scorer = Scorer::new(&options.metric, test.records(), config.vote.notation)?;
+    let mut other = against(options, &config, &rows)?;
     scorer.score(other.as_deref_mut().unwrap_or_default());
-    let categories = options.by.as_deref().map(|column| categories(&asked, column)).transpose()?;
+    let categories = options.by.as_deref().map(|column| categories(&config, column)).transpose()?;
     let judge = Judge::tried(&options.judge)?;
-    let (name, asked) = subject.with_weights(asked, &place.0)?;
-    let dir = place.0.join("run");
+    let (name, config) = subject.with_weights(config, &scratch.0)?;
+    let dir = scratch.0.join("run");
     let subruns = Subruns::new(run, options.workers);
-    run_forwarding_signals(&mut subruns.sample(&without_steps(&asked, &dir), SampleOnly::Evaluation)?)?;
+    run_forwarding_signals(&mut subruns.sample(&without_steps(&config, &dir), SampleOnly::Evaluation)?)?;
 
     let mut answers = answers(&dir, &rows, categories.as_ref())?;
     scorer.score(&mut answers);
-    drop(place);
+    drop(scratch);
     // Save and print the rule-based results even if the judge fails.
     let keep = |answers: &[Answered]| output.iter().try_for_each(|output| output.write(json_lines(answers)?));
     if judge.is_some() && !output.as_ref().is_some_and(Output::is_stream) {
@@ -93,8 +93,8 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     let judged = judge.map(|judge| judge.grade(test.records(), &mut answers));
     keep(&answers)?;
     let change = other.map(|other| figures::change(&answers, &other)).transpose();
-    let told = change.as_ref().ok().cloned().flatten();
-    let seen = Seen::of(name, asked.data.test.clone(), &asked.eval, &answers, told);
+    let paired = change.as_ref().ok().cloned().flatten();
+    let seen = Seen::of(name, config.data.test.clone(), &config.eval, &answers, paired);
     super::print::show(&if options.json {
         serde_json::to_string_pretty(&seen)? + "\n"
     } else {
@@ -132,7 +132,7 @@ fn answers(
 /// Loads the `--against` evaluation, if any. It must have the same questions and number of samples.
 fn against(
     options: &EvalOptions,
-    asked: &RunConfig,
+    config: &RunConfig,
     rows: &HashMap<u64, String>,
 ) -> anyhow::Result<Option<Vec<Answered>>> {
     let other = options.against.as_deref().map(figures::read).transpose()?;
@@ -140,15 +140,15 @@ fn against(
     if let Some(Answered { row, .. }) = other.iter().flatten().find(|a| !same(a)) {
         anyhow::bail!(
             "--against is an evaluation of other questions: {} has no row {row} with its images and label",
-            asked.data.test
+            config.data.test
         );
     }
     if let Some(before) = other.iter().flatten().next() {
         ensure!(
-            before.samples == asked.eval.samples,
+            before.samples == config.eval.samples,
             "--against has {} responses per question, and this evaluation would have {}: the votes would not be comparable; --set eval.samples={0}",
             before.samples,
-            asked.eval.samples
+            config.eval.samples
         );
     }
     Ok(other)
@@ -169,10 +169,10 @@ mod tests {
     fn a_run_without_steps_asks_what_the_run_would() {
         let set =
             ["preset=digits-grpo", "eval.samples=3", "data.suffix=Why?", "rollout.group_size=64", "vote.min_votes=16"];
-        let asked = quorum_core::config::load(None, &set.map(str::to_owned)).unwrap();
-        let c = without_steps(&asked, Path::new("d"));
+        let config = quorum_core::config::load(None, &set.map(str::to_owned)).unwrap();
+        let c = without_steps(&config, Path::new("d"));
         super::super::scratch::checked(&c).unwrap();
         assert_eq!((c.run.steps, c.eval.samples, c.data.suffix.as_str()), (0, 3, "Why?"));
-        assert_eq!((&c.vote.extract, c.eval_tokens()), (&asked.vote.extract, asked.eval_tokens()));
+        assert_eq!((&c.vote.extract, c.eval_tokens()), (&config.vote.extract, config.eval_tokens()));
     }
 }

@@ -25,23 +25,23 @@ pub(super) struct Entry {
 
 impl Entry {
     pub fn read(row: GroupRow) -> anyhow::Result<Self> {
-        let place = || format!("group of step {}, slot {}", row.step + 1, row.slot);
+        let location = || format!("group of step {}, slot {}", row.step + 1, row.slot);
         let responses = row.body.as_deref().filter(|body| !body.is_empty()).map(|body| {
             let message = v1::GroupMsg::decode(body)?;
             Group::try_from(message).map(|group| group.completions).map_err(|e| anyhow!("{e}"))
         });
-        let vote: VoteRecord = serde_json::from_str(&row.vote).context("its vote").with_context(place)?;
+        let vote: VoteRecord = serde_json::from_str(&row.vote).context("its vote").with_context(location)?;
         // A self-training group stores only one response, so fill in blanks for the others.
-        let whole = |said: Vec<Completion>| match said.len() == vote.pool() as usize {
-            true => said,
+        let whole = |stored: Vec<Completion>| match stored.len() == vote.pool() as usize {
+            true => stored,
             false => {
-                let of = |i| said.iter().find(|c| c.sample == i).cloned().unwrap_or_else(|| Completion::blank(i));
+                let of = |i| stored.iter().find(|c| c.sample == i).cloned().unwrap_or_else(|| Completion::blank(i));
                 (0..vote.pool()).map(of).collect()
             }
         };
         Ok(Self {
-            rewards: serde_json::from_str(&row.rewards).context("its rewards").with_context(place)?,
-            responses: responses.transpose().with_context(place)?.map(whole),
+            rewards: serde_json::from_str(&row.rewards).context("its rewards").with_context(location)?,
+            responses: responses.transpose().with_context(location)?.map(whole),
             vote,
             step: row.step,
             slot: row.slot,
@@ -54,17 +54,17 @@ impl Entry {
     /// Converts the teacher's answers to a question into the equivalent self-training group.
     pub fn of_teacher(row: &EvalRow) -> anyhow::Result<Self> {
         let Lesson { vote, response, .. } = row.read()?;
-        let paid = response.iter().filter(|kept| kept.paid);
-        let rewards = paid.flat_map(|kept| (0..vote.pool()).map(|i| f32::from(i == kept.sample))).collect();
+        let rewarded = response.iter().filter(|stored| stored.paid);
+        let rewards = rewarded.flat_map(|stored| (0..vote.pool()).map(|i| f32::from(i == stored.sample))).collect();
         let mut responses: Vec<Completion> = (0..vote.pool()).map(Completion::blank).collect();
-        if let Some(kept) = response
-            && let Some(place) = responses.get_mut(kept.sample as usize)
+        if let Some(stored) = response
+            && let Some(completion) = responses.get_mut(stored.sample as usize)
         {
-            place.finish = if kept.cut { Finish::Length } else { Finish::Stop };
-            (place.text, place.tokens) = (kept.text, kept.tokens);
+            completion.finish = if stored.cut { Finish::Length } else { Finish::Stop };
+            (completion.text, completion.tokens) = (stored.text, stored.tokens);
         }
-        let &EvalRow { version, slot, row, .. } = row;
-        Ok(Self { step: version, slot, row, version, worker: String::new(), vote, rewards, responses: Some(responses) })
+        let &EvalRow { version, slot: prompt_index, row, .. } = row;
+        Ok(Self { step: version, slot: prompt_index, row, version, worker: String::new(), vote, rewards, responses: Some(responses) })
     }
 
     /// The reward of response `i`; 0 if the group has no rewards.

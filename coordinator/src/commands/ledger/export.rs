@@ -51,21 +51,21 @@ pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
             write(&std::mem::take(&mut waiting), true)?;
         }
     }
-    let taught = books.history.lessons();
-    for portion in Vec::from_iter(taught.filter(|e| !imitated.contains(&(e.version, e.row)))).chunks(PORTION) {
+    let teacher_answers = books.history.lessons();
+    for portion in Vec::from_iter(teacher_answers.filter(|e| !imitated.contains(&(e.version, e.row)))).chunks(PORTION) {
         write(&portion.iter().copied().map(Entry::of_teacher).collect::<Result<Vec<_>, _>>()?, false)?;
     }
     table.close()?;
-    let mut said = format!("{} to {}", count(responses, "response"), count(questions.len() as u64, "question"));
+    let mut summary = format!("{} to {}", count(responses, "response"), count(questions.len() as u64, "question"));
     if pruned > 0 {
         let why = match (imitates, books.material.config.teacher.votes()) {
             (true, _) => "the run keeps only one teacher response per question",
             (_, true) => "the run keeps only the teacher's answers, and its own texts up to checkpoint.texts_mb",
             _ => "the run dropped them (checkpoint.texts_mb keeps more)",
         };
-        said += &format!("\ntokens, logprob, finish and text of {pruned} of them are null: {why}");
+        summary += &format!("\ntokens, logprob, finish and text of {pruned} of them are null: {why}");
     }
-    Ok(said)
+    Ok(summary)
 }
 
 /// The responses of a group.
@@ -76,8 +76,8 @@ fn rows<'a>(books: &'a Books, entry: &'a Entry, in_step: bool) -> impl Iterator<
     entry.vote.answers().into_iter().enumerate().map(move |(sample, answer)| {
         let cluster = entry.vote.clusters.iter().find(|c| c.samples.contains(&(sample as u32)));
         let votes = cluster.map(|c| c.samples.len() as u64);
-        let said = entry.response(sample);
-        Row { entry, sample, in_step, record, image: image.clone(), answer, votes, said, sampled }
+        let completion = entry.response(sample);
+        Row { entry, sample, in_step, record, image: image.clone(), answer, votes, said: completion, sampled }
     })
 }
 
@@ -98,7 +98,7 @@ fn columns(rows: &[Row<'_>]) -> [(&'static str, Cells); 17] {
         ("answer", text(|r| r.answer.map(str::to_owned))),
         ("votes", whole(|r| r.votes)),
         ("outcome", text(|r| Some(r.entry.vote.outcome.label().to_owned()))),
-        ("reward", real(|r| r.entry.rewards.get(r.sample).map(|paid| f64::from(*paid)))),
+        ("reward", real(|r| r.entry.rewards.get(r.sample).map(|reward| f64::from(*reward)))),
         ("tokens", whole(|r| r.said.map(|c| c.tokens.len() as u64))),
         ("logprob", real(|r| r.said.filter(|_| r.sampled).map(Completion::logprob))),
         ("finish", Cells::Text(rows.iter().map(|r| r.said.map(finish)).collect())),

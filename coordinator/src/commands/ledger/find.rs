@@ -27,9 +27,9 @@ struct Found<'a> {
     question: Option<&'a str>,
 }
 
-pub(super) fn list(books: &Books, wanted: &FindOptions) -> anyhow::Result<String> {
-    let (found, more) = search(books, wanted)?;
-    if wanted.json {
+pub(super) fn list(books: &Books, options: &FindOptions) -> anyhow::Result<String> {
+    let (found, more) = search(books, options)?;
+    if options.json {
         if more {
             quorum_cluster::logging::tell(MORE);
         }
@@ -40,12 +40,12 @@ pub(super) fn list(books: &Books, wanted: &FindOptions) -> anyhow::Result<String
     }
     let mut out =
         format!("{:>6} {:>5} {:>7}  {:<15} {:>9}  answer, question\n", "step", "slot", "row", "outcome", "agreement");
-    for Found { step, slot, row, outcome, agreement, answer, question } in found {
+    for Found { step, prompt_index, row, outcome, agreement, answer, question } in found {
         let answer = excerpt(answer.as_deref().unwrap_or("(none)"));
         let question = excerpt(question.unwrap_or("(question unavailable)"));
         writeln!(
             out,
-            "{step:>6} {slot:>5} {row:>7}  {outcome:<15} {:>7.0} %  {answer}  {question}",
+            "{step:>6} {prompt_index:>5} {row:>7}  {outcome:<15} {:>7.0} %  {answer}  {question}",
             100.0 * agreement
         )?;
     }
@@ -56,20 +56,20 @@ pub(super) fn list(books: &Books, wanted: &FindOptions) -> anyhow::Result<String
 }
 
 /// The matching groups up to the limit, and whether there are more.
-fn search<'a>(books: &'a Books, wanted: &FindOptions) -> anyhow::Result<(Vec<Found<'a>>, bool)> {
-    ensure!(wanted.step != Some(0), "--step 0: steps are counted from 1");
-    let needle = wanted.question.as_deref().map(Needle::new);
-    let steps = wanted.step.map_or(books.steps.clone(), |step| step - 1..step);
+fn search<'a>(books: &'a Books, options: &FindOptions) -> anyhow::Result<(Vec<Found<'a>>, bool)> {
+    ensure!(options.step != Some(0), "--step 0: steps are counted from 1");
+    let needle = options.question.as_deref().map(Needle::new);
+    let steps = options.step.map_or(books.steps.clone(), |step| step - 1..step);
     let mut found = Vec::new();
     for step in steps.rev() {
         for row in books.browser.groups(step, step + 1)? {
             let vote: VoteRecord = serde_json::from_str(&row.vote)?;
             let record = books.material.training_record(row.prompt);
             let meant = needle.as_ref().is_none_or(|needle| needle.is_in(row.prompt, &vote, record));
-            if !meant || wanted.outcome.is_some_and(|outcome| outcome != vote.outcome) {
+            if !meant || options.outcome.is_some_and(|outcome| outcome != vote.outcome) {
                 continue;
             }
-            if found.len() == wanted.limit {
+            if found.len() == options.limit {
                 return Ok((found, true));
             }
             found.push(Found {

@@ -120,14 +120,14 @@ impl Books {
         if let Some(labels) = labels {
             std::fs::File::open(labels).with_context(|| format!("--labels {}", labels.display()))?;
         }
-        let Looked { history, material, .. } = look(run_dir, data, labels)?;
+        let Looked { history, material: inputs, .. } = look(run_dir, data, labels)?;
         ensure!(
-            !material.config.objective.kind.needs_responses(),
+            !inputs.config.objective.kind.needs_responses(),
             "run {} learned from worked responses (objective.kind = \"sft\"): it has no votes or rewards",
             run_dir.display()
         );
         let steps = 0..history.committed() + u64::from(!history.open_groups.is_empty());
-        Ok(Self { browser: Browser::new(&run_dir.join(LEDGER)), history, material, steps })
+        Ok(Self { browser: Browser::new(&run_dir.join(LEDGER)), history, material: inputs, steps })
     }
 
     /// A step's groups with their responses, by prompt index. Skipped prompts are omitted.
@@ -150,15 +150,15 @@ impl Books {
 pub(super) fn ledger(run: &RunOptions, options: &LedgerOptions) -> anyhow::Result<()> {
     let open = |labels| Books::open(&options.run_dir, run.data.as_deref(), labels);
     match &options.ask {
-        Ask::Show { step, slot } => super::print::show(&show::group(&open(None)?, *step, *slot)?),
-        Ask::Find(wanted) => super::print::show(&find::list(&open(None)?, wanted)?),
-        Ask::Rescore(asked) => {
-            let books = open(asked.labels.as_deref())?;
+        Ask::Show { step, slot: prompt_index } => super::print::show(&show::group(&open(None)?, *step, *prompt_index)?),
+        Ask::Find(find_options) => super::print::show(&find::list(&open(None)?, find_options)?),
+        Ask::Rescore(rescore_options) => {
+            let books = open(rescore_options.labels.as_deref())?;
             // Prompts and lengths of recorded responses cannot change.
             let short = run.short_answer_settings().filter(|set| set.starts_with("vote."));
             let set: Vec<String> = short.chain(run.set.iter().cloned()).collect();
-            let rule = rescore::rule(&options.run_dir, &set, asked)?;
-            super::print::show(&rescore::rescore(&books, &rule, asked)?)
+            let rule = rescore::rule(&options.run_dir, &set, rescore_options)?;
+            super::print::show(&rescore::rescore(&books, &rule, rescore_options)?)
         }
         Ask::Export { parquet } => {
             let moved = run.data.clone().unwrap_or_default();

@@ -31,14 +31,14 @@ pub(super) struct Relabelled {
 }
 
 impl Count {
-    fn add(&mut self, books: &Books, row: u64, lesson: &Lesson) {
+    fn add(&mut self, books: &Books, row: u64, teacher_answer: &Lesson) {
         self.rows += 1;
-        self.kept += u64::from(lesson.pays());
+        self.kept += u64::from(teacher_answer.pays());
         let Some(label) = books.material.training_label(row) else { return };
         let grader = books.material.grader(books.material.training_record(row));
-        let right = lesson.answer().and_then(|answer| grader.read(answer)).is_some_and(|a| label.accepts_answer(&a));
+        let right = teacher_answer.answer().and_then(|answer| grader.read(answer)).is_some_and(|a| label.accepts_answer(&a));
         self.all_right.add(right);
-        if lesson.pays() {
+        if teacher_answer.pays() {
             self.kept_right.add(right);
         }
     }
@@ -75,18 +75,18 @@ impl Relabelled {
                     || answered.iter().any(|(_, l)| l.features.is_some()),
                 "pool.neighbours: this run recorded no image features; only a run with pool.neighbours above 0 does"
             );
-            for (row, lesson) in pooled(&books.material, rule, &answered)? {
+            for (row, teacher_answer) in pooled(&books.material, rule, &answered)? {
                 let recorded = books.material.teacher.of(version, row).context("the ledger lacks a pseudo-label")?;
-                let taught = |lesson: &Lesson| lesson.vote.majority.clone().filter(|_| lesson.pays());
-                let differs = taught(&recorded) != taught(&lesson);
+                let pseudo_label = |teacher_answer: &Lesson| teacher_answer.vote.majority.clone().filter(|_| teacher_answer.pays());
+                let differs = pseudo_label(&recorded) != pseudo_label(&teacher_answer);
                 ensure!(
                     !(same && differs && recorded.pool.is_some()),
                     "row {row}: the recorded pseudo-label does not follow from the run's own rule: the ledger is of another version of Quorum"
                 );
                 this.changed += u64::from(differs);
                 this.was.add(books, row, &recorded);
-                this.would.add(books, row, &lesson);
-                this.votes.add(version, row, lesson);
+                this.would.add(books, row, &teacher_answer);
+                this.votes.add(version, row, teacher_answer);
             }
         }
         ensure!(this.was.rows > 0, "the teacher of this run has not answered yet");

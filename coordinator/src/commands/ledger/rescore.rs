@@ -21,20 +21,20 @@ use std::ops::Range;
 use std::path::Path;
 
 /// The run's configuration with the requested reward, vote and pool settings applied.
-pub(super) fn rule(run_dir: &Path, set: &[String], asked: &RescoreOptions) -> anyhow::Result<RunConfig> {
+pub(super) fn rule(run_dir: &Path, set: &[String], options: &RescoreOptions) -> anyhow::Result<RunConfig> {
     for item in set {
         let key = item.split('=').next().unwrap_or_default().trim();
-        let pays = key.starts_with("vote.")
+        let affects_rewards = key.starts_with("vote.")
             || key.starts_with("pool.")
             || ["rollout.reward", "rollout.truncated"].contains(&key);
         ensure!(
-            pays,
+            affects_rewards,
             "--set {item}: only vote.…, pool.…, rollout.reward and rollout.truncated affect the rewards of recorded groups"
         );
     }
     let text = |key: &str, value: &str| format!("{key}={}", toml::Value::from(value));
-    let reward = asked.reward.as_deref().map(|name| text("rollout.reward", name));
-    let labels = asked.labels.as_ref().map(|path| text("data.train_labels", &path.to_string_lossy()));
+    let reward = options.reward.as_deref().map(|name| text("rollout.reward", name));
+    let labels = options.labels.as_ref().map(|path| text("data.train_labels", &path.to_string_lossy()));
     let set: Vec<String> = set.iter().cloned().chain(reward).chain(labels).collect();
     let rule = quorum_core::config::load_resolved(&run_dir.join(CONFIG), &set)?;
     ensure!(
@@ -59,7 +59,7 @@ struct Sums {
 }
 
 /// Returns whether the requested rule needs answers to be extracted again. Fails if the ledger lacks what the rule needs.
-fn answerable(own: &RunConfig, asked: &RunConfig) -> anyhow::Result<bool> {
+fn answerable(own: &RunConfig, requested: &RunConfig) -> anyhow::Result<bool> {
     let read = |c: &RunConfig| {
         let vote = &c.vote;
         (
@@ -71,40 +71,40 @@ fn answerable(own: &RunConfig, asked: &RunConfig) -> anyhow::Result<bool> {
             c.rollout.truncated,
         )
     };
-    let reads_anew = read(own) != read(asked);
+    let reads_anew = read(own) != read(requested);
     ensure!(
         !(reads_anew && own.teacher.votes()),
         "of the teacher's answers only the votes are kept: vote.rules, vote.extract, vote.notation and rollout.truncated cannot be changed for this run"
     );
     ensure!(
-        !reads_anew || !(own.vote.by_program() || asked.vote.by_program()),
+        !reads_anew || !(own.vote.by_program() || requested.vote.by_program()),
         "rescore does not run vote.extract_command: vote.extract…, vote.rules, vote.notation and rollout.truncated cannot be changed"
     );
     ensure!(
-        own.data.choices.is_empty() || own.vote.notation == asked.vote.notation,
+        own.data.choices.is_empty() || own.vote.notation == requested.vote.notation,
         "vote.notation cannot be changed for a run with data.choices"
     );
-    let reward = asked.rollout.reward.rule();
+    let reward = requested.rollout.reward.rule();
     ensure!(
-        !(asked.imitates() && reward.reads_responses),
+        !(requested.imitates() && reward.reads_responses),
         "rollout.reward = \"{}\" needs all responses, but the run keeps only one teacher response per question: `show` and `export` give the recorded rewards",
         reward.name
     );
     ensure!(
-        reward.judged.is_none() || own.rollout.reward == asked.rollout.reward && !reads_anew,
+        reward.judged.is_none() || own.rollout.reward == requested.rollout.reward && !reads_anew,
         "the policy did not score all of these responses: rollout.reward = \"{}\" cannot be computed",
         reward.name
     );
     Ok(reads_anew)
 }
 
-pub(super) fn rescore(books: &Books, asked: &RunConfig, options: &RescoreOptions) -> anyhow::Result<String> {
+pub(super) fn rescore(books: &Books, requested: &RunConfig, options: &RescoreOptions) -> anyhow::Result<String> {
     let own = &books.material.config;
-    let reads_anew = answerable(own, asked)?;
-    let reward = asked.rollout.reward.rule();
-    let needs_texts = reads_anew || reward.reads_responses || asked.rollout.overlong_buffer > 0;
-    let same = (&asked.vote, &asked.rollout, &asked.pool) == (&own.vote, &own.rollout, &own.pool);
-    let relabelled = (own.pools() || asked.pools()).then(|| Relabelled::of(books, asked, same)).transpose()?;
+    let reads_anew = answerable(own, requested)?;
+    let reward = requested.rollout.reward.rule();
+    let needs_texts = reads_anew || reward.reads_responses || requested.rollout.overlong_buffer > 0;
+    let same = (&requested.vote, &requested.rollout, &requested.pool) == (&own.vote, &own.rollout, &own.pool);
+    let relabelled = (own.pools() || requested.pools()).then(|| Relabelled::of(books, requested, same)).transpose()?;
     let all = &books.steps;
     let steps = options.steps.as_ref().map_or(all.clone(), |s| s.start.min(all.end)..s.end.min(all.end));
     let mut sums = Sums::default();
@@ -115,7 +115,7 @@ pub(super) fn rescore(books: &Books, asked: &RunConfig, options: &RescoreOptions
                 sums.pruned += 1;
                 continue;
             }
-            let (vote, rewards) = paid(books, asked, &entry, reads_anew, relabelled.as_ref().map(|r| &r.votes))?;
+            let (vote, rewards) = paid(books, requested, &entry, reads_anew, relabelled.as_ref().map(|r| &r.votes))?;
             if same {
                 verify(&entry, &rewards)?;
             }
@@ -124,7 +124,7 @@ pub(super) fn rescore(books: &Books, asked: &RunConfig, options: &RescoreOptions
                 tally.add(third as usize, use_of(config, vote, rewards), rewards, vote.pool(), right);
             };
             judge(own, &entry.vote, &entry.rewards, &mut sums.was);
-            judge(asked, &vote, &rewards, &mut sums.would);
+            judge(requested, &vote, &rewards, &mut sums.would);
             let other = |i: &usize| rewards.get(*i).copied().unwrap_or(0.0) != entry.reward(*i);
             sums.labelled += u64::from(books.label(entry.row).is_some());
             sums.changed += (0..vote.pool() as usize).filter(other).count() as u64;
@@ -141,7 +141,7 @@ pub(super) fn rescore(books: &Books, asked: &RunConfig, options: &RescoreOptions
         let all = json!({ "was": told(&sums.was), "would": told(&sums.would), "pseudo_labels": pseudo_labels });
         return Ok(all.to_string() + "\n");
     }
-    let groups = (sums.was.groups > 0).then(|| text(&sums, &steps, same, asked));
+    let groups = (sums.was.groups > 0).then(|| text(&sums, &steps, same, requested));
     Ok(relabelled.map(|r| r.text(same)).into_iter().chain(groups).collect())
 }
 
@@ -178,11 +178,11 @@ fn paid(
     if rule.rollout.reward.rule().needs_labels && label.is_none() {
         bail!("row {} has no label, and this reward needs labels; name the file with --labels FILE", entry.row);
     }
-    let taught = pooled.unwrap_or(&books.material.teacher).of(entry.step, entry.row);
-    if let Some(lesson) = taught.as_ref().filter(|_| pooled.is_some() && rule.imitates()) {
-        let paid = lesson.response.as_ref().map_or(0, |response| response.sample);
-        let rewards = (0..lesson.vote.pool()).filter(|_| lesson.pays()).map(|i| f32::from(i == paid));
-        return Ok((lesson.vote.clone(), rewards.collect()));
+    let teacher = pooled.unwrap_or(&books.material.teacher).of(entry.step, entry.row);
+    if let Some(teacher_answer) = teacher.as_ref().filter(|_| pooled.is_some() && rule.imitates()) {
+        let rewarded = teacher_answer.response.as_ref().map_or(0, |response| response.sample);
+        let rewards = (0..teacher_answer.vote.pool()).filter(|_| teacher_answer.pays()).map(|i| f32::from(i == rewarded));
+        return Ok((teacher_answer.vote.clone(), rewards.collect()));
     }
     if rule.imitates() {
         return Ok(imitated(books, rule, entry, label));
@@ -195,11 +195,11 @@ fn paid(
         }
         _ => entry.vote.recounted(&rule.vote),
     };
-    let taught = taught.map(|t| if pooled.is_some() { t.vote.clone() } else { t.vote.recounted(&rule.vote) });
+    let teacher = teacher.map(|t| if pooled.is_some() { t.vote.clone() } else { t.vote.recounted(&rule.vote) });
     let blank = || Cow::Owned(blanks(rule, Purpose::Train, vote.pool()));
     let responses = entry.responses.as_deref().map_or_else(blank, Cow::Borrowed);
     let due =
-        Due { step: entry.step, row: entry.row, responses: &responses, vote: &vote, taught: taught.as_ref(), label };
+        Due { step: entry.step, row: entry.row, responses: &responses, vote: &vote, taught: teacher.as_ref(), label };
     let rewards = pay(rule, &due);
     Ok((vote, rewards))
 }
@@ -219,9 +219,9 @@ fn imitated(books: &Books, rule: &RunConfig, entry: &Entry, label: Option<&str>)
     let amounts = pay_teacher(rule, &due);
     let most = amounts.iter().copied().fold(0.0, f32::max);
     let best = |i: &usize| most > 0.0 && amounts.get(*i) == Some(&most);
-    let kept = (0..amounts.len()).find(|i| entry.response(*i).is_some() || entry.reward(*i) > 0.0);
-    let chosen = kept.filter(best).or_else(|| (0..amounts.len()).find(best));
-    let rewards = chosen.map_or_else(Vec::new, |paid| (0..amounts.len()).map(|i| f32::from(i == paid)).collect());
+    let stored = (0..amounts.len()).find(|i| entry.response(*i).is_some() || entry.reward(*i) > 0.0);
+    let chosen = stored.filter(best).or_else(|| (0..amounts.len()).find(best));
+    let rewards = chosen.map_or_else(Vec::new, |rewarded| (0..amounts.len()).map(|i| f32::from(i == rewarded)).collect());
     (vote, rewards)
 }
 
@@ -232,15 +232,15 @@ fn verify(entry: &Entry, rewards: &[f32]) -> anyhow::Result<()> {
     if rewards == entry.rewards {
         return Ok(());
     }
-    let place = format!("step {}, slot {} (row {})", entry.step + 1, entry.slot, entry.row);
+    let location = format!("step {}, slot {} (row {})", entry.step + 1, entry.slot, entry.row);
     let why = "the ledger is of another version of Quorum, or labels changed since";
     match rewards.iter().zip(&entry.rewards).position(|(a, b)| a != b) {
         Some(i) => {
             let (now, then) = (rewards.get(i).copied().unwrap_or(0.0), entry.reward(i));
-            bail!("{place}: response {i} has reward {then}, and the run's own rule gives {now}: {why}")
+            bail!("{location}: response {i} has reward {then}, and the run's own rule gives {now}: {why}")
         }
         None => bail!(
-            "{place}: {} rewards were recorded, and the run's own rule gives {}: {why}",
+            "{location}: {} rewards were recorded, and the run's own rule gives {}: {why}",
             entry.rewards.len(),
             rewards.len()
         ),
@@ -254,7 +254,7 @@ fn right(grader: &Grader, label: Option<&str>, vote: &VoteRecord, rewards: &[f32
 }
 
 /// The totals as a table: the recorded values, and the recomputed ones if the rule differs.
-fn text(sums: &Sums, steps: &Range<u64>, same: bool, asked: &RunConfig) -> String {
+fn text(sums: &Sums, steps: &Range<u64>, same: bool, requested: &RunConfig) -> String {
     let (was, would) = (&sums.was, &sums.would);
     let percent = |share: f64| format!("{:.1} %", 100.0 * share);
     let mut out = format!(
@@ -283,19 +283,19 @@ fn text(sums: &Sums, steps: &Range<u64>, same: bool, asked: &RunConfig) -> Strin
             row(&format!("    {name} third of the steps"), &|t| t.thirds.get(i).map_or(String::new(), |r| share(*r)));
         }
     }
-    remarks(&mut out, sums, same, asked);
+    remarks(&mut out, sums, same, requested);
     out
 }
 
 /// Appends the notes below the table.
-fn remarks(out: &mut String, sums: &Sums, same: bool, asked: &RunConfig) {
+fn remarks(out: &mut String, sums: &Sums, same: bool, requested: &RunConfig) {
     let _ = match same {
         true => writeln!(out, "rescored by the run's own rule: every reward matches the ledger"),
         false => writeln!(
             out,
             "{:.1} % of the responses would get a different reward (rollout.reward = \"{}\")",
             100.0 * sums.changed as f64 / sums.was.responses.max(1) as f64,
-            asked.rollout.reward.rule().name
+            requested.rollout.reward.rule().name
         ),
     };
     if sums.pruned > 0 {
@@ -305,7 +305,7 @@ fn remarks(out: &mut String, sums: &Sums, same: bool, asked: &RunConfig) {
             "left out: {groups} whose responses were dropped (checkpoint.texts_mb), which this rule reads"
         );
     }
-    let labels = &asked.data.train_labels;
+    let labels = &requested.data.train_labels;
     if sums.labelled == 0 && !labels.is_empty() {
         let _ = writeln!(out, "no question of these groups has a label in {labels}, or the training data is not there");
     }
@@ -323,21 +323,21 @@ mod tests {
         let set = ["preset=digits-grpo", "rollout.reward=command", "rollout.reward_command=./pay"].map(str::to_owned);
         let own = quorum_core::config::load(None, &set).unwrap();
         std::fs::write(dir.path().join(CONFIG), quorum_core::config::to_toml(&own).unwrap()).unwrap();
-        let asked = |reward: Option<&str>| RescoreOptions {
+        let options = |reward: Option<&str>| RescoreOptions {
             reward: reward.map(str::to_owned),
             labels: None,
             steps: None,
             json: false,
         };
-        let e = rule(dir.path(), &[], &asked(None)).unwrap_err().to_string();
+        let e = rule(dir.path(), &[], &options(None)).unwrap_err().to_string();
         assert!(e.contains("rollout.reward_command") && e.contains("--reward NAME"), "{e}");
-        assert_eq!(rule(dir.path(), &[], &asked(Some("soft"))).unwrap().rollout.reward, RewardSource::Soft);
+        assert_eq!(rule(dir.path(), &[], &options(Some("soft"))).unwrap().rollout.reward, RewardSource::Soft);
     }
 
     #[test]
     fn a_vote_is_taken_again_from_its_record() {
-        let said = ["0.50", "", "1/2", "3", "0.5"].map(|a| (!a.is_empty()).then(|| a.to_owned()));
-        let record = vote::vote(&said, &VoteRule::default());
+        let extracted = ["0.50", "", "1/2", "3", "0.5"].map(|a| (!a.is_empty()).then(|| a.to_owned()));
+        let record = vote::vote(&extracted, &VoteRule::default());
         assert_eq!(answers(&record), ["0.5", "", "0.5", "3", "0.5"].map(|a| (!a.is_empty()).then(|| a.to_owned())));
         assert_eq!(vote::vote(&answers(&record), &VoteRule::default()), record);
     }

@@ -15,12 +15,12 @@ macro_rules! line {
     ($out:expr, $($text:tt)*) => {{ let _ = writeln!($out, $($text)*); }};
 }
 
-pub(super) fn group(books: &Books, step: u64, slot: u32) -> anyhow::Result<String> {
+pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Result<String> {
     ensure!(step > 0, "step 0: steps are counted from 1");
-    let row = books.browser.group(step - 1, slot)?;
-    let entry = Entry::read(row.with_context(|| format!("there is no group in slot {slot} of step {step} (yet)"))?)?;
+    let row = books.browser.group(step - 1, prompt_index)?;
+    let entry = Entry::read(row.with_context(|| format!("there is no group in slot {prompt_index} of step {step} (yet)"))?)?;
     let mut out = format!(
-        "step {step}, slot {slot}: row {} of the data, version {}{}\n",
+        "step {step}, slot {prompt_index}: row {} of the data, version {}{}\n",
         entry.row,
         entry.version,
         if entry.worker.is_empty() { String::new() } else { format!(", sampled by {}", entry.worker) }
@@ -48,10 +48,10 @@ pub(super) fn group(books: &Books, step: u64, slot: u32) -> anyhow::Result<Strin
         );
     }
     for (i, answer) in entry.vote.answers().into_iter().enumerate() {
-        let said = entry.response(i);
+        let completion = entry.response(i);
         // Self-training does not store log-probs.
-        let logprob = said.filter(|_| !books.material.config.imitates()).map(Completion::logprob);
-        response(&mut out, (i, answer), entry.reward(i), said, logprob);
+        let logprob = completion.filter(|_| !books.material.config.imitates()).map(Completion::logprob);
+        response(&mut out, (i, answer), entry.reward(i), completion, logprob);
     }
     Ok(out)
 }
@@ -60,25 +60,25 @@ pub(super) fn group(books: &Books, step: u64, slot: u32) -> anyhow::Result<Strin
 fn votes(out: &mut String, books: &Books, entry: &Entry) {
     let config = &books.material.config;
     let truth = books.material.training_label(entry.row);
-    let lesson = books.material.teacher.of(entry.step, entry.row);
-    let taught = lesson.as_ref().map(|lesson| &lesson.vote);
-    let paying: Option<&VoteRecord> = if config.pays_by_own_vote() { Some(&entry.vote) } else { taught };
+    let teacher_answer = books.material.teacher.of(entry.step, entry.row);
+    let teacher_vote = teacher_answer.as_ref().map(|teacher_answer| &teacher_answer.vote);
+    let deciding_vote: Option<&VoteRecord> = if config.pays_by_own_vote() { Some(&entry.vote) } else { teacher_vote };
     let answer = super::tally::paying(&entry.vote, &entry.rewards);
     let vote = &entry.vote;
     line!(out, "\nvote: {}, agreement {:.0} %", vote.outcome.label(), 100.0 * vote.agreement);
     for cluster in &vote.clusters {
-        let paid = answer == Some(cluster.key.as_str());
+        let rewarded = answer == Some(cluster.key.as_str());
         let right = truth.as_ref().is_some_and(|t| t.accepts_cluster(cluster));
-        let marks = [(paid, "  <- rewarded"), (right, "  (the label's)")].map(|(on, mark)| if on { mark } else { "" });
+        let marks = [(rewarded, "  <- rewarded"), (right, "  (the label's)")].map(|(on, mark)| if on { mark } else { "" });
         line!(out, "{:>5}  {}{}", cluster.samples.len(), excerpt(&cluster.example), marks.concat());
     }
     if vote.missing > 0 {
         line!(out, "{:>5}  (no answer)", vote.missing);
     }
-    if let Some((lesson, reason)) = lesson.as_ref().and_then(|lesson| Some((lesson, lesson.reason()?))) {
-        return pseudo_label(out, lesson, &reason);
+    if let Some((teacher_answer, reason)) = teacher_answer.as_ref().and_then(|teacher_answer| Some((teacher_answer, teacher_answer.reason()?))) {
+        return pseudo_label(out, teacher_answer, &reason);
     }
-    match (taught, paying) {
+    match (teacher_vote, deciding_vote) {
         (_, None) if !config.objective.kind.is_paid() => {
             line!(out, "no reward decides what is learned with this objective.kind");
         }
@@ -86,11 +86,11 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
             line!(out, "rewarded by rollout.reward = \"{}\", whatever the majority", config.rollout.reward.rule().name);
         }
         (Some(teacher), _) => {
-            let said = teacher
+            let message = teacher
                 .winner()
                 .map_or("no response is rewarded".to_owned(), |c| format!("{} is rewarded", excerpt(&c.example)));
             let (outcome, agreement) = (teacher.outcome.label(), 100.0 * teacher.agreement);
-            line!(out, "the teacher's vote: {outcome}, agreement {agreement:.0} % of {}: {said}", teacher.pool());
+            line!(out, "the teacher's vote: {outcome}, agreement {agreement:.0} % of {}: {message}", teacher.pool());
         }
         (None, None) => line!(out, "the teacher has no vote on this question: no response is rewarded"),
         (None, Some(own)) if own.majority.is_none() => line!(out, "no response is rewarded by this vote"),
@@ -99,9 +99,9 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
 }
 
 /// Writes the pseudo-label that the pool stage derived from the teacher's answers.
-fn pseudo_label(out: &mut String, lesson: &Lesson, reason: &str) {
-    line!(out, "\npseudo-label: {}, {reason}", excerpt(lesson.answer().unwrap_or("none")));
-    let Some(label) = lesson.pseudo_label() else { return };
+fn pseudo_label(out: &mut String, teacher_answer: &Lesson, reason: &str) {
+    line!(out, "\npseudo-label: {}, {reason}", excerpt(teacher_answer.answer().unwrap_or("none")));
+    let Some(label) = teacher_answer.pseudo_label() else { return };
     line!(out, "  teacher  share of pool  after prior  with neighbours");
     for c in &label.candidates {
         let [own, share, corrected, confidence] = [c.own, c.share, c.corrected, c.confidence].map(|p| 100.0 * p);
@@ -116,21 +116,21 @@ fn response(
     out: &mut String,
     (i, answer): (usize, Option<&str>),
     reward: f32,
-    said: Option<&Completion>,
+    completion: Option<&Completion>,
     logprob: Option<f64>,
 ) {
     let answer = answer.map_or("no answer".to_owned(), |answer| format!("answer {}", excerpt(answer)));
     let _ = write!(out, "\nresponse {i}: {answer}, reward {reward}");
-    let Some(said) = said else {
+    let Some(completion) = completion else {
         out.push('\n');
         return;
     };
-    let end = if said.finish == Finish::Length { "truncated" } else { "ended" };
+    let end = if completion.finish == Finish::Length { "truncated" } else { "ended" };
     let logprob = logprob.map_or_else(String::new, |nats| format!(", log-prob {nats:.2}"));
-    let tokens = count(said.tokens.len() as u64, "token");
-    let spans = said.spans.iter().map(|span| format!(", version {} from token {}", span.version, span.start + 1));
-    line!(out, ", {end} after {tokens}{logprob}, view {}{}", said.view, spans.collect::<String>());
-    lines(out, "  | ", &said.text);
+    let tokens = count(completion.tokens.len() as u64, "token");
+    let spans = completion.spans.iter().map(|span| format!(", version {} from token {}", span.version, span.start + 1));
+    line!(out, ", {end} after {tokens}{logprob}, view {}{}", completion.view, spans.collect::<String>());
+    lines(out, "  | ", &completion.text);
 }
 
 /// Writes `text` verbatim, prefixing each line with `margin`.

@@ -56,12 +56,12 @@ impl Inputs {
     /// Adds a data source: a file, a folder, or `DIR#SPLIT`.
     pub fn data(mut self, source: &str) -> Self {
         let parts = source.rsplit_once('#').filter(|_| !Path::new(source).exists());
-        let (place, split) = parts.unwrap_or((source, ""));
+        let (path, split) = parts.unwrap_or((source, ""));
         // In DIR/SUBSET#SPLIT, the subset need not be a folder.
-        let mut places = Path::new(place).ancestors().take(if parts.is_some() { 2 } else { 1 });
-        let place = places.find_map(|place| place.canonicalize().ok());
-        self.folders.extend(place.clone().filter(|place| place.is_dir()).map(|dir| (dir, split.to_owned())));
-        self.files(place)
+        let mut candidates = Path::new(path).ancestors().take(if parts.is_some() { 2 } else { 1 });
+        let path = candidates.find_map(|path| path.canonicalize().ok());
+        self.folders.extend(path.clone().filter(|path| path.is_dir()).map(|dir| (dir, split.to_owned())));
+        self.files(path)
     }
 
     /// Refuses an output that would replace an input, or become part of one.
@@ -89,10 +89,10 @@ impl Inputs {
 
     /// The input that is the same file as `file`.
     fn find(&self, file: &Path) -> Option<PathBuf> {
-        let (wanted, mut pending, mut visited) = (identity(file)?, self.paths.clone(), HashSet::new());
+        let (target, mut pending, mut visited) = (identity(file)?, self.paths.clone(), HashSet::new());
         while let Some(path) = pending.pop() {
             let found = identity(&path);
-            if found == Some(wanted) {
+            if found == Some(target) {
                 return Some(path);
             }
             if path.is_dir() && visited.insert(found) {

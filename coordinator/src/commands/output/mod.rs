@@ -39,7 +39,7 @@ impl Output {
         inputs.protect(path)?;
         let is_dir = path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/");
         ensure!(!is_dir, "cannot write {}: it is a directory; give a file name", path.display());
-        let descriptor = ["/dev/stderr", "/dev/fd", "/proc/self/fd"].iter().any(|place| path.starts_with(place));
+        let descriptor = ["/dev/stderr", "/dev/fd", "/proc/self/fd"].iter().any(|prefix| path.starts_with(prefix));
         let target = match fs::metadata(path) {
             Ok(_) if identity(path) == identity("/dev/stdout".as_ref()) => Target::Stdout,
             Ok(found) if descriptor || !found.is_file() => Target::Stream,
@@ -124,14 +124,14 @@ impl Output {
 /// Validates the path of a new model directory, which `quorum_model` then writes atomically. Returns it with links resolved.
 pub(super) fn directory(path: &Path) -> anyhow::Result<PathBuf> {
     Inputs::default().protect(path)?;
-    let (place, shown) = (resolved(path), path.display());
-    if place.exists() {
-        let mut entries = fs::read_dir(&place).with_context(|| format!("{shown} exists; choose a new directory"))?;
+    let (target, shown) = (resolved(path), path.display());
+    if target.exists() {
+        let mut entries = fs::read_dir(&target).with_context(|| format!("{shown} exists; choose a new directory"))?;
         ensure!(entries.next().is_none(), "{shown} is not empty; choose another directory, or remove it");
     }
-    let above = place.ancestors().skip(1).find(|dir| dir.exists()).unwrap_or(&place);
+    let above = target.ancestors().skip(1).find(|dir| dir.exists()).unwrap_or(&target);
     tempfile::tempfile_in(above).with_context(|| unwritable(path))?;
-    Ok(place)
+    Ok(target)
 }
 
 fn unwritable(path: &Path) -> String {

@@ -52,10 +52,10 @@ pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<
         reward.name
     );
     let config = run.fetched(config, false)?;
-    let place = Scratch::new("probe");
-    let rehearsal = Rehearsal::of(&config, options.prompts, &place.0)?;
+    let scratch = Scratch::new("probe");
+    let rehearsal = Rehearsal::of(&config, options.prompts, &scratch.0)?;
     run_forwarding_signals(&mut Subruns::new(run, options.workers).sample(&rehearsal.config, SampleOnly::Probe)?)?;
-    let seen = seen::read(&place.0.join(rehearsal::RUN), &rehearsal)?;
+    let seen = seen::read(&scratch.0.join(rehearsal::RUN), &rehearsal)?;
     super::print::show(&if options.json {
         serde_json::to_string_pretty(&seen)? + "\n"
     } else {

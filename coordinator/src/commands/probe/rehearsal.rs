@@ -52,34 +52,34 @@ impl Rehearsal {
         let first = prompts_of_step(config.run.seed, 0, n, train.len(), false);
         let records: Vec<&Record> = first.iter().filter_map(|i| train.get(*i)).collect();
         let wordless = records.iter().filter(|r| r.asks_nothing()).count();
-        let (asked, written) = arranged(&records, config)?;
+        let (probe_prompts, written) = arranged(&records, config)?;
         std::fs::create_dir_all(dir)
             .with_context(|| format!("cannot make {}; TMPDIR names another place", dir.display()))?;
         let data = dir.join(DATA);
         quorum_data::writer::write_parquet(&data, &written)?;
         let images = written.iter().any(|r| !r.images.is_empty());
         let config = rehearsed(config, &data, &dir.join(RUN), n, images);
-        Ok(Self { config, real, asked, wordless, questions: train.len() as u64 })
+        Ok(Self { config, real, asked: probe_prompts, wordless, questions: train.len() as u64 })
     }
 }
 
 /// Builds the rows, permuted so that the run's shuffled order yields the original questions first and the blank-image copies second.
 fn arranged(records: &[&Record], config: &RunConfig) -> anyhow::Result<(Vec<Asked>, Vec<Record>)> {
     let limits = Limits::from(&config.data);
-    let mut wanted = Vec::new();
+    let mut entries = Vec::new();
     for (question, record) in records.iter().enumerate() {
         let record = Record { id: None, answer: None, response: None, ..(*record).clone() };
         let label = records.get(question).and_then(|r| r.answer.clone());
-        wanted.push((Asked { question, blind: false, label }, record));
+        entries.push((Asked { question, blind: false, label }, record));
     }
     for question in 0..records.len() {
-        let Some((_, seen)) = wanted.get(question).filter(|(_, r)| !r.images.is_empty()) else { continue };
+        let Some((_, seen)) = entries.get(question).filter(|(_, r)| !r.images.is_empty()) else { continue };
         let images = seen.images.iter().map(|image| blank(image, &limits)).collect::<Result<_, _>>()?;
         let record = Record { images, ..seen.clone() };
-        wanted.push((Asked { question, blind: true, label: None }, record));
+        entries.push((Asked { question, blind: true, label: None }, record));
     }
-    let places = order(config.run.seed, 0, wanted.len());
-    let mut by_row: Vec<_> = places.into_iter().zip(wanted).collect();
+    let row_order = order(config.run.seed, 0, entries.len());
+    let mut by_row: Vec<_> = row_order.into_iter().zip(entries).collect();
     by_row.sort_by_key(|(row, _)| *row);
     Ok(by_row.into_iter().map(|(_, one)| one).unzip())
 }
@@ -116,11 +116,11 @@ fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images
 /// Applies the teacher's sampling settings, because in self-training only the teacher samples.
 fn as_the_teacher(c: &mut RunConfig) {
     let teacher = &c.teacher;
-    let views = Purpose::Teach.views(c, 0);
+    let augmentation = Purpose::Teach.views(c, 0);
     c.rollout.group_size = teacher.samples;
     c.rollout.temperature = teacher.temperature;
     (c.rollout.top_p, c.rollout.top_k, c.rollout.train_size) = (1.0, 0, 0);
-    c.view = ViewSection { count: teacher.views, ..views };
+    c.view = ViewSection { count: teacher.views, ..augmentation };
 }
 
 #[cfg(test)]
@@ -153,14 +153,14 @@ mod tests {
         let image = ImageBytes::new(png.into_inner(), None);
         let records: Vec<Record> = (0..5).map(|i| record(&format!("<image>{i}"), vec![image.clone()])).collect();
         let config = config(&[]);
-        let (asked, written) = arranged(&records.iter().collect::<Vec<_>>(), &config).unwrap();
-        assert_eq!((asked.len(), written.len()), (10, 10));
+        let (probe_prompts, written) = arranged(&records.iter().collect::<Vec<_>>(), &config).unwrap();
+        assert_eq!((probe_prompts.len(), written.len()), (10, 10));
         for step in 0..2 {
             let rows = prompts_of_step(config.run.seed, step, 5, 10, false);
-            let questions: Vec<_> = rows.iter().map(|row| (asked[*row].question, asked[*row].blind)).collect();
+            let questions: Vec<_> = rows.iter().map(|row| (probe_prompts[*row].question, probe_prompts[*row].blind)).collect();
             assert_eq!(questions, (0..5).map(|q| (q, step == 1)).collect::<Vec<_>>());
             for row in rows {
-                assert_eq!(written[row].question, format!("<image>{}", asked[row].question));
+                assert_eq!(written[row].question, format!("<image>{}", probe_prompts[row].question));
                 assert_eq!(written[row].images[0] == image, step == 0);
                 assert_eq!((&written[row].answer, &written[row].response), (&None, &None), "labels do not go along");
             }

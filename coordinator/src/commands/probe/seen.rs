@@ -44,11 +44,11 @@ pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<Seen
             groups += 1;
             let body = row.body.context("the rehearsal's ledger lacks its responses")?;
             let group = Group::try_from(v1::GroupMsg::decode(&*body)?).map_err(|e| anyhow!("{e}"))?;
-            let asked = usize::try_from(row.prompt).ok().and_then(|row| rehearsal.asked.get(row));
-            let asked =
-                asked.with_context(|| format!("the rehearsal asked row {}, which it does not have", row.prompt))?;
-            let of = if asked.blind { &mut blind } else { &mut seen };
-            of.entry(asked.question).or_insert((group, asked.label.as_deref()));
+            let prompt = usize::try_from(row.prompt).ok().and_then(|row| rehearsal.asked.get(row));
+            let prompt =
+                prompt.with_context(|| format!("the rehearsal asked row {}, which it does not have", row.prompt))?;
+            let of = if prompt.blind { &mut blind } else { &mut seen };
+            of.entry(prompt.question).or_insert((group, prompt.label.as_deref()));
         }
     }
     let meta = Ledger::inspect(&run_dir.join(LEDGER))?.meta;
@@ -82,9 +82,9 @@ fn workload(rehearsal: &Rehearsal, images: bool) -> (f64, f64) {
         return (trained + beside, trained);
     }
     // Each teacher generation answers the prompts trained on until the next one. Only one response per group is trained on.
-    let asked: u64 = real.lessons().into_iter().map(|s| (s.end - s.start) * per_step).sum();
-    let asked = asked.min(real.lessons().len() as u64 * rehearsal.questions);
-    (asked as f64 + beside, trained / f64::from(real.teacher.samples.max(1)))
+    let teacher_prompts: u64 = real.lessons().into_iter().map(|s| (s.end - s.start) * per_step).sum();
+    let teacher_prompts = teacher_prompts.min(real.lessons().len() as u64 * rehearsal.questions);
+    (teacher_prompts as f64 + beside, trained / f64::from(real.teacher.samples.max(1)))
 }
 
 /// Returns the forecast, and the majority's accuracy in groups that give a training signal.

@@ -44,12 +44,12 @@ pub(super) fn text(seen: &Seen, width: usize) -> String {
         "{} to sample at the measured rate, the rest a rough guess for training",
         duration(seen.sampling_seconds)
     );
-    let verdict = match f.verdict {
+    let outlook = match f.verdict {
         Outlook::Good => "good: no problems found with this data",
         Outlook::Doubtful => "doubtful",
         Outlook::Hopeless => "hopeless: with these settings, training cannot learn from this data",
     };
-    let _ = writeln!(out, "\nverdict: {verdict}");
+    let _ = writeln!(out, "\nverdict: {outlook}");
     for reason in &f.reasons {
         out += &hanging("- ", &format!("{} ({})", reason.text, reason.keys.join(", ")), 2, width);
     }

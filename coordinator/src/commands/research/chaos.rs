@@ -189,8 +189,8 @@ impl Test {
         // Waiting without a limit is safe, because every wait inside the run has a deadline.
         while within.is_none_or(|limit| began.elapsed() < limit) {
             if let Some(status) = run.try_wait()? {
-                let said = last_line(&self.dir.join("disturbed.log"));
-                ensure!(status.success(), "disturbed, the run ended with {status}: {said}");
+                let message = last_line(&self.dir.join("disturbed.log"));
+                ensure!(status.success(), "disturbed, the run ended with {status}: {message}");
                 return Ok(Some(dir.join(REPORT).exists()));
             }
             std::thread::sleep(GLANCE);

@@ -64,11 +64,11 @@ impl Endpoint {
     }
 
     /// Collects ballots, sending only uncached requests. Replies are stored in the cache directory, or in `work` if there is none.
-    pub fn ballots(&self, material: &Material, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
-        let dir = material.config.cache.root().unwrap_or_else(|| work.to_owned()).join("answers");
+    pub fn ballots(&self, inputs: &Material, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
+        let dir = inputs.config.cache.root().unwrap_or_else(|| work.to_owned()).join("answers");
         let replies = Replies::open(&dir, &self.chat.url, &self.model)?;
         let hash = |record: &&Record| {
-            let request = request(material, record, |image| Ok(image.hash()))?;
+            let request = request(inputs, record, |image| Ok(image.hash()))?;
             Ok(blake3::hash(request.to_string().as_bytes()).to_hex().to_string())
         };
         let hashes = records.iter().map(hash).collect::<anyhow::Result<Vec<_>>>()?;
@@ -85,11 +85,11 @@ impl Endpoint {
         let (requests, stored) = (count(new.len() as u64, "request"), replies.path.display());
         tell(&format!("{images} {go} {to}, in {requests}; answers are stored in {stored} and never asked for again"));
         let replies = Mutex::new(replies);
-        let failures = self.ask_all(material, &new, &replies)?;
+        let failures = self.ask_all(inputs, &new, &replies)?;
         let replies = replies.into_inner().unwrap_or_else(PoisonError::into_inner);
         let ballot = |(hash, record): (&String, &&Record)| {
             let ballot = match replies.get(hash) {
-                Some(Said::Response(text)) => Ballot::of_response(material, record, text),
+                Some(Said::Response(text)) => Ballot::of_response(inputs, record, text),
                 Some(Said::Refusal(why)) => Ballot::abstention(why),
                 None => Ballot::abstention(failures.get(hash.as_str()).cloned().unwrap_or_default()),
             };
@@ -101,14 +101,14 @@ impl Endpoint {
     /// Sends the requests and stores each reply on arrival. Returns the errors of failed requests, which a later command retries.
     fn ask_all<'a>(
         &self,
-        material: &Material,
+        inputs: &Material,
         new: &[(&'a str, &Record)],
         replies: &Mutex<Replies>,
     ) -> anyhow::Result<HashMap<&'a str, String>> {
         let (stopped, [done, failed]) = (AtomicBool::new(false), [0; 2].map(AtomicUsize::new));
-        let one = |&(hash, record): &(&'a str, &Record)| match self.ask(material, record)? {
-            Ok(said) => {
-                replies.lock().unwrap_or_else(PoisonError::into_inner).put(hash, said)?;
+        let one = |&(hash, record): &(&'a str, &Record)| match self.ask(inputs, record)? {
+            Ok(reply) => {
+                replies.lock().unwrap_or_else(PoisonError::into_inner).put(hash, reply)?;
                 let done = done.fetch_add(1, Ordering::Relaxed) + 1;
                 if done.is_multiple_of((new.len() / 10).max(50)) {
                     tell(&format!("{}: {done} of {} requests answered", self.model, new.len()));
@@ -127,14 +127,14 @@ impl Endpoint {
             false => one(&new[i]).inspect_err(|_: &anyhow::Error| stopped.store(true, Ordering::Relaxed)),
         };
         let all =
-            parallel(material.config.teacher.requests as usize, new.len(), |panic| anyhow!(panic), unless_stopped)?;
+            parallel(inputs.config.teacher.requests as usize, new.len(), |panic| anyhow!(panic), unless_stopped)?;
         Ok(all.into_iter().flatten().collect())
     }
 
     /// The inner error is about this row alone.
-    fn ask(&self, material: &Material, record: &Record) -> anyhow::Result<Result<Said, String>> {
-        let limits = Limits::from(&material.config.data);
-        let request = match request(material, record, |image| data_url(image, &limits)) {
+    fn ask(&self, inputs: &Material, record: &Record) -> anyhow::Result<Result<Said, String>> {
+        let limits = Limits::from(&inputs.config.data);
+        let request = match request(inputs, record, |image| data_url(image, &limits)) {
             Ok(request) => request,
             Err(error) => return Ok(Err(format!("{error:#}"))),
         };
@@ -143,7 +143,7 @@ impl Endpoint {
             Unanswered::Silent(_) => anyhow!("it {why}; check the URL, and repeat the command"),
         })?;
         let message = reply.json["error"]["message"].as_str().unwrap_or(&reply.body);
-        let said = format!("it answers {} `{}`", reply.status, printable(message, 300));
+        let description = format!("it answers {} `{}`", reply.status, printable(message, 300));
         match reply.status {
             _ if let Some(why) = refusal(&reply) => {
                 Ok(Ok(Said::Refusal(format!("it refused: {}", printable(why, 200)))))
@@ -154,12 +154,12 @@ impl Endpoint {
             200 if let Some(text) = reply.text() => {
                 Ok(Ok(Said::Response(text.rsplit("</think>").next().unwrap_or_default().into())))
             }
-            200 | 400 | 413 | 422 => Ok(Err(said)),
-            401 | 403 => bail!("{said}; put its key in {}", self.key),
-            429 if reply.is_out_of_quota() => bail!("{said}; raise the quota, and repeat the command"),
-            429 => bail!("{said}; repeat the command with a lower teacher.requests"),
-            500.. => bail!("{said}; repeat the command once it works again"),
-            _ => bail!("{said}; check the URL and the model's name"),
+            200 | 400 | 413 | 422 => Ok(Err(description)),
+            401 | 403 => bail!("{description}; put its key in {}", self.key),
+            429 if reply.is_out_of_quota() => bail!("{description}; raise the quota, and repeat the command"),
+            429 => bail!("{description}; repeat the command with a lower teacher.requests"),
+            500.. => bail!("{description}; repeat the command once it works again"),
+            _ => bail!("{description}; check the URL and the model's name"),
         }
     }
 }
@@ -175,13 +175,13 @@ fn refusal(reply: &Reply) -> Option<&str> {
 
 /// Builds the request for a record, encoding images with `shown`. `data.choices` is appended; a row's own options are already in its question.
 fn request(
-    material: &Material,
+    inputs: &Material,
     record: &Record,
     shown: impl Fn(&ImageBytes) -> anyhow::Result<String>,
 ) -> anyhow::Result<Value> {
-    let config = &material.config;
+    let config = &inputs.config;
     let mut text = quorum_data::prompt(&record.question, &config.data.suffix);
-    if !config.data.choices.is_empty() && material.choices(record).synonyms() == config.data.choices {
+    if !config.data.choices.is_empty() && inputs.choices(record).synonyms() == config.data.choices {
         let names = Vec::from_iter(config.data.choices.iter().map(|names| names.join(" / "))).join("\n");
         text += &format!("\nThe answer is one of these names:\n{names}");
     }

@@ -68,8 +68,8 @@ impl Local {
     }
 
     /// Returns this voter's ballots from an earlier run, if that run used the same settings.
-    pub fn reused(&self, material: &Material, earlier: &mut Earlier) -> Ballots {
-        let asked = |config: &RunConfig| {
+    pub fn reused(&self, inputs: &Material, earlier: &mut Earlier) -> Ballots {
+        let settings = |config: &RunConfig| {
             (
                 digest(&self.config(config, Path::new(""))),
                 config.teacher.samples,
@@ -77,13 +77,13 @@ impl Local {
             )
         };
         let mut ballots = earlier.take(&self.voter.source);
-        if !ballots.is_empty() && asked(&earlier.config) != asked(&material.config) {
+        if !ballots.is_empty() && settings(&earlier.config) != settings(&inputs.config) {
             tell(&format!("{} answers again, as teacher.run asked it with other settings", self.voter.name));
             return Ballots::new();
         }
         // Without choices, a contrastive model's answer depends on what the others propose.
         let is_listed =
-            |row: &u64| material.training_record(*row).is_some_and(|record| !material.choices(record).is_empty());
+            |row: &u64| inputs.training_record(*row).is_some_and(|record| !inputs.choices(record).is_empty());
         ballots.retain(|row, _| !self.is_contrastive() || is_listed(row));
         ballots
     }
@@ -91,24 +91,24 @@ impl Local {
     /// `others` holds the earlier voters' ballots. `turn` is the voting setup, this voter's index, and whether another run follows.
     pub fn ballots(
         &self,
-        material: &Material,
+        inputs: &Material,
         records: &[&Record],
         others: &[Ballots],
         options: &RunOptions,
         turn: (&Place, usize, bool),
     ) -> anyhow::Result<Ballots> {
-        let mut config = self.config(&material.config, &turn.0.work.join(format!("voter-{}", turn.1 + 1)));
-        let is_open = |record: &Record| material.choices(record).is_empty();
+        let mut config = self.config(&inputs.config, &turn.0.work.join(format!("voter-{}", turn.1 + 1)));
+        let is_open = |record: &Record| inputs.choices(record).is_empty();
         if !self.contrastive {
             let samples =
-                material.config.teacher.samples > 0 && records.iter().any(|r| !config.eval.scores || is_open(r));
+                inputs.config.teacher.samples > 0 && records.iter().any(|r| !config.eval.scores || is_open(r));
             let kind = if samples { SampleOnly::SampledBallots } else { SampleOnly::Ballots };
-            return self.run(material, records, (&config, kind), options, turn);
+            return self.run(inputs, records, (&config, kind), options, turn);
         }
-        let said = |record: &Record| Vec::from_iter(others.iter().filter_map(|ballots| ballots.get(&record.row)));
+        let ballots_of = |record: &Record| Vec::from_iter(others.iter().filter_map(|ballots| ballots.get(&record.row)));
         let open = records.iter().filter(|record| is_open(record));
         let mut proposals =
-            Proposals::of(material, open.flat_map(|&record| said(record).into_iter().map(move |b| (record, b))));
+            Proposals::of(inputs, open.flat_map(|&record| ballots_of(record).into_iter().map(move |b| (record, b))));
         if !proposals.lists().is_empty() {
             // Its tokenizer can take 400 MB, so it is not kept while the voters run.
             let model = Checkpoint::open(&self.dir)?.processor;
@@ -117,8 +117,8 @@ impl Local {
         let proposed = Some(proposals.lists()).filter(|lists| lists.len() > 1).unwrap_or_default();
         // Skip rows whose own answers are not among the proposals, since the voter could only pick other rows' answers.
         let is_covered =
-            |record: &Record| said(record).iter().filter_map(|b| b.answer()).any(|a| proposals.has(record, a));
-        let asked =
+            |record: &Record| ballots_of(record).iter().filter_map(|b| b.answer()).any(|a| proposals.has(record, a));
+        let queried =
             Vec::from_iter(records.iter().copied().filter(|r| !is_open(r) || !proposed.is_empty() && is_covered(r)));
         if !proposed.is_empty() {
             tell(&format!(
@@ -128,15 +128,15 @@ impl Local {
             ));
             config.data.choices = proposed;
         }
-        if asked.is_empty() {
+        if queried.is_empty() {
             tell(&format!(
                 "{} does not vote: the others proposed fewer than two answers; give --choices FILE",
                 self.voter.name
             ));
             return Ok(Ballots::new());
         }
-        let mut ballots = self.run(material, &asked, (&config, SampleOnly::Ballots), options, turn)?;
-        for record in asked.into_iter().filter(|record| is_open(record)) {
+        let mut ballots = self.run(inputs, &queried, (&config, SampleOnly::Ballots), options, turn)?;
+        for record in queried.into_iter().filter(|record| is_open(record)) {
             ballots
                 .entry(record.row)
                 .and_modify(|ballot| *ballot = proposals.restricted(record, std::mem::take(ballot)));
@@ -168,11 +168,11 @@ impl Local {
 
     fn run(
         &self,
-        material: &Material,
+        inputs: &Material,
         records: &[&Record],
         (config, kind): (&RunConfig, SampleOnly),
         options: &RunOptions,
-        (place, _, followed): (&Place, usize, bool),
+        (setup, _, followed): (&Place, usize, bool),
     ) -> anyhow::Result<Ballots> {
         let mut own = options.clone();
         if !self.voter.is_start {
@@ -182,31 +182,31 @@ impl Local {
             own.device.retain(|_| self.on_gpus);
         }
         own.learner_device.clear();
-        let mut command = Subruns::with_workers(&own, place.workers).sample(config, kind)?;
+        let mut command = Subruns::with_workers(&own, setup.workers).sample(config, kind)?;
         if followed {
-            command.arg("--within").arg(&place.within);
+            command.arg("--within").arg(&setup.within);
         }
         let (file, rows) = (rows_file(config), Vec::from_iter(records.iter().map(|record| record.row)));
         std::fs::write(&file, serde_json::to_vec(&rows)?)
             .with_context(|| format!("cannot write {}", file.display()))?;
         tell(&format!("{} votes", self.voter.name));
         run_visibly(&mut command)?;
-        read(material, records, Path::new(&config.run.dir))
+        read(inputs, records, Path::new(&config.run.dir))
     }
 }
 
 /// The ballots in a finished run's ledger.
-fn read(material: &Material, records: &[&Record], dir: &Path) -> anyhow::Result<Ballots> {
+fn read(inputs: &Material, records: &[&Record], dir: &Path) -> anyhow::Result<Ballots> {
     let history = Ledger::inspect(&dir.join(LEDGER))?;
-    let of = |purpose: Purpose| history.evals.iter().filter(move |e| e.purpose == purpose.name()).map(|e| (e.row, e));
+    let of = |kind: Purpose| history.evals.iter().filter(move |e| e.purpose == kind.name()).map(|e| (e.row, e));
     let [greedy, sampled] =
-        [Purpose::EvalGreedy, Purpose::EvalSampled].map(|purpose| HashMap::<_, _>::from_iter(of(purpose)));
+        [Purpose::EvalGreedy, Purpose::EvalSampled].map(|kind| HashMap::<_, _>::from_iter(of(kind)));
     let ballot = |record: &&Record| {
         let graded = |answers: &HashMap<u64, &quorum_store::ledger::EvalRow>| {
             answers.get(&record.row).map(|e| e.read::<Graded>()).transpose()
         };
         let ballot = match graded(&greedy)?.filter(|graded| graded.tokens > 0) {
-            Some(greedy) => Ballot::of_run(material, record, greedy, graded(&sampled)?),
+            Some(greedy) => Ballot::of_run(inputs, record, greedy, graded(&sampled)?),
             None => Ballot::abstention("it cannot take this row's images or prompt"),
         };
         Ok((record.row, ballot))

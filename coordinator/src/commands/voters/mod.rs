@@ -79,34 +79,34 @@ impl Panel {
     /// Returns one `TeacherAnswer` per record, holding every voter's ballot.
     pub fn consult(
         &self,
-        material: &Material,
+        inputs: &Material,
         records: &[&Record],
         options: &RunOptions,
-        place: &Place,
+        setup: &Place,
     ) -> anyhow::Result<Vec<Lesson>> {
         let mut turns = Vec::from_iter(0..self.voters.len());
         turns.sort_by_key(|&v| self.voters[v].1.turn());
         let proposes =
             self.voters.iter().any(|(_, kind)| !matches!(kind, Kind::Local(model) if model.is_contrastive()));
         ensure!(
-            proposes || records.iter().any(|record| !material.choices(record).is_empty()),
+            proposes || records.iter().any(|record| !inputs.choices(record).is_empty()),
             "a contrastive model only chooses among answers: give --choices FILE, or a VLM as another --voter to propose them"
         );
         let mut all = vec![Ballots::new(); self.voters.len()];
-        let mut earlier = recorded::Earlier::of(material).context("teacher.run")?;
+        let mut earlier = recorded::Earlier::of(inputs).context("teacher.run")?;
         for &v in &turns {
             let ((voter, kind), began) = (&self.voters[v], Instant::now());
-            let followed = place.trains || turns.last() != Some(&v);
+            let followed = setup.trains || turns.last() != Some(&v);
             let ballots = match kind {
-                Kind::File => recorded::of_file(&voter.source, material),
-                Kind::Run => recorded::of_run(Path::new(&voter.source), material),
-                Kind::Endpoint(endpoint) => endpoint.ballots(material, records, &place.work),
+                Kind::File => recorded::of_file(&voter.source, inputs),
+                Kind::Run => recorded::of_run(Path::new(&voter.source), inputs),
+                Kind::Endpoint(endpoint) => endpoint.ballots(inputs, records, &setup.work),
                 Kind::Local(model) => {
-                    let known = earlier.as_mut().map(|earlier| model.reused(material, earlier)).unwrap_or_default();
+                    let known = earlier.as_mut().map(|earlier| model.reused(inputs, earlier)).unwrap_or_default();
                     let rest =
                         Vec::from_iter(records.iter().copied().filter(|record| !known.contains_key(&record.row)));
                     let new =
-                        (!rest.is_empty()).then(|| model.ballots(material, &rest, &all, options, (place, v, followed)));
+                        (!rest.is_empty()).then(|| model.ballots(inputs, &rest, &all, options, (setup, v, followed)));
                     new.transpose().map(|new| known.into_iter().chain(new.into_iter().flatten()).collect())
                 }
             };
@@ -117,11 +117,11 @@ impl Panel {
                 answered(&all[v], records, began).with_context(|| format!("voter {}", voter.name))?
             ));
         }
-        let lesson = |record: &&Record| Lesson {
+        let teacher_answer = |record: &&Record| Lesson {
             ballots: all.iter_mut().map(|ballots| ballots.remove(&record.row).unwrap_or_else(unasked)).collect(),
-            ..Lesson::of(vote::vote(&[], &material.config.vote))
+            ..Lesson::of(vote::vote(&[], &inputs.config.vote))
         };
-        Ok(records.iter().map(lesson).collect())
+        Ok(records.iter().map(teacher_answer).collect())
     }
 }
 
@@ -134,9 +134,9 @@ fn answered(ballots: &Ballots, records: &[&Record], began: Instant) -> anyhow::R
     let of = |record: &Record| ballots.get(&record.row);
     let missing = Vec::from_iter(records.iter().filter(|record| of(record).and_then(Ballot::answer).is_none()));
     let (all, took) = (records.len(), duration(began.elapsed().as_secs_f64()));
-    let said = format!("answered {} of {} in {took}", all - missing.len(), count(all as u64, "row"));
-    let Some(first) = missing.first() else { return Ok(said) };
+    let summary = format!("answered {} of {} in {took}", all - missing.len(), count(all as u64, "row"));
+    let Some(first) = missing.first() else { return Ok(summary) };
     let why = of(first).and_then(|ballot| ballot.error.clone()).or(unasked().error).unwrap_or_default();
     ensure!(missing.len() < all || ballots.is_empty(), "it answered none of the rows; row {}: {why}", first.row);
-    Ok(format!("{said}; not row {}, as {why}", first.row))
+    Ok(format!("{summary}; not row {}, as {why}", first.row))
 }

@@ -20,25 +20,25 @@ use std::path::Path;
 const ANSWER: [&str; 4] = ["prediction", "label", "answer", "response"];
 
 /// The pseudo-labels of a run on the same data.
-pub(super) fn of_run(dir: &Path, material: &Material) -> anyhow::Result<Ballots> {
+pub(super) fn of_run(dir: &Path, inputs: &Material) -> anyhow::Result<Ballots> {
     let history = Ledger::inspect(&dir.join(LEDGER))?;
     let instead = format!(
         "let its model answer with `coordinator answer {} --data … --to FILE`, and give that file",
         shell::path(dir)
     );
     ensure!(
-        history.meta.get("data_shown") == Some(&material.shown_digest()),
+        history.meta.get("data_shown") == Some(&inputs.shown_digest()),
         "that run had other questions; {instead}"
     );
     let mut ballots = Ballots::new();
     // Rows are in generation order, so later pseudo-labels overwrite earlier ones.
     for row in history.lessons() {
-        let (lesson, Some(record)) = (row.read::<Lesson>()?, material.training_record(row.row)) else { continue };
-        let said = match lesson.pseudo_label() {
+        let (teacher_answer, Some(record)) = (row.read::<Lesson>()?, inputs.training_record(row.row)) else { continue };
+        let scored = match teacher_answer.pseudo_label() {
             Some(label) => label.candidates.iter().map(|c| (c.answer.clone(), c.confidence)).collect(),
-            None => Vec::from_iter(lesson.answer().map(|answer| (answer.to_owned(), lesson.confidence()))),
+            None => Vec::from_iter(teacher_answer.answer().map(|answer| (answer.to_owned(), teacher_answer.confidence()))),
         };
-        ballots.insert(row.row, Ballot::of(material, record, said));
+        ballots.insert(row.row, Ballot::of(inputs, record, scored));
     }
     ensure!(!ballots.is_empty(), "that run has no pseudo-labels; {instead}");
     Ok(ballots)
@@ -52,8 +52,8 @@ pub(super) struct Earlier {
 
 impl Earlier {
     /// `None` without `teacher.run`.
-    pub fn of(material: &Material) -> anyhow::Result<Option<Self>> {
-        let dir = Path::new(&material.config.teacher.run);
+    pub fn of(inputs: &Material) -> anyhow::Result<Option<Self>> {
+        let dir = Path::new(&inputs.config.teacher.run);
         if dir.as_os_str().is_empty() {
             return Ok(None);
         }
@@ -61,7 +61,7 @@ impl Earlier {
         let config = config::from_toml(history.meta.get("config").context("it holds no run")?, "its ledger")?;
         ensure!(config.teacher.has_voters(), "it had no voters; to let its pseudo-labels vote, give it as --voter");
         ensure!(
-            history.meta.get("data_shown") == Some(&material.shown_digest()),
+            history.meta.get("data_shown") == Some(&inputs.shown_digest()),
             "its questions are not those of --data"
         );
         let voters = Voter::all(&config).map_err(anyhow::Error::msg)?;
@@ -91,19 +91,19 @@ const ROW: usize = 3;
 const SAID: usize = 4;
 
 /// The answers of `FILE` or `FILE#COLUMN`.
-pub(super) fn of_file(source: &str, material: &Material) -> anyhow::Result<Ballots> {
+pub(super) fn of_file(source: &str, inputs: &Material) -> anyhow::Result<Ballots> {
     let file = file_of(source);
     let named = source.strip_prefix(file).and_then(|rest| rest.strip_prefix('#'));
     let answer = named.as_ref().map_or(&ANSWER[..], std::slice::from_ref);
     let image = ["image", "file_name", "filename", "file", "path", "image_path"];
-    let wanted =
+    let columns =
         [&["id"][..], &image, &["question"], &["row"], answer, &["confidence", "probability"], &["probabilities"]];
-    let table = read_fields(Path::new(file), wanted)?;
+    let table = read_fields(Path::new(file), columns)?;
     let has = table.columns.join(", ");
     let [.., Some(column), _, _] = &table.found else {
         bail!("it has no column {}, only {has}; name the one with the answers as FILE#COLUMN", answer.join(" or "));
     };
-    let (by, lines) = matched(&table.rows, material)?;
+    let (by, lines) = matched(&table.rows, inputs)?;
     tell(&format!("{}: the column `{column}` votes, matched by {by}", shell::path(Path::new(file))));
     let ballot = |(record, line): (&Record, &Line)| {
         let [.., answer, confidence, probabilities] = line;
@@ -114,13 +114,13 @@ pub(super) fn of_file(source: &str, material: &Material) -> anyhow::Result<Ballo
         // These fields describe the default answer column, so ignore them if another is named.
         let (confidence, all) =
             if named.is_some() { (None, &[][..]) } else { (confidence.text.as_deref(), &probabilities.entries[..]) };
-        let said = all.iter().map(|(name, p)| Ok((name.clone(), share(p)?))).collect::<anyhow::Result<Vec<_>>>()?;
+        let scored = all.iter().map(|(name, p)| Ok((name.clone(), share(p)?))).collect::<anyhow::Result<Vec<_>>>()?;
         let ballot = match &answer.text {
-            Some(text) if column.eq_ignore_ascii_case("response") => Ballot::of_response(material, record, text),
-            Some(text) if said.is_empty() => {
-                Ballot::of(material, record, [(text.clone(), confidence.map_or(Ok(1.0), share)?)])
+            Some(text) if column.eq_ignore_ascii_case("response") => Ballot::of_response(inputs, record, text),
+            Some(text) if scored.is_empty() => {
+                Ballot::of(inputs, record, [(text.clone(), confidence.map_or(Ok(1.0), share)?)])
             }
-            _ => Ballot::of(material, record, said),
+            _ => Ballot::of(inputs, record, scored),
         };
         Ok((record.row, ballot))
     };
@@ -134,9 +134,9 @@ fn base_name(path: &str) -> String {
 /// Matches records to lines by the first key that is unambiguous on both sides. Also returns the key's name.
 fn matched<'a>(
     lines: &'a [Line],
-    material: &'a Material,
+    inputs: &'a Material,
 ) -> anyhow::Result<(&'static str, Vec<(&'a Record, &'a Line)>)> {
-    let data = material.train();
+    let data = inputs.train();
     let image = |record: &Record| joined(names(record, data.path()).into_iter().flatten());
     let text = |line: &Line, column: usize| line[column].text.clone();
     let with = |image: Option<String>, question: Option<String>| {

@@ -49,11 +49,11 @@ impl Replies {
         self.known.get(request)
     }
 
-    pub fn put(&mut self, request: &str, said: Said) -> anyhow::Result<()> {
-        let line = serde_json::to_string(&(request, &said))? + "\n";
+    pub fn put(&mut self, request: &str, reply: Said) -> anyhow::Result<()> {
+        let line = serde_json::to_string(&(request, &reply))? + "\n";
         let written = self.file.write_all(line.as_bytes()).and_then(|()| self.file.sync_data());
         written.with_context(|| format!("cannot write {}", self.path.display()))?;
-        self.known.insert(request.to_owned(), said);
+        self.known.insert(request.to_owned(), reply);
         Ok(())
     }
 }

@@ -13,9 +13,9 @@ const WORK: &str = "voters";
 
 /// The questions that the voters have still to answer.
 pub(in crate::commands) fn unanswered(prepared: &Prepared) -> Vec<Task> {
-    let material = &prepared.material;
-    let questions = material.lessons().get(&0).copied().filter(|_| material.config.teacher.has_voters());
-    let tasks = (0..questions.unwrap_or(0)).map(|slot| Task { purpose: Purpose::Teach, step: 0, slot });
+    let inputs = &prepared.material;
+    let questions = inputs.lessons().get(&0).copied().filter(|_| inputs.config.teacher.has_voters());
+    let tasks = (0..questions.unwrap_or(0)).map(|prompt_index| Task { purpose: Purpose::Teach, step: 0, slot: prompt_index });
     tasks.filter(|task| !prepared.recovery.recovered.done.contains(task)).collect()
 }
 
@@ -25,21 +25,21 @@ pub(in crate::commands) async fn consulted(
     panel: Option<Panel>,
     options: &RunOptions,
 ) -> anyhow::Result<Prepared> {
-    let (material, options, tasks) = (prepared.material.clone(), options.clone(), unanswered(&prepared));
+    let (inputs, options, tasks) = (prepared.material.clone(), options.clone(), unanswered(&prepared));
     let (within, began) = (std::path::absolute(prepared.dir.path())?, Instant::now());
     let work = within.join(WORK);
-    let place = Place { work: work.clone(), within, trains: true, workers: options.workers };
+    let setup = Place { work: work.clone(), within, trains: true, workers: options.workers };
     // Print notes about the settings now, since voting is the longest part of the run.
     prepared.notes.drain(..).for_each(|note| quorum_cluster::logging::tell(&note));
     let ask = move || {
-        let panel = panel.map_or_else(|| Panel::of(&material.config, &options), Ok)?;
-        let records = tasks.iter().map(|&task| material.record(task)).collect::<Result<Vec<_>, _>>()?;
-        let lessons = panel.consult(&material, &records, &options, &place)?;
-        let write = |((task, record), lesson): ((&Task, &&quorum_data::Record), _)| {
-            let outcome = serde_json::to_string(&lesson)?;
+        let panel = panel.map_or_else(|| Panel::of(&inputs.config, &options), Ok)?;
+        let records = tasks.iter().map(|&task| inputs.record(task)).collect::<Result<Vec<_>, _>>()?;
+        let teacher_answers = panel.consult(&inputs, &records, &options, &setup)?;
+        let write = |((task, record), teacher_answer): ((&Task, &&quorum_data::Record), _)| {
+            let outcome = serde_json::to_string(&teacher_answer)?;
             Ok(Write::Eval { version: 0, purpose: task.purpose.name(), slot: task.slot, row: record.row, outcome })
         };
-        tasks.iter().zip(&records).zip(lessons).map(write).collect::<anyhow::Result<Vec<_>>>()
+        tasks.iter().zip(&records).zip(teacher_answers).map(write).collect::<anyhow::Result<Vec<_>>>()
     };
     let mut writes = tokio::task::spawn_blocking(ask).await??;
     writes.push(Write::Seconds { epoch: prepared.epoch, seconds: began.elapsed().as_secs_f64() });

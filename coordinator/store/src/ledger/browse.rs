@@ -81,9 +81,9 @@ impl Browser {
     ///
     /// # Errors
     /// As for `steps`.
-    pub fn group(&self, step: u64, slot: u32) -> Result<Option<GroupRow>, LedgerError> {
+    pub fn group(&self, step: u64, prompt_index: u32) -> Result<Option<GroupRow>, LedgerError> {
         let sql = format!("SELECT {GROUP}, body FROM groups WHERE step = ?1 AND slot = ?2");
-        Ok(self.rows(&sql, params![int(step), slot], whole)?.pop())
+        Ok(self.rows(&sql, params![int(step), prompt_index], whole)?.pop())
     }
 
     /// The groups of a step with their tokens, in prompt order.

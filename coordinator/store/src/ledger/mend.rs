@@ -25,11 +25,11 @@ pub(super) fn drop_damaged(tx: &Transaction<'_>) -> rusqlite::Result<Vec<(u64, u
     let committed = tx.query_row("SELECT COUNT(*) FROM steps", [], |r| r.get::<_, i64>(0))?.unsigned_abs();
     let mut dropped = Vec::new();
     // Reopening a committed step also removes all later steps.
-    for (step, slot, error) in damaged.into_iter().take_while(|(step, ..)| *step == first || first >= committed) {
-        if forget(tx, step, &[slot])? != 1 {
+    for (step, index, error) in damaged.into_iter().take_while(|(step, ..)| *step == first || first >= committed) {
+        if forget(tx, step, &[index])? != 1 {
             return Err(error);
         }
-        dropped.push((step, slot));
+        dropped.push((step, index));
     }
     Ok(dropped)
 }
@@ -37,11 +37,11 @@ pub(super) fn drop_damaged(tx: &Transaction<'_>) -> rusqlite::Result<Vec<(u64, u
 /// The notes about damaged groups that a resumed run prints.
 pub fn mended(history: &History) -> Vec<String> {
     let first = history.dropped_groups.first().map(|(step, _)| *step);
-    let slot = |(step, slot): &(u64, u32)| match Some(*step) == first {
-        true => slot.to_string(),
-        false => format!("{slot} of step {}", step + 1),
+    let index = |(step, index): &(u64, u32)| match Some(*step) == first {
+        true => index.to_string(),
+        false => format!("{index} of step {}", step + 1),
     };
-    let slots: Vec<String> = history.dropped_groups.iter().map(slot).collect();
+    let indices: Vec<String> = history.dropped_groups.iter().map(index).collect();
     let again = first.map(|step| {
         let also = match history.taken_back {
             0 => String::new(),
@@ -50,7 +50,7 @@ pub fn mended(history: &History) -> Vec<String> {
         format!(
             "damaged in the ledger and sampled again: groups of step {}, slots {}{also}",
             step + 1,
-            slots.join(", ")
+            indices.join(", ")
         )
     });
     let past = (history.damaged_groups > 0).then(|| {

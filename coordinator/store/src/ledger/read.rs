@@ -199,9 +199,9 @@ pub(super) fn groups(c: &Connection, step: u64) -> rusqlite::Result<EncodedGroup
 }
 
 /// A step's auxiliary votes of one task kind, such as blind or anchor votes.
-pub(super) fn side_votes(c: &Connection, step: u64, purpose: Purpose) -> rusqlite::Result<Vec<EvalRow>> {
+pub(super) fn side_votes(c: &Connection, step: u64, kind: Purpose) -> rusqlite::Result<Vec<EvalRow>> {
     let mut statement = c.prepare_cached(&format!("SELECT {EVAL} FROM evals WHERE version = ?1 AND purpose = ?2"))?;
-    statement.query_map(params![int(step), purpose.name()], eval_row)?.collect()
+    statement.query_map(params![int(step), kind.name()], eval_row)?.collect()
 }
 
 fn collect<T>(c: &Connection, sql: &str, map: impl FnMut(&Row<'_>) -> rusqlite::Result<T>) -> rusqlite::Result<Vec<T>> {

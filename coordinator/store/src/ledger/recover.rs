@@ -30,8 +30,8 @@ impl History {
     /// The rows of the teacher answers used for training: the pool stage's output if it ran, else the raw answers.
     pub fn lessons(&self) -> impl Iterator<Item = &EvalRow> {
         let pooled: BTreeSet<u64> = self.evals.iter().filter(|e| e.purpose == POOLED).map(|e| e.version).collect();
-        let purpose = move |version| if pooled.contains(&version) { POOLED } else { Purpose::Teach.name() };
-        self.evals.iter().filter(move |e| e.purpose == purpose(e.version))
+        let kind = move |version| if pooled.contains(&version) { POOLED } else { Purpose::Teach.name() };
+        self.evals.iter().filter(move |e| e.purpose == kind(e.version))
     }
 }
 
@@ -99,27 +99,27 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
         }
         recovered.digests.insert(row.version, row.digest.clone());
     }
-    for &(step, slot) in &history.open_groups {
+    for &(step, index) in &history.open_groups {
         if step > recovered.committed + u64::from(MOST_LAG) && !history.meta.contains_key(SAMPLE_ONLY) {
             return Err(Contradiction::Group { step, open: recovered.committed });
         }
-        recovered.done.insert(Task { purpose: Purpose::Train, step, slot });
+        recovered.done.insert(Task { purpose: Purpose::Train, step, slot: index });
     }
     let mut evaluations: BTreeMap<u64, Evaluation> = BTreeMap::new();
     let mut spelled = Vec::new();
     for row in history.evals.iter().filter(|row| row.purpose != POOLED) {
-        let purpose =
+        let kind =
             Purpose::named(&row.purpose).ok_or_else(|| row.damaged(format!("unknown purpose {}", row.purpose)))?;
-        recovered.done.insert(Task { purpose, step: row.version, slot: row.slot });
-        if !purpose.grades() && !purpose.trains() {
-            if purpose != Purpose::Teach {
+        recovered.done.insert(Task { purpose: kind, step: row.version, slot: row.slot });
+        if !kind.grades() && !kind.trains() {
+            if kind != Purpose::Teach {
                 let Lesson { response, .. } = row.read()?;
-                spelled.extend(response.filter(|_| purpose == Purpose::Spell).map(|r| (row.slot, r)));
+                spelled.extend(response.filter(|_| kind == Purpose::Spell).map(|r| (row.slot, r)));
             }
             continue;
         }
         let outcome: Graded = row.read()?;
-        evaluations.entry(row.version).or_default().add(row.slot, row.row, purpose, outcome);
+        evaluations.entry(row.version).or_default().add(row.slot, row.row, kind, outcome);
     }
     let supervised = supervised_per_step.map_or(0, |n| u64::from(n) * recovered.committed);
     Ok(Recovery {
@@ -142,15 +142,15 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
 }
 
 /// The first step that skips a prompt quarantined at `step`. Teacher tasks run before the step with their number.
-pub fn since(purpose: Purpose, step: u64) -> u64 {
-    if purpose == Purpose::Teach { step } else { step + 1 }
+pub fn since(kind: Purpose, step: u64) -> u64 {
+    if kind == Purpose::Teach { step } else { step + 1 }
 }
 
 fn bad_rows(history: &History) -> BTreeMap<u64, u64> {
     let mut rows = BTreeMap::new();
     for given_up in &history.quarantine {
-        if let Some(purpose) = Purpose::named(&given_up.purpose).filter(|purpose| !purpose.grades()) {
-            let since = since(purpose, given_up.step);
+        if let Some(kind) = Purpose::named(&given_up.purpose).filter(|kind| !kind.grades()) {
+            let since = since(kind, given_up.step);
             rows.entry(given_up.row).and_modify(|first| *first = since.min(*first)).or_insert(since);
         }
     }

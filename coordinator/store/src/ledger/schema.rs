@@ -58,10 +58,10 @@ pub(super) fn check(connection: &Connection, path: &Path) -> Result<i64, LedgerE
         return Err(LedgerError::Version { path: path.into(), found: version, expected: SCHEMA });
     }
     // `quick_check` would not verify the index of `groups` against its rows.
-    let verdict: String =
+    let integrity: String =
         connection.pragma_query_value(None, "integrity_check", |r| r.get(0)).map_err(|e| explain(path, &e))?;
-    if verdict != "ok" {
-        return Err(LedgerError::Damaged { path: path.into(), reason: verdict });
+    if integrity != "ok" {
+        return Err(LedgerError::Damaged { path: path.into(), reason: integrity });
     }
     Ok(version)
 }

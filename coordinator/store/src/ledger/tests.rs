@@ -4,17 +4,17 @@ use super::*;
 use std::fs;
 use std::path::Path;
 
-fn group(step: u64, slot: u32) -> Write {
+fn group(step: u64, index: u32) -> Write {
     Write::Group {
         step,
-        slot,
+        slot: index,
         prompt: 5,
         version: step,
         samples: 3,
         vote: "{}".into(),
         rewards: "[]".into(),
         worker: "w".into(),
-        body: vec![slot as u8, 1, 2],
+        body: vec![index as u8, 1, 2],
     }
 }
 
@@ -38,16 +38,16 @@ async fn what_was_answered_is_there_after_reopening() {
     assert_eq!((history.epoch, history.committed()), (1, 0));
     // Many at once share transactions; each is answered.
     let mut answers = Vec::new();
-    for slot in (0..50).rev() {
-        answers.push(ledger.write(vec![group(0, slot)]).await);
+    for index in (0..50).rev() {
+        answers.push(ledger.write(vec![group(0, index)]).await);
     }
     for answer in answers {
         answer.await.unwrap().unwrap();
     }
     ledger.commit(vec![commit(0, "step-000001"), Write::Seconds { epoch: 1, seconds: 2.5 }]).await.unwrap();
     ledger.commit(vec![group(1, 3), Write::Meta { key: "run_id", value: "r".into() }]).await.unwrap();
-    let slots: Vec<u32> = ledger.groups(0).await.unwrap().iter().map(|g| g.0).collect();
-    assert_eq!(slots, (0..50).collect::<Vec<_>>(), "in slot order whatever the order of arrival");
+    let indices: Vec<u32> = ledger.groups(0).await.unwrap().iter().map(|g| g.0).collect();
+    assert_eq!(indices, (0..50).collect::<Vec<_>>(), "in slot order whatever the order of arrival");
 
     // A second ledger on the same file sees all of it, as one after a crash does.
     let (again, history) = Ledger::open(&path).unwrap();
@@ -69,7 +69,7 @@ async fn bodies_are_kept_up_to_a_size_and_the_oldest_go_first() {
     for step in 0..6 {
         ledger.commit(vec![group(step, 0), group(step, 1), commit(step, "")]).await.unwrap();
     }
-    let kept = async || {
+    let unpruned_steps = async || {
         let mut steps = Vec::new();
         for step in 0..6 {
             let bodies = ledger.groups(step).await.unwrap();
@@ -84,7 +84,7 @@ async fn bodies_are_kept_up_to_a_size_and_the_oldest_go_first() {
     for (keep, left) in [(24, vec![0, 1, 2, 3, 4, 5]), (13, vec![2, 3, 4, 5]), (13, vec![2, 3, 4, 5]), (0, vec![4, 5])]
     {
         ledger.commit(vec![Write::Prune { below: 4, keep }]).await.unwrap();
-        assert_eq!(kept().await, left, "keep {keep}");
+        assert_eq!(unpruned_steps().await, left, "keep {keep}");
     }
 }
 
@@ -94,7 +94,7 @@ async fn pruned_bodies_make_room_for_new_ones() {
     let path = tmp.path().join("ledger.db");
     let (ledger, _) = Ledger::open(&path).unwrap();
     for step in 0..10 {
-        let mut writes: Vec<Write> = (0..100).map(|slot| group(step, slot)).collect();
+        let mut writes: Vec<Write> = (0..100).map(|index| group(step, index)).collect();
         for write in &mut writes {
             let Write::Group { body, .. } = write else { continue };
             body.resize(3000, 7);
@@ -141,8 +141,8 @@ async fn a_damaged_ledger_is_found() {
     let tmp = tempfile::tempdir().unwrap();
     let path = tmp.path().join("ledger.db");
     let (ledger, _) = Ledger::open(&path).unwrap();
-    for slot in 0..200 {
-        ledger.commit(vec![group(0, slot)]).await.unwrap();
+    for index in 0..200 {
+        ledger.commit(vec![group(0, index)]).await.unwrap();
     }
     drop(ledger);
     // Wait for the writer thread to truncate the WAL.
@@ -334,7 +334,7 @@ async fn no_flipped_bit_is_taken_for_what_was_written() {
     filled(&path).await;
     Ledger::copy(&path, &file).unwrap();
     let (whole, good) = (Ledger::inspect(&file).unwrap(), fs::read(&file).unwrap());
-    let rows = |file: &Path| [0, 1].map(|slot| Browser::new(file).group(0, slot).ok());
+    let rows = |file: &Path| [0, 1].map(|index| Browser::new(file).group(0, index).ok());
     let groups = rows(&file);
     let mut seen = 0;
     for i in (0..good.len()).filter(|i| good[*i] != 0).step_by(3) {
@@ -363,14 +363,14 @@ async fn on_a_full_disk_answers_wait_for_room_and_who_cannot_wait_is_told() {
     assert_eq!(ledger.full(), None);
     // This makes SQLite return the same error as on a full disk.
     ledger.run("PRAGMA max_page_count = 1").await;
-    let large = |slot| match group(0, slot) {
-        Write::Group { step, slot, prompt, version, samples, vote, rewards, worker, .. } => {
-            Write::Group { step, slot, prompt, version, samples, vote, rewards, worker, body: vec![7; 100_000] }
+    let large = |index| match group(0, index) {
+        Write::Group { step, slot: index, prompt, version, samples, vote, rewards, worker, .. } => {
+            Write::Group { step, slot: index, prompt, version, samples, vote, rewards, worker, body: vec![7; 100_000] }
         }
         other => other,
     };
-    let (told, durable) = tokio::sync::oneshot::channel();
-    ledger.write_noted(vec![large(1)], Box::new(move |result| drop(told.send(result)))).await;
+    let (sender, durable) = tokio::sync::oneshot::channel();
+    ledger.write_noted(vec![large(1)], Box::new(move |result| drop(sender.send(result)))).await;
     let e = ledger.commit(vec![large(2)]).await.unwrap_err();
     assert!(e.is_full() && e.to_string().contains("ledger.db cannot grow"), "{e}");
     assert!(ledger.full().unwrap().ends_with("ledger.db"));

@@ -84,9 +84,9 @@ impl Ledger {
         reached();
         let history = History { dropped_groups, taken_back, ..read::history(&connection).map_err(wrap)? };
         let (queue, requests) = mpsc::channel(QUEUE);
-        let room = Room::default();
-        let writer = Writer::new(connection, epoch, path, room.clone());
-        Ok((Self { queue, path: path.to_path_buf(), room }, history, writer.serve(requests)))
+        let full_at = Room::default();
+        let writer = Writer::new(connection, epoch, path, full_at.clone());
+        Ok((Self { queue, path: path.to_path_buf(), room: full_at }, history, writer.serve(requests)))
     }
 
     /// Reads a ledger without beginning an epoch.
@@ -175,8 +175,8 @@ impl Ledger {
     ///
     /// # Errors
     /// The ledger cannot be read.
-    pub async fn side_votes(&self, step: u64, purpose: Purpose) -> Result<Vec<EvalRow>, LedgerError> {
-        self.ask(|reply| Request::SideVotes(step, purpose, reply)).await
+    pub async fn side_votes(&self, step: u64, kind: Purpose) -> Result<Vec<EvalRow>, LedgerError> {
+        self.ask(|reply| Request::SideVotes(step, kind, reply)).await
     }
 
     async fn ask<T>(

@@ -76,25 +76,25 @@ pub(super) fn apply(tx: &Transaction<'_>, write: &Write) -> rusqlite::Result<()>
                        ON CONFLICT (key) DO UPDATE SET value = excluded.value, hash = excluded.hash";
             insert(tx, sql, &[Text(key.as_bytes()), Text(value.as_bytes())], &[])?;
         }
-        Write::Group { step, slot, prompt, version, samples, vote, rewards, worker, body } => {
+        Write::Group { step, slot: index, prompt, version, samples, vote, rewards, worker, body } => {
             let sql = "INSERT INTO groups (step, slot, prompt, version, samples, vote, rewards, worker, body_hash, hash, body) \
                        VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)";
-            let numbers = [int(*step), i64::from(*slot), int(*prompt), int(*version), i64::from(*samples)].map(Integer);
+            let numbers = [int(*step), i64::from(*index), int(*prompt), int(*version), i64::from(*samples)].map(Integer);
             let texts = [vote, rewards, worker].map(|t| Text(t.as_bytes()));
             let body_hash = blake3::hash(body);
             insert(tx, sql, &[&numbers[..], &texts, &[Blob(body_hash.as_bytes())]].concat(), &[Blob(body)])?;
         }
-        Write::Forget { step, slots } => drop(forget(tx, *step, slots)?),
-        Write::Eval { version, purpose, slot, row, outcome } => {
+        Write::Forget { step, slots: indices } => drop(forget(tx, *step, indices)?),
+        Write::Eval { version, purpose: kind, slot: index, row, outcome } => {
             let sql = "INSERT INTO evals (version, purpose, slot, row, outcome, hash) VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
-            let (version, slot, row) = (Integer(int(*version)), Integer(i64::from(*slot)), Integer(int(*row)));
-            insert(tx, sql, &[version, Text(purpose.as_bytes()), slot, row, Text(outcome.as_bytes())], &[])?;
+            let (version, index, row) = (Integer(int(*version)), Integer(i64::from(*index)), Integer(int(*row)));
+            insert(tx, sql, &[version, Text(kind.as_bytes()), index, row, Text(outcome.as_bytes())], &[])?;
         }
-        Write::Quarantine { purpose, step, slot, row, reasons } => {
+        Write::Quarantine { purpose: kind, step, slot: index, row, reasons } => {
             let sql =
                 "INSERT INTO quarantine (purpose, step, slot, row, reasons, hash) VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
-            let (step, slot, row) = (Integer(int(*step)), Integer(i64::from(*slot)), Integer(int(*row)));
-            insert(tx, sql, &[Text(purpose.as_bytes()), step, slot, row, Text(reasons.as_bytes())], &[])?;
+            let (step, index, row) = (Integer(int(*step)), Integer(i64::from(*index)), Integer(int(*row)));
+            insert(tx, sql, &[Text(kind.as_bytes()), step, index, row, Text(reasons.as_bytes())], &[])?;
         }
         Write::Commit { step, version, digest, metrics, timings, checkpoint, manifest } => {
             let sql = "INSERT INTO steps (step, version, digest, metrics, timings, checkpoint, manifest, hash) \
@@ -121,11 +121,11 @@ pub(super) fn apply(tx: &Transaction<'_>, write: &Write) -> rusqlite::Result<()>
 }
 
 /// Removes groups and returns their number. If their step was committed, reopens it and deletes everything after it.
-pub(super) fn forget(tx: &Transaction<'_>, step: u64, slots: &[u32]) -> rusqlite::Result<usize> {
+pub(super) fn forget(tx: &Transaction<'_>, step: u64, indices: &[u32]) -> rusqlite::Result<usize> {
     let mut gone = 0;
-    for slot in slots {
+    for index in indices {
         let sql = "DELETE FROM groups WHERE step = ?1 AND slot = ?2";
-        gone += tx.prepare_cached(sql)?.execute(params![int(step), slot])?;
+        gone += tx.prepare_cached(sql)?.execute(params![int(step), index])?;
     }
     let committed = "SELECT EXISTS (SELECT 1 FROM steps WHERE step = ?1)";
     if !tx.prepare_cached(committed)?.query_row([int(step)], |r| r.get::<_, bool>(0))? {

@@ -57,12 +57,12 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(connection: Connection, epoch: u64, path: &Path, room: Room) -> Self {
+    pub(super) fn new(connection: Connection, epoch: u64, path: &Path, full_at: Room) -> Self {
         Self {
             connection,
             epoch,
             path: path.into(),
-            room,
+            room: full_at,
             waiting: Vec::new(),
             tried: Instant::now(),
             again: Instant::now(),
@@ -117,8 +117,8 @@ impl Writer {
         match request {
             Request::Write(_) => {}
             Request::Groups(step, reply) => drop(reply.send(read::groups(&self.connection, step).map_err(wrap))),
-            Request::SideVotes(step, purpose, reply) => {
-                drop(reply.send(read::side_votes(&self.connection, step, purpose).map_err(wrap)))
+            Request::SideVotes(step, kind, reply) => {
+                drop(reply.send(read::side_votes(&self.connection, step, kind).map_err(wrap)))
             }
             #[cfg(test)]
             Request::Sql(sql) => drop(self.connection.execute_batch(sql)),

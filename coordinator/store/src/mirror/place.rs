@@ -44,8 +44,8 @@ mod tests {
 
     #[test]
     fn buckets_and_prefixes_are_read() {
-        let place = Bucket::parse("s3://runs/a/b/").unwrap();
-        assert_eq!((place.bucket.as_str(), place.prefix.as_str()), ("runs", "a/b"));
+        let location = Bucket::parse("s3://runs/a/b/").unwrap();
+        assert_eq!((location.bucket.as_str(), location.prefix.as_str()), ("runs", "a/b"));
         assert_eq!(Bucket::parse("s3://runs").unwrap().to_string(), "s3://runs/");
         for wrong in ["runs/a", "s3://", "s3:///a", "s3://a b/c", "s3://a/../c", "https://a/b"] {
             assert!(Bucket::parse(wrong).unwrap_err().to_string().contains("s3://BUCKET/PREFIX"), "{wrong}");

@@ -14,8 +14,8 @@ const ARRIVING: &str = ".arriving";
 ///
 /// # Errors
 /// There is no complete and undamaged copy, or the directory is taken or cannot be written.
-pub async fn restore(place: &Bucket, dir: &Path) -> Result<u64, MirrorError> {
-    from(&Store::open(place)?, dir).await
+pub async fn restore(location: &Bucket, dir: &Path) -> Result<u64, MirrorError> {
+    from(&Store::open(location)?, dir).await
 }
 
 pub(super) async fn from(store: &Store, dir: &Path) -> Result<u64, MirrorError> {

@@ -39,22 +39,22 @@ pub(super) struct Store {
 
 impl Store {
     /// Opens the bucket using the standard AWS environment variables.
-    pub(super) fn open(place: &Bucket) -> Result<Self, MirrorError> {
+    pub(super) fn open(location: &Bucket) -> Result<Self, MirrorError> {
         let endpoint = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"]
             .into_iter()
             .find_map(|key| std::env::var(key).ok().filter(|v| !v.is_empty()));
-        Self::configured(AmazonS3Builder::from_env(), endpoint, place)
+        Self::configured(AmazonS3Builder::from_env(), endpoint, location)
     }
 
     /// Adds to the user's settings. `with_client_options` would discard their proxy and timeouts.
     pub(super) fn configured(
         builder: AmazonS3Builder,
         endpoint: Option<String>,
-        place: &Bucket,
+        location: &Bucket,
     ) -> Result<Self, MirrorError> {
         quorum_cluster::tls::choose_provider();
         let retry = RetryConfig { max_retries: REPETITIONS, retry_timeout: REPEATED, ..RetryConfig::default() };
-        let mut builder = builder.with_bucket_name(&place.bucket).with_retry(retry);
+        let mut builder = builder.with_bucket_name(&location.bucket).with_retry(retry);
         for (key, default) in [(ClientConfigKey::Timeout, "30s"), (ClientConfigKey::ConnectTimeout, "5s")] {
             let key = AmazonS3ConfigKey::Client(key);
             if builder.get_config_value(&key).is_none() {
@@ -64,11 +64,11 @@ impl Store {
         if let Some(endpoint) = endpoint {
             builder = builder.with_allow_http(endpoint.starts_with("http://")).with_endpoint(endpoint);
         }
-        Ok(Self::of(Arc::new(builder.build().map_err(|e| failed(place, "opening", &e))?), place))
+        Ok(Self::of(Arc::new(builder.build().map_err(|e| failed(location, "opening", &e))?), location))
     }
 
-    pub(super) fn of(inner: Arc<dyn ObjectStore>, place: &Bucket) -> Self {
-        Self { inner, place: place.clone(), unfinished: Arc::default() }
+    pub(super) fn of(inner: Arc<dyn ObjectStore>, location: &Bucket) -> Self {
+        Self { inner, place: location.clone(), unfinished: Arc::default() }
     }
 
     fn key(&self, name: &str) -> Key {
@@ -182,6 +182,6 @@ async fn read_part(file: &mut tokio::fs::File, bytes: u64, hash: &mut Sha256) ->
     Ok(part.into())
 }
 
-fn failed(place: &Bucket, action: &str, e: &Error) -> MirrorError {
-    MirrorError::Store { place: place.clone(), action: action.to_owned(), reason: e.to_string() }
+fn failed(location: &Bucket, action: &str, e: &Error) -> MirrorError {
+    MirrorError::Store { place: location.clone(), action: action.to_owned(), reason: e.to_string() }
 }

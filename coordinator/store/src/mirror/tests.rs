@@ -135,11 +135,11 @@ async fn only_the_newest_coordinator_writes() {
 /// A mock S3 proxy that rejects every part, or hangs on it. Also returns each request's method, URL and body length.
 async fn proxied(hangs: bool) -> (Store, tokio::sync::watch::Receiver<Vec<(String, u64)>>) {
     use axum::http::StatusCode;
-    let (tell, seen) = tokio::sync::watch::channel(Vec::new());
+    let (sender, seen) = tokio::sync::watch::channel(Vec::new());
     let answer = move |request: axum::extract::Request| async move {
         let line = format!("{} {}", request.method(), request.uri());
         let body = axum::body::to_bytes(request.into_body(), usize::MAX).await.unwrap_or_default();
-        tell.send_modify(|seen| seen.push((line.clone(), body.len() as u64)));
+        sender.send_modify(|seen| seen.push((line.clone(), body.len() as u64)));
         if line.contains("partNumber") && hangs {
             std::future::pending::<()>().await;
         }

@@ -42,8 +42,8 @@ impl Mirror {
     ///
     /// # Errors
     /// The bucket cannot be used, belongs to another run, or a newer coordinator writes there.
-    pub async fn start(place: Bucket, dir: &RunDir, run_id: &str, epoch: u64, keep: u32) -> Result<Self, MirrorError> {
-        let store = Store::open(&place)?;
+    pub async fn start(location: Bucket, dir: &RunDir, run_id: &str, epoch: u64, keep: u32) -> Result<Self, MirrorError> {
+        let store = Store::open(&location)?;
         claim::claim(&store, run_id, epoch).await?;
         let uploader = Uploader {
             store,
@@ -57,8 +57,8 @@ impl Mirror {
 
     pub(super) fn with(uploader: Uploader) -> Self {
         let (wish, wishes) = watch::channel(Wish::default());
-        let (tell, news) = watch::channel(News::default());
-        tokio::spawn(uploader.run(wishes, tell));
+        let (news_tx, news) = watch::channel(News::default());
+        tokio::spawn(uploader.run(wishes, news_tx));
         Self { wish, news }
     }
 
@@ -78,11 +78,11 @@ impl Mirror {
     }
 
     /// Waits up to `timeout` for the pending upload, then aborts it.
-    pub async fn finish(&self, patience: Duration) {
+    pub async fn finish(&self, timeout: Duration) {
         self.wish.send_modify(|w| w.closing = true);
         let mut news = self.news.clone();
-        if tokio::time::timeout(patience, news.wait_for(|n| n.ended)).await.is_err() {
-            tracing::warn!("the last upload to run.mirror did not end within {} s", patience.as_secs());
+        if tokio::time::timeout(timeout, news.wait_for(|n| n.ended)).await.is_err() {
+            tracing::warn!("the last upload to run.mirror did not end within {} s", timeout.as_secs());
             self.wish.send_modify(|w| w.abandoned = true);
             let _ = tokio::time::timeout(ABORT, news.wait_for(|n| n.ended)).await;
         }
@@ -98,7 +98,7 @@ pub(super) struct Uploader {
 }
 
 impl Uploader {
-    async fn run(self, mut wishes: watch::Receiver<Wish>, tell: watch::Sender<News>) {
+    async fn run(self, mut wishes: watch::Receiver<Wish>, news_tx: watch::Sender<News>) {
         let mut done: Option<CheckpointRow> = None;
         loop {
             let wish = wishes.borrow_and_update().clone();
@@ -106,7 +106,7 @@ impl Uploader {
                 Some(newest) => {
                     match self.one(&newest, wishes.clone()).await {
                         Err(error @ MirrorError::Fenced { .. }) => {
-                            tell.send_modify(|n| (n.fenced, n.ended) = (Some(error.to_string()), true));
+                            news_tx.send_modify(|n| (n.fenced, n.ended) = (Some(error.to_string()), true));
                             return;
                         }
                         Err(error) => {
@@ -128,7 +128,7 @@ impl Uploader {
                 }
             }
         }
-        tell.send_modify(|n| n.ended = true);
+        news_tx.send_modify(|n| n.ended = true);
     }
 
     /// One copy, under its deadline.
@@ -201,27 +201,27 @@ impl Uploader {
 /// Stages a copy's files so that pruning and writes cannot affect them. Returns (path in the run directory, staged file).
 fn stage(dir: &Path, row: &CheckpointRow) -> Result<Vec<(String, PathBuf)>, String> {
     let stage = dir.join(STAGE);
-    let told = |path: &Path, e: std::io::Error| format!("{}: {e}", path.display());
+    let describe = |path: &Path, e: std::io::Error| format!("{}: {e}", path.display());
     if stage.exists() {
-        std::fs::remove_dir_all(&stage).map_err(|e| told(&stage, e))?;
+        std::fs::remove_dir_all(&stage).map_err(|e| describe(&stage, e))?;
     }
-    std::fs::create_dir_all(&stage).map_err(|e| told(&stage, e))?;
+    std::fs::create_dir_all(&stage).map_err(|e| describe(&stage, e))?;
     let mut files = Vec::new();
     let from = dir.join("checkpoints").join(&row.name);
     let mut keep = |relative: String, source: &Path| -> Result<(), String> {
         let to = stage.join(relative.replace('/', "~"));
         std::fs::hard_link(source, &to)
             .or_else(|_| std::fs::copy(source, &to).map(drop))
-            .map_err(|e| told(source, e))?;
+            .map_err(|e| describe(source, e))?;
         files.push((relative, to));
         Ok(())
     };
-    for entry in std::fs::read_dir(&from).map_err(|e| told(&from, e))?.flatten() {
+    for entry in std::fs::read_dir(&from).map_err(|e| describe(&from, e))?.flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         keep(format!("checkpoints/{}/{name}", row.name), &entry.path())?;
     }
     // Run files are replaced, never modified in place, so a hard link preserves their content.
-    for entry in std::fs::read_dir(dir).map_err(|e| told(dir, e))?.flatten() {
+    for entry in std::fs::read_dir(dir).map_err(|e| describe(dir, e))?.flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         if name == "config.resolved.toml" || (name.starts_with("eval-") && name.ends_with(".jsonl")) {
             keep(name, &entry.path())?;

@@ -50,32 +50,32 @@ impl AsideReport {
 }
 
 /// Describes a prompt that was quarantined during the run.
-pub fn quarantined(material: &Material, row: &QuarantineRow) -> Aside {
+pub fn quarantined(inputs: &Material, row: &QuarantineRow) -> Aside {
     let reasons: Vec<String> = serde_json::from_str(&row.reasons).unwrap_or_else(|_| vec![row.reasons.clone()]);
-    let purpose = Purpose::named(&row.purpose).unwrap_or(Purpose::Train);
-    of_row(material, purpose, row.step, row.row, &reasons)
+    let kind = Purpose::named(&row.purpose).unwrap_or(Purpose::Train);
+    of_row(inputs, kind, row.step, row.row, &reasons)
 }
 
 /// Like `quarantined`, but from individual fields.
-pub fn of_row(material: &Material, purpose: Purpose, step: u64, row: u64, reasons: &[String]) -> Aside {
-    let mut told: Vec<&str> = reasons.iter().map(String::as_str).collect();
-    told.dedup();
-    let set = if purpose.grades() { "test" } else { "train" };
-    let reason = format!("{} ({})", told.join("; "), purpose.name());
-    let step = if purpose.grades() { step } else { step + 1 };
-    Aside { set: set.into(), file: material.file_of(purpose).display().to_string(), row, reason, step: Some(step) }
+pub fn of_row(inputs: &Material, kind: Purpose, step: u64, row: u64, reasons: &[String]) -> Aside {
+    let mut distinct: Vec<&str> = reasons.iter().map(String::as_str).collect();
+    distinct.dedup();
+    let set = if kind.grades() { "test" } else { "train" };
+    let reason = format!("{} ({})", distinct.join("; "), kind.name());
+    let step = if kind.grades() { step } else { step + 1 };
+    Aside { set: set.into(), file: inputs.file_of(kind).display().to_string(), row, reason, step: Some(step) }
 }
 
 /// All skipped rows: those found at start-up, then the quarantined ones.
-pub fn all(material: &Material, quarantine: &[QuarantineRow]) -> Vec<Aside> {
-    let before = material.set_aside().map(|(set, s)| Aside {
+pub fn all(inputs: &Material, quarantine: &[QuarantineRow]) -> Vec<Aside> {
+    let before = inputs.set_aside().map(|(set, s)| Aside {
         set: set.into(),
         file: s.file.display().to_string(),
         row: s.row,
         reason: s.reason.clone(),
         step: None,
     });
-    before.chain(quarantine.iter().map(|q| quarantined(material, q))).collect()
+    before.chain(quarantine.iter().map(|q| quarantined(inputs, q))).collect()
 }
 
 /// The content of set-aside.jsonl.
@@ -84,9 +84,9 @@ pub fn lines(all: &[Aside]) -> String {
 }
 
 /// Counts and first examples.
-pub fn report(material: &Material, quarantine: &[QuarantineRow]) -> AsideReport {
-    let (train, test) = material.set_aside_counts();
-    let mut first = all(material, quarantine);
+pub fn report(inputs: &Material, quarantine: &[QuarantineRow]) -> AsideReport {
+    let (train, test) = inputs.set_aside_counts();
+    let mut first = all(inputs, quarantine);
     first.truncate(SHOWN);
     AsideReport { train, test, running: quarantine.len() as u64, first }
 }

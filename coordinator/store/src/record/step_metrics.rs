@@ -172,14 +172,14 @@ pub fn line(
     blank: usize,
     learner: &HashMap<String, f64>,
 ) -> String {
-    let mut figures: BTreeMap<String, f64> = learner.iter().map(|(k, v)| (k.clone(), *v)).collect();
-    figures.extend(of_groups(groups, from));
-    figures.insert("blank_questions_ratio".into(), mean(blank as f64, groups.len() as f64));
+    let mut metrics: BTreeMap<String, f64> = learner.iter().map(|(k, v)| (k.clone(), *v)).collect();
+    metrics.extend(of_groups(groups, from));
+    metrics.insert("blank_questions_ratio".into(), mean(blank as f64, groups.len() as f64));
     let mut object = serde_json::Map::new();
     object.insert("step".into(), (step + 1).into());
     object.insert("version".into(), version.into());
     object.insert("weights_sha256".into(), digest.into());
-    object.extend(figures.into_iter().map(|(name, value)| (name, number(value))));
+    object.extend(metrics.into_iter().map(|(name, value)| (name, number(value))));
     serde_json::Value::Object(object).to_string()
 }
 
@@ -219,7 +219,7 @@ mod tests {
     use serde_json::Value;
 
     /// A group of responses: text, tokens, log-prob of each token, cut off.
-    fn group(slot: u32, responses: &[(&str, usize, f32, bool)]) -> Group {
+    fn group(index: u32, responses: &[(&str, usize, f32, bool)]) -> Group {
         let rule = VoteRule::default();
         let answers: Vec<_> = responses.iter().map(|r| quorum_core::answer::extract(r.0, &rule.extract)).collect();
         let completion = |(i, &(text, n, logprob, cut)): (usize, &(&str, usize, f32, bool))| Completion {
@@ -234,8 +234,8 @@ mod tests {
         };
         Group {
             step: 0,
-            slot,
-            prompt: u64::from(slot),
+            slot: index,
+            prompt: u64::from(index),
             version: 0,
             completions: responses.iter().enumerate().map(completion).collect(),
             vote: vote(&answers, &rule),

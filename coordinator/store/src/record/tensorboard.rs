@@ -61,8 +61,8 @@ pub fn begin(run_dir: &Path, steps: &[StepRow], evaluations: &BTreeMap<u64, Valu
         let at = now - (end - run_seconds(row).unwrap_or(end));
         bytes.extend(record(&of_step(at, row.version, &row.metrics, &row.timings)));
     }
-    for (version, figures) in evaluations {
-        bytes.extend(record(&of_evaluation(now, *version, figures)));
+    for (version, metrics) in evaluations {
+        bytes.extend(record(&of_evaluation(now, *version, metrics)));
     }
     quorum_core::durable::write_via(&dir.join(format!("{FILE}.tmp")), &dir.join(FILE), |file| file.write_all(&bytes))
 }
@@ -79,8 +79,8 @@ pub fn add_step(run_dir: &Path, version: u64, metrics: &str, timings: &str) -> i
 ///
 /// # Errors
 /// The file cannot be written.
-pub fn add_evaluation(run_dir: &Path, version: u64, figures: &Value) -> io::Result<()> {
-    append(run_dir, &of_evaluation(unix(), version, figures))
+pub fn add_evaluation(run_dir: &Path, version: u64, metrics: &Value) -> io::Result<()> {
+    append(run_dir, &of_evaluation(unix(), version, metrics))
 }
 
 fn append(run_dir: &Path, event: &Event) -> io::Result<()> {
@@ -94,8 +94,8 @@ fn of_step(wall_time: f64, version: u64, metrics: &str, timings: &str) -> Event 
     event(wall_time, version, value)
 }
 
-fn of_evaluation(wall_time: f64, version: u64, figures: &Value) -> Event {
-    event(wall_time, version, scalars("eval", figures))
+fn of_evaluation(wall_time: f64, version: u64, metrics: &Value) -> Event {
+    event(wall_time, version, scalars("eval", metrics))
 }
 
 fn event(wall_time: f64, version: u64, value: Vec<Scalar>) -> Event {
@@ -167,12 +167,12 @@ mod tests {
             checkpoint: String::new(),
             manifest: String::new(),
         };
-        let figures = serde_json::json!({"greedy": 0.75, "greedy_interval": [0.7, 0.8], "n": 100});
-        begin(dir.path(), &[row(0)], &BTreeMap::from([(0, figures.clone())])).unwrap();
+        let metrics = serde_json::json!({"greedy": 0.75, "greedy_interval": [0.7, 0.8], "n": 100});
+        begin(dir.path(), &[row(0)], &BTreeMap::from([(0, metrics.clone())])).unwrap();
         add_step(dir.path(), 2, &row(1).metrics, &row(1).timings).unwrap();
-        add_evaluation(dir.path(), 2, &figures).unwrap();
+        add_evaluation(dir.path(), 2, &metrics).unwrap();
         let file = dir.path().join(DIR).join(FILE);
-        let told = |events: &[Event]| {
+        let sorted_scalars = |events: &[Event]| {
             let mut all: Vec<(i64, String, f32)> = events
                 .iter()
                 .flat_map(|e| e.summary.iter().flat_map(move |s| s.value.iter().map(move |v| (e.step, v))))
@@ -181,10 +181,10 @@ mod tests {
             all.sort_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
             all
         };
-        let during = told(&read(&file));
-        begin(dir.path(), &[row(0), row(1)], &BTreeMap::from([(0, figures.clone()), (2, figures)])).unwrap();
+        let during = sorted_scalars(&read(&file));
+        begin(dir.path(), &[row(0), row(1)], &BTreeMap::from([(0, metrics.clone()), (2, metrics)])).unwrap();
         let events = read(&file);
-        assert_eq!(told(&events), during);
+        assert_eq!(sorted_scalars(&events), during);
         assert_eq!(events[0].file_version.as_deref(), Some("brain.Event:2"));
         assert!(
             during.contains(&(1, "train/reward_mean".into(), 0.5)) && during.contains(&(2, "eval/greedy".into(), 0.75))

@@ -51,22 +51,22 @@ pub fn verify(dir: &Path, row: &CheckpointRow) -> Result<(), Fault> {
     if wrong.is_empty() {
         return Ok(());
     }
-    let told: Vec<String> = wrong.iter().map(|(name, why)| format!("{name} is damaged ({why})")).collect();
+    let reasons: Vec<String> = wrong.iter().map(|(name, why)| format!("{name} is damaged ({why})")).collect();
     Err(Fault {
-        reason: told.join(", "),
+        reason: reasons.join(", "),
         weights_whole: wrong.iter().all(|(name, _)| !name.starts_with(SHARDS) && *name != ADAPTER),
     })
 }
 
 /// The error message for a run that cannot resume because its groups were pruned: each checkpoint's fault, and the options.
-pub fn none_usable(run_dir: &Path, step: u64, kept: &[CheckpointRow]) -> String {
+pub fn none_usable(run_dir: &Path, step: u64, retained: &[CheckpointRow]) -> String {
     let checked: Vec<(&CheckpointRow, Option<Fault>)> =
-        kept.iter().map(|row| (row, verify(&run_dir.join("checkpoints").join(&row.name), row).err())).collect();
-    let told = |(row, fault): &(&CheckpointRow, Option<Fault>)| match fault {
+        retained.iter().map(|row| (row, verify(&run_dir.join("checkpoints").join(&row.name), row).err())).collect();
+    let describe = |(row, fault): &(&CheckpointRow, Option<Fault>)| match fault {
         Some(fault) => format!("{}: {}", row.name, fault.reason),
         None => format!("{}: the learner refused it, its log says why", row.name),
     };
-    let all: Vec<String> = checked.iter().map(told).collect();
+    let all: Vec<String> = checked.iter().map(describe).collect();
     let whole = checked.iter().find(|(_, fault)| fault.as_ref().is_none_or(|f| f.weights_whole));
     let export = whole.map_or_else(String::new, |(row, _)| {
         format!(

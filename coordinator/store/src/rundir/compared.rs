@@ -69,8 +69,8 @@ impl Comparisons {
         super::replace(&run_dir.join(COMPARE), RESULTS, &format!("{:#}\n", serde_json::json!(self.0)))
     }
 
-    fn outcomes(&self, wanted: impl Fn(&Weights) -> bool) -> Vec<Outcome> {
-        let of = self.0.iter().filter(|one| one.checkpoint.as_ref().is_some_and(&wanted));
+    fn outcomes(&self, predicate: impl Fn(&Weights) -> bool) -> Vec<Outcome> {
+        let of = self.0.iter().filter(|one| one.checkpoint.as_ref().is_some_and(&predicate));
         of.map(|one| one.outcome.clone()).collect()
     }
 

@@ -26,8 +26,8 @@ impl Keep {
     pub fn part<'a>(&self, newest_first: &'a [CheckpointRow]) -> (Vec<&'a CheckpointRow>, Vec<&'a CheckpointRow>) {
         let lasting = |steps: u64| (self.every > 0 && steps.is_multiple_of(self.every)) || self.chosen.contains(&steps);
         let (mut stay, mut go) = (Vec::new(), Vec::new());
-        for (place, row) in newest_first.iter().enumerate() {
-            if place < self.newest || lasting(row.steps) { stay.push(row) } else { go.push(row) }
+        for (index, row) in newest_first.iter().enumerate() {
+            if index < self.newest || lasting(row.steps) { stay.push(row) } else { go.push(row) }
         }
         (stay, go)
     }

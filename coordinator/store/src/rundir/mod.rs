@@ -108,8 +108,8 @@ impl RunDir {
             let pid = fs::read_to_string(&file).unwrap_or_default().trim().to_owned();
             return Err(RunDirError::Locked { path: path.to_path_buf(), pid });
         }
-        let told = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()));
-        told.map_err(io_error(&file, "write"))?;
+        let written = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()));
+        written.map_err(io_error(&file, "write"))?;
         reached();
         let owned = Ownership::take(path, Owner::own(), Pace::USUAL).map_err(|denied| match denied {
             Denied::Held(by) => RunDirError::Held { path: path.to_path_buf(), host: by.host, pid: by.pid },

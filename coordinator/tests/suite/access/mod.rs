@@ -10,9 +10,9 @@ use tonic::{Code, Status};
 /// Long enough for a reload of the files, which happens twice a second.
 const READ_AGAIN: Duration = Duration::from_millis(1500);
 
-fn link(place: &Place, side: &str) -> Link {
-    let file = |name: &str| Some(place.certs.join(side).join(name));
-    let url = format!("https://127.0.0.1:{}", Place::port(&place.coordinator.url));
+fn link(fixture: &Place, side: &str) -> Link {
+    let file = |name: &str| Some(fixture.certs.join(side).join(name));
+    let url = format!("https://127.0.0.1:{}", Place::port(&fixture.coordinator.url));
     let options = LinkOptions {
         url,
         token_file: file("token"),
@@ -29,28 +29,28 @@ async fn look(link: &Link) -> Result<(), Status> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_role_makes_its_own_calls_alone() {
-    let place = Place::with(&[]);
+    let fixture = Place::with(&[]);
     for (side, own) in
         [("worker", [".Cluster/", ".Rollout/"]), ("learner", [".Cluster/", ".Learner/"]), ("viewer", ["/Status"; 2])]
     {
-        let channel = place.channel(Some(place.pair(side)), "localhost");
+        let channel = fixture.channel(Some(fixture.pair(side)), "localhost");
         for path in rpcs(&["Cluster", "Rollout", "Learner"]) {
             let expected = if own.iter().any(|part| path.contains(part)) { Fate::Answered } else { Fate::OtherRole };
-            assert_eq!(call(channel.clone(), &path, Some(&place.token)).await, expected, "{side}: {path}");
+            assert_eq!(call(channel.clone(), &path, Some(&fixture.token)).await, expected, "{side}: {path}");
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_passes_for_another() {
-    let place = Place::with(&["cluster.heartbeat_seconds=30"]);
-    let (mut worker, mut learner) = (link(&place, "worker").cluster(), link(&place, "learner").cluster());
+    let fixture = Place::with(&["cluster.heartbeat_seconds=30"]);
+    let (mut worker, mut learner) = (link(&fixture, "worker").cluster(), link(&fixture, "learner").cluster());
     let joined = learner.join(fake::join(Role::Learner, "l")).await.unwrap().into_inner();
     worker.join(fake::join(Role::RolloutWorker, "w")).await.unwrap();
     let named = |id| Some(fake::caller(&joined, id));
     let heartbeat = v1::HeartbeatRequest { caller: named("l"), ..Default::default() };
     let broadcast = v1::BroadcastRequest { caller: named("w"), collective_id: vec![1].into(), ..Default::default() };
-    let other = link(&place, "worker-a");
+    let other = link(&fixture, "worker-a");
     let submissions = vec![v1::SubmitRequest { caller: named("w"), ..Default::default() }];
     for refused in [
         other.cluster().join(fake::join(Role::RolloutWorker, "w")).await.unwrap_err(),
@@ -73,12 +73,12 @@ async fn nobody_passes_for_another() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revoked_certificate_is_refused_on_the_connection_that_it_has() {
-    let place = Place::with(&[]);
+    let fixture = Place::with(&[]);
     let (a, b, list) =
-        (link(&place, "worker-a"), link(&place, "worker-b"), place.certs.join("coordinator/revoked.pem"));
+        (link(&fixture, "worker-a"), link(&fixture, "worker-b"), fixture.certs.join("coordinator/revoked.pem"));
     look(&a).await.unwrap();
-    let (certificate, key) = place.pair("worker-a");
-    let both = text(list.clone()) + &place.pair("viewer").0 + "# lost in May\n" + &certificate;
+    let (certificate, key) = fixture.pair("worker-a");
+    let both = text(list.clone()) + &fixture.pair("viewer").0 + "# lost in May\n" + &certificate;
     // A stray line does not hide a revoked certificate, and an invalid list does not lift a revocation.
     for (content, is_list) in [
         (format!("stolen laptop\n{certificate}"), false),
@@ -97,35 +97,35 @@ async fn a_revoked_certificate_is_refused_on_the_connection_that_it_has() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_token_changes_while_the_run_goes_on() {
-    let place = Place::with(&[]);
-    let (kept, left_out, new) = (link(&place, "worker-a"), link(&place, "worker-b"), "a-new-token-of-some-length");
-    let write = |side: &str, text: &str| std::fs::write(place.certs.join(side).join("token"), text).unwrap();
-    write("coordinator", &format!("{}\n{new}\n", place.token));
+    let fixture = Place::with(&[]);
+    let (updated, left_out, new) = (link(&fixture, "worker-a"), link(&fixture, "worker-b"), "a-new-token-of-some-length");
+    let write = |side: &str, text: &str| std::fs::write(fixture.certs.join(side).join("token"), text).unwrap();
+    write("coordinator", &format!("{}\n{new}\n", fixture.token));
     write("worker-a", new);
     tokio::time::sleep(READ_AGAIN).await;
-    look(&kept).await.and(look(&left_out).await).unwrap();
+    look(&updated).await.and(look(&left_out).await).unwrap();
     write("coordinator", new);
     tokio::time::sleep(READ_AGAIN).await;
-    look(&kept).await.unwrap();
+    look(&updated).await.unwrap();
     assert_eq!(look(&left_out).await.unwrap_err().code(), Code::Unauthenticated);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_of_calls_costs_neither_others_nor_heartbeats() {
-    let place = Place::with(&["cluster.calls_per_second=1", "cluster.heartbeat_seconds=30"]);
-    let flooding = link(&place, "worker-a");
+    let fixture = Place::with(&["cluster.calls_per_second=1", "cluster.heartbeat_seconds=30"]);
+    let flooding = link(&fixture, "worker-a");
     let joined = flooding.cluster().join(fake::join(Role::RolloutWorker, "a")).await.unwrap().into_inner();
     let answers = futures::future::join_all((0..50).map(|_| look(&flooding))).await;
     assert!(answers.iter().filter(|a| a.as_ref().is_err_and(|e| e.code() == Code::ResourceExhausted)).count() > 40);
     let heartbeat = v1::HeartbeatRequest { caller: Some(fake::caller(&joined, "a")), ..Default::default() };
     flooding.cluster().heartbeat(heartbeat).await.unwrap();
-    look(&link(&place, "worker-b")).await.unwrap();
+    look(&link(&fixture, "worker-b")).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_are_no_larger_than_their_call_needs() {
-    let place = Place::with(&["cluster.max_message_bytes=4000000"]);
-    let worker = link(&place, "worker");
+    let fixture = Place::with(&["cluster.max_message_bytes=4000000"]);
+    let worker = link(&fixture, "worker");
     let leave = v1::LeaveRequest { caller: None, reason: "x".repeat(2_000_000) };
     assert_eq!(worker.cluster().leave(leave).await.unwrap_err().code(), Code::OutOfRange);
     // The first message is small enough to be read, and is then rejected because it names no run.

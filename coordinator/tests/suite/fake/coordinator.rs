@@ -56,7 +56,7 @@ pub fn material(dir: &Path, set: &[&str]) -> Material {
 }
 
 /// The same, for a model with the given size of trainable parameters in bytes.
-pub fn material_of(dir: &Path, set: &[&str], slab_bytes: u64) -> Material {
+pub fn material_of(dir: &Path, set: &[&str], param_bytes: u64) -> Material {
     let base = [
         "preset=digits-grpo",
         "run.steps=4",
@@ -72,13 +72,13 @@ pub fn material_of(dir: &Path, set: &[&str], slab_bytes: u64) -> Material {
         "cluster.heartbeat_seconds=0.2",
         "cluster.prompts_per_lease=2",
     ];
-    let place = format!("run.dir={}", dir.join("run").display());
-    let set: Vec<String> = [place.as_str()].iter().chain(&base).chain(set).map(|s| (*s).to_owned()).collect();
+    let run_dir = format!("run.dir={}", dir.join("run").display());
+    let set: Vec<String> = [run_dir.as_str()].iter().chain(&base).chain(set).map(|s| (*s).to_owned()).collect();
     let config = config::load(None, &set).unwrap();
     let toml = config::to_toml(&config).unwrap();
     let model = Model {
         side_files: [("config.json".to_owned(), b"{}".to_vec())].into(),
-        slab_bytes,
+        slab_bytes: param_bytes,
         frozen: None,
         processor: None,
         vocabulary: Some(Vocabulary { size: VOCABULARY, ..Vocabulary::default() }),
@@ -103,25 +103,25 @@ impl Coordinator {
         Self::of(dir, material(dir, set), observer)
     }
 
-    pub fn of(dir: &Path, material: Material, observer: Arc<dyn Observer>) -> Self {
+    pub fn of(dir: &Path, inputs: Material, observer: Arc<dyn Observer>) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let guard = runtime.enter();
-        let material = Arc::new(material);
+        let inputs = Arc::new(inputs);
         let path = dir.join("run");
         let resumed = path.join("ledger.db").exists();
         let run_dir = if resumed { RunDir::open(&path).unwrap() } else { RunDir::create(&path).unwrap() };
-        run_dir.write("config.resolved.toml", &material.config_toml).unwrap();
+        run_dir.write("config.resolved.toml", &inputs.config_toml).unwrap();
         let (ledger, history) = Ledger::open(&run_dir.ledger()).unwrap();
         let recovery = recover(&history, None).unwrap();
         run_dir.rewrite_metrics(&history.steps).unwrap();
         run_dir.remove_unnamed_checkpoints(&recovery.checkpoints);
-        let weights = WeightStore::new(material.config.rollout.max_lag);
+        let weights = WeightStore::new(inputs.config.rollout.max_lag);
         let (run_id, epoch) = ("fake".to_owned(), history.epoch);
-        let sockets = bind(&material.config.cluster).unwrap();
+        let sockets = bind(&inputs.config.cluster).unwrap();
         let url = format!("http://{}", sockets.grpc.local_addr().unwrap());
         let http = sockets.http.local_addr().unwrap().to_string();
         let handle = start(Parts {
-            material: material.clone(),
+            material: inputs.clone(),
             ledger,
             dir: run_dir,
             weights: weights.clone(),
@@ -131,11 +131,11 @@ impl Coordinator {
             epoch,
             children: Roster::default(),
         });
-        let (config, logs) = (&material.config, path.join("logs"));
+        let (config, logs) = (&inputs.config, path.join("logs"));
         let (reader, payer) = (Reader::of(config, &logs), Payer::of(config, &logs));
-        let shared = Shared { run: handle.clone(), material: material.clone(), reader, payer, weights, run_id, epoch };
+        let shared = Shared { run: handle.clone(), material: inputs.clone(), reader, payer, weights, run_id, epoch };
         let page = PrometheusBuilder::new().build_recorder().handle();
-        let server = serve(sockets, &material.config.cluster, &shared, page).unwrap();
+        let server = serve(sockets, &inputs.config.cluster, &shared, page).unwrap();
         drop(guard);
         Self { runtime: Some(runtime), handle, url, http, _server: server }
     }
@@ -157,10 +157,10 @@ impl Coordinator {
     }
 
     /// Waits up to 30 seconds for a status that satisfies the predicate.
-    pub async fn until(&self, wanted: impl Fn(&serde_json::Value) -> bool) -> serde_json::Value {
+    pub async fn until(&self, predicate: impl Fn(&serde_json::Value) -> bool) -> serde_json::Value {
         for _ in 0..600 {
             let status = self.handle.status().await.expect("the run has ended");
-            if wanted(&status) {
+            if predicate(&status) {
                 return status;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;

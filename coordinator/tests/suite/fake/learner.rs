@@ -116,15 +116,15 @@ impl Learner {
     }
 
     /// Rejects groups of the current step for mismatching log-probs.
-    pub async fn refuse(&mut self, slots: &[u32]) -> Result<(), Status> {
-        let groups = slots.iter().map(|&slot| v1::RefusedGroup { slot, nats: 184.0, ..Default::default() }).collect();
+    pub async fn refuse(&mut self, indices: &[u32]) -> Result<(), Status> {
+        let groups = indices.iter().map(|&prompt_index| v1::RefusedGroup { slot: prompt_index, nats: 184.0, ..Default::default() }).collect();
         let request = v1::RefuseRequest { caller: Some(self.caller()), step: self.version, groups };
         self.client.refuse(request).await.map(|_| ())
     }
 
     /// Rejects groups of the current step as untrainable.
-    pub async fn send_back(&mut self, slots: &[u32], reason: &str) -> Result<(), Status> {
-        let groups = slots.iter().map(|&slot| v1::RefusedGroup { slot, nats: 0.0, reason: reason.into() }).collect();
+    pub async fn send_back(&mut self, indices: &[u32], reason: &str) -> Result<(), Status> {
+        let groups = indices.iter().map(|&prompt_index| v1::RefusedGroup { slot: prompt_index, nats: 0.0, reason: reason.into() }).collect();
         let request = v1::RefuseRequest { caller: Some(self.caller()), step: self.version, groups };
         self.client.refuse(request).await.map(|_| ())
     }
@@ -140,8 +140,8 @@ impl Learner {
 
     /// Trains until the run is complete, or stops before it would commit `stop_before`.
     pub async fn work(&mut self, stop_before: Option<u64>) -> Result<v1::CommitReply, Status> {
-        let said = self.publish().await?;
-        assert!(said.accepted, "{}", said.reason);
+        let published = self.publish().await?;
+        assert!(published.accepted, "{}", published.reason);
         loop {
             let heartbeat =
                 v1::HeartbeatRequest { caller: Some(self.caller()), version: self.version, ..Default::default() };
@@ -181,9 +181,9 @@ impl Learner {
         }
         let made = if head.checkpoint { self.checkpoint() } else { String::new() };
         let checkpoint = self.checkpoint_name.clone().unwrap_or(made);
-        let said = self.publish().await?;
-        if !said.accepted {
-            return Ok(v1::CommitReply { accepted: false, reason: said.reason });
+        let published = self.publish().await?;
+        if !published.accepted {
+            return Ok(v1::CommitReply { accepted: false, reason: published.reason });
         }
         let request = v1::CommitRequest {
             caller: Some(self.caller()),

@@ -138,9 +138,9 @@ impl Worker {
             for lease in &reply.leases {
                 let group = self.group(lease).await?;
                 tokio::time::sleep(pause).await;
-                let said = self.submit(lease, Some(group.clone()), "").await?;
-                delivered += u64::from(said.outcome() == v1::SubmitOutcome::Accepted);
-                if lease.slot % 3 == 0 && said.outcome() == v1::SubmitOutcome::Accepted {
+                let submitted = self.submit(lease, Some(group.clone()), "").await?;
+                delivered += u64::from(submitted.outcome() == v1::SubmitOutcome::Accepted);
+                if lease.slot % 3 == 0 && submitted.outcome() == v1::SubmitOutcome::Accepted {
                     let again = self.submit(lease, Some(group), "").await?;
                     assert_eq!(again.outcome(), v1::SubmitOutcome::Duplicate, "{}", again.reason);
                 }

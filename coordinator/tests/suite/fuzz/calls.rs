@@ -230,14 +230,14 @@ fn calls_of_a_learner() {
 fn groups_are_checked_and_paid() {
     let dir = tempfile::tempdir().unwrap();
     let rewards = ["majority", "margin", "novelty", "expected", "confidence_weighted"];
-    let materials = rewards.map(|reward| material(dir.path(), &[&format!("rollout.reward={reward}")]));
+    let all_inputs = rewards.map(|reward| material(dir.path(), &[&format!("rollout.reward={reward}")]));
     let task = Task { purpose: Purpose::Train, step: 0, slot: 0 };
-    let paid = |bytes: &[u8]| {
+    let rewarded = |bytes: &[u8]| {
         let group = Group::try_from(v1::GroupMsg::decode(bytes).ok()?).ok()?;
-        let answers = check::read(&materials[0], task, 0, &group).ok()?;
-        materials.iter().try_for_each(|m| check::settle(m, task, group.clone(), answers.clone()).ok().map(drop))
+        let answers = check::read(&all_inputs[0], task, 0, &group).ok()?;
+        all_inputs.iter().try_for_each(|m| check::settle(m, task, group.clone(), answers.clone()).ok().map(drop))
     };
     let whole = Member::join("worker").submissions[0].group.as_ref().unwrap().encode_to_vec();
-    assert!(paid(&whole).is_some(), "undamaged, it is paid");
-    survives("groups", &[whole], |bytes| _ = paid(bytes));
+    assert!(rewarded(&whole).is_some(), "undamaged, it is paid");
+    survives("groups", &[whole], |bytes| _ = rewarded(bytes));
 }

@@ -41,22 +41,22 @@ fn edit() -> impl Strategy<Value = Edit> {
 fn edited(whole: &[u8], edits: &[Edit]) -> Vec<u8> {
     let mut bytes = whole.to_vec();
     for edit in edits {
-        let place = |at: &u32| ((u64::from(*at) * bytes.len() as u64) >> 32) as usize;
-        let stretch = |at: &u32, n: &usize| place(at)..(place(at) + n).min(bytes.len());
+        let offset = |at: &u32| ((u64::from(*at) * bytes.len() as u64) >> 32) as usize;
+        let stretch = |at: &u32, n: &usize| offset(at)..(offset(at) + n).min(bytes.len());
         match edit {
             Edit::Bit(at, bit) => {
-                let at = place(at);
+                let at = offset(at);
                 bytes.get_mut(at).into_iter().for_each(|b| *b ^= 1 << bit);
             }
             Edit::Byte(at, byte) => {
-                let at = place(at);
+                let at = offset(at);
                 bytes.get_mut(at).into_iter().for_each(|b| *b = *byte);
             }
             Edit::Word(at, word) => {
-                let at = place(at);
+                let at = offset(at);
                 bytes.splice(at..at, WORDS[*word].iter().copied());
             }
-            Edit::Cut(at) => bytes.truncate(place(at)),
+            Edit::Cut(at) => bytes.truncate(offset(at)),
             Edit::Drop(at, n) => drop(bytes.drain(stretch(at, n))),
             Edit::Twice(at, n) => {
                 let part = stretch(at, n);

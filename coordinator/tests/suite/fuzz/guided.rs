@@ -15,7 +15,7 @@ fn extremes(input: &[u8]) -> Vec<Vec<u8>> {
 
 /// Fuzzes the target until the process ends if `FUZZ_TARGET` names it. If that is unset, writes its corpus, a dictionary and its test's name to `FUZZ_DIR`.
 pub fn survives(target: &str, whole: &[Vec<u8>], read: impl Fn(&[u8])) {
-    let Ok(wanted) = env::var("FUZZ_TARGET") else {
+    let Ok(selected) = env::var("FUZZ_TARGET") else {
         let dir = Path::new(&env::var("FUZZ_DIR").unwrap()).join(target);
         fs::create_dir_all(dir.join("corpus")).unwrap();
         fs::write(dir.join("test"), std::thread::current().name().unwrap()).unwrap();
@@ -26,7 +26,7 @@ pub fn survives(target: &str, whole: &[Vec<u8>], read: impl Fn(&[u8])) {
         }
         return;
     };
-    if wanted == target {
+    if selected == target {
         let read = AssertUnwindSafe(read);
         let read = &read;
         // By default bolero truncates inputs to 4 kB.

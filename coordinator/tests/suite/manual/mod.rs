@@ -14,12 +14,12 @@ fn repository() -> &'static Path {
 
 /// Parses a shell line up to its first operator.
 fn parse(line: &str) -> Result<Cli, clap::Error> {
-    let mut words = shlex::split(line).unwrap_or_else(|| panic!("unbalanced quotes: {line}"));
+    let mut args = shlex::split(line).unwrap_or_else(|| panic!("unbalanced quotes: {line}"));
     // The parser reads this file.
-    if let Some(file) = words.iter_mut().skip_while(|word| *word != "--choices").nth(1) {
+    if let Some(file) = args.iter_mut().skip_while(|word| *word != "--choices").nth(1) {
         *file = repository().join("tests/fixtures/choices.txt").display().to_string();
     }
-    Cli::try_parse_from(words.into_iter().take_while(|word| !["|", ">", "<", "&", "&&"].contains(&word.as_str())))
+    Cli::try_parse_from(args.into_iter().take_while(|word| !["|", ">", "<", "&", "&&"].contains(&word.as_str())))
 }
 
 /// All visible sub-commands, nested ones included, with names such as `ledger find`.

@@ -30,8 +30,8 @@ pub(super) fn number(text: &str) -> Option<Form> {
     };
     let counted = || {
         let noun = pattern!(format!("^(?:{MEASURE_WORD}(?<noun>[一-龥]*))?$")).captures(rest)?;
-        let says_more = pattern!(format!("[半多和或以不没到至]|{NUMERAL}(?:{MEASURE_WORD}|$)")).is_match(rest);
-        (!says_more).then(|| group(&noun, "noun").to_owned())
+        let is_qualified = pattern!(format!("[半多和或以不没到至]|{NUMERAL}(?:{MEASURE_WORD}|$)")).is_match(rest);
+        (!is_qualified).then(|| group(&noun, "noun").to_owned())
     };
     Some(Form::Spelling(format!("{sign}{number}"), unit::measure(rest).or_else(counted)?))
 }
@@ -70,11 +70,11 @@ fn section(text: &str, mut next: u32) -> Option<u32> {
             (Some(0), None) => next = 1,
             (Some(n), None) => pending = Some(n),
             (None, _) => {
-                let (_, place) = [('十', 10), ('百', 100), ('千', 1000)]
+                let (_, multiplier) = [('十', 10), ('百', 100), ('千', 1000)]
                     .into_iter()
-                    .find(|(sign, place)| *sign == c && *place < above)?;
-                total += place * pending.take().or((place == 10).then_some(1))?;
-                (above, next) = (place, place / 10);
+                    .find(|(sign, multiplier)| *sign == c && *multiplier < above)?;
+                total += multiplier * pending.take().or((multiplier == 10).then_some(1))?;
+                (above, next) = (multiplier, multiplier / 10);
             }
         }
     }

@@ -82,13 +82,13 @@ fn entries(parts: &[&[Token]], ors: usize, r: Reading<'_>) -> Option<String> {
             return Some(tuple);
         }
     }
-    let counted: BTreeSet<&str> = entries.iter().map(|e| e.words.as_str()).filter(|words| !words.is_empty()).collect();
-    let tells = counted.len() > 1;
+    let counted: BTreeSet<&str> = entries.iter().map(|e| e.words.as_str()).filter(|unit| !unit.is_empty()).collect();
+    let units_differ = counted.len() > 1;
     let common = if distinct { None } else { names.first().filter(|n| matches!(n.as_str(), "y" | "z")).copied() };
     let keys = entries.iter().flat_map(|e| {
         e.keys.iter().map(move |k| match &e.name {
             Some(n) if distinct => format!("{n}={k}"),
-            _ if tells => format!("{k} {}", e.words),
+            _ if units_differ => format!("{k} {}", e.words),
             _ => k.clone(),
         })
     });
@@ -120,13 +120,13 @@ fn entry(part: &[Token], r: Reading<'_>) -> Entry {
             let keys = keys.unwrap_or_else(|| vec![element(part, r)]);
             let counts = keys.iter().all(|k| !k.starts_with("t:") && !k.starts_with(|c: char| c.is_ascii_alphabetic()));
             let value = units::measured(part, r.wide).map_or(part.len(), |measured| measured.value.len());
-            let mut words = units::one_name(&part.get(value..).map(plain).unwrap_or_default());
+            let mut unit = units::one_name(&part.get(value..).map(plain).unwrap_or_default());
             let last = part.iter().rev().find(|t| !t.is('}'));
             // The degree sign was parsed as part of the value.
-            if words.is_empty() && last.is_some_and(|t| matches!(t.cmd(), Some("circ" | "degree"))) {
-                "degree".clone_into(&mut words);
+            if unit.is_empty() && last.is_some_and(|t| matches!(t.cmd(), Some("circ" | "degree"))) {
+                "degree".clone_into(&mut unit);
             }
-            Entry { name: None, keys, counts, words }
+            Entry { name: None, keys, counts, words: unit }
         }
     }
 }

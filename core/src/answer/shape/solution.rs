@@ -7,7 +7,7 @@ use super::{Reading, closing, element, is_comma, nesting, split, unwrap, value, 
 
 /// Parses a solution set; `None` if the answer is not written as one. A lone interval or set is left to the `bracket` module.
 pub(super) fn read(tokens: &[Token], r: Reading<'_>) -> Option<Region> {
-    let says = |t: &Token| {
+    let is_set_operator = |t: &Token| {
         t.is('<')
             || t.is('>')
             || matches!(t.cmd(), Some("cup" | "cap" | "le" | "ge" | "ne" | "mathbb" | "setminus" | "backslash"))
@@ -15,7 +15,7 @@ pub(super) fn read(tokens: &[Token], r: Reading<'_>) -> Option<Region> {
     };
     let joined = |t: &Token| matches!(t.cmd(), Some("cup" | "cap")) || t.word() == Some("U");
     // The public graders treat an inequality and its interval as different.
-    if !tokens.iter().any(|t| if r.wide { says(t) } else { joined(t) }) {
+    if !tokens.iter().any(|t| if r.wide { is_set_operator(t) } else { joined(t) }) {
         return None;
     }
     r.work.spend(tokens.len())?;
@@ -113,9 +113,9 @@ fn single(tokens: &[Token], r: Reading<'_>, depth: u32) -> Option<Region> {
 /// `{1, 2}`, `{x | x > 3}`, `{x : x > 3}`.
 fn of_set(inner: &[Token], r: Reading<'_>, depth: u32) -> Option<Region> {
     if let Some(mark) = inner.iter().position(|t| t.is('|') || t.is(':')) {
-        let said = &inner[..mark];
-        let about = matches!(said, [x] if x.is_letter())
-            || matches!(said, [x, member, reals, ..] if x.is_letter() && member.cmd() == Some("in") && reals.cmd() == Some("mathbb"));
+        let binder = &inner[..mark];
+        let about = matches!(binder, [x] if x.is_letter())
+            || matches!(binder, [x, member, reals, ..] if x.is_letter() && member.cmd() == Some("in") && reals.cmd() == Some("mathbb"));
         return if about { combined(&inner[mark + 1..], r, depth + 1) } else { None };
     }
     let points = split(inner, |all, i| is_comma(&all[i]))?;

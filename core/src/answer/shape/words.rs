@@ -34,7 +34,7 @@ pub(in crate::answer) fn choice(tokens: &[Token]) -> Option<String> {
         [colon, rest @ ..] if opened && (colon.is(':') || colon.is('.')) => rest,
         _ => rest,
     };
-    let told = match &mark.kind {
+    let is_marked = match &mark.kind {
         Kind::Sym(')') => true,
         Kind::Sym('.' | ':') if !opened => content.first().is_none_or(|t| t.space || t.text),
         _ => false,
@@ -47,7 +47,7 @@ pub(in crate::answer) fn choice(tokens: &[Token]) -> Option<String> {
     });
     // `(A)B` is a product, `(A) 12` an option.
     let apart = content.first().is_none_or(|t| t.space || t.text || !opened || mark.text);
-    (told && !goes_on && apart && (named || !content.is_empty() || opened || !mark.is(':'))).then_some(letter)
+    (is_marked && !goes_on && apart && (named || !content.is_empty() || opened || !mark.is(':'))).then_some(letter)
 }
 
 fn is_option_word(t: &Token) -> bool {
@@ -86,12 +86,12 @@ pub(super) fn without_qualifier(tokens: &[Token]) -> &[Token] {
             [w, rest @ ..] if is(w, &["where", "with", "for"]) => rest,
             _ => inner,
         };
-        let said = rest.len() > inner.len() && integers(inner);
+        let has_domain = rest.len() > inner.len() && integers(inner);
         let whatever =
             matches!(rest, [f, w, ..] if is(f, &["for", "where"]) && is(w, &["any", "all", "some", "every", "each"]));
         let integer = rest.len() > inner.len()
             && matches!(inner, [k, w, .., last] if k.is_letter() && is(w, &["is", "an", "any"]) && is(last, &["integer", "constant"]));
-        if said || whatever || integer {
+        if has_domain || whatever || integer {
             let comma = before.last().is_some_and(is_comma);
             return &before[..before.len() - usize::from(comma)];
         }
@@ -117,7 +117,7 @@ pub(super) fn phrase(tokens: &[Token]) -> Option<String> {
         return None;
     }
     let words: Option<Vec<String>> = tokens.iter().map(|t| t.word().map(str::to_lowercase)).collect();
-    let said = match words?.join(" ").as_str() {
+    let canonical = match words?.join(" ").as_str() {
         "no solution"
         | "no solutions"
         | "no real solution"
@@ -145,7 +145,7 @@ pub(super) fn phrase(tokens: &[Token]) -> Option<String> {
         "negative infinity" | "minus infinity" => "-inf",
         _ => return None,
     };
-    Some(said.to_owned())
+    Some(canonical.to_owned())
 }
 
 /// Letters only, bare or in one pair of brackets: an option letter, a product such as AB, or text.

@@ -13,8 +13,8 @@ const SYMBOLS: &str = "+=<>%&#^$€£°×÷";
 pub(super) fn key(answer: &str) -> Option<String> {
     let lower = answer.to_lowercase().replace(['−', '–'], "-").replace("\\text{", "{");
     let tokens: Vec<&str> = lower.split_whitespace().collect();
-    let kept = tokens.iter().enumerate().filter(|(i, token)| !is_article(token, tokens.get(i + 1).copied()));
-    let plain: Vec<String> = kept.map(|(_, token)| without_punctuation(token)).collect();
+    let retained = tokens.iter().enumerate().filter(|(i, token)| !is_article(token, tokens.get(i + 1).copied()));
+    let plain: Vec<String> = retained.map(|(_, token)| without_punctuation(token)).collect();
     let words: Vec<String> = plain.iter().flat_map(|token| token.split_whitespace()).map(plural::singular).collect();
     (!words.is_empty()).then(|| words.join(" "))
 }

@@ -102,13 +102,13 @@ fn is_unit(tokens: &[Token], i: usize, wide: bool) -> bool {
     }
     let Some(w) = t.word() else { return false };
     let before = tokens[..i].last();
-    let placed = t.space || before.is_some_and(|t| t.is('/'));
+    let separated = t.space || before.is_some_and(|t| t.is('/'));
     if !wide && !is_common_unit(w) {
         let old = |t: &Token| t.text || t.word().is_none_or(|w| is_common_unit(w) || OLD_LETTERS.contains(&w));
-        return OLD_LETTERS.contains(&w) && placed && tokens[..i].iter().all(old);
+        return OLD_LETTERS.contains(&w) && separated && tokens[..i].iter().all(old);
     }
     if is_unit_word(w) {
-        return placed || !w.is_ascii() || !is_short(w) || before.is_some_and(|t| t.word().is_some());
+        return separated || !w.is_ascii() || !is_short(w) || before.is_some_and(|t| t.word().is_some());
     }
     // `25^\circ C`.
     if (matches!(w, "C" | "F") && ends_in_degree(&tokens[..i])) || bearing(tokens, i).is_some() {
@@ -116,11 +116,11 @@ fn is_unit(tokens: &[Token], i: usize, wide: bool) -> bool {
     }
     let bare = |t: &Token| t.text || t.word().is_none_or(|w| is_unit_word(w) || is_letter_unit(w));
     if is_letter_unit(w) {
-        return placed && tokens[..i].iter().all(bare);
+        return separated && tokens[..i].iter().all(bare);
     }
     // Long words and non-ASCII words are never products of letters.
     let known = super::parse::is_function(w) || matches!(w, "pi" | "sqrt" | "inf" | "infinity" | "and" | "or" | "to");
-    !known && (!w.is_ascii() || w.len() > 3 || (placed && matches!(class(w, false), Class::Says)))
+    !known && (!w.is_ascii() || w.len() > 3 || (separated && matches!(class(w, false), Class::Says)))
 }
 
 /// Returns the compass direction for a letter after degrees: the N of `40^\circ N` is north, not newtons.

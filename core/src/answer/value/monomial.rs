@@ -176,16 +176,16 @@ impl Monomial {
             let new = q.mul(by)?;
             let plain = by.d % 2 == 1 || q.d % 2 == 0 || q.n % 2 != 0;
             let odd = by.d % 2 == 1 && by.n % 2 != 0 && power.odd;
-            let kept = || Power { base: base.clone(), exponent: new, odd, alone: alone || power.alone };
+            let rooted = || Power { base: base.clone(), exponent: new, odd, alone: alone || power.alone };
             match base {
                 // The root needs an absolute value for √(x²), but not for √(x⁴), √(a²) or √x.
-                Base::Letter(name) if plain || is_length(name) => self.powers.push(kept()),
+                Base::Letter(name) if plain || is_length(name) => self.powers.push(rooted()),
                 Base::Letter(name) if new.d == 1 => {
                     let v = letter(name, 24);
                     let v = if new.n % 2 == 0 { v } else { absolute(&v)? };
                     self.coefficient = self.coefficient.mul(&v.powi(new.n)?);
                 }
-                Base::Pi | Base::Euler => self.powers.push(kept()),
+                Base::Pi | Base::Euler => self.powers.push(rooted()),
                 Base::Value(v) if !plain && new.d == 1 => {
                     let v = if new.n % 2 == 0 { *v } else { absolute(v)? };
                     self.powers.push(Power::new(Base::Value(v), new));

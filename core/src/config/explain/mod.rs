@@ -141,14 +141,14 @@ fn limits(name: &str, default: &Value, defaults: &Table) -> Vec<String> {
         Value::Float(_) => [-1.0, 0.0, 1e30].map(Value::Float).into(),
         _ => return Vec::new(),
     };
-    let mut said: Vec<String> = Vec::new();
+    let mut messages: Vec<String> = Vec::new();
     for probe in probes {
         let Some(c) = with(name, probe, defaults) else { continue };
         let wrong = super::validate::validate(&c).err().map_or_else(Vec::new, |e| e.mistakes());
-        said.extend(wrong.into_iter().filter(|line| line.starts_with(name) && line.contains("must")));
+        messages.extend(wrong.into_iter().filter(|line| line.starts_with(name) && line.contains("must")));
     }
-    said.dedup();
-    said
+    messages.dedup();
+    messages
 }
 
 fn with(name: &str, value: Value, defaults: &Table) -> Option<RunConfig> {

@@ -7,12 +7,12 @@ use super::*;
 
 #[test]
 fn every_key_has_a_meaning_and_every_choice_too() {
-    let mut told: Vec<&str> = sections().iter().flat_map(|s| &s.keys).map(|k| k.name.as_str()).collect();
+    let mut documented: Vec<&str> = sections().iter().flat_map(|s| &s.keys).map(|k| k.name.as_str()).collect();
     let mut all = Vec::new();
     flatten(&Table::try_from(RunConfig::default()).unwrap(), "", &mut all);
-    told.sort_unstable();
+    documented.sort_unstable();
     all.sort_unstable();
-    assert_eq!(told, all);
+    assert_eq!(documented, all);
     for section in sections() {
         assert!(!section.meaning.is_empty(), "[{}] has no comment", section.name);
         for key in &section.keys {
@@ -66,8 +66,8 @@ fn keys_sections_and_names_elsewhere_are_explained() {
     assert!(explain("objective.loss_mean", 80).unwrap().contains("\"sequence\""));
     assert!(explain("kl_coef", 80).unwrap().contains("objective.beta (default 0.01)"));
     assert!(explain("learning_rate", 80).unwrap().starts_with("optim.learning_rate"));
-    let told = load(None, &["kl_coef=0.01".into()]).unwrap_err().to_string();
-    assert!(told.contains("objective.beta"), "{told}");
+    let message = load(None, &["kl_coef=0.01".into()]).unwrap_err().to_string();
+    assert!(message.contains("objective.beta"), "{message}");
     let wrong = explain("optim.lerning_rate", 80).unwrap_err().to_string();
     assert!(wrong.contains("optim.learning_rate"), "{wrong}");
 }

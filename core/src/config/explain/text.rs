@@ -47,24 +47,24 @@ fn remark(before: &str, text: &str) -> String {
 
 fn one(key: &Key, width: usize) -> String {
     let mut out = format!("{} (default {})\n", key.name, shown(key));
-    let mut say = |head: &str, text: &str, indent| out.push_str(&hanging(head, text, indent, width));
-    say("  ", &key.meaning, 2);
+    let mut append = |head: &str, text: &str, indent| out.push_str(&hanging(head, text, indent, width));
+    append("  ", &key.meaning, 2);
     for (name, meaning) in &key.choices {
-        say("    ", &format!("\"{name}\": {meaning}"), 6);
+        append("    ", &format!("\"{name}\": {meaning}"), 6);
     }
     for line in &key.limits {
-        say("  allowed: ", line, 4);
+        append("  allowed: ", line, 4);
     }
     let part = if key.digested {
         "part of the digest: a run cannot be resumed with another value"
     } else {
         "not part of the digest"
     };
-    say("  ", part, 4);
+    append("  ", part, 4);
     let known: Vec<String> =
         ALIASES.iter().filter(|a| a.key == key.name).map(|a| format!("{} ({})", a.name, a.system)).collect();
     if !known.is_empty() {
-        say("  elsewhere: ", &known.join(", "), 4);
+        append("  elsewhere: ", &known.join(", "), 4);
     }
     let _ = writeln!(out, "  e.g. --set {}", setting(key));
     out

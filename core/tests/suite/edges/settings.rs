@@ -59,10 +59,10 @@ const BOUNDS: &[(&str, &str, &str, &str)] = &[
 fn keys_take_what_is_within_their_bounds_and_are_named_beyond() {
     for (beside, keys, taken, refused) in BOUNDS {
         for key in keys.split(' ') {
-            let told = |value| loaded(&format!("{beside} {key}={value}")).err().map(|e| e.to_string());
-            taken.split_whitespace().for_each(|value| assert_eq!(told(value), None, "{beside} {key}={value}"));
+            let error_for = |value| loaded(&format!("{beside} {key}={value}")).err().map(|e| e.to_string());
+            taken.split_whitespace().for_each(|value| assert_eq!(error_for(value), None, "{beside} {key}={value}"));
             for value in refused.split_whitespace() {
-                assert!(told(value).is_some_and(|t| t.contains(key)), "{beside} {key}={value}: {:?}", told(value));
+                assert!(error_for(value).is_some_and(|t| t.contains(key)), "{beside} {key}={value}: {:?}", error_for(value));
             }
         }
     }
@@ -123,8 +123,8 @@ fn each_purpose_has_its_samples_and_views() {
     );
     assert_eq!(Purpose::Train.samples(&c), [(0, 0), (1, 1), (2, 0)]);
     assert_eq!(Purpose::Teach.samples(&c), [(0, 0), (1, 1), (2, 2), (3, 0)]);
-    let views = Purpose::Teach.views(&c, 0);
-    assert_eq!([views.shift, views.scale, views.contrast], [0.125, 0.0625, 0.03125]);
+    let augmentation = Purpose::Teach.views(&c, 0);
+    assert_eq!([augmentation.shift, augmentation.scale, augmentation.contrast], [0.125, 0.0625, 0.03125]);
     let both = [Purpose::Train, Purpose::EvalGreedy].map(|p| (p.trains(), p.grades(), p.truncated(&c)));
     assert_eq!(both, [(true, false, Truncated::Mask), (false, true, Truncated::AsVoted)]);
 }
@@ -133,21 +133,21 @@ fn each_purpose_has_its_samples_and_views() {
 fn what_is_told_of_keys_and_of_slips_of_the_pen_stays() {
     let documented = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration.md"));
     assert!(config::reference() == documented.unwrap(), "run `xtask config-docs`");
-    let mut told = String::new();
+    let mut output = String::new();
     for name in
         "train vote.tie model.path num_generations soft_overlong_punishment group_size vote.ti rollout.lanse ste evl"
             .split(' ')
     {
-        told += &format!("{name}: {}\n", explain(name, 100).unwrap_or_else(|e| e.to_string()));
+        output += &format!("{name}: {}\n", explain(name, 100).unwrap_or_else(|e| e.to_string()));
     }
     for key in "run.xxsteps run.xxxxxxseed x.sxxxd x.stxps x.stxxx x.sxxd run.seed.x xxrun.seed xxxxrun.seed x.xxxxseed"
         .split(' ')
     {
-        told += &format!("{}\n", loaded(&format!("{key}=1")).unwrap_err());
+        output += &format!("{}\n", loaded(&format!("{key}=1")).unwrap_err());
     }
-    told += config::annotated(&config(""), 100).unwrap().split("\n\n").find(|s| s.contains("[sentinel]")).unwrap();
-    told += &format!("\n{}\n", config::said_of(config::BUNDLED));
-    crate::snapshot::frozen("explanations", &told);
+    output += config::annotated(&config(""), 100).unwrap().split("\n\n").find(|s| s.contains("[sentinel]")).unwrap();
+    output += &format!("\n{}\n", config::said_of(config::BUNDLED));
+    crate::snapshot::frozen("explanations", &output);
 }
 
 #[test]

@@ -7,9 +7,9 @@ use quorum_core::vote::{VoteRule, vote};
 use serde_json::{Value, json};
 
 /// A step with only the given metrics; it has 1,000 used groups unless they override that.
-fn point(figures: &str) -> Point {
+fn point(metrics: &str) -> Point {
     let mut all = json!({ "votes_used": 1000 });
-    for (key, value) in figures.split_whitespace().filter_map(|f| f.split_once('=')) {
+    for (key, value) in metrics.split_whitespace().filter_map(|f| f.split_once('=')) {
         all[key] = Value::from(value.parse::<f64>().unwrap());
     }
     Point::of(&all)
@@ -79,13 +79,13 @@ fn of_two_equal_causes_one_key_is_named() {
 
 #[test]
 fn accuracy_must_fall_by_more_than_its_bound() {
-    let told = |n, accuracies: &[f64]| {
+    let health_of = |n, accuracies: &[f64]| {
         let probes: Vec<_> = accuracies.iter().map(|&greedy| Probe { version: 0, n, greedy, mean: 0.5 }).collect();
         verdict(&[point(""); 10], &probes, &config(""))
     };
-    assert_eq!(told(1e6, &[0.0]).line, "all metrics are in their usual range");
+    assert_eq!(health_of(1e6, &[0.0]).line, "all metrics are in their usual range");
     // By one and two points, by one and two standard errors.
-    let falls = [(1e6, 0.01), (1e6, 0.02), (1.0, 0.5), (4.0, 0.5)].map(|(n, from)| told(n, &[from, 0.0]).level);
+    let falls = [(1e6, 0.01), (1e6, 0.02), (1.0, 0.5), (4.0, 0.5)].map(|(n, from)| health_of(n, &[from, 0.0]).level);
     assert_eq!(falls, [Level::Healthy, Level::Watch, Level::Healthy, Level::Watch]);
 }
 
@@ -100,17 +100,17 @@ fn zeros_of_a_step_without_groups_are_no_figures() {
 #[test]
 fn a_forecast_warns_beyond_a_half_and_below_a_tenth() {
     // Each string is a group with one letter per answer; groups in capitals have a reward signal.
-    let told = |set, groups: &[(&str, usize)]| {
-        let said = groups.iter().flat_map(|(answers, n)| std::iter::repeat_n(*answers, *n));
+    let findings = |set, groups: &[(&str, usize)]| {
+        let group_answers = groups.iter().flat_map(|(answers, n)| std::iter::repeat_n(*answers, *n));
         let of = |s: &str| vote(&s.chars().map(|c| Some(c.to_string())).collect::<Vec<_>>(), &VoteRule::default());
-        let votes: Vec<_> = said.map(|s| (of(s), s.starts_with(char::is_uppercase))).collect();
+        let votes: Vec<_> = group_answers.map(|s| (of(s), s.starts_with(char::is_uppercase))).collect();
         let groups: Vec<_> =
             votes.iter().map(|(vote, teaches)| Sampled { vote, teaches: *teaches, blind: None, right: None }).collect();
         let f = forecast(&point(""), &groups, &config(set));
         f.reasons.iter().map(|r| r.rule).chain(f.advice.iter().map(|a| a.key)).collect::<Vec<_>>().join(" ")
     };
-    assert_eq!([9, 10].map(|n| told("", &[("AAAB", 1), ("aaaa", n)])), ["", "few_teach"]);
-    assert_eq!([4, 5].map(|n| told("", &[("AAAAABB", 4), ("AAB", n)])), ["", "unsure"]);
-    assert_eq!([4, 5].map(|n| told("", &[("AAAAB", 4), ("CCCCB", n)])), ["", "vote.band_high"]);
-    assert_eq!(told("vote.band_high=0.8", &[("AAAAB", 9)]), "");
+    assert_eq!([9, 10].map(|n| findings("", &[("AAAB", 1), ("aaaa", n)])), ["", "few_teach"]);
+    assert_eq!([4, 5].map(|n| findings("", &[("AAAAABB", 4), ("AAB", n)])), ["", "unsure"]);
+    assert_eq!([4, 5].map(|n| findings("", &[("AAAAB", 4), ("CCCCB", n)])), ["", "vote.band_high"]);
+    assert_eq!(findings("vote.band_high=0.8", &[("AAAAB", 9)]), "");
 }

@@ -49,16 +49,16 @@ fn what_is_said_of_odd_settings_stays() {
                 let mut set: Vec<String> = base.to_vec();
                 set.extend(more.iter().map(|s| (*s).to_owned()));
                 set.push(format!("{key}={value}"));
-                let told = match load(None, &set) {
+                let result = match load(None, &set) {
                     Ok(c) => {
-                        let purposes = quorum_core::Purpose::ALL.iter().filter(|p| c.judges(**p)).count();
+                        let judged_kinds = quorum_core::Purpose::ALL.iter().filter(|p| c.judges(**p)).count();
                         let seconds = (c.lease_seconds(), c.step_seconds(), c.eval_tokens());
                         let kinds = (c.pays_by_own_vote(), c.imitates(), c.objective.averages(), c.teacher.votes());
-                        format!("taken {seconds:?} {kinds:?} {purposes}")
+                        format!("taken {seconds:?} {kinds:?} {judged_kinds}")
                     }
                     Err(error) => error.to_string().replace('\n', "\\n"),
                 };
-                writeln!(found, "{key} = {value} {}: {told}", more.first().unwrap_or(&"")).unwrap();
+                writeln!(found, "{key} = {value} {}: {result}", more.first().unwrap_or(&"")).unwrap();
             }
         }
     }

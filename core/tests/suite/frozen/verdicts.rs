@@ -48,13 +48,13 @@ fn verdicts_stay() {
             for end in [0.0, 0.02, 0.3, 0.55, 0.9, 1.0, 3.5, 12.0, 64.0, 128.0] {
                 for steps in [1, 6, 40] {
                     let points = run(steps, key, end, 0.1);
-                    let told = verdict(&points, &[], &config);
-                    let rules: Vec<String> = told
+                    let health = verdict(&points, &[], &config);
+                    let rules: Vec<String> = health
                         .reasons
                         .iter()
                         .map(|r| format!("{} {}: {} {:?}", r.level.word(), r.rule, r.text, r.keys))
                         .collect();
-                    writeln!(found, "{name}, {key} to {end} in {steps}: {} | {}", told.line, rules.join(" | "))
+                    writeln!(found, "{name}, {key} to {end} in {steps}: {} | {}", health.line, rules.join(" | "))
                         .unwrap();
                 }
             }
@@ -64,8 +64,8 @@ fn verdicts_stay() {
     let mut found = told_once(&found);
     for (greedy, mean) in [(0.8, 0.8), (0.79, 0.79), (0.77, 0.8), (0.8, 0.74), (0.4, 0.4), (0.0, 0.0), (0.9, 0.9)] {
         let probe = |greedy, mean| Probe { version: 0, n: 2000.0, greedy, mean };
-        let told = verdict(&run(30, "kl", 0.01, 0.0), &[probe(0.8, 0.8), probe(greedy, mean)], &RunConfig::default());
-        writeln!(found, "accuracy {greedy} {mean}: {} {:?}", told.line, told.reasons).unwrap();
+        let health = verdict(&run(30, "kl", 0.01, 0.0), &[probe(0.8, 0.8), probe(greedy, mean)], &RunConfig::default());
+        writeln!(found, "accuracy {greedy} {mean}: {} {:?}", health.line, health.reasons).unwrap();
     }
     frozen("verdicts", &found);
 }
@@ -105,11 +105,11 @@ fn forecasts_stay() {
                     .collect();
                 let mut step = start();
                 step["truncated_ratio"] = json!(votes as f64 / 40.0);
-                let told = forecast(&Point::of(&step), &groups, &config);
+                let prediction = forecast(&Point::of(&step), &groups, &config);
                 writeln!(
                     found,
                     "{name}, {votes} of 8, {alike} in 10 alike, {n} groups: {}",
-                    serde_json::to_string(&told).unwrap()
+                    serde_json::to_string(&prediction).unwrap()
                 )
                 .unwrap();
             }
@@ -135,7 +135,7 @@ fn what_a_sentinel_sees_stays() {
             let mut points = run(steps / 2, "kl", 0.01, 0.2);
             points.extend(run(steps, key, end, 0.15));
             let mut sentinel = Sentinel::default();
-            let told: Vec<String> = points
+            let states: Vec<String> = points
                 .iter()
                 .map(|point| {
                     sentinel.add(*point, &[], &RunConfig::default());
@@ -144,7 +144,7 @@ fn what_a_sentinel_sees_stays() {
                     format!("{} {bad}", sentinel.sound())
                 })
                 .collect();
-            writeln!(found, "{key} to {end} in {steps}: {}", told.join(", ")).unwrap();
+            writeln!(found, "{key} to {end} in {steps}: {}", states.join(", ")).unwrap();
         }
     }
     frozen("sentinel", &found);

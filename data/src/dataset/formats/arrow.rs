@@ -99,7 +99,7 @@ fn outline(of: &DataType) -> Cell {
 }
 
 impl Table for Arrow {
-    fn scan(&self, wanted: &Projection, sink: &mut Sink) -> Result<(), DataError> {
+    fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         guarded(&self.path, FORMAT, || {
             let (mut messages, mut dictionaries, mut number) = (Messages::open(&self.path)?, HashMap::new(), 0);
             while let Some(metadata) = messages.metadata()? {
@@ -122,7 +122,7 @@ impl Table for Arrow {
                 let batch = read_record_batch(&buffer, batch, self.schema.clone(), &dictionaries, None, &version)?;
                 for index in 0..batch.num_rows() {
                     let mut values = Values { body: &body, offset, ranges: Some(Vec::new()) };
-                    let mut cells = values.row(&batch, index, wanted)?;
+                    let mut cells = values.row(&batch, index, projection)?;
                     self.features.name_classes(&mut cells);
                     let reread = values.ranges.map(|ranges| reread_ranges(self.path.clone(), ranges));
                     if sink(Row { number, line: None, cells: Ok(cells), reread }).is_break() {
@@ -150,11 +150,11 @@ struct Values<'a> {
 }
 
 impl Values<'_> {
-    fn row(&mut self, batch: &RecordBatch, index: usize, wanted: &Projection) -> Result<Cell, String> {
+    fn row(&mut self, batch: &RecordBatch, index: usize, projection: &Projection) -> Result<Cell, String> {
         let mut cells = Vec::new();
         for (field, array) in batch.schema_ref().fields().iter().zip(batch.columns()) {
             let name = field.name();
-            let Some((_, role)) = wanted.iter().find(|(w, _)| w == name || head(w) == name) else { continue };
+            let Some((_, role)) = projection.iter().find(|(w, _)| w == name || head(w) == name) else { continue };
             let cell = self.cell(array, index).or_else(|| [SAMPLED, IMPLIED].contains(role).then_some(Cell::Null));
             let unread = || format!("column `{}` has type {}; cast it to text", quoted(name), field.data_type());
             cells.push((name.clone(), cell.ok_or_else(unread)?));

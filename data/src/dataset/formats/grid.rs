@@ -51,9 +51,9 @@ impl Names {
     }
 
     /// Rejects a requested column that appears twice.
-    pub fn check(&self, path: &Path, wanted: &Projection) -> Result<(), DataError> {
+    pub fn check(&self, path: &Path, projection: &Projection) -> Result<(), DataError> {
         let twice = |name: &str| self.0.iter().filter(|n| *n == name).count() > 1;
-        match wanted.iter().find(|(name, role)| ![super::SAMPLED, super::IMPLIED].contains(role) && twice(name)) {
+        match projection.iter().find(|(name, role)| ![super::SAMPLED, super::IMPLIED].contains(role) && twice(name)) {
             Some((name, _)) => Err(DataError::TwoColumns { path: path.to_path_buf(), column: (*name).to_owned() }),
             None => Ok(()),
         }
@@ -65,9 +65,9 @@ impl Names {
     }
 
     /// A row by name. Text that a dotted name leads into is parsed.
-    pub fn row(&self, cells: Vec<Cell>, wanted: &Projection) -> Cell {
+    pub fn row(&self, cells: Vec<Cell>, projection: &Projection) -> Cell {
         let field = |(name, cell): (&String, Cell)| {
-            let entered = wanted.iter().any(|(w, _)| head(w) == name && !self.0.iter().any(|own| own == w));
+            let entered = projection.iter().any(|(w, _)| head(w) == name && !self.0.iter().any(|own| own == w));
             (name.clone(), if entered { cell.parsed().into_owned() } else { cell })
         };
         Cell::Map(self.0.iter().zip(cells).filter(|(_, cell)| *cell != Cell::Null).map(field).collect())

@@ -106,8 +106,8 @@ mod tests {
     use super::*;
 
     fn items(text: &str, max: u64) -> Vec<(u64, Option<String>)> {
-        let words = |i: Option<Vec<u8>>| i.map(|i| String::from_utf8(i).unwrap().trim_end().to_string());
-        Items::new(text.as_bytes(), max).map(|i| i.unwrap()).map(|(line, item)| (line, words(item))).collect()
+        let to_text = |i: Option<Vec<u8>>| i.map(|i| String::from_utf8(i).unwrap().trim_end().to_string());
+        Items::new(text.as_bytes(), max).map(|i| i.unwrap()).map(|(line, item)| (line, to_text(item))).collect()
     }
 
     #[test]

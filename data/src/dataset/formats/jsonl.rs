@@ -87,9 +87,9 @@ impl Json {
 }
 
 impl Table for Json {
-    fn scan(&self, wanted: &Projection, sink: &mut Sink) -> Result<(), DataError> {
+    fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         let io = |e| DataError::io(&self.text.path, e);
-        let names: Arc<[String]> = wanted.iter().map(|(name, _)| (*name).to_owned()).collect();
+        let names: Arc<[String]> = projection.iter().map(|(name, _)| (*name).to_owned()).collect();
         for object in self.objects().map_err(io)? {
             let Unparsed { number, line, offset, text } = object.map_err(io)?;
             let range = offset..offset + text.as_ref().map_or(0, Vec::len) as u64;
@@ -120,6 +120,6 @@ fn is_list(start: &[u8]) -> bool {
     start.strip_prefix(b"[").is_some_and(|rest| matches!(rest.trim_ascii_start().first(), Some(b'{' | b']')))
 }
 
-fn parse(wanted: Wanted, text: &[u8]) -> Result<Cell, serde_json::Error> {
-    nan::read(wanted, text).map(|object| Value::Object(object.0).into())
+fn parse(keys: Wanted, text: &[u8]) -> Result<Cell, serde_json::Error> {
+    nan::read(keys, text).map(|object| Value::Object(object.0).into())
 }

@@ -57,7 +57,7 @@ pub(super) const IMPLIED: &str = "implied";
 /// An open data file.
 pub(super) trait Table {
     /// Passes the rows to `sink` in order, with at least the requested columns.
-    fn scan(&self, wanted: &Projection, sink: &mut Sink) -> Result<(), DataError>;
+    fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError>;
 
     /// Bytes of the file that scanning it held in memory at once, if that is more than a row.
     fn buffer_bytes(&self) -> u64 {

@@ -9,9 +9,9 @@ const STAND_IN: &[u8] = b"\"\\u0000NaN\"";
 ///
 /// # Errors
 /// As [`Keys::read`].
-pub(super) fn read(wanted: Wanted, text: &[u8]) -> Result<Object, serde_json::Error> {
-    wanted.read(text).or_else(|first| match replaced(text) {
-        Some(text) => wanted.read(&text),
+pub(super) fn read(keys: Wanted, text: &[u8]) -> Result<Object, serde_json::Error> {
+    keys.read(text).or_else(|first| match replaced(text) {
+        Some(text) => keys.read(&text),
         None => Err(first),
     })
 }

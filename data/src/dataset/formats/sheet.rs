@@ -40,10 +40,10 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
 }
 
 impl Table for Sheet {
-    fn scan(&self, wanted: &Projection, sink: &mut Sink) -> Result<(), DataError> {
-        self.names.check(&self.path, wanted)?;
+    fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
+        self.names.check(&self.path, projection)?;
         let _ = (0..).zip(&self.rows).try_for_each(|(number, (at, cells))| {
-            let cells = Ok(self.names.row(cells.clone(), wanted));
+            let cells = Ok(self.names.row(cells.clone(), projection));
             sink(Row { number, line: Some(u64::from(*at) + 1), cells, reread: None })
         });
         Ok(())

@@ -39,9 +39,9 @@ fn spreadsheets_in_every_dialect() {
         let data = file(name, text).unwrap();
         assert_eq!((questions(&data), data.set_aside_count()), (vec![("<image>cm²?", 1, Some("12.5"))], 0));
     }
-    let asked = ["\"Left\" is?", "\"Long?", "Is it 3\" wide?", "\"Open", "Is it 3\""];
-    let data = file("x.tsv", format!("question\tanswer\n{}\t1", asked.join("\t1\n"))).unwrap();
-    assert_eq!(questions(&data), asked.map(|question| (question, 0, Some("1"))));
+    let prompts = ["\"Left\" is?", "\"Long?", "Is it 3\" wide?", "\"Open", "Is it 3\""];
+    let data = file("x.tsv", format!("question\tanswer\n{}\t1", prompts.join("\t1\n"))).unwrap();
+    assert_eq!(questions(&data), prompts.map(|question| (question, 0, Some("1"))));
 }
 
 /// The fixture's workbook with other rows. Style 1 is a date.

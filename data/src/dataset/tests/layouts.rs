@@ -137,8 +137,8 @@ fn columns_of_jsonl_and_csv_fill_a_template() {
     };
     let data = template(&path, "{hint}\n{question}\n{choices}").unwrap();
     assert_eq!(questions(&data), [("Think.\nWhich?\n(A) one\n(B) two", 0, Some("B")), ("How many?", 0, Some("2"))]);
-    let tells = template(&path, "{question} {label}").unwrap_err().to_string();
-    assert!(tells.contains("shows column `label`, which is the answer"), "{tells}");
+    let message = template(&path, "{question} {label}").unwrap_err().to_string();
+    assert!(message.contains("shows column `label`, which is the answer"), "{message}");
     let missing = template(&path, "{question} {hints}").unwrap_err().to_string();
     assert!(
         missing.contains("no column `hints` for the template;") && missing.contains("did you mean `hint`?"),

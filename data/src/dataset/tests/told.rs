@@ -57,8 +57,8 @@ fn choices_that_the_model_does_not_see_are_told_with_the_key_that_shows_them() {
         of_preset("", &dir.path().join("x.jsonl"), set).unwrap().notes().to_vec()
     };
     let row = r#"{"question": "Which?", "Options": ["5", "7"], "answer": "7"}"#;
-    let told = notes(row, &["data.template=Q: {question}"]);
-    assert!(told.len() == 1 && told[0].contains(r#"data.template = "{question}\n{Options}""#), "{told:?}");
+    let messages = notes(row, &["data.template=Q: {question}"]);
+    assert!(messages.len() == 1 && messages[0].contains(r#"data.template = "{question}\n{Options}""#), "{messages:?}");
     assert!(notes(row, &["data.template={question} {Options}"]).is_empty());
     assert!(notes(&row.replace("Which?", "Which? (A) 5 (B) 7"), &[]).is_empty(), "they are in the question");
     let letters =

@@ -18,11 +18,11 @@ impl Fixture {
         let root = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures"));
         let dir = root.join("qwen2_5_vl");
         let checkpoint = Checkpoint::open(&dir).unwrap();
-        let slab = checkpoint.load_weights().unwrap();
+        let params = checkpoint.load_weights().unwrap();
         let expected = serde_json::from_slice(&std::fs::read(dir.join("expected.json")).unwrap()).unwrap();
         let tensors = std::fs::read(dir.join("expected.safetensors")).unwrap();
         let pixels = std::fs::read(root.join("images_pixel_values_full.safetensors")).unwrap();
-        Self { checkpoint, slab, expected, tensors, pixels }
+        Self { checkpoint, slab: params, expected, tensors, pixels }
     }
 
     pub fn case_names(&self) -> Vec<String> {

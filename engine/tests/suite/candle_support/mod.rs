@@ -77,10 +77,10 @@ pub fn small_text() -> ModelConfig {
 pub fn random_weights(config: &ModelConfig, seed: u64) -> (Arc<Layout>, Vec<f32>) {
     let layout = Layout::of(config);
     let mut rng = Rng(seed);
-    let mut slab = vec![0.0; layout.total()];
+    let mut params = vec![0.0; layout.total()];
     for entry in layout.entries() {
         let width: usize = entry.shape[1..].iter().product();
-        for value in &mut slab[entry.range.clone()] {
+        for value in &mut params[entry.range.clone()] {
             *value = match (entry.shape.len(), entry.name.ends_with("bias")) {
                 (1, true) => 0.3 * rng.unit(),
                 (1, false) => 1.0 + 0.3 * rng.unit(),
@@ -88,7 +88,7 @@ pub fn random_weights(config: &ModelConfig, seed: u64) -> (Arc<Layout>, Vec<f32>
             };
         }
     }
-    (Arc::new(layout), slab)
+    (Arc::new(layout), params)
 }
 
 /// Text, the images (grids in patches) and more text; positions wander differently on each axis.

@@ -84,13 +84,13 @@ impl Model {
 
     /// The flat trainable parameters of `e`: the model's own tensors, and adapters whose B is not zero.
     pub fn slab(&self, e: &Engine) -> Vec<f32> {
-        let mut slab = adapters(e);
+        let mut params = adapters(e);
         for entry in e.layout().entries() {
             if let Some(own) = self.checkpoint.layout.get(&entry.name) {
-                slab[entry.range.clone()].copy_from_slice(&self.weights[own.range.clone()]);
+                params[entry.range.clone()].copy_from_slice(&self.weights[own.range.clone()]);
             }
         }
-        slab
+        params
     }
 
     /// Temperature 0.9, no image or pad tokens, the model's stop tokens.
@@ -174,13 +174,13 @@ pub fn filled(mut loader: Loader, checkpoint: &Checkpoint, weights: &[f32]) -> R
 
 /// Flat trainable parameters with adapters whose B is not zero. Everything else is zero.
 pub fn adapters(engine: &Engine) -> Vec<f32> {
-    let mut slab = engine.partition().fresh_adapters(3);
+    let mut params = engine.partition().fresh_adapters(3);
     for e in engine.layout().entries().iter().filter(|e| e.name.contains("lora_B")) {
-        for (i, x) in slab[e.range.clone()].iter_mut().enumerate() {
+        for (i, x) in params[e.range.clone()].iter_mut().enumerate() {
             *x = ((i * 37 + e.range.start) % 101) as f32 * 0.002 - 0.1;
         }
     }
-    slab
+    params
 }
 
 /// Uneven dL/dlogp for pack `i`.

@@ -51,9 +51,9 @@ fn embed(
         weights.get("model.embed_tokens.weight")?.index_select(&Tensor::from_slice(&sequence.ids, n, device)?, 0)?;
     let found = features.map_or(Ok(0), |f| f.dim(0))?;
     if found != sequence.image_rows.len() {
-        let wanted = sequence.image_rows.len();
+        let expected = sequence.image_rows.len();
         return Err(CandleError::request(format!(
-            "the prompt has {wanted} image tokens but its images give {found} features"
+            "the prompt has {expected} image tokens but its images give {found} features"
         )));
     }
     let Some(features) = features else { return Ok(tokens) };

@@ -20,19 +20,19 @@ pub struct CandleModel {
 
 impl CandleModel {
     /// Builds an f32 model from flat parameters. Fails if they, the layout and the configuration do not match.
-    pub fn new(config: &ModelConfig, layout: Arc<Layout>, slab: &[f32], device: &Device) -> Result<Self, CandleError> {
-        Self::with_dtype(config, layout, slab, device, DType::F32)
+    pub fn new(config: &ModelConfig, layout: Arc<Layout>, params: &[f32], device: &Device) -> Result<Self, CandleError> {
+        Self::with_dtype(config, layout, params, device, DType::F32)
     }
 
     /// The same in another floating-point type; f64 serves finite differences.
     pub fn with_dtype(
         config: &ModelConfig,
         layout: Arc<Layout>,
-        slab: &[f32],
+        params: &[f32],
         device: &Device,
         dtype: DType,
     ) -> Result<Self, CandleError> {
-        let weights = Weights::new(config, layout, slab, device, dtype)?;
+        let weights = Weights::new(config, layout, params, device, dtype)?;
         Ok(Self { config: config.clone(), weights, device: device.clone(), dtype })
     }
 
@@ -82,14 +82,14 @@ impl CandleModel {
         if !fits {
             return Err(CandleError::request("dlogp must have one value for each completion token"));
         }
-        let mut slab = vec![0.0; self.weights.len()];
+        let mut flat = vec![0.0; self.weights.len()];
         for (&completion, dlogp) in pack.completions.iter().zip(dlogp).filter(|(c, _)| !c.is_empty()) {
             let log_probs = self.log_probs(pack.prompt, completion, policy)?;
             let factors = Tensor::from_slice(dlogp, dlogp.len(), &self.device)?.to_dtype(self.dtype)?;
             let loss = (log_probs * factors)?.sum_all()?;
-            self.weights.add_gradients(&loss.backward()?, &mut slab)?;
+            self.weights.add_gradients(&loss.backward()?, &mut flat)?;
         }
-        Ok(slab)
+        Ok(flat)
     }
 
     /// The policy at the rows that predict the completion's tokens.

@@ -25,7 +25,7 @@ fn places(grid: [usize; 3], config: &VisionConfig) -> Vec<Place> {
     let unit_columns = width / merge;
     let window_units = config.window_size / merge / config.patch_size;
     let (windows_down, windows_across) = ((height / merge).div_ceil(window_units), unit_columns.div_ceil(window_units));
-    let place = |i: usize| {
+    let position_of = |i: usize| {
         let (frame, inside) = (i / (height * width), i % (height * width));
         let (unit, patch) = (inside / (merge * merge), inside % (merge * merge));
         let (unit_row, unit_column) = (unit / unit_columns, unit % unit_columns);
@@ -36,7 +36,7 @@ fn places(grid: [usize; 3], config: &VisionConfig) -> Vec<Place> {
             window: (frame * windows_down + unit_row / window_units) * windows_across + unit_column / window_units,
         }
     };
-    (0..frames * height * width).map(place).collect()
+    (0..frames * height * width).map(position_of).collect()
 }
 
 /// Features of one image, one row a merge unit in raster order: `[t·h·w / merge², out_hidden]`.
@@ -48,12 +48,12 @@ pub(super) fn encode(
     dtype: DType,
 ) -> Result<Tensor, CandleError> {
     check(config, image)?;
-    let places = places(image.grid, config);
-    let n = places.len();
+    let coordinates = places(image.grid, config);
+    let n = coordinates.len();
     let (hidden, head_dim) = (config.hidden_size, config.hidden_size / config.num_heads);
-    let rope = rope(config, &places, head_dim, device, dtype)?;
-    let full = ops::mask(n, device, dtype, |i, j| places[i].frame == places[j].frame)?;
-    let windowed = ops::mask(n, device, dtype, |i, j| places[i].window == places[j].window)?;
+    let rope = rope(config, &coordinates, head_dim, device, dtype)?;
+    let full = ops::mask(n, device, dtype, |i, j| coordinates[i].frame == coordinates[j].frame)?;
+    let windowed = ops::mask(n, device, dtype, |i, j| coordinates[i].window == coordinates[j].window)?;
 
     let patches = Tensor::from_vec(image.patches.to_vec(), (n, config.patch_dim()), device)?.to_dtype(dtype)?;
     let kernel = weights.get("visual.patch_embed.proj.weight")?.reshape((hidden, config.patch_dim()))?;
@@ -86,17 +86,17 @@ fn check(config: &VisionConfig, image: &EncodedImage) -> Result<(), CandleError>
 /// 2-D rope: the first quarter of a head's pairs turns with the row, the second with the column.
 fn rope(
     config: &VisionConfig,
-    places: &[Place],
+    coordinates: &[Place],
     head_dim: usize,
     device: &Device,
     dtype: DType,
 ) -> Result<Rope, CandleError> {
     let per_axis = head_dim / 4;
     let angle = |n: usize, pair: usize| {
-        let position = if pair < per_axis { places[n].row } else { places[n].column };
+        let position = if pair < per_axis { coordinates[n].row } else { coordinates[n].column };
         position as f64 * config.rope_theta.powf(-((pair % per_axis) as f64) / per_axis as f64)
     };
-    Ok(Rope::new(places.len(), head_dim / 2, device, dtype, angle)?)
+    Ok(Rope::new(coordinates.len(), head_dim / 2, device, dtype, angle)?)
 }
 
 fn block(

@@ -18,14 +18,14 @@ impl Weights {
     pub fn new(
         config: &ModelConfig,
         layout: Arc<Layout>,
-        slab: &[f32],
+        params: &[f32],
         device: &Device,
         dtype: DType,
     ) -> Result<Self, CandleError> {
         check(config, &layout)?;
-        check_length("the parameter buffer", slab.len(), layout.total())?;
+        check_length("the parameter buffer", params.len(), layout.total())?;
         let vars = layout.entries().iter().map(|entry| {
-            let values = Tensor::from_slice(&slab[entry.range.clone()], entry.shape.as_slice(), device)?;
+            let values = Tensor::from_slice(&params[entry.range.clone()], entry.shape.as_slice(), device)?;
             Var::from_tensor(&values.to_dtype(dtype)?)
         });
         let vars = vars.collect::<Result<_, _>>()?;
@@ -44,12 +44,12 @@ impl Weights {
     }
 
     /// Adds the gradients of all variables to `flat`, in layout order. A variable that the loss does not depend on adds nothing.
-    pub fn add_gradients(&self, gradients: &GradStore, slab: &mut [f32]) -> Result<(), CandleError> {
-        check_length("the gradient slab", slab.len(), self.layout.total())?;
+    pub fn add_gradients(&self, gradients: &GradStore, flat: &mut [f32]) -> Result<(), CandleError> {
+        check_length("the gradient slab", flat.len(), self.layout.total())?;
         for (entry, var) in self.layout.entries().iter().zip(&self.vars) {
             let Some(gradient) = gradients.get(var) else { continue };
             let values = gradient.to_dtype(DType::F32)?.flatten_all()?.to_vec1::<f32>()?;
-            for (sum, value) in slab[entry.range.clone()].iter_mut().zip(values) {
+            for (sum, value) in flat[entry.range.clone()].iter_mut().zip(values) {
                 *sum += value;
             }
         }
@@ -77,12 +77,12 @@ fn check_supported(config: &ModelConfig) -> Result<(), EngineError> {
 /// Every tensor that `config` implies is in `layout`, in its shape.
 fn check(config: &ModelConfig, layout: &Layout) -> Result<(), EngineError> {
     check_supported(config)?;
-    for wanted in Layout::of(config).entries() {
-        let found = layout.get(&wanted.name);
-        if found.is_none_or(|entry| entry.shape != wanted.shape) {
+    for required in Layout::of(config).entries() {
+        let found = layout.get(&required.name);
+        if found.is_none_or(|entry| entry.shape != required.shape) {
             return Err(EngineError::Tensor {
-                name: wanted.name.clone(),
-                expected: wanted.shape.clone(),
+                name: required.name.clone(),
+                expected: required.shape.clone(),
                 found: found.map_or_else(|| "no such tensor".to_owned(), |entry| format!("{:?}", entry.shape)),
             });
         }

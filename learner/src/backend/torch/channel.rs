@@ -41,11 +41,11 @@ pub(super) struct Channel {
 
 impl Channel {
     /// With the child's end.
-    pub fn pair(patience: Patience) -> io::Result<(Self, OwnedFd)> {
+    pub fn pair(timeout: Patience) -> io::Result<(Self, OwnedFd)> {
         let (socket, other) = UnixStream::pair()?;
         socket.set_read_timeout(Some(GLANCE))?;
         socket.set_write_timeout(Some(GLANCE))?;
-        Ok((Self { socket, patience }, other.into()))
+        Ok((Self { socket, patience: timeout }, other.into()))
     }
 
     pub fn send(&self, value: &impl Serialize, data: &[u8]) -> Result<(), Failure> {

@@ -83,10 +83,10 @@ impl Torch {
         if cx.parts.lora.is_none() {
             return self.read(&cx.model.stored()?, layout);
         }
-        let places: Value =
+        let locations: Value =
             layout.entries().iter().map(|e| place(e, None, 4 * e.range.start, SaveDtype::F32)).collect();
         let adapters = f32_to_le(&cx.parts.fresh_adapters(cx.config.run.seed));
-        self.python.exchange::<()>("read", &json!({"places": places}), &adapters).map(drop)
+        self.python.exchange::<()>("read", &json!({"places": locations}), &adapters).map(drop)
     }
 
     /// Writes the trainable weights as version `cx.step`, together with all ranks. Returns their digest.
@@ -105,11 +105,11 @@ impl Torch {
             cx.group.gather(WHAT, own.map_err(|e| e.at(&draft).into()))?.into_iter().flatten().collect();
         let digest = combined(&by_file.into_values().collect::<Vec<_>>());
         let named = || {
-            let place = Shards::place(cx.run_dir, cx.step, &digest);
+            let version_dir = Shards::place(cx.run_dir, cx.step, &digest);
             // What an earlier learner left there may not have reached the disk.
-            let _ = fs::remove_dir_all(&place);
-            let renamed = if durable { quorum_core::durable::commit(&draft, &place) } else { fs::rename(&draft, &place) };
-            renamed.map_err(io(&place, "rename it into place"))
+            let _ = fs::remove_dir_all(&version_dir);
+            let renamed = if durable { quorum_core::durable::commit(&draft, &version_dir) } else { fs::rename(&draft, &version_dir) };
+            renamed.map_err(io(&version_dir, "rename it into place"))
         };
         let named = if leads { named() } else { Ok(()) };
         cx.group.all_did(WHAT, named.map(|()| digest).map_err(Into::into))

@@ -35,7 +35,7 @@ impl Ranks {
     /// Starts this rank's Python process and connects it to the others.
     pub fn connect(
         id: &[u8],
-        place: WorldRank,
+        world_rank: WorldRank,
         connection: &Connection,
         options: &Options,
     ) -> Result<Self, LearnerError> {
@@ -50,16 +50,16 @@ impl Ranks {
                 run_dir.display()
             )));
         }
-        if place.rank == 0 {
+        if world_rank.rank == 0 {
             super::files::sweep(run_dir, |left| left.starts_with(MEETING) && left != name);
         }
         let (threads, step_seconds, meeting) = (options.threads(config), config.step_seconds(), run_dir.join(&*name));
-        let patience = Patience { deadline: seconds(step_seconds), interrupt: connection.interrupt() };
-        let notice = if place.world > 1 { NOTICE * config.cluster.heartbeat_seconds } else { 0.0 };
-        let python = Python::start(&options.device, threads, patience, seconds(notice + 1.0))?;
+        let timeout = Patience { deadline: seconds(step_seconds), interrupt: connection.interrupt() };
+        let notice = if world_rank.world > 1 { NOTICE * config.cluster.heartbeat_seconds } else { 0.0 };
+        let python = Python::start(&options.device, threads, timeout, seconds(notice + 1.0))?;
         let group = json!({
-            "rank": place.rank,
-            "world": place.world,
+            "rank": world_rank.rank,
+            "world": world_rank.world,
             "file": meeting.to_string_lossy(),
             "seconds": options.group_seconds,
             "step_seconds": step_seconds,
@@ -67,7 +67,7 @@ impl Ranks {
             "threads": threads,
         });
         python.call::<()>("connect", group)?;
-        Ok(Self { python: python.into(), place, meeting })
+        Ok(Self { python: python.into(), place: world_rank, meeting })
     }
 }
 

@@ -89,21 +89,21 @@ impl Mpi {
         // Leaked if the call is given up, see the top of the file.
         let mut sent = ManuallyDrop::new(Box::new(word));
         let mut heard = ManuallyDrop::new(vec![[0u64; 2]; self.world].into_boxed_slice());
-        let (comm, words) = (self.comm, 2 as c_int);
+        let (comm, word_count) = (self.comm, 2 as c_int);
         // SAFETY: constant of the library.
         let kind_of_word: MPI_Datatype = unsafe { ffi::RSMPI_UINT64_T };
         let others = (0..self.world).filter(|r| *r != self.rank);
         let mut listening = Vec::new();
         let mut speaking = Vec::new();
         for other in others {
-            let place = heard.as_mut_ptr().wrapping_add(other).cast();
+            let destination = heard.as_mut_ptr().wrapping_add(other).cast();
             // SAFETY: `heard` holds two `u64`s per rank and lives until the requests have completed, or is leaked.
             let begun =
-                begin(|r| unsafe { ffi::MPI_Irecv(place, words, kind_of_word, other as c_int, ROLL_CALL, comm, r) });
+                begin(|r| unsafe { ffi::MPI_Irecv(destination, word_count, kind_of_word, other as c_int, ROLL_CALL, comm, r) });
             listening.push((other, begun));
             // SAFETY: as above, `sent` is only read.
             let begun = begin(|r| unsafe {
-                ffi::MPI_Isend(sent.as_mut_ptr().cast(), words, kind_of_word, other as c_int, ROLL_CALL, comm, r)
+                ffi::MPI_Isend(sent.as_mut_ptr().cast(), word_count, kind_of_word, other as c_int, ROLL_CALL, comm, r)
             });
             speaking.push((other, begun));
         }
@@ -118,7 +118,7 @@ impl Mpi {
             self.finish(operation, started, begun, || vec![other])?;
         }
         let strange =
-            heard.iter().enumerate().find(|(r, said)| *r != self.rank && **said != word).map(|(r, s)| (r, s[0]));
+            heard.iter().enumerate().find(|(r, received)| *r != self.rank && **received != word).map(|(r, s)| (r, s[0]));
         // SAFETY: all requests have completed, so nothing else refers to these boxes.
         unsafe {
             ManuallyDrop::drop(&mut sent);
@@ -166,8 +166,8 @@ fn text(code: c_int) -> String {
     let mut length: c_int = 0;
     // SAFETY: the buffer has the length that the standard asks for.
     unsafe { ffi::MPI_Error_string(code, buffer.as_mut_ptr().cast(), &mut length) };
-    let words = buffer.get(..length.max(0) as usize).unwrap_or_default();
-    format!("MPI says: {}", String::from_utf8_lossy(words))
+    let message = buffer.get(..length.max(0) as usize).unwrap_or_default();
+    format!("MPI says: {}", String::from_utf8_lossy(message))
 }
 
 /// Ends the process if the returned guard lives longer than `deadline`: some calls of the library cannot be given up.

@@ -70,21 +70,21 @@ impl Collective for Nccl {
         Ok(())
     }
 
-    fn all_gather(&mut self, slab: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError> {
+    fn all_gather(&mut self, params: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError> {
         const NAME: &str = "all_gather";
-        check_ranges(NAME, ranges, self.0.world(), slab.len())?;
+        check_ranges(NAME, ranges, self.0.world(), params.len())?;
         for first in (0..longest(ranges)).step_by(STAGE) {
             let (start, count) = (Instant::now(), STAGE.min(longest(ranges) - first));
             let bytes = count * F32;
             let buffer = self.0.prepare(NAME, start, self.0.world() * bytes)?;
             let own = part(&ranges[self.0.rank()], first, count);
             let (from, filled) = (self.0.rank() * bytes, own.len() * F32);
-            let copied = self.0.device().upload(from, &slab[own]);
+            let copied = self.0.device().upload(from, &params[own]);
             let copied = copied.and_then(|()| self.0.device().zero(from + filled, bytes - filled));
             copied.map_err(|e| CollectiveError::failed(NAME, start, e))?;
             self.gather(NAME, start, buffer, bytes)?;
             for (rank, range) in ranges.iter().enumerate().filter(|(rank, _)| *rank != self.0.rank()) {
-                let copied = self.0.device().download(rank * bytes, &mut slab[part(range, first, count)]);
+                let copied = self.0.device().download(rank * bytes, &mut params[part(range, first, count)]);
                 copied.map_err(|e| CollectiveError::failed(NAME, start, e))?;
             }
         }
@@ -101,12 +101,12 @@ impl Collective for Nccl {
         receive[self.0.rank()].copy_from_slice(send[self.0.rank()]);
         let (start, rank) = (Instant::now(), self.0.rank());
         let mut offset = 0;
-        let mut place = |len: usize| {
+        let mut reserve = |len: usize| {
             offset += len * F32;
             offset - len * F32
         };
-        let out: Vec<_> = send.iter().map(|x| (place(x.len()), x.len())).collect();
-        let back: Vec<_> = receive.iter().map(|x| (place(x.len()), x.len())).collect();
+        let out: Vec<_> = send.iter().map(|x| (reserve(x.len()), x.len())).collect();
+        let back: Vec<_> = receive.iter().map(|x| (reserve(x.len()), x.len())).collect();
         let buffer = self.0.prepare(NAME, start, offset)?;
         for (x, &(from, _)) in send.iter().zip(&out) {
             self.0.device().upload(from, x).map_err(|e| CollectiveError::failed(NAME, start, e))?;

@@ -28,7 +28,7 @@ fn whose_vote_drops_a_group_and_whose_rewards_count() {
     assert_eq!(usage("", &[1.0, 0.0]), Usage::Dropped);
     assert_eq!(usage("rollout.reward=entropy", &[1.0, 0.0]), Usage::Train);
     assert_eq!(usage("rollout.reward=entropy vote.gate_all=true", &[1.0, 0.0]), Usage::Dropped);
-    assert_eq!([&[1.0, 0.0][..], &[]].map(|paid| usage("teacher.samples=4", paid)), [Usage::Train, Usage::Dropped]);
+    assert_eq!([&[1.0, 0.0][..], &[]].map(|given| usage("teacher.samples=4", given)), [Usage::Train, Usage::Dropped]);
     let pair = || item("aa", &[1.0, 0.0]);
     assert_eq!(trained("objective.scale_advantages=false", pair()), [(0, 0.5), (1, -0.5)]);
     for set in ["objective.kind=distillation view.count=2", "objective.kind=imitation teacher.samples=4"] {
@@ -80,9 +80,9 @@ fn a_preference_is_between_whole_judged_answers_of_the_view_where_they_differ_mo
     let cut: Vec<bool> = read("", 0, odd).items[0].sequences.iter().map(|s| s.truncated).collect();
     assert_eq!(cut, [false, false, true, false, false]);
     let better = |most| {
-        let mut views = item("aaaa", &[1.0, 0.5, most, 0.25]);
-        group(&mut views).completions[2..].iter_mut().for_each(|c| c.view = 1);
-        trained(set, views)[0].0
+        let mut augmented = item("aaaa", &[1.0, 0.5, most, 0.25]);
+        group(&mut augmented).completions[2..].iter_mut().for_each(|c| c.view = 1);
+        trained(set, augmented)[0].0
     };
     assert_eq!([0.5, 0.75, 1.0].map(better), [0, 0, 2]);
 }

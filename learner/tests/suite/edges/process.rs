@@ -52,16 +52,16 @@ async fn its_page_and_its_commits_show_what_it_has_learned() {
     let busy = timings["forward_backward_seconds"] + timings["logprob_seconds"];
     assert!(busy > 0.0 && timings["learner_tokens_per_second"] == 6.0 / busy, "{timings:?}");
     fake.inside().stopped = true;
-    let (status, said) = end(learner).await;
-    assert!(status == 0 && !said.contains("skipped"), "{said}");
+    let (status, log) = end(learner).await;
+    assert!(status == 0 && !log.contains("skipped"), "{log}");
 }
 
 #[tokio::test]
 async fn its_end_tells_a_failed_run_from_a_wrong_start_and_it_stays_if_asked() {
     let (fake, running) = coordinator("").await;
-    let (status, said) = end(member(LEARNER, &running, &["--world", "2"])).await;
+    let (status, log) = end(member(LEARNER, &running, &["--world", "2"])).await;
     let has_transport = cfg!(any(feature = "mpi", feature = "nccl"));
-    assert!(status == 1 && said.contains(if has_transport { "learner.ranks = 1" } else { "no transport" }), "{said}");
+    assert!(status == 1 && log.contains(if has_transport { "learner.ranks = 1" } else { "no transport" }), "{log}");
     fake.inside().failed = true;
     assert_eq!(end(member(LEARNER, &running, &["--stay"])).await.0, 70);
     assert!(fake.inside().left.last().unwrap().contains("has failed"), "its farewell says why");

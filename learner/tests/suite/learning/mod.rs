@@ -72,8 +72,8 @@ pub fn sample_on(device: &str, config: &RunConfig) -> Vec<v1::BatchItem> {
     fake.inside().weights.insert(0, checkpoint().load_weights().unwrap());
     runtime.block_on(async {
         let running = fake.serve().await;
-        for (slot, name) in IMAGES.iter().enumerate() {
-            let grant = grant(config, slot as u64, slot as u32, 0, prompt(slot as u64, &image(name)));
+        for (prompt_index, name) in IMAGES.iter().enumerate() {
+            let grant = grant(config, prompt_index as u64, prompt_index as u32, 0, prompt(prompt_index as u64, &image(name)));
             fake.inside().leases.push_back(grant);
         }
         let line = ["rollout-worker", "--coordinator", &running.url, "--threads", "1", "--device", device];
@@ -86,11 +86,11 @@ pub fn sample_on(device: &str, config: &RunConfig) -> Vec<v1::BatchItem> {
     let mut groups: Vec<v1::GroupMsg> =
         fake.inside().submissions.iter().map(|s| s.group.clone().expect(&s.failure)).collect();
     groups.sort_by_key(|g| g.slot);
-    let paid = |mut group: v1::GroupMsg| {
+    let with_rewards = |mut group: v1::GroupMsg| {
         group.rewards = (0..group.completions.len()).map(|i| f32::from(i % 3 == 0)).collect();
         v1::BatchItem { prompt: Some(prompt(group.prompt, &image(IMAGES[group.slot as usize]))), group: Some(group) }
     };
-    groups.into_iter().map(paid).collect()
+    groups.into_iter().map(with_rewards).collect()
 }
 
 pub fn fake(config: &RunConfig) -> Fake {

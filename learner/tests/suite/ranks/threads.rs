@@ -40,11 +40,11 @@ impl Threads {
         calls.entry(self.call).or_insert_with(|| vec![None; self.world])[self.rank] = Some(Arc::new(mine));
         self.table.bell.notify_all();
         loop {
-            let told = &calls[&self.call];
-            if told.iter().all(Option::is_some) {
-                return Ok(told.iter().flatten().cloned().collect());
+            let messages = &calls[&self.call];
+            if messages.iter().all(Option::is_some) {
+                return Ok(messages.iter().flatten().cloned().collect());
             }
-            let late = || (0..self.world).filter(|r| told[*r].is_none()).collect();
+            let late = || (0..self.world).filter(|r| messages[*r].is_none()).collect();
             self.patience.check(operation, started, late)?;
             calls = self.table.bell.wait_timeout(calls, Duration::from_millis(5)).unwrap().0;
         }
@@ -86,10 +86,10 @@ impl Collective for Threads {
         Ok(())
     }
 
-    fn all_gather(&mut self, slab: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError> {
-        let mine = vec![bytes(&slab[ranges[self.rank].clone()])];
+    fn all_gather(&mut self, params: &mut [f32], ranges: &[Range<usize>]) -> Result<(), CollectiveError> {
+        let mine = vec![bytes(&params[ranges[self.rank].clone()])];
         for (message, range) in self.meet("all_gather", mine)?.iter().zip(ranges) {
-            slab[range.clone()].copy_from_slice(&numbers(&message[0]));
+            params[range.clone()].copy_from_slice(&numbers(&message[0]));
         }
         Ok(())
     }

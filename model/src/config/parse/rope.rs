@@ -17,20 +17,20 @@ impl Rope {
     /// 5.x keeps everything in `rope_parameters`, older files in `rope_theta` and `rope_scaling`; of both, the latter is taken.
     pub fn read(c: &Object, decoder: &Decoder, head_dim: usize, max_positions: usize) -> Result<Self, ModelError> {
         let older = c.object("rope_scaling", "rope_scaling.")?.filter(|s| !s.is_empty());
-        let place = match older {
+        let source = match older {
             Some(s) => Some(s),
             None => c.object("rope_parameters", "rope_parameters.")?,
         };
-        let share = share(c, place.as_ref(), decoder, head_dim)?;
+        let share = share(c, source.as_ref(), decoder, head_dim)?;
         let defaults = &decoder.defaults;
-        let theta = theta(c, place.as_ref(), defaults.rope_theta)?;
-        let scaling = match &place {
+        let theta = theta(c, source.as_ref(), defaults.rope_theta)?;
+        let scaling = match &source {
             None => RopeScaling::None,
             Some(s) => scaling(s, max_positions)?,
         };
-        let section = match (defaults.mrope_section, &place) {
+        let section = match (defaults.mrope_section, &source) {
             ([], _) => Vec::new(),
-            (default, place) => section(place.as_ref().unwrap_or(c), default, decoder, head_dim)?,
+            (default, source) => section(source.as_ref().unwrap_or(c), default, decoder, head_dim)?,
         };
         Ok(Self { theta, section, interleaved: decoder.interleaved_rope, scaling, share })
     }
@@ -39,15 +39,15 @@ impl Rope {
 /// The share of a head that turns. The rope's own parameters win over the decoder's.
 fn share(c: &Object, parameters: Option<&Object>, decoder: &Decoder, head_dim: usize) -> Result<f64, ModelError> {
     const KEY: &str = "partial_rotary_factor";
-    let place = parameters.filter(|p| p.get(KEY).is_some()).unwrap_or(c);
-    let share = place.number(KEY)?.unwrap_or(if decoder.hybrid { 0.25 } else { 1.0 });
+    let source = parameters.filter(|p| p.get(KEY).is_some()).unwrap_or(c);
+    let share = source.number(KEY)?.unwrap_or(if decoder.hybrid { 0.25 } else { 1.0 });
     if share != 1.0 && !decoder.hybrid {
-        return Err(place.error(KEY, format!("is {share}; only heads that turn as a whole are supported")));
+        return Err(source.error(KEY, format!("is {share}; only heads that turn as a whole are supported")));
     }
     let turned = (head_dim as f64 * share) as usize;
     if !(2..=head_dim).contains(&turned) || !turned.is_multiple_of(2) {
         return Err(
-            place.error(KEY, format!("is {share}; it must give an even number of a head's {head_dim} elements"))
+            source.error(KEY, format!("is {share}; it must give an even number of a head's {head_dim} elements"))
         );
     }
     Ok(share)
@@ -78,10 +78,10 @@ fn section(s: &Object, default: &[usize], decoder: &Decoder, head_dim: usize) ->
 }
 
 fn theta(c: &Object, parameters: Option<&Object>, default: f64) -> Result<f64, ModelError> {
-    let place = parameters.filter(|p| p.get("rope_theta").is_some()).unwrap_or(c);
-    let value = if place.has("rope_theta") { place.positive("rope_theta")? } else { default };
+    let source = parameters.filter(|p| p.get("rope_theta").is_some()).unwrap_or(c);
+    let value = if source.has("rope_theta") { source.positive("rope_theta")? } else { default };
     if value <= 1.0 {
-        return Err(place.error("rope_theta", format!("is {value}; it must be greater than 1")));
+        return Err(source.error("rope_theta", format!("is {value}; it must be greater than 1")));
     }
     Ok(value)
 }

@@ -44,7 +44,7 @@ impl Words {
     }
 
     fn pre_tokenizer(self) -> Value {
-        let bytes = |words: bool| json!({"type": "ByteLevel", "add_prefix_space": false, "trim_offsets": true, "use_regex": words});
+        let bytes = |use_regex: bool| json!({"type": "ByteLevel", "add_prefix_space": false, "trim_offsets": true, "use_regex": use_regex});
         let split = |pattern: &str| json!({"type": "Split", "pattern": {"Regex": pattern}, "behavior": "Isolated", "invert": false});
         let sequence = |steps: &[Value]| json!({"type": "Sequence", "pretokenizers": steps});
         match self {
@@ -66,16 +66,16 @@ impl Words {
 /// # Errors
 /// The pre-tokenizer is not known, or a merge is not of two tokens that make a third.
 pub(super) fn parts(m: &Metadata, vocabulary: &Vocabulary) -> Result<Parts, GgufError> {
-    let words = Words::parse(m.text("tokenizer.ggml.pre")?)?;
+    let splitter = Words::parse(m.text("tokenizer.ggml.pre")?)?;
     let merges = m.texts(MERGES)?.ok_or_else(|| GgufError::missing(MERGES))?;
     for (rank, merge) in merges.iter().enumerate() {
         check_merge(rank, merge, vocabulary)?;
     }
-    let llama3 = matches!(words, Words::Llama3);
+    let llama3 = matches!(splitter, Words::Llama3);
     Ok(Parts {
         // As the families' own tokenizers; llama.cpp leaves this step out.
-        normalizer: if matches!(words, Words::Qwen2) { json!({"type": "NFC"}) } else { Value::Null },
-        pre_tokenizer: words.pre_tokenizer(),
+        normalizer: if matches!(splitter, Words::Qwen2) { json!({"type": "NFC"}) } else { Value::Null },
+        pre_tokenizer: splitter.pre_tokenizer(),
         decoder: json!({"type": "ByteLevel", "add_prefix_space": true, "trim_offsets": true, "use_regex": true}),
         model: json!({
             "type": "BPE",

@@ -48,19 +48,19 @@ fn all_parts_together_are_the_whole_model() {
 fn parts_that_do_not_make_a_model_are_refused_with_the_remedy() {
     let dir = tempfile::tempdir().unwrap();
     let parts = split(&model("qwen3"), dir.path());
-    let words = |error: String, words: &[&str]| words.iter().for_each(|w| assert!(error.contains(w), "{error}: {w}"));
+    let mentions = |error: String, mentions: &[&str]| mentions.iter().for_each(|w| assert!(error.contains(w), "{error}: {w}"));
     let renamed = dir.path().join("model.gguf");
     std::fs::copy(&parts[0], &renamed).unwrap();
-    words(
+    mentions(
         refusal(&renamed),
         &["is part 1 of 3 of a split model (split.count)", "not named so", "llama-gguf-split --merge"],
     );
     // A part of another file under the right name.
     std::fs::copy(&parts[2], dir.path().join("kept")).unwrap();
     std::fs::copy(&parts[1], &parts[2]).unwrap();
-    words(refusal(&parts[0]), &["part 3", "download it again"]);
+    mentions(refusal(&parts[0]), &["part 3", "download it again"]);
     std::fs::remove_file(&parts[2]).unwrap();
-    words(
+    mentions(
         refusal(&parts[1]),
         &[
             "is part 2 of 3",

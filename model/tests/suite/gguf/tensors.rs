@@ -18,8 +18,8 @@ fn interleave(rows: &[f32], width: usize) -> Vec<f32> {
 }
 
 fn weights(checkpoint: &Checkpoint) -> BTreeMap<String, Vec<f32>> {
-    let slab = checkpoint.load_weights().unwrap();
-    checkpoint.layout.entries().iter().map(|e| (e.name.clone(), slab[e.range.clone()].to_vec())).collect()
+    let params = checkpoint.load_weights().unwrap();
+    checkpoint.layout.entries().iter().map(|e| (e.name.clone(), params[e.range.clone()].to_vec())).collect()
 }
 
 #[test]

@@ -28,22 +28,22 @@ async fn its_page_and_its_log_show_what_it_has_answered() {
         }
     };
     let page = in_time(idle).await;
-    let said: Vec<_> =
+    let output: Vec<_> =
         fake.inside().submissions.iter().flat_map(|s| s.group.clone()).flat_map(|g| g.completions).collect();
-    let cut = said.iter().filter(|c| c.finish() == v1::Finish::Length).count() as f64;
+    let cut = output.iter().filter(|c| c.finish() == v1::Finish::Length).count() as f64;
     assert_eq!(
         ["length", "stop", "error"].map(|why| page.get("rollout_completions_total", why)),
         [cut, 8.0 - cut, 4.0]
     );
-    let generated = said.iter().map(|c| c.tokens.len() as f64).sum();
+    let generated = output.iter().map(|c| c.tokens.len() as f64).sum();
     // Two leases with two augmentations each.
     let read = 4.0 * checkpoint().processor.encode_prompt("Why?", &[]).unwrap().ids.len() as f64;
     let names = ["generated_tokens_total", "prompt_tokens_total", "weight_version", "queue_depth", "running_requests"];
     assert_eq!(names.map(|name| page.get(&format!("rollout_{name}"), "w")), [generated, read, 2.0, 0.0, 0.0]);
 
     fake.inside().stopped = true;
-    let (status, said) = end(worker).await;
-    assert_eq!((status, said.matches("unanswerable").count()), (0, 1), "{said}");
+    let (status, output) = end(worker).await;
+    assert_eq!((status, output.matches("unanswerable").count()), (0, 1), "{output}");
     assert_eq!(fake.inside().left, ["enough"]);
 }
 

@@ -22,8 +22,8 @@ fn weights(version: u64) -> Arc<PolicyVersion> {
     Arc::new(PolicyVersion { version, slab: vec![1.0], digest: "digest".into() })
 }
 
-fn arriving(shelf: &Shelf, stream: Stream, total: usize) -> Tee {
-    let mut tee = shelf.tee(false);
+fn arriving(cache: &Shelf, stream: Stream, total: usize) -> Tee {
+    let mut tee = cache.tee(false);
     tee.begin(stream, total as u64, "digest").unwrap();
     tee
 }
@@ -85,16 +85,16 @@ async fn what_never_comes_is_waited_for_with_signs_of_life() {
 #[tokio::test]
 async fn the_frozen_weights_stay_with_two_small_versions_or_a_large_one() {
     use Stream::{Delta, Frozen, Whole};
-    let kept = async |streams: &[Stream], total| {
-        let shelf = relay(1.0).await.shelf.clone();
-        streams.iter().for_each(|s| drop(arriving(&shelf, *s, if *s == Frozen { 1 } else { total })));
-        streams.iter().copied().filter(|s| shelf.get(*s).is_some()).collect::<Vec<_>>()
+    let retained = async |streams: &[Stream], total| {
+        let cache = relay(1.0).await.shelf.clone();
+        streams.iter().for_each(|s| drop(arriving(&cache, *s, if *s == Frozen { 1 } else { total })));
+        streams.iter().copied().filter(|s| cache.get(*s).is_some()).collect::<Vec<_>>()
     };
     let versions = [Whole(1), Frozen, Whole(2), Whole(3)];
-    assert_eq!(kept(&versions, LARGE_VERSION).await, versions[1..]);
-    assert_eq!(kept(&versions, LARGE_VERSION + 1).await, [Frozen, Whole(3)]);
+    assert_eq!(retained(&versions, LARGE_VERSION).await, versions[1..]);
+    assert_eq!(retained(&versions, LARGE_VERSION + 1).await, [Frozen, Whole(3)]);
     let many = [Whole(3), Frozen, Delta(1, 4), Delta(2, 4), Delta(3, 4), Whole(4)];
-    assert_eq!(kept(&many, 1).await, many[1..]);
+    assert_eq!(retained(&many, 1).await, many[1..]);
 }
 
 #[tokio::test]

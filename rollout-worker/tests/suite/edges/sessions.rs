@@ -107,7 +107,7 @@ async fn frozen_weights_change_no_bit_and_are_offered_only_by_a_relay() {
         fake.inside().complete = true;
         in_time(run(options(&running.url, flags), Stop::default())).await.unwrap();
         let inside = fake.inside();
-        let passive: Vec<bool> = inside.located.iter().map(|asked| asked.passive).collect();
+        let passive: Vec<bool> = inside.located.iter().map(|request| request.passive).collect();
         (inside.submissions[0].group.clone().unwrap(), passive, inside.reported.iter().any(|report| report.frozen))
     };
     let whole = answered(false, "").await.0;
@@ -135,7 +135,7 @@ async fn two_versions_are_held_and_one_in_use_is_not_fetched_again() {
     for version in [1, 2, 3, 2, 0, 1] {
         assert_eq!(store.get(&session, version).await.unwrap().slab, [version as f32]);
     }
-    assert_eq!(fake.inside().located.iter().map(|asked| asked.version).collect::<Vec<_>>(), [0, 1, 2, 3, 1]);
+    assert_eq!(fake.inside().located.iter().map(|request| request.version).collect::<Vec<_>>(), [0, 1, 2, 3, 1]);
 }
 
 #[tokio::test]

@@ -150,7 +150,7 @@ async fn lasting_faults(kind: ServerKind) {
     let (raw, short) = (Stub::new(kind, checkpoint()), Stub::new(kind, checkpoint()));
     (raw.inside().raw, short.inside().longest) = (true, 20);
     let its = |vllm, sglang| if kind == Vllm { vllm } else { sglang };
-    for (stub, words) in [
+    for (stub, expected) in [
         (of(Fault::OtherShape), "size mismatch"),
         (of(Fault::OtherPrompt), its("--mm-processor-kwargs", "--mm-process-config")),
         (of(Fault::FewerSamples), "1 times, 2 were asked for"),
@@ -163,13 +163,13 @@ async fn lasting_faults(kind: ServerKind) {
         (short, its("--max-model-len of 20", "--context-length of 20")),
     ] {
         let ended = tokio::time::timeout(Duration::from_secs(60), answered(&stub, 1)).await;
-        let (submissions, end) = ended.unwrap_or_else(|_| panic!("no end: {words}"));
+        let (submissions, end) = ended.unwrap_or_else(|_| panic!("no end: {expected}"));
         let error = end.unwrap_err().to_string();
         assert!(
-            error.contains(words) && error.contains("engine at http://127.0.0.1") && !error.contains('\n'),
+            error.contains(expected) && error.contains("engine at http://127.0.0.1") && !error.contains('\n'),
             "{error}"
         );
-        assert!(submissions.is_empty(), "no prompt is to blame: {words}");
+        assert!(submissions.is_empty(), "no prompt is to blame: {expected}");
     }
 }
 

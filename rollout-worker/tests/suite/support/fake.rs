@@ -245,8 +245,8 @@ impl Cluster for Fake {
     async fn fetch_weights(&self, request: Request<v1::FetchWeightsRequest>) -> Reply<Self::FetchWeightsStream> {
         let version = request.into_inner().version;
         let mut inside = self.inside();
-        let slab = inside.weights.get(&version).cloned().ok_or_else(|| Status::not_found("no such version"))?;
-        Ok(Response::new(chunks(&f32_to_le(&slab), version, &mut inside.damage)))
+        let params = inside.weights.get(&version).cloned().ok_or_else(|| Status::not_found("no such version"))?;
+        Ok(Response::new(chunks(&f32_to_le(&params), version, &mut inside.damage)))
     }
 
     type FetchFrozenStream = BoxStream<'static, Result<v1::WeightChunk, Status>>;
@@ -257,8 +257,8 @@ impl Cluster for Fake {
 
     async fn locate_weights(&self, request: Request<v1::LocateWeightsRequest>) -> Reply<v1::LocateWeightsReply> {
         let (request, mut inside) = (request.into_inner(), self.inside());
-        let slab = inside.weights.get(&request.version).ok_or_else(|| Status::not_found("no such version"));
-        let bytes = if request.frozen { inside.frozen.clone() } else { f32_to_le(slab?) };
+        let params = inside.weights.get(&request.version).ok_or_else(|| Status::not_found("no such version"));
+        let bytes = if request.frozen { inside.frozen.clone() } else { f32_to_le(params?) };
         inside.located.push(request);
         Ok(Response::new(v1::LocateWeightsReply {
             shard_bytes: Vec::new(),
@@ -359,21 +359,21 @@ impl Learner for Fake {
 
     async fn publish(&self, request: Request<Streaming<v1::PublishChunk>>) -> Reply<v1::PublishReply> {
         let mut chunks = request.into_inner();
-        let (mut slab, mut version, mut digest) = (Vec::new(), 0, String::new());
+        let (mut params, mut version, mut digest) = (Vec::new(), 0, String::new());
         let (mut callers, mut total, mut teacher) = (0, 0, false);
         while let Some(message) = chunks.message().await? {
             callers += u32::from(message.caller.is_some());
             let chunk = message.chunk.unwrap();
-            assert_eq!(chunk.offset, slab.len() as u64 * 4);
+            assert_eq!(chunk.offset, params.len() as u64 * 4);
             assert_eq!(blake3::hash(&chunk.data).as_bytes().as_slice(), &chunk.chunk_digest[..]);
-            f32_from_le(&chunk.data, &mut slab);
+            f32_from_le(&chunk.data, &mut params);
             assert!(chunk.data.len() < self.inside().config.cluster.max_message_bytes);
             (version, digest, total, teacher) = (chunk.version, chunk.weights_digest, chunk.total, message.teacher);
         }
-        assert_eq!((callers, slab_digest(&slab), slab.len() as u64 * 4), (1, digest, total));
+        assert_eq!((callers, slab_digest(&params), params.len() as u64 * 4), (1, digest, total));
         let inside = &mut *self.inside();
         let versions = if teacher { &mut inside.teachers } else { &mut inside.weights };
-        versions.insert(version, slab);
+        versions.insert(version, params);
         Ok(Response::new(v1::PublishReply { accepted: true, reason: String::new() }))
     }
 
@@ -384,9 +384,9 @@ impl Learner for Fake {
         let again = std::mem::take(&mut inside.sampled_again);
         if let Some((_, items)) = inside.batches.get_mut(&request.step) {
             let sent_back =
-                |slot: usize| request.groups.iter().any(|g| g.slot as usize == slot && !g.reason.is_empty());
-            let slots = items.iter_mut().enumerate().filter(|(slot, _)| sent_back(*slot)).map(|(_, item)| item);
-            slots.zip(again).for_each(|(item, new)| *item = new);
+                |index: usize| request.groups.iter().any(|g| g.slot as usize == index && !g.reason.is_empty());
+            let refused_items = items.iter_mut().enumerate().filter(|(index, _)| sent_back(*index)).map(|(_, item)| item);
+            refused_items.zip(again).for_each(|(item, new)| *item = new);
         }
         inside.refused.push(request);
         Ok(Response::new(v1::RefuseReply {}))

@@ -48,14 +48,14 @@ pub fn prompt(row: u64, image: &[u8]) -> v1::PromptSpec {
 }
 
 /// A lease of a whole group on a prompt.
-pub fn grant(config: &RunConfig, lease_id: u64, slot: u32, step: u64, prompt: v1::PromptSpec) -> v1::LeaseGrant {
+pub fn grant(config: &RunConfig, lease_id: u64, prompt_index: u32, step: u64, prompt: v1::PromptSpec) -> v1::LeaseGrant {
     let samples = (0..config.rollout.group_size).map(|i| v1::SampleSpec { sample: i, view: i % config.view.count });
     v1::LeaseGrant {
         lease_id,
         fence: lease_id + 100,
         purpose: v1::Purpose::Train.into(),
         step,
-        slot,
+        slot: prompt_index,
         version: step,
         seed: config.run.seed,
         prompt: Some(prompt),

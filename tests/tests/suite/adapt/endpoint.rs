@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// The colour of a request's image.
-fn seen(asked: &Value) -> &'static str {
-    let parts = &asked["messages"][0]["content"];
+fn seen(request: &Value) -> &'static str {
+    let parts = &request["messages"][0]["content"];
     assert!(parts[1]["text"].as_str().unwrap().ends_with("red / pink\ngreen\nblue"), "{parts}");
     let url = parts[0]["image_url"]["url"].as_str().unwrap();
     let jpeg = BASE64_STANDARD.decode(url.strip_prefix("data:image/jpeg;base64,").unwrap()).unwrap();
@@ -27,21 +27,21 @@ fn label(url: &str, to: &str) -> String {
 fn it_waits_when_told_stops_without_quota_and_never_asks_twice() {
     let (desk, times) = (Desk::new(), Arc::new(Mutex::new(Vec::new())));
     let calls = times.clone();
-    let url = serve(move |n, asked| {
+    let url = serve(move |n, request| {
         calls.lock().unwrap().push(Instant::now());
         match n {
             1 => (429, json!({"error": {"code": "rate_limit_exceeded"}})),
             4 => (200, json!({"choices": [{"message": {"content": null, "refusal": "I cannot."}}]})),
             5 => (400, json!({"error": {"code": "content_policy_violation"}})),
             8 => (429, json!({"error": {"type": "insufficient_quota", "message": "Pay."}})),
-            _ => (200, message(format!("{}.", seen(asked).replace("red", "Pink")).into())),
+            _ => (200, message(format!("{}.", seen(request).replace("red", "Pink")).into())),
         }
     });
     desk.refuses(&label(&url, "out.jsonl"), "429 `Pay.`; raise the quota");
     let first = times.lock().unwrap().clone();
     assert!(first.len() == 9 && first[2] - first[1] >= Duration::from_secs(2), "{first:?}");
-    let said = desk.said(&label(&url, "out.jsonl"));
-    assert!(said.contains("17 images will be sent") && said.contains("22 of 24 rows"), "{said}");
+    let output = desk.said(&label(&url, "out.jsonl"));
+    assert!(output.contains("17 images will be sent") && output.contains("22 of 24 rows"), "{output}");
     let mut want = Vec::from_iter(colours().into_iter().map(Value::from));
     want[3..5].fill(Value::Null);
     assert_eq!(desk.column("out.jsonl", "label"), want);

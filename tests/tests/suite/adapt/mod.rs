@@ -86,22 +86,22 @@ impl Desk {
     /// Runs a command that must succeed, and returns its stderr and stdout.
     fn said(&self, line: &str) -> String {
         let out = self.command(line).output().unwrap();
-        let said = String::from_utf8_lossy(&[out.stderr, out.stdout].concat()).into_owned();
-        assert!(out.status.success(), "{line}: {said}");
-        said
+        let text = String::from_utf8_lossy(&[out.stderr, out.stdout].concat()).into_owned();
+        assert!(out.status.success(), "{line}: {text}");
+        text
     }
 
-    fn refuses(&self, line: &str, words: &str) {
+    fn refuses(&self, line: &str, expected: &str) {
         let out = self.command(line).output().unwrap();
-        let said = String::from_utf8_lossy(&out.stderr);
-        assert!(!out.status.success() && said.contains(words), "{line}: {said}");
+        let text = String::from_utf8_lossy(&out.stderr);
+        assert!(!out.status.success() && text.contains(expected), "{line}: {text}");
     }
 }
 
 /// The ledger's teacher answers of this task kind, by row.
-fn lessons(run: &Path, purpose: &str) -> BTreeMap<u64, Lesson> {
+fn lessons(run: &Path, kind: &str) -> BTreeMap<u64, Lesson> {
     let evals = Ledger::inspect(&run.join("ledger.db")).map(|history| history.evals).unwrap_or_default();
-    evals.iter().filter(|e| e.purpose == purpose).map(|e| (e.row, serde_json::from_str(&e.outcome).unwrap())).collect()
+    evals.iter().filter(|e| e.purpose == kind).map(|e| (e.row, serde_json::from_str(&e.outcome).unwrap())).collect()
 }
 
 /// Each row's pseudo-label, if it has one.
@@ -114,20 +114,20 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
     let desk = Desk::new();
     let whole = desk.train("whole", ADAPT);
     let log = desk.read("whole.log");
-    for words in ["implies --short-answers and no tiles", "as the model spells them", "of 24 kept"] {
-        assert!(log.contains(words), "{words}: {log}");
+    for expected in ["implies --short-answers and no tiles", "as the model spells them", "of 24 kept"] {
+        assert!(log.contains(expected), "{expected}: {log}");
     }
-    for purpose in ["spell", "teach", "pool"] {
+    for kind in ["spell", "teach", "pool"] {
         let run = desk.start("killed", &format!("{ADAPT} --workers 2"));
-        run.wait_for(purpose, LIMIT, |dir| (!lessons(dir, purpose).is_empty()).then_some(()));
+        run.wait_for(kind, LIMIT, |dir| (!lessons(dir, kind).is_empty()).then_some(()));
         run.kill();
     }
     assert_eq!(desk.train("killed", ADAPT), whole);
     assert_eq!(lessons(&desk.at("killed"), "pool"), lessons(&desk.at("whole"), "pool"));
 
-    for lesson in lessons(&desk.at("whole"), "pool").values() {
-        let (name, response) = (lesson.answer().unwrap(), lesson.response.as_ref().unwrap());
-        assert!(["red", "green", "blue"].contains(&name) && response.text.to_lowercase().contains(name), "{lesson:?}");
+    for teacher_answer in lessons(&desk.at("whole"), "pool").values() {
+        let (name, response) = (teacher_answer.answer().unwrap(), teacher_answer.response.as_ref().unwrap());
+        assert!(["red", "green", "blue"].contains(&name) && response.text.to_lowercase().contains(name), "{teacher_answer:?}");
     }
     let shown = stdout(&mut desk.command("ledger whole show 1 0"));
     assert!(shown.contains("pseudo-label: ") && shown.contains("neighbour: row "), "{shown}");
@@ -145,11 +145,11 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
     let (whole, again) = (desk.train("whole", &adapt), format!("{adapt} --set teacher.run=whole"));
     assert_eq!(desk.train("again", &again), whole, "scores and features are taken over");
     let mut of_answer: BTreeMap<String, (usize, usize)> = BTreeMap::new();
-    for lesson in lessons(&desk.at("whole"), "pool").values() {
-        let (all, kept) = of_answer.entry(lesson.answer().unwrap().into()).or_default();
-        (*all, *kept) = (*all + 1, *kept + usize::from(lesson.pays()));
+    for teacher_answer in lessons(&desk.at("whole"), "pool").values() {
+        let (all, selected) = of_answer.entry(teacher_answer.answer().unwrap().into()).or_default();
+        (*all, *selected) = (*all + 1, *selected + usize::from(teacher_answer.pays()));
     }
-    assert!(of_answer.values().all(|&(all, kept)| kept == (7 * all).div_ceil(10)), "{of_answer:?}");
+    assert!(of_answer.values().all(|&(all, selected)| selected == (7 * all).div_ceil(10)), "{of_answer:?}");
     for (name, set) in [
         ("keep", "pool.keep=0.3"),
         ("prior", "pool.prior=0"),
@@ -215,9 +215,9 @@ fn own_options_are_scored_and_the_pool_turns_itself_off_where_questions_do_not_r
     let log = desk.read("run.log");
     assert!(log.contains("selection are off for 24 rows: fewer than 20 rows have their question"), "{log}");
     let own = lessons(&desk.at("run"), "teach").into_values().map(|l| Some(l.scores.unwrap().answers.remove(0).0));
-    let taught = taught(&desk.at("run"));
-    assert_eq!(taught, Vec::from_iter(own));
-    assert!(taught.iter().flatten().all(|letter| letter == "A" || letter == "B"), "{taught:?}");
+    let labels = taught(&desk.at("run"));
+    assert_eq!(labels, Vec::from_iter(own));
+    assert!(labels.iter().flatten().all(|letter| letter == "A" || letter == "B"), "{labels:?}");
 }
 
 #[test]
@@ -228,18 +228,18 @@ fn grpo_is_rewarded_by_pooled_votes() {
                eval.enabled=false view.count=1 rollout.group_size=2 objective.beta=0 data.template=<image>Sum?";
     Cluster::fresh(&dir, 2, &Vec::from_iter(set.split_whitespace())).finish(LIMIT);
     let pooled = lessons(&dir, "pool");
-    let kept = pooled.values().filter(|lesson| lesson.pays() && lesson.pseudo_label().is_some()).count();
-    assert!((40..100).contains(&kept), "{kept}");
+    let selected = pooled.values().filter(|teacher_answer| teacher_answer.pays() && teacher_answer.pseudo_label().is_some()).count();
+    assert!((40..100).contains(&selected), "{selected}");
     let ledger = |args: &[&str]| stdout(coordinator(&["ledger"]).arg(&dir).args(args));
     let browser = Browser::new(&dir.join("ledger.db"));
     let groups = [0, 1].map(|step| browser.whole_groups(step).unwrap()).concat();
     assert_eq!(groups.len(), 160);
     for group in groups {
         let vote: VoteRecord = serde_json::from_str(&group.vote).unwrap();
-        let lesson = &pooled[&group.prompt];
-        let agrees = |answer: Option<&str>| f32::from(answer.is_some() && answer == lesson.answer());
-        let want = Vec::from_iter(vote.answers().into_iter().filter(|_| lesson.pays()).map(agrees));
-        assert_eq!(serde_json::from_str::<Vec<f32>>(&group.rewards).unwrap(), want, "{lesson:?}");
+        let teacher_answer = &pooled[&group.prompt];
+        let agrees = |answer: Option<&str>| f32::from(answer.is_some() && answer == teacher_answer.answer());
+        let want = Vec::from_iter(vote.answers().into_iter().filter(|_| teacher_answer.pays()).map(agrees));
+        assert_eq!(serde_json::from_str::<Vec<f32>>(&group.rewards).unwrap(), want, "{teacher_answer:?}");
     }
     assert!(ledger(&["rescore"]).contains("every reward matches"));
 }

@@ -33,16 +33,16 @@ fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
     let (desk, train) = (Desk::new(), format!("{TRAIN} --voter siglip --voter other"));
     let whole = desk.train("whole", &train);
     let log = desk.read("whole.log");
-    for words in ["recipe ensemble implies", "siglip answered 24 of 24 rows", "agrees with 3", "they differ on"] {
-        assert!(log.contains(words), "{words}: {log}");
+    for expected in ["recipe ensemble implies", "siglip answered 24 of 24 rows", "agrees with 3", "they differ on"] {
+        assert!(log.contains(expected), "{expected}: {log}");
     }
     fs::remove_dir_all(desk.at("cache")).unwrap();
     // The start model, the other VLM, the contrastive model, and the run itself.
-    for (part, purpose) in
+    for (part, kind) in
         [("voters/voter-1", "greedy"), ("voters/voter-3", "greedy"), ("voters/voter-2", "greedy"), ("", "pool")]
     {
         let run = desk.start("killed", &format!("{train} --workers 2"));
-        let reached = |dir: &std::path::Path| !lessons(dir, "pool").is_empty() || answered(&dir.join(part), purpose);
+        let reached = |dir: &std::path::Path| !lessons(dir, "pool").is_empty() || answered(&dir.join(part), kind);
         run.wait_for(part, LIMIT, |dir| reached(dir).then_some(()));
         run.kill();
     }
@@ -71,9 +71,9 @@ fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
     assert!(desk.said("ledger whole rescore").contains("every reward matches"));
 }
 
-fn answered(run: &std::path::Path, purpose: &str) -> bool {
+fn answered(run: &std::path::Path, kind: &str) -> bool {
     let history = quorum_coordinator::ledger::Ledger::inspect(&run.join("ledger.db"));
-    history.is_ok_and(|history| history.evals.iter().any(|row| row.purpose.contains(purpose)))
+    history.is_ok_and(|history| history.evals.iter().any(|row| row.purpose.contains(kind)))
 }
 
 #[test]
@@ -85,8 +85,8 @@ fn the_student_learns_a_trusted_files_labels_and_the_card_names_the_voters() {
     assert_eq!(Vec::from_iter(taught(&desk.at("run")).into_iter().flatten()), colours());
     desk.said("export run --to trained --dtype f32");
     let card = desk.read("trained/README.md");
-    for words in ["model-labelled by model, truth.csv", "| 0.90 (by hand) |", "they differ on", "projector_rank = 64"] {
-        assert!(card.replace('\\', "").contains(words), "{words}: {card}");
+    for expected in ["model-labelled by model, truth.csv", "| 0.90 (by hand) |", "they differ on", "projector_rank = 64"] {
+        assert!(card.replace('\\', "").contains(expected), "{expected}: {card}");
     }
     assert!(!card.contains(desk.0.path().to_str().unwrap()), "{card}");
     // The run's own checkpoint answers through the vision tower's cache, and its export gives the same answers.
@@ -126,11 +126,11 @@ fn label_writes_every_row_in_every_format_and_its_files_vote_again() {
     desk.truth();
     fs::write(desk.at("5.png"), "no image").unwrap();
     let label = format!("label {DATA} --voter clip --voter truth.csv --voter-weight truth=0.8");
-    let said = desk.said(&format!("{label} --to out.jsonl --workers 2"));
+    let output = desk.said(&format!("{label} --to out.jsonl --workers 2"));
     assert!(
-        said.contains("wrote 24 rows to out.jsonl, model-labelled by clip, truth.csv")
-            && said.contains("1 row got no label"),
-        "{said}"
+        output.contains("wrote 24 rows to out.jsonl, model-labelled by clip, truth.csv")
+            && output.contains("1 row got no label"),
+        "{output}"
     );
     let rows = desk.lines("out.jsonl");
     for (i, row) in rows.iter().enumerate().filter(|(i, _)| *i != 5) {
@@ -159,16 +159,16 @@ fn label_writes_every_row_in_every_format_and_its_files_vote_again() {
         String::from_iter((0..ROWS).map(|i| format!("{}\n", json!({"row": i, "label": COLOURS[i / 2 % 3]})))),
     )
     .unwrap();
-    let said = desk.said(&format!("label {DATA} --voter truth.csv --voter shifted.jsonl --to two.jsonl"));
-    assert!(said.contains("cannot tell which voter to trust"), "{said}");
+    let output = desk.said(&format!("label {DATA} --voter truth.csv --voter shifted.jsonl --to two.jsonl"));
+    assert!(output.contains("cannot tell which voter to trust"), "{output}");
 }
 
 #[test]
 fn without_a_list_a_contrastive_voter_chooses_among_what_the_others_propose() {
     let desk = Desk::new();
     desk.truth();
-    let said = desk.said("label --data rows.jsonl --voter siglip --voter truth.csv --to open.jsonl");
-    assert!(said.contains("siglip chooses among the 3 answers that the others proposed"), "{said}");
+    let output = desk.said("label --data rows.jsonl --voter siglip --voter truth.csv --to open.jsonl");
+    assert!(output.contains("siglip chooses among the 3 answers that the others proposed"), "{output}");
     fs::write(desk.at("choices.txt"), "RED\nGREEN\nBLUE\n").unwrap();
     desk.said(&format!("label {DATA} --voter siglip --to listed.jsonl"));
     assert_eq!(desk.column("open.jsonl", "voter1_siglip"), desk.column("listed.jsonl", "voter1_siglip"));
@@ -176,8 +176,8 @@ fn without_a_list_a_contrastive_voter_chooses_among_what_the_others_propose() {
         "run",
         "train --model model --data rows.jsonl --voter truth.csv --voter-weight start=0 --set run.epochs=1",
     );
-    for (lesson, colour) in lessons(&desk.at("run"), "pool").values().zip(colours()) {
-        assert!(lesson.pays() && lesson.response.as_ref().unwrap().text.to_lowercase().contains(colour), "{lesson:?}");
+    for (teacher_answer, colour) in lessons(&desk.at("run"), "pool").values().zip(colours()) {
+        assert!(teacher_answer.pays() && teacher_answer.response.as_ref().unwrap().text.to_lowercase().contains(colour), "{teacher_answer:?}");
     }
 }
 
@@ -188,8 +188,8 @@ fn a_contrastive_voter_takes_each_rows_own_options_and_skips_a_row_with_one_that
     let row = |(i, options)| json!({"image": format!("{i}.png"), "question": "Which?", "choices": options});
     let rows = options.iter().enumerate().map(|one| format!("{}\n", row(one)));
     fs::write(desk.at("own.jsonl"), String::from_iter(rows)).unwrap();
-    let said = desk.said("label --data own.jsonl --voter siglip --to out.jsonl");
-    assert!(said.contains("answered 2 of 3 rows"), "{said}");
+    let output = desk.said("label --data own.jsonl --voter siglip --to out.jsonl");
+    assert!(output.contains("answered 2 of 3 rows"), "{output}");
     assert_eq!(Vec::from_iter(desk.column("out.jsonl", "label").iter().map(Value::is_string)), [true, true, false]);
 }
 
@@ -224,7 +224,7 @@ fn mistakes_are_named_before_anything_runs() {
     ] {
         fs::write(desk.at(file), text).unwrap();
     }
-    for (flags, words) in [
+    for (flags, expected) in [
         ("", "at least one --voter"),
         ("--voter missing.csv", "no such file or directory"),
         ("--voter columns.csv", "only image, guess; name the one with the answers as FILE#COLUMN"),
@@ -237,7 +237,7 @@ fn mistakes_are_named_before_anything_runs() {
         ("--voter clip --set teacher.caption=a-caption-that-is-far-too-long-for-this-model-{}", "takes 1 to 40"),
         ("--voter http://example.invalid/v1#wise", "--insecure"),
     ] {
-        desk.refuses(&format!("label {DATA} --to out.csv {flags}"), words);
+        desk.refuses(&format!("label {DATA} --to out.csv {flags}"), expected);
         assert!(!desk.at("out.csv").exists() && !desk.at("out.csv.work").exists(), "{flags}");
     }
     desk.refuses("label --data rows.jsonl --voter clip --to out.csv", "give --choices FILE");

@@ -46,14 +46,14 @@ impl Desk {
     /// Stdout and stderr of a command that ends with `status`.
     fn run(&self, line: &str, status: i32) -> [String; 2] {
         let out = self.command(line).output().unwrap();
-        let said = [out.stdout, out.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-        assert_eq!(out.status.code(), Some(status), "{line}: {said:?}");
-        said
+        let output = [out.stdout, out.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        assert_eq!(out.status.code(), Some(status), "{line}: {output:?}");
+        output
     }
 
-    fn refuses(&self, line: &str, words: &str) {
+    fn refuses(&self, line: &str, expected: &str) {
         let [out, error] = self.run(line, 1);
-        assert!(out.is_empty() && error.contains(words), "{line}: {out}{error}");
+        assert!(out.is_empty() && error.contains(expected), "{line}: {out}{error}");
     }
 
     fn read(&self, name: &str) -> String {
@@ -74,8 +74,8 @@ impl Desk {
 #[test]
 fn a_folder_is_answered_as_ask_answers_its_images() {
     let desk = Desk::new();
-    let [_, said] = desk.run(&format!("answer {PHOTOS} --to out.jsonl"), 0);
-    assert!(said.contains("2 of 2") && said.contains(" left") && !said.contains("training"), "{said}");
+    let [_, output] = desk.run(&format!("answer {PHOTOS} --to out.jsonl"), 0);
+    assert!(output.contains("2 of 2") && output.contains(" left") && !output.contains("training"), "{output}");
     assert_eq!(desk.column("out.jsonl", "image"), json!(["a.png", "b.png", "c.png"]));
     assert!(!desk.read("out.jsonl").contains("agreement") && !desk.at("out.jsonl.work").exists());
     assert!(desk.column("out.jsonl", "answer")[2].is_string());
@@ -133,8 +133,8 @@ fn a_checkpoint_answers_and_votes_as_in_its_evaluation() {
         assert_eq!(desk.column("out.jsonl", ours), desk.column("eval.jsonl", its));
         assert_ne!(desk.column("out.jsonl", ours), desk.column("run/eval-before.jsonl", its));
     }
-    let asked = desk.command("ask run --image photos/a.png").arg("What is the sum of 0?").output().unwrap();
-    assert_eq!(desk.column("out.jsonl", "response")[0], String::from_utf8_lossy(&asked.stdout).trim());
+    let ask_output = desk.command("ask run --image photos/a.png").arg("What is the sum of 0?").output().unwrap();
+    assert_eq!(desk.column("out.jsonl", "response")[0], String::from_utf8_lossy(&ask_output.stdout).trim());
 }
 
 #[test]
@@ -183,13 +183,13 @@ fn mistakes_are_named_and_no_file_is_lost() {
     let before = desk.read("questions.jsonl");
     desk.refuses(&format!("answer {SMALL} --data questions.jsonl --to photos/../questions.jsonl"), "is the input");
     fs::create_dir_all(desk.at("mine.csv.work/notes")).unwrap();
-    for (to, words) in [
+    for (to, expected) in [
         ("questions.jsonl", "exists"),
         ("photos/out.csv", "inside the input"),
         ("out.txt", ".jsonl, .csv or .parquet"),
         ("mine.csv", "holds other files"),
     ] {
-        desk.refuses(&format!("answer {PHOTOS} --to {to}"), words);
+        desk.refuses(&format!("answer {PHOTOS} --to {to}"), expected);
     }
     desk.refuses("answer --model assets/model --data nothing.jsonl --to out.csv", "nothing.jsonl");
     assert!(desk.read("questions.jsonl") == before && !desk.at("out.csv.work").exists());
@@ -204,12 +204,12 @@ fn eval_probe_and_synthesize_need_no_learner() {
     let desk = Desk::new();
     let synthesize =
         "synthesize --model assets/miniature-model --mode describe --ask Look. --limit 2 --to made.parquet";
-    for (line, status, words) in [
+    for (line, status, expected) in [
         ("eval", 0, "greedy"),
         ("probe --prompts 4 --set rollout.max_new_tokens=1", 3, "--short-answers"),
         (&format!("{synthesize} --set rollout.max_new_tokens=56"), 0, "in made.parquet"),
     ] {
-        let said = desk.run(&format!("{SMALL} {line}"), status).concat();
-        assert!(said.contains(words) && !said.contains("training question"), "{said}");
+        let output = desk.run(&format!("{SMALL} {line}"), status).concat();
+        assert!(output.contains(expected) && !output.contains("training question"), "{output}");
     }
 }

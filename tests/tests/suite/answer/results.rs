@@ -58,8 +58,8 @@ fn every_command_prints_the_notes_on_its_data_once() {
     let lines = commands.map(|command| format!("{TINY} {command} q.jsonl"));
     for line in lines.iter().map(String::as_str).chain(["table table.toml --only-read"]) {
         let out = desk.command(line).output().unwrap();
-        let said = String::from_utf8([out.stdout, out.stderr].concat()).unwrap();
-        assert!(said.matches("repeated questions").count() == 1 && said.contains("b.png"), "{line}: {said}");
+        let output = String::from_utf8([out.stdout, out.stderr].concat()).unwrap();
+        assert!(output.matches("repeated questions").count() == 1 && output.contains("b.png"), "{line}: {output}");
     }
 }
 
@@ -123,8 +123,8 @@ fn the_ledger_exports_all_that_the_teacher_answered() {
     desk.write_rows("q.jsonl", &Vec::from_iter((0..6).map(|n| row("a", &format!("Sum {n}?")))));
     let set = "--set run.steps=3 --set rollout.prompts_per_step=2 --set teacher.samples=2 --set objective.kind=imitation --set objective.beta=0";
     desk.run(&format!("train {TINY} {set} --data q.jsonl --answers-only --set run.dir=run"), 0);
-    let [said, _] = desk.run("ledger run export --parquet all.parquet", 0);
-    assert!(said.contains("12 responses to 6 questions"), "{said}");
+    let [output, _] = desk.run("ledger run export --parquet all.parquet", 0);
+    assert!(output.contains("12 responses to 6 questions"), "{output}");
     let rows = desk.shown(&format!("{TINY} --data all.parquet"));
     assert!(rows.len() == 12 && rows.iter().all(|row| row["images"] == json!(["photos/a.png"])), "{rows:?}");
 }

@@ -31,8 +31,8 @@ fn a_spreadsheet_gives_a_result_only_when_it_is_full_and_a_second_look_is_marked
     let image = blank.lines().nth(1).unwrap().split(',').nth(1).unwrap();
     assert!(blank.lines().count() == 5 && fs::read(image).unwrap().starts_with(b"\x89PNG"), "{blank}");
     fs::write(scene.path("a.csv"), blank.replacen(",\n", ",neither\n", 3)).unwrap();
-    let (partly, said) = found(&mut command("a.csv", &[]));
-    assert!(partly["judged"] == 3 && partly["sample"] == 4 && said.contains("first on line 5"), "{partly} {said}");
+    let (partly, stderr) = found(&mut command("a.csv", &[]));
+    assert!(partly["judged"] == 3 && partly["sample"] == 4 && stderr.contains("first on line 5"), "{partly} {stderr}");
     assert!(partly["gain"].is_null() && partly["wins"].is_null() && partly["outcome"]["level"] == "not_measured");
     fs::write(
         scene.path("a.csv"),
@@ -152,8 +152,8 @@ fn judge_model(right: impl Fn(&Value) -> bool + Send + 'static) -> String {
                 (&mut stream).lines().map(|line| line.unwrap().to_lowercase()).take_while(|line| !line.is_empty());
             let length =
                 Vec::from_iter(head).iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-            let asked: Value = serde_json::from_reader((&mut stream).take(length.unwrap())).unwrap();
-            let word = if right(&asked["messages"][0]["content"]) { "Yes" } else { "No" };
+            let request: Value = serde_json::from_reader((&mut stream).take(length.unwrap())).unwrap();
+            let word = if right(&request["messages"][0]["content"]) { "Yes" } else { "No" };
             let body = json!({"choices": [{"message": {"content": word}}]}).to_string();
             write!(
                 stream.get_mut(),

@@ -27,9 +27,9 @@ fn write(file: &Path, rows: &[Value]) {
 /// The result of a command that must succeed, and its standard error.
 fn found(command: &mut Command) -> (Value, String) {
     let out = command.output().unwrap();
-    let said = String::from_utf8_lossy(&out.stderr).into_owned();
-    assert!(out.status.success(), "{said}");
-    (serde_json::from_slice(&out.stdout).unwrap(), said)
+    let stderr = String::from_utf8_lossy(&out.stderr).into_owned();
+    assert!(out.status.success(), "{stderr}");
+    (serde_json::from_slice(&out.stdout).unwrap(), stderr)
 }
 
 fn refused(command: &mut Command) -> String {
@@ -96,8 +96,8 @@ impl Scene {
 #[test]
 fn labels_give_the_exact_change_and_it_becomes_the_runs_outcome() {
     let scene = Scene::new();
-    let (all, said) = found(&mut scene.compare("labelled.jsonl", &["--by-labels"]));
-    assert!(!said.contains("model answers"), "the same questions are not asked again: {said}");
+    let (all, stderr) = found(&mut scene.compare("labelled.jsonl", &["--by-labels"]));
+    assert!(!stderr.contains("model answers"), "the same questions are not asked again: {stderr}");
     let [start, trained] = ["start_answers", "candidate_answers"].map(|file| lines(all[file].as_str().unwrap()));
     assert_eq!(start, lines(scene.path("answers.jsonl")));
     let changed = start.iter().zip(&trained).filter(|(a, b)| a["answer"] != b["answer"]).count();
@@ -126,8 +126,8 @@ fn labels_give_the_exact_change_and_it_becomes_the_runs_outcome() {
 
     stdout(coordinator(&["extend", "--steps=2", "--workers=1"]).arg(&run));
     assert_eq!(report(&run)["outcome"]["level"], "not_measured", "the comparison was of other weights");
-    let (later, said) = found(&mut scene.compare("labelled.jsonl", &["--by-labels"]));
-    assert!(said.contains("the trained model answers") && !said.contains("the start model answers"), "{said}");
+    let (later, stderr) = found(&mut scene.compare("labelled.jsonl", &["--by-labels"]));
+    assert!(stderr.contains("the trained model answers") && !stderr.contains("the start model answers"), "{stderr}");
     assert!(later["step"] == 2 && later["candidate_answers"] != all["candidate_answers"], "{later}");
 }
 
@@ -141,8 +141,8 @@ fn other_data_is_answered_anew_unless_the_start_answers_are_given() {
     write(&given, &answers);
     let options = ["--by-labels", "--start-answers", given.to_str().unwrap()];
     write(&scene.path("few.jsonl"), &rows[..4]);
-    let (few, said) = found(&mut scene.compare("few.jsonl", &options));
-    assert!(said.contains("the trained model answers") && !said.contains("the start model answers"), "{said}");
+    let (few, stderr) = found(&mut scene.compare("few.jsonl", &options));
+    assert!(stderr.contains("the trained model answers") && !stderr.contains("the start model answers"), "{stderr}");
     assert_eq!([&few["rows"], &few["start_accuracy"]["mean"]], [&json!(4), &json!(0.75)]);
     rows.swap(1, 2);
     write(&scene.path("few.jsonl"), &rows[..4]);
@@ -158,8 +158,8 @@ fn pseudo_labels_are_compared_before_training_and_trained_rows_are_warned_of() {
     let teacher = ["objective.kind=imitation", "objective.beta=0", "teacher.samples=3", "teacher.temperature=1.2"];
     let settings = [&teacher[..], &[&data, "run.steps=2", "eval.enabled=false", TOKENS]].concat();
     stdout(small(&run, 1, &settings).arg("--answers-only"));
-    let (before, said) = found(&mut scene.compare("labelled.jsonl", &["--by-labels"]));
-    assert!(before["step"].is_null() && said.contains("--data is not read"), "{before} {said}");
+    let (before, stderr) = found(&mut scene.compare("labelled.jsonl", &["--by-labels"]));
+    assert!(before["step"].is_null() && stderr.contains("--data is not read"), "{before} {stderr}");
     let (labels, greedy) = (lines(before["candidate_answers"].as_str().unwrap()), lines(scene.path("answers.jsonl")));
     assert!((1..=20).contains(&labels.len()) && before["rows"] == labels.len(), "{before}");
     let of_start = |label: &Value| greedy[label["row"].as_u64().unwrap() as usize].clone();
@@ -168,6 +168,6 @@ fn pseudo_labels_are_compared_before_training_and_trained_rows_are_warned_of() {
 
     let outcome = &Cluster::resume(&run, 1).finish(LIMIT)["outcome"];
     assert_eq!(outcome["level"], "not_measured", "pseudo-labels are no trained model");
-    let (after, said) = found(&mut scene.compare("labelled.jsonl", &["--by-labels"]));
-    assert!(said.contains("warning: the training data holds 25 of 25") && after["trained_on"] == ROWS, "{said}");
+    let (after, stderr) = found(&mut scene.compare("labelled.jsonl", &["--by-labels"]));
+    assert!(stderr.contains("warning: the training data holds 25 of 25") && after["trained_on"] == ROWS, "{stderr}");
 }

@@ -82,11 +82,11 @@ pub fn run(args: &Args) -> Result<()> {
     }
     if args.warmup {
         let pictures = pictures(&args.from, "warmup")?;
-        let lesson = |((image, digits), row): (&Picture, u64)| {
+        let example = |((image, digits), row): (&Picture, u64)| {
             let (prompt, response) = skills::lesson(*digits, &mut Draw::new("miniature warmup", &[row]));
             Record { response: Some(response), ..record(row, &prompt, image.clone()) }
         };
-        write_part(&args.out, "warmup", pictures.iter().flat_map(|p| [p; LESSONS]).zip(0..).map(lesson))?;
+        write_part(&args.out, "warmup", pictures.iter().flat_map(|p| [p; LESSONS]).zip(0..).map(example))?;
     }
     Ok(())
 }
@@ -142,8 +142,8 @@ mod tests {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../assets/data");
         let test = Dataset::open(&dir.join("test.parquet"), &OpenOptions::default()).unwrap();
         for (record, (_, [a, b])) in test.records().iter().zip(pictures(&dir, "test").unwrap()) {
-            let asked = OPERATIONS.iter().find(|o| o.phrasings().iter().any(|p| record.question.ends_with(p)));
-            assert_eq!(record.answer, Some(asked.unwrap().result(a, b).to_string()));
+            let operation = OPERATIONS.iter().find(|o| o.phrasings().iter().any(|p| record.question.ends_with(p)));
+            assert_eq!(record.answer, Some(operation.unwrap().result(a, b).to_string()));
         }
     }
 }

@@ -27,9 +27,9 @@ impl Task {
         let fitting: Vec<_> =
             OPERATIONS.into_iter().filter(|o| (*o == HELD_OUT) == (questions == Questions::HeldOut)).collect();
         let operation = fitting[draw.below(fitting.len())];
-        let words = draw.pick(operation.phrasings()).copied().unwrap_or_default();
+        let phrasing = draw.pick(operation.phrasings()).copied().unwrap_or_default();
         let choice = questions == Questions::Choice || (questions == Questions::Mixed && draw.below(2) == 0);
-        Self { operation, words, choice }
+        Self { operation, words: phrasing, choice }
     }
 
     /// About the quartiles of the results, so that no letter is a good guess.

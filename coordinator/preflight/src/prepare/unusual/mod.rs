@@ -171,8 +171,8 @@ fn idle(c: &RunConfig) -> Option<String> {
 
 /// Paraphrases that no augmentation uses.
 fn unread(c: &RunConfig) -> Option<String> {
-    let views = c.view.count.max(if c.teacher.votes() { c.teacher.views } else { 1 });
-    (!c.data.paraphrases.is_empty() && views == 1).then(|| {
+    let augmentations = c.view.count.max(if c.teacher.votes() { c.teacher.views } else { 1 });
+    (!c.data.paraphrases.is_empty() && augmentations == 1).then(|| {
         "data.paraphrases has no effect: there is one view, which reads questions as they are; set view.count, e.g. to 4".into()
     })
 }

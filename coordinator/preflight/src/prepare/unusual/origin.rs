@@ -29,9 +29,9 @@ pub(super) fn differs(train: &Dataset, test: &Dataset) -> Option<String> {
         _ => {}
     }
     let vocabulary: HashSet<String> = some(train, QUESTIONS).flat_map(|r| words(&r.question)).collect();
-    let asked: Vec<String> = some(test, QUESTIONS).flat_map(|r| words(&r.question)).collect();
-    let shared = asked.iter().filter(|word| vocabulary.contains(*word)).count() as f64 / asked.len().max(1) as f64;
-    (asked.len() >= ENOUGH && shared < SHARED)
+    let test_words: Vec<String> = some(test, QUESTIONS).flat_map(|r| words(&r.question)).collect();
+    let shared = test_words.iter().filter(|word| vocabulary.contains(*word)).count() as f64 / test_words.len().max(1) as f64;
+    (test_words.len() >= ENOUGH && shared < SHARED)
         .then(|| other(&format!("shares only {:.0} % of its words with data.train", 100.0 * shared)))
 }
 
@@ -43,8 +43,8 @@ fn other(how: &str) -> String {
 fn seen_before(train: &Dataset, test: &Dataset) -> usize {
     let text = |r: &Record| r.question.replace(IMAGE_PLACEHOLDER, " ").split_whitespace().collect::<Vec<_>>().join(" ");
     let key = |r: &Record| (text(r), r.images.iter().map(ImageBytes::hash).collect::<String>());
-    let asked: HashSet<_> = train.records().iter().map(key).collect();
-    test.records().iter().filter(|r| asked.contains(&key(r))).count()
+    let train_keys: HashSet<_> = train.records().iter().map(key).collect();
+    test.records().iter().filter(|r| train_keys.contains(&key(r))).count()
 }
 
 /// Splits text into lowercase words, ignoring numbers. In scripts without spaces, each character is a word.

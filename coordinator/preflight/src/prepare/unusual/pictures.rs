@@ -11,8 +11,8 @@ const STEP: u8 = 8;
 
 /// Warns if augmentations rotate images that look like text or diagrams.
 pub(super) fn turned(c: &RunConfig, train: &Dataset) -> Option<String> {
-    let view = &c.view;
-    if view.count < 2 || view.rotate <= 0.0 {
+    let augmentation = &c.view;
+    if augmentation.count < 2 || augmentation.rotate <= 0.0 {
         return None;
     }
     let limits = Limits::from(&c.data);
@@ -23,7 +23,7 @@ pub(super) fn turned(c: &RunConfig, train: &Dataset) -> Option<String> {
         format!(
             "view.count = {} rotates images by up to {}°, and {drawn} of {n} sampled images have the plain background of text and \
              diagrams, which must stay upright: set view.rotate = 0, or view.count = 1 (the default)",
-            view.count, view.rotate
+            augmentation.count, augmentation.rotate
         )
     })
 }

@@ -166,9 +166,9 @@ fn diagrams_are_not_to_be_turned() {
         use base64::Engine;
         base64::engine::general_purpose::STANDARD.encode(std::fs::read(&path).unwrap())
     };
-    let pictured = |views: u32, rotate: f32| {
+    let pictured = |augmentations: u32, rotate: f32| {
         let mut c = usual();
-        (c.config.view.count, c.config.view.rotate) = (views, rotate);
+        (c.config.view.count, c.config.view.rotate) = (augmentations, rotate);
         c.train.iter_mut().chain(&mut c.test).for_each(|r| r["image"] = bytes.clone().into());
         said(&c)
     };

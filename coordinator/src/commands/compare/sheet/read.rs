@@ -44,14 +44,14 @@ pub(super) fn entries(bytes: &[u8]) -> anyhow::Result<Vec<Entry>> {
     Ok(entries)
 }
 
-fn choice(said: &str) -> anyhow::Result<Option<Choice>> {
-    Ok(Some(match said {
+fn choice(text: &str) -> anyhow::Result<Option<Choice>> {
+    Ok(Some(match text {
         "" => return Ok(None),
         "left" | "l" => Choice::Left,
         "right" | "r" => Choice::Right,
         "both" | "b" => Choice::Both,
         "neither" | "none" | "n" => Choice::Neither,
-        _ => bail!("`{}` is no judgement; write left, right, both or neither", printable(said, 40)),
+        _ => bail!("`{}` is no judgement; write left, right, both or neither", printable(text, 40)),
     }))
 }
 
@@ -86,12 +86,12 @@ fn rows(text: &str, delimiter: u8) -> Vec<Cells> {
 
 /// Returns the indices of the item and judgement columns, and the rows below the header.
 fn below_header(mut rows: Vec<Cells>) -> Option<([usize; 2], Vec<Cells>)> {
-    let places = |(at, (_, cells)): (usize, &Cells)| {
-        let place = |names: &[&str]| cells.iter().position(|cell| names.contains(&cell.as_str()));
-        Some((at, [place(&[ITEM])?, place(&[JUDGEMENT, "judgment"])?]))
+    let indices = |(at, (_, cells)): (usize, &Cells)| {
+        let index_of = |names: &[&str]| cells.iter().position(|cell| names.contains(&cell.as_str()));
+        Some((at, [index_of(&[ITEM])?, index_of(&[JUDGEMENT, "judgment"])?]))
     };
-    let (at, places) = rows.iter().enumerate().find_map(places)?;
-    Some((places, rows.split_off(at + 1)))
+    let (at, indices) = rows.iter().enumerate().find_map(indices)?;
+    Some((indices, rows.split_off(at + 1)))
 }
 
 #[cfg(test)]
@@ -127,14 +127,14 @@ mod tests {
 
     #[test]
     fn mistakes_are_named_with_their_line_and_fix() {
-        for (text, words) in [
+        for (text, expected) in [
             (PLAIN.replace("kmn,x,neither", "\nkmn,x,yes"), "line 6: `yes` is no judgement; write left"),
             (format!("{PLAIN}bcd,,right\n"), "lines 2 and 6 judge the same item differently"),
             (PLAIN.replace("item", "id"), "restore the header"),
             ("PK\x03\x04".to_owned(), "save it as CSV"),
         ] {
             let error = format!("{:#}", entries(text.as_bytes()).unwrap_err());
-            assert!(error.contains(words), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -47,10 +47,10 @@ const LENGTH: std::ops::RangeInclusive<usize> = 8..=800;
 
 /// The record that asks for a new question about `from`.
 pub(super) fn prompt(from: &Record, mode: Mode, own: Option<&str>) -> Record {
-    let asked = without_images(&from.question);
+    let original = without_images(&from.question);
     let answer = from.answer.clone().unwrap_or_default();
     let text = match (own, mode) {
-        (Some(own), _) => own.replace("{question}", &asked).replace("{answer}", &answer),
+        (Some(own), _) => own.replace("{question}", &original).replace("{answer}", &answer),
         (None, Mode::Direct | Mode::Pairs | Mode::Describe) => {
             format!("Write a question about the image that can be answered by looking at it. {SHORT}")
         }
@@ -61,7 +61,7 @@ pub(super) fn prompt(from: &Record, mode: Mode, own: Option<&str>) -> Record {
             } else {
                 "about the same image, which asks for something else"
             };
-            format!("Here is a question:\n{asked}{known}\n\nWrite a new question {about}. {SHORT}")
+            format!("Here is a question:\n{original}{known}\n\nWrite a new question {about}. {SHORT}")
         }
     };
     about(from, &text)
@@ -114,13 +114,13 @@ impl Written {
 }
 
 /// Extracts the questions generated `from` these records, dropping repeats of an original or earlier question about the same images.
-pub(super) fn new_questions(from: &[&Record], said: &[Sampled]) -> Vec<Written> {
+pub(super) fn new_questions(from: &[&Record], responses: &[Sampled]) -> Vec<Written> {
     let mut known: HashSet<(String, String)> = from.iter().map(|r| identity(r, &r.question)).collect();
     let mut of_row: HashMap<u64, usize> = HashMap::new();
     let mut new = Vec::new();
-    for sampled in said {
+    for sampled in responses {
         let Some(record) = usize::try_from(sampled.row).ok().and_then(|row| from.get(row)) else { continue };
-        for question in sampled.said.iter().filter_map(|said| read(&said.text)) {
+        for question in sampled.said.iter().filter_map(|responses| read(&responses.text)) {
             if known.insert(identity(record, &question)) {
                 let number = of_row.entry(record.row).or_default();
                 new.push(Written { row: record.row, number: *number, question, images: record.images.clone() });
@@ -139,7 +139,7 @@ fn words(text: &str) -> String {
 
 /// Extracts the first line that ends in a question mark, without markup or a prefix such as "Question:".
 pub(super) fn read(text: &str) -> Option<String> {
-    let said = text.rsplit("</think>").next().unwrap_or_default();
+    let reply = text.rsplit("</think>").next().unwrap_or_default();
     let bare = |line: &str| {
         let line = line.trim().trim_start_matches(['#', '*', '-', '>', ' ']);
         let numbered = line.trim_start_matches(|c: char| c.is_ascii_digit());
@@ -151,7 +151,7 @@ pub(super) fn read(text: &str) -> Option<String> {
         line.trim_matches(|c: char| c.is_whitespace() || "*\"“”`".contains(c)).to_owned()
     };
     let asks = |line: &String| line.ends_with(['?', '？']) && LENGTH.contains(&line.chars().count());
-    said.lines().map(bare).find(asks).filter(|line| !line.contains(IMAGE_PLACEHOLDER))
+    reply.lines().map(bare).find(asks).filter(|line| !line.contains(IMAGE_PLACEHOLDER))
 }
 
 #[cfg(test)]
@@ -184,15 +184,15 @@ mod tests {
     fn what_was_asked_before_is_not_new() {
         let from =
             [record(3, "<image>How many cats are there?", Some(1)), record(8, "<image>Which is larger?", Some(2))];
-        let said = |row, texts: &[&str]| Sampled {
+        let sampled = |row, texts: &[&str]| Sampled {
             row,
             said: texts.iter().map(|t| Said { text: (*t).to_owned(), sure: 1.0, cut: false }).collect(),
             vote: vote(&[], &VoteRule::default()),
         };
         let all = [
-            said(0, &["How many cats are there ?", "How many dogs are there?", "how many dogs, are there?", "no"]),
-            said(1, &["How many dogs are there?"]),
-            said(9, &["Who asked for this one?"]),
+            sampled(0, &["How many cats are there ?", "How many dogs are there?", "how many dogs, are there?", "no"]),
+            sampled(1, &["How many dogs are there?"]),
+            sampled(9, &["Who asked for this one?"]),
         ];
         let new = new_questions(&from.iter().collect::<Vec<_>>(), &all);
         let ids: Vec<String> = new.iter().map(Written::id).collect();

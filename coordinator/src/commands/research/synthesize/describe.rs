@@ -15,14 +15,14 @@ const ASK: &str = "Describe the image step by step: what it is, what it shows, a
 /// Maximum description length in tokens, which leaves space for the question.
 const LONGEST: u32 = 512;
 
-pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
-    let Material { asker, from, options } = material;
+pub(super) fn make(inputs: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
+    let Material { asker, from, options } = inputs;
     let prompts: Vec<Record> = from.iter().map(|r| about(r, options.ask.as_deref().unwrap_or(ASK))).collect();
     say(&format!("describing the images of {} …", count(from.len() as u64, "record")));
     // The minimum group size is two. Use the first response that is not truncated.
     let asking = Asking { longest: Some(LONGEST), ..Asking::writing(2, options.temperature.unwrap_or(0.2)) };
-    let said = asker.ask("describe", &prompts, &asking)?;
-    let texts: HashMap<u64, &str> = said
+    let responses = asker.ask("describe", &prompts, &asking)?;
+    let texts: HashMap<u64, &str> = responses
         .iter()
         .filter_map(|s| Some((s.row, s.said.iter().find(|s| !s.cut)?.text.trim())))
         .filter(|(_, t)| !t.is_empty())
@@ -44,9 +44,9 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summar
 
 /// Inserts the description between the image placeholders and the question text.
 fn described(question: &str, description: &str) -> String {
-    let asked = question.trim_start_matches(IMAGE_PLACEHOLDER);
-    let images = question.strip_suffix(asked).unwrap_or_default();
-    format!("{images}Description of the image: {}\n\n{asked}", description.replace(IMAGE_PLACEHOLDER, "(image)"))
+    let text = question.trim_start_matches(IMAGE_PLACEHOLDER);
+    let images = question.strip_suffix(text).unwrap_or_default();
+    format!("{images}Description of the image: {}\n\n{text}", description.replace(IMAGE_PLACEHOLDER, "(image)"))
 }
 
 #[cfg(test)]

@@ -113,20 +113,20 @@ pub fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Resu
     let work = PathBuf::from(work);
     std::fs::create_dir_all(&work).with_context(|| format!("cannot make {}", work.display()))?;
     let asker = Asker { options: run, config: &config, work: work.clone(), seconds: Cell::default() };
-    let material = Material { asker, from, options };
+    let synthesis = Material { asker, from, options };
     let (made, summary) = match options.mode {
-        Mode::InContext | Mode::Direct => questions::make(&material)?,
-        Mode::Pairs => pairs::make(&material)?,
-        Mode::Describe => describe::make(&material)?,
+        Mode::InContext | Mode::Direct => questions::make(&synthesis)?,
+        Mode::Pairs => pairs::make(&synthesis)?,
+        Mode::Describe => describe::make(&synthesis)?,
     };
-    let (kept, to) = (count(made.len() as u64, "question"), options.to.display());
-    let summary = Summary { kept: made.len(), seconds: material.asker.seconds.get(), ..summary };
+    let (selected, to) = (count(made.len() as u64, "question"), options.to.display());
+    let summary = Summary { kept: made.len(), seconds: synthesis.asker.seconds.get(), ..summary };
     let Summary { written, valid, new, answerable, .. } = summary;
     say(&format!("{written} written, {valid} valid, {new} new, {answerable} answerable"));
     publish(&files, made, &summary)?;
     // What was sampled is no longer needed.
     std::fs::remove_dir_all(&work).with_context(|| work.display().to_string())?;
-    say(&format!("{kept} in {to}; train on them with --data {to}{}", options.mode.learned()));
+    say(&format!("{selected} in {to}; train on them with --data {to}{}", options.mode.learned()));
     Ok(())
 }
 

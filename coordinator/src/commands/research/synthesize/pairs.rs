@@ -29,8 +29,8 @@ struct Pair {
     answer: String,
 }
 
-pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
-    let Material { asker, from, options } = material;
+pub(super) fn make(inputs: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
+    let Material { asker, from, options } = inputs;
     let prompts: Vec<Record> = from.iter().map(|r| about(r, options.ask.as_deref().unwrap_or(ASK))).collect();
     let each = options.each.unwrap_or(16);
     let (pairs, images) = (count(each.into(), "question"), count(from.len() as u64, "record"));
@@ -44,8 +44,8 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summar
         asker.work.display()
     );
     say(&format!("{} can be read", count(pairs.len() as u64, "pair")));
-    let summary = Summary { new: pairs.len(), ..counted(&written, |said| whole(said).is_some()) };
-    let sure = if options.votes == 0 { None } else { Some(sureness(material, &pairs)?) };
+    let summary = Summary { new: pairs.len(), ..counted(&written, |response| whole(response).is_some()) };
+    let sure = if options.votes == 0 { None } else { Some(sureness(inputs, &pairs)?) };
     let keep = |(pair, row): (Pair, u64)| {
         let sure = sure.as_ref().map(|sure| sure.get(&row).copied().unwrap_or(0.0));
         if sure.is_some_and(|p| p <= f64::from(options.sure)) {
@@ -60,22 +60,22 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summar
             source,
         })
     };
-    let kept: Vec<Made> = pairs.into_iter().zip(0..).filter_map(keep).collect();
+    let selected: Vec<Made> = pairs.into_iter().zip(0..).filter_map(keep).collect();
     ensure!(
-        !kept.is_empty(),
+        !selected.is_empty(),
         "the model is confident of none of its answers: look at {}/check (coordinator view), or lower --sure",
         asker.work.display()
     );
-    let answerable = kept.len();
-    Ok((kept, Summary { answerable, ..summary }))
+    let answerable = selected.len();
+    Ok((selected, Summary { answerable, ..summary }))
 }
 
 /// How sure the model is that the answer of each pair is right.
-fn sureness(material: &Material<'_>, pairs: &[Pair]) -> anyhow::Result<HashMap<u64, f64>> {
-    let Material { asker, from, options } = material;
+fn sureness(inputs: &Material<'_>, pairs: &[Pair]) -> anyhow::Result<HashMap<u64, f64>> {
+    let Material { asker, from, options } = inputs;
     let doubt = |p: &Pair| {
-        let words = options.check.as_deref().unwrap_or(CHECK);
-        let text = words.replace("{question}", &p.question).replace("{answer}", &p.answer);
+        let template = options.check.as_deref().unwrap_or(CHECK);
+        let text = template.replace("{question}", &p.question).replace("{answer}", &p.answer);
         from.get(p.from).map(|r| about(r, &text))
     };
     let doubts: Vec<Record> = pairs.iter().filter_map(doubt).collect();
@@ -85,10 +85,10 @@ fn sureness(material: &Material<'_>, pairs: &[Pair]) -> anyhow::Result<HashMap<u
 }
 
 /// Extracts all pairs from the responses, dropping repeated questions about the same images.
-fn read_all(records: &[&Record], said: &[Sampled]) -> Vec<Pair> {
+fn read_all(records: &[&Record], groups: &[Sampled]) -> Vec<Pair> {
     let mut known = HashSet::new();
     let mut pairs = Vec::new();
-    for sampled in said {
+    for sampled in groups {
         let Some((from, record)) = usize::try_from(sampled.row).ok().and_then(|at| Some((at, records.get(at)?))) else {
             continue;
         };
@@ -102,8 +102,8 @@ fn read_all(records: &[&Record], said: &[Sampled]) -> Vec<Pair> {
 }
 
 /// Extracts the pair unless the response was truncated, since a partial answer must not be trained on.
-fn whole(said: &Said) -> Option<(String, String)> {
-    read(&said.text).filter(|_| !said.cut)
+fn whole(response: &Said) -> Option<(String, String)> {
+    read(&response.text).filter(|_| !response.cut)
 }
 
 /// Parses a question and the text after the following "Answer:".
@@ -123,8 +123,8 @@ fn read(text: &str) -> Option<(String, String)> {
 /// The highest probability of "yes" among the responses that start with it; 0 if none does.
 fn yes(sampled: &Sampled) -> f64 {
     let first = |text: &str| text.split(|c: char| !c.is_alphabetic()).find(|w| !w.is_empty()).map(str::to_lowercase);
-    let said = sampled.said.iter().filter(|s| first(&s.text).as_deref() == Some("yes"));
-    said.map(|s| s.sure).fold(0.0, f64::max)
+    let affirmative = sampled.said.iter().filter(|s| first(&s.text).as_deref() == Some("yes"));
+    affirmative.map(|s| s.sure).fold(0.0, f64::max)
 }
 
 #[cfg(test)]
@@ -146,13 +146,13 @@ mod tests {
             assert_eq!(pair(wrong), None, "{wrong}");
         }
         assert_eq!(whole(&Said { text: "How many cats?\nAnswer: 1".into(), sure: 1.0, cut: true }), None);
-        let said = |row, said: &[(&str, f64)]| Sampled {
+        let responses = |row, responses: &[(&str, f64)]| Sampled {
             row,
-            said: said.iter().map(|(text, sure)| Said { text: (*text).into(), sure: *sure, cut: false }).collect(),
+            said: responses.iter().map(|(text, sure)| Said { text: (*text).into(), sure: *sure, cut: false }).collect(),
             vote: vote(&[], &VoteRule::default()),
         };
-        assert_eq!(yes(&said(0, &[("No.", 0.9), (" Yes, it is", 0.2), ("yes", 0.8)])), 0.8);
-        assert_eq!(yes(&said(0, &[("Yesterday", 0.9), ("No", 0.9)])), 0.0);
+        assert_eq!(yes(&responses(0, &[("No.", 0.9), (" Yes, it is", 0.2), ("yes", 0.8)])), 0.8);
+        assert_eq!(yes(&responses(0, &[("Yesterday", 0.9), ("No", 0.9)])), 0.0);
         let texts = [("How many cats?\nAnswer: 3", 1.0), ("how many cats ?\nAnswer: 4", 1.0), ("", 1.0)];
         let record = |byte| Record {
             row: 0,
@@ -162,7 +162,7 @@ mod tests {
         };
         let records = [record(7), record(8), record(8)];
         let records: Vec<&Record> = records.iter().collect();
-        let pairs = read_all(&records, &[said(1, &texts), said(2, &texts), said(5, &texts)]);
+        let pairs = read_all(&records, &[responses(1, &texts), responses(2, &texts), responses(5, &texts)]);
         assert_eq!(pairs, [Pair { from: 1, question: "How many cats?".into(), answer: "3".into() }]);
     }
 }

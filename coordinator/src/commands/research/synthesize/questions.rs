@@ -15,8 +15,8 @@ use std::collections::{HashMap, HashSet};
 /// The agreement and the majority answer.
 type Majority = (f32, String);
 
-pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
-    let Material { asker, from, options } = material;
+pub(super) fn make(inputs: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
+    let Material { asker, from, options } = inputs;
     let work = asker.work.display();
     let prompts: Vec<Record> = from.iter().map(|r| ask::prompt(r, options.mode, options.ask.as_deref())).collect();
     let each = options.each.unwrap_or(4);
@@ -25,7 +25,7 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summar
     let asking = Asking::writing(each, options.temperature.unwrap_or(1.0));
     let written = asker.ask("ask", &prompts, &asking)?;
     let new = ask::new_questions(from, &written);
-    let summary = counted(&written, |said| ask::read(&said.text).is_some());
+    let summary = counted(&written, |response| ask::read(&response.text).is_some());
     let summary = Summary { new: new.len(), answerable: new.len(), ..summary };
     ensure!(
         !new.is_empty(),
@@ -54,41 +54,41 @@ pub(super) fn make(material: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summar
         answers: true,
         longest: None,
     };
-    let (kept, answerable) = clear(new, &asker.ask("answer", &questions, &answering)?, options.band);
+    let (selected, answerable) = clear(new, &asker.ask("answer", &questions, &answering)?, options.band);
     ensure!(
-        !kept.is_empty(),
+        !selected.is_empty(),
         "the model agrees with itself on none of the new questions within --band: look at {work}/answer (coordinator view)"
     );
-    let kept = kept.into_iter().map(|(question, vote)| made(question, Some(vote)));
-    Ok((kept.collect(), Summary { answerable, ..summary }))
+    let selected = selected.into_iter().map(|(question, vote)| made(question, Some(vote)));
+    Ok((selected.collect(), Summary { answerable, ..summary }))
 }
 
 /// The suffix for new questions. Unlike the source questions, they contain no answer format instruction, so one may have to be added.
 fn suffix(config: &RunConfig) -> &str {
     let extract = &config.vote.extract;
-    let told = !config.template.system.is_empty()
+    let has_format = !config.template.system.is_empty()
         || extract.phrase
         || extract.last_number
         || extract.whole
         || config.vote.by_program();
-    if config.data.suffix.is_empty() && !told { "method" } else { &config.data.suffix }
+    if config.data.suffix.is_empty() && !has_format { "method" } else { &config.data.suffix }
 }
 
 /// Selects the questions with agreement within the band, each with its majority. Questions with the same source record and answer are
 /// dropped as paraphrases. Also returns the count before this deduplication.
 fn clear(new: Vec<Written>, answered: &[Sampled], Band(low, high): Band) -> (Vec<(Written, Majority)>, usize) {
     let votes: HashMap<u64, &VoteRecord> = answered.iter().map(|s| (s.row, &s.vote)).collect();
-    let (mut kept, mut answerable, mut answers) = (Vec::new(), 0, HashSet::new());
+    let (mut selected, mut answerable, mut answers) = (Vec::new(), 0, HashSet::new());
     for (question, row) in new.into_iter().zip(0..) {
         let clear = votes.get(&row).filter(|v| (low..=high).contains(&v.agreement));
         if let Some((vote, first)) = clear.and_then(|v| Some((v, v.clusters.first()?))) {
             answerable += 1;
             if answers.insert((question.row, &first.key)) {
-                kept.push((question, (vote.agreement, first.example.clone())));
+                selected.push((question, (vote.agreement, first.example.clone())));
             }
         }
     }
-    (kept, answerable)
+    (selected, answerable)
 }
 
 #[cfg(test)]
@@ -99,21 +99,21 @@ mod tests {
     #[test]
     fn questions_with_a_clear_answer_are_kept() {
         let written = |text: &str| Written { row: 7, number: 0, question: text.into(), images: Vec::new() };
-        let said = |row, answers: &[&str]| {
+        let sampled = |row, answers: &[&str]| {
             let answers: Vec<_> = answers.iter().map(|a| Some((*a).to_owned())).collect();
             Sampled { row, said: Vec::new(), vote: vote(&answers, &VoteRule::default()) }
         };
         let answered = [
-            said(2, &["1", "1", "1", "1"]),
-            said(1, &["1", "1", "1", "2"]),
-            said(0, &["1", "2", "3", "4"]),
-            said(4, &["1.0", "1.0", "1.0", "2"]),
-            said(5, &["2", "2", "2", "1"]),
+            sampled(2, &["1", "1", "1", "1"]),
+            sampled(1, &["1", "1", "1", "2"]),
+            sampled(0, &["1", "2", "3", "4"]),
+            sampled(4, &["1.0", "1.0", "1.0", "2"]),
+            sampled(5, &["2", "2", "2", "1"]),
         ];
-        let (kept, answerable) =
+        let (selected, answerable) =
             clear(["a?", "b?", "c?", "d?", "e?", "f?"].map(written).into(), &answered, Band(0.5, 0.95));
-        let kept: Vec<_> = kept.iter().map(|(w, vote)| (w.question.as_str(), vote.clone())).collect();
-        assert_eq!(kept, [("b?", (0.75, "1".to_owned())), ("f?", (0.75, "2".to_owned()))]);
+        let selected: Vec<_> = selected.iter().map(|(w, vote)| (w.question.as_str(), vote.clone())).collect();
+        assert_eq!(selected, [("b?", (0.75, "1".to_owned())), ("f?", (0.75, "2".to_owned()))]);
         assert_eq!(answerable, 3);
     }
 }

@@ -44,7 +44,7 @@ pub(super) struct Said {
 /// How many responses there are, and how many of them are `valid`.
 pub(super) fn counted(sampled: &[Sampled], valid: impl Fn(&Said) -> bool) -> Summary {
     let all = || sampled.iter().flat_map(|s| &s.said);
-    Summary { written: all().count(), valid: all().filter(|said| valid(said)).count(), ..Summary::default() }
+    Summary { written: all().count(), valid: all().filter(|response| valid(response)).count(), ..Summary::default() }
 }
 
 /// Samples from the model, using runs in a work directory.
@@ -133,13 +133,13 @@ fn read(dir: &Path, processor: &Processor) -> anyhow::Result<Vec<Sampled>> {
         for row in groups {
             let body = row.body.with_context(|| format!("{} no longer holds its responses", dir.display()))?;
             let group = v1::GroupMsg::decode(&*body)?;
-            let said = |c: v1::CompletionMsg| Said {
+            let responses = |c: v1::CompletionMsg| Said {
                 sure: opening(&c, |token| processor.decode(&[token], true).unwrap_or_default()),
                 cut: c.finish == v1::Finish::Length as i32,
                 text: c.text,
             };
-            let said = group.completions.into_iter().map(said).collect();
-            all.push(Sampled { row: row.prompt, said, vote: serde_json::from_str(&row.vote)? });
+            let responses = group.completions.into_iter().map(responses).collect();
+            all.push(Sampled { row: row.prompt, said: responses, vote: serde_json::from_str(&row.vote)? });
         }
     }
     // The last step may repeat some rows.

@@ -149,7 +149,7 @@ impl Figures {
             let base = |a: &Answered| before.get(&a.row).map_or(0.0, |b| of(b));
             values.into_iter().zip(first.iter()).map(|(value, a)| value - base(a)).collect::<Vec<f64>>()
         };
-        let figures = |range, f: &dyn Fn(fn(&Answered) -> f64) -> Vec<f64>| {
+        let metrics = |range, f: &dyn Fn(fn(&Answered) -> f64) -> Vec<f64>| {
             FIGURES.iter().map(|(name, of)| (*name, mean_of(&f(*of), range))).collect::<BTreeMap<_, _>>()
         };
         let greedy = FIGURES[0].1;
@@ -158,8 +158,8 @@ impl Figures {
         Ok(Self {
             seeds: seeds.len(),
             questions: first.len(),
-            after: figures(SCORE, &over_seeds),
-            change: if compared { figures(DIFFERENCE, &|of| less(over_seeds(of), of)) } else { BTreeMap::new() },
+            after: metrics(SCORE, &over_seeds),
+            change: if compared { metrics(DIFFERENCE, &|of| less(over_seeds(of), of)) } else { BTreeMap::new() },
             each: if compared { seeds.iter().map(each).collect() } else { Vec::new() },
         })
     }

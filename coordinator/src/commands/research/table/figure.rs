@@ -37,8 +37,8 @@ pub(super) fn svg(tests: &[&str], rows: &[Row]) -> String {
     ) + "\n"
 }
 
-fn text(x: f64, y: f64, style: &str, words: &str) -> String {
-    format!("<text x=\"{x:.1}\" y=\"{y:.1}\"{style}>{words}</text>\n")
+fn text(x: f64, y: f64, style: &str, content: &str) -> String {
+    format!("<text x=\"{x:.1}\" y=\"{y:.1}\"{style}>{content}</text>\n")
 }
 
 /// Draws a bar, its interval and its value on the text line at `y`.

@@ -22,12 +22,12 @@ pub(super) struct Inputs {
 impl Inputs {
     /// Reads everything once, so that what cannot be read is named before anything is trained, and prints the notes on the data. Also returns
     /// the files that were read.
-    pub fn of(wanted: &Wanted) -> anyhow::Result<(Self, output::Inputs)> {
-        let (mut files, mut told) = (output::Inputs::default(), BTreeSet::new());
+    pub fn of(spec: &Wanted) -> anyhow::Result<(Self, output::Inputs)> {
+        let (mut files, mut printed) = (output::Inputs::default(), BTreeSet::new());
         let (mut inputs, mut models) = (Self::default(), BTreeMap::<String, String>::new());
         let mut lines = |data: &Data, trains: bool| -> anyhow::Result<[String; 2]> {
-            let arguments = if trains { training(wanted, data) } else { evaluation(wanted, data) };
-            let config = hub::fetched(settings(wanted, &arguments)?, Part::Whole)?;
+            let arguments = if trains { training(spec, data) } else { evaluation(spec, data) };
+            let config = hub::fetched(settings(spec, &arguments)?, Part::Whole)?;
             let mut questions = if trains { training_data(&config) } else { test_data(&config) }?;
             if trains && !config.data.train_labels.is_empty() {
                 questions.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
@@ -35,7 +35,7 @@ impl Inputs {
             for note in of_data(trains.then_some(&questions), (!trains).then_some(&questions)) {
                 // A file may be both trained and tested on.
                 let note = note.split_once(": ").map_or(&*note, |(_key, note)| note);
-                if told.insert((questions.path().to_owned(), note.to_owned())) {
+                if printed.insert((questions.path().to_owned(), note.to_owned())) {
                     quorum_cluster::logging::tell(&format!("{}: {note}", data.name));
                 }
             }
@@ -47,11 +47,11 @@ impl Inputs {
             }
             Ok([format!("data {} {:.16}", data.name, questions.digest()), format!("start model {:.16}", models[path])])
         };
-        for data in &wanted.train {
+        for data in &spec.train {
             let read = lines(data, true).with_context(|| format!("[[train]] {}", data.name))?;
             inputs.train.insert(data.name.clone(), read);
         }
-        for data in wanted.evaluated() {
+        for data in spec.evaluated() {
             let read = lines(data, false).with_context(|| format!("[[test]] {}", data.name))?;
             inputs.test.insert(data.name.clone(), read);
         }

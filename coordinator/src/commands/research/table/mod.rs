@@ -39,33 +39,33 @@ pub struct TableOptions {
 pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
     let file = options.file.as_ref().xor(run.config.as_ref()).context("name one file: coordinator table TABLE.toml")?;
     let paths = [&run.model, &run.data, &run.test];
-    let said = run.preset.is_some() || run.recipe.is_some() || !run.set.is_empty() || paths.iter().any(|p| p.is_some());
-    let said = said || run.short_answers || run.question.is_some();
-    ensure!(!said, "a table's settings belong in {}: model, config, set", file.display());
-    let wanted = program::with_stored_rules(Wanted::read(file)?);
-    let subruns = Subruns::new(run, (run.workers == 0).then_some(wanted.workers));
-    let trials = tuning::trials(&wanted);
-    let wrong = |cell: &Cell<'_>| Some(format!("{}: {:#}", cell.name(), cell.check(&wanted).err()?));
-    let wrong: Vec<String> = cells(&wanted, 1, |_| Some(0)).iter().chain(&trials).filter_map(wrong).collect();
+    let has_settings = run.preset.is_some() || run.recipe.is_some() || !run.set.is_empty() || paths.iter().any(|p| p.is_some());
+    let has_settings = has_settings || run.short_answers || run.question.is_some();
+    ensure!(!has_settings, "a table's settings belong in {}: model, config, set", file.display());
+    let spec = program::with_stored_rules(Wanted::read(file)?);
+    let subruns = Subruns::new(run, (run.workers == 0).then_some(spec.workers));
+    let trials = tuning::trials(&spec);
+    let wrong = |cell: &Cell<'_>| Some(format!("{}: {:#}", cell.name(), cell.check(&spec).err()?));
+    let wrong: Vec<String> = cells(&spec, 1, |_| Some(0)).iter().chain(&trials).filter_map(wrong).collect();
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
-    let (inputs, read) = Inputs::of(&wanted)?;
-    let program = Program { wanted: &wanted, inputs, subruns, only_read: options.only_read };
-    std::fs::create_dir_all(&wanted.out).with_context(|| format!("cannot make {}", wanted.out.display()))?;
-    let read = read.files([file]).files(&wanted.config);
+    let (inputs, read) = Inputs::of(&spec)?;
+    let program = Program { wanted: &spec, inputs, subruns, only_read: options.only_read };
+    std::fs::create_dir_all(&spec.out).with_context(|| format!("cannot make {}", spec.out.display()))?;
+    let read = read.files([file]).files(&spec.config);
     let [markdown, csv, svg] =
-        ["table.md", "table.csv", "table.svg"].map(|name| Output::new(&wanted.out.join(name), &read));
+        ["table.md", "table.csv", "table.svg"].map(|name| Output::new(&spec.out.join(name), &read));
     let files = [markdown?, csv?, svg?];
 
-    let sets: Vec<&Data> = wanted.evaluated().collect();
+    let sets: Vec<&Data> = spec.evaluated().collect();
     let start = sets.iter().map(|set| {
         say(&format!("the start model on {}", set.name));
         program.start_model(set)
     });
-    let columns = Columns { start: start.collect::<anyhow::Result<_>>()?, tests: wanted.test.len() };
+    let columns = Columns { start: start.collect::<anyhow::Result<_>>()?, tests: spec.test.len() };
     let mut failed = Vec::new();
-    let scores = Scores::of(&wanted, &finished(&program, &trials, &sets[columns.tests..], &mut failed)?);
-    let done = finished(&program, &cells(&wanted, wanted.seeds, |method| scores.best(method)), &sets, &mut failed)?;
-    write(&wanted, &columns, &done, &scores, &files)?;
+    let scores = Scores::of(&spec, &finished(&program, &trials, &sets[columns.tests..], &mut failed)?);
+    let done = finished(&program, &cells(&spec, spec.seeds, |method| scores.best(method)), &sets, &mut failed)?;
+    write(&spec, &columns, &done, &scores, &files)?;
     if !failed.is_empty() {
         bail!("{} failed; the same command tries again:\n{}", count(failed.len() as u64, "cell"), failed.join("\n"));
     }
@@ -73,8 +73,8 @@ pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
 }
 
 /// Lists the cells seed by seed, so that an interrupted table has every row. Methods that are not tuned yet are omitted.
-fn cells(wanted: &Wanted, seeds: u64, candidate: impl Fn(&str) -> Option<usize>) -> Vec<Cell<'_>> {
-    let rows = || wanted.train.iter().flat_map(|train| wanted.method.iter().map(move |method| (method, train)));
+fn cells(spec: &Wanted, seeds: u64, candidate: impl Fn(&str) -> Option<usize>) -> Vec<Cell<'_>> {
+    let rows = || spec.train.iter().flat_map(|train| spec.method.iter().map(move |method| (method, train)));
     let all = (1..=seeds).flat_map(|seed| rows().map(move |row| (row, seed)));
     all.filter_map(|((method, train), seed)| Some(Cell { method, train, seed, candidate: candidate(&method.name)? }))
         .collect()
@@ -99,14 +99,14 @@ fn finished<'a>(
 }
 
 /// One row per method and training set, plus a combined row per method if there are several sets.
-fn rows(wanted: &Wanted, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> anyhow::Result<Vec<Row>> {
+fn rows(spec: &Wanted, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> anyhow::Result<Vec<Row>> {
     let mut rows = Vec::new();
-    let together = (wanted.train.len() > 1).then_some(None);
-    for train in together.into_iter().chain(wanted.train.iter().map(Some)) {
-        for method in &wanted.method {
+    let together = (spec.train.len() > 1).then_some(None);
+    for train in together.into_iter().chain(spec.train.iter().map(Some)) {
+        for method in &spec.method {
             let all = || done.iter().filter(|(cell, _)| cell.method == method);
             // The combined row counts a seed only once it has finished on every set, so that all methods are compared on the same sets.
-            let whole = |seed| all().filter(|(cell, _)| cell.seed == seed).count() == wanted.train.len();
+            let whole = |seed| all().filter(|(cell, _)| cell.seed == seed).count() == spec.train.len();
             let its = all().filter(|(cell, _)| train.map_or_else(|| whole(cell.seed), |t| t == cell.train));
             let its: Vec<&Finished> = its.map(|(_, finished)| finished).collect();
             rows.push(columns.row(&method.name, train.map_or("all sets", |t| &t.name), &its)?);
@@ -117,20 +117,20 @@ fn rows(wanted: &Wanted, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> an
 
 /// Writes the table in all its forms, and shows it.
 fn write(
-    wanted: &Wanted,
+    spec: &Wanted,
     columns: &Columns,
     done: &[(Cell<'_>, Finished)],
     scores: &Scores,
     files: &[Output; 3],
 ) -> anyhow::Result<()> {
-    let names = columns.with_mean(wanted.evaluated().map(|set| set.name.as_str()).collect(), |_| "all tests");
-    let (start, rows) = (columns.start_model()?, rows(wanted, columns, done)?);
-    let markdown = text::markdown(&names, &start, &rows) + &scores.markdown(wanted) + &text::synthesized(&rows);
-    let reported = &names[..names.len() - usize::from(wanted.tuning.is_some())];
+    let names = columns.with_mean(spec.evaluated().map(|set| set.name.as_str()).collect(), |_| "all tests");
+    let (start, rows) = (columns.start_model()?, rows(spec, columns, done)?);
+    let markdown = text::markdown(&names, &start, &rows) + &scores.markdown(spec) + &text::synthesized(&rows);
+    let reported = &names[..names.len() - usize::from(spec.tuning.is_some())];
     let contents = [&markdown, &text::csv(&names, &start, &rows), &figure::svg(reported, &rows)];
     files.iter().zip(contents).try_for_each(|(file, content)| file.write(content))?;
     say("");
     markdown.lines().for_each(say);
-    say(&format!("\n{}/table.md, table.csv and table.svg are written", wanted.out.display()));
+    say(&format!("\n{}/table.md, table.csv and table.svg are written", spec.out.display()));
     Ok(())
 }

@@ -50,14 +50,14 @@ impl Cell<'_> {
     }
 
     /// Builds the stages, each using the latest model and data from earlier ones. Precedence: shared settings < data layout < method < tuning.
-    pub fn parts(&self, wanted: &Wanted) -> Vec<Part> {
-        let dir = wanted.out.join(self.name());
-        let tuned = wanted.tuning.iter().flat_map(|tuning| tuning.candidates.get(self.candidate)).flatten();
+    pub fn parts(&self, spec: &Wanted) -> Vec<Part> {
+        let dir = spec.out.join(self.name());
+        let tuned = spec.tuning.iter().flat_map(|tuning| tuning.candidates.get(self.candidate)).flatten();
         let (mut model, mut made, mut parts) = (None::<PathBuf>, None::<PathBuf>, Vec::new());
         for (stage, number) in self.method.stages().iter().zip(1..) {
             let own = stage.settings();
             // The bundled settings that fit the method.
-            let mut arguments = shared(wanted, config::examine(None, &own).recipe.unwrap_or("digits-grpo"));
+            let mut arguments = shared(spec, config::examine(None, &own).recipe.unwrap_or("digits-grpo"));
             arguments.extend(sets(&self.train.set).chain(sets(made.iter().flat_map(|_| MADE))));
             arguments.extend(sets(own).chain(sets(tuned.clone())));
             arguments.push(set("data.train", made.as_ref().unwrap_or(&self.train.data)));
@@ -80,9 +80,9 @@ impl Cell<'_> {
     }
 
     /// Validates settings and options before any run starts.
-    pub fn check(&self, wanted: &Wanted) -> anyhow::Result<()> {
-        for part in self.parts(wanted) {
-            settings(wanted, &part.arguments)?;
+    pub fn check(&self, spec: &Wanted) -> anyhow::Result<()> {
+        for part in self.parts(spec) {
+            settings(spec, &part.arguments)?;
             if !part.synthesize.is_empty() {
                 SynthesizeOptions::augment_args(clap::Command::new("synthesize"))
                     .try_get_matches_from(part.synthesize)?;
@@ -93,23 +93,23 @@ impl Cell<'_> {
 }
 
 /// Resolves `arguments` into a configuration.
-pub(super) fn settings(wanted: &Wanted, arguments: &[String]) -> Result<RunConfig, ConfigError> {
+pub(super) fn settings(spec: &Wanted, arguments: &[String]) -> Result<RunConfig, ConfigError> {
     let sets = arguments.iter().filter_map(|a| Some(a.strip_prefix("--set=")?.to_owned()));
-    config::load(wanted.config.as_deref(), &sets.collect::<Vec<_>>())
+    config::load(spec.config.as_deref(), &sets.collect::<Vec<_>>())
 }
 
 /// Arguments for evaluating on `test`. They are the same for every model: a run contributes only its weights.
-pub(super) fn evaluation(wanted: &Wanted, test: &Data) -> Vec<String> {
-    reading(wanted, test, "data.test")
+pub(super) fn evaluation(spec: &Wanted, test: &Data) -> Vec<String> {
+    reading(spec, test, "data.test")
 }
 
 /// Arguments for reading training data, without any method's settings.
-pub(super) fn training(wanted: &Wanted, train: &Data) -> Vec<String> {
-    reading(wanted, train, "data.train")
+pub(super) fn training(spec: &Wanted, train: &Data) -> Vec<String> {
+    reading(spec, train, "data.train")
 }
 
-fn reading(wanted: &Wanted, data: &Data, key: &str) -> Vec<String> {
-    shared(wanted, "digits-grpo").into_iter().chain(sets(&data.set)).chain([set(key, &data.data)]).collect()
+fn reading(spec: &Wanted, data: &Data, key: &str) -> Vec<String> {
+    shared(spec, "digits-grpo").into_iter().chain(sets(&data.set)).chain([set(key, &data.data)]).collect()
 }
 
 /// What [`Wanted::first_rules`] adds to the arguments.
@@ -118,18 +118,18 @@ pub(super) const FIRST_RULES: [&str; 2] = ["--set=data.rules=1", "--set=vote.rul
 pub(super) const FIRST_PRIOR: &str = "--set=pool.rules=1";
 
 /// Arguments shared by all stages. If the table names neither a model nor a config file, the bundled `preset` is used.
-fn shared(wanted: &Wanted, preset: &str) -> Vec<String> {
+fn shared(spec: &Wanted, preset: &str) -> Vec<String> {
     let mut arguments = Vec::new();
-    match (&wanted.model, &wanted.config) {
+    match (&spec.model, &spec.config) {
         (None, None) => arguments.push(format!("--set=preset={preset}")),
         (model, file) => {
             arguments.extend(file.iter().map(|path| format!("--config={}", path.display())));
             arguments.extend(model.iter().map(|path| set("model.path", path)));
         }
     }
-    arguments.extend(FIRST_RULES.into_iter().filter(|_| wanted.first_rules).map(str::to_owned));
-    arguments.extend(wanted.first_prior.then(|| FIRST_PRIOR.to_owned()));
-    arguments.extend(sets(&wanted.set));
+    arguments.extend(FIRST_RULES.into_iter().filter(|_| spec.first_rules).map(str::to_owned));
+    arguments.extend(spec.first_prior.then(|| FIRST_PRIOR.to_owned()));
+    arguments.extend(sets(&spec.set));
     // Another run may be using the default ports.
     arguments.extend(["cluster.listen", "cluster.http"].map(|key| format!("--set={key}=127.0.0.1:0")));
     arguments
@@ -175,16 +175,16 @@ mod tests {
         set = ["optim.learning_rate=0.5"]
         before = [{ recipe = "stic" }, { synthesize = ["--mode=describe"] }]"#;
 
-    fn cell(wanted: &Wanted) -> Cell<'_> {
-        Cell { method: &wanted.method[0], train: &wanted.train[0], seed: 2, candidate: 1 }
+    fn cell(spec: &Wanted) -> Cell<'_> {
+        Cell { method: &spec.method[0], train: &spec.train[0], seed: 2, candidate: 1 }
     }
 
     #[test]
     fn a_stage_has_the_model_and_the_data_of_those_before_it() {
-        let wanted = Wanted::parse(STAGED).unwrap();
-        cell(&wanted).check(&wanted).unwrap();
+        let spec = Wanted::parse(STAGED).unwrap();
+        cell(&spec).check(&spec).unwrap();
         let given = |part: &Part| {
-            let c = settings(&wanted, &part.arguments).unwrap();
+            let c = settings(&spec, &part.arguments).unwrap();
             assert_eq!((c.run.seed, c.optim.learning_rate), (2, 0.25));
             [c.model.path, c.data.train, c.data.question_column, part.result.display().to_string()]
         };
@@ -193,21 +193,21 @@ mod tests {
             ["o/v1.5-a-2-stage1.model", "a b.csv", "q", "o/v1.5-a-2-stage2.parquet"],
             ["o/v1.5-a-2-stage1.model", "o/v1.5-a-2-stage2.parquet", "problem", "o/v1.5-a-2"],
         ];
-        assert_eq!(cell(&wanted).parts(&wanted).iter().map(given).collect::<Vec<_>>(), expected);
-        let template = |part: &Part| settings(&wanted, &part.arguments).unwrap().data.template[..11].to_owned();
-        let templates: Vec<_> = cell(&wanted).parts(&wanted)[..2].iter().map(template).collect();
+        assert_eq!(cell(&spec).parts(&spec).iter().map(given).collect::<Vec<_>>(), expected);
+        let template = |part: &Part| settings(&spec, &part.arguments).unwrap().data.template[..11].to_owned();
+        let templates: Vec<_> = cell(&spec).parts(&spec)[..2].iter().map(template).collect();
         assert_eq!(templates, ["Describe th", "{question}!"], "the words of a recipe beat those of the data");
     }
 
     #[test]
     fn a_mistake_in_any_stage_is_found_beforehand() {
         // The source data's labels do not apply to questions synthesized from it.
-        for (from, to, words) in
+        for (from, to, expected) in
             [("lmsi", "grpo", "data.train_labels"), ("stic", "stick", "stick"), ("--mode", "--mood", "--mood")]
         {
-            let wanted = Wanted::parse(&STAGED.replace(from, to)).unwrap();
-            let error = format!("{:#}", cell(&wanted).check(&wanted).unwrap_err());
-            assert!(error.contains(words), "{error}");
+            let spec = Wanted::parse(&STAGED.replace(from, to)).unwrap();
+            let error = format!("{:#}", cell(&spec).check(&spec).unwrap_err());
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -109,10 +109,10 @@ impl Program<'_> {
 }
 
 /// The arguments without the implicit rule versions, plus the digest of the resolved configuration (including the `config` file).
-fn resolved(wanted: &Wanted, arguments: &[String]) -> anyhow::Result<Vec<String>> {
-    let digest = config::digest(&settings(wanted, arguments)?);
-    let own = arguments.iter().filter(|argument| !(wanted.first_rules && FIRST_RULES.contains(&argument.as_str())));
-    let own = own.filter(|argument| !(wanted.first_prior && *argument == FIRST_PRIOR));
+fn resolved(spec: &Wanted, arguments: &[String]) -> anyhow::Result<Vec<String>> {
+    let digest = config::digest(&settings(spec, arguments)?);
+    let own = arguments.iter().filter(|argument| !(spec.first_rules && FIRST_RULES.contains(&argument.as_str())));
+    let own = own.filter(|argument| !(spec.first_prior && *argument == FIRST_PRIOR));
     Ok(own.cloned().chain([format!("configuration {digest:.16}")]).collect())
 }
 
@@ -124,16 +124,16 @@ fn has_first_prior(dir: &Path) -> bool {
 }
 
 /// Adopts the rule versions of existing results: the data and answer rules of the baseline evaluation, and the runs' prior correction.
-pub(super) fn with_stored_rules(mut wanted: Wanted) -> Wanted {
-    wanted.first_prior =
-        std::fs::read_dir(&wanted.out).into_iter().flatten().flatten().any(|run| has_first_prior(&run.path()));
-    let first = Wanted { first_rules: true, ..wanted.clone() };
+pub(super) fn with_stored_rules(mut spec: Wanted) -> Wanted {
+    spec.first_prior =
+        std::fs::read_dir(&spec.out).into_iter().flatten().flatten().any(|run| has_first_prior(&run.path()));
+    let first = Wanted { first_rules: true, ..spec.clone() };
     let begun = first.evaluated().any(|test| {
         let stored = std::fs::read_to_string(first.out.join(format!("start-{}.jsonl.args", test.name)));
         let lines = resolved(&first, &evaluation(&first, test));
         stored.is_ok_and(|stored| lines.is_ok_and(|lines| stored.trim_end().ends_with(&lines.join("\n"))))
     });
-    if begun { first } else { wanted }
+    if begun { first } else { spec }
 }
 
 /// Removes a file or directory if it exists.

@@ -7,10 +7,10 @@ use super::wanted::Wanted;
 use std::collections::HashMap;
 
 /// Every candidate for every method.
-pub(super) fn trials(wanted: &Wanted) -> Vec<Cell<'_>> {
-    let Some(tuning) = &wanted.tuning else { return Vec::new() };
-    let train = wanted.train.iter().filter(|train| train.name == tuning.train);
-    let rows = train.flat_map(|train| wanted.method.iter().map(move |method| (method, train)));
+pub(super) fn trials(spec: &Wanted) -> Vec<Cell<'_>> {
+    let Some(tuning) = &spec.tuning else { return Vec::new() };
+    let train = spec.train.iter().filter(|train| train.name == tuning.train);
+    let rows = train.flat_map(|train| spec.method.iter().map(move |method| (method, train)));
     let all =
         |(method, train)| (0..tuning.candidates.len()).map(move |candidate| Cell { method, train, seed: 0, candidate });
     rows.flat_map(all).collect()
@@ -23,13 +23,13 @@ pub(super) struct Scores {
 }
 
 impl Scores {
-    pub fn of(wanted: &Wanted, trials: &[(Cell<'_>, Finished)]) -> Self {
+    pub fn of(spec: &Wanted, trials: &[(Cell<'_>, Finished)]) -> Self {
         let score = |(cell, finished): &(Cell<'_>, Finished)| {
             let answers = finished.answers.first()?;
             let right = answers.iter().filter(|answer| answer.greedy).count();
             Some(((cell.method.name.clone(), cell.candidate), 100.0 * right as f64 / answers.len() as f64))
         };
-        let candidates = wanted.tuning.as_ref().map_or(0, |tuning| tuning.candidates.len());
+        let candidates = spec.tuning.as_ref().map_or(0, |tuning| tuning.candidates.len());
         Self { candidates, percent: trials.iter().filter_map(score).collect() }
     }
 
@@ -44,10 +44,10 @@ impl Scores {
     }
 
     /// The tuning scores as a Markdown table; empty without tuning.
-    pub fn markdown(&self, wanted: &Wanted) -> String {
-        let Some(tuning) = &wanted.tuning else { return String::new() };
+    pub fn markdown(&self, spec: &Wanted) -> String {
+        let Some(tuning) = &spec.tuning else { return String::new() };
         let head = ["method".to_owned()].into_iter().chain(tuning.candidates.iter().map(|sets| sets.join(" ")));
-        let rows = wanted.method.iter().map(|method| {
+        let rows = spec.method.iter().map(|method| {
             let shown = |(candidate, score): (usize, Option<f64>)| match score {
                 Some(score) if self.best(&method.name) == Some(candidate) => format!("**{score:.1}**"),
                 Some(score) => format!("{score:.1}"),

@@ -144,7 +144,7 @@ impl Wanted {
     }
 
     pub fn parse(text: &str) -> anyhow::Result<Self> {
-        let wanted: Self = toml::from_str(text)?;
+        let spec: Self = toml::from_str(text)?;
         let names = |of: &str, names: Vec<&String>| {
             ensure!(!names.is_empty(), "there is no [[{of}]]");
             let plain =
@@ -156,23 +156,23 @@ impl Wanted {
             ensure!(different.len() == names.len(), "two [[{of}]] have the same name");
             Ok(())
         };
-        names("method", wanted.method.iter().map(|m| &m.name).collect())?;
-        names("train", wanted.train.iter().map(|d| &d.name).collect())?;
-        names("test", wanted.evaluated().map(|d| &d.name).collect())?;
+        names("method", spec.method.iter().map(|m| &m.name).collect())?;
+        names("train", spec.train.iter().map(|d| &d.name).collect())?;
+        names("test", spec.evaluated().map(|d| &d.name).collect())?;
         ensure!(
-            wanted.seeds > 0 && wanted.workers > 0 && wanted.jobs > 0,
+            spec.seeds > 0 && spec.workers > 0 && spec.jobs > 0,
             "seeds, workers and jobs must be at least 1"
         );
-        wanted.method.iter().try_for_each(Method::check)?;
-        if let Some(Tuning { candidates, train, validation }) = &wanted.tuning {
+        spec.method.iter().try_for_each(Method::check)?;
+        if let Some(Tuning { candidates, train, validation }) = &spec.tuning {
             ensure!(!candidates.is_empty(), "tuning.candidates is empty");
-            ensure!(wanted.train.iter().any(|t| t.name == *train), "tuning.train: no [[train]] is called {train:?}");
+            ensure!(spec.train.iter().any(|t| t.name == *train), "tuning.train: no [[train]] is called {train:?}");
             ensure!(
-                wanted.test.iter().all(|test| test.data != validation.data),
+                spec.test.iter().all(|test| test.data != validation.data),
                 "tuning.validation is a [[test]], too: data used for tuning cannot be used for reporting; give it other questions"
             );
         }
-        Ok(wanted)
+        Ok(spec)
     }
 }
 
@@ -200,15 +200,15 @@ mod tests {
 
     #[test]
     fn a_method_is_a_recipe_and_what_is_set_on_it() {
-        let wanted = Wanted::parse(WHOLE).unwrap();
-        assert_eq!((wanted.seeds, wanted.workers, wanted.out.clone()), (1, 2, PathBuf::from("runs/table")));
-        assert_eq!(wanted.method[0].stages()[0].settings(), ["recipe=lmsi"]);
-        assert_eq!(wanted.method[1].stages()[0].settings(), ["recipe=ttrl", "rollout.group_size=128"]);
+        let spec = Wanted::parse(WHOLE).unwrap();
+        assert_eq!((spec.seeds, spec.workers, spec.out.clone()), (1, 2, PathBuf::from("runs/table")));
+        assert_eq!(spec.method[0].stages()[0].settings(), ["recipe=lmsi"]);
+        assert_eq!(spec.method[1].stages()[0].settings(), ["recipe=ttrl", "rollout.group_size=128"]);
     }
 
     #[test]
     fn mistakes_are_named() {
-        for (from, to, words) in [
+        for (from, to, expected) in [
             ("name = \"geo\"", "name = \"a/b\"", "it is used in file names"),
             ("name = \"wide\"", "name = \"lmsi\"", "the same name"),
             ("name = \"lmsi\"", "name = \"LMSI\"", "LMSI is not a recipe"),
@@ -220,7 +220,7 @@ mod tests {
             ("model = \"DIR\"", "seeds = 0", "at least 1"),
         ] {
             let error = format!("{:#}", Wanted::parse(&WHOLE.replace(from, to)).unwrap_err());
-            assert!(error.contains(words), "{words}: {error}");
+            assert!(error.contains(expected), "{expected}: {error}");
         }
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let tabs = path.extension().is_some_and(|e| e.eq_ignore_ascii_case("tsv") || e.eq_ignore_ascii_case("tab"));
     // The first wins a tie.
     let (delimiters, offset) = match unmarked {
-        [b's', b'e', b'p', b'=', told, b'\r' | b'\n', ..] => (vec![*told], first.len() - unmarked.len() + 5),
+        [b's', b'e', b'p', b'=', declared, b'\r' | b'\n', ..] => (vec![*declared], first.len() - unmarked.len() + 5),
         _ if tabs && !tidy => (vec![b'\t'], 0),
         _ if tabs => (b"\t,;|".to_vec(), 0),
         _ => (b",;\t|".to_vec(), 0),
@@ -79,7 +79,7 @@ impl Csv {
         Ok(known)
     }
 
-    fn row(&self, cells: Vec<Cell>, wanted: &Projection) -> Result<Cell, Fault> {
+    fn row(&self, cells: Vec<Cell>, projection: &Projection) -> Result<Cell, Fault> {
         let (found, named) = (cells.len(), self.names.0.len());
         let too_few = self.names.0.iter().skip(found).any(|name| !self.tidy || !name.is_empty());
         if too_few || cells.iter().skip(named).any(|cell| *cell != Cell::Null) {
@@ -90,7 +90,7 @@ impl Csv {
             let reason = format!("the row has {found} cells, the first row names {named} columns (divided by {by})");
             return Err(Fault::new(Fault::BAD_SYNTAX, reason));
         }
-        Ok(self.names.row(cells, wanted))
+        Ok(self.names.row(cells, projection))
     }
 
     fn reread(&self, at: Position) -> Reread {
@@ -103,15 +103,15 @@ impl Csv {
 }
 
 impl Table for Csv {
-    fn scan(&self, wanted: &Projection, sink: &mut Sink) -> Result<(), DataError> {
+    fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         let io = |e| DataError::io(&self.text.path, e);
-        self.names.check(&self.text.path, wanted)?;
+        self.names.check(&self.text.path, projection)?;
         let records = self.records().map_err(io)?.skip(usize::from(!self.names.0.is_empty()));
         let rows =
             records.filter(|r| !matches!(r, Ok((_, Ok(cells))) if self.tidy && self.names.is_repeated_by(cells)));
         for (number, record) in (0..).zip(rows) {
             let (at, cells) = record.map_err(io)?;
-            let cells = cells.and_then(|cells| self.row(cells, wanted));
+            let cells = cells.and_then(|cells| self.row(cells, projection));
             if sink(Row { number, line: Some(at.line), cells, reread: Some(self.reread(at)) }).is_break() {
                 break;
             }

@@ -77,9 +77,9 @@ impl<'a> Records<'a> {
             return Ok(None);
         }
         let taken = (self.reader.position().byte() - before) as usize;
-        let kept = &mut self.reader.get_mut().kept;
-        let rest = kept.split_off(taken.min(kept.len()));
-        let raw = std::mem::replace(kept, rest);
+        let buffered = &mut self.reader.get_mut().kept;
+        let rest = buffered.split_off(taken.min(buffered.len()));
+        let raw = std::mem::replace(buffered, rest);
         let mark = if before == 0 && raw.starts_with(BOM) { BOM.len() } else { 0 };
         let (blank, raw) = raw.split_at(mark + raw.iter().skip(mark).take_while(|b| is_break(b)).count());
         self.advance(blank);

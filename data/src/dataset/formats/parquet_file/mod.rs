@@ -89,8 +89,8 @@ fn broken(path: &Path, reason: impl ToString) -> DataError {
 }
 
 impl Table for Parquet {
-    fn scan(&self, wanted: &Projection, sink: &mut Sink) -> Result<(), DataError> {
-        guarded(&self.path, || self.rows(wanted, sink))
+    fn scan(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
+        guarded(&self.path, || self.rows(projection, sink))
     }
 
     /// A page before and after decompression. Images hardly compress.
@@ -100,9 +100,9 @@ impl Table for Parquet {
 }
 
 impl Parquet {
-    fn rows(&self, wanted: &Projection, sink: &mut Sink) -> Result<(), DataError> {
+    fn rows(&self, projection: &Projection, sink: &mut Sink) -> Result<(), DataError> {
         let (path, schema) = (&self.path, self.reader.metadata().file_metadata().schema_descr());
-        let columns = wanted.iter().filter_map(|&(name, role)| match role {
+        let columns = projection.iter().filter_map(|&(name, role)| match role {
             SAMPLED => Column::of(path, schema, name, "image").ok().map(Ok),
             _ => Some(Column::of(path, schema, name, role)),
         });

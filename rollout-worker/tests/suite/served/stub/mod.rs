@@ -309,10 +309,10 @@ async fn answer(State(stub): State<Stub>, uri: Uri, headers: HeaderMap, body: St
     StatusCode::OK.into_response()
 }
 
-async fn generate(stub: Stub, body: Value, tell: fn(Value) -> Value) -> Response {
+async fn generate(stub: Stub, body: Value, translate: fn(Value) -> Value) -> Response {
     // The log-prob probe is not a leased prompt, so it consumes no fault.
     let fault = if body["sampling_params"]["logprobs"] == 3 { None } else { stub.inside().faults.pop_front() };
-    let refused = |status, words: &str| (status, Json(json!({"error": {"message": words}}))).into_response();
+    let refused = |status, message: &str| (status, Json(json!({"error": {"message": message}}))).into_response();
     while fault == Some(Fault::Slow) && stub.inside().slow {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
@@ -330,11 +330,11 @@ async fn generate(stub: Stub, body: Value, tell: fn(Value) -> Value) -> Response
             let mut inside = stub.inside();
             (inside.weights, inside.label) = (weights, "default".into());
             drop(inside);
-            Json(tell(stub.generate(&body, fault))).into_response()
+            Json(translate(stub.generate(&body, fault))).into_response()
         }
         _ => {
             let answer = tokio::task::spawn_blocking(move || stub.generate(&body, fault)).await.unwrap();
-            Json(tell(answer)).into_response()
+            Json(translate(answer)).into_response()
         }
     }
 }
