@@ -1,5 +1,6 @@
 //! `data.template`: how a question is shown. Column names in braces and nothing else; the chat template is the model's business.
 
+use quorum_core::answer::options::{letter, lettered};
 use quorum_core::list_text;
 
 /// A cell that a template shows.
@@ -150,20 +151,6 @@ impl Shown {
         let Self::List(items) = self else { return None };
         items.iter().position(|item| item.trim() == answer.trim()).map(letter)
     }
-}
-
-/// A … Z, then 27, 28, …
-pub(crate) fn letter(i: usize) -> String {
-    u8::try_from(i).ok().filter(|i| *i < 26).map_or_else(|| (i + 1).to_string(), |i| char::from(b'A' + i).to_string())
-}
-
-/// Whether each item already begins with its letter: `A. 5`, `(B) 7`, `C: 9`.
-fn lettered(items: &[String]) -> bool {
-    let own = |(i, item): (usize, &String)| {
-        let rest = item.trim_start().trim_start_matches('(').strip_prefix(letter(i).as_str());
-        rest.is_some_and(|r| r.starts_with(['.', ')', ':']))
-    };
-    !items.is_empty() && items.iter().enumerate().all(own)
 }
 
 fn parse_line(line: &str, is_column: &impl Fn(&str) -> bool) -> Vec<Part> {

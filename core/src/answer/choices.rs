@@ -1,6 +1,5 @@
 //! The possible answers to one question, as a table that maps each spelling to the name of its choice.
 
-use super::pattern::pattern;
 use super::prose::{option, tidy};
 use super::{Answer, Grader, MAX_BYTES};
 use std::sync::{Arc, OnceLock};
@@ -69,14 +68,8 @@ impl Choices {
 
     /// The options that a question lists one per line, as `A. cat` or `(A) cat`; empty if it has no such list.
     pub fn in_question(question: &str) -> Self {
-        let lines = pattern!(r"(?m)^(?i:options: |choices: )? *\(?([A-Z])[.):] +(\S.*)$").captures_iter(question);
-        let text =
-            |(line, letter): (regex::Captures, char)| line[1].starts_with(letter).then(|| line[2].trim().to_owned());
-        let options: Option<Vec<String>> = lines.zip('A'..='Z').map(text).collect();
-        options
-            .filter(|options| options.len() > 1)
-            .map(|options| Self { indexed: false, ..Self::lettered(&options) })
-            .unwrap_or_default()
+        let options = super::options::on_lines(question);
+        if options.is_empty() { Self::default() } else { Self { indexed: false, ..Self::lettered(&options) } }
     }
 
     pub fn is_empty(&self) -> bool {

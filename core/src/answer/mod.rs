@@ -11,6 +11,7 @@ mod grade;
 mod grader;
 mod label;
 mod lex;
+pub mod options;
 mod parse;
 mod pattern;
 mod prose;

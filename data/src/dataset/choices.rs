@@ -4,11 +4,8 @@ use super::cells::Cell;
 use super::implied::Implied;
 use super::name::quoted;
 use super::notes::Note;
-use crate::template::{Shown, letter};
-
-/// What stands before and after an option's letter.
-const MARKS: [(&str, &str); 8] =
-    [("(", ")"), ("", "."), ("", ")"), ("", ":"), ("（", "）"), ("", "、"), ("", "．"), ("", "：")];
+use crate::template::Shown;
+use quorum_core::answer::options::{after_letter, in_text, letter};
 
 /// The options of a row. They are appended to a question that lacks them, unless a template decides what is shown.
 pub(super) fn of_row(row: &Cell, implied: &Implied, question: &mut String, notes: &mut Vec<Note>) -> Vec<String> {
@@ -77,51 +74,4 @@ fn texts<'a>(cells: impl Iterator<Item = &'a Cell>) -> Vec<String> {
     while texts.pop_if(|last| matches!(*last, "" | "nan")).is_some() {}
     let bare: Option<Vec<&str>> = texts.iter().enumerate().map(|(i, text)| after_letter(text, i)).collect();
     bare.unwrap_or(texts).into_iter().map(str::to_owned).collect()
-}
-
-/// What follows `B.` or `(B)`, if the text begins with the letter of option `index`.
-pub(super) fn after_letter(text: &str, index: usize) -> Option<&str> {
-    let letter = letter(index);
-    MARKS
-        .iter()
-        .find_map(|(open, close)| text.strip_prefix(open)?.strip_prefix(&letter)?.strip_prefix(close))
-        .map(str::trim)
-}
-
-/// Options lettered from A on, each on a line of its own, or all on one line after the end of a sentence.
-pub(super) fn in_text(text: &str) -> Vec<String> {
-    let of_style = |(open, close): &(&str, &str)| {
-        let mark = |i: usize| format!("{open}{}{close}", letter(i));
-        let begins = |at: &usize| {
-            let before = text[..*at].trim_end_matches([' ', '\t']);
-            before.is_empty()
-                || before.ends_with(['\n', '?', ':', '？', '：', '。', '>'])
-                || text[..*at].ends_with(". ")
-        };
-        let rest = &text[text.rmatch_indices(&mark(0)).map(|(at, _)| at).find(begins)?..];
-        let lines = rest.lines().map(str::trim).filter(|line| !line.is_empty());
-        let mut options = Vec::from_iter(lines.zip(0..26).map_while(|(line, i)| line.strip_prefix(&mark(i))));
-        if let [line] = options[..] {
-            options = split_line(line, mark);
-        }
-        let options =
-            Vec::from_iter(options.iter().map(|option| option.trim().trim_end_matches([',', ';', '；']).to_owned()));
-        // Not the parts of a question, nor `A. Smith and B. Jones`.
-        let is_option =
-            |o: &String| !o.is_empty() && !o.ends_with('?') && !matches!(o.rsplit(' ').next(), Some("and" | "or"));
-        (options.len() > 1 && options.iter().all(is_option)).then_some(options)
-    };
-    MARKS.iter().find_map(of_style).unwrap_or_default()
-}
-
-fn split_line(mut rest: &str, mark: impl Fn(usize) -> String) -> Vec<&str> {
-    let mut options = Vec::new();
-    for next in (1..26).map(mark) {
-        let is_apart = |at: &usize| !next.is_ascii() || rest[..*at].ends_with([' ', '\t', ',', ';', '；']);
-        let Some(at) = rest.match_indices(&next).map(|(at, _)| at).find(is_apart) else { break };
-        options.push(&rest[..at]);
-        rest = &rest[at + next.len()..];
-    }
-    options.push(rest);
-    options
 }

@@ -4,7 +4,7 @@ use super::OpenOptions;
 use super::available::Available;
 use super::columns::{Chosen, spelled};
 use crate::record::Columns;
-use crate::template::letter;
+use quorum_core::answer::options::letter;
 
 /// Options that the question shows already, as `write_parquet` stores them.
 pub(crate) const SHOWN_CHOICES: &str = "shown_choices";

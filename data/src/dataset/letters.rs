@@ -1,45 +1,11 @@
 //! Labels of multiple-choice rows as letters. A label may be an option's letter, text or position. Where it could be two of these, the other rows decide.
 
 use super::answers::Labels;
-use super::choices::after_letter;
 use super::notes::{Note, Notes};
 use crate::record::Record;
-use crate::template::letter;
 use quorum_core::answer::Label;
+use quorum_core::answer::options::{Readings, letter, number};
 use quorum_core::config::AnswerForm;
-
-/// The options that a label may mean.
-struct Readings {
-    letter: Option<usize>,
-    text: Option<usize>,
-    /// Counted from 0 or from 1.
-    position: Option<usize>,
-}
-
-fn number(text: &str) -> Option<f64> {
-    text.parse().ok()
-}
-
-impl Readings {
-    fn of(label: &str, options: &[String]) -> Self {
-        let label = label.trim();
-        let plain = |text: &str| text.trim_end_matches('.').to_lowercase();
-        let is_alike =
-            |option: &String| plain(option) == plain(label) || number(option).is_some_and(|n| number(label) == Some(n));
-        let bare = plain(label).replace("option ", "").replace(['(', ')'], "");
-        let is_letter = |(i, option): (usize, &String)| {
-            bare.eq_ignore_ascii_case(&letter(i))
-                || after_letter(label, i).is_some_and(|rest| plain(rest) == plain(option))
-        };
-        let letter = options.iter().enumerate().take(26).position(is_letter);
-        let text = options.iter().position(|option| option == label);
-        Self {
-            letter,
-            text: text.or_else(|| options.iter().position(is_alike).filter(|_| letter.is_none())),
-            position: label.trim_end_matches(".0").parse().ok().filter(|n| *n <= options.len()),
-        }
-    }
-}
 
 /// Labels that have only one reading, and the positions at both ends.
 #[derive(Default)]
@@ -72,8 +38,11 @@ impl Evidence {
     ) -> Option<usize> {
         let Readings { letter, text, position } = Readings::of(label, options);
         let explicit = matches!(form, AnswerForm::Index | AnswerForm::IndexFromOne);
-        let first =
-            usize::from(if explicit { form == AnswerForm::IndexFromOne } else { self.past_the_end > 0 && self.zeros == 0 });
+        let first = usize::from(if explicit {
+            form == AnswerForm::IndexFromOne
+        } else {
+            self.past_the_end > 0 && self.zeros == 0
+        });
         let position = position.and_then(|n| n.checked_sub(first)).filter(|i| *i < options.len());
         if explicit {
             return position.or(letter);

@@ -7,7 +7,7 @@ use super::kinds::Kind;
 use super::notes::{Note, Notes};
 use super::reading::{FileReader, Outcome, batch_rows, failed};
 use super::source::{self, Input, Source};
-use super::{Dataset, FileRows, OpenOptions, Skipped, choices, letters, repeats, splits};
+use super::{Dataset, FileRows, OpenOptions, Skipped, letters, repeats, splits};
 use crate::error::DataError;
 use crate::fault::{Fault, SetAside};
 use crate::progress::Progress;
@@ -137,7 +137,8 @@ fn add_new<T: PartialEq>(to: &mut Vec<T>, mut items: Vec<T>) {
 fn lone_image(path: &Path, name: &str, question: &str, loader: &Loader) -> Result<Built, Fault> {
     let absolute = std::path::absolute(path).map_err(|e| Fault::new(Fault::IMAGE_PATH, e.to_string()))?;
     let (image, clipped) = loader.load_file(&absolute.display().to_string(), name)?;
-    let choices = if loader.options.rules().prompts { choices::in_text(question) } else { Vec::new() };
+    let choices =
+        if loader.options.rules().prompts { quorum_core::answer::options::in_text(question) } else { Vec::new() };
     let question = place_images(question, 1, ImagePlacement::FirstIfNone)?;
     let record = Record { id: Some(name.to_owned()), question, images: vec![image], choices, ..Record::default() };
     Ok(Built { record, notes: Vec::from_iter(clipped.then_some(Note::ClippedGrey)), ..Built::default() })
