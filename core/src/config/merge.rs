@@ -1,6 +1,7 @@
 //! Merges tables of settings. Reports unknown keys with the nearest known name, and checks types against the defaults.
 
 use super::error::ConfigError;
+use strsim::levenshtein as distance;
 use toml::{Table, Value};
 
 /// The value at a dotted key.
@@ -116,19 +117,4 @@ pub(super) fn flatten(table: &Table, prefix: &str, out: &mut Vec<String>) {
             _ => out.push(path),
         }
     }
-}
-
-/// Levenshtein distance in characters.
-pub(super) fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let next = (diagonal + usize::from(x != *y)).min(row[j] + 1).min(row[j + 1] + 1);
-            diagonal = std::mem::replace(&mut row[j + 1], next);
-        }
-    }
-    row[b.len()]
 }

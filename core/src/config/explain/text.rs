@@ -1,11 +1,11 @@
 //! The explanations as text: one key or section, a commented configuration file, the reference document.
 
 use super::super::aliases::{ALIASES, alias};
-use super::super::merge::distance;
 use super::super::{ConfigError, RunConfig, to_toml};
 use super::{Key, Section, sections};
 use crate::words::hanging;
 use std::fmt::Write;
+use strsim::levenshtein as distance;
 
 /// Explains a key or section in lines of at most `width` characters. Also accepts the names that other frameworks use.
 ///
