@@ -25,6 +25,14 @@ pub struct Candidates {
     pub captions: bool,
 }
 
+/// The tokens of the caption that `template` (`teacher.caption`) gives an answer.
+///
+/// # Errors
+/// The caption is too long for the model.
+pub fn caption(template: &str, answer: &str, processor: &Processor) -> Result<Vec<u32>, ModelError> {
+    processor.encode_caption(&template.replace("{}", answer))
+}
+
 impl Candidates {
     /// A caption for each name of each choice; `template` has `{}` where the name goes.
     ///
@@ -40,7 +48,7 @@ impl Candidates {
         for (choice, names) in lists.iter().enumerate() {
             // An option's letter describes no image.
             for name in &names[usize::from(lettered && names.len() > 1)..] {
-                prefixes.push((processor.encode_caption(&template.replace("{}", name))?, choice));
+                prefixes.push((caption(template, name, processor)?, choice));
             }
         }
         Ok(Self { names: lists.iter().map(|names| names[0].clone()).collect(), prefixes, captions: true })

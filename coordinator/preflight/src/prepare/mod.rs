@@ -102,7 +102,7 @@ pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
         (file, _) => config::load(file.as_deref(), &request.set)?,
     };
     if let Some(stored) = &stored
-        && hub::is_asked(&mut config)
+        && hub::needs_fetching(&mut config)
     {
         hub::keep(&mut config, config::load_resolved(stored, &[])?);
     }
@@ -259,8 +259,11 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
     if checkpoint.processor.is_contrastive() && !sample_only.is_some_and(SampleOnly::votes) {
         return Err(PrepareError::Unfit(format!("model.path: {}", hub::ONLY_VOTES)));
     }
-    // Missing tensors are reported before the data is read, which can take minutes.
-    checkpoint.stored()?;
+    // Bad weights are reported before the data is read, which can take minutes. A contrastive model must wait to be pruned to the data's captions.
+    let early = match checkpoint.processor.is_contrastive() {
+        true => checkpoint.stored().map(|_| None)?,
+        false => Some(weights(&config, &checkpoint, sample_only.is_none())?),
+    };
     let positions = checkpoint.processor.max_positions();
     let (config, mut fitted) = if begun { (config, Vec::new()) } else { fit_positions(config, positions) };
     let (train, mut test) = usable_datasets(&config, &Ruler::new(&config, &checkpoint.processor), sample_only)?;
@@ -269,7 +272,8 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
         data::any_left(data::QUESTIONS, questions)?;
         checkpoint = checkpoint.pruned_to(tokens)?;
     }
-    let (trainable_bytes, frozen, mut hashes) = weights(&config, &checkpoint, sample_only.is_none())?;
+    let (trainable_bytes, frozen, mut hashes) =
+        early.map_or_else(|| weights(&config, &checkpoint, sample_only.is_none()), Ok)?;
     hashes.push(("data_train", train.digest()));
     hashes.push(("data_test", test.as_ref().map(Dataset::digest).unwrap_or_default()));
     let (mut config, by_data) = if begun { (config, Vec::new()) } else { fit(config, train.len() as u64) };

@@ -17,6 +17,7 @@ use quorum_labels::ballot::{Ballot, Ballots, Proposals};
 use quorum_labels::evaluate::Graded;
 use quorum_labels::material::Material;
 use quorum_labels::sample_only::SampleOnly;
+use quorum_labels::speller::caption;
 use quorum_model::{Arithmetic, Checkpoint};
 use quorum_preflight::prepare::rows_file;
 use quorum_store::ledger::Ledger;
@@ -52,7 +53,7 @@ impl Local {
         );
         let contrastive = processor.is_contrastive();
         for name in config.data.choices.iter().flatten().filter(|_| contrastive) {
-            processor.encode_caption(&config.teacher.caption.replace("{}", name)).with_context(about)?;
+            caption(&config.teacher.caption, name, &processor).with_context(about)?;
         }
         Ok(Self {
             voter: voter.clone(),
@@ -112,7 +113,7 @@ impl Local {
         if !proposals.lists().is_empty() {
             // Its tokenizer can take 400 MB, so it is not kept while the voters run.
             let model = Checkpoint::open(&self.dir)?.processor;
-            proposals.retain(|name| model.encode_caption(&config.teacher.caption.replace("{}", name)).is_ok());
+            proposals.retain(|name| caption(&config.teacher.caption, name, &model).is_ok());
         }
         let proposed = Some(proposals.lists()).filter(|lists| lists.len() > 1).unwrap_or_default();
         // Skip rows whose own answers are not among the proposals, since the voter could only pick other rows' answers.
