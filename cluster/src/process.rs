@@ -188,7 +188,8 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(20);
 
     fn shell(script: &str) -> Child {
-        Child::spawn_group(Command::new("sh").args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped())).unwrap()
+        Child::spawn_group(Command::new("sh").args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped()))
+            .unwrap()
     }
 
     #[test]

@@ -97,7 +97,11 @@ mod tests {
         let retention = |start, now| Kept::of([(&of(start), &of(now))]).share();
         assert_eq!(retention("11111112", "11122345"), Some(1.0));
         assert_eq!(["22211345", "11112222", "........"].map(|now| retention("11111112", now)), [Some(0.0); 3]);
-        assert_eq!([retention("11111123", "22222222"), retention("111", "222"), retention("....", "2222")], [None; 3], "not clear");
+        assert_eq!(
+            [retention("11111123", "22222222"), retention("111", "222"), retention("....", "2222")],
+            [None; 3],
+            "not clear"
+        );
         assert_eq!(retention("11111111", ""), None, "given up");
         let (one, two) = (of("1111"), of("2222"));
         assert_eq!(Kept::of([(&one, &one), (&one, &two), (&two, &two)]), Kept { clear: 3, kept: 2 });

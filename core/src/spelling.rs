@@ -112,7 +112,8 @@ fn parts<'a>(text: &'a str, names: &'a [String]) -> Parts<'a> {
     for (from, _) in text.char_indices().filter(|&(at, _)| !text[..at].ends_with(in_word)) {
         let ends = |name: &'a String| {
             let forms = [Some(name.clone()), plural(name)].into_iter().flatten();
-            let found = forms.filter(|form| text.get(from..from + form.len()).is_some_and(|written| same(written, form)));
+            let found =
+                forms.filter(|form| text.get(from..from + form.len()).is_some_and(|written| same(written, form)));
             found
                 .map(|form| (from + form.len(), name.as_str()))
                 .filter(|&(to, _)| !text[to..].starts_with(in_word))

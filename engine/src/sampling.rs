@@ -241,7 +241,8 @@ mod tests {
                 let top_k_order = &order[..order.iter().filter(|&&i| w[i] >= least).count()];
                 let from = |at: usize| top_k_order[at..].iter().map(|&i| f64::from(w[i])).sum::<f64>();
                 let mut want = vec![0.0; w.len()];
-                for at in (0..top_k_order.len()).filter(|&at| at == 0 || from(at) > (1.0 - f64::from(top_p)) * from(0)) {
+                for at in (0..top_k_order.len()).filter(|&at| at == 0 || from(at) > (1.0 - f64::from(top_p)) * from(0))
+                {
                     want[top_k_order[at]] = w[top_k_order[at]];
                 }
                 let mut scratch = DrawScratch { weights: w.clone(), ..DrawScratch::default() };

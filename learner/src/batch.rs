@@ -234,7 +234,8 @@ fn preferred(judged: &[(Completion, f32)], between: bool) -> (Usage, Vec<Sequenc
         let likelier = |a: &Completion, b: &Completion| {
             a.mean_logprob().total_cmp(&b.mean_logprob()).then_with(|| b.tokens.cmp(&a.tokens))
         };
-        let better = candidates().max_by(|(a, reward), (b, other)| reward.total_cmp(other).then_with(|| likelier(a, b)));
+        let better =
+            candidates().max_by(|(a, reward), (b, other)| reward.total_cmp(other).then_with(|| likelier(a, b)));
         let worse = candidates().max_by(|(a, reward), (b, other)| other.total_cmp(reward).then_with(|| likelier(a, b)));
         if let Some(((better, most), (worse, least))) = better.zip(worse)
             && best.is_none_or(|(gap, ..)| most - least > gap)

@@ -5,8 +5,8 @@ pub(crate) mod distributed;
 mod draft;
 pub mod sharded;
 
-pub use draft::write;
 pub(crate) use draft::Draft;
+pub use draft::write;
 
 use crate::error::{CheckpointError, LearnerError};
 use crate::group::Group;
@@ -168,9 +168,9 @@ fn load_moments(
     if files != [OPTIMIZER] {
         return sharded::load(dir, files, layout.total(), owned);
     }
-    let mut buffers = load_slabs(&dir.join(OPTIMIZER), layout, &MOMENTS)?
-        .into_iter()
-        .map(|buffer| if *owned == (0..buffer.len()) { Some(buffer) } else { buffer.get(owned.clone()).map(<[f32]>::to_vec) });
+    let mut buffers = load_slabs(&dir.join(OPTIMIZER), layout, &MOMENTS)?.into_iter().map(|buffer| {
+        if *owned == (0..buffer.len()) { Some(buffer) } else { buffer.get(owned.clone()).map(<[f32]>::to_vec) }
+    });
     match (buffers.next().flatten(), buffers.next().flatten()) {
         (Some(m), Some(v)) => Ok([m, v]),
         _ => Err(damaged(dir, format!("{OPTIMIZER} lacks a moment"))),

@@ -36,7 +36,8 @@ fn skipped(item: &Item, config: &RunConfig) -> bool {
 pub fn outline(batch: &Batch, config: &RunConfig) -> Outline {
     let names = |(prompt_index, item): (usize, &Item)| {
         let passes = of_item(&item.sequences, config);
-        let names: BTreeSet<PackName> = item.sequences.iter().zip(passes).map(|(s, p)| (prompt_index, s.view, p)).collect();
+        let names: BTreeSet<PackName> =
+            item.sequences.iter().zip(passes).map(|(s, p)| (prompt_index, s.view, p)).collect();
         names
     };
     let items = || batch.items.iter().enumerate();
@@ -54,7 +55,8 @@ pub(crate) fn estimated_tokens(batch: &Batch, packs: &[PackName], config: &RunCo
     const TOKEN_BYTES: usize = 4;
     let of = |&(prompt_index, augmentation, pass): &PackName| {
         let Item { prompt, sequences, .. } = &batch.items[prompt_index];
-        let own = sequences.iter().zip(of_item(sequences, config)).filter(|(s, p)| (s.view, *p) == (augmentation, pass));
+        let own =
+            sequences.iter().zip(of_item(sequences, config)).filter(|(s, p)| (s.view, *p) == (augmentation, pass));
         prompt.images.len() * IMAGE_TOKENS
             + prompt.text.len() / TOKEN_BYTES
             + own.map(|(s, _)| s.tokens.len()).sum::<usize>()
@@ -75,9 +77,12 @@ pub fn encode(
     threads: usize,
 ) -> Result<Vec<TrainPack>, LearnerError> {
     let one = |prompt_index: usize| {
-        let names: BTreeSet<PackName> = own.range((prompt_index, 0, 0)..=(prompt_index, u32::MAX, u32::MAX)).copied().collect();
+        let names: BTreeSet<PackName> =
+            own.range((prompt_index, 0, 0)..=(prompt_index, u32::MAX, u32::MAX)).copied().collect();
         match batch.items.get(prompt_index) {
-            Some(item) if !names.is_empty() => encode_item(batch.step, prompt_index, item, &names, blobs, processor, config),
+            Some(item) if !names.is_empty() => {
+                encode_item(batch.step, prompt_index, item, &names, blobs, processor, config)
+            }
             _ => Ok(Vec::new()),
         }
     };

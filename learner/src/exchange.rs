@@ -30,7 +30,13 @@ impl Learner<'_> {
         let owners = packs.outline.owners(&part.packs, self.group.share());
         let next = |rank: usize| ranks.get_mut(rank).and_then(Iterator::next).ok_or_else(torn);
         let all = owners.into_iter().map(next).collect::<Result<Vec<_>, _>>()?;
-        let prompt_indices = packs.outline.packs.get(part.packs.clone()).unwrap_or_default().iter().map(|(prompt_index, ..)| *prompt_index);
+        let prompt_indices = packs
+            .outline
+            .packs
+            .get(part.packs.clone())
+            .unwrap_or_default()
+            .iter()
+            .map(|(prompt_index, ..)| *prompt_index);
         let compared = prompt_indices.zip(all.iter().map(|p| p.mismatch));
         let found = mismatch::judge(compared, &packs.sampled_by, self.config.mismatch_bound());
         if let Some(worst) = mismatch::worst(&found.broken).cloned() {

@@ -254,8 +254,10 @@ impl Learner<'_> {
         }
         let mut timings = self.timer.figures();
         let busy = self.timer.phase("forward_backward") + self.timer.phase("logprob");
-        timings
-            .insert("learner_tokens_per_second".into(), step_metrics.get("tokens").copied().unwrap_or(0.0) / busy.max(1e-9));
+        timings.insert(
+            "learner_tokens_per_second".into(),
+            step_metrics.get("tokens").copied().unwrap_or(0.0) / busy.max(1e-9),
+        );
         let c = &self.connection;
         let (name, manifest) = checkpoint.map(|w| (w.name, w.manifest_sha256)).unwrap_or_default();
         let request = v1::CommitRequest {

@@ -100,7 +100,8 @@ pub fn from_bytes(bytes: &[u8]) -> Option<Vec<PackLosses>> {
 }
 
 fn sequence(fields: &[u64; SEQUENCE]) -> SequencePart {
-    let [policy, kl, sequences, tokens, clipped_low, clipped_high, clipped_dual, ratio_sum, ratio_max, kl_sum] = *fields;
+    let [policy, kl, sequences, tokens, clipped_low, clipped_high, clipped_dual, ratio_sum, ratio_max, kl_sum] =
+        *fields;
     let number = f64::from_bits;
     let stats = Stats {
         sequences,

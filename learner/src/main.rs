@@ -92,7 +92,12 @@ fn start(options: &Options) -> anyhow::Result<()> {
 }
 
 /// Joins, trains, and joins again after being fenced: a new epoch starts from the newest checkpoint.
-fn serve(options: &Options, world_rank: WorldRank, runtime: &Handle, stop: &CancellationToken) -> Result<(), LearnerError> {
+fn serve(
+    options: &Options,
+    world_rank: WorldRank,
+    runtime: &Handle,
+    stop: &CancellationToken,
+) -> Result<(), LearnerError> {
     let mut join = JoinOptions {
         link: options.member.link(),
         role: v1::Role::Learner,

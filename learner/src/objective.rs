@@ -40,7 +40,8 @@ impl Rule {
             Self::Grpo(rule) | Self::Distillation(rule) => rule.aggregation,
             Self::Sft(aggregation) => *aggregation,
         };
-        let lengths = outline.counted.iter().filter(|(prompt_index, _)| part.slots.contains(prompt_index)).map(|(_, n)| *n);
+        let lengths =
+            outline.counted.iter().filter(|(prompt_index, _)| part.slots.contains(prompt_index)).map(|(_, n)| *n);
         let all = objective::normaliser(aggregation, lengths, length_limit);
         if matches!(self, Self::Dpo(_)) { (all / 2.0).max(1.0) } else { all }
     }

@@ -33,7 +33,13 @@ mod tests {
     use super::*;
 
     fn sequence(augmentation: u32, tokens: usize) -> Sequence {
-        Sequence { view: augmentation, tokens: vec![7; tokens], sampler: vec![0.0; tokens], advantage: 1.0, truncated: false }
+        Sequence {
+            view: augmentation,
+            tokens: vec![7; tokens],
+            sampler: vec![0.0; tokens],
+            advantage: 1.0,
+            truncated: false,
+        }
     }
 
     #[test]

@@ -47,12 +47,7 @@ pub(crate) async fn announce(session: &Session, whose: Whose, version: u64, dige
     send(session, version, SAYING, || std::iter::once(message.clone())).await
 }
 
-async fn send<I>(
-    session: &Session,
-    version: u64,
-    timeout: Duration,
-    chunks: impl Fn() -> I,
-) -> Result<(), LearnerError>
+async fn send<I>(session: &Session, version: u64, timeout: Duration, chunks: impl Fn() -> I) -> Result<(), LearnerError>
 where
     I: Iterator<Item = v1::PublishChunk> + Send + 'static,
 {

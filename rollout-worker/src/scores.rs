@@ -25,7 +25,9 @@ impl Generator {
         for ((LeasedPrompt { grant, .. }, prepared), answer) in work.iter().zip(prepared).zip(answers) {
             let augmented = prepared.as_ref().ok().and_then(|prepared| prepared.views.get(&0));
             let requested = grant.features || !grant.candidates.is_empty();
-            let (Some(augmented), Generated::Group(group), true) = (augmented, &mut *answer, requested) else { continue };
+            let (Some(augmented), Generated::Group(group), true) = (augmented, &mut *answer, requested) else {
+                continue;
+            };
             let known =
                 last.take().filter(|(was, _)| (&was.prompt, &was.candidates) == (&grant.prompt, &grant.candidates));
             let both = || {

@@ -234,8 +234,9 @@ impl Serving {
             self.batch(engine, seated, received).map_ok(move |()| received)
         };
         let partial = engine.batching == Batching::Partial;
-        let ask =
-            |version, pause| closing.map(|closing| Box::pin(self.top_up(&capacity, (version, partial), pause, closing)));
+        let ask = |version, pause| {
+            closing.map(|closing| Box::pin(self.top_up(&capacity, (version, partial), pause, closing)))
+        };
         let versions = first.chunk_by(|a, b| a.version == b.version);
         let mut batches: FuturesUnordered<_> = versions.map(|part| begin(part, received)).collect();
         // When each running batch was leased, oldest first.

@@ -31,7 +31,8 @@ fn config(set: &str) -> RunConfig {
 
 fn generator(set: &str) -> (Generator, Arc<PolicyVersion>) {
     let model = model();
-    let (engine, params) = (Engine::new(&model.config, model.layout.clone(), 1).unwrap(), model.load_weights().unwrap());
+    let (engine, params) =
+        (Engine::new(&model.config, model.layout.clone(), 1).unwrap(), model.load_weights().unwrap());
     (Generator::new(model, Arc::new(config(set)), engine), version(0, params))
 }
 

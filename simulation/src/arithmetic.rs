@@ -36,7 +36,15 @@ pub fn sample(weights: &[f32], lease: &v1::LeaseGrant, config: &RunConfig) -> an
     let completions: Vec<Completion> = lease.samples.iter().map(complete).collect();
     let vote = vote::vote(&vote::answers(&completions, &config.vote, config.rollout.truncated), &config.vote);
     let (step, prompt_index, version) = (lease.step, lease.slot, lease.version);
-    Ok(v1::GroupMsg::try_from(&Group { step, slot: prompt_index, prompt: row, version, completions, vote, rewards: Vec::new() })?)
+    Ok(v1::GroupMsg::try_from(&Group {
+        step,
+        slot: prompt_index,
+        prompt: row,
+        version,
+        completions,
+        vote,
+        rewards: Vec::new(),
+    })?)
 }
 
 /// The weights after a step. Most stay, so that a difference is worth sending.

@@ -95,7 +95,8 @@ impl History {
         let groups = || items.iter().filter_map(|item| item.group.as_ref());
         let rows: BTreeSet<u64> = groups().map(|group| group.prompt).collect();
         let expected = rollout.prompts_per_step as usize;
-        let whole = rows.len() == items.len() && (rows.len() == expected || rollout.refill > 0 && rows.len() > expected);
+        let whole =
+            rows.len() == items.len() && (rows.len() == expected || rollout.refill > 0 && rows.len() > expected);
         ensure!(whole, "INV-1: step {step} has {} groups of {} prompts, not {expected}", items.len(), rows.len());
         for v1::GroupMsg { prompt_index, version, completions, rewards, .. } in groups() {
             let all = completions.iter().map(|c| c.sample).eq(0..rollout.group_size);

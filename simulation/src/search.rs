@@ -42,7 +42,8 @@ fn one(line: &str) -> anyhow::Result<Figures> {
         });
     }
     let run = command.args(line.split(' ')).output()?;
-    let message = if run.stderr.is_empty() { run.status.to_string() } else { String::from_utf8_lossy(&run.stderr).into() };
+    let message =
+        if run.stderr.is_empty() { run.status.to_string() } else { String::from_utf8_lossy(&run.stderr).into() };
     ensure!(
         run.status.success(),
         "{line}: {}\nsee it again with: cargo run --release -p quorum-simulation -- {line} --log",

@@ -21,7 +21,8 @@ pub fn run(name: &str) -> anyhow::Result<()> {
         sampling: Sampling { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens: tokens as u32 },
         policy: PolicyDist::unmasked(),
     };
-    let requests: Vec<_> = (0..).zip((0..GROUPS).flat_map(|prompt_index| lengths(0, prompt_index))).map(request).collect();
+    let requests: Vec<_> =
+        (0..).zip((0..GROUPS).flat_map(|prompt_index| lengths(0, prompt_index))).map(request).collect();
     let tokens: u32 = requests.iter().map(|r| r.sampling.max_new_tokens).sum();
     let mut decoder = engine.decoder(&weights)?;
     for continuous in [false, true] {

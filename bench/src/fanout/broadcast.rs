@@ -77,7 +77,9 @@ impl Scene {
     async fn take(&self, worker: &mut Client, version: u64, params: &[f32]) -> (&'static str, String) {
         let weights = worker.get(version).await.unwrap();
         let precision = self.cluster.precision();
-        assert!(weights.version == version && policy_to_le(&weights.slab, precision) == policy_to_le(params, precision));
+        assert!(
+            weights.version == version && policy_to_le(&weights.slab, precision) == policy_to_le(params, precision)
+        );
         assert_eq!(weights.digest, policy_digest(params, precision));
         let start = Instant::now();
         loop {

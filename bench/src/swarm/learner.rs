@@ -93,7 +93,11 @@ async fn batch(session: &Session, step: u64) -> anyhow::Result<Vec<u32>> {
         }
         match state {
             BatchState::Ready => {
-                ensure!(prompt_indices.len() == items as usize, "{} of {items} groups of step {step} arrived", prompt_indices.len());
+                ensure!(
+                    prompt_indices.len() == items as usize,
+                    "{} of {items} groups of step {step} arrived",
+                    prompt_indices.len()
+                );
                 return Ok(prompt_indices);
             }
             BatchState::Pending => {}

@@ -107,7 +107,8 @@ impl Repository {
                 Ok((next_page(&response, &url), response.bytes().await?))
             };
             let (following, body) = with_retries(page).await?;
-            let unreadable = |e| Failure::Other(format!("the hub's list of files is unreadable ({e}); check HF_ENDPOINT"));
+            let unreadable =
+                |e| Failure::Other(format!("the hub's list of files is unreadable ({e}); check HF_ENDPOINT"));
             serde_json::from_slice::<Vec<Entry>>(&body).map_err(unreadable)?.into_iter().for_each(&mut each);
             next = following;
         }

@@ -81,7 +81,8 @@ impl Hub {
     }
 
     async fn download(&self, name: &Name, part: Part, progress: &Progress) -> Result<PathBuf, Failure> {
-        let repository = (!self.offline).then(|| Repository::new(&self.endpoint, self.token.clone(), name)).transpose()?;
+        let repository =
+            (!self.offline).then(|| Repository::new(&self.endpoint, self.token.clone(), name)).transpose()?;
         let kind = if name.data { "datasets" } else { "models" };
         let root = self.cache.join(format!("{kind}--{}", name.id().replace('/', "--")));
         let revision = name.revision.as_deref().unwrap_or("main");
@@ -123,23 +124,27 @@ impl Hub {
             Failure::NotCached(path) => {
                 format!("HF_HUB_OFFLINE is set, and the cache lacks `{path}` of this {kind}: fetch it once without")
             }
-            Failure::Status { status, code, path } => match (status.as_u16(), code.as_str(), path.contains("/revision/")) {
-                (_, "RepoNotFound", _) | (401, "", true) => format!(
-                    "the hub has no such {kind}, or it is private: check the name, or set HF_TOKEN (`hf auth login` also works)"
-                ),
-                (404, _, true) => {
-                    let revision = name.revision.as_deref().unwrap_or("main");
-                    format!("the hub has no such {kind}, or it has no revision {revision}")
+            Failure::Status { status, code, path } => {
+                match (status.as_u16(), code.as_str(), path.contains("/revision/")) {
+                    (_, "RepoNotFound", _) | (401, "", true) => format!(
+                        "the hub has no such {kind}, or it is private: check the name, or set HF_TOKEN (`hf auth login` also works)"
+                    ),
+                    (404, _, true) => {
+                        let revision = name.revision.as_deref().unwrap_or("main");
+                        format!("the hub has no such {kind}, or it has no revision {revision}")
+                    }
+                    (401 | 403, ..) => format!(
+                        "the hub refuses it: accept the terms on the {kind}'s page, and set HF_TOKEN; behind a proxy, ask its administrator ({failure})"
+                    ),
+                    _ => format!("the hub answered with {failure}; try again"),
                 }
-                (401 | 403, ..) => format!(
-                    "the hub refuses it: accept the terms on the {kind}'s page, and set HF_TOKEN; behind a proxy, ask its administrator ({failure})"
-                ),
-                _ => format!("the hub answered with {failure}; try again"),
-            },
+            }
             Failure::Unreachable(_) => format!(
                 "the hub is unreachable: {failure}; HF_ENDPOINT names another one, and with HF_HUB_OFFLINE=1 the cached copy is used"
             ),
-            Failure::Io(error) => format!("cannot write to {}: {error}; HF_HUB_CACHE names another cache", self.cache.display()),
+            Failure::Io(error) => {
+                format!("cannot write to {}: {error}; HF_HUB_CACHE names another cache", self.cache.display())
+            }
             Failure::Other(reason) => reason.clone(),
         }
     }

@@ -102,7 +102,8 @@ pub fn fetched(config: RunConfig, part: Part) -> Result<RunConfig, HubError> {
         });
         let local =
             if is_name(location) { "" } else { "there is no such local directory, so it was tried as a hub name: " };
-        *location = found.map_err(|reason| HubError { key, location: location.clone(), reason: format!("{local}{reason}") })?;
+        *location =
+            found.map_err(|reason| HubError { key, location: location.clone(), reason: format!("{local}{reason}") })?;
     }
     if let Part::For(backends) = part
         && let Some(reason) = backends.refusal(config.model.path.as_ref(), &name)

@@ -71,7 +71,9 @@ fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Opt
             std::thread::sleep(Duration::from_secs(30));
             return None;
         }
-        _ if path.contains("/private") && header("authorization: ") != Some("Bearer secret") => ("401 Unauthorized", "{}".to_owned()),
+        _ if path.contains("/private") && header("authorization: ") != Some("Bearer secret") => {
+            ("401 Unauthorized", "{}".to_owned())
+        }
         Some((_, "refused")) if method == "GET" => {
             std::thread::sleep(Duration::from_secs(1));
             ("403 Forbidden", "the link has expired".to_owned())
@@ -85,7 +87,8 @@ fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Opt
         None => ("200 OK", serde_json::json!({"id": "a/model", "sha": COMMIT}).to_string()),
     };
     // As a mirror sends it: the link names another host.
-    let link = if path.ends_with("?recursive=true") { "Link: <http://127.0.0.1:9/t?cursor=2>; rel=\"next\"\r\n" } else { "" };
+    let link =
+        if path.ends_with("?recursive=true") { "Link: <http://127.0.0.1:9/t?cursor=2>; rel=\"next\"\r\n" } else { "" };
     let head = format!(
         "HTTP/1.1 {status}\r\n{link}Content-Length: {}\r\nETag: \"{}\"\r\nX-Repo-Commit: {COMMIT}\r\nConnection: close\r\n\r\n",
         body.len(),

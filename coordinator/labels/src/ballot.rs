@@ -80,7 +80,8 @@ impl Ballot {
         let share = 1.0 / all.len() as f32;
         let raw_answers =
             scores.map_or_else(|| all.into_iter().flatten().map(|answer| (answer, share)).collect(), |s| s.answers);
-        Self { features, ..Self::of(inputs, record, raw_answers) }.with_response(inputs, tail.filter(|_| truncated == 0))
+        Self { features, ..Self::of(inputs, record, raw_answers) }
+            .with_response(inputs, tail.filter(|_| truncated == 0))
     }
 
     fn with_response(self, inputs: &Material, text: Option<String>) -> Self {

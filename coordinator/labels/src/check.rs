@@ -143,7 +143,8 @@ pub fn settle(inputs: &Material, task: Task, group: Group, answers: Vec<Option<S
         }
     }
     let teacher_vote = inputs.teacher.of(task.step, record.row);
-    let rewards = pay(&inputs.config, &due(&group.vote, teacher_vote.as_ref().map(|teacher_answer| &teacher_answer.vote)));
+    let rewards =
+        pay(&inputs.config, &due(&group.vote, teacher_vote.as_ref().map(|teacher_answer| &teacher_answer.vote)));
     Ok(Checked::Train(Group { rewards, ..group }))
 }
 

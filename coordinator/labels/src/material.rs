@@ -326,7 +326,8 @@ impl Material {
                 self.test.as_ref().filter(|_| task.slot < self.questions()).and_then(|t| t.get(index))
             }
         };
-        found.ok_or_else(|| NoSuchTask(format!("there is no slot {index} in step {} for {:?}", task.step, task.purpose)))
+        found
+            .ok_or_else(|| NoSuchTask(format!("there is no slot {index} in step {} for {:?}", task.step, task.purpose)))
     }
 
     /// A training question by row number, as the ledger identifies it.

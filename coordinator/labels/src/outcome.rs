@@ -55,7 +55,8 @@ impl Outcome {
     /// The latest of several measurements of one model. Mentions an earlier one that disagrees, so remeasuring hides nothing.
     pub fn followed_by(self, later: &[Self]) -> Self {
         let Some((last, between)) = later.split_last() else { return self };
-        let earlier_with = |level| between.iter().rev().chain([&self]).find(|one| one.level == level && level != last.level);
+        let earlier_with =
+            |level| between.iter().rev().chain([&self]).find(|one| one.level == level && level != last.level);
         match earlier_with(Level::Worse).or_else(|| earlier_with(Level::Improved)) {
             Some(other) => {
                 Self { level: last.level, line: format!("{}. An earlier measurement said {other}", last.line) }

@@ -102,7 +102,8 @@ pub fn use_of(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> Use {
     };
     if config.objective.kind == ObjectiveKind::Dpo {
         // DPO pairs responses to the same augmentation, unless the reward compares augmentations.
-        let augmentations = if config.rollout.reward.rule().between_views { 1 } else { config.view.count.max(1) as usize };
+        let augmentations =
+            if config.rollout.reward.rule().between_views { 1 } else { config.view.count.max(1) as usize };
         let differs = |augmentation: usize| {
             let mut same_augmentation = trained.iter().skip(augmentation).step_by(augmentations);
             let first = same_augmentation.next();
@@ -148,7 +149,11 @@ mod tests {
         assert_eq!(paid(&own, &["4", "4", "5"], Some(&["5", "5"])).0, [1.0, 1.0, 0.0], "there is no teacher");
         let with_teacher = [&own[..], &["teacher.samples=3"]].concat();
         assert_eq!(paid(&with_teacher, &["4", "4", "5"], Some(&["5", "5", "4"])), (vec![0.0, 0.0, 1.0], Use::Teaches));
-        assert_eq!(paid(&with_teacher, &["4", "5", "6"], Some(&["5", "5", "4"])).1, Use::Teaches, "whatever the group votes");
+        assert_eq!(
+            paid(&with_teacher, &["4", "5", "6"], Some(&["5", "5", "4"])).1,
+            Use::Teaches,
+            "whatever the group votes"
+        );
         for silent in [None, Some(&["4", "5", "6"][..])] {
             assert_eq!(paid(&with_teacher, &["4", "4", "5"], silent), (Vec::new(), Use::Dropped));
         }

@@ -29,7 +29,18 @@ fn response() -> impl Strategy<Value = (Completion, bool)> {
     let parts = (prop::sample::select(&TEXTS[..]), logprobs, 0u32..2, any::<bool>(), prop::option::of(0.0f32..1.0));
     parts.prop_map(|((text, answers), logprobs, augmentation, cut, judged)| {
         let (tokens, finish) = (vec![1; logprobs.len()], if cut { Finish::Length } else { Finish::Stop });
-        (Completion { view: augmentation, tokens, logprobs, finish, text: text.into(), judged, ..Completion::blank(0) }, answers)
+        (
+            Completion {
+                view: augmentation,
+                tokens,
+                logprobs,
+                finish,
+                text: text.into(),
+                judged,
+                ..Completion::blank(0)
+            },
+            answers,
+        )
     })
 }
 

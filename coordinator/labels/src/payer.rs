@@ -120,7 +120,10 @@ mod tests {
     #[test]
     fn a_program_is_told_texts_answers_and_votes() {
         let request = told(&group(), "How much?");
-        assert_eq!((&request["question"], &request["step"], &request["row"]), (&json!("How much?"), &json!(5), &json!(17)));
+        assert_eq!(
+            (&request["question"], &request["step"], &request["row"]),
+            (&json!("How much?"), &json!(5), &json!(17))
+        );
         assert_eq!(request["vote"], json!([{"answer": "0.5", "count": 2}, {"answer": "3", "count": 1}]));
         let answers: Vec<&Value> = request["responses"].as_array().unwrap().iter().map(|r| &r["answer"]).collect();
         assert_eq!(answers, [&json!("0.5"), &Value::Null, &json!("0.5"), &json!("3")]);

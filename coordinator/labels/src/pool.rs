@@ -136,7 +136,12 @@ fn said_by(teacher_answer: &Lesson) -> Vec<(&str, &str, Option<&Cluster>, f32)> 
     let share = |cluster: &Cluster| cluster.samples.len() as f32 / teacher_answer.vote.pool() as f32;
     match &teacher_answer.scores {
         Some(scores) => scores.answers.iter().map(|(name, p)| (name.as_str(), name.as_str(), None, *p)).collect(),
-        None => teacher_answer.vote.clusters.iter().map(|c| (c.key.as_str(), c.example.as_str(), Some(c), share(c))).collect(),
+        None => teacher_answer
+            .vote
+            .clusters
+            .iter()
+            .map(|c| (c.key.as_str(), c.example.as_str(), Some(c), share(c)))
+            .collect(),
     }
 }
 

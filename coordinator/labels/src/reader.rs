@@ -93,7 +93,10 @@ mod tests {
     #[test]
     fn it_is_told_the_question_and_the_texts() {
         let request = told("What colour?", &responses());
-        assert_eq!((&request["question"], &request["responses"][0]["text"]), (&json!("What colour?"), &json!("I say red")));
+        assert_eq!(
+            (&request["question"], &request["responses"][0]["text"]),
+            (&json!("What colour?"), &json!("I say red"))
+        );
         assert_eq!(request["responses"].as_array().unwrap().len(), 3);
     }
 

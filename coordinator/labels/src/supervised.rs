@@ -73,7 +73,8 @@ impl Material {
     /// The self-training group: the teacher's vote and response, with reward 1 if selected. Empty if there is no answer.
     fn imitated_group(&self, task: Task, row: u64) -> Group {
         let (version, teacher_answer) = self.teacher.newest(task.step, row).unzip();
-        let teacher_answer = teacher_answer.map_or_else(|| Lesson::of(vote::vote(&[], &self.config.vote)), |teacher_answer| (*teacher_answer).clone());
+        let teacher_answer = teacher_answer
+            .map_or_else(|| Lesson::of(vote::vote(&[], &self.config.vote)), |teacher_answer| (*teacher_answer).clone());
         let completion = |response: Response| Completion {
             sample: response.sample,
             view: self.supervised_view(task),

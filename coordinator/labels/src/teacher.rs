@@ -49,7 +49,8 @@ impl Votes {
     /// A generation's teacher answers that match a predicate, by row.
     pub fn those(&self, version: u64, predicate: impl Fn(&Lesson) -> bool) -> Generation {
         let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
-        let teacher_answers = generations.get(&version).into_iter().flatten().filter(|(_, teacher_answer)| predicate(teacher_answer));
+        let teacher_answers =
+            generations.get(&version).into_iter().flatten().filter(|(_, teacher_answer)| predicate(teacher_answer));
         Vec::from_iter(BTreeMap::from_iter(teacher_answers.map(|(row, teacher_answer)| (*row, teacher_answer.clone()))))
     }
 

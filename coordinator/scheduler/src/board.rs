@@ -2,8 +2,9 @@
 //! with every grant, also across restarts. An answer counts only with its own live lease's fence (INV-5), and the first ends the other lease (INV-1).
 
 use super::Seconds;
-use super::lease::{Admission, Grant, Lease, Task};
+use super::lease::{Admission, Grant, Lease};
 use super::phase::FAILURES_TO_QUARANTINE;
+use quorum_core::Task;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 #[derive(Debug, Clone, Copy, PartialEq)]

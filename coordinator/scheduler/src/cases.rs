@@ -66,7 +66,10 @@ fn a_worker_alone_that_can_answer_nothing_gives_no_prompt_up_and_another_is_wait
     };
     assert!((0..7).all(|_| fail(&mut s) == Failure::Requeued));
     let Failure::Barred(message) = fail(&mut s) else { panic!("it is asked for ever") };
-    assert!(message.contains("`w0` could answer none of its first 8 prompts") && message.contains("no memory"), "{message}");
+    assert!(
+        message.contains("`w0` could answer none of its first 8 prompts") && message.contains("no memory"),
+        "{message}"
+    );
     assert!(s.grant(5.0, "w0", 9).unwrap().is_empty());
     assert!(s.late(64.0, &[]).is_none() && s.late(66.0, &[]).unwrap().contains("no memory; no other rollout worker"));
     s.join(6.0, "w1", Member::new(Role::RolloutWorker, 6.0)).unwrap();

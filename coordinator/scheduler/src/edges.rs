@@ -214,7 +214,10 @@ fn those_who_spoilt_a_slot_are_barred_once_the_others_have_failed_at_it() {
     let g = one(&mut s, 0.0, "b");
     s.fail(0.0, "b", g.lease, g.fence, "no image").unwrap();
     let outcomes = [(); 3].map(|()| spoils(&mut s, 5.0, "a"));
-    assert!(matches!(&outcomes[2], Spoilt::Barred(why) if why.contains("teacher's questions of version 0")), "{outcomes:?}");
+    assert!(
+        matches!(&outcomes[2], Spoilt::Barred(why) if why.contains("teacher's questions of version 0")),
+        "{outcomes:?}"
+    );
     assert_eq!(s.members.workers().collect::<Vec<_>>(), ["b"]);
     // The wait for other workers starts when the last one is barred, not when it leaves.
     assert!(matches!(spoils(&mut s, 20.0, "b"), Spoilt::Barred(_)));

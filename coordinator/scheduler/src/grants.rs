@@ -1,11 +1,12 @@
 //! Assigns work: first unleased prompts, shared so that all workers finish together; then second (hedged) leases on stragglers' prompts.
 
 use super::Seconds;
-use super::lease::{Admission, Grant, Lease, Task};
+use super::lease::{Admission, Grant, Lease};
 use super::members::Refusal;
 use super::phase::MISSED_HEARTBEATS;
 use super::run::RunState;
 use super::speed::{Cost, part};
+use quorum_core::Task;
 use quorum_proto::v1::Role;
 use std::collections::HashSet;
 

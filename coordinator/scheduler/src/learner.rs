@@ -1,8 +1,8 @@
 //! Rules for what the learner may publish and commit, and in which order. A version in the ledger must keep its digest (INV-8, INV-10).
 
-use super::lease::Task;
 use super::phase::Phase;
 use super::run::RunState;
+use quorum_core::Task;
 use std::cmp::Ordering;
 
 /// The outcome of a request to publish a version.

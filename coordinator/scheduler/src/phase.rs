@@ -1,6 +1,6 @@
 //! The phases of a run. The next phase is a function of the committed steps and the finished evaluations.
 
-use super::lease::Task;
+use quorum_core::Task;
 use quorum_core::anchor::Anchors;
 use quorum_core::{Purpose, footprint};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -100,13 +100,17 @@ impl Terms {
             }
             Phase::Evaluate { version } => Purpose::EVALUATION
                 .into_iter()
-                .flat_map(|kind| (0..self.questions).map(move |index| Task { purpose: kind, step: version, slot: index }))
+                .flat_map(|kind| {
+                    (0..self.questions).map(move |index| Task { purpose: kind, step: version, slot: index })
+                })
                 .collect(),
             Phase::Teach { version } => {
                 let questions = self.lessons.get(&version).copied().unwrap_or(0);
                 (0..questions).map(|index| Task { purpose: Purpose::Teach, step: version, slot: index }).collect()
             }
-            Phase::Spell => (0..self.spelled).map(|index| Task { purpose: Purpose::Spell, step: 0, slot: index }).collect(),
+            Phase::Spell => {
+                (0..self.spelled).map(|index| Task { purpose: Purpose::Spell, step: 0, slot: index }).collect()
+            }
             Phase::Train { .. } | Phase::Answer | Phase::Complete => Vec::new(),
         }
     }

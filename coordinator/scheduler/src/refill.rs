@@ -2,10 +2,10 @@
 //! not depend on which worker answered, on timing, or on coordinator restarts.
 
 use super::Seconds;
-use super::lease::Task;
 use super::phase::Phase;
 use super::run::RunState;
 use quorum_core::Purpose;
+use quorum_core::Task;
 
 impl RunState {
     /// Marks the task's group as having no reward signal. Call before `recorded`.

@@ -2,12 +2,13 @@
 
 use super::Seconds;
 use super::board::Board;
-use super::lease::{Admission, OVERTAKEN, Task, Unusable};
+use super::lease::{Admission, OVERTAKEN, Unusable};
 use super::meeting::Group;
 use super::members::{Beat, Member, Members, Refusal};
 use super::phase::{MISSED_HEARTBEATS, Phase, Recovered, Terms};
 use super::speed::Cost;
 use super::turns::Turns;
+use quorum_core::Task;
 use quorum_proto::v1::Role;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 

@@ -1,9 +1,9 @@
 //! A run without a learner. The weights never change, so no task waits for another and all of them form one phase.
 
-use super::lease::Task;
 use super::phase::{Phase, Recovered, Terms};
 use super::run::RunState;
 use quorum_core::Purpose;
+use quorum_core::Task;
 
 impl RunState {
     /// The initial state of a sample-only run, which has one task per question and given task kind, plus the groups of all steps.

@@ -39,7 +39,10 @@ fn a_top_up_is_of_the_engines_version_and_never_a_second_lease() {
     let (mut s, by) = (of(4, &["a", "b"]), |version| super::TopUp { version, partial: false });
     let first = s.grant(0.0, "a", 1).unwrap().remove(0);
     s.submit(1.0, "a", first.lease, first.fence, 0).unwrap();
-    assert_eq!([(1, 1), (0, 0)].map(|(capacity, version)| s.top_up(1.0, "b", capacity, by(version)).unwrap().len()), [0, 0]);
+    assert_eq!(
+        [(1, 1), (0, 0)].map(|(capacity, version)| s.top_up(1.0, "b", capacity, by(version)).unwrap().len()),
+        [0, 0]
+    );
     assert_eq!([1.0, 2.0, 3.0].map(|now| s.top_up(now, "b", 1, by(0)).unwrap()[0].task.slot), [1, 2, 3]);
     assert_eq!(s.top_up(100.0, "a", 9, by(0)).unwrap(), []);
     assert_eq!(s.grant(100.0, "a", 9).unwrap().len(), 3, "all that is overdue, of whichever call");

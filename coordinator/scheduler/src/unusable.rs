@@ -2,11 +2,12 @@
 //! run waits for new workers as if it had none.
 
 use super::Seconds;
-use super::lease::{Admission, Task, Unusable};
+use super::lease::{Admission, Unusable};
 use super::members::Refusal;
 use super::phase::Phase;
 use super::run::RunState;
 use quorum_core::Purpose;
+use quorum_core::Task;
 use quorum_proto::v1::Role;
 
 /// Number of invalid groups for one prompt after which their senders are barred, if no other worker is available.

@@ -115,7 +115,9 @@ fn labelled(
     let Labelled { lessons: teacher_answers, fusion } = pooled_and_fused(run_inputs, &run_inputs.config, &answered)?;
     drop(answered);
     let mut teacher_answers = teacher_answers.into_iter().peekable();
-    let row = |(number, row)| Labelling(row, teacher_answers.next_if(|(of, _)| *of == number).map(|(_, teacher_answer)| teacher_answer));
+    let row = |(number, row)| {
+        Labelling(row, teacher_answers.next_if(|(of, _)| *of == number).map(|(_, teacher_answer)| teacher_answer))
+    };
     Ok((inputs(run_inputs.train()).into_iter().map(row).collect(), fusion.context("there are no voters")?))
 }
 

@@ -89,7 +89,8 @@ pub(super) fn begin(
     }
     let (config, logs) = (&inputs.config, dir.logs());
     let (reader, reward_program) = (Reader::of(config, &logs), Payer::of(config, &logs));
-    let shared = Shared { run: handle.clone(), material: inputs.clone(), reader, payer: reward_program, weights, run_id, epoch };
+    let shared =
+        Shared { run: handle.clone(), material: inputs.clone(), reader, payer: reward_program, weights, run_id, epoch };
     let server = serve(sockets, &inputs.config.cluster, &shared, page)?;
     let launcher = match launches.is_empty() {
         true => None,

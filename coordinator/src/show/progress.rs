@@ -122,7 +122,18 @@ impl Progress {
     /// Prints the run's directory, addresses and data sizes. Called once.
     pub fn start(&self, start: &Start<'_>) {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        let Start { run_dir, grpc, http, tls, steps, train, train_aside: train_skipped, questions, questions_aside: questions_skipped, notes } = start;
+        let Start {
+            run_dir,
+            grpc,
+            http,
+            tls,
+            steps,
+            train,
+            train_aside: train_skipped,
+            questions,
+            questions_aside: questions_skipped,
+            notes,
+        } = start;
         shown.steps = *steps;
         shown.url = format!("{}://{grpc}", if *tls { "https" } else { "http" });
         if self.style == Style::Json {

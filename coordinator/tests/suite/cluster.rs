@@ -144,8 +144,14 @@ fn a_teacher_votes_before_the_steps_it_pays_and_a_crash_changes_nothing() {
     let (whole, crashed) = taught(&set, &[3, 12, 20]);
     assert_eq!(end_state(whole.path()), end_state(crashed.path()));
     let history = history(whole.path());
-    let teacher_answers = |version| history.evals.iter().filter(|e| e.purpose == "teach" && e.version == version).count();
-    assert!(teacher_answers(0) == 8 && teacher_answers(2) >= 6 && teacher_answers(1) + teacher_answers(3) == 0, "{} {}", teacher_answers(0), teacher_answers(2));
+    let teacher_answers =
+        |version| history.evals.iter().filter(|e| e.purpose == "teach" && e.version == version).count();
+    assert!(
+        teacher_answers(0) == 8 && teacher_answers(2) >= 6 && teacher_answers(1) + teacher_answers(3) == 0,
+        "{} {}",
+        teacher_answers(0),
+        teacher_answers(2)
+    );
     let other = reference(&[0]);
     assert_ne!(end_state(whole.path()).0, end_state(other.path()).0, "its vote is paid by, not the groups'");
 }

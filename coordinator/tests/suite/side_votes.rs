@@ -60,7 +60,8 @@ fn the_learner_is_told_which_majorities_need_no_image_also_in_a_replay() {
         let vote = blind.iter().find(|vote| (vote.version, vote.slot) == (0, group.slot)).unwrap();
         first(&group.vote_json).is_some() && first(&vote.outcome) == first(&group.vote_json)
     };
-    let indices: Vec<u32> = reported.1.iter().filter_map(|item| item.group.as_ref()).filter(same).map(|g| g.slot).collect();
+    let indices: Vec<u32> =
+        reported.1.iter().filter_map(|item| item.group.as_ref()).filter(same).map(|g| g.slot).collect();
     assert!((1..12).contains(&indices.len()), "some are, and some are not: {indices:?}");
     assert_eq!(reported.0.same_blind, indices);
 }
@@ -97,7 +98,10 @@ fn anchors_are_held_against_the_first_steps_votes_on_the_same_questions() {
         let stand = pairs.iter().filter(|(start, now)| start.0 == now.0 && now.1 > now.2).count();
         let line: serde_json::Value = serde_json::from_str(&row.metrics).unwrap();
         let reported = line["anchor_groups"].as_f64().zip(line["anchor_kept_ratio"].as_f64());
-        assert_eq!(reported.map_or((0, 0), |(n, share)| (n as usize, (n * share).round() as usize)), (pairs.len(), stand));
+        assert_eq!(
+            reported.map_or((0, 0), |(n, share)| (n as usize, (n * share).round() as usize)),
+            (pairs.len(), stand)
+        );
         (clear, retained) = (clear + pairs.len(), retained + stand);
     }
     assert!((1..clear).contains(&retained), "some stand, and some do not: {retained} of {clear}");
@@ -126,7 +130,8 @@ fn the_learner_is_told_where_the_teacher_doubts_also_in_a_replay() {
         let vote: serde_json::Value = serde_json::from_str(&vote.outcome).unwrap();
         vote["clusters"][0]["samples"].as_array().unwrap().len() < 5
     };
-    let indices: Vec<u32> = items.iter().filter_map(|item| item.group.as_ref()).filter(doubts).map(|g| g.slot).collect();
+    let indices: Vec<u32> =
+        items.iter().filter_map(|item| item.group.as_ref()).filter(doubts).map(|g| g.slot).collect();
     assert!((1..10).contains(&indices.len()), "some are, and some are not: {indices:?}");
     assert_eq!(head.doubted, indices);
 }

@@ -45,7 +45,10 @@ fn certs(dir: &Path) -> PathBuf {
         .unwrap();
     assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
     let stdout = String::from_utf8_lossy(&out.stdout).into_owned();
-    assert!(stdout.contains("--token-file") && stdout.contains("cluster.tls_client_ca"), "it prints the flags: {stdout}");
+    assert!(
+        stdout.contains("--token-file") && stdout.contains("cluster.tls_client_ca"),
+        "it prints the flags: {stdout}"
+    );
     dir.to_owned()
 }
 

@@ -113,7 +113,8 @@ fn a_teacher_is_asked_as_configured_and_pays() {
     // The teacher gets each question of the upcoming steps once.
     for (version, questions) in m.lessons() {
         let row = |kind, step, prompt_index| m.record(Task { purpose: kind, step, slot: prompt_index }).unwrap().row;
-        let mut teacher_rows: Vec<u64> = (0..questions).map(|prompt_index| row(Purpose::Teach, version, prompt_index)).collect();
+        let mut teacher_rows: Vec<u64> =
+            (0..questions).map(|prompt_index| row(Purpose::Teach, version, prompt_index)).collect();
         let mut trained: Vec<u64> = (version..version + 2)
             .flat_map(|step| (0..4).map(move |prompt_index| (step, prompt_index)))
             .map(|(t, s)| row(Purpose::Train, t, s))
@@ -160,7 +161,8 @@ fn what_stands_for_the_teachers_majority_is_imitated() {
             other => panic!("{other:?}"),
         }
     };
-    let prompt_index = (0..4).find(|&prompt_index| m.record(Task { slot: prompt_index, ..FIRST }).unwrap().row == row).unwrap();
+    let prompt_index =
+        (0..4).find(|&prompt_index| m.record(Task { slot: prompt_index, ..FIRST }).unwrap().row == row).unwrap();
     let imitated = || m.supervised_group(Task { slot: prompt_index, ..FIRST }).unwrap();
     assert!(imitated().completions.is_empty(), "the teacher said nothing yet");
     let teacher_answer = answered(&m, ["4", "5", "4"]);

@@ -58,7 +58,9 @@ pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) 
         let tile = |t: usize| Ok(of_tile(&units, width, t * TILE, k));
         let tiles = parallel(threads, block.len().div_ceil(TILE), |message| message, tile);
         // Only a bug can fail here, so panic rather than report a pool without neighbours.
-        for (&row, best) in indices.iter().zip(tiles.unwrap_or_else(|message| panic!("{message}")).into_iter().flatten()) {
+        for (&row, best) in
+            indices.iter().zip(tiles.unwrap_or_else(|message| panic!("{message}")).into_iter().flatten())
+        {
             found[row] =
                 best.into_iter().map(|(j, dot)| (indices[j], (f64::from(dot) / (UNIT * UNIT)) as f32)).collect();
         }

@@ -104,8 +104,9 @@ fn a_policy_that_drifts_is_told_by_as_many_anchors_as_it_takes() {
         let config =
             crate::config::load(None, &["model.path=m", "data.train=d", "data.train_labels=l", set].map(str::to_owned))
                 .unwrap();
-        let steps =
-            |retained: f64| vec![Point::of(&with(json!({"anchor_groups": anchors, "anchor_kept_ratio": retained}))); 25];
+        let steps = |retained: f64| {
+            vec![Point::of(&with(json!({"anchor_groups": anchors, "anchor_kept_ratio": retained}))); 25]
+        };
         let health = super::verdict(&[steps(0.95), steps(to)].concat(), &[], &config);
         assert!(health.reasons.iter().all(|reason| reason.rule == "drift"), "{health:?}");
         health.level

@@ -43,7 +43,10 @@ fn a_run_that_a_program_pays_can_go_on_with_another() {
         digest(&load(None, &set.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>()).unwrap())
     };
     let with_program = of(&["rollout.reward=command", "rollout.reward_command=./pay"]);
-    assert_eq!(with_program, of(&["rollout.reward=command", "rollout.reward_command=./pay -v", "rollout.reward_seconds=5"]));
+    assert_eq!(
+        with_program,
+        of(&["rollout.reward=command", "rollout.reward_command=./pay -v", "rollout.reward_seconds=5"])
+    );
     assert_ne!(with_program, of(&[]), "who pays matters");
     let read = of(&["vote.extract_command=./read"]);
     assert_eq!(read, of(&["vote.extract_command=./read -v"]));

@@ -17,8 +17,14 @@ fn sample_streams_are_those_of_the_table() {
         let number = |name: &str| case[name].as_u64().unwrap();
         let kind: Purpose = serde_json::from_value(case["purpose"].clone()).unwrap();
         let (sample, augmentation) = (number("sample") as u32, number("view") as u32);
-        let key =
-            SampleKey { seed: number("seed"), purpose: kind, step: number("step"), prompt: number("prompt"), sample, view: augmentation };
+        let key = SampleKey {
+            seed: number("seed"),
+            purpose: kind,
+            step: number("step"),
+            prompt: number("prompt"),
+            sample,
+            view: augmentation,
+        };
         let mut stream = Stream::of_sample(&key);
         let uniforms: Vec<f64> = [0, 1, 2, 3, 17, 5000].map(|counter| stream.uniform(counter)).to_vec();
         let expected: Vec<f64> = case["uniforms"].as_array().unwrap().iter().map(|u| u.as_f64().unwrap()).collect();

@@ -62,7 +62,10 @@ fn a_missing_answer_neither_wins_nor_is_paid() {
         assert_eq!(record.agreement, 0.25, "the denominator is the whole pool");
         assert_eq!(record.outcome, Outcome::Used);
         assert!(rewarded[..6].iter().all(|r| *r <= 0.0), "{source:?}: {rewarded:?}");
-        assert!(rewarded[..6].iter().all(|r| rewarded[6..].iter().all(|answered| r <= answered)), "{source:?}: {rewarded:?}");
+        assert!(
+            rewarded[..6].iter().all(|r| rewarded[6..].iter().all(|answered| r <= answered)),
+            "{source:?}: {rewarded:?}"
+        );
     }
     let (record, _) = pay(&["-", "-"], &rule, RewardSource::Majority, None);
     assert_eq!(record.outcome, Outcome::NoMajority);

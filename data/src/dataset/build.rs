@@ -183,7 +183,8 @@ impl Builder<'_> {
             }
         }
         if implied.label {
-            let word_count = |text: &str| text.split_whitespace().filter(|word| word.contains(char::is_alphabetic)).count();
+            let word_count =
+                |text: &str| text.split_whitespace().filter(|word| word.contains(char::is_alphabetic)).count();
             let is_marked = notes.iter().any(|note| matches!(note, Note::Unwrapped(_)));
             texts.retain(|text| folded(column) != "solution" || is_marked || word_count(text) <= LABEL_WORDS);
             notes.extend((!texts.is_empty()).then(|| Note::GuessedLabel(column.clone())));

@@ -36,14 +36,16 @@ pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataErr
         Some((location, split)) if !path.exists() => (PathBuf::from(location), Some(split)),
         _ => (path.to_path_buf(), None),
     };
-    let (location, card, subset) = if options.rules().layouts { described(location) } else { (location, Card::default(), None) };
+    let (location, card, subset) =
+        if options.rules().layouts { described(location) } else { (location, Card::default(), None) };
     let missing =
         |e: std::io::Error| if e.kind() == ErrorKind::NotFound { not_found(path) } else { DataError::io(&location, e) };
     if !fs::metadata(&location).map_err(missing)?.is_dir() {
         // Excel's "Unicode Text" is TSV in UTF-16, named `.txt`.
         let unicode =
             || super::stored::read_file(&location, 1).is_ok_and(|start| start == b"\xff\xfe").then_some(Kind::Csv);
-        let kind = kind_of(&location).or_else(unicode).filter(|k| *k != Kind::Image).ok_or_else(|| unknown(&location))?;
+        let kind =
+            kind_of(&location).or_else(unicode).filter(|k| *k != Kind::Image).ok_or_else(|| unknown(&location))?;
         if requested_split.is_some() {
             return Err(not_found(path));
         }

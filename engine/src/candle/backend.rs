@@ -98,7 +98,8 @@ impl Backend {
     /// Runs `work` for every shard, side by side; what they return, in their order.
     fn each<'s, R: Send>(&'s self, work: impl Fn(&'s Shard, Peer) -> Result<R> + Sync) -> Result<Vec<R>> {
         #[cfg(feature = "cuda")]
-        let _memory_guards: Vec<_> = self.shards.iter().map(|shard| super::memory::KeepMemory::on(&shard.device)).collect();
+        let _memory_guards: Vec<_> =
+            self.shards.iter().map(|shard| super::memory::KeepMemory::on(&shard.device)).collect();
         self.group.run(|peer| work(&self.shards[peer.rank()], peer))
     }
 

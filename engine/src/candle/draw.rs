@@ -20,7 +20,12 @@ pub struct Wanted {
 }
 
 /// Samples tokens and returns them with their log-probs, in request order.
-pub fn tokens(rows: &PolicyRows, requests: &[Wanted], s: &Sampling, inverse_temperature: f32) -> Result<Vec<(u32, f32)>> {
+pub fn tokens(
+    rows: &PolicyRows,
+    requests: &[Wanted],
+    s: &Sampling,
+    inverse_temperature: f32,
+) -> Result<Vec<(u32, f32)>> {
     let stats = Tensor::cat(&[&rows.max, &rows.sum.log()?], 1)?.to_vec2::<f32>()?;
     if requests.iter().any(|w| stats[w.row].iter().any(|x| !x.is_finite())) {
         return Err(EngineError::NotFinite("the logits".into()));

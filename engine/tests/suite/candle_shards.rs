@@ -41,7 +41,8 @@ fn compare(what: &str, m: &Model, train: &TrainSection, count: usize, checkpoint
     let mut groups: Vec<GenRequest> = vec![m.request(0, 3, 70), m.request(1, 2, 20), m.request(2, 4, 20)];
     groups[0].sampling.temperature = 0.0;
     groups[1].sampling.top_k = 5;
-    let (found, samples) = (many.generate(&params, &groups, &|| false).unwrap(), one.generate(&params, &groups, &|| false));
+    let (found, samples) =
+        (many.generate(&params, &groups, &|| false).unwrap(), one.generate(&params, &groups, &|| false));
     let samples = samples.unwrap();
     for (f, e) in found.iter().flatten().zip(samples.iter().flatten()) {
         assert_eq!((&f.tokens, f.finish), (&e.tokens, e.finish), "{what}");

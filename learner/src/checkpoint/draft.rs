@@ -7,11 +7,11 @@ use super::{
 use crate::error::LearnerError;
 use crate::group::Group;
 use quorum_core::digest::sha256_hex;
+use quorum_core::durable;
 use quorum_core::footprint::LARGE_SLAB;
 use quorum_engine::OptimState;
 use quorum_model::{save_safetensors, save_slabs};
 use std::collections::BTreeMap;
-use quorum_core::durable;
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -58,7 +58,8 @@ fn items(golden: &Value, step: u64, supervised: bool, augmentation: u32) -> Vec<
         let prompt = v1::PromptSpec { row: 40 + prompt_index as u64, text: text.to_owned(), ..Default::default() };
         let answers: Vec<_> = (0..completions.len()).map(|i| Some(i.to_string())).collect();
         let vote = vote(&answers, &Default::default());
-        let group = Group { step, slot: prompt_index as u32, prompt: prompt.row, version: step, completions, vote, rewards };
+        let group =
+            Group { step, slot: prompt_index as u32, prompt: prompt.row, version: step, completions, vote, rewards };
         v1::BatchItem { prompt: Some(prompt), group: Some(v1::GroupMsg::try_from(&group).unwrap()) }
     };
     groups.enumerate().map(item).collect()

@@ -102,7 +102,11 @@ fn a_rank_that_stops_calling_is_an_error_in_time() {
         assert!(next.contains("the group has ended"), "{next}");
         error_text
     });
-    assert!(error_text[0].contains("barrier weights: waited 0.4 s") && error_text[0].contains("rank 1 is late"), "{}", error_text[0]);
+    assert!(
+        error_text[0].contains("barrier weights: waited 0.4 s") && error_text[0].contains("rank 1 is late"),
+        "{}",
+        error_text[0]
+    );
     // One at the deadline, one when the other rank drops its group.
     assert_eq!(aborts(), 2);
 }

@@ -23,7 +23,8 @@ fn slots_are_cut_contiguously_even_when_uneven() {
 #[test]
 fn missing_packs_do_not_shift_the_cuts_and_empty_parts_are_left_out() {
     let parts = gradient_batches(&outline(6, &[0, 2, 3]), 3, Share::all(8));
-    let part = |prompt_indices, packs: std::ops::Range<usize>| Part { slots: prompt_indices, own: packs.clone(), packs };
+    let part =
+        |prompt_indices, packs: std::ops::Range<usize>| Part { slots: prompt_indices, own: packs.clone(), packs };
     assert_eq!(parts, [part(0..2, 0..2), part(4..6, 2..6)]);
     assert!(gradient_batches(&outline(4, &[0, 1, 2, 3]), 2, Share::all(8)).is_empty());
 }

@@ -78,10 +78,9 @@ impl<'a> Cursor<'a> {
     pub fn count(&mut self, least: usize, what: &str) -> Result<usize, GgufError> {
         let count = self.u64(what)?;
         let max_count = self.remaining() / least.max(1);
-        usize::try_from(count)
-            .ok()
-            .filter(|&n| n <= max_count)
-            .ok_or_else(|| GgufError::Truncated(format!("it declares {count} {what}, but has room for at most {max_count}")))
+        usize::try_from(count).ok().filter(|&n| n <= max_count).ok_or_else(|| {
+            GgufError::Truncated(format!("it declares {count} {what}, but has room for at most {max_count}"))
+        })
     }
 
     /// Length and bytes of a string.

@@ -82,7 +82,8 @@ fn pixel_values_equal_the_reference() {
             );
             let name = format!("{part}.{}.pixel_values_t0", file.strip_suffix(".png").unwrap());
             let Ok(view) = tensors.tensor(&name) else { continue };
-            let expected_values: Vec<f32> = view.data().as_chunks::<4>().0.iter().map(|b| f32::from_le_bytes(*b)).collect();
+            let expected_values: Vec<f32> =
+                view.data().as_chunks::<4>().0.iter().map(|b| f32::from_le_bytes(*b)).collect();
             // The fixture keeps the first of the two equal time steps of every channel.
             let area = dim / 6;
             let first: Vec<f32> = patches.chunks(area).step_by(2).flatten().copied().collect();

@@ -142,7 +142,11 @@ fn address(listen: &str, wrong: &dyn Fn(String) -> WorkerError) -> Result<Socket
 }
 
 /// Server TLS with the worker's certificate. If the coordinator requires client certificates, so does the relay, from the same CA.
-fn tls(link: &LinkOptions, client_auth: bool, wrong: &dyn Fn(String) -> WorkerError) -> Result<ServerTlsConfig, WorkerError> {
+fn tls(
+    link: &LinkOptions,
+    client_auth: bool,
+    wrong: &dyn Fn(String) -> WorkerError,
+) -> Result<ServerTlsConfig, WorkerError> {
     choose_provider();
     let read = |what: &str, path: &Option<PathBuf>| {
         let path = path.as_ref().ok_or_else(|| wrong(format!("{what} is missing")))?;

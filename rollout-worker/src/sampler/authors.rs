@@ -64,7 +64,8 @@ mod tests {
             handed.add(version, label);
         }
         let of = |later, reported: &[(&str, u32)]| {
-            let reported: Vec<_> = reported.iter().map(|&(label, start)| Labelled { version: label.into(), start }).collect();
+            let reported: Vec<_> =
+                reported.iter().map(|&(label, start)| Labelled { version: label.into(), start }).collect();
             let spans = Authors { version: 4, label: "d", later }.spans(&reported)?;
             Ok(spans.into_iter().map(|span| (span.start, span.version)).collect::<Vec<_>>())
         };

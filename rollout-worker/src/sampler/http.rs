@@ -70,7 +70,9 @@ impl Http {
         let answer = async {
             let sent = request.header(CONTENT_TYPE, "application/json").body(body).send().await;
             let (mut response, mut bytes) = (sent.map_err(|e| one_line(&e.without_url()))?, Vec::new());
-            while let Some(chunk) = response.chunk().await.map_err(|e| format!("the answer is torn: {}", one_line(&e)))? {
+            while let Some(chunk) =
+                response.chunk().await.map_err(|e| format!("the answer is torn: {}", one_line(&e)))?
+            {
                 if bytes.len() + chunk.len() > LARGEST {
                     return Err("the answer is torn: length limit exceeded".to_owned());
                 }

@@ -64,7 +64,10 @@ async fn a_refusal_of_weights_says_whether_the_server_is_still_of_use() {
     ] {
         let (server, _) = scripted(kind, route, move |_| json!({"error": message})).await;
         let outcome = format!("{:?}", load(&server, kind.1).await);
-        assert!(outcome.starts_with(expected) && outcome.contains("--engine-dir") == names_files, "{route:?}: {outcome}");
+        assert!(
+            outcome.starts_with(expected) && outcome.contains("--engine-dir") == names_files,
+            "{route:?}: {outcome}"
+        );
         assert!(server.is_well().await);
     }
 }

@@ -262,7 +262,11 @@ impl Served {
     }
 
     async fn ask(&self, request: &Asked<'_>, authors: Authors<'_>) -> Result<Answer, Wrong> {
-        match self.server.sample(request, self.checkpoint.processor.unexpanded_ids(request.request.prompt), authors).await {
+        match self
+            .server
+            .sample(request, self.checkpoint.processor.unexpanded_ids(request.request.prompt), authors)
+            .await
+        {
             Err(Wrong::Prompt(reason)) => Ok(Err(EngineError::Request(reason).into())),
             other => other.map(Ok),
         }

@@ -35,7 +35,15 @@ impl VersionFiles {
     pub fn new(model: Arc<Checkpoint>, parts: &Partition, copies: Arc<Copies>, shared_filesystem: bool) -> Self {
         let header = files::header(&parts.trainable, |_| parts.precision == Precision::Bf16);
         let bytes = (parts.trainable.total() * weight_size(parts.precision)) as u64;
-        Self { held: Mutex::default(), fetched: AtomicU64::new(0), model, header, bytes, same_view: shared_filesystem, copies }
+        Self {
+            held: Mutex::default(),
+            fetched: AtomicU64::new(0),
+            model,
+            header,
+            bytes,
+            same_view: shared_filesystem,
+            copies,
+        }
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {

@@ -14,7 +14,8 @@ const QUESTION: &str = "<image>What is the sum?";
 fn scores_are_log_probs_at_temperature_1_and_features_the_mean_image_token() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let model = Arc::new(Checkpoint::open(&root.join("assets/model")).unwrap());
-    let (engine, params) = (Engine::new(&model.config, model.layout.clone(), 2).unwrap(), model.load_weights().unwrap());
+    let (engine, params) =
+        (Engine::new(&model.config, model.layout.clone(), 2).unwrap(), model.load_weights().unwrap());
     let candidates = ["7", "71", "72", "x"].map(|text| model.processor.encode_text(text).unwrap());
     let lease = |row: u64, file: &str| {
         let grant = v1::LeaseGrant {

@@ -41,7 +41,8 @@ fn finish(mut child: Child, within: Duration) -> Option<ExitStatus> {
 fn the_printed_commands_work_as_they_are() {
     let scratch = tempfile::tempdir().expect("scratch");
     let certs_dir = scratch.path().join("a place");
-    let out = Command::new(executable("coordinator")).arg("certs").arg(&certs_dir).output().expect("coordinator starts");
+    let out =
+        Command::new(executable("coordinator")).arg("certs").arg(&certs_dir).output().expect("coordinator starts");
     let text = String::from_utf8(out.stdout).expect("utf-8");
     let lines: Vec<&str> = text.lines().filter(|l| !l.starts_with('#')).collect();
     let [coordinator, launching, learner, worker, viewer] = lines[..] else { panic!("{text}") };

@@ -101,5 +101,8 @@ fn a_rate_limited_reasoning_model_that_answers_in_parts_judges() {
         (200, message(json!([{"type": "reasoning", "text": "No. Or is it"}, {"type": "text", "text": judgement}])))
     });
     let (ok, seen, stderr) = eval(tempfile::tempdir().unwrap().path(), &url, "secret", &[]);
-    assert!(ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && stderr.contains("temperature 0"), "{seen} {stderr}");
+    assert!(
+        ok && seen["all"]["figures"]["judged"]["mean"] == 0.1 && stderr.contains("temperature 0"),
+        "{seen} {stderr}"
+    );
 }

@@ -20,7 +20,8 @@ fn a_run_of_version_0_1_0_ends_as_one_of_today() {
     copy_dir(&repository().join("tests/fixtures/run-0.1.0"), &old);
     let digest = |report: serde_json::Value| report["weights_sha256"].as_str().map(str::to_owned);
     let data = "assets/data/validation.parquet";
-    let path_settings = ["model.path=assets/model".to_owned(), format!("data.train={data}"), format!("data.test={data}")];
+    let path_settings =
+        ["model.path=assets/model".to_owned(), format!("data.train={data}"), format!("data.test={data}")];
     let mut command = coordinator(&["--workers", "1", "--progress", "plain", "--resume"]);
     command.arg(&old).args(path_settings.iter().flat_map(|setting| ["--set", setting]));
     let gone_on = digest(Cluster::spawn(&old, &mut command).finish(LIMIT));

@@ -37,7 +37,7 @@ pub(crate) fn mutant_is_on(number: u16) -> bool {
 "#;
 
 /// Packages whose tests wait more than they compute: they are optimised less, to be compiled sooner.
-const COLD: &str = "bench cluster coordinator data learner proto rollout-worker tests";
+const COLD: &str = "bench cluster data labels learner proto scheduler server";
 
 /// Writes the sources with the branches of the `chosen` mutants and compiles them, without those that do not compile: their numbers.
 pub fn build(
@@ -140,10 +140,10 @@ fn compile(tree: &Path) -> Result<(Vec<Program>, Errors)> {
     let (mut programs, mut errors) = (Vec::new(), Errors::new());
     for line in run.stdout.split(|b| *b == b'\n') {
         let Ok(event) = serde_json::from_slice::<serde_json::Value>(line) else { continue };
-        // `layout` reads the sources, which have branches here; and the copy keeps tests that the repository has lost.
+        // The copy keeps tests that the repository has lost.
         let source = Path::new(event["target"]["src_path"].as_str().unwrap_or_default());
         let is_ours = source.strip_prefix(tree).is_ok_and(Path::exists);
-        let is_test = is_ours && event["profile"]["test"] == true && event["target"]["name"] != "layout";
+        let is_test = is_ours && event["profile"]["test"] == true;
         if let (Some(path), true) = (event["executable"].as_str(), is_test) {
             let manifest = PathBuf::from(event["manifest_path"].as_str().unwrap_or_default());
             let folder = manifest.parent().unwrap_or(tree).to_owned();

@@ -54,7 +54,10 @@ fn tests_of(program: &Program) -> Result<Vec<Test>> {
     if started.iter().chain([&program.path]).all(|path| changed(path) < changed(&cache_path)) {
         return Ok(serde_json::from_slice(&std::fs::read(&cache_path)?)?);
     }
-    let list = Command::new(&program.path).args(["--list", "--format=terse"]).output()?;
+    // The `layout` tests read the sources, which hold the mutants here.
+    let list = Command::new(&program.path)
+        .args(["--list", "--format=terse", "--skip", "layout::no_", "--skip", "layout::every_listed"])
+        .output()?;
     ensure!(list.status.success(), "{} does not list its tests", program.name);
     let mut tests = Vec::new();
     for name in std::str::from_utf8(&list.stdout)?.lines().filter_map(|line| line.strip_suffix(": test")) {

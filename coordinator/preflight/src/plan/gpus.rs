@@ -57,7 +57,11 @@ impl Places {
     /// Assigns `devices` to workers and ranks as the launcher does.
     pub fn new(devices: &Devices, workers: u64, ranks: u32, capacity: Option<u64>) -> Self {
         let of = |i| devices.of_worker(workers as usize, i);
-        Self { workers: (0..workers as usize).map(of).collect(), learner: devices.of_learner(ranks).to_vec(), room: capacity }
+        Self {
+            workers: (0..workers as usize).map(of).collect(),
+            learner: devices.of_learner(ranks).to_vec(),
+            room: capacity,
+        }
     }
 }
 

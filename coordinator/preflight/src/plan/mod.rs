@@ -298,7 +298,8 @@ fn demand(plan: &Plan, found: &Found, cores: u64, workers: u64) -> Demand {
     let (group, augmentations) = if sampled { (r.group_size.max(1), c.view.count.max(1)) } else { (1, 1) };
     let group = u64::from(group);
     // The responses of two teacher generations are held at once.
-    let teacher_responses = plan.batch.as_ref().filter(|_| c.imitates()).map_or(0, |b| b.teacher_leases.min(2 * b.most_taught));
+    let teacher_responses =
+        plan.batch.as_ref().filter(|_| c.imitates()).map_or(0, |b| b.teacher_leases.min(2 * b.most_taught));
     let assumed = PromptSize { longest_tokens: ASSUMED_TOKENS, usual_tokens: ASSUMED_TOKENS, ..PromptSize::default() };
     let sets = || [&found.train, &found.test].into_iter().flatten();
     let images = sets().map(data_bytes).sum::<u64>() + sets().map(Dataset::buffer_bytes).max().unwrap_or(0);

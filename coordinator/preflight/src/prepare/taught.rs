@@ -107,7 +107,9 @@ fn own(inputs: &Material, row: u64, teacher_answer: &Lesson) -> Option<Lesson> {
     let mut vote = vote::vote_with(&answers(&teacher_answer.vote), &config.vote, &grader);
     // A cluster's example may lack the unit that its other answers had.
     for cluster in vote.clusters.iter_mut().filter(|cluster| cluster.unit.is_empty() && config.vote.rules >= 2) {
-        cluster.unit.extend(teacher_answer.vote.clusters.iter().find(|c| c.key == cluster.key).map(|c| c.unit.as_str()));
+        cluster
+            .unit
+            .extend(teacher_answer.vote.clusters.iter().find(|c| c.key == cluster.key).map(|c| c.unit.as_str()));
     }
     if !config.imitates() {
         return Some(Lesson::of(vote));

@@ -109,8 +109,7 @@ pub fn plan_workers(spec: &Wanted) -> Result<Vec<Launch>, LaunchError> {
                 args.extend(["--engine-url".to_owned(), own.join(",")]);
                 // A worker numbers its own servers; here they have one number in all.
                 let of = |url| spec.engines.iter().position(|u| u == url).unwrap_or(0).to_string();
-                let launches =
-                    spec.engine_launch.iter().flat_map(|l| own.iter().map(|url| l.replace("{n}", &of(url))));
+                let launches = spec.engine_launch.iter().flat_map(|l| own.iter().map(|url| l.replace("{n}", &of(url))));
                 args.extend(launches.flat_map(|launch| ["--engine-launch".to_owned(), launch]));
                 args.extend_from_slice(&spec.engine_flags);
             }

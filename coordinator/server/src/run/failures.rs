@@ -35,7 +35,14 @@ impl Actor {
             let outcome = if failure == Failure::Ignored { SubmitOutcome::StaleFence } else { SubmitOutcome::Accepted };
             if let Some(left_out) = self.observed.complaints.about(self.epoch.now(), &caller.caller_id) {
                 let (step, prompt_index) = (task.map(|w| w.step + 1), task.map(|w| w.slot));
-                tracing::info!(worker = caller.caller_id, step, slot = prompt_index, reason, left_out, "a prompt failed");
+                tracing::info!(
+                    worker = caller.caller_id,
+                    step,
+                    slot = prompt_index,
+                    reason,
+                    left_out,
+                    "a prompt failed"
+                );
             }
             if let Failure::Barred(message) = failure {
                 self.observed.note(message);
@@ -109,7 +116,8 @@ impl Actor {
         listed.or_else(|e| if e.is_full() { Ok(()) } else { Err(e) })?;
         let reasons_json = serde_json::to_string(reasons)?;
         let kind = task.purpose.name();
-        let quarantine = Write::Quarantine { purpose: kind, step: task.step, slot: task.slot, row, reasons: reasons_json };
+        let quarantine =
+            Write::Quarantine { purpose: kind, step: task.step, slot: task.slot, row, reasons: reasons_json };
         Ok(vec![stand_in, quarantine])
     }
 

@@ -13,7 +13,8 @@ use quorum_store::ledger::Write;
 /// The ledger write for a self-training group. It has the teacher's votes and one response, but stores one reward per vote.
 pub(super) fn imitated_row(group: &Group) -> Result<Write, RunError> {
     let sample = group.completions.first().map(|c| c.sample).filter(|_| !group.rewards.is_empty());
-    let rewards = sample.map_or_else(Vec::new, |rewarded| (0..group.vote.pool()).map(|i| f32::from(i == rewarded)).collect());
+    let rewards =
+        sample.map_or_else(Vec::new, |rewarded| (0..group.vote.pool()).map(|i| f32::from(i == rewarded)).collect());
     let mut row = group_row(group, "", "")?;
     if let Write::Group { rewards: rewards_json, .. } = &mut row {
         *rewards_json = serde_json::to_string::<Vec<f32>>(&rewards)?;

@@ -31,7 +31,13 @@ impl Actor {
             let Labelled { lessons: answers, fusion } =
                 answers.await.map_err(|e| NoSuchTask::new(format!("the pool stage ended abnormally: {e}")))??;
             let write = |(index, (row, answer)): (u32, &(u64, Lesson))| {
-                Ok(Write::Eval { version, purpose: POOLED, slot: index, row: *row, outcome: serde_json::to_string(answer)? })
+                Ok(Write::Eval {
+                    version,
+                    purpose: POOLED,
+                    slot: index,
+                    row: *row,
+                    outcome: serde_json::to_string(answer)?,
+                })
             };
             let weighed =
                 fusion.iter().map(|fusion| Ok(Write::Meta { key: FUSION, value: serde_json::to_string(fusion)? }));

@@ -40,6 +40,9 @@ impl Actor {
             let vote = serde_json::from_str::<VoteRecord>(&group.vote_json);
             vote.is_ok_and(|vote| pays_nobody(&self.material.config, &vote, &group.rewards))
         };
-        stored.iter().filter(move |(_, group)| group.as_ref().is_ok_and(lacks_signal)).map(|(prompt_index, _)| *prompt_index)
+        stored
+            .iter()
+            .filter(move |(_, group)| group.as_ref().is_ok_and(lacks_signal))
+            .map(|(prompt_index, _)| *prompt_index)
     }
 }

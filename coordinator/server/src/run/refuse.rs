@@ -78,9 +78,14 @@ mod tests {
             instruction_set: "avx2".into(),
             ..v1::GroupMsg::default()
         };
-        let stored: Vec<_> = (0..6).map(|prompt_index| group(prompt_index, ["a", "b", "c", "d", "e", "f"][prompt_index as usize])).collect();
+        let stored: Vec<_> = (0..6)
+            .map(|prompt_index| group(prompt_index, ["a", "b", "c", "d", "e", "f"][prompt_index as usize]))
+            .collect();
         let refused = |entries: &[(u32, f64)]| {
-            entries.iter().map(|&(prompt_index, nats)| v1::RefusedGroup { slot: prompt_index, nats, reason: String::new() }).collect::<Vec<_>>()
+            entries
+                .iter()
+                .map(|&(prompt_index, nats)| v1::RefusedGroup { slot: prompt_index, nats, reason: String::new() })
+                .collect::<Vec<_>>()
         };
         let one = sentence(4, &refused(&[(1, 184.0)]), &stored, "runs/x");
         for part in ["step 5", "worker `b` sent", "1.840e2 nats (slot 1; 1 group)", "avx2", "resume runs/x"] {

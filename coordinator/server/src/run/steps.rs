@@ -135,7 +135,8 @@ impl Actor {
         let prompt_count = self.material.config.rollout.prompts_per_step;
         if self.material.supervised() {
             let group = |prompt_index| {
-                let group = self.material.supervised_group(Task { purpose: Purpose::Train, step, slot: prompt_index })?;
+                let group =
+                    self.material.supervised_group(Task { purpose: Purpose::Train, step, slot: prompt_index })?;
                 Ok((prompt_index, v1::GroupMsg::try_from(&group).map_err(Unreadable::from)))
             };
             return (0..prompt_count).map(group).collect();

@@ -86,7 +86,8 @@ impl Actor {
         let Some((prompt_index, first)) = groups.first() else { return Ok(()) };
         let more = if groups.len() > 1 { format!(" (and {} more)", groups.len() - 1) } else { String::new() };
         let by = if first.worker.is_empty() { String::new() } else { format!(" of worker `{}`", first.worker) };
-        let message = format!("step {}: the group{by} for slot {prompt_index}{more} cannot be used: {}", step + 1, first.reason);
+        let message =
+            format!("step {}: the group{by} for slot {prompt_index}{more} cannot be used: {}", step + 1, first.reason);
         let write = Write::Forget { step, slots: groups.iter().map(|(prompt_index, _)| *prompt_index).collect() };
         match self.ledger.commit(vec![write]).await {
             Err(error) if error.is_full() => return Err(Refusal::Later(error.to_string())),

@@ -196,7 +196,10 @@ pub fn detail(source: &Source, step: u64, prompt_index: u32) -> Result<Value, Ap
         object.insert("responses".into(), responses.into());
         object.insert("visits".into(), history(source, row.prompt)?);
         let teacher_answer = source.material.teacher.of(row.step, row.prompt);
-        object.insert("teacher".into(), teacher_answer.map(|answer| taught_by(source, row.step, row.prompt, &answer)).into());
+        object.insert(
+            "teacher".into(),
+            teacher_answer.map(|answer| taught_by(source, row.step, row.prompt, &answer)).into(),
+        );
     }
     Ok(group)
 }

@@ -49,19 +49,24 @@ pub(super) fn judge(judge: Judge, mut sample: Sample) -> anyhow::Result<Sample> 
         let mut undecided = Vec::new();
         for pairs in open.chunks(judge.calls) {
             let outcome = parallel(judge.calls, pairs.len(), |panic| anyhow!(panic), |at| Ok(ask(&judge, &pairs[at])))?;
-            let decided =
-                pairs.iter().zip(&outcome).filter_map(|(pair, outcome)| Some((pair, *outcome.as_ref().ok()?.as_ref().ok()?)));
+            let decided = pairs
+                .iter()
+                .zip(&outcome)
+                .filter_map(|(pair, outcome)| Some((pair, *outcome.as_ref().ok()?.as_ref().ok()?)));
             sample.record(decided)?;
             for (pair, outcome) in pairs.iter().zip(outcome) {
-                let outcome =
-                    outcome.with_context(|| format!("row {} is not judged; the same command resumes", pair.record.row))?;
+                let outcome = outcome
+                    .with_context(|| format!("row {} is not judged; the same command resumes", pair.record.row))?;
                 undecided.extend(outcome.err().map(|Undecided(why)| (pair, why)));
             }
         }
         if let Some((pair, why)) = undecided.first() {
             let size = sample.pairs().len();
             let outcome = format!("no verdict on {} of {size} rows; row {}: {why}", undecided.len(), pair.record.row);
-            ensure!(undecided.len() * UNDECIDED <= size, "{outcome}; take another --judge-model, one that accepts images");
+            ensure!(
+                undecided.len() * UNDECIDED <= size,
+                "{outcome}; take another --judge-model, one that accepts images"
+            );
             tell(&format!("warning: {outcome}; these count as ties"));
         }
         undecided.iter().for_each(|(pair, _)| sample.pass_over(pair));

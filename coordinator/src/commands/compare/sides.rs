@@ -96,7 +96,8 @@ impl Sides {
         let eval_config = without_steps(&self.config, Path::new(""));
         let rows = Vec::from_iter(self.records.iter().map(|record| record.row));
         let start_model = self.history.meta.get("model_files");
-        let questions = key(&json!([start_model, quorum_core::config::digest(&eval_config), self.data.shown_digest(), rows]));
+        let questions =
+            key(&json!([start_model, quorum_core::config::digest(&eval_config), self.data.shown_digest(), rows]));
         let (name, file) = match &self.candidate {
             Candidate::Checkpoint(w) => (format!("step-{:06}-{:.16}", w.step, w.weights_sha256), "trained.jsonl"),
             Candidate::PseudoLabels(labels) => {

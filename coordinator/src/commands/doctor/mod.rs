@@ -100,7 +100,9 @@ pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Resul
         let sound = !kernels.iter().any(Check::failed);
         report(kernels.into_iter().filter(|check| devices[0] != "cpu" || check.failed()).collect());
         if sound {
-            report(Trial { backend, devices: &devices, ranks: config.learner.ranks, dir: &scratch.0, deadline }.checks());
+            report(
+                Trial { backend, devices: &devices, ranks: config.learner.ranks, dir: &scratch.0, deadline }.checks(),
+            );
         }
     }
     // Run this last and on its own, because a starting server measures the free GPU memory.
@@ -117,9 +119,9 @@ pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Resul
 fn libraries(wants_torch: bool, device: &str, deadline: Deadline) -> (Vec<Check>, Vec<&'static str>) {
     let (native, torch) = (deadline.computes("native", device), deadline.computes("torch", "cpu"));
     let absent = |found: &Finding| {
-        found
-            .as_ref()
-            .is_err_and(|e| ["built without", "lacks the package", "not on PATH"].iter().any(|phrase| e.contains(phrase)))
+        found.as_ref().is_err_and(|e| {
+            ["built without", "lacks the package", "not on PATH"].iter().any(|phrase| e.contains(phrase))
+        })
     };
     let optional = [wants_torch || absent(&native) && torch.is_ok(), !wants_torch && absent(&torch) && native.is_ok()];
     let mut there = Vec::new();

@@ -145,7 +145,7 @@ impl Judge {
         let reply = reply.as_deref();
         let message = format!("judge at {url} answers {status} `{}`", printable(reply.unwrap_or(&answer.body), 300));
         match status {
-            200 | 400 => Ok(reply.and_then(judgement).ok_or_else(|| Undecided(format!("{message}, neither Yes nor No")))),
+            200 | 400 => Ok(reply.and_then(verdict).ok_or_else(|| Undecided(format!("{message}, neither Yes nor No")))),
             401 | 403 => bail!("{message}; check {KEY}"),
             _ => bail!("{message}; check --judge-url and --judge-model"),
         }
@@ -164,7 +164,7 @@ mod tests {
             assert_eq!(verdict(yes), Some(true), "{yes}");
         }
         assert_eq!(
-            ["No.", "", "No doubt", "Yesterday", "It says yes"].map(judgement),
+            ["No.", "", "No doubt", "Yesterday", "It says yes"].map(verdict),
             [Some(false), None, None, None, None]
         );
     }

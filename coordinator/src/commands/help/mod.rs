@@ -23,7 +23,8 @@ const RESEARCH: [&str; 4] = ["table", "synthesize", "peers", "chaos"];
 /// Parses the command line like [`Parser::parse`], and adds to the help the second heading of commands that clap lacks.
 pub fn parse_or_exit<Cli: Parser>() -> Cli {
     Cli::try_parse().unwrap_or_else(|error| {
-        let help = if console::colors_enabled() { error.render().ansi().to_string() } else { error.render().to_string() };
+        let help =
+            if console::colors_enabled() { error.render().ansi().to_string() } else { error.render().to_string() };
         let first = format!("  {} ", RESEARCH[0]);
         let begins_research = |line: &&str| console::strip_ansi_codes(line).starts_with(&first);
         let Some(line) = help.lines().find(begins_research).filter(|_| error.kind() == ErrorKind::DisplayHelp) else {

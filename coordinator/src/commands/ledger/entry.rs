@@ -64,7 +64,16 @@ impl Entry {
             (completion.text, completion.tokens) = (stored.text, stored.tokens);
         }
         let &EvalRow { version, slot: prompt_index, row, .. } = row;
-        Ok(Self { step: version, slot: prompt_index, row, version, worker: String::new(), vote, rewards, responses: Some(responses) })
+        Ok(Self {
+            step: version,
+            slot: prompt_index,
+            row,
+            version,
+            worker: String::new(),
+            vote,
+            rewards,
+            responses: Some(responses),
+        })
     }
 
     /// The reward of response `i`; 0 if the group has no rewards.

@@ -40,7 +40,7 @@ pub(super) fn list(books: &Books, options: &FindOptions) -> anyhow::Result<Strin
     }
     let mut out =
         format!("{:>6} {:>5} {:>7}  {:<15} {:>9}  answer, question\n", "step", "slot", "row", "outcome", "agreement");
-    for Found { step, prompt_index, row, outcome, agreement, answer, question } in found {
+    for Found { step, slot: prompt_index, row, outcome, agreement, answer, question } in found {
         let answer = excerpt(answer.as_deref().unwrap_or("(none)"));
         let question = excerpt(question.unwrap_or("(question unavailable)"));
         writeln!(

@@ -36,7 +36,8 @@ impl Count {
         self.kept += u64::from(teacher_answer.pays());
         let Some(label) = books.material.training_label(row) else { return };
         let grader = books.material.grader(books.material.training_record(row));
-        let right = teacher_answer.answer().and_then(|answer| grader.read(answer)).is_some_and(|a| label.accepts_answer(&a));
+        let right =
+            teacher_answer.answer().and_then(|answer| grader.read(answer)).is_some_and(|a| label.accepts_answer(&a));
         self.all_right.add(right);
         if teacher_answer.pays() {
             self.kept_right.add(right);
@@ -77,7 +78,8 @@ impl Relabelled {
             );
             for (row, teacher_answer) in pooled(&books.material, rule, &answered)? {
                 let recorded = books.material.teacher.of(version, row).context("the ledger lacks a pseudo-label")?;
-                let pseudo_label = |teacher_answer: &Lesson| teacher_answer.vote.majority.clone().filter(|_| teacher_answer.pays());
+                let pseudo_label =
+                    |teacher_answer: &Lesson| teacher_answer.vote.majority.clone().filter(|_| teacher_answer.pays());
                 let differs = pseudo_label(&recorded) != pseudo_label(&teacher_answer);
                 ensure!(
                     !(same && differs && recorded.pool.is_some()),

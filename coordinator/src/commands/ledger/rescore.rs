@@ -181,7 +181,8 @@ fn paid(
     let teacher = pooled.unwrap_or(&books.material.teacher).of(entry.step, entry.row);
     if let Some(teacher_answer) = teacher.as_ref().filter(|_| pooled.is_some() && rule.imitates()) {
         let rewarded = teacher_answer.response.as_ref().map_or(0, |response| response.sample);
-        let rewards = (0..teacher_answer.vote.pool()).filter(|_| teacher_answer.pays()).map(|i| f32::from(i == rewarded));
+        let rewards =
+            (0..teacher_answer.vote.pool()).filter(|_| teacher_answer.pays()).map(|i| f32::from(i == rewarded));
         return Ok((teacher_answer.vote.clone(), rewards.collect()));
     }
     if rule.imitates() {
@@ -221,7 +222,8 @@ fn imitated(books: &Books, rule: &RunConfig, entry: &Entry, label: Option<&str>)
     let best = |i: &usize| most > 0.0 && amounts.get(*i) == Some(&most);
     let stored = (0..amounts.len()).find(|i| entry.response(*i).is_some() || entry.reward(*i) > 0.0);
     let chosen = stored.filter(best).or_else(|| (0..amounts.len()).find(best));
-    let rewards = chosen.map_or_else(Vec::new, |rewarded| (0..amounts.len()).map(|i| f32::from(i == rewarded)).collect());
+    let rewards =
+        chosen.map_or_else(Vec::new, |rewarded| (0..amounts.len()).map(|i| f32::from(i == rewarded)).collect());
     (vote, rewards)
 }
 

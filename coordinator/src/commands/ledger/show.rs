@@ -18,7 +18,8 @@ macro_rules! line {
 pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Result<String> {
     ensure!(step > 0, "step 0: steps are counted from 1");
     let row = books.browser.group(step - 1, prompt_index)?;
-    let entry = Entry::read(row.with_context(|| format!("there is no group in slot {prompt_index} of step {step} (yet)"))?)?;
+    let entry =
+        Entry::read(row.with_context(|| format!("there is no group in slot {prompt_index} of step {step} (yet)"))?)?;
     let mut out = format!(
         "step {step}, slot {prompt_index}: row {} of the data, version {}{}\n",
         entry.row,
@@ -69,13 +70,16 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
     for cluster in &vote.clusters {
         let rewarded = answer == Some(cluster.key.as_str());
         let right = truth.as_ref().is_some_and(|t| t.accepts_cluster(cluster));
-        let marks = [(rewarded, "  <- rewarded"), (right, "  (the label's)")].map(|(on, mark)| if on { mark } else { "" });
+        let marks =
+            [(rewarded, "  <- rewarded"), (right, "  (the label's)")].map(|(on, mark)| if on { mark } else { "" });
         line!(out, "{:>5}  {}{}", cluster.samples.len(), excerpt(&cluster.example), marks.concat());
     }
     if vote.missing > 0 {
         line!(out, "{:>5}  (no answer)", vote.missing);
     }
-    if let Some((teacher_answer, reason)) = teacher_answer.as_ref().and_then(|teacher_answer| Some((teacher_answer, teacher_answer.reason()?))) {
+    if let Some((teacher_answer, reason)) =
+        teacher_answer.as_ref().and_then(|teacher_answer| Some((teacher_answer, teacher_answer.reason()?)))
+    {
         return pseudo_label(out, teacher_answer, &reason);
     }
     match (teacher_vote, deciding_vote) {

@@ -73,7 +73,8 @@ impl Tally {
 pub(super) fn paying<'a>(vote: &'a VoteRecord, rewards: &[f32]) -> Option<&'a str> {
     let mut best: Option<(f64, &str)> = None;
     for cluster in &vote.clusters {
-        let reward_sum: f64 = cluster.samples.iter().filter_map(|i| rewards.get(*i as usize)).map(|r| f64::from(*r)).sum();
+        let reward_sum: f64 =
+            cluster.samples.iter().filter_map(|i| rewards.get(*i as usize)).map(|r| f64::from(*r)).sum();
         let mean = reward_sum / cluster.samples.len().max(1) as f64;
         if mean > best.map_or(0.0, |(most, _)| most) {
             best = Some((mean, &cluster.key));

@@ -114,7 +114,9 @@ impl Output {
 
     fn publish(&self, mut draft: NamedTempFile) -> io::Result<()> {
         match &self.target {
-            Target::File(file) => quorum_core::durable::commit(draft.path(), file).map(|()| draft.disable_cleanup(true)),
+            Target::File(file) => {
+                quorum_core::durable::commit(draft.path(), file).map(|()| draft.disable_cleanup(true))
+            }
             Target::Stdout => io::copy(&mut draft, &mut io::stdout()).and_then(|_| io::stdout().flush()),
             Target::Stream => io::copy(&mut draft, &mut File::options().append(true).open(&self.path)?).map(drop),
         }

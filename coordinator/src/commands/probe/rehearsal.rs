@@ -157,7 +157,8 @@ mod tests {
         assert_eq!((probe_prompts.len(), written.len()), (10, 10));
         for step in 0..2 {
             let rows = prompts_of_step(config.run.seed, step, 5, 10, false);
-            let questions: Vec<_> = rows.iter().map(|row| (probe_prompts[*row].question, probe_prompts[*row].blind)).collect();
+            let questions: Vec<_> =
+                rows.iter().map(|row| (probe_prompts[*row].question, probe_prompts[*row].blind)).collect();
             assert_eq!(questions, (0..5).map(|q| (q, step == 1)).collect::<Vec<_>>());
             for row in rows {
                 assert_eq!(written[row].question, format!("<image>{}", probe_prompts[row].question));

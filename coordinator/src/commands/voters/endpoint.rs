@@ -39,8 +39,7 @@ pub(super) struct Endpoint {
 }
 
 fn is_loopback(url: &str) -> bool {
-    let name =
-        reqwest::Url::parse(url).ok().and_then(|url| Some(url.host_str()?.trim_matches(['[', ']']).to_owned()));
+    let name = reqwest::Url::parse(url).ok().and_then(|url| Some(url.host_str()?.trim_matches(['[', ']']).to_owned()));
     name.is_some_and(|name| name == "localhost" || name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback()))
 }
 
@@ -126,8 +125,7 @@ impl Endpoint {
             true => Ok(None),
             false => one(&new[i]).inspect_err(|_: &anyhow::Error| stopped.store(true, Ordering::Relaxed)),
         };
-        let all =
-            parallel(inputs.config.teacher.requests as usize, new.len(), |panic| anyhow!(panic), unless_stopped)?;
+        let all = parallel(inputs.config.teacher.requests as usize, new.len(), |panic| anyhow!(panic), unless_stopped)?;
         Ok(all.into_iter().flatten().collect())
     }
 

@@ -26,17 +26,16 @@ pub(super) fn of_run(dir: &Path, inputs: &Material) -> anyhow::Result<Ballots> {
         "let its model answer with `coordinator answer {} --data … --to FILE`, and give that file",
         shell::path(dir)
     );
-    ensure!(
-        history.meta.get("data_shown") == Some(&inputs.shown_digest()),
-        "that run had other questions; {instead}"
-    );
+    ensure!(history.meta.get("data_shown") == Some(&inputs.shown_digest()), "that run had other questions; {instead}");
     let mut ballots = Ballots::new();
     // Rows are in generation order, so later pseudo-labels overwrite earlier ones.
     for row in history.lessons() {
         let (teacher_answer, Some(record)) = (row.read::<Lesson>()?, inputs.training_record(row.row)) else { continue };
         let scored = match teacher_answer.pseudo_label() {
             Some(label) => label.candidates.iter().map(|c| (c.answer.clone(), c.confidence)).collect(),
-            None => Vec::from_iter(teacher_answer.answer().map(|answer| (answer.to_owned(), teacher_answer.confidence()))),
+            None => {
+                Vec::from_iter(teacher_answer.answer().map(|answer| (answer.to_owned(), teacher_answer.confidence())))
+            }
         };
         ballots.insert(row.row, Ballot::of(inputs, record, scored));
     }
@@ -132,10 +131,7 @@ fn base_name(path: &str) -> String {
 }
 
 /// Matches records to lines by the first key that is unambiguous on both sides. Also returns the key's name.
-fn matched<'a>(
-    lines: &'a [Line],
-    inputs: &'a Material,
-) -> anyhow::Result<(&'static str, Vec<(&'a Record, &'a Line)>)> {
+fn matched<'a>(lines: &'a [Line], inputs: &'a Material) -> anyhow::Result<(&'static str, Vec<(&'a Record, &'a Line)>)> {
     let data = inputs.train();
     let image = |record: &Record| joined(names(record, data.path()).into_iter().flatten());
     let text = |line: &Line, column: usize| line[column].text.clone();

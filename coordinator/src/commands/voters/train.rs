@@ -15,7 +15,8 @@ const WORK: &str = "voters";
 pub(in crate::commands) fn unanswered(prepared: &Prepared) -> Vec<Task> {
     let inputs = &prepared.material;
     let questions = inputs.lessons().get(&0).copied().filter(|_| inputs.config.teacher.has_voters());
-    let tasks = (0..questions.unwrap_or(0)).map(|prompt_index| Task { purpose: Purpose::Teach, step: 0, slot: prompt_index });
+    let tasks =
+        (0..questions.unwrap_or(0)).map(|prompt_index| Task { purpose: Purpose::Teach, step: 0, slot: prompt_index });
     tasks.filter(|task| !prepared.recovery.recovered.done.contains(task)).collect()
 }
 

@@ -79,7 +79,8 @@ pub(super) fn apply(tx: &Transaction<'_>, write: &Write) -> rusqlite::Result<()>
         Write::Group { step, slot: index, prompt, version, samples, vote, rewards, worker, body } => {
             let sql = "INSERT INTO groups (step, slot, prompt, version, samples, vote, rewards, worker, body_hash, hash, body) \
                        VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)";
-            let numbers = [int(*step), i64::from(*index), int(*prompt), int(*version), i64::from(*samples)].map(Integer);
+            let numbers =
+                [int(*step), i64::from(*index), int(*prompt), int(*version), i64::from(*samples)].map(Integer);
             let texts = [vote, rewards, worker].map(|t| Text(t.as_bytes()));
             let body_hash = blake3::hash(body);
             insert(tx, sql, &[&numbers[..], &texts, &[Blob(body_hash.as_bytes())]].concat(), &[Blob(body)])?;

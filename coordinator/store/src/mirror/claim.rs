@@ -26,8 +26,7 @@ pub(super) async fn claim(store: &Store, run_id: &str, epoch: u64) -> Result<(),
     }
     // The body is unique to this process, so a retried request can recognise its own claim.
     let started = std::time::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_nanos());
-    let body =
-        json!({"run_id": run_id, "epoch": epoch, "process": std::process::id(), "started": started.to_string()});
+    let body = json!({"run_id": run_id, "epoch": epoch, "process": std::process::id(), "started": started.to_string()});
     let body = body.to_string();
     if theirs >= epoch
         || (!store.create(&name(epoch), body.as_bytes()).await? && store.read(&name(epoch)).await? != body.as_bytes())

@@ -42,7 +42,13 @@ impl Mirror {
     ///
     /// # Errors
     /// The bucket cannot be used, belongs to another run, or a newer coordinator writes there.
-    pub async fn start(location: Bucket, dir: &RunDir, run_id: &str, epoch: u64, keep: u32) -> Result<Self, MirrorError> {
+    pub async fn start(
+        location: Bucket,
+        dir: &RunDir,
+        run_id: &str,
+        epoch: u64,
+        keep: u32,
+    ) -> Result<Self, MirrorError> {
         let store = Store::open(&location)?;
         claim::claim(&store, run_id, epoch).await?;
         let uploader = Uploader {

@@ -22,7 +22,9 @@ pub fn json_line(event: &Event) -> Option<Value> {
         Event::Lost { id, pid, seconds } => {
             json!({"event": "lost", "id": id, "pid": pid, "seconds": seconds, "text": lost(id, *pid, *seconds)})
         }
-        Event::Evaluated { version, figures: eval_metrics } => json!({"event": "evaluated", "version": version, "figures": eval_metrics}),
+        Event::Evaluated { version, figures: eval_metrics } => {
+            json!({"event": "evaluated", "version": version, "figures": eval_metrics})
+        }
         Event::Waiting(Some(w)) => {
             json!({"event": "waiting", "for": w.whom, "seconds": w.seconds, "limit_seconds": w.limit, "text": w.text()})
         }

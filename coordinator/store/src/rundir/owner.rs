@@ -91,8 +91,9 @@ impl Ownership {
         let lost = Arc::new(Mutex::new(None));
         let (stop, stopped) = mpsc::channel();
         let (thread_lost, thread_dir) = (lost.clone(), dir.to_path_buf());
-        let spawned =
-            std::thread::Builder::new().name("owner".into()).spawn(move || renew(&thread_dir, own, pace, &stopped, &thread_lost));
+        let spawned = std::thread::Builder::new()
+            .name("owner".into())
+            .spawn(move || renew(&thread_dir, own, pace, &stopped, &thread_lost));
         let thread = spawned.map_err(|e| Denied::Io(dir.join(OWNER), e))?;
         Ok(Self { lost, stop: Some(stop), thread: Some(thread) })
     }

@@ -98,7 +98,8 @@ async fn a_revoked_certificate_is_refused_on_the_connection_that_it_has() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_token_changes_while_the_run_goes_on() {
     let fixture = Place::with(&[]);
-    let (updated, left_out, new) = (link(&fixture, "worker-a"), link(&fixture, "worker-b"), "a-new-token-of-some-length");
+    let (updated, left_out, new) =
+        (link(&fixture, "worker-a"), link(&fixture, "worker-b"), "a-new-token-of-some-length");
     let write = |side: &str, text: &str| std::fs::write(fixture.certs.join(side).join("token"), text).unwrap();
     write("coordinator", &format!("{}\n{new}\n", fixture.token));
     write("worker-a", new);

@@ -117,14 +117,20 @@ impl Learner {
 
     /// Rejects groups of the current step for mismatching log-probs.
     pub async fn refuse(&mut self, indices: &[u32]) -> Result<(), Status> {
-        let groups = indices.iter().map(|&prompt_index| v1::RefusedGroup { slot: prompt_index, nats: 184.0, ..Default::default() }).collect();
+        let groups = indices
+            .iter()
+            .map(|&prompt_index| v1::RefusedGroup { slot: prompt_index, nats: 184.0, ..Default::default() })
+            .collect();
         let request = v1::RefuseRequest { caller: Some(self.caller()), step: self.version, groups };
         self.client.refuse(request).await.map(|_| ())
     }
 
     /// Rejects groups of the current step as untrainable.
     pub async fn send_back(&mut self, indices: &[u32], reason: &str) -> Result<(), Status> {
-        let groups = indices.iter().map(|&prompt_index| v1::RefusedGroup { slot: prompt_index, nats: 0.0, reason: reason.into() }).collect();
+        let groups = indices
+            .iter()
+            .map(|&prompt_index| v1::RefusedGroup { slot: prompt_index, nats: 0.0, reason: reason.into() })
+            .collect();
         let request = v1::RefuseRequest { caller: Some(self.caller()), step: self.version, groups };
         self.client.refuse(request).await.map(|_| ())
     }

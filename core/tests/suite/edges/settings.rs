@@ -62,7 +62,11 @@ fn keys_take_what_is_within_their_bounds_and_are_named_beyond() {
             let error_for = |value| loaded(&format!("{beside} {key}={value}")).err().map(|e| e.to_string());
             taken.split_whitespace().for_each(|value| assert_eq!(error_for(value), None, "{beside} {key}={value}"));
             for value in refused.split_whitespace() {
-                assert!(error_for(value).is_some_and(|t| t.contains(key)), "{beside} {key}={value}: {:?}", error_for(value));
+                assert!(
+                    error_for(value).is_some_and(|t| t.contains(key)),
+                    "{beside} {key}={value}: {:?}",
+                    error_for(value)
+                );
             }
         }
     }

@@ -20,7 +20,12 @@ pub struct CandleModel {
 
 impl CandleModel {
     /// Builds an f32 model from flat parameters. Fails if they, the layout and the configuration do not match.
-    pub fn new(config: &ModelConfig, layout: Arc<Layout>, params: &[f32], device: &Device) -> Result<Self, CandleError> {
+    pub fn new(
+        config: &ModelConfig,
+        layout: Arc<Layout>,
+        params: &[f32],
+        device: &Device,
+    ) -> Result<Self, CandleError> {
         Self::with_dtype(config, layout, params, device, DType::F32)
     }
 

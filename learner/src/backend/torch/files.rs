@@ -108,7 +108,11 @@ impl Torch {
             let version_dir = Shards::place(cx.run_dir, cx.step, &digest);
             // What an earlier learner left there may not have reached the disk.
             let _ = fs::remove_dir_all(&version_dir);
-            let renamed = if durable { quorum_core::durable::commit(&draft, &version_dir) } else { fs::rename(&draft, &version_dir) };
+            let renamed = if durable {
+                quorum_core::durable::commit(&draft, &version_dir)
+            } else {
+                fs::rename(&draft, &version_dir)
+            };
             renamed.map_err(io(&version_dir, "rename it into place"))
         };
         let named = if leads { named() } else { Ok(()) };

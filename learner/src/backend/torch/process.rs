@@ -107,15 +107,11 @@ impl Python {
             Ok((Reply::Setup(reason), _)) => Err(LearnerError::torch(reason)),
             Ok((Reply::Err(reason), _)) => Err(self.blame(method, reason)),
             Err(Failure::GivenUp(source)) => Err(LearnerError::Group { what: method, source }),
-            Err(Failure::Io(error)) => {
-                Err(match self.child.borrow_mut().wait(Duration::from_secs(5)) {
-                    Some(status) if status.signal() == Some(libc::SIGKILL) => LearnerError::PythonKilled,
-                    Some(status) => {
-                        self.blame(method, format!("python3 ended with {status}; the learner's log says why"))
-                    }
-                    None => self.blame(method, format!("python3 gave no usable answer: {error}")),
-                })
-            }
+            Err(Failure::Io(error)) => Err(match self.child.borrow_mut().wait(Duration::from_secs(5)) {
+                Some(status) if status.signal() == Some(libc::SIGKILL) => LearnerError::PythonKilled,
+                Some(status) => self.blame(method, format!("python3 ended with {status}; the learner's log says why")),
+                None => self.blame(method, format!("python3 gave no usable answer: {error}")),
+            }),
         }
     }
 

@@ -98,8 +98,9 @@ impl Mpi {
         for other in others {
             let destination = heard.as_mut_ptr().wrapping_add(other).cast();
             // SAFETY: `heard` holds two `u64`s per rank and lives until the requests have completed, or is leaked.
-            let begun =
-                begin(|r| unsafe { ffi::MPI_Irecv(destination, word_count, kind_of_word, other as c_int, ROLL_CALL, comm, r) });
+            let begun = begin(|r| unsafe {
+                ffi::MPI_Irecv(destination, word_count, kind_of_word, other as c_int, ROLL_CALL, comm, r)
+            });
             listening.push((other, begun));
             // SAFETY: as above, `sent` is only read.
             let begun = begin(|r| unsafe {
@@ -117,8 +118,11 @@ impl Mpi {
         for (other, begun) in speaking {
             self.finish(operation, started, begun, || vec![other])?;
         }
-        let strange =
-            heard.iter().enumerate().find(|(r, received)| *r != self.rank && **received != word).map(|(r, s)| (r, s[0]));
+        let strange = heard
+            .iter()
+            .enumerate()
+            .find(|(r, received)| *r != self.rank && **received != word)
+            .map(|(r, s)| (r, s[0]));
         // SAFETY: all requests have completed, so nothing else refers to these boxes.
         unsafe {
             ManuallyDrop::drop(&mut sent);

@@ -73,7 +73,8 @@ pub fn sample_on(device: &str, config: &RunConfig) -> Vec<v1::BatchItem> {
     runtime.block_on(async {
         let running = fake.serve().await;
         for (prompt_index, name) in IMAGES.iter().enumerate() {
-            let grant = grant(config, prompt_index as u64, prompt_index as u32, 0, prompt(prompt_index as u64, &image(name)));
+            let grant =
+                grant(config, prompt_index as u64, prompt_index as u32, 0, prompt(prompt_index as u64, &image(name)));
             fake.inside().leases.push_back(grant);
         }
         let line = ["rollout-worker", "--coordinator", &running.url, "--threads", "1", "--device", device];

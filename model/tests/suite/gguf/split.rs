@@ -48,7 +48,8 @@ fn all_parts_together_are_the_whole_model() {
 fn parts_that_do_not_make_a_model_are_refused_with_the_remedy() {
     let dir = tempfile::tempdir().unwrap();
     let parts = split(&model("qwen3"), dir.path());
-    let mentions = |error: String, mentions: &[&str]| mentions.iter().for_each(|w| assert!(error.contains(w), "{error}: {w}"));
+    let mentions =
+        |error: String, mentions: &[&str]| mentions.iter().for_each(|w| assert!(error.contains(w), "{error}: {w}"));
     let renamed = dir.path().join("model.gguf");
     std::fs::copy(&parts[0], &renamed).unwrap();
     mentions(

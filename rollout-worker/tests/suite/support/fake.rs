@@ -385,7 +385,8 @@ impl Learner for Fake {
         if let Some((_, items)) = inside.batches.get_mut(&request.step) {
             let sent_back =
                 |index: usize| request.groups.iter().any(|g| g.slot as usize == index && !g.reason.is_empty());
-            let refused_items = items.iter_mut().enumerate().filter(|(index, _)| sent_back(*index)).map(|(_, item)| item);
+            let refused_items =
+                items.iter_mut().enumerate().filter(|(index, _)| sent_back(*index)).map(|(_, item)| item);
             refused_items.zip(again).for_each(|(item, new)| *item = new);
         }
         inside.refused.push(request);

@@ -48,7 +48,13 @@ pub fn prompt(row: u64, image: &[u8]) -> v1::PromptSpec {
 }
 
 /// A lease of a whole group on a prompt.
-pub fn grant(config: &RunConfig, lease_id: u64, prompt_index: u32, step: u64, prompt: v1::PromptSpec) -> v1::LeaseGrant {
+pub fn grant(
+    config: &RunConfig,
+    lease_id: u64,
+    prompt_index: u32,
+    step: u64,
+    prompt: v1::PromptSpec,
+) -> v1::LeaseGrant {
     let samples = (0..config.rollout.group_size).map(|i| v1::SampleSpec { sample: i, view: i % config.view.count });
     v1::LeaseGrant {
         lease_id,

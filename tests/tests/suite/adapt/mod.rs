@@ -127,7 +127,10 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
 
     for teacher_answer in lessons(&desk.at("whole"), "pool").values() {
         let (name, response) = (teacher_answer.answer().unwrap(), teacher_answer.response.as_ref().unwrap());
-        assert!(["red", "green", "blue"].contains(&name) && response.text.to_lowercase().contains(name), "{teacher_answer:?}");
+        assert!(
+            ["red", "green", "blue"].contains(&name) && response.text.to_lowercase().contains(name),
+            "{teacher_answer:?}"
+        );
     }
     let shown = stdout(&mut desk.command("ledger whole show 1 0"));
     assert!(shown.contains("pseudo-label: ") && shown.contains("neighbour: row "), "{shown}");
@@ -228,7 +231,10 @@ fn grpo_is_rewarded_by_pooled_votes() {
                eval.enabled=false view.count=1 rollout.group_size=2 objective.beta=0 data.template=<image>Sum?";
     Cluster::fresh(&dir, 2, &Vec::from_iter(set.split_whitespace())).finish(LIMIT);
     let pooled = lessons(&dir, "pool");
-    let selected = pooled.values().filter(|teacher_answer| teacher_answer.pays() && teacher_answer.pseudo_label().is_some()).count();
+    let selected = pooled
+        .values()
+        .filter(|teacher_answer| teacher_answer.pays() && teacher_answer.pseudo_label().is_some())
+        .count();
     assert!((40..100).contains(&selected), "{selected}");
     let ledger = |args: &[&str]| stdout(coordinator(&["ledger"]).arg(&dir).args(args));
     let browser = Browser::new(&dir.join("ledger.db"));

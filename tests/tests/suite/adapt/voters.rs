@@ -85,7 +85,9 @@ fn the_student_learns_a_trusted_files_labels_and_the_card_names_the_voters() {
     assert_eq!(Vec::from_iter(taught(&desk.at("run")).into_iter().flatten()), colours());
     desk.said("export run --to trained --dtype f32");
     let card = desk.read("trained/README.md");
-    for expected in ["model-labelled by model, truth.csv", "| 0.90 (by hand) |", "they differ on", "projector_rank = 64"] {
+    for expected in
+        ["model-labelled by model, truth.csv", "| 0.90 (by hand) |", "they differ on", "projector_rank = 64"]
+    {
         assert!(card.replace('\\', "").contains(expected), "{expected}: {card}");
     }
     assert!(!card.contains(desk.0.path().to_str().unwrap()), "{card}");
@@ -177,7 +179,10 @@ fn without_a_list_a_contrastive_voter_chooses_among_what_the_others_propose() {
         "train --model model --data rows.jsonl --voter truth.csv --voter-weight start=0 --set run.epochs=1",
     );
     for (teacher_answer, colour) in lessons(&desk.at("run"), "pool").values().zip(colours()) {
-        assert!(teacher_answer.pays() && teacher_answer.response.as_ref().unwrap().text.to_lowercase().contains(colour), "{teacher_answer:?}");
+        assert!(
+            teacher_answer.pays() && teacher_answer.response.as_ref().unwrap().text.to_lowercase().contains(colour),
+            "{teacher_answer:?}"
+        );
     }
 }
 

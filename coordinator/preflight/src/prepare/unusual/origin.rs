@@ -30,7 +30,8 @@ pub(super) fn differs(train: &Dataset, test: &Dataset) -> Option<String> {
     }
     let vocabulary: HashSet<String> = some(train, QUESTIONS).flat_map(|r| words(&r.question)).collect();
     let test_words: Vec<String> = some(test, QUESTIONS).flat_map(|r| words(&r.question)).collect();
-    let shared = test_words.iter().filter(|word| vocabulary.contains(*word)).count() as f64 / test_words.len().max(1) as f64;
+    let shared =
+        test_words.iter().filter(|word| vocabulary.contains(*word)).count() as f64 / test_words.len().max(1) as f64;
     (test_words.len() >= ENOUGH && shared < SHARED)
         .then(|| other(&format!("shares only {:.0} % of its words with data.train", 100.0 * shared)))
 }

@@ -39,7 +39,8 @@ pub struct TableOptions {
 pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
     let file = options.file.as_ref().xor(run.config.as_ref()).context("name one file: coordinator table TABLE.toml")?;
     let paths = [&run.model, &run.data, &run.test];
-    let has_settings = run.preset.is_some() || run.recipe.is_some() || !run.set.is_empty() || paths.iter().any(|p| p.is_some());
+    let has_settings =
+        run.preset.is_some() || run.recipe.is_some() || !run.set.is_empty() || paths.iter().any(|p| p.is_some());
     let has_settings = has_settings || run.short_answers || run.question.is_some();
     ensure!(!has_settings, "a table's settings belong in {}: model, config, set", file.display());
     let spec = program::with_stored_rules(Wanted::read(file)?);

@@ -159,10 +159,7 @@ impl Wanted {
         names("method", spec.method.iter().map(|m| &m.name).collect())?;
         names("train", spec.train.iter().map(|d| &d.name).collect())?;
         names("test", spec.evaluated().map(|d| &d.name).collect())?;
-        ensure!(
-            spec.seeds > 0 && spec.workers > 0 && spec.jobs > 0,
-            "seeds, workers and jobs must be at least 1"
-        );
+        ensure!(spec.seeds > 0 && spec.workers > 0 && spec.jobs > 0, "seeds, workers and jobs must be at least 1");
         spec.method.iter().try_for_each(Method::check)?;
         if let Some(Tuning { candidates, train, validation }) = &spec.tuning {
             ensure!(!candidates.is_empty(), "tuning.candidates is empty");

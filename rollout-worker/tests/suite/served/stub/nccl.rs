@@ -23,7 +23,9 @@ pub fn receive(stub: &Stub, update: &Value) {
         assert!(update["shapes"][i] == Value::from(&entry.shape[..]) && update["dtype_names"][i] == "float32");
         let count = entry.range.len();
         // SAFETY: as above.
-        group.call("tensor", start, |n, c, s| unsafe { (n.broadcast)(address, address, count, FLOAT, 0, c, s) }).unwrap();
+        group
+            .call("tensor", start, |n, c, s| unsafe { (n.broadcast)(address, address, count, FLOAT, 0, c, s) })
+            .unwrap();
         group.device().download(0, &mut stub.inside().weights[entry.range.clone()]).unwrap();
         group.finish("tensor", start).unwrap();
     }
