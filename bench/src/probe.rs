@@ -4,8 +4,8 @@
 use crate::gain::{Gained, build, coordinator, finish};
 use anyhow::Context;
 use image::{ImageFormat, RgbImage};
+use quorum_data::augmentation::{self, AugmentationConfig};
 use quorum_data::record::{ImageBytes, Record};
-use quorum_data::view::{self, ViewConfig};
 use quorum_data::{Dataset, OpenOptions};
 use serde_json::{Value, json};
 use std::io::Cursor;
@@ -38,33 +38,33 @@ pub struct Args {
 enum Change {
     None,
     /// Each image is replaced by an augmented copy.
-    View(ViewConfig),
+    Augment(AugmentationConfig),
     /// The images are blank, so only the question's text carries information about the answer.
     Blank,
     /// The question asks for twice the result, which the model was never trained on.
     Doubled,
 }
 
-const STILL: ViewConfig =
-    ViewConfig { count: 2, shift: 0.0, rotate_degrees: 0.0, scale: 0.0, contrast: 0.0, noise: 0.0 };
+const STILL: AugmentationConfig =
+    AugmentationConfig { count: 2, shift: 0.0, rotate_degrees: 0.0, scale: 0.0, contrast: 0.0, noise: 0.0 };
 
 const SETS: [(&str, Change); 6] = [
     ("plain", Change::None),
-    ("noisy", Change::View(ViewConfig { noise: 0.5, ..STILL })),
-    ("turned", Change::View(ViewConfig { rotate_degrees: 25.0, ..STILL })),
-    ("hopeless", Change::View(ViewConfig { rotate_degrees: 45.0, ..STILL })),
+    ("noisy", Change::Augment(AugmentationConfig { noise: 0.5, ..STILL })),
+    ("turned", Change::Augment(AugmentationConfig { rotate_degrees: 25.0, ..STILL })),
+    ("hopeless", Change::Augment(AugmentationConfig { rotate_degrees: 45.0, ..STILL })),
     ("prior", Change::Blank),
     ("doubled", Change::Doubled),
 ];
 
 const FURTHER: [(&str, Change); 7] = [
-    ("grainy", Change::View(ViewConfig { noise: 0.3, ..STILL })),
-    ("snowy", Change::View(ViewConfig { noise: 0.9, ..STILL })),
-    ("faded", Change::View(ViewConfig { contrast: 0.9, ..STILL })),
-    ("moved", Change::View(ViewConfig { shift: 0.08, ..STILL })),
-    ("lost", Change::View(ViewConfig { shift: 0.25, ..STILL })),
-    ("zoomed", Change::View(ViewConfig { scale: 0.3, ..STILL })),
-    ("spun", Change::View(ViewConfig { rotate_degrees: 120.0, ..STILL })),
+    ("grainy", Change::Augment(AugmentationConfig { noise: 0.3, ..STILL })),
+    ("snowy", Change::Augment(AugmentationConfig { noise: 0.9, ..STILL })),
+    ("faded", Change::Augment(AugmentationConfig { contrast: 0.9, ..STILL })),
+    ("moved", Change::Augment(AugmentationConfig { shift: 0.08, ..STILL })),
+    ("lost", Change::Augment(AugmentationConfig { shift: 0.25, ..STILL })),
+    ("zoomed", Change::Augment(AugmentationConfig { scale: 0.3, ..STILL })),
+    ("spun", Change::Augment(AugmentationConfig { rotate_degrees: 120.0, ..STILL })),
 ];
 
 impl Change {
@@ -73,7 +73,7 @@ impl Change {
             let seen = image::load_from_memory(&image.bytes)?.into_rgb8();
             let changed = match self {
                 Self::None | Self::Doubled => continue,
-                Self::View(config) => view::apply(&seen, 1, &config, record.row),
+                Self::Augment(config) => augmentation::apply(&seen, 1, &config, record.row),
                 Self::Blank => RgbImage::from_pixel(seen.width(), seen.height(), image::Rgb([128; 3])),
             };
             let mut png = Cursor::new(Vec::new());

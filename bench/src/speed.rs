@@ -3,9 +3,9 @@
 
 use anyhow::{Context, ensure};
 use quorum_core::config::Precision;
-use quorum_core::digest::slab_digest;
-use quorum_core::purpose::Purpose;
+use quorum_core::digest::params_digest;
 use quorum_core::seed::SampleKey;
+use quorum_core::task::TaskKind;
 use quorum_core::types::Sampling;
 use quorum_engine::{
     AdamW, Engine, GenRequest, Pack, PackScores, PolicyDist, Sample, Trainer, instruction_set, tune_allocator,
@@ -111,7 +111,7 @@ pub fn train(args: &Args) -> anyhow::Result<()> {
     let seen = prompts.len() * length * (length + 1) / 2;
     let rows = Rows { text: tokens, head: tokens, patches: patches(&prompts), seen };
     // The backward pass has two products for each one of the forward pass.
-    print("train", args, weights.len(), tokens, 3.0 * rows.operations(&config), &times, slab_digest(&weights))
+    print("train", args, weights.len(), tokens, 3.0 * rows.operations(&config), &times, params_digest(&weights))
 }
 
 /// Batched sampling, prefill included.
@@ -122,7 +122,7 @@ pub fn decode(args: &Args) -> anyhow::Result<()> {
     ensure!(args.group > 0 && responses.is_multiple_of(args.group), "--group must divide --rows {responses}");
     let prompts: Vec<_> = (0..responses / args.group).map(|i| prompt(&config, shape.prompt, i)).collect();
     let sampling = Sampling { temperature: 1.0, top_p: args.top_p, top_k: 0, max_new_tokens: shape.new };
-    let key = |prompt, sample| SampleKey { seed: 1, purpose: Purpose::Train, step: 0, prompt, sample, view: 0 };
+    let key = |prompt, sample| SampleKey { seed: 1, purpose: TaskKind::Train, step: 0, prompt, sample, view: 0 };
     let requests: Vec<_> = (0u64..)
         .zip(&prompts)
         .map(|(row, prompt)| GenRequest {
@@ -159,7 +159,7 @@ pub fn decode(args: &Args) -> anyhow::Result<()> {
         responses * new,
         rows.operations(&config) - spared,
         &times,
-        slab_digest(&drawn),
+        params_digest(&drawn),
     )
 }
 

@@ -73,7 +73,7 @@ pub fn init(spec: &LogSpec, process: &str, filter: &str) {
     JSON.store(true, Ordering::Relaxed);
     log.event_format(JsonLines).init();
     std::panic::set_hook(Box::new(|panic| {
-        say("ERROR", &panic.to_string());
+        write_json("ERROR", &panic.to_string());
         // It may have been the main thread.
         flush();
     }));
@@ -113,9 +113,9 @@ pub fn flush() {
 }
 
 /// A line on stderr that no filter hides.
-pub fn tell(text: &str) {
+pub fn notify(text: &str) {
     if is_json() {
-        say("INFO", text);
+        write_json("INFO", text);
     } else {
         line(text);
     }
@@ -124,7 +124,7 @@ pub fn tell(text: &str) {
 /// Prints the process's fatal error, marking each of its lines.
 pub fn fail(error: &str) {
     if is_json() {
-        error.lines().for_each(|reason| say("ERROR", reason));
+        error.lines().for_each(|reason| write_json("ERROR", reason));
     } else {
         STDERR.line(&marked(&inert(error), coloured()));
     }
@@ -144,7 +144,7 @@ fn coloured() -> bool {
     std::io::stderr().is_terminal() && !set("NO_COLOR") && std::env::var_os("TERM").is_none_or(|t| t != "dumb")
 }
 
-fn say(level: &str, message: &str) {
+fn write_json(level: &str, message: &str) {
     line(&json(level, message));
 }
 
@@ -155,7 +155,7 @@ fn json(level: &str, message: &str) -> String {
 }
 
 fn missed(lines: u64) -> String {
-    let text = format!("{} dropped here: the output was not being read", quorum_core::words::count(lines, "line"));
+    let text = format!("{} dropped here: the output was not being read", quorum_core::text::count(lines, "line"));
     if is_json() { json("WARN", &text) } else { text }
 }
 
@@ -263,9 +263,9 @@ mod tests {
     }
 
     #[derive(Clone, Default)]
-    struct Kept(Arc<Mutex<Vec<u8>>>);
+    struct Captured(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Kept {
+    impl Write for Captured {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().unwrap().write(bytes)
         }
@@ -277,7 +277,7 @@ mod tests {
 
     #[test]
     fn a_line_says_of_which_run_step_and_worker_it_speaks() {
-        let kept = Kept::default();
+        let kept = Captured::default();
         let writer = kept.clone();
         let log = tracing_subscriber::fmt().with_writer(move || writer.clone()).event_format(JsonLines).finish();
         about_run("r1", "worker-7", true);

@@ -12,7 +12,7 @@ const LOOK: Duration = Duration::from_millis(250);
 /// How long threads get to capture their stacks.
 const ANSWER: Duration = Duration::from_secs(1);
 /// Seconds after which the kernel kills a process that also hangs while dumping its stacks.
-const LAST_WORDS: u32 = 30;
+const DUMP_TIMEOUT_SECONDS: u32 = 30;
 
 /// Stacks by thread id.
 static STACKS: Mutex<BTreeMap<u32, Backtrace>> = Mutex::new(BTreeMap::new());
@@ -46,9 +46,9 @@ impl Watchdog {
 
 fn end(error: &str) -> ! {
     // SAFETY: takes no pointers.
-    unsafe { libc::alarm(LAST_WORDS) };
+    unsafe { libc::alarm(DUMP_TIMEOUT_SECONDS) };
     for (stack, threads) in stacks() {
-        logging::tell(&format!("thread {}:\n{}", threads.join(", "), stack.trim_end()));
+        logging::notify(&format!("thread {}:\n{}", threads.join(", "), stack.trim_end()));
     }
     logging::fail(error);
     // SAFETY: takes no pointers. Unlike `exit`, it runs no handlers that could wait for the hung thread.
@@ -58,7 +58,7 @@ fn end(error: &str) -> ! {
 /// Stacks as text, each with the names of the threads that have it.
 fn stacks() -> BTreeMap<String, Vec<String>> {
     // SAFETY: the handler allocates, and so may deadlock a thread that was allocating; the alarm ends the process then.
-    let threads = unsafe { os::interrupt_threads(tell_stack) };
+    let threads = unsafe { os::interrupt_threads(capture_stack) };
     std::thread::sleep(ANSWER);
     let captured = STACKS.lock().map(|mut stacks| std::mem::take(&mut *stacks)).unwrap_or_default();
     let mut stacks: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -71,7 +71,7 @@ fn stacks() -> BTreeMap<String, Vec<String>> {
     stacks
 }
 
-extern "C" fn tell_stack(_: libc::c_int) {
+extern "C" fn capture_stack(_: libc::c_int) {
     let stack = Backtrace::force_capture();
     if let Ok(mut stacks) = STACKS.lock() {
         stacks.insert(os::thread_id(), stack);

@@ -35,7 +35,7 @@ impl Anchors {
     }
 
     /// Maps an index within a step to an anchor; `None` if the index is out of range.
-    pub fn in_slot(self, step: u64, index: u32) -> Option<usize> {
+    pub fn at_index(self, step: u64, index: u32) -> Option<usize> {
         let all = u64::from(self.all);
         let position = || (step.saturating_sub(1) % all * u64::from(self.each) + u64::from(index)) % all;
         (index < self.of_step(step)).then(|| position() as usize)
@@ -44,23 +44,23 @@ impl Anchors {
 
 /// How many of the start model's clear majorities the policy retains, among the anchors of a step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Kept {
+pub struct Retention {
     /// Number of majorities that led by two standard deviations (e.g. 7 of 8) and were voted on again.
     pub clear: u32,
-    kept: u32,
+    retained: u32,
 }
 
-impl Kept {
+impl Retention {
     /// Counts over pairs of (start model's vote, policy's vote) on the same question.
     pub fn of<'a>(votes: impl IntoIterator<Item = (&'a VoteRecord, &'a VoteRecord)>) -> Self {
         let clear = votes.into_iter().filter(|(start, _)| start.leads_by(2));
-        let count = |sum: Self, stands| Self { clear: sum.clear + 1, kept: sum.kept + u32::from(stands) };
+        let count = |sum: Self, stands| Self { clear: sum.clear + 1, retained: sum.retained + u32::from(stands) };
         clear.filter_map(|(start, now)| start.stands_in(now)).fold(Self::default(), count)
     }
 
     /// The share retained; `None` if there were no clear majorities.
     pub fn share(self) -> Option<f64> {
-        (self.clear > 0).then(|| f64::from(self.kept) / f64::from(self.clear))
+        (self.clear > 0).then(|| f64::from(self.retained) / f64::from(self.clear))
     }
 }
 
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn the_first_step_asks_all_and_later_ones_take_turns() {
-        let sampled = |of: Anchors, step| (0..999).map_while(|index| of.in_slot(step, index)).collect::<Vec<_>>();
+        let sampled = |of: Anchors, step| (0..999).map_while(|index| of.at_index(step, index)).collect::<Vec<_>>();
         let few = anchors(0.25, 7);
         assert_eq!(sampled(few, 0), [0, 1, 2, 3, 4, 5, 6]);
         assert_eq!([1, 2, 3, 4].map(|step| sampled(few, step)), [[0, 1, 2], [3, 4, 5], [6, 0, 1], [2, 3, 4]]);
@@ -94,7 +94,7 @@ mod tests {
             let answers: Vec<_> = letters.chars().map(|c| (c != '.').then(|| c.to_string())).collect();
             vote(&answers, &VoteRule::default())
         };
-        let retention = |start, now| Kept::of([(&of(start), &of(now))]).share();
+        let retention = |start, now| Retention::of([(&of(start), &of(now))]).share();
         assert_eq!(retention("11111112", "11122345"), Some(1.0));
         assert_eq!(["22211345", "11112222", "........"].map(|now| retention("11111112", now)), [Some(0.0); 3]);
         assert_eq!(
@@ -104,6 +104,6 @@ mod tests {
         );
         assert_eq!(retention("11111111", ""), None, "given up");
         let (one, two) = (of("1111"), of("2222"));
-        assert_eq!(Kept::of([(&one, &one), (&one, &two), (&two, &two)]), Kept { clear: 3, kept: 2 });
+        assert_eq!(Retention::of([(&one, &one), (&one, &two), (&two, &two)]), Retention { clear: 3, retained: 2 });
     }
 }

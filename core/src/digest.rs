@@ -106,7 +106,7 @@ pub fn is_sha256(text: &str) -> bool {
 }
 
 /// Digest of flat parameters: SHA-256 of their f32 little-endian bytes.
-pub fn slab_digest(params: &[f32]) -> String {
+pub fn params_digest(params: &[f32]) -> String {
     policy_digest(params, Precision::F32)
 }
 
@@ -182,7 +182,7 @@ mod tests {
     fn digests_are_sha256() {
         assert_eq!(sha256_hex(b"abc"), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
         let params: Vec<f32> = (0..40_000).map(|i| i as f32 * 0.5).collect();
-        assert_eq!(slab_digest(&params), sha256_hex(&f32_to_le(&params)));
+        assert_eq!(params_digest(&params), sha256_hex(&f32_to_le(&params)));
     }
 
     #[test]

@@ -10,7 +10,7 @@ pub const GPU_LOGITS: usize = 1 << 27;
 /// Tokens of a micro-batch of the torch backend on a CPU, unless `train.micro_batch_tokens` is set.
 pub const TORCH_ROWS: usize = 2048;
 /// Above this many trainable parameters, a device holds only one version: the policy or its reference, not both.
-pub const GPU_LARGE_SLAB: usize = 1 << 30;
+pub const GPU_LARGE_PARAMS: usize = 1 << 30;
 /// Initial capacity of a device's cache per response, in generated tokens; doubled when full.
 pub const GPU_TOKENS: usize = 64;
 /// Number of elements of each rank's gradient range that are on a GPU at once while gradients are summed over ranks.
@@ -22,7 +22,7 @@ pub const DEPTH: usize = 256;
 /// Number of left-matrix elements that a product copies at once and reuses for each panel, sized to stay in the L2 cache.
 pub const BLOCK: usize = 264 * DEPTH;
 /// Above this many parameters, workers and an engine's panels hold only one version.
-pub const LARGE_SLAB: usize = 1 << 26;
+pub const LARGE_PARAMS: usize = 1 << 26;
 /// Number of versions that a coordinator and a worker keep: the newest, and the one still in use.
 pub const VERSIONS: usize = 2;
 /// Versions larger than this many bytes are stored in a file in the coordinator's run directory.

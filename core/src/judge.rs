@@ -24,7 +24,7 @@ Say in a few sentences which points it earns and why. End with \"Score: \" and t
 const IMAGE: &str = "<image>";
 
 /// Builds the judge's prompt. Image placeholders are kept in the question and neutralised in the response.
-pub fn asked(rule: &JudgeSection, question: &str, response: &str) -> String {
+pub fn prompt(rule: &JudgeSection, question: &str, response: &str) -> String {
     let template = if rule.prompt.trim().is_empty() { PROMPT } else { &rule.prompt };
     let filled = |part: &str| part.replace("{question}", question);
     // Split first, so that placeholders inside the response are never substituted.
@@ -97,9 +97,9 @@ mod tests {
     #[test]
     fn a_response_cannot_bring_images_or_places_of_its_own() {
         let rule = JudgeSection { prompt: "{question} | {response}".into(), ..JudgeSection::default() };
-        let text = asked(&rule, "<image>How many?", " <image>{question} 3 ");
+        let text = prompt(&rule, "<image>How many?", " <image>{question} 3 ");
         assert_eq!(text, "<image>How many? | (image){question} 3");
-        let ours = asked(&JudgeSection::default(), "<image>How many?", "Three.");
+        let ours = prompt(&JudgeSection::default(), "<image>How many?", "Three.");
         assert!(ours.matches(IMAGE).count() == 1 && ours.contains("Three.") && ours.ends_with("number of points."));
     }
 }

@@ -13,7 +13,7 @@
 mod advice;
 
 use crate::config::RunConfig;
-use crate::verdict::{Level, Point, Reason, verdict};
+use crate::health::{Level, Point, Reason, assess};
 use crate::vote::VoteRecord;
 use serde::Serialize;
 
@@ -74,7 +74,7 @@ const ENOUGH: usize = 8;
 
 /// Assesses `groups` and their metrics (`step`) as if they were one training step.
 pub fn forecast(step: &Point, groups: &[Sampled<'_>], config: &RunConfig) -> Forecast {
-    let mut reasons = verdict(std::slice::from_ref(step), &[], config).reasons;
+    let mut reasons = assess(std::slice::from_ref(step), &[], config).reasons;
     let teach = share(groups, |g| g.teaches).unwrap_or(0.0);
     let blind = blind(groups);
     reasons.extend(few_teach(teach, &reasons));
@@ -220,14 +220,14 @@ mod tests {
             below_band: of("below_threshold"),
             unanimous: of("zero_variance"),
             used: of("used"),
-            dropped: Some(votes.iter().filter(|v| !v.outcome.pays()).count() as f64),
+            dropped: Some(votes.iter().filter(|v| !v.outcome.has_winner()).count() as f64),
             truncated: Some(0.0),
             length: Some(20.0),
             ..Point::default()
         }
     }
 
-    fn told(votes: &[VoteRecord], blind: Option<&VoteRecord>, set: &[&str]) -> Forecast {
+    fn forecast_of(votes: &[VoteRecord], blind: Option<&VoteRecord>, set: &[&str]) -> Forecast {
         let groups: Vec<_> = votes
             .iter()
             .map(|vote| Sampled { vote, teaches: vote.outcome.label() == "used", blind, right: None })
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn clear_majorities_are_good() {
         let votes: Vec<_> = (0..30).map(|i| votes_of(&[(&i.to_string(), 6), ("x", 1)])).collect();
-        let f = told(&votes, None, &[]);
+        let f = forecast_of(&votes, None, &[]);
         assert_eq!((f.verdict, f.reasons.len(), f.advice.len()), (Outlook::Good, 0, 0), "{f:?}");
         assert_eq!((f.teach, f.groups, f.distinct, f.blind), (1.0, 30, 2.0, None));
         assert_eq!(f.agreement, [0, 0, 0, 0, 0, 0, 0, 30, 0, 0], "6 of 8 are 75 %");
@@ -251,14 +251,14 @@ mod tests {
 
     #[test]
     fn what_would_fail_is_hopeless_and_names_its_key() {
-        let silent = told(&vec![votes_of(&[("1", 1)]); 30], None, &[]);
+        let silent = forecast_of(&vec![votes_of(&[("1", 1)]); 30], None, &[]);
         assert_eq!((silent.verdict, rules(&silent)[0]), (Outlook::Hopeless, "missing"));
         let free: Vec<_> =
             (0..30).map(|_| votes_of(&["a", "b", "c", "d", "e", "f", "g", "h"].map(|a| (a, 1)))).collect();
-        let free = told(&free, None, &[]);
+        let free = forecast_of(&free, None, &[]);
         assert_eq!((free.verdict, free.distinct), (Outlook::Hopeless, 8.0));
         assert!(rules(&free).contains(&"scattered") && free.reasons.iter().all(|r| !r.keys.is_empty()), "{free:?}");
-        let unanimous = told(&vec![votes_of(&[("1", 8)]); 30], None, &[]);
+        let unanimous = forecast_of(&vec![votes_of(&[("1", 8)]); 30], None, &[]);
         assert_eq!((unanimous.verdict, unanimous.agreement[9]), (Outlook::Hopeless, 30));
     }
 
@@ -266,12 +266,16 @@ mod tests {
     fn a_majority_that_needs_no_image_is_doubtful() {
         let votes = vec![votes_of(&[("1", 6), ("2", 2)]); 30];
         let same = votes_of(&[("1", 5), ("3", 3)]);
-        let f = told(&votes, Some(&same), &[]);
+        let f = forecast_of(&votes, Some(&same), &[]);
         assert_eq!((f.verdict, f.blind, rules(&f)), (Outlook::Doubtful, Some(1.0), vec!["blind"]));
-        assert_eq!(told(&votes, Some(&votes_of(&[("2", 8)])), &[]).blind, Some(0.0));
-        assert_eq!(told(&votes, Some(&votes_of(&[])), &[]).blind, Some(0.0), "no answer is another one");
-        assert_eq!(told(&votes, Some(&votes_of(&[("1", 4), ("2", 4)])), &[]).blind, Some(0.0), "nor does a tie lead");
-        assert_eq!(told(&votes, Some(&vote(&[], &VoteRule::default())), &[]).blind, None, "given up");
+        assert_eq!(forecast_of(&votes, Some(&votes_of(&[("2", 8)])), &[]).blind, Some(0.0));
+        assert_eq!(forecast_of(&votes, Some(&votes_of(&[])), &[]).blind, Some(0.0), "no answer is another one");
+        assert_eq!(
+            forecast_of(&votes, Some(&votes_of(&[("1", 4), ("2", 4)])), &[]).blind,
+            Some(0.0),
+            "nor does a tie lead"
+        );
+        assert_eq!(forecast_of(&votes, Some(&vote(&[], &VoteRule::default())), &[]).blind, None, "given up");
     }
 
     #[test]
@@ -299,11 +303,14 @@ mod tests {
         let clear = (0..12).map(|i| votes_of(&[(&i.to_string(), 6), ("x", 2)]));
         let close = (0..18).map(|i| votes_of(&[(&i.to_string(), 4), ("x", 3)]));
         let votes: Vec<_> = clear.chain(close).collect();
-        let f = told(&votes, None, &[]);
+        let f = forecast_of(&votes, None, &[]);
         assert_eq!((f.verdict, rules(&f)), (Outlook::Doubtful, vec!["unsure"]));
         let advice = |f: &Forecast| f.advice.iter().map(|a| (a.key, a.value.clone())).collect::<Vec<_>>();
         assert_eq!(advice(&f), [("vote.band_low", "0.6".to_owned())], "4 of 8 are below, 6 of 8 above");
-        assert!(advice(&told(&votes, None, &["vote.band_low=0.6"])).is_empty(), "nobody is told to set what is set");
+        assert!(
+            advice(&forecast_of(&votes, None, &["vote.band_low=0.6"])).is_empty(),
+            "nobody is told to set what is set"
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Counter-based random numbers: every draw is a pure function of a key and a counter, so order and batching cannot matter (D1).
 
-use crate::purpose::Purpose;
+use crate::task::TaskKind;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct SampleKey {
     /// `run.seed`.
     pub seed: u64,
-    pub purpose: Purpose,
+    pub purpose: TaskKind,
     /// Training step, or the step after which an evaluation runs.
     pub step: u64,
     /// Row of the prompt in its data set.
@@ -83,7 +83,7 @@ impl Stream {
 }
 
 /// Seed of a training step's augmentations. Worker and learner must draw the same ones, and a prompt gets new ones each time it recurs.
-pub fn views_of_step(run_seed: u64, step: u64) -> u64 {
+pub fn augmentation_seed(run_seed: u64, step: u64) -> u64 {
     Stream::named("views of step", &[run_seed, step]).bits(0)
 }
 
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     fn key(sample: u32) -> SampleKey {
-        SampleKey { seed: 1, purpose: Purpose::Train, step: 2, prompt: 3, sample, view: 0 }
+        SampleKey { seed: 1, purpose: TaskKind::Train, step: 2, prompt: 3, sample, view: 0 }
     }
 
     #[test]

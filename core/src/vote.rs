@@ -149,7 +149,7 @@ impl Outcome {
     }
 
     /// Whether the vote has a winning answer to reward.
-    pub fn pays(self) -> bool {
+    pub fn has_winner(self) -> bool {
         matches!(self, Outcome::Used | Outcome::ZeroVariance)
     }
 }
@@ -272,7 +272,7 @@ fn tally(clusters: Vec<Cluster>, pool: u32, rule: &VoteRule) -> VoteRecord {
         Outcome::Used
     };
     VoteRecord {
-        majority: outcome.pays().then(|| clusters.first().map(|c| c.key.clone())).flatten(),
+        majority: outcome.has_winner().then(|| clusters.first().map(|c| c.key.clone())).flatten(),
         answered,
         missing: pool - answered,
         agreement,

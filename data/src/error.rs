@@ -1,6 +1,6 @@
 //! Errors that concern a whole file. A single bad record is not an error: it is skipped (`SkippedRow`).
 
-use quorum_core::words::count;
+use quorum_core::text::count;
 use std::path::PathBuf;
 
 /// Why a data set could not be opened or written.

@@ -6,7 +6,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 /// How many skipped rows are stored with their details. All of them are counted.
-pub const SET_ASIDE_KEPT: usize = 10_000;
+pub const MAX_SKIPPED_ROWS_STORED: usize = 10_000;
 
 /// Characters of a reason.
 const MAX_REASON: usize = 600;
@@ -58,7 +58,7 @@ impl Fault {
 
 /// A record that cannot be used, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct SetAside {
+pub struct SkippedRow {
     pub file: PathBuf,
     /// The line of a text file on which the record begins, counted from 1 as editors do.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,7 +72,7 @@ pub struct SetAside {
     pub reason: String,
 }
 
-impl fmt::Display for SetAside {
+impl fmt::Display for SkippedRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
             Some(line) => write!(f, "{}, line {line}: {}", self.file.display(), self.reason),

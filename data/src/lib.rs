@@ -3,6 +3,7 @@
 // They panic where nothing can be written; a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+pub mod augmentation;
 mod blank;
 pub mod dataset;
 pub mod decode;
@@ -15,16 +16,15 @@ pub mod record;
 pub mod scene;
 pub mod table;
 pub mod template;
-pub mod view;
 pub mod writer;
 
+pub use augmentation::AugmentationConfig;
 pub use blank::blank;
 pub use dataset::{Dataset, ImageCheck, OpenOptions, Skipped, read_choices};
 pub use decode::{DecodeError, Limits, decode};
 pub use error::DataError;
-pub use fault::{Fault, SET_ASIDE_KEPT, SetAside};
+pub use fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
 pub use order::{order, prompts_after_step, prompts_of_step, prompts_of_steps};
 pub use prompt::{IMAGE_PLACEHOLDER, ImagePlacement, METHOD_SUFFIX, paraphrase, prompt};
 pub use record::{ColumnUse, Columns, ImageBytes, Record, without_images};
 pub use scene::Scene;
-pub use view::ViewConfig;

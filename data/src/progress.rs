@@ -42,7 +42,7 @@ impl Progress {
         self.rows.update(|rows| rows + 1);
         (now >= self.due.get()).then(|| {
             self.due.set(now + INTERVAL);
-            format!("{}: {} so far", self.what, quorum_core::words::count(self.rows.get(), "row"))
+            format!("{}: {} so far", self.what, quorum_core::text::count(self.rows.get(), "row"))
         })
     }
 }

@@ -1,19 +1,19 @@
 //! A prompt's augmented images and question text for one step. Workers and the learner share this code, so a sample is trained on the input it was drawn from.
 
+use crate::augmentation::{self, AugmentationConfig};
 use crate::decode::{DecodeError, Limits, decode};
 use crate::prompt::paraphrase;
-use crate::view::{self, ViewConfig};
 use image::RgbImage;
 use quorum_core::config::RunConfig;
-use quorum_core::purpose::Purpose;
-use quorum_core::seed::views_of_step;
+use quorum_core::seed::augmentation_seed;
+use quorum_core::task::TaskKind;
 use std::borrow::Cow;
 
 /// A prompt's decoded images and its augmentation settings.
 #[derive(Debug)]
 pub struct Scene {
     images: Vec<RgbImage>,
-    settings: ViewConfig,
+    settings: AugmentationConfig,
     seed: u64,
     paraphrases: Vec<String>,
 }
@@ -26,22 +26,22 @@ impl Scene {
     pub fn new<'a>(
         images: impl IntoIterator<Item = &'a [u8]>,
         config: &RunConfig,
-        kind: Purpose,
+        kind: TaskKind,
         (seed, step, row): (u64, u64, u64),
     ) -> Result<Self, DecodeError> {
         let limits = Limits::from(&config.data);
         let images = images.into_iter().map(|bytes| decode(bytes, &limits)).collect::<Result<_, _>>()?;
         Ok(Self {
             images,
-            settings: ViewConfig::from(&kind.views(config, step)),
-            seed: view::seed_of(views_of_step(seed, step), row),
+            settings: AugmentationConfig::from(&kind.augmentation(config, step)),
+            seed: augmentation::seed_of(augmentation_seed(seed, step), row),
             paraphrases: config.data.paraphrases.clone(),
         })
     }
 
     /// All images under one augmentation. Augmentation 0 leaves them unchanged.
-    pub fn view(&self, augmentation: u32) -> Vec<RgbImage> {
-        self.images.iter().map(|image| view::apply(image, augmentation, &self.settings, self.seed)).collect()
+    pub fn augmented(&self, augmentation: u32) -> Vec<RgbImage> {
+        self.images.iter().map(|image| augmentation::apply(image, augmentation, &self.settings, self.seed)).collect()
     }
 
     /// The prompt's text, paraphrased for one augmentation. Augmentation 0 leaves it unchanged.

@@ -72,7 +72,7 @@ impl Template {
     }
 
     /// What a template shows where there are no columns at all.
-    pub fn fixed_words(text: &str) -> String {
+    pub fn fixed_text(text: &str) -> String {
         Self::parse(text, |_| false).render(|_| None)
     }
 
@@ -223,7 +223,7 @@ mod tests {
             ["question number", "x (1)", "a|b|none"]
         );
         assert_eq!(columns("\\boxed{a} \\frac{b}{ c}"), ["b"], "a column wins over LaTeX");
-        assert_eq!(Template::fixed_words("Why {hint}?\nHow many?"), "How many?");
+        assert_eq!(Template::fixed_text("Why {hint}?\nHow many?"), "How many?");
     }
 
     #[test]

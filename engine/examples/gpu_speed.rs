@@ -2,8 +2,8 @@
 //! The PyTorch side of the same workloads is `bench/peers/torch_gpu_speed.py`.
 
 use quorum_core::config::Precision;
-use quorum_core::purpose::Purpose;
 use quorum_core::seed::SampleKey;
+use quorum_core::task::TaskKind;
 use quorum_core::types::Sampling;
 use quorum_engine::{AdamW, Devices, Engine, GenRequest, Pack, PackScores, PolicyDist, Trainer};
 use quorum_model::{EncodedPrompt, Layout, ModelConfig, Partition};
@@ -64,7 +64,7 @@ fn decode(config: &ModelConfig, engine: &Engine, weights: &[f32], budget: f64) -
     let [rows, tokens, new] = DECODE;
     let prompts: Vec<EncodedPrompt> = (0..rows).map(|i| prompt(config.text.vocab_size, tokens, i)).collect();
     let sampling = Sampling { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens: new as u32 };
-    let key = SampleKey { seed: 1, purpose: Purpose::Train, step: 0, prompt: 0, sample: 0, view: 0 };
+    let key = SampleKey { seed: 1, purpose: TaskKind::Train, step: 0, prompt: 0, sample: 0, view: 0 };
     let request = |prompt| GenRequest { prompt, samples: vec![key], sampling, policy: PolicyDist::unmasked() };
     let groups: Vec<_> = prompts.iter().map(request).collect();
     let mut made = 0;

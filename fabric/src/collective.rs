@@ -8,14 +8,14 @@ pub type Interrupt = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// A call's deadline, and an interrupt that can end it earlier.
 #[derive(Clone)]
-pub struct Patience {
+pub struct Timeout {
     /// Deadline of one call.
     pub deadline: Duration,
     /// Polled several times a second while waiting.
     pub interrupt: Interrupt,
 }
 
-impl Patience {
+impl Timeout {
     /// A timeout of `deadline` with no interrupt.
     pub fn new(deadline: Duration) -> Self {
         Self { deadline, interrupt: Arc::new(|| None) }
@@ -85,10 +85,10 @@ mod tests {
 
     #[test]
     fn a_deadline_names_who_is_late() {
-        let soon = Patience::new(Duration::ZERO);
+        let soon = Timeout::new(Duration::ZERO);
         let error = soon.check("all_gather", Instant::now(), || vec![2, 3]).unwrap_err().to_string();
         assert!(error.contains("all_gather") && error.contains("ranks 2, 3 are late"), "{error}");
-        let interrupted = Patience { deadline: Duration::from_secs(9), interrupt: Arc::new(|| Some("fenced".into())) };
+        let interrupted = Timeout { deadline: Duration::from_secs(9), interrupt: Arc::new(|| Some("fenced".into())) };
         let error = interrupted.check("barrier", Instant::now(), Vec::new).unwrap_err();
         assert_eq!(error, CollectiveError::Interrupted { operation: "barrier".into(), reason: "fenced".into() });
     }

@@ -2,7 +2,7 @@
 //! rank never comes, which must be an error at the deadline. Exit status 1 if either is not as it should be.
 
 use quorum_fabric::nccl::{Communicator, Way, broadcast, new_id};
-use quorum_learner::collective::{Collective, CollectiveError, Nccl, Patience, shares};
+use quorum_learner::collective::{Collective, CollectiveError, Nccl, Timeout, shares};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -40,7 +40,7 @@ fn row(name: &str, start: Instant, good: bool) -> Result<(), CollectiveError> {
 /// Every call in a group of one: the library, the device and the stream do what the code expects.
 fn one(device: usize) -> Result<(), CollectiveError> {
     let start = Instant::now();
-    let timeout = || Patience::new(Duration::from_secs(60));
+    let timeout = || Timeout::new(Duration::from_secs(60));
     let mut group = Nccl(Communicator::form(&new_id()?, 0, 1, device, timeout())?);
     row("form a group of one", start, true)?;
     let ranges = shares(TOTAL, 1);
@@ -76,7 +76,7 @@ fn one(device: usize) -> Result<(), CollectiveError> {
 
 fn missing(device: usize) -> bool {
     let start = Instant::now();
-    let formed = new_id().and_then(|id| Communicator::form(&id, 0, 2, device, Patience::new(DEADLINE)));
+    let formed = new_id().and_then(|id| Communicator::form(&id, 0, 2, device, Timeout::new(DEADLINE)));
     let seconds = start.elapsed().as_secs_f64();
     let (message, named) = match formed {
         Ok(_) => ("it formed".to_owned(), false),

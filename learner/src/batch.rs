@@ -4,8 +4,8 @@ use crate::error::LearnerError;
 use crate::share::{Share, balance};
 use quorum_core::advantage::{AdvantageRule, advantages};
 use quorum_core::config::{ObjectiveKind, RunConfig, Truncated};
+use quorum_core::health::rollback;
 use quorum_core::types::{Completion, Finish};
-use quorum_core::verdict::rollback;
 use quorum_core::vote::VoteRecord;
 use quorum_model::EncodedPrompt;
 use quorum_proto::v1;
@@ -141,7 +141,7 @@ impl Batch {
 
 /// Whether a group that is rewarded by its own vote falls below the agreement gate that applies after a rollback.
 fn below_gate(group: &v1::GroupMsg, rollbacks: u32, config: &RunConfig) -> Result<bool, WireError> {
-    let gated = rollbacks > 0 && config.pays_by_own_vote() && !group.completions.is_empty();
+    let gated = rollbacks > 0 && config.rewards_by_own_vote() && !group.completions.is_empty();
     Ok(gated && !vote_drops(group)? && record(group)?.agreement < rollback::gate(config, rollbacks))
 }
 
@@ -152,7 +152,7 @@ fn sequences(
     config: &RunConfig,
 ) -> Result<(Usage, Vec<Sequence>), WireError> {
     let supervised = !config.objective.kind.samples();
-    let no_reward_signal = || match config.pays_by_own_vote() {
+    let no_reward_signal = || match config.rewards_by_own_vote() {
         true => vote_drops(&group),
         // When a teacher votes, a group without a reward signal arrives with no rewards.
         false => Ok(config.teacher.votes() && group.rewards.is_empty()),
@@ -186,7 +186,7 @@ fn sequences(
         return Ok(preferred(&judged, config.rollout.reward.rule().between_views));
     }
     // Rewards are unused when the responses are given (supervised) or a teacher scores each token (distillation).
-    let advantages = if !config.objective.kind.is_paid() || supervised {
+    let advantages = if !config.objective.kind.uses_rewards() || supervised {
         vec![1.0; trained]
     } else {
         let whole =
@@ -259,7 +259,7 @@ fn preferred(judged: &[(Completion, f32)], between: bool) -> (Usage, Vec<Sequenc
 
 /// Whether the group's own vote gives no reward signal.
 fn vote_drops(group: &v1::GroupMsg) -> Result<bool, WireError> {
-    Ok(!record(group)?.outcome.pays())
+    Ok(!record(group)?.outcome.has_winner())
 }
 
 fn record(group: &v1::GroupMsg) -> Result<VoteRecord, WireError> {

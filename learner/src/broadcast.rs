@@ -5,7 +5,7 @@ use quorum_cluster::member::Session;
 use quorum_core::config::Precision;
 use quorum_core::digest::{policy_to_le, weight_size};
 use quorum_core::metric;
-use quorum_fabric::collective::{CollectiveError, Interrupt, Patience};
+use quorum_fabric::collective::{CollectiveError, Interrupt, Timeout};
 use quorum_fabric::nccl::{Communicator, Way, broadcast, new_id};
 use quorum_proto::v1;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ impl Broadcaster {
                             "a weight broadcast failed: the stream of chunks serves"
                         );
                     }
-                    tell(&session, fabric, version, failure).await;
+                    report_round(&session, fabric, version, failure).await;
                 }));
             }
             Err(reason) => tracing::warn!(version, reason, "no weight broadcast: the stream of chunks serves"),
@@ -117,7 +117,7 @@ fn send(
             reason: format!("{total} bytes are held, the coordinator announced {}", round.weights_bytes),
         });
     }
-    let timeout = Patience { deadline: Duration::from_secs_f64(round.seconds.clamp(0.0, 1e6)), interrupt };
+    let timeout = Timeout { deadline: Duration::from_secs_f64(round.seconds.clamp(0.0, 1e6)), interrupt };
     let mut group = Communicator::form(&round.collective_id, 0, round.members.len(), device, timeout)?;
     // Parts are whole weights: their size is a multiple of that of every precision.
     let mut give = |offset: u64, len: usize| {
@@ -133,7 +133,7 @@ fn send(
 }
 
 /// Reports the result of a broadcast round to the coordinator. A failure to report is not fatal.
-async fn tell(session: &Session, fabric: String, version: u64, failure: String) {
+async fn report_round(session: &Session, fabric: String, version: u64, failure: String) {
     let request = v1::BroadcastRequest {
         caller: Some(session.caller("")),
         fabric,

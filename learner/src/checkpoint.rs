@@ -10,9 +10,9 @@ pub use draft::write;
 
 use crate::error::{CheckpointError, LearnerError};
 use crate::group::Group;
-use quorum_core::digest::{Sha256, sha256_hex, slab_digest};
+use quorum_core::digest::{Sha256, params_digest, sha256_hex};
 use quorum_core::parallel::parallel;
-use quorum_model::{Layout, ModelError, Partition, load_safetensors, load_slabs};
+use quorum_model::{Layout, ModelError, Partition, load_buffers, load_safetensors};
 use quorum_proto::v1::CheckpointRef;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -124,7 +124,7 @@ pub fn load(
     let (moments, has_teacher) = verify(&dir, &manifest, file)?;
     let weights = load_safetensors(&dir.join(file), layout)?;
     let [m, v] = load_moments(&dir, &moments, layout, owned)?;
-    let digest = slab_digest(&weights);
+    let digest = params_digest(&weights);
     if digest != state.weights_sha256 {
         return Err(damaged(&dir, format!("its weights have digest {digest}, {STATE} says {}", state.weights_sha256)));
     }
@@ -168,7 +168,7 @@ fn load_moments(
     if files != [OPTIMIZER] {
         return sharded::load(dir, files, layout.total(), owned);
     }
-    let mut buffers = load_slabs(&dir.join(OPTIMIZER), layout, &MOMENTS)?.into_iter().map(|buffer| {
+    let mut buffers = load_buffers(&dir.join(OPTIMIZER), layout, &MOMENTS)?.into_iter().map(|buffer| {
         if *owned == (0..buffer.len()) { Some(buffer) } else { buffer.get(owned.clone()).map(<[f32]>::to_vec) }
     });
     match (buffers.next().flatten(), buffers.next().flatten()) {

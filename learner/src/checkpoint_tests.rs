@@ -17,13 +17,13 @@ fn load(dir: &Path, written: &Written, parts: &Partition) -> Result<Loaded, Chec
     load_part(dir, &named(written), parts, &(0..parts.trainable.total()))
 }
 
-fn slab(seed: f32) -> Vec<f32> {
+fn test_params(seed: f32) -> Vec<f32> {
     (0..parts().trainable.total()).map(|i| (i as f32 * 0.37 + seed).sin()).collect()
 }
 
 fn write_step(dir: &Path, step: u64) -> Written {
-    let (w, m, v) = (slab(step as f32), slab(0.5), slab(0.25));
-    let state = state(step, step * 2, &slab_digest(&w), "run", "config");
+    let (w, m, v) = (test_params(step as f32), test_params(0.5), test_params(0.25));
+    let state = state(step, step * 2, &params_digest(&w), "run", "config");
     let held = Contents { parts: &parts(), state: &state, weights: &w, teacher: None };
     write(dir, held, OptimState { m: &m, v: &v, t: step * 2 }).unwrap()
 }
@@ -39,7 +39,7 @@ fn a_checkpoint_comes_back_bit_for_bit() {
         assert_eq!(entry["bytes"], fs::metadata(dir.path().join("checkpoints/step-000007").join(name)).unwrap().len());
     }
     let loaded = load(dir.path(), &written, &parts()).unwrap();
-    assert_eq!((loaded.weights, loaded.m, loaded.v), (slab(7.0), slab(0.5), slab(0.25)));
+    assert_eq!((loaded.weights, loaded.m, loaded.v), (test_params(7.0), test_params(0.5), test_params(0.25)));
     assert_eq!((loaded.state.step, loaded.state.adam_steps), (7, 14));
     let names: Vec<_> = fs::read_dir(dir.path().join("checkpoints")).unwrap().map(|e| e.unwrap().file_name()).collect();
     assert_eq!(names, ["step-000007"], "no temporary directory is left");
@@ -48,14 +48,14 @@ fn a_checkpoint_comes_back_bit_for_bit() {
 #[test]
 fn moments_in_several_files_come_back() {
     let dir = tempfile::tempdir().unwrap();
-    let (w, m, v) = (slab(1.0), slab(0.5), slab(0.25));
+    let (w, m, v) = (test_params(1.0), test_params(0.5), test_params(0.25));
     let draft = draft::Draft::begin(dir.path(), 3).unwrap();
     let moments = sharded::write_all(&draft.temporary, 4, OptimState { m: &m, v: &v, t: 6 }).unwrap();
     // Shards consist of whole blocks, and so few parameters fit in one.
     assert_eq!(moments.keys().collect::<Vec<_>>(), ["optimizer-00001-of-00004.safetensors"]);
     let held = Contents {
         parts: &parts(),
-        state: &state(3, 6, &slab_digest(&w), "run", "config"),
+        state: &state(3, 6, &params_digest(&w), "run", "config"),
         weights: &w,
         teacher: None,
     };
@@ -67,10 +67,10 @@ fn moments_in_several_files_come_back() {
 #[test]
 fn a_teacher_of_its_own_weights_comes_back_and_its_damage_is_found() {
     let dir = tempfile::tempdir().unwrap();
-    let (w, teacher, m) = (slab(1.0), slab(9.0), slab(0.5));
+    let (w, teacher, m) = (test_params(1.0), test_params(9.0), test_params(0.5));
     let held = Contents {
         parts: &parts(),
-        state: &state(4, 8, &slab_digest(&w), "run", "config"),
+        state: &state(4, 8, &params_digest(&w), "run", "config"),
         weights: &w,
         teacher: Some(&teacher),
     };
@@ -121,13 +121,13 @@ fn every_flipped_byte_and_every_truncation_is_found() {
 fn older_files_under_their_own_manifest_are_found() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().join("checkpoints/step-000002");
-    let (w, older) = (slab(2.0), slab(0.125));
-    let state = state(2, 4, &slab_digest(&w), "run", "config");
+    let (w, older) = (test_params(2.0), test_params(0.125));
+    let state = state(2, 4, &params_digest(&w), "run", "config");
     let held = Contents { parts: &parts(), state: &state, weights: &w, teacher: None };
     let write = |m: &[f32]| write(dir.path(), held, OptimState { m, v: &older, t: 4 }).unwrap();
     write(&older);
     let saved = [MANIFEST, OPTIMIZER].map(|name| (name, fs::read(at.join(name)).unwrap()));
-    let written = write(&slab(0.5));
+    let written = write(&test_params(0.5));
     assert!(load(dir.path(), &written, &parts()).is_ok());
     saved.iter().for_each(|(name, bytes)| fs::write(at.join(name), bytes).unwrap());
     let error = load(dir.path(), &written, &parts()).unwrap_err().to_string();
@@ -179,7 +179,7 @@ fn a_checkpoint_that_cannot_be_written_leaves_nothing_behind() {
     fs::create_dir_all(dir.path().join("checkpoints")).unwrap();
     // A file blocks the directory's path, which is only discovered after all files are written.
     fs::write(dir.path().join("checkpoints/step-000001"), b"").unwrap();
-    let (w, state) = (slab(1.0), state(1, 2, &slab_digest(&slab(1.0)), "run", "config"));
+    let (w, state) = (test_params(1.0), state(1, 2, &params_digest(&test_params(1.0)), "run", "config"));
     let held = Contents { parts: &parts(), state: &state, weights: &w, teacher: None };
     let error = write(dir.path(), held, OptimState { m: &w, v: &w, t: 2 }).unwrap_err();
     assert!(!error.is_full() && error.to_string().contains("step-000001"), "{error}");

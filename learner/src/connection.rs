@@ -45,11 +45,11 @@ impl Connection {
         let session = runtime.block_on(async {
             tokio::select! {
                 joined = Session::join(join) => joined.map_err(LearnerError::from),
-                () = stop.cancelled() => Err(asked()),
+                () = stop.cancelled() => Err(stop_requested()),
             }
         })?;
         let vitals = Arc::new(Vitals::default());
-        let timeout = options.member.reconnect_patience();
+        let timeout = options.member.reconnect_timeout();
         let inside = runtime.enter();
         let heartbeat = Arc::new(Heartbeat::start(&session, vitals.clone(), timeout));
         drop(inside);
@@ -103,7 +103,7 @@ impl Connection {
                 biased;
                 result = future => result.map_err(Into::into),
                 pulse = pulse => Err(self.standing(pulse)),
-                () = self.stop.cancelled() => Err(asked()),
+                () = self.stop.cancelled() => Err(stop_requested()),
             }
         })
     }
@@ -114,7 +114,7 @@ impl Connection {
     /// Why not.
     pub fn check(&self) -> Result<(), LearnerError> {
         if self.stop.is_cancelled() {
-            return Err(asked());
+            return Err(stop_requested());
         }
         match self.heartbeat.pulse() {
             Pulse::Beating => Ok(()),
@@ -227,7 +227,7 @@ impl Connection {
     }
 }
 
-fn asked() -> LearnerError {
+fn stop_requested() -> LearnerError {
     LearnerError::Stopped("asked to by a signal".into())
 }
 

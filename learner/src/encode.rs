@@ -5,7 +5,7 @@ use crate::error::LearnerError;
 use crate::passes::of_item;
 use quorum_core::config::RunConfig;
 use quorum_core::parallel::parallel;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_data::Scene;
 use quorum_model::{EncodedPrompt, Processor};
 use std::collections::btree_map::Entry;
@@ -104,14 +104,14 @@ fn encode_item(
     let missing = |hash: &String| wrong(format!("image {hash} was not fetched"));
     let bytes = |hash: &String| blobs.get(hash).map(|b| &b[..]).ok_or_else(|| missing(hash));
     let images = item.prompt.images.iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
-    let scene = Scene::new(images, config, Purpose::Train, (config.run.seed, step, item.prompt.row));
+    let scene = Scene::new(images, config, TaskKind::Train, (config.run.seed, step, item.prompt.row));
     let scene = scene.map_err(|e| wrong(e.to_string()))?;
     let mut prompts: BTreeMap<u32, Arc<EncodedPrompt>> = BTreeMap::new();
     let mut read = |augmentation: u32| match prompts.entry(augmentation) {
         Entry::Occupied(known) => Ok(known.get().clone()),
         Entry::Vacant(new) => {
             let (system, text) = (item.prompt.system.as_deref(), scene.text(&item.prompt.text, augmentation));
-            let encoded = processor.encode_prompt_with_system(system, &text, &scene.view(augmentation));
+            let encoded = processor.encode_prompt_with_system(system, &text, &scene.augmented(augmentation));
             encoded.map(|prompt| new.insert(Arc::new(prompt)).clone()).map_err(|e| wrong(e.to_string()))
         }
     };

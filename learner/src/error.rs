@@ -2,7 +2,7 @@
 
 use crate::collective::CollectiveError;
 use quorum_cluster::member::ClientError;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_engine::EngineError;
 use quorum_model::ModelError;
 use quorum_proto::wire::WireError;

@@ -2,7 +2,7 @@
 
 use crate::batch::{Packs, Part};
 use crate::error::LearnerError;
-use crate::learner::{COMMIT, Learner, SAYING};
+use crate::learner::{COMMIT, Learner, RETRY_TIMEOUT};
 use crate::losses::{self, BatchLosses, PackLosses};
 use crate::mismatch;
 use quorum_proto::v1;
@@ -61,7 +61,7 @@ impl Learner<'_> {
     fn refuse(&mut self, worst: mismatch::Differing, broken: &[mismatch::Differing]) -> LearnerError {
         let group =
             |d: &mismatch::Differing| v1::RefusedGroup { slot: d.slot as u32, nats: d.nats, reason: String::new() };
-        if let Err(error) = self.tell_refused(broken.iter().map(group).collect()) {
+        if let Err(error) = self.report_refused(broken.iter().map(group).collect()) {
             tracing::warn!(%error, "the coordinator was not told of the groups that differ");
         }
         LearnerError::Mismatch {
@@ -75,13 +75,13 @@ impl Learner<'_> {
     }
 
     /// Reports refused groups to the coordinator. Rank 0 sends the report while the other ranks wait.
-    pub(crate) fn tell_refused(&mut self, groups: Vec<v1::RefusedGroup>) -> Result<(), LearnerError> {
+    pub(crate) fn report_refused(&mut self, groups: Vec<v1::RefusedGroup>) -> Result<(), LearnerError> {
         let c = &self.connection;
         let caller = Some(c.session.caller(format!("refuse-{}", self.step)));
         let request = v1::RefuseRequest { caller, step: self.step, groups };
         let mut reported = Ok(Vec::new());
         if self.group.leads() {
-            reported = c.wait(c.session.retry("Refuse", SAYING, || {
+            reported = c.wait(c.session.retry("Refuse", RETRY_TIMEOUT, || {
                 let (link, request) = (c.session.link.clone(), request.clone());
                 async move { link.call("Refuse", COMMIT, link.learner().refuse(request)).await.map(|_| Vec::new()) }
             }));

@@ -1,7 +1,7 @@
 //! The ranks of one learner: meeting over the coordinator, agreeing on what happened, and leaving together.
 
 use crate::backend::torch::{Python, Ranks};
-use crate::collective::{Collective, OneRank, Patience};
+use crate::collective::{Collective, OneRank, Timeout};
 use crate::connection::Connection;
 use crate::error::LearnerError;
 use crate::options::Options;
@@ -42,7 +42,7 @@ impl Group {
     /// Ranks do not come in time (they are named), the run has another number of ranks, or this build has no transport between ranks.
     pub fn form(connection: &Connection, options: &Options) -> Result<Self, LearnerError> {
         let config = connection.session.config.clone();
-        let world_rank = options.place()?;
+        let world_rank = options.world_rank()?;
         if world_rank.world != config.learner.ranks {
             return Err(LearnerError::World { asked: world_rank.world, ranks: config.learner.ranks });
         }
@@ -77,7 +77,7 @@ impl Group {
         } else {
             let transport = options.way()?;
             let id = meet(&transport.to_string(), &|| transport.new_id())?;
-            let timeout = Patience { deadline: options.group_patience(), interrupt: connection.interrupt() };
+            let timeout = Timeout { deadline: options.group_timeout(), interrupt: connection.interrupt() };
             Self::new(transport.connect(&id, world_rank, options.device_index(), timeout)?, lanes)
         };
         if let Err(error) = group.same("where to begin", &beginning(connection)) {

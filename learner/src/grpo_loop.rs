@@ -5,7 +5,7 @@ use crate::error::LearnerError;
 use crate::learner::Learner;
 use crate::metrics::StepRecord;
 use crate::schedule::learning_rate;
-use quorum_core::verdict::rollback;
+use quorum_core::health::rollback;
 
 /// Trains until the coordinator has no more steps. Every rank runs this loop; only rank 0 publishes and commits.
 /// After a crash, committed steps are replayed through the same code and must produce bit-identical weights.

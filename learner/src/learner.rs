@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 pub(crate) const COMMIT: Duration = Duration::from_secs(60);
 /// Publishing and committing are retried for as long as the coordinator answers heartbeats. Its disk may be full, and it is the
 /// coordinator that decides when that has lasted too long.
-pub(crate) const SAYING: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Everything a learner holds between steps.
 pub struct Learner<'g> {
@@ -232,7 +232,7 @@ impl Learner<'_> {
 
     pub(crate) fn seal(&mut self) -> Result<(), LearnerError> {
         let start = Instant::now();
-        self.digest = self.with_room(WEIGHTS, weight_size(self.parts.precision), |learner| {
+        self.digest = self.retry_if_disk_full(WEIGHTS, weight_size(self.parts.precision), |learner| {
             let (backend, cx) = learner.backend();
             backend.seal(cx)
         })?;
@@ -246,13 +246,13 @@ impl Learner<'_> {
     /// The coordinator is gone or refuses the step.
     pub fn commit(&mut self, record: StepRecord, checkpoint: Option<Written>) -> Result<(), LearnerError> {
         let step = self.step - 1;
-        let step_metrics = record.figures();
+        let step_metrics = record.metrics();
         if !self.group.leads() {
             self.finish_in_background(None);
             metrics::durations(&self.timer);
             return Ok(());
         }
-        let mut timings = self.timer.figures();
+        let mut timings = self.timer.metrics();
         let busy = self.timer.phase("forward_backward") + self.timer.phase("logprob");
         timings.insert(
             "learner_tokens_per_second".into(),

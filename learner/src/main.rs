@@ -64,7 +64,7 @@ fn start(options: &Options) -> anyhow::Result<()> {
     if options.check_device {
         return Ok(writeln!(std::io::stdout(), "{}", found.trim())?);
     }
-    let world_rank = options.place()?;
+    let world_rank = options.world_rank()?;
     if world_rank.world > 1 && !options.uses_torch() {
         // Fail early if this build has no transport to reach the other ranks.
         options.way()?;
@@ -113,14 +113,14 @@ fn serve(
         relay_address: String::new(),
         rank: world_rank.rank,
         world: world_rank.world,
-        patience: options.member.join_patience(),
+        patience: options.member.join_timeout(),
     };
     loop {
         let connection = Connection::join(&join, options, runtime, stop)?;
         let session = connection.session.clone();
         join.run_id.clone_from(&session.reply.run_id);
         join.config_digest.clone_from(&session.reply.config_digest);
-        join.patience = options.member.reconnect_patience();
+        join.patience = options.member.reconnect_timeout();
         let mut again = true;
         set_ready(true);
         let result = Group::form(&connection, options).and_then(|mut group| {

@@ -95,7 +95,7 @@ impl StepRecord {
     }
 
     /// The learner's metrics for `metrics.jsonl`. A metric is NaN if it is undefined because no token was trained or no gradient batch counted.
-    pub fn figures(&self) -> HashMap<String, f64> {
+    pub fn metrics(&self) -> HashMap<String, f64> {
         let stats = &self.sums.stats;
         let per = |sum: f64, n: u64| if n == 0 { f64::NAN } else { sum / n as f64 };
         let trained = |value: f64| if stats.tokens == 0 { f64::NAN } else { value };
@@ -160,7 +160,7 @@ impl Timer {
     }
 
     /// `<phase>_seconds` of every phase, and `learner_seconds` of the whole step.
-    pub fn figures(&self) -> HashMap<String, f64> {
+    pub fn metrics(&self) -> HashMap<String, f64> {
         let total = ("learner_seconds".to_owned(), self.began.elapsed().as_secs_f64());
         self.phases.iter().map(|(name, seconds)| (format!("{name}_seconds"), *seconds)).chain([total]).collect()
     }
@@ -265,6 +265,6 @@ mod tests {
     fn times_of_a_phase_add_up() {
         let mut timer = Timer::default();
         [2, 3].into_iter().for_each(|seconds| timer.add_time("reduce", Duration::from_secs(seconds)));
-        assert_eq!((timer.phase("reduce"), timer.figures()["reduce_seconds"], timer.phase("other")), (5.0, 5.0, 0.0));
+        assert_eq!((timer.phase("reduce"), timer.metrics()["reduce_seconds"], timer.phase("other")), (5.0, 5.0, 0.0));
     }
 }

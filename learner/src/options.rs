@@ -1,7 +1,7 @@
 //! Command line of the learner. Everything else comes from the coordinator at Join.
 
 use crate::error::LearnerError;
-use crate::transport::{self, Transport, Wanted, WorldRank};
+use crate::transport::{self, Transport, TransportChoice, WorldRank};
 use clap::Parser;
 use quorum_cluster::logging::LogSpec;
 use quorum_cluster::member::{MemberFlags, cores, seconds};
@@ -23,8 +23,8 @@ pub struct Options {
     #[arg(long, help_heading = "Distributed training")]
     pub world: Option<u32>,
     /// Communication between ranks.
-    #[arg(long, value_enum, default_value_t = Wanted::Auto, help_heading = "Distributed training")]
-    pub transport: Wanted,
+    #[arg(long, value_enum, default_value_t = TransportChoice::Auto, help_heading = "Distributed training")]
+    pub transport: TransportChoice,
     /// Timeout for a collective operation.
     #[arg(long, value_name = "SECONDS", default_value_t = 300.0, help_heading = "Distributed training")]
     pub group_seconds: f64,
@@ -56,7 +56,7 @@ impl Options {
     ///
     /// # Errors
     /// A rank that is not below the number of ranks.
-    pub fn place(&self) -> Result<WorldRank, LearnerError> {
+    pub fn world_rank(&self) -> Result<WorldRank, LearnerError> {
         WorldRank::of(self.rank, self.world, |name| std::env::var(name).ok())
     }
 
@@ -88,7 +88,7 @@ impl Options {
         self.device.first().ordinal().unwrap_or(0)
     }
 
-    pub fn group_patience(&self) -> Duration {
+    pub fn group_timeout(&self) -> Duration {
         seconds(self.group_seconds)
     }
 

@@ -1,7 +1,7 @@
 //! A policy version as a stream of chunks, each with its digest, for the coordinator to hand on (INV-8); and its commit.
 
 use crate::error::LearnerError;
-use crate::learner::{COMMIT, SAYING};
+use crate::learner::{COMMIT, RETRY_TIMEOUT};
 use futures::stream;
 use quorum_cluster::member::Session;
 use quorum_core::digest::{policy_to_le, weight_size};
@@ -44,7 +44,7 @@ pub(crate) async fn announce(session: &Session, whose: Whose, version: u64, dige
         teacher: whose == Whose::Teacher,
         in_files: true,
     };
-    send(session, version, SAYING, || std::iter::once(message.clone())).await
+    send(session, version, RETRY_TIMEOUT, || std::iter::once(message.clone())).await
 }
 
 async fn send<I>(session: &Session, version: u64, timeout: Duration, chunks: impl Fn() -> I) -> Result<(), LearnerError>
@@ -67,7 +67,9 @@ where
 pub(crate) async fn commit(session: &Session, request: &v1::CommitRequest) -> Result<(), LearnerError> {
     let link = &session.link;
     let reply = session
-        .retry("Commit", SAYING, || async { link.call("Commit", COMMIT, link.learner().commit(request.clone())).await })
+        .retry("Commit", RETRY_TIMEOUT, || async {
+            link.call("Commit", COMMIT, link.learner().commit(request.clone())).await
+        })
         .await?;
     if reply.accepted {
         return Ok(());

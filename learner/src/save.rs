@@ -34,7 +34,8 @@ impl Learner<'_> {
         }
         let waits = owed || self.step >= self.config.run.steps;
         let what = format!("checkpoints/{}", checkpoint::name_of(self.step));
-        let saved = self.with_room(&what, 12, |learner| learner.save(waits).inspect_err(metrics::checkpoint_failed))?;
+        let saved =
+            self.retry_if_disk_full(&what, 12, |learner| learner.save(waits).inspect_err(metrics::checkpoint_failed))?;
         self.timer.add("checkpoint", start);
         match saved {
             Saved::Durable(written) => {
@@ -85,7 +86,7 @@ impl Learner<'_> {
     }
 
     /// Repeats `write` while the disk of any rank is full. It must fail on all ranks or on none. `what` takes `size` bytes for each trained weight.
-    pub(crate) fn with_room<T>(
+    pub(crate) fn retry_if_disk_full<T>(
         &mut self,
         what: &str,
         size: usize,

@@ -1,6 +1,6 @@
 //! Which way leads to the other ranks, and which rank this is: from the command line, else from what mpirun or srun put into the environment.
 
-use crate::collective::{Collective, Patience};
+use crate::collective::{Collective, Timeout};
 use crate::error::LearnerError;
 use clap::ValueEnum;
 use std::fmt;
@@ -35,7 +35,7 @@ impl WorldRank {
 
 /// `--transport`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub enum Wanted {
+pub enum TransportChoice /*@Wanted>TransportChoice@*/ {
     /// MPI under mpirun or srun, else NCCL.
     #[default]
     Auto,
@@ -68,16 +68,16 @@ impl Transport {
     ///
     /// # Errors
     /// No suitable transport is built in; the error gives the build command.
-    pub fn choose(requested: Wanted, on_gpu: bool) -> Result<Self, LearnerError> {
+    pub fn choose(requested: TransportChoice, on_gpu: bool) -> Result<Self, LearnerError> {
         let built = |transport: &Self| match transport {
             Self::Mpi => cfg!(feature = "mpi"),
             Self::Nccl => cfg!(feature = "nccl"),
         };
         let order: &[Self] = match requested {
-            Wanted::Mpi => &[Self::Mpi],
-            Wanted::Nccl => &[Self::Nccl],
-            Wanted::Auto if on_gpu => &[Self::Nccl, Self::Mpi],
-            Wanted::Auto => &[Self::Mpi, Self::Nccl],
+            TransportChoice::Mpi => &[Self::Mpi],
+            TransportChoice::Nccl => &[Self::Nccl],
+            TransportChoice::Auto if on_gpu => &[Self::Nccl, Self::Mpi],
+            TransportChoice::Auto => &[Self::Mpi, Self::Nccl],
         };
         let found = order.iter().copied().find(built);
         found.ok_or(LearnerError::NoTransport { feature: order.first().map_or("mpi", |t| t.name()) })
@@ -104,7 +104,7 @@ impl Transport {
         id: &[u8],
         world_rank: WorldRank,
         device: usize,
-        timeout: Patience,
+        timeout: Timeout,
     ) -> Result<Box<dyn Collective>, LearnerError> {
         let (rank, world) = (world_rank.rank as usize, world_rank.world as usize);
         tracing::debug!(rank, world, device, id = id.len(), deadline = ?timeout.deadline, "connecting to the other ranks");
@@ -153,7 +153,11 @@ pub fn version() -> &'static str {
 mod tests {
     use super::*;
 
-    fn place(rank: Option<u32>, world: Option<u32>, environment: &[(&str, &str)]) -> Result<(u32, u32), String> {
+    fn rank_and_world(
+        rank: Option<u32>,
+        world: Option<u32>,
+        environment: &[(&str, &str)],
+    ) -> Result<(u32, u32), String> {
         let get = |name: &str| environment.iter().find(|(n, _)| *n == name).map(|(_, v)| (*v).to_owned());
         WorldRank::of(rank, world, get).map(|p| (p.rank, p.world)).map_err(|e| e.to_string())
     }
@@ -161,22 +165,22 @@ mod tests {
     #[test]
     fn the_place_comes_from_the_launcher_unless_it_is_given() {
         let mpirun = [("OMPI_COMM_WORLD_RANK", "2"), ("OMPI_COMM_WORLD_SIZE", "4"), ("SLURM_PROCID", "0")];
-        assert_eq!(place(None, None, &[]), Ok((0, 1)));
-        assert_eq!(place(None, None, &mpirun), Ok((2, 4)));
-        assert_eq!(place(Some(1), Some(3), &mpirun), Ok((1, 3)));
-        assert_eq!(place(None, None, &[("SLURM_PROCID", "5"), ("SLURM_NTASKS", "6")]), Ok((5, 6)));
-        assert_eq!(place(None, None, &[("PMIX_RANK", "1"), ("SLURM_NTASKS", "2")]), Ok((1, 2)));
-        let error = place(Some(4), Some(4), &[]).unwrap_err();
+        assert_eq!(rank_and_world(None, None, &[]), Ok((0, 1)));
+        assert_eq!(rank_and_world(None, None, &mpirun), Ok((2, 4)));
+        assert_eq!(rank_and_world(Some(1), Some(3), &mpirun), Ok((1, 3)));
+        assert_eq!(rank_and_world(None, None, &[("SLURM_PROCID", "5"), ("SLURM_NTASKS", "6")]), Ok((5, 6)));
+        assert_eq!(rank_and_world(None, None, &[("PMIX_RANK", "1"), ("SLURM_NTASKS", "2")]), Ok((1, 2)));
+        let error = rank_and_world(Some(4), Some(4), &[]).unwrap_err();
         assert!(error.contains("rank 4") && error.contains('4'), "{error}");
-        assert!(place(Some(1), None, &[]).is_err(), "a rank without a world");
+        assert!(rank_and_world(Some(1), None, &[]).is_err(), "a rank without a world");
     }
 
     #[test]
     #[cfg(not(any(feature = "mpi", feature = "nccl")))]
     fn a_build_without_a_transport_names_the_build_command() {
-        let error = Transport::choose(Wanted::Auto, false).unwrap_err().to_string();
+        let error = Transport::choose(TransportChoice::Auto, false).unwrap_err().to_string();
         assert!(error.contains("--features mpi"), "{error}");
-        assert!(Transport::choose(Wanted::Nccl, false).unwrap_err().to_string().contains("--features nccl"));
+        assert!(Transport::choose(TransportChoice::Nccl, false).unwrap_err().to_string().contains("--features nccl"));
         assert!(version().ends_with("(features: none)"));
     }
 }

@@ -6,7 +6,7 @@ use quorum_core::types::Completion;
 use quorum_proto::v1;
 
 /// Times that groups of a step are refused before the learner gives up; the coordinator does so earlier.
-const PATIENCE: usize = 20;
+const MAX_ATTEMPTS: usize = 20;
 
 /// Which groups hold tokens that the policy gives no probability, or cannot be read, and why. `forbidden` is ascending.
 pub fn unusable(items: &[v1::BatchItem], vocabulary: usize, forbidden: &[u32]) -> Vec<v1::RefusedGroup> {
@@ -26,7 +26,7 @@ pub fn unusable(items: &[v1::BatchItem], vocabulary: usize, forbidden: &[u32]) -
 impl Learner<'_> {
     /// The batch of the present step, once all its groups can be trained on; `None` at the end of the run.
     pub(crate) fn usable_batch(&mut self) -> Result<Option<(v1::BatchHead, Vec<v1::BatchItem>)>, LearnerError> {
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_ATTEMPTS {
             let Some((head, items)) = self.connection.next_batch(self.step)? else { return Ok(None) };
             // Replayed steps were already trained on, and supervised responses come from the data, so neither can be resampled.
             let sampled = self.config.objective.kind.samples() && head.expected_digest.is_empty();
@@ -38,9 +38,9 @@ impl Learner<'_> {
             for group in &refused {
                 tracing::warn!(step = self.step + 1, slot = group.slot, reason = group.reason, "group refused");
             }
-            self.tell_refused(refused)?;
+            self.report_refused(refused)?;
         }
-        let reason = format!("{PATIENCE} times it held groups that cannot be trained on");
+        let reason = format!("{MAX_ATTEMPTS} times it held groups that cannot be trained on");
         Err(LearnerError::Batch { step: self.step, reason })
     }
 }

@@ -6,7 +6,7 @@
 mod ranks;
 
 use quorum_core::config::Reduction;
-use quorum_learner::collective::{Collective, Mpi, Patience};
+use quorum_learner::collective::{Collective, Mpi, Timeout};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
@@ -78,7 +78,7 @@ fn rank(role: &str) {
     let (rank, world) = (number("OMPI_COMM_WORLD_RANK"), number("OMPI_COMM_WORLD_SIZE"));
     let deadline = Duration::from_secs(if role == "late" { 2 } else { 60 });
     let claimed_rank = if role == "stranger" { world - 1 - rank } else { rank };
-    let mut mpi = Mpi::form(claimed_rank, world, Patience::new(deadline)).unwrap();
+    let mut mpi = Mpi::form(claimed_rank, world, Timeout::new(deadline)).unwrap();
     let result = match role {
         "late" if rank == 3 => {
             std::thread::sleep(Duration::from_secs(30));

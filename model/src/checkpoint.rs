@@ -102,16 +102,16 @@ impl Checkpoint {
             let remedy = hints::without_config(dir);
             return Err(ModelError::MissingFile { place: location, file: CONFIG.to_owned(), remedy });
         }
-        let family = ModelConfig::from_json(&files[CONFIG]).map_err(|e| e.in_place(&location))?.family;
+        let family = ModelConfig::from_json(&files[CONFIG]).map_err(|e| e.in_dir(&location))?.family;
         if family.arithmetic == Arithmetic::Library {
             files.extend(
                 list_tensors(dir, family)
                     .map(|listed| (LISTED.to_owned(), Value::from_iter(listed).to_string().into())),
             );
         }
-        let mut this = Self::build(files).map_err(|e| e.in_place(&location))?;
+        let mut this = Self::build(files).map_err(|e| e.in_dir(&location))?;
         if this.config.tie_word_embeddings && StoredWeights::heads_differ(dir, &this.layout) {
-            this = this.with_config(TIED, false.into()).map_err(|e| e.in_place(&location))?;
+            this = this.with_config(TIED, false.into()).map_err(|e| e.in_dir(&location))?;
             this.notes.push(format!(
                 "{location}: config.json ties lm_head.weight to the embedding, but the files hold two different matrices: both are kept, as in \
                  transformers 5 (version 4 drops lm_head.weight)"

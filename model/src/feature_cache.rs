@@ -17,7 +17,7 @@ pub type Key = blake3::Hash;
 /// A file takes whole blocks of this many bytes.
 const BLOCK: u64 = 4096;
 /// How long a writer waits for its turn before it leaves its entry out.
-const PATIENCE: Duration = Duration::from_millis(250);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A directory of entries with a size limit. The least recently used go first.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ impl FeatureCache {
             match file.try_lock() {
                 Ok(()) => return Ok(Some(file)),
                 Err(TryLockError::Error(error)) => return Err(error),
-                Err(TryLockError::WouldBlock) if began.elapsed() > PATIENCE => return Ok(None),
+                Err(TryLockError::WouldBlock) if began.elapsed() > LOCK_TIMEOUT => return Ok(None),
                 Err(TryLockError::WouldBlock) => std::thread::sleep(Duration::from_micros(200)),
             }
         }

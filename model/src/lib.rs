@@ -42,6 +42,6 @@ pub use projection::Projection;
 pub use template::ChatTemplate;
 pub use tokens::TextTokenizer;
 pub use weights::{
-    RawTensor, SaveDtype, StoredWeights, load_model, load_safetensors, load_slabs, random_weights, save_safetensors,
-    save_slabs,
+    RawTensor, SaveDtype, StoredWeights, load_buffers, load_model, load_safetensors, random_weights, save_buffers,
+    save_safetensors,
 };

@@ -33,7 +33,7 @@ pub fn rope_positions(
     let mismatch = || {
         ModelError::Prompt(format!(
             "its image tokens do not match its {}; give one image token an image",
-            quorum_core::words::count(grids.len() as u64, "image")
+            quorum_core::text::count(grids.len() as u64, "image")
         ))
     };
     let mut axes = [(); 3].map(|()| Vec::with_capacity(ids.len()));

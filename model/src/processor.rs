@@ -20,7 +20,7 @@ use crate::template::{ChatTemplate, template_source};
 use crate::tokens::TextTokenizer;
 use contrastive::Captions;
 use image::RgbImage;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ pub struct Processor {
     /// Of a contrastive model.
     captions: Option<Captions>,
     /// The tokens that a pruned model still has, ascending.
-    kept: Option<std::sync::Arc<[u32]>>,
+    retained_tokens: Option<std::sync::Arc<[u32]>>,
 }
 
 impl Processor {
@@ -85,7 +85,7 @@ impl Processor {
         let causal = spec.layers.iter().all(|layer| layer.attention.causal);
         Ok(Self {
             captions: spec.contrast.map(|_| if causal { Captions::AsLongAsTheyAre } else { Captions::Padded }),
-            kept: None,
+            retained_tokens: None,
             tokenizer,
             template,
             options,

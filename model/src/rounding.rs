@@ -9,7 +9,7 @@ use half::bf16;
 ///
 /// # Errors
 /// As for [`Checkpoint::stored`].
-pub fn kept_in_bf16(base: &Checkpoint, trained: &[f32]) -> Result<f64, ModelError> {
+pub fn retained_in_bf16(base: &Checkpoint, trained: &[f32]) -> Result<f64, ModelError> {
     let stored = base.stored()?;
     let rounded = |x: f32| bf16::from_f32(x).to_f32();
     let (mut retained, mut total, mut before) = (0.0, 0.0, Vec::new());

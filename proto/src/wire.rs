@@ -2,7 +2,7 @@
 
 use crate::v1;
 use quorum_core::group::Group;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_core::types::{Completion, Finish, Sampling, Span};
 
 /// A message with a missing or invalid field.
@@ -14,15 +14,15 @@ fn bad<T>(what: impl Into<String>) -> Result<T, WireError> {
     Err(WireError(what.into()))
 }
 
-impl From<Purpose> for v1::Purpose {
-    fn from(p: Purpose) -> Self {
+impl From<TaskKind> for v1::Purpose {
+    fn from(p: TaskKind) -> Self {
         v1::Purpose::try_from(i32::from(p.key()) + 1).unwrap_or_default()
     }
 }
 
 /// Parses a message's `purpose` field into a task kind.
-pub fn purpose(value: i32) -> Result<Purpose, WireError> {
-    let known = Purpose::ALL.into_iter().find(|p| i32::from(p.key()) + 1 == value);
+pub fn task_kind(value: i32) -> Result<TaskKind, WireError> {
+    let known = TaskKind::ALL.into_iter().find(|p| i32::from(p.key()) + 1 == value);
     known.ok_or_else(|| WireError(format!("purpose {value} is not known")))
 }
 

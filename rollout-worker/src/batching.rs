@@ -3,12 +3,12 @@
 
 use crate::engine_actor::{Batching, Job, Task};
 use crate::error::PromptError;
-use crate::generator::{Generated, Generator, Prepared, told};
+use crate::generator::{Generated, Generator, Prepared, to_message};
 use crate::metrics;
-use crate::sampler::{Answer, SampleError, Sampler, Served, Wanted};
+use crate::sampler::{Answer, SampleError, Sampler, Served, WeightsSpec};
 use quorum_cluster::weights::PolicyVersion;
-use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
+use quorum_core::task::TaskKind;
 use quorum_engine::{Decoder, Engine, GenRequest, Rollout};
 use quorum_proto::wire;
 use std::cell::RefCell;
@@ -21,7 +21,7 @@ const SHORT: u32 = 64;
 /// A lease being decoded by the built-in engine. Its images are dropped, because the KV cache has all that decoding needs.
 struct Decoding {
     task: Task,
-    purpose: Purpose,
+    kind: TaskKind,
     /// One per augmentation.
     rollouts: Vec<Rollout>,
     /// Tokens of its prompts and of all responses at full length.
@@ -50,7 +50,7 @@ impl Generator {
 
     /// Whether all these tasks may be sampled with weights newer than their leases'.
     fn are_partial<'a>(&self, tasks: impl IntoIterator<Item = &'a Task>) -> bool {
-        let partial = |task: &Task| wire::purpose(task.leased.grant.purpose).is_ok_and(|p| self.config.is_partial(p));
+        let partial = |task: &Task| wire::task_kind(task.leased.grant.purpose).is_ok_and(|p| self.config.is_partial(p));
         self.batching() == Batching::Partial && tasks.into_iter().all(partial)
     }
 
@@ -124,7 +124,7 @@ impl Generator {
 
     fn admit(&self, decoder: &Decoder, weights: &Arc<PolicyVersion>, tasks: Vec<Task>) -> Vec<Decoding> {
         let (tasks, prepared) = self.readable(tasks);
-        let sample_requests = tasks.iter().zip(&prepared).flat_map(|(task, p)| self.asked(&task.leased.grant, p));
+        let sample_requests = tasks.iter().zip(&prepared).flat_map(|(task, p)| self.requests(&task.leased.grant, p));
         let requests: Vec<GenRequest> = sample_requests.map(|a| a.request).collect();
         let Ok(rollouts) = decoder.prefill(&requests, &|| tasks.iter().all(Task::is_unwanted)) else {
             drop(prepared);
@@ -135,8 +135,8 @@ impl Generator {
         let begun = |(task, p): (Task, Prepared)| {
             metrics::prefilled(p.tokens());
             let whole = p.tokens() + task.leased.grant.samples.len() * p.sampling.max_new_tokens as usize;
-            let rollouts = rollouts.by_ref().take(p.views.len()).collect();
-            Decoding { task, purpose: p.purpose, rollouts, whole, began: weights.version }
+            let rollouts = rollouts.by_ref().take(p.augmentations.len()).collect();
+            Decoding { task, kind: p.kind, rollouts, whole, began: weights.version }
         };
         tasks.into_iter().zip(prepared).map(begun).collect()
     }
@@ -145,11 +145,7 @@ impl Generator {
     fn retire(&self, batch: &mut Vec<Decoding>) {
         batch.extract_if(.., |d| d.task.is_unwanted()).for_each(|d| d.task.answer(Generated::Cancelled));
         for done in batch.extract_if(.., |d| d.rollouts.iter().all(Rollout::is_done)) {
-            self.conclude(
-                done.task,
-                (done.purpose, done.began),
-                done.rollouts.into_iter().map(|r| Ok(r.into_samples())),
-            );
+            self.conclude(done.task, (done.kind, done.began), done.rollouts.into_iter().map(|r| Ok(r.into_samples())));
         }
         for Decoding { task, rollouts, whole, .. } in batch {
             task.share.shrink(rollouts.iter().map(Rollout::reserved).sum(), *whole);
@@ -161,11 +157,12 @@ impl Generator {
         let (tasks, prepared) = self.readable(tasks);
         let (mut requests, mut positions) = (Vec::new(), Vec::new());
         for (lease, (task, p)) in tasks.iter().zip(&prepared).enumerate() {
-            requests.extend(self.asked(&task.leased.grant, p));
-            positions.extend((0..p.views.len()).map(|augmentation| (lease, augmentation)));
+            requests.extend(self.requests(&task.leased.grant, p));
+            positions.extend((0..p.augmentations.len()).map(|augmentation| (lease, augmentation)));
         }
-        let mut answers: Vec<Vec<Option<Answer>>> = prepared.iter().map(|p| vec![None; p.views.len()]).collect();
-        let spec = Wanted { weights: &weights, newest: self.newest(&tasks) };
+        let mut answers: Vec<Vec<Option<Answer>>> =
+            prepared.iter().map(|p| vec![None; p.augmentations.len()]).collect();
+        let spec = WeightsSpec { weights: &weights, newest: self.newest(&tasks) };
         let open = RefCell::new(tasks.into_iter().map(Some).collect::<Vec<_>>());
         let unwanted = || open.borrow().iter().flatten().all(Task::is_unwanted);
         let ended = server.each(spec, &requests, &unwanted, &mut |i, answer| {
@@ -173,7 +170,7 @@ impl Generator {
             answers[lease][augmentation] = Some(answer);
             if let Some(task) = open.borrow_mut()[lease].take_if(|_| answers[lease].iter().all(Option::is_some)) {
                 metrics::prefilled(prepared[lease].tokens());
-                self.conclude(task, (prepared[lease].purpose, weights.version), answers[lease].drain(..).flatten());
+                self.conclude(task, (prepared[lease].kind, weights.version), answers[lease].drain(..).flatten());
             }
         });
         let why = ended.err().map_or(Generated::Cancelled, |error| Generated::from(&PromptError::from(error)));
@@ -195,9 +192,9 @@ impl Generator {
     }
 
     /// Votes on the samples of all augmentations and answers the task. `began` is the version that sampled their first tokens.
-    fn conclude(&self, task: Task, (kind, began): (Purpose, u64), answers: impl Iterator<Item = Answer>) {
+    fn conclude(&self, task: Task, (kind, began): (TaskKind, u64), answers: impl Iterator<Item = Answer>) {
         let answers = answers.collect::<Result<Vec<_>, SampleError>>().map_err(PromptError::from);
         let group = answers.and_then(|answers| self.group(&task.leased.grant, (kind, began), answers.concat()));
-        task.answer(group.map_or_else(|error| Generated::from(&error), told));
+        task.answer(group.map_or_else(|error| Generated::from(&error), to_message));
     }
 }

@@ -16,7 +16,7 @@ impl Generator {
     ) {
         for (prepared, group) in prepared.iter().zip(groups) {
             if let (Ok(prepared), Ok(whole)) = (prepared, &mut *group)
-                && self.config.judges(prepared.purpose)
+                && self.config.judges(prepared.kind)
                 && let Err(error) = self.weigh_group(weights, prepared, whole)
             {
                 *group = Err(Box::new(Generated::from(&error)));
@@ -26,7 +26,7 @@ impl Generator {
 
     fn weigh_group(&self, weights: &PolicyVersion, prepared: &Prepared, group: &mut Group) -> Result<(), PromptError> {
         let policy = self.policy(prepared.sampling.temperature);
-        for (&augmentation, seen) in &prepared.views {
+        for (&augmentation, seen) in &prepared.augmentations {
             let of_augmentation = || group.completions.iter().filter(|c| c.view == augmentation);
             let pack = Pack { prompt: &seen.prompt, completions: of_augmentation().map(|c| &c.tokens[..]).collect() };
             let certainty = self.sampler.certainty(weights, &pack, &policy)?;

@@ -1,14 +1,14 @@
 //! Leases on a contrastive model: each image is compared with the captions that its lease lists as candidates.
 
 use crate::error::PromptError;
-use crate::generator::{Generated, Generator, LeasedPrompt, Prepared, told};
+use crate::generator::{Generated, Generator, LeasedPrompt, Prepared, to_message};
 use crate::sampler::SampleError;
 use quorum_engine::{Engine, EngineError};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 
 /// Caption embeddings cached across batches. Without a limit, rows with their own options would grow the cache forever.
-const KEPT: usize = 4096;
+const MAX_CACHED_CAPTIONS: usize = 4096;
 
 /// Caption embeddings, keyed by token ids.
 pub(crate) type Captions = Mutex<HashMap<Vec<u32>, Vec<f32>>>;
@@ -24,12 +24,12 @@ impl Generator {
             Err(error) => return vec![failed(error); work.len()],
         };
         let answer = |(LeasedPrompt { grant, .. }, prepared): (&LeasedPrompt, &Result<Prepared, PromptError>)| {
-            let kind = prepared.as_ref().map_err(|error| Box::new(Generated::from(error)))?.purpose;
+            let kind = prepared.as_ref().map_err(|error| Box::new(Generated::from(error)))?.kind;
             let image = images.next().unwrap_or_default();
             let texts = grant.candidates.iter().filter_map(|c| captions.get(&c.tokens)).map(Vec::as_slice);
             let logits = engine.contrastive_logits(&image, texts).map_err(|error| Box::new(failed(error)))?;
             let group = self.group(grant, (kind, grant.version), Vec::new());
-            let mut answer = group.map_or_else(|error| Generated::from(&error), told);
+            let mut answer = group.map_or_else(|error| Generated::from(&error), to_message);
             if let Generated::Group(group) = &mut answer {
                 let most = logits.iter().copied().fold(f32::MIN, f32::max);
                 (group.scores, group.features) = (logits.iter().map(|logit| logit - most).collect(), image);
@@ -48,11 +48,11 @@ fn embed(
     captions: &mut HashMap<Vec<u32>, Vec<f32>>,
 ) -> Result<Vec<Vec<f32>>, EngineError> {
     let needed = BTreeSet::from_iter(work.iter().flat_map(|w| &w.grant.candidates).map(|c| &c.tokens[..]));
-    if captions.len() > KEPT {
+    if captions.len() > MAX_CACHED_CAPTIONS {
         captions.retain(|tokens, _| needed.contains(&tokens[..]));
     }
     let new = Vec::from_iter(needed.into_iter().filter(|&tokens| !captions.contains_key(tokens)));
     captions.extend(new.iter().map(|tokens| tokens.to_vec()).zip(engine.embed_texts(&new)?));
-    let augmented_prompts = prepared.iter().flatten().filter_map(|prepared| prepared.views.get(&0));
+    let augmented_prompts = prepared.iter().flatten().filter_map(|prepared| prepared.augmentations.get(&0));
     engine.embed_images(&Vec::from_iter(augmented_prompts.flat_map(|augmented| &augmented.prompt.images)))
 }

@@ -1,9 +1,9 @@
 //! Runs the engine on its own thread behind a bounded channel, so that long computations never delay heartbeats or RPCs.
 
+use crate::capacity::Share;
 use crate::error::WorkerError;
 use crate::generator::{Generated, Generator, LeasedPrompt};
 use crate::load::LOAD;
-use crate::room::Share;
 use quorum_cluster::member::Cancellations;
 use quorum_cluster::weights::PolicyVersion;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use crate::error::WorkerError;
 use crate::generator::Generator;
 use crate::model::Model;
 use crate::options::Options;
-use crate::relay::Shelf;
+use crate::relay::RelayCache;
 use crate::sampler::{Sampler, Served};
 use quorum_cluster::member::Session;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub trait EngineSource {
         &mut self,
         session: &Session,
         options: &Options,
-        cache: &Shelf,
+        cache: &RelayCache,
     ) -> impl Future<Output = Result<Engines, WorkerError>> + Send;
 
     /// The servers behind those engines.
@@ -49,7 +49,12 @@ impl Loaded {
 }
 
 impl EngineSource for &mut Loaded {
-    async fn engines(&mut self, session: &Session, options: &Options, cache: &Shelf) -> Result<Engines, WorkerError> {
+    async fn engines(
+        &mut self,
+        session: &Session,
+        options: &Options,
+        cache: &RelayCache,
+    ) -> Result<Engines, WorkerError> {
         let (model, handles) = match self.ready.take().filter(|(model, _)| model.serves(session)) {
             Some(ready) => self.ready.insert(ready),
             None => {

@@ -2,11 +2,11 @@
 //! If a broadcast fails, the worker falls back to the chunk stream.
 
 use crate::arrivals::{Arrival, Arrivals};
-use crate::relay::Shelf;
+use crate::relay::RelayCache;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::{ContentError, Fetched, Incoming};
 use quorum_core::metric;
-use quorum_fabric::collective::{CollectiveError, Patience};
+use quorum_fabric::collective::{CollectiveError, Timeout};
 use quorum_fabric::nccl::{Communicator, Way, broadcast};
 use quorum_proto::v1;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ struct Member {
 
 /// Joins the broadcast rounds of `fabric` on CUDA device `device` until the result is dropped. Versions have `elements`
 /// weights, and are relayed from `cache`.
-pub fn follow(session: &Session, fabric: &str, device: usize, elements: usize, cache: Shelf) -> Arrivals {
+pub fn follow(session: &Session, fabric: &str, device: usize, elements: usize, cache: RelayCache) -> Arrivals {
     let state = Arc::new(watch::Sender::new(Arrival::Nothing));
     let stop = CancellationToken::new();
     let guard: DropGuard = stop.clone().drop_guard();
@@ -42,7 +42,7 @@ pub fn follow(session: &Session, fabric: &str, device: usize, elements: usize, c
     Arrivals { state, _follower: Box::new(guard) }
 }
 
-async fn rounds(member: Member, state: Arc<watch::Sender<Arrival>>, cache: Shelf) {
+async fn rounds(member: Member, state: Arc<watch::Sender<Arrival>>, cache: RelayCache) {
     let (mut holds, mut outcome) = (None, None);
     loop {
         let round = match member.wait(holds, outcome.clone()).await {
@@ -126,7 +126,7 @@ impl Member {
         let mut incoming = Incoming::new(round, self.elements, precision).map_err(wrong)?;
         let stop = self.stop.clone();
         let interrupt = Arc::new(move || stop.is_cancelled().then(|| "the worker leaves".to_owned()));
-        let timeout = Patience { deadline, interrupt };
+        let timeout = Timeout { deadline, interrupt };
         let lost = |error: CollectiveError| match error {
             CollectiveError::Late { .. } => ("timeout", error.to_string()),
             other => ("disconnected", other.to_string()),

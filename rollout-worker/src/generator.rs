@@ -3,15 +3,15 @@
 use crate::contrastive::Captions;
 use crate::error::PromptError;
 use crate::metrics;
-use crate::sampler::{Answer, Asked, SampleError, Sampler};
+use crate::sampler::{Answer, SampleError, SampleRequest, Sampler};
 use image::RgbImage;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
 use quorum_core::parallel::each;
-use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
 use quorum_core::seed::SampleKey;
+use quorum_core::task::TaskKind;
 use quorum_core::types::{Completion, Sampling, Span};
 use quorum_core::vote;
 use quorum_data::Scene;
@@ -52,7 +52,7 @@ impl From<&PromptError> for Generated {
 }
 
 /// Converts a group to its wire message.
-pub(crate) fn told(group: Group) -> Generated {
+pub(crate) fn to_message(group: Group) -> Generated {
     v1::GroupMsg::try_from(&group).map_or_else(|error| Generated::Failure(error.to_string()), Generated::Group)
 }
 
@@ -66,21 +66,21 @@ fn spans(grant: &v1::LeaseGrant, began: u64, later: Vec<Span>) -> Result<Vec<Spa
 
 /// A parsed lease, with its images decoded, augmented and encoded.
 pub(crate) struct Prepared {
-    pub purpose: Purpose,
+    pub kind: TaskKind,
     pub scene: Scene,
     pub sampling: Sampling,
-    pub views: BTreeMap<u32, View>,
+    pub augmentations: BTreeMap<u32, AugmentedPrompt>,
 }
 
 impl Prepared {
     /// Returns the total prompt tokens of all augmentations.
     pub fn tokens(&self) -> usize {
-        self.views.values().map(|augmented| augmented.prompt.ids.len()).sum()
+        self.augmentations.values().map(|augmented| augmented.prompt.ids.len()).sum()
     }
 }
 
 /// A prompt under one augmentation, and the samples to draw from it.
-pub(crate) struct View {
+pub(crate) struct AugmentedPrompt {
     pub prompt: EncodedPrompt,
     /// Retained only for samplers that encode images themselves.
     images: Vec<RgbImage>,
@@ -134,7 +134,7 @@ impl Generator {
             let samples = results.next().unwrap_or(Err(EngineError::Cancelled.into()));
             let group = samples
                 .map_err(PromptError::from)
-                .and_then(|s| self.group(&work.grant, (prepared.purpose, weights.version), s));
+                .and_then(|s| self.group(&work.grant, (prepared.kind, weights.version), s));
             group.map_err(|error| Box::new(Generated::from(&error)))
         };
         let mut groups: Vec<Result<Group, Box<Generated>>> = work.iter().zip(&prepared).map(voted).collect();
@@ -143,7 +143,7 @@ impl Generator {
             RewardSource::SelfCertainty => self.weigh(weights, &prepared, &mut groups),
             _ => {}
         }
-        let mut answers = Vec::from_iter(groups.into_iter().map(|group| group.map_or_else(|other| *other, told)));
+        let mut answers = Vec::from_iter(groups.into_iter().map(|group| group.map_or_else(|other| *other, to_message)));
         self.annotate(weights, work, &prepared, &mut answers, cancel);
         answers
     }
@@ -183,7 +183,7 @@ impl Generator {
         for (work, prepared) in work.iter().zip(prepared) {
             let Ok(prepared) = prepared else { continue };
             let before = batch.len();
-            batch.extend(self.asked(&work.grant, prepared).filter(|_| work.grant.candidates.is_empty()));
+            batch.extend(self.requests(&work.grant, prepared).filter(|_| work.grant.candidates.is_empty()));
             per_prompt.push(batch.len() - before);
         }
         let tokens = batch.iter().map(|a| a.request.prompt.ids.len()).sum();
@@ -198,12 +198,16 @@ impl Generator {
     }
 
     /// Returns a lease's sampler requests, one per augmentation in ascending order.
-    pub(crate) fn asked<'a>(&self, grant: &v1::LeaseGrant, prepared: &'a Prepared) -> impl Iterator<Item = Asked<'a>> {
+    pub(crate) fn requests<'a>(
+        &self,
+        grant: &v1::LeaseGrant,
+        prepared: &'a Prepared,
+    ) -> impl Iterator<Item = SampleRequest<'a>> {
         let row = grant.prompt.as_ref().map_or(0, |p| p.row);
-        prepared.views.iter().map(move |(&augmentation, View { prompt, images, samples })| {
+        prepared.augmentations.iter().map(move |(&augmentation, AugmentedPrompt { prompt, images, samples })| {
             let key = |&sample: &u32| SampleKey {
                 seed: grant.seed,
-                purpose: prepared.purpose,
+                purpose: prepared.kind,
                 step: grant.step,
                 prompt: row,
                 sample,
@@ -215,7 +219,7 @@ impl Generator {
                 sampling: prepared.sampling,
                 policy: self.policy(prepared.sampling.temperature),
             };
-            Asked { request, images }
+            SampleRequest { request, images }
         })
     }
 
@@ -226,33 +230,33 @@ impl Generator {
 
     fn prepare(&self, work: &LeasedPrompt) -> Result<Prepared, PromptError> {
         let grant = &work.grant;
-        let kind = wire::purpose(grant.purpose)?;
+        let kind = wire::task_kind(grant.purpose)?;
         let prompt = grant.prompt.as_ref().ok_or(PromptError::Lease("prompt"))?;
         let sampling: Sampling = grant.sampling.ok_or(PromptError::Lease("sampling settings"))?.into();
         let images = work.images.iter().map(|bytes| &bytes[..]);
         let scene = Scene::new(images, &self.config, kind, (grant.seed, grant.step, prompt.row))?;
-        let mut augmentations: BTreeMap<u32, View> = BTreeMap::new();
+        let mut augmentations: BTreeMap<u32, AugmentedPrompt> = BTreeMap::new();
         for spec in &grant.samples {
             if let Some(augmented) = augmentations.get_mut(&spec.view) {
                 augmented.samples.push(spec.sample);
                 continue;
             }
-            let mut images = scene.view(spec.view);
+            let mut images = scene.augmented(spec.view);
             let (system, text) = (prompt.system.as_deref(), scene.text(&prompt.text, spec.view));
             let prompt = self.checkpoint.processor.encode_prompt_with_system(system, &text, &images)?;
             if !self.sampler.reads_images() {
                 images.clear();
             }
-            augmentations.insert(spec.view, View { prompt, images, samples: vec![spec.sample] });
+            augmentations.insert(spec.view, AugmentedPrompt { prompt, images, samples: vec![spec.sample] });
         }
-        Ok(Prepared { purpose: kind, scene, sampling, views: augmentations })
+        Ok(Prepared { kind, scene, sampling, augmentations })
     }
 
     /// Builds a group: completions in sample order, and their vote. The coordinator adds rewards. `began` is the version before the first span.
     pub(crate) fn group(
         &self,
         grant: &v1::LeaseGrant,
-        (kind, began): (Purpose, u64),
+        (kind, began): (TaskKind, u64),
         samples: Vec<Sample>,
     ) -> Result<Group, PromptError> {
         let mut keys = grant.samples.clone();

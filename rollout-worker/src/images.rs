@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long to retry fetching one image.
-const PATIENCE: Duration = Duration::from_secs(30);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The worker's images.
 pub struct Images {
@@ -37,7 +37,7 @@ impl Images {
             let held = self.cache.get(hash).or_else(|| fetched.get(hash.as_str()).cloned());
             let image = match held {
                 Some(image) => image,
-                None => match session.retry("FetchBlob", PATIENCE, || fetch_blob(session, hash)).await {
+                None => match session.retry("FetchBlob", FETCH_TIMEOUT, || fetch_blob(session, hash)).await {
                     Ok(image) => image,
                     Err(error @ (ClientError::Missing { .. } | ClientError::Damaged { .. })) => {
                         return Ok(Err(error));

@@ -3,7 +3,7 @@
 use crate::error::PromptError;
 use crate::generator::{Generated, Generator, LeasedPrompt, Prepared};
 use crate::metrics;
-use crate::sampler::{Asked, SampleError};
+use crate::sampler::{SampleError, SampleRequest};
 use image::RgbImage;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::group::Group;
@@ -56,9 +56,9 @@ impl Generator {
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<(), SampleError> {
         let rule = &self.config.judge;
-        let rewarded = |p: &Prepared| self.config.judges(p.purpose);
+        let rewarded = |p: &Prepared| self.config.judges(p.kind);
         let images = |p: &Result<Prepared, PromptError>| {
-            p.as_ref().ok().filter(|p| rewarded(p)).map(|p| p.scene.view(0)).unwrap_or_default()
+            p.as_ref().ok().filter(|p| rewarded(p)).map(|p| p.scene.augmented(0)).unwrap_or_default()
         };
         let images: Vec<Vec<RgbImage>> = prepared.iter().map(images).collect();
         let mut doubts = Vec::new();
@@ -75,7 +75,7 @@ impl Generator {
         let requests = doubts.iter().map(|d| {
             let policy = self.policy(rule.temperature);
             let request = GenRequest { prompt: &d.prompt, samples: d.samples.clone(), sampling, policy };
-            Asked { request, images: d.images }
+            SampleRequest { request, images: d.images }
         });
         let outputs = self.sampler.generate(weights, requests.collect(), cancel)?;
         metrics::prefilled(doubts.iter().map(|d| d.prompt.ids.len()).sum());
@@ -113,14 +113,14 @@ impl Generator {
         let answered = |i: usize| self.config.vote.by_program() || answers.get(i).copied().flatten().is_some();
         let key = |response: usize, turn: u32| SampleKey {
             seed: work.grant.seed,
-            purpose: prepared.purpose,
+            purpose: prepared.kind,
             step: group.step,
             prompt: group.prompt,
             sample: FIRST.wrapping_add((response as u32).wrapping_mul(rule.samples)).wrapping_add(turn),
             view: 0,
         };
         let doubt = |(response, response_text): (usize, &str)| {
-            let judge_prompt = judge::asked(rule, question, response_text);
+            let judge_prompt = judge::prompt(rule, question, response_text);
             let prompt = self.checkpoint.processor.encode_prompt(&judge_prompt, images).ok()?;
             let samples = (0..rule.samples).map(|turn| key(response, turn)).collect();
             (prompt.ids.len() <= max_prompt_tokens).then_some(Doubt { group: at, response, prompt, images, samples })

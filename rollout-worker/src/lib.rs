@@ -5,6 +5,7 @@
 
 pub mod arrivals;
 mod batching;
+pub mod capacity;
 mod certainty;
 mod contrastive;
 pub mod engine_actor;
@@ -20,7 +21,6 @@ pub mod metrics;
 pub mod model;
 pub mod options;
 pub mod relay;
-pub mod room;
 pub mod sampler;
 mod scores;
 mod serving;

@@ -2,7 +2,7 @@
 
 use crate::error::WorkerError;
 use crate::options::Options;
-use crate::relay::Shelf;
+use crate::relay::RelayCache;
 use crate::sampler::{
     Copies, FILES_ONLY, FrozenFiles, Needs, Program, Sampler, Served, Server, ServerKind, VersionFiles, Way,
 };
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Concurrent batches of `cluster.prompts_per_lease` per server, which returns a prompt's responses only when the last one has ended.
 const BATCHES: usize = 2;
 
@@ -34,7 +34,7 @@ impl Model {
     pub async fn fetch(session: &Session) -> Result<Self, WorkerError> {
         let mut contents = BTreeMap::new();
         for file in &session.reply.model_files {
-            let bytes = session.retry("FetchBlob", PATIENCE, || fetch_blob(session, &file.hash)).await?;
+            let bytes = session.retry("FetchBlob", FETCH_TIMEOUT, || fetch_blob(session, &file.hash)).await?;
             contents.insert(file.name.clone(), bytes.to_vec());
         }
         let checkpoint = Arc::new(Checkpoint::from_files(&contents)?.configured(&session.config)?);
@@ -49,7 +49,7 @@ impl Model {
         &self,
         session: &Session,
         options: &Options,
-        cache: &Shelf,
+        cache: &RelayCache,
     ) -> Result<Vec<Sampler>, WorkerError> {
         if self.checkpoint.processor.is_contrastive() {
             // Neither servers nor the CUDA backend support contrastive models.
@@ -126,7 +126,7 @@ impl Model {
         session: &Session,
         devices: &[Devices],
         threads: usize,
-        cache: &Shelf,
+        cache: &RelayCache,
     ) -> Result<Vec<Engine>, WorkerError> {
         let (model, bf16) = (&self.checkpoint, session.reply.frozen_bf16);
         let parts = &self.partition(session)?;
@@ -151,7 +151,7 @@ impl Model {
             tee.finish(None);
             Ok((loading.loaders, delivery))
         };
-        let (loaders, delivery) = session.retry("FetchFrozen", PATIENCE, fetch).await?;
+        let (loaders, delivery) = session.retry("FetchFrozen", FETCH_TIMEOUT, fetch).await?;
         let seconds = began.elapsed().as_secs_f64();
         if !passive {
             report_frozen(session, &delivery, seconds).await;

@@ -23,7 +23,7 @@ impl Generator {
         // An evaluation leases each question for several task kinds in a row, and scores do not depend on the kind.
         let mut last: Option<(&v1::LeaseGrant, Vec<f32>)> = None;
         for ((LeasedPrompt { grant, .. }, prepared), answer) in work.iter().zip(prepared).zip(answers) {
-            let augmented = prepared.as_ref().ok().and_then(|prepared| prepared.views.get(&0));
+            let augmented = prepared.as_ref().ok().and_then(|prepared| prepared.augmentations.get(&0));
             let requested = grant.features || !grant.candidates.is_empty();
             let (Some(augmented), Generated::Group(group), true) = (augmented, &mut *answer, requested) else {
                 continue;

@@ -1,5 +1,6 @@
 //! A session's main loop: each engine repeats lease → weights → images → generate → submit.
 
+use crate::capacity::{Capacity, Share};
 use crate::engine_actor::{Batching, EngineHandle, Job, Task};
 use crate::engines::{EngineSource, Engines};
 use crate::error::WorkerError;
@@ -7,8 +8,7 @@ use crate::generator::{Generated, LeasedPrompt};
 use crate::images::Images;
 use crate::metrics;
 use crate::options::Options;
-use crate::relay::Shelf;
-use crate::room::{Room, Share};
+use crate::relay::RelayCache;
 use crate::sampler::Served;
 use crate::submit::submit;
 use crate::weights::{Author, WeightStore};
@@ -19,7 +19,7 @@ use futures::{StreamExt, TryFutureExt};
 use quorum_cluster::logging::about_step;
 use quorum_cluster::member::{ClientError, Heartbeat, Pulse, Session, Vitals, set_ready};
 use quorum_cluster::weights::PolicyVersion;
-use quorum_core::{Purpose, metric};
+use quorum_core::{TaskKind, metric};
 use quorum_proto::{SUBMISSIONS, v1, wire};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
@@ -39,7 +39,7 @@ const ASKS: f64 = 4.0;
 
 pub(crate) struct Serving {
     session: Session,
-    patience: Duration,
+    timeout: Duration,
     /// Engines that are idle at the same time split a set of leases. None waits for another.
     engines: Vec<EngineHandle>,
     servers: Vec<Arc<Served>>,
@@ -63,11 +63,11 @@ impl Serving {
     pub async fn start(
         session: Session,
         options: &Options,
-        cache: &Shelf,
+        cache: &RelayCache,
         engines: &mut impl EngineSource,
     ) -> Result<Self, WorkerError> {
         let vitals = Arc::new(Vitals::default());
-        let heartbeat = Heartbeat::start(&session, vitals.clone(), options.member.reconnect_patience());
+        let heartbeat = Heartbeat::start(&session, vitals.clone(), options.member.reconnect_timeout());
         let Engines { handles, trainable } = engines.engines(&session, options, cache).await?;
         Ok(Self {
             weights: Mutex::new(WeightStore::new(trainable, cache.clone()).following(&session, options)),
@@ -75,7 +75,7 @@ impl Serving {
             servers: engines.servers(),
             asleep: AtomicBool::new(false),
             session,
-            patience: options.member.reconnect_patience(),
+            timeout: options.member.reconnect_timeout(),
             heartbeat,
             vitals,
             images: Mutex::default(),
@@ -181,7 +181,7 @@ impl Serving {
         let (session, asleep) = (&self.session, self.asleep.load(Ordering::Relaxed));
         let wait_seconds = if top_up.is_some() { 0.0 } else { POLL.as_secs_f64() };
         session
-            .retry("Lease", self.patience, || async move {
+            .retry("Lease", self.timeout, || async move {
                 let request = v1::LeaseRequest {
                     caller: Some(session.caller("")),
                     capacity,
@@ -208,7 +208,7 @@ impl Serving {
         leases.first().inspect(|l| about_step(l.step));
         leases.sort_by_key(|l| l.version);
         let goes_on = |l: &v1::LeaseGrant| {
-            engine.batching == Batching::Partial && wire::purpose(l.purpose).is_ok_and(Purpose::is_of_step)
+            engine.batching == Batching::Partial && wire::task_kind(l.purpose).is_ok_and(TaskKind::is_of_step)
         };
         let mut parts = leases.chunk_by(|a, b| a.version == b.version || goes_on(a) && goes_on(b)).peekable();
         while let Some(part) = parts.next() {
@@ -228,7 +228,7 @@ impl Serving {
     ) -> Result<(), WorkerError> {
         let Some(mut version) = first.last().map(|l| l.version) else { return Ok(()) };
         let deadline_seconds = first.iter().map(|l| l.deadline_seconds).fold(f64::INFINITY, f64::min);
-        let capacity = Room::new(self.capacity());
+        let capacity = Capacity::new(self.capacity());
         let begin = |leases: &[v1::LeaseGrant], received: Instant| {
             let seated = leases.iter().map(|l| (l.clone(), capacity.take())).collect();
             self.batch(engine, seated, received).map_ok(move |()| received)
@@ -267,7 +267,7 @@ impl Serving {
     /// After `pause`, leases prompts for the capacity freed by finished responses. An empty engine leases as an idle one instead.
     async fn top_up(
         &self,
-        capacity: &Room,
+        capacity: &Capacity,
         (version, partial): (u64, bool),
         pause: Duration,
         closing: &CancellationToken,
@@ -290,7 +290,7 @@ impl Serving {
         let (version, author) = (lease.version, Author::of(lease, &self.session.config));
         set_ready(self.vitals.version.load(Ordering::Relaxed) == version);
         let files = self.servers.first().and_then(|server| server.versions.as_deref());
-        let weights = match self.weights.lock().await.placed(&self.session, author, files).await {
+        let weights = match self.weights.lock().await.get_for(&self.session, author, files).await {
             Ok(weights) => weights,
             Err(WorkerError::Client(error @ ClientError::Missing { .. })) => {
                 tracing::info!(version, %error, "leases dropped: their version is gone");

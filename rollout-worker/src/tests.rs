@@ -1,10 +1,10 @@
 //! Unit tests of what the coordinator cannot observe: batching modes, load accounting and version arrival.
 
 use crate::arrivals::{Arrival, Arrivals};
+use crate::capacity::Capacity;
 use crate::engine_actor::{Batching, Task};
 use crate::generator::{Generated, Generator, LeasedPrompt};
 use crate::load::LOAD;
-use crate::room::Room;
 use crate::weights::Author;
 use quorum_cluster::weights::{Fetched, PolicyVersion, Stream};
 use quorum_core::RunConfig;
@@ -78,7 +78,7 @@ fn self_certainty_is_a_mean_over_tokens() {
 /// `LOAD` is process-wide, so no other test here may create tasks.
 #[test]
 fn a_task_waits_runs_and_is_unwanted_once_nobody_listens() {
-    let (mut task, answer) = Task::new(leased(2), Room::new(1).take(), Default::default());
+    let (mut task, answer) = Task::new(leased(2), Capacity::new(1).take(), Default::default());
     assert_eq!((LOAD.waiting(), LOAD.running(), task.is_unwanted()), (3, 0, false));
     task.begin();
     drop(answer);

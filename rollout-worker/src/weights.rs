@@ -3,12 +3,12 @@
 use crate::arrivals::Arrivals;
 use crate::error::WorkerError;
 use crate::options::Options;
-use crate::relay::Shelf;
+use crate::relay::RelayCache;
 use crate::sampler::VersionFiles;
 use quorum_cluster::member::{ClientError, Session};
 use quorum_cluster::weights::{Fetched, PolicyVersion, Stream, fetch_teacher, fetch_weights};
 use quorum_core::config::RunConfig;
-use quorum_core::footprint::LARGE_SLAB;
+use quorum_core::footprint::LARGE_PARAMS;
 use quorum_core::footprint::VERSIONS;
 use quorum_proto::v1;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long to retry a damaged or interrupted transfer, on top of its duration at `SLOWEST` bytes per second.
-const PATIENCE: Duration = Duration::from_secs(60);
+const BASE_TIMEOUT: Duration = Duration::from_secs(60);
 const SLOWEST: f64 = 50e6;
 
 /// The model and version that sample a lease. Sorted in eviction order: a policy goes last, as it may be the base of the next delta.
@@ -40,14 +40,14 @@ pub struct WeightStore {
     held: BTreeMap<Author, Arc<PolicyVersion>>,
     /// Evicted versions, which an engine may still be sampling with and be topped up for.
     dropped: BTreeMap<Author, Weak<PolicyVersion>>,
-    shelf: Shelf,
+    cache: RelayCache,
     arrivals: Option<Arrivals>,
 }
 
 impl WeightStore {
     /// Creates a store for versions of `elements` weights, which are relayed from `cache`.
-    pub fn new(elements: usize, cache: Shelf) -> Self {
-        Self { elements, held: BTreeMap::new(), dropped: BTreeMap::new(), shelf: cache, arrivals: None }
+    pub fn new(elements: usize, cache: RelayCache) -> Self {
+        Self { elements, held: BTreeMap::new(), dropped: BTreeMap::new(), cache, arrivals: None }
     }
 
     /// Also accepts versions that arrive by broadcast.
@@ -59,7 +59,7 @@ impl WeightStore {
     /// Follows broadcasts on the worker's fabric, if one is configured.
     #[cfg(feature = "nccl")]
     pub fn following(self, session: &Session, options: &Options) -> Self {
-        let (device, elements, cache) = (options.first_device(), self.elements, self.shelf.clone());
+        let (device, elements, cache) = (options.first_device(), self.elements, self.cache.clone());
         let fabric = options.member.fabric.as_deref();
         self.with(fabric.map(|fabric| crate::follow::follow(session, fabric, device, elements, cache)))
     }
@@ -79,27 +79,27 @@ impl WeightStore {
     }
 
     /// Like `get`, for the policy or the teacher. With `files`, the weights go to the servers' directory instead of memory.
-    pub(crate) async fn placed(
+    pub(crate) async fn get_for(
         &mut self,
         session: &Session,
         author: Author,
         files: Option<&VersionFiles>,
     ) -> Result<Arc<PolicyVersion>, WorkerError> {
         let Some(files) = files else { return Ok(self.of(session, author).await?) };
-        if let Some(held) = self.held_or_room(session, author) {
+        if let Some(held) = self.get_or_evict(session, author) {
             return Ok(held);
         }
         let stream = match author {
             Author::Policy(version) => Stream::Whole(version),
             Author::Teacher(version) => Stream::Teacher(version),
         };
-        let weights = files.fetch(session, stream, &self.shelf, self.patience()).await?;
+        let weights = files.fetch(session, stream, &self.cache, self.fetch_timeout()).await?;
         self.held.insert(author, weights.clone());
         Ok(weights)
     }
 
     /// Returns the weights if they are held. Otherwise evicts before the fetch, so that three versions are never held at once.
-    fn held_or_room(&mut self, session: &Session, author: Author) -> Option<Arc<PolicyVersion>> {
+    fn get_or_evict(&mut self, session: &Session, author: Author) -> Option<Arc<PolicyVersion>> {
         if session.reply.sample_only {
             let digest = session.reply.frozen_digest.clone();
             return Some(Arc::new(PolicyVersion { version: 0, slab: Vec::new(), digest }));
@@ -108,7 +108,7 @@ impl WeightStore {
             return Some(held);
         }
         self.dropped.retain(|_, weights| weights.strong_count() > 0);
-        let held = if self.elements > LARGE_SLAB { 1 } else { VERSIONS };
+        let held = if self.elements > LARGE_PARAMS { 1 } else { VERSIONS };
         while self.held.len() >= held {
             self.dropped.extend(self.held.pop_first().map(|(author, weights)| (author, Arc::downgrade(&weights))));
         }
@@ -116,22 +116,22 @@ impl WeightStore {
     }
 
     async fn of(&mut self, session: &Session, author: Author) -> Result<Arc<PolicyVersion>, ClientError> {
-        if let Some(held) = self.held_or_room(session, author) {
+        if let Some(held) = self.get_or_evict(session, author) {
             return Ok(held);
         }
         let weights = match author {
             Author::Policy(version) => self.fetch_policy(session, version).await?,
             Author::Teacher(version) => {
                 let fetch = || fetch_teacher(session, version, self.elements);
-                Arc::new(session.retry("FetchWeights", self.patience(), fetch).await?)
+                Arc::new(session.retry("FetchWeights", self.fetch_timeout(), fetch).await?)
             }
         };
         self.held.insert(author, weights.clone());
         Ok(weights)
     }
 
-    fn patience(&self) -> Duration {
-        PATIENCE + Duration::from_secs_f64(4.0 * self.elements as f64 / SLOWEST)
+    fn fetch_timeout(&self) -> Duration {
+        BASE_TIMEOUT + Duration::from_secs_f64(4.0 * self.elements as f64 / SLOWEST)
     }
 
     async fn fetch_policy(&self, session: &Session, version: u64) -> Result<Arc<PolicyVersion>, ClientError> {
@@ -144,7 +144,7 @@ impl WeightStore {
         }
         let start = Instant::now();
         let base = version.checked_sub(1).and_then(|before| self.held.get(&Author::Policy(before)));
-        let (elements, cache, timeout) = (self.elements, &self.shelf, self.patience());
+        let (elements, cache, timeout) = (self.elements, &self.cache, self.fetch_timeout());
         let fetched =
             session.retry("FetchWeights", timeout, || fetch_once(session, version, elements, base, cache)).await?;
         let seconds = start.elapsed().as_secs_f64();
@@ -160,7 +160,7 @@ async fn fetch_once(
     version: u64,
     elements: usize,
     base: Option<&Arc<PolicyVersion>>,
-    cache: &Shelf,
+    cache: &RelayCache,
 ) -> Result<Fetched, ClientError> {
     let mut tee = cache.tee(!cache.listens());
     let fetched = fetch_weights(session, version, elements, base.map(Arc::as_ref), &mut tee).await?;
@@ -174,6 +174,6 @@ mod tests {
 
     #[test]
     fn seven_billion_weights_get_ten_minutes() {
-        assert_eq!(WeightStore::new(7_000_000_000, Shelf::default()).patience().as_secs(), 620);
+        assert_eq!(WeightStore::new(7_000_000_000, RelayCache::default()).fetch_timeout().as_secs(), 620);
     }
 }

@@ -4,7 +4,7 @@ use crate::engines::{EngineSource, Loaded};
 use crate::error::WorkerError;
 use crate::metrics;
 use crate::options::Options;
-use crate::relay::{Relay, Shelf};
+use crate::relay::{Relay, RelayCache};
 use crate::serving::Serving;
 use quorum_cluster::member::{ClientError, JoinOptions, Session};
 use quorum_proto::v1;
@@ -72,7 +72,7 @@ pub async fn run_on(
         relay_address: relay.url.clone(),
         rank: 0,
         world: 1,
-        patience: options.member.join_patience(),
+        patience: options.member.join_timeout(),
     };
     let mut cut_off = 0;
     loop {
@@ -84,7 +84,7 @@ pub async fn run_on(
         let end = match session {
             Ok(session) => {
                 joined(&session, &mut join, &options);
-                join.patience = options.member.reconnect_patience();
+                join.patience = options.member.reconnect_timeout();
                 relay.serve(&session)?;
                 serve(session, &options, &relay.shelf, &mut engines, &stop, &mut cut_off).await
             }
@@ -132,7 +132,7 @@ fn joined(session: &Session, join: &mut JoinOptions, options: &Options) {
 async fn serve(
     session: Session,
     options: &Options,
-    cache: &Shelf,
+    cache: &RelayCache,
     engines: &mut impl EngineSource,
     stop: &Stop,
     cut_off: &mut u32,

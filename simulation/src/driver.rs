@@ -21,7 +21,7 @@ type EndState = [(&'static str, String); 4];
 
 /// Statistics of a run that satisfied every invariant.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Figures {
+pub struct RunStats {
     /// Simulated.
     pub seconds: f64,
     /// Longest time without progress while nothing was wrong.
@@ -38,7 +38,7 @@ pub struct Figures {
 ///
 /// # Errors
 /// The promise that was broken.
-pub fn judge(scenario: &Scenario) -> anyhow::Result<Figures> {
+pub fn judge(scenario: &Scenario) -> anyhow::Result<RunStats> {
     let (expected, _) = run(&scenario.undisturbed()).context("without any fault")?;
     let (found, stats) = run(scenario)?;
     for ((name, expected), (_, found)) in expected.iter().zip(&found) {
@@ -47,7 +47,7 @@ pub fn judge(scenario: &Scenario) -> anyhow::Result<Figures> {
     Ok(stats)
 }
 
-fn run(scenario: &Scenario) -> anyhow::Result<(EndState, Figures)> {
+fn run(scenario: &Scenario) -> anyhow::Result<(EndState, RunStats)> {
     // Use a RAM-backed directory if there is one: the disk under test is simulated.
     let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
     hosts::write_data(scenario, dir.path())?;
@@ -68,7 +68,7 @@ struct Driver<'a> {
     scenario: &'a Scenario,
     sim: turmoil::Sim<'a>,
     down: BTreeSet<Host>,
-    figures: Figures,
+    stats: RunStats,
 }
 
 impl<'a> Driver<'a> {
@@ -84,10 +84,10 @@ impl<'a> Driver<'a> {
             sim.host(host.address(), move || hosts::live(host, scenario.clone(), dir.to_owned()));
         }
         sim.crash(Host::Rogue.address());
-        Self { scenario, sim, down: BTreeSet::new(), figures: Figures::default() }
+        Self { scenario, sim, down: BTreeSet::new(), stats: RunStats::default() }
     }
 
-    fn finish(mut self) -> anyhow::Result<Figures> {
+    fn finish(mut self) -> anyhow::Result<RunStats> {
         while !world(|w| w.history.complete) {
             if self.scenario.cut.is_none() {
                 self.storm()?;
@@ -101,12 +101,12 @@ impl<'a> Driver<'a> {
                 "no worker has logged `group accepted`, which the history goes by"
             );
             let fingerprint = w.history.fingerprint.finalize().to_hex().to_string();
-            Ok(Figures {
+            Ok(RunStats {
                 seconds: w.now.as_secs_f64(),
                 prompts: w.history.trained,
                 writes: w.writes,
                 fingerprint,
-                ..self.figures
+                ..self.stats
             })
         })
     }
@@ -146,7 +146,7 @@ impl<'a> Driver<'a> {
             self.tick()?;
             let (further, now) = world(|w| (w.history.progress, w.now));
             ensure!(now - since <= HANG, "INV-7: nothing has been wrong for {HANG:?}, and the run has got no further");
-            self.figures.longest_wait_seconds = self.figures.longest_wait_seconds.max((now - since).as_secs_f64());
+            self.stats.longest_wait_seconds = self.stats.longest_wait_seconds.max((now - since).as_secs_f64());
             if further > progress {
                 (progress, since) = (further, now);
             }
@@ -172,9 +172,9 @@ impl<'a> Driver<'a> {
             if world(|w| w.dead.contains(&host.address())) && self.down.insert(host) {
                 tracing::warn!("{host:?} is dead");
                 self.sim.crash(host.address());
-                self.figures.crashes += 1;
+                self.stats.crashes += 1;
                 if host == Host::Coordinator {
-                    self.figures.lost_sectors += disk::lose_power()?;
+                    self.stats.lost_sectors += disk::lose_power()?;
                     world(|w| w.history.complete = false);
                 }
             }
@@ -190,7 +190,7 @@ impl<'a> Driver<'a> {
     }
 
     fn begin(&mut self, fault: Fault) {
-        self.figures.faults += 1;
+        self.stats.faults += 1;
         world(|w| w.faults.push(fault));
         match fault {
             Fault::Crash(host) => _ = world(|w| w.dead.insert(host.address())),

@@ -3,7 +3,7 @@
 use crate::arithmetic::NO_ANSWER;
 use anyhow::ensure;
 use quorum_core::RunConfig;
-use quorum_core::digest::slab_digest;
+use quorum_core::digest::params_digest;
 use quorum_learner::batch::Batch;
 use quorum_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +55,7 @@ impl History {
         let answered: BTreeSet<_> =
             ledger.evals.iter().map(|row| (row.purpose.as_str(), row.version, row.slot)).collect();
         for task @ (kind, version, prompt_index) in self.accepted.iter().filter(|t| t.0 != v1::Purpose::Train) {
-            let name = quorum_proto::wire::purpose((*kind).into())?.name();
+            let name = quorum_proto::wire::task_kind((*kind).into())?.name();
             ensure!(answered.contains(&(name, *version, *prompt_index)), "INV-1: {task:?} was accepted and is lost");
         }
         Ok(())
@@ -67,7 +67,7 @@ impl History {
         let before = self.leases.insert(id, (lease.purpose(), lease.step, lease.slot));
         ensure!(before.is_none(), "INV-5: lease {id} was granted twice");
         let published = self.versions.get(&version).is_some_and(|made| made == weights);
-        ensure!(published, "INV-8: a worker samples version {version} from weights {}", slab_digest(weights));
+        ensure!(published, "INV-8: a worker samples version {version} from weights {}", params_digest(weights));
         Ok(())
     }
 
@@ -98,7 +98,7 @@ impl History {
         let whole =
             rows.len() == items.len() && (rows.len() == expected || rollout.refill > 0 && rows.len() > expected);
         ensure!(whole, "INV-1: step {step} has {} groups of {} prompts, not {expected}", items.len(), rows.len());
-        for v1::GroupMsg { prompt_index, version, completions, rewards, .. } in groups() {
+        for v1::GroupMsg { slot: prompt_index, version, completions, rewards, .. } in groups() {
             let all = completions.iter().map(|c| c.sample).eq(0..rollout.group_size);
             ensure!(all, "INV-2: slot {prompt_index} of step {step} has {} samples", completions.len());
             ensure!(

@@ -1,6 +1,6 @@
 //! Many runs, each in a process of its own, on all cores.
 
-use crate::driver::Figures;
+use crate::driver::RunStats;
 use anyhow::{Context, anyhow, ensure};
 use quorum_core::parallel::parallel;
 use std::ops::Range;
@@ -32,7 +32,7 @@ fn line(seed: u64, cut: Option<u64>, prompts: Option<u32>) -> String {
     format!("seed {seed}{cut}{prompts}")
 }
 
-fn one(line: &str) -> anyhow::Result<Figures> {
+fn one(line: &str) -> anyhow::Result<RunStats> {
     let mut command = Command::new(std::env::current_exe()?);
     // SAFETY: alarm is async-signal-safe.
     unsafe {
@@ -52,14 +52,14 @@ fn one(line: &str) -> anyhow::Result<Figures> {
     serde_json::from_slice(&run.stdout).context("a run printed no figures")
 }
 
-fn all(lines: &[String]) -> anyhow::Result<Vec<Figures>> {
+fn all(lines: &[String]) -> anyhow::Result<Vec<RunStats>> {
     let (start, failed) = (Instant::now(), AtomicBool::new(false));
     let run = |i: usize| match failed.load(Ordering::Relaxed) {
-        true => Ok(Figures::default()),
+        true => Ok(RunStats::default()),
         false => one(&lines[i]).inspect_err(|_| failed.store(true, Ordering::Relaxed)),
     };
     let runs = parallel(quorum_cluster::member::cores(), lines.len(), |panic| anyhow!(panic), run)?;
-    let sum = |of: fn(&Figures) -> u64| runs.iter().map(of).sum::<u64>();
+    let sum = |of: fn(&RunStats) -> u64| runs.iter().map(of).sum::<u64>();
     println!(
         "{} runs in {:.0?}, no violation: {:.1} simulated hours, {} prompts trained\n{} faults, {} crashes, {} sectors lost; longest wait after a fault {:.1} s",
         runs.len(),

@@ -3,12 +3,12 @@
 use super::lengths;
 use crate::speed::{cpu_seconds, open, prompt};
 use quorum_core::config::Precision;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_engine::{GenRequest, PolicyDist, Rollout, SampleKey, Sampling};
 use serde_json::json;
 
 /// Rows of the batch, and groups of lengths that go through it.
-const SLOTS: usize = 16;
+const BATCH_CAPACITY: usize = 16;
 const GROUPS: u32 = 12;
 
 pub fn run(name: &str) -> anyhow::Result<()> {
@@ -17,7 +17,7 @@ pub fn run(name: &str) -> anyhow::Result<()> {
     // Random weights know no end: a request a response, whose limit is its length.
     let request = |(sample, tokens): (u32, usize)| GenRequest {
         prompt: &prompt,
-        samples: vec![SampleKey { seed: 1, purpose: Purpose::Train, step: 0, prompt: 0, sample, view: 0 }],
+        samples: vec![SampleKey { seed: 1, purpose: TaskKind::Train, step: 0, prompt: 0, sample, view: 0 }],
         sampling: Sampling { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens: tokens as u32 },
         policy: PolicyDist::unmasked(),
     };
@@ -30,7 +30,7 @@ pub fn run(name: &str) -> anyhow::Result<()> {
         let (start, mut steps) = (cpu_seconds(), 0);
         while !(waiting.is_empty() && batch.is_empty()) {
             if continuous || batch.is_empty() {
-                let (new, rest) = waiting.split_at(waiting.len().min(SLOTS - batch.len()));
+                let (new, rest) = waiting.split_at(waiting.len().min(BATCH_CAPACITY - batch.len()));
                 batch.extend(decoder.prefill(new, &|| false)?);
                 waiting = rest;
             }
@@ -43,7 +43,7 @@ pub fn run(name: &str) -> anyhow::Result<()> {
             "config": name,
             "continuous": continuous,
             "tokens_per_cpu_second": f64::from(tokens) / (cpu_seconds() - start),
-            "share_of_slots": f64::from(tokens) / (steps * SLOTS) as f64,
+            "share_of_slots": f64::from(tokens) / (steps * BATCH_CAPACITY) as f64,
         });
         println!("{line}");
     }

@@ -7,7 +7,7 @@ use quorum_proto::v1;
 use quorum_rollout_worker::engine_actor::{Batching, EngineHandle, Job, Task};
 use quorum_rollout_worker::engines::{EngineSource, Engines};
 use quorum_rollout_worker::generator::Generated;
-use quorum_rollout_worker::relay::Shelf;
+use quorum_rollout_worker::relay::RelayCache;
 use quorum_rollout_worker::{Options, WorkerError};
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
@@ -27,7 +27,7 @@ pub struct Timed {
 }
 
 impl EngineSource for Timed {
-    async fn engines(&mut self, session: &Session, _: &Options, _: &Shelf) -> Result<Engines, WorkerError> {
+    async fn engines(&mut self, session: &Session, _: &Options, _: &RelayCache) -> Result<Engines, WorkerError> {
         let (handle, mut inbox) = EngineHandle::with_inbox(self.batching);
         let (engine, group) = (*self, made_up(session, 0));
         tokio::spawn(async move {

@@ -99,7 +99,7 @@ async fn step_seconds(args: &Args, train_rate: u32, batching: Batching, lag: u32
     sets.extend([format!("rollout.max_lag={lag}"), "cluster.heartbeat_seconds=0.25".into()]);
     let mut coordinator = Coordinator::start(None, &dir, &sets)?;
     let url = coordinator.url().await?;
-    let bytes = learner::slab_bytes()?;
+    let bytes = learner::weight_bytes()?;
     let session = Session::join(&swarm::options(&url, Role::Learner, "learner-0".into())).await?;
     learner::publish(&session, 0, bytes).await?;
     let mut workers = tokio::task::JoinSet::new();

@@ -4,7 +4,7 @@
 mod question;
 
 use anyhow::{Context, Result, bail, ensure};
-use question::{Asked, COLORS, Fact, SHAPES, fact_behind};
+use question::{COLORS, Fact, QuestionKind, SHAPES, fact_behind};
 use quorum_core::seed::Stream;
 use quorum_data::record::{ImageBytes, Record};
 use quorum_data::writer::write_parquet;
@@ -155,8 +155,8 @@ fn annotated(pictures: &[&Picture], args: &Args) -> Result<Vec<Record>> {
         let truth = fact_of(picture).with_context(|| format!("{}: its labels contradict each other", picture.name))?;
         for record in records(&[picture]) {
             let question = record.question.trim_start_matches("<image>");
-            let kind =
-                Asked::of(question).with_context(|| format!("{}: {question:?} is of no known kind", picture.name))?;
+            let kind = QuestionKind::of(question)
+                .with_context(|| format!("{}: {question:?} is of no known kind", picture.name))?;
             let row = out.len() as u64;
             let seen = careless(truth, args.wrong_rate, &mut Stream::named("easy-vqa annotator", &[args.seed, row]));
             let answer = kind.answer(seen);
@@ -242,7 +242,7 @@ mod tests {
         let truth = |r: &Record| {
             let number: usize = r.id.as_ref().unwrap().split('-').nth(1).unwrap().parse().unwrap();
             let fact = Fact { shape: SHAPES[number % 3], color: COLORS[number % 8] };
-            Asked::of(r.question.trim_start_matches("<image>")).unwrap().answer(fact)
+            QuestionKind::of(r.question.trim_start_matches("<image>")).unwrap().answer(fact)
         };
         for part in [&warmup, &validation, &unlabelled, &test] {
             let images: std::collections::HashSet<String> =

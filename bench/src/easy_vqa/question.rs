@@ -12,7 +12,7 @@ pub struct Fact {
 
 /// A question, understood.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Asked {
+pub enum QuestionKind {
     Shape,
     Color,
     /// Whether it is there, or (negated) whether it is not there.
@@ -22,7 +22,7 @@ pub enum Asked {
     },
 }
 
-impl Asked {
+impl QuestionKind {
     /// `None` for a question of no known pattern.
     pub fn of(question: &str) -> Option<Self> {
         let words: Vec<&str> = question.split(|c: char| !c.is_ascii_alphabetic()).filter(|w| !w.is_empty()).collect();
@@ -57,7 +57,9 @@ impl Asked {
 pub fn fact_behind<'a>(about: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Option<Fact> {
     let all = SHAPES.iter().flat_map(|shape| COLORS.iter().map(move |color| Fact { shape, color }));
     let mut fitting = all.filter(|fact| {
-        about.clone().all(|(question, answer)| Asked::of(question).is_some_and(|kind| kind.answer(*fact) == answer))
+        about
+            .clone()
+            .all(|(question, answer)| QuestionKind::of(question).is_some_and(|kind| kind.answer(*fact) == answer))
     });
     fitting.next().filter(|_| fitting.next().is_none())
 }
@@ -82,10 +84,10 @@ mod tests {
             ("what shape is in the image?", "circle"),
             ("what is the teal shape?", "circle"),
         ] {
-            assert_eq!(Asked::of(question).unwrap().answer(fact), answer, "{question}");
+            assert_eq!(QuestionKind::of(question).unwrap().answer(fact), answer, "{question}");
         }
-        assert_eq!(Asked::of("how many shapes?"), None);
-        assert_eq!(Asked::of("what is this?"), None);
+        assert_eq!(QuestionKind::of("how many shapes?"), None);
+        assert_eq!(QuestionKind::of("what is this?"), None);
     }
 
     #[test]

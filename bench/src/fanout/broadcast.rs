@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const VALUES: usize = 20_000_003;
 const FABRIC: &str = "ib0";
 
-fn slab(version: u64) -> Vec<f32> {
+fn test_params(version: u64) -> Vec<f32> {
     (0..VALUES).map(|i| (i as f32).mul_add(1e-3, version as f32)).collect()
 }
 
@@ -65,7 +65,7 @@ impl Scene {
             assert!(start.elapsed() < Duration::from_secs(20), "{workers} workers do not wait");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        let params = slab(version);
+        let params = test_params(version);
         self.cluster.publish(version, &params);
         self.broadcaster.begin(&self.session, &Arc::new(params.clone()), version).await;
         // Leases come later in a run, too: after the commit.

@@ -8,7 +8,7 @@ use quorum_cluster::weights::PolicyVersion;
 use quorum_coordinator::launcher::Roster;
 use quorum_coordinator::ledger::Ledger;
 use quorum_coordinator::ledger::recover;
-use quorum_coordinator::questions::material::{Material, Model};
+use quorum_coordinator::questions::inputs::{Model, RunInputs};
 use quorum_coordinator::run::{Handle, Parts, start};
 use quorum_coordinator::rundir::RunDir;
 use quorum_coordinator::service::{Server, Shared, bind, serve};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long anything may take to appear.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The coordinator and what it published.
 pub struct Cluster {
@@ -57,7 +57,7 @@ impl Cluster {
         let weight_bytes = (elements * quorum_core::digest::weight_size(precision)) as u64;
         let toml = config::to_toml(&config)?;
         let model = Model { slab_bytes: weight_bytes, ..Model::default() };
-        let inputs = Arc::new(Material::new(config, toml, train, None, model));
+        let inputs = Arc::new(RunInputs::new(config, toml, train, None, model));
         let run_dir = RunDir::create(&dir.join("run"))?;
         let (ledger, history) = Ledger::open(&run_dir.ledger())?;
         let recovery = recover(&history, None)?;
@@ -122,7 +122,7 @@ impl Cluster {
         let relay_address = proxy.as_ref().map_or_else(|| relay.url.clone(), |p| p.url.clone());
         let session = join(link, id, relay_address).await?;
         relay.serve(&session)?;
-        let heartbeat = Heartbeat::start(&session, Arc::default(), PATIENCE);
+        let heartbeat = Heartbeat::start(&session, Arc::default(), TIMEOUT);
         let store = quorum_rollout_worker::weights::WeightStore::new(self.elements, relay.shelf.clone());
         Ok(Client { id: id.to_owned(), session, store, relay: Some(relay), proxy, _heartbeat: heartbeat })
     }
@@ -148,7 +148,7 @@ pub async fn join(link: LinkOptions, id: &str, relay_address: String) -> Result<
         relay_address,
         rank: 0,
         world: 1,
-        patience: PATIENCE,
+        patience: TIMEOUT,
     })
     .await
 }

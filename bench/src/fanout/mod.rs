@@ -80,7 +80,7 @@ async fn measure(args: &Args, fanout: u32, page: &PrometheusHandle) -> anyhow::R
     }
     let (mut last, mut mean, mut direct, mut relayed, mut deepest) = (Vec::new(), Vec::new(), 0.0, 0.0, 0);
     for version in 0..args.versions {
-        let params = slab(version, elements);
+        let params = synthetic_params(version, elements);
         let before = (moved(page, "grpc"), moved(page, "relay"));
         cluster.publish(version, &params);
         let took;
@@ -131,7 +131,7 @@ async fn spread(clients: Vec<Client>, version: u64) -> anyhow::Result<(Vec<Clien
 }
 
 /// Weights that nothing compresses.
-fn slab(version: u64, elements: usize) -> Vec<f32> {
+fn synthetic_params(version: u64, elements: usize) -> Vec<f32> {
     let mut stream = Stream::named("fanout", &[version]);
     let block: Vec<f32> = (0..1 << 16).map(|i| stream.uniform(i) as f32 - 0.5).collect();
     (0..elements).map(|i| block[i % block.len()] + (i / block.len()) as f32 * 1e-3).collect()

@@ -22,7 +22,7 @@ async fn cluster(dir: &Path, values: usize, sets: &[&str]) -> Cluster {
     Cluster::start(&dir.join("cluster"), values, &sets, None).await.unwrap()
 }
 
-fn slab(version: u64, values: usize) -> Vec<f32> {
+fn test_params(version: u64, values: usize) -> Vec<f32> {
     let shift = version as f32 * 1e-4;
     (0..values).map(|i| (i as f32 * 0.7).sin() * 0.02 + shift * (i as f32).cos()).collect()
 }
@@ -46,7 +46,7 @@ async fn a_thousand_damaged_transfers_leave_no_mixed_version() {
         // The rest that a failed relay is given ends here.
         cluster.weights.fanout.join("parent", relay.clone(), None);
         cluster.weights.fanout.join("child", String::new(), None);
-        let params = slab(version, SMALL);
+        let params = test_params(version, SMALL);
         cluster.publish(version, &params);
         parent.get(version).await.unwrap();
         let offset = (random.uniform(version) * 1.2 * bytes as f64) as u64;
@@ -75,20 +75,20 @@ async fn a_hanging_relay_costs_its_deadline_and_a_cut_one_nothing() {
     let cluster = cluster(dir.path(), VALUES, &["cluster.relay_fanout=1", "cluster.relay_seconds=1"]).await;
     let mut parent = cluster.join("parent", Some(Fault::Hang(2_000_000))).await.unwrap();
     let mut child = cluster.join("child", None).await.unwrap();
-    cluster.publish(1, &slab(1, VALUES));
+    cluster.publish(1, &test_params(1, VALUES));
     parent.get(1).await.unwrap();
     let began = Instant::now();
-    assert_eq!(child.get(1).await.unwrap().slab, slab(1, VALUES));
+    assert_eq!(child.get(1).await.unwrap().slab, test_params(1, VALUES));
     let seconds = began.elapsed().as_secs_f64();
     assert!((1.0..3.0).contains(&seconds), "it took {seconds} s with a deadline of 1 s");
 
     cluster.weights.fanout.join("parent", parent.proxy.as_ref().unwrap().url.clone(), None);
-    cluster.publish(2, &slab(2, VALUES));
+    cluster.publish(2, &test_params(2, VALUES));
     parent.get(2).await.unwrap();
     parent.proxy.as_ref().unwrap().set(Fault::Cut(1_500_000));
     let mut late = cluster.join("late", None).await.unwrap();
     let began = Instant::now();
-    assert_eq!(late.get(2).await.unwrap().slab, slab(2, VALUES));
+    assert_eq!(late.get(2).await.unwrap().slab, test_params(2, VALUES));
     assert!(began.elapsed() < Duration::from_secs(1), "a broken connection is seen at once");
 }
 
@@ -100,12 +100,12 @@ async fn a_killed_relay_is_replaced_in_the_middle_of_a_stream() {
     let mut first = cluster.join("first", Some(Fault::Pace(1.6e6))).await.unwrap();
     let mut second = cluster.join("second", Some(Fault::Pace(1e12))).await.unwrap();
     let mut third = cluster.join("third", None).await.unwrap();
-    cluster.publish(1, &slab(1, VALUES));
+    cluster.publish(1, &test_params(1, VALUES));
     first.get(1).await.unwrap();
     let killed = second.proxy.take();
-    let second = tokio::spawn(async move { second.get(1).await.map(|w| w.slab == slab(1, VALUES)) });
+    let second = tokio::spawn(async move { second.get(1).await.map(|w| w.slab == test_params(1, VALUES)) });
     tokio::time::sleep(Duration::from_millis(300)).await;
-    let third = tokio::spawn(async move { third.get(1).await.map(|w| w.slab == slab(1, VALUES)) });
+    let third = tokio::spawn(async move { third.get(1).await.map(|w| w.slab == test_params(1, VALUES)) });
     tokio::time::sleep(Duration::from_millis(700)).await;
     // As by SIGKILL, connections end at once, and the coordinator does not know yet.
     drop(killed);
@@ -158,13 +158,13 @@ async fn a_liar_is_found_out_named_and_not_asked_again() {
     let cluster = cluster(dir.path(), VALUES, &["cluster.relay_fanout=1"]).await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
-    let liar = RelayServer::new(Liar(f32_to_le(&slab(77, VALUES))));
+    let liar = RelayServer::new(Liar(f32_to_le(&test_params(77, VALUES))));
     tokio::spawn(
         tonic::transport::Server::builder().add_service(liar).serve_with_incoming(TcpListenerStream::new(listener)),
     );
     let link = LinkOptions { url: cluster.url.clone(), ..LinkOptions::default() };
     let session = join(link, "liar", address).await.unwrap();
-    cluster.publish(1, &slab(1, VALUES));
+    cluster.publish(1, &test_params(1, VALUES));
     let fetch = |session| async move { fetch_weights(session, 1, VALUES, None, &mut ()).await };
     let honest: Fetched = fetch(&session).await.unwrap();
     assert!(().passive(), "who keeps nothing is nobody's source");
@@ -180,12 +180,12 @@ async fn a_liar_is_found_out_named_and_not_asked_again() {
 
     let victim = cluster.join("victim", None).await.unwrap();
     let got = fetch(&victim.session).await.unwrap();
-    assert_eq!(got.weights.slab, slab(1, VALUES));
+    assert_eq!(got.weights.slab, test_params(1, VALUES));
     let failed: Vec<_> = got.delivery.failed.iter().map(|f| (f.caller_id.as_str(), f.reason.as_str())).collect();
     assert_eq!(failed, [("liar", "checksum")]);
     got.report(&victim.session, 0.1).await;
     let mut next = cluster.join("next", None).await.unwrap();
-    assert_eq!(next.get(1).await.unwrap().slab, slab(1, VALUES));
+    assert_eq!(next.get(1).await.unwrap().slab, test_params(1, VALUES));
     assert_ne!(transport(&cluster, "next").1, "liar");
 }
 
@@ -199,7 +199,11 @@ async fn differences_travel_through_relays_and_late_joiners_get_the_whole() {
         let rounded = |v| {
             let mut out = Vec::new();
             let p = cluster.precision();
-            quorum_core::digest::policy_from_le(&quorum_core::digest::policy_to_le(&slab(v, VALUES), p), p, &mut out);
+            quorum_core::digest::policy_from_le(
+                &quorum_core::digest::policy_to_le(&test_params(v, VALUES), p),
+                p,
+                &mut out,
+            );
             out
         };
         let mut clients = Vec::new();
@@ -207,7 +211,7 @@ async fn differences_travel_through_relays_and_late_joiners_get_the_whole() {
             clients.push(cluster.join(&format!("w{i}"), None).await.unwrap());
         }
         for version in 0..4 {
-            cluster.publish(version, &slab(version, VALUES));
+            cluster.publish(version, &test_params(version, VALUES));
             for client in &mut clients {
                 assert!(client.get(version).await.unwrap().slab == rounded(version), "{precision}, version {version}");
                 let (by, from, _) = transport(&cluster, &client.id);
@@ -243,7 +247,7 @@ async fn the_coordinator_sends_fanout_versions_to_many_workers_at_once() {
     for i in 0..24 {
         clients.push(cluster.join(&format!("w{i}"), None).await.unwrap());
     }
-    cluster.publish(1, &slab(1, VALUES));
+    cluster.publish(1, &test_params(1, VALUES));
     let (clients, _) = super::spread(clients, 1).await.unwrap();
     let direct = clients.iter().filter(|c| transport(&cluster, &c.id).1.is_empty()).count();
     let deepest = clients.iter().map(|c| transport(&cluster, &c.id).2).max();

@@ -105,7 +105,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         for variant in &variants {
             let dir = args.out.join(format!("{}-{seed}", variant.name));
             finish(&dir, seed, &[&args.sets[..], &variant.sets].concat(), args.config.as_deref(), args.workers)?;
-            let (rewarded, gained) = (paid(&dir, &args.labels)?, Gained::read(&dir, seed)?);
+            let (rewarded, gained) = (reward_summary(&dir, &args.labels)?, Gained::read(&dir, seed)?);
             let line = Line { variant: variant.name.clone(), seed, paid: rewarded, gained, trip: trip_of(&dir)? };
             println!("{}", serde_json::to_string(&line)?);
             lines.push(line);
@@ -117,7 +117,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 /// Summarises the rewards in the ledger, scored against the labels.
-fn paid(dir: &Path, labels: &Path) -> anyhow::Result<Value> {
+fn reward_summary(dir: &Path, labels: &Path) -> anyhow::Result<Value> {
     let mut command = Command::new(coordinator()?);
     let out = command.arg("ledger").arg(dir).args(["rescore", "--json", "--labels"]).arg(labels).output()?;
     if !out.status.success() {

@@ -5,7 +5,7 @@ use super::cost::{CHUNK, Job, Machines};
 use super::lengths::{Draws, Lengths};
 use anyhow::{Context, ensure};
 use quorum_coordinator::state::{
-    Admission, CommitVerdict, Grant, Member, Phase, PublishVerdict, Recovered, RunState, Terms,
+    Admission, CommitOutcome, Grant, Member, Phase, PublishOutcome, Recovered, RunState, Terms,
 };
 use quorum_proto::v1::Role;
 use std::cmp::Reverse;
@@ -243,11 +243,11 @@ impl Sim<'_> {
         let step = self.state.committed();
         let digest = format!("version {}", step + 1);
         let publish = self.state.judge_publish(step + 1, &digest);
-        ensure!(publish == PublishVerdict::Keep, "{publish:?}");
+        ensure!(publish == PublishOutcome::Keep, "{publish:?}");
         self.state.published(self.now, step + 1, &digest);
         self.published.push(self.now);
         let outcome = self.state.judge_commit(step, step + 1, &digest);
-        ensure!(outcome == CommitVerdict::Fresh, "{outcome:?}");
+        ensure!(outcome == CommitOutcome::Fresh, "{outcome:?}");
         self.state.commit(self.now, step, &digest);
         if self.state.phase() != Phase::Complete {
             self.open();

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const CALL: Duration = Duration::from_secs(120);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const CHUNK: usize = 1 << 20;
 
 /// Bytes of a version of the bundled model.
-pub fn slab_bytes() -> anyhow::Result<usize> {
+pub fn weight_bytes() -> anyhow::Result<usize> {
     let config = quorum_core::config::load(None, &["preset=digits-grpo".into()])?;
     let model = Checkpoint::open(Path::new(&config.model.path)).context("run it from the repository's root")?;
     let parts = Partition::of(&model.config, &model.layout, &config.train)?;
@@ -55,7 +55,7 @@ pub async fn run(
     bytes: usize,
     mut train: impl FnMut(u64, &[u32]) -> Duration,
 ) -> anyhow::Result<()> {
-    let _heartbeat = Heartbeat::start(&session, Arc::new(Vitals::default()), PATIENCE);
+    let _heartbeat = Heartbeat::start(&session, Arc::new(Vitals::default()), TIMEOUT);
     for step in 0..steps {
         let prompt_indices = batch(&session, step).await?;
         tokio::time::sleep(train(step, &prompt_indices)).await;

@@ -170,7 +170,7 @@ async fn drive(args: &Args) -> anyhow::Result<Line> {
     let join_seconds = joining.elapsed().as_secs_f64();
     let listen_overflows = process::listen_overflows() - overflows;
     let learner = Session::join(&options(&url, Role::Learner, "learner-0".into())).await?;
-    let weight_bytes = learner::slab_bytes()?;
+    let weight_bytes = learner::weight_bytes()?;
     learner::publish(&learner, 0, weight_bytes).await?;
 
     let (cpu, own_cpu, began) = (coordinator.cpu_seconds(), process::own_cpu_seconds(), Instant::now());

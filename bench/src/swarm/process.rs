@@ -60,14 +60,14 @@ impl Coordinator {
                 return Ok(address.to_owned());
             }
             if let Some(status) = self.child.try_wait()? {
-                bail!("the coordinator ended with {status}:\n{}", self.said());
+                bail!("the coordinator ended with {status}:\n{}", self.log_text());
             }
-            ensure!(start.elapsed() < START, "the coordinator does not listen after {START:?}:\n{}", self.said());
+            ensure!(start.elapsed() < START, "the coordinator does not listen after {START:?}:\n{}", self.log_text());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
-    fn said(&self) -> String {
+    fn log_text(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
@@ -77,9 +77,13 @@ impl Coordinator {
         loop {
             match self.child.try_wait()? {
                 Some(status) if status.success() => return Ok(()),
-                Some(status) => bail!("the coordinator ended with {status}:\n{}", self.said()),
+                Some(status) => bail!("the coordinator ended with {status}:\n{}", self.log_text()),
                 None => {
-                    ensure!(start.elapsed() < limit, "the coordinator did not end within {limit:?}:\n{}", self.said())
+                    ensure!(
+                        start.elapsed() < limit,
+                        "the coordinator did not end within {limit:?}:\n{}",
+                        self.log_text()
+                    )
                 }
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -91,12 +95,12 @@ impl Coordinator {
         let start = Instant::now();
         // Dead and not yet waited for, a process still has its times to read.
         while !self.stat().starts_with(" Z") {
-            ensure!(start.elapsed() < limit, "the run did not end within {limit:?}:\n{}", self.said());
+            ensure!(start.elapsed() < limit, "the run did not end within {limit:?}:\n{}", self.log_text());
             std::thread::sleep(Duration::from_millis(20));
         }
         let [own, children] = [self.cpu_seconds(), self.ticks(13)];
         let status = self.child.wait()?;
-        ensure!(status.success(), "the coordinator ended with {status}:\n{}", self.said());
+        ensure!(status.success(), "the coordinator ended with {status}:\n{}", self.log_text());
         Ok((own, own + children))
     }
 

@@ -50,7 +50,7 @@ pub struct Seen {
     pub wire_bytes: usize,
     accepted: u64,
     /// Number of accepted groups for each prompt of each step.
-    slots: Vec<u8>,
+    accept_counts: Vec<u8>,
 }
 
 /// Shared by all workers.
@@ -62,7 +62,7 @@ pub struct Tally {
 
 impl Tally {
     pub fn new(steps: u64, prompts: u32) -> Self {
-        let seen = Seen { slots: vec![0; steps as usize * prompts as usize], ..Seen::default() };
+        let seen = Seen { accept_counts: vec![0; steps as usize * prompts as usize], ..Seen::default() };
         Self { seen: Mutex::new(seen), count: watch::Sender::new(0), prompts }
     }
 
@@ -86,7 +86,7 @@ impl Tally {
         seen.wire_bytes += wire_bytes;
         seen.accepted += 1;
         let index = step as usize * self.prompts as usize + prompt_index as usize;
-        let twice = seen.slots.get_mut(index).is_none_or(|n| {
+        let twice = seen.accept_counts.get_mut(index).is_none_or(|n| {
             *n = n.saturating_add(1);
             *n > 1
         });
@@ -143,7 +143,7 @@ impl Tally {
         let open: BTreeSet<(u64, u32)> = history.open_groups.iter().copied().collect();
         let double = (history.open_groups.len() - open.len()) as u64;
         let seen = self.lock();
-        let missing = seen.slots.iter().enumerate().filter(|(i, n)| {
+        let missing = seen.accept_counts.iter().enumerate().filter(|(i, n)| {
             let (step, prompt_index) = (*i as u64 / u64::from(self.prompts), *i as u32 % self.prompts);
             **n > 0 && step >= committed && !open.contains(&(step, prompt_index))
         });

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 pub const TOKENS: u32 = 8;
 const POLL: f64 = 15.0;
 const CALL: Duration = Duration::from_secs(30);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two looks at what was taken back: a decoding step, for each 50 workers. Their timers run on the cores that are measured.
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -71,7 +71,7 @@ impl Worker {
     /// Until the run is complete. `phase` in 0..1 spreads the workers over the pace.
     pub async fn run(self, phase: f64) {
         let vitals = Arc::new(Vitals::default());
-        let heartbeat = Heartbeat::start(&self.session, vitals.clone(), PATIENCE);
+        let heartbeat = Heartbeat::start(&self.session, vitals.clone(), TIMEOUT);
         let (mut step, mut groups) = (u64::MAX, 0u32);
         loop {
             vitals.leases.store(0, Ordering::Relaxed);
@@ -160,7 +160,7 @@ impl Worker {
 
     async fn deliver(&self, grants: &[v1::LeaseGrant]) {
         let began = Instant::now();
-        let Ok(replies) = self.session.retry("Submit", PATIENCE, || self.call(grants)).await else {
+        let Ok(replies) = self.session.retry("Submit", TIMEOUT, || self.call(grants)).await else {
             return self.tally.error();
         };
         let (group_bytes, bytes) = *self.sizes.get_or_init(|| {

@@ -15,14 +15,14 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 
 /// How long a caller may hold an unused connection.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Patience {
+pub(super) struct Timeouts {
     /// From accept to the first authorized request, including the TLS handshake and headers.
     pub greeting: Duration,
     /// With no traffic in either direction. gRPC pings and event-stream keepalives are far more frequent.
     pub idle: Duration,
 }
 
-impl Patience {
+impl Timeouts {
     pub(super) const USUAL: Self = Self { greeting: Duration::from_secs(10), idle: Duration::from_secs(75) };
 }
 
@@ -40,7 +40,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(stream: Box<dyn Duplex>, permit: Permit, timeouts: Patience) -> Self {
+    pub(super) fn new(stream: Box<dyn Duplex>, permit: Permit, timeouts: Timeouts) -> Self {
         let alarm = Box::pin(sleep(timeouts.greeting));
         Self { stream, permit, stranger: true, over: false, idle: timeouts.idle, active: Instant::now(), alarm }
     }

@@ -1,6 +1,6 @@
 //! The process's file descriptor limit, and how much of it connections may use.
 
-use super::Purpose;
+use super::ListenerKind;
 
 /// Quorum never needs more, and some child programs close every descriptor number up to the limit.
 const ENOUGH: libc::rlim_t = 65_536;
@@ -9,7 +9,7 @@ const OPEN_MAX: libc::rlim_t = 10_240;
 /// Maximum descriptors for connections. Even an idle connection costs memory.
 const SHARED: usize = 16_384;
 /// A quarter of the descriptors, up to this many, is reserved for files, the ledger, child processes and outgoing connections.
-const KEPT: usize = 1024;
+const RESERVED: usize = 1024;
 
 /// Returns the process's soft and hard limits on open files.
 fn limit() -> Option<libc::rlimit> {
@@ -30,17 +30,17 @@ pub fn raise_file_limit() {
 }
 
 /// Returns the maximum number of connections for a listener of this kind.
-pub(super) fn permits(kind: Purpose) -> usize {
+pub(super) fn permits(kind: ListenerKind) -> usize {
     let files = limit().and_then(|l| usize::try_from(l.rlim_cur).ok()).unwrap_or(SHARED);
     share(files, kind)
 }
 
-fn share(files: usize, kind: Purpose) -> usize {
-    let left = (files - (files / 4).min(KEPT)).min(SHARED);
+fn share(files: usize, kind: ListenerKind) -> usize {
+    let left = (files - (files / 4).min(RESERVED)).min(SHARED);
     let pages = (left / 4).max(1);
     match kind {
-        Purpose::Calls => left.saturating_sub(pages).max(1),
-        Purpose::Pages => pages,
+        ListenerKind::Calls => left.saturating_sub(pages).max(1),
+        ListenerKind::Pages => pages,
     }
 }
 
@@ -50,13 +50,13 @@ mod tests {
 
     #[test]
     fn some_descriptors_are_always_left_for_files() {
-        let shares = |files| (share(files, Purpose::Calls), share(files, Purpose::Pages));
+        let shares = |files| (share(files, ListenerKind::Calls), share(files, ListenerKind::Pages));
         assert_eq!(shares(1024), (576, 192));
         assert_eq!(shares(20_000), (12_288, 4096));
         assert_eq!(shares(usize::MAX), (12_288, 4096));
         for files in [64, 256, 1000, 4096, 20_000] {
             let (calls, pages) = shares(files);
-            assert!(calls + pages <= files - (files / 4).min(KEPT), "{files}");
+            assert!(calls + pages <= files - (files / 4).min(RESERVED), "{files}");
         }
     }
 

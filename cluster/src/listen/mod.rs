@@ -11,7 +11,7 @@ pub use files::raise_file_limit;
 pub use permits::Guest;
 
 use crate::network::Socket;
-use connection::Patience;
+use connection::Timeouts;
 use permits::Permits;
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// What a listener serves, which determines its share of the process's descriptors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub enum ListenerKind {
     /// gRPC: three quarters.
     Calls,
     /// HTTP pages for browsers, probes and Prometheus: one quarter.
@@ -33,19 +33,19 @@ pub enum Purpose {
 pub struct Listener {
     socket: Box<dyn Socket>,
     permits: Permits,
-    patience: Patience,
+    timeouts: Timeouts,
     /// Whether the overload warning has been logged. It is logged only once.
     complained: bool,
 }
 
 impl Listener {
     /// Sizes the permits from the current open file limit, so raise the limit first.
-    pub fn new(socket: impl Into<Box<dyn Socket>>, kind: Purpose) -> Self {
-        Self::with(socket.into(), files::permits(kind), Patience::USUAL)
+    pub fn new(socket: impl Into<Box<dyn Socket>>, kind: ListenerKind) -> Self {
+        Self::with(socket.into(), files::permits(kind), Timeouts::USUAL)
     }
 
-    fn with(socket: Box<dyn Socket>, permits: usize, timeouts: Patience) -> Self {
-        Self { socket, permits: Permits::new(permits), patience: timeouts, complained: false }
+    fn with(socket: Box<dyn Socket>, permits: usize, timeouts: Timeouts) -> Self {
+        Self { socket, permits: Permits::new(permits), timeouts, complained: false }
     }
 
     /// Returns the bound address.
@@ -62,7 +62,7 @@ impl Listener {
         loop {
             match self.socket.accept().await {
                 Ok((stream, peer)) => match self.permits.take(peer).await {
-                    Some(permit) => return (Connection::new(stream, permit, self.patience), peer),
+                    Some(permit) => return (Connection::new(stream, permit, self.timeouts), peer),
                     None => self.complain(&format!("{peer} is turned away: every connection is taken")),
                 },
                 // The caller has already disconnected.

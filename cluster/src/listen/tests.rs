@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-async fn listener(permits: usize, timeouts: Patience) -> (Listener, SocketAddr) {
+async fn listener(permits: usize, timeouts: Timeouts) -> (Listener, SocketAddr) {
     let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
     (Listener::with(socket.into(), permits, timeouts), address)
@@ -18,7 +18,7 @@ fn held(mut connection: Connection) -> tokio::task::JoinHandle<io::Result<usize>
 
 #[tokio::test]
 async fn a_full_house_lets_the_first_stranger_go_and_keeps_who_was_served() {
-    let (mut listener, address) = listener(2, Patience::USUAL).await;
+    let (mut listener, address) = listener(2, Timeouts::USUAL).await;
     let (_known, _stranger) = (TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap());
     let (known, stranger) = (listener.accept().await.0, listener.accept().await.0);
     known.guest().welcome();
@@ -43,7 +43,7 @@ async fn a_full_house_lets_the_first_stranger_go_and_keeps_who_was_served() {
 
 #[tokio::test]
 async fn who_asks_for_nothing_is_left_and_who_was_served_may_be_silent_for_longer() {
-    let timeouts = Patience { greeting: Duration::from_millis(300), idle: Duration::from_millis(1500) };
+    let timeouts = Timeouts { greeting: Duration::from_millis(300), idle: Duration::from_millis(1500) };
     let (mut listener, address) = listener(2, timeouts).await;
     let (mut slow, _served) = (TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap());
     let (stranger, served) = (listener.accept().await.0, listener.accept().await.0);

@@ -99,11 +99,11 @@ impl MemberFlags {
         served.map_err(|e| ClientError::Fabric { name: name.clone(), reason: e.to_string() })
     }
 
-    pub fn join_patience(&self) -> Duration {
+    pub fn join_timeout(&self) -> Duration {
         seconds(self.join_seconds)
     }
 
-    pub fn reconnect_patience(&self) -> Duration {
+    pub fn reconnect_timeout(&self) -> Duration {
         seconds(self.reconnect_seconds)
     }
 }

@@ -70,7 +70,7 @@ impl Heartbeat {
     pub fn start(session: &Session, vitals: Arc<Vitals>, timeout: Duration) -> Self {
         let (sender, pulse) = watch::channel(Pulse::Beating);
         let cancelled = Cancellations::default();
-        let beater = Beater { session: session.clone(), vitals, cancelled: cancelled.clone(), patience: timeout };
+        let beater = Beater { session: session.clone(), vitals, cancelled: cancelled.clone(), timeout };
         let task = tokio::spawn(async move {
             let end = beater.run().await;
             let _ = sender.send(end);
@@ -112,7 +112,7 @@ struct Beater {
     session: Session,
     vitals: Arc<Vitals>,
     cancelled: Cancellations,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Beater {
@@ -131,7 +131,7 @@ impl Beater {
                 }
                 Err(ClientError::Fenced { reason, .. }) => return Pulse::Fenced(reason),
                 Err(error) if !error.is_transient() => return Pulse::Lost(error),
-                Err(error) if answered.0.elapsed() > self.patience => return Pulse::Lost(self.given_up(error)),
+                Err(error) if answered.0.elapsed() > self.timeout => return Pulse::Lost(self.given_up(error)),
                 Err(error) => tracing::debug!(%error, "heartbeat not answered"),
             }
             tokio::time::sleep(interval).await;
@@ -157,7 +157,7 @@ impl Beater {
         ClientError::Unreachable {
             url: self.session.link.url().into(),
             call: "Heartbeat",
-            seconds: self.patience.as_secs_f64(),
+            seconds: self.timeout.as_secs_f64(),
             last: error.to_string(),
         }
     }

@@ -4,7 +4,7 @@
 use super::LinkOptions;
 use super::page::respond;
 use crate::host::{is_local, refusal};
-use crate::listen::{Listener, Purpose};
+use crate::listen::{Listener, ListenerKind};
 use crate::tls::{TlsListener, may_listen, server_config};
 use crate::token::Token;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 
 /// Longest request head that is read before answering.
 const HEAD: usize = 8 << 10;
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between sweeps of the recorder's old samples.
 const UPKEEP: Duration = Duration::from_secs(5);
 
@@ -87,7 +87,7 @@ async fn serve_metrics(
     let page = Arc::new(Page { render: Box::new(render), token, local: !beyond });
     let listener = TcpListener::bind(address).await.map_err(|e| wrong(e.to_string()))?;
     let bound = listener.local_addr()?;
-    let listener = Listener::new(listener, Purpose::Pages);
+    let listener = Listener::new(listener, ListenerKind::Pages);
     match identity.filter(|_| beyond) {
         None => drop(tokio::spawn(plain(listener, page))),
         Some((cert, key)) => {
@@ -134,7 +134,7 @@ async fn secure(mut listener: TlsListener, page: Arc<Page>) {
 
 fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, page: Arc<Page>) {
     tokio::spawn(async move {
-        let _ = tokio::time::timeout(PATIENCE, answer(stream, &page)).await;
+        let _ = tokio::time::timeout(REQUEST_TIMEOUT, answer(stream, &page)).await;
     });
 }
 

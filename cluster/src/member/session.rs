@@ -134,7 +134,7 @@ impl Session {
     }
 
     /// How long a relay may be silent.
-    pub fn relay_patience(&self) -> Duration {
+    pub fn relay_timeout(&self) -> Duration {
         Duration::from_secs_f64(self.config.cluster.relay_seconds.clamp(0.05, 600.0))
     }
 

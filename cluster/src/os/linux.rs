@@ -58,7 +58,8 @@ pub fn die_with_parent(signal: libc::c_int) -> io::Result<()> {
 /// Returns the kernel's OOM kill counters.
 pub fn oom_kills() -> OomKills {
     let counted = |path: &str| count(&read(path)?);
-    let group = places(&read("/proc/self/cgroup").unwrap_or_default()).iter().find_map(|place| counted(place));
+    let group =
+        oom_counter_paths(&read("/proc/self/cgroup").unwrap_or_default()).iter().find_map(|place| counted(place));
     OomKills { group, machine: counted("/proc/vmstat") }
 }
 
@@ -114,7 +115,7 @@ fn parse_stat(stat: &str) -> Option<Process> {
 }
 
 /// Returns candidate paths of the cgroup's OOM counter, given /proc/self/cgroup: for v2 or v1, as seen from the host or a container.
-fn places(own: &str) -> Vec<String> {
+fn oom_counter_paths(own: &str) -> Vec<String> {
     let mut paths = Vec::new();
     for line in own.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
@@ -147,7 +148,7 @@ mod tests {
             "/sys/fs/cgroup/memory.events",
             "/sys/fs/cgroup/memory.events",
         ];
-        assert_eq!(places(hybrid), expected);
+        assert_eq!(oom_counter_paths(hybrid), expected);
         assert_eq!(count("low 0\noom 3\noom_kill 2\noom_group_kill 0\n"), Some(2));
         assert_eq!(count("oom_kill_disable 0\nunder_oom 0\n"), None);
     }

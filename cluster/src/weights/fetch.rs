@@ -297,10 +297,10 @@ impl Assembly {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorum_core::digest::{f32_to_le, slab_digest};
+    use quorum_core::digest::{f32_to_le, params_digest};
 
     fn located(stream: Stream, total: usize, params: &[f32], base: &[f32]) -> Located {
-        Located::of(stream, total as u64, &slab_digest(params), &slab_digest(base))
+        Located::of(stream, total as u64, &params_digest(params), &params_digest(base))
     }
 
     #[test]
@@ -316,7 +316,7 @@ mod tests {
                 bytes.chunks(size).for_each(|part| assembly.add(&Bytes::copy_from_slice(part)).unwrap());
             }
             let weights = assembly.finish(&located(Stream::Whole(3), 84, &params, &[]), None).unwrap();
-            assert_eq!((&weights.slab, weights.digest), (&params, slab_digest(&params)));
+            assert_eq!((&weights.slab, weights.digest), (&params, params_digest(&params)));
         }
     }
 
@@ -332,7 +332,7 @@ mod tests {
             let mut assembly = Assembly::new(3, old.len(), Precision::F32);
             assembly.begin(stream, bytes.len() as u64, "").unwrap();
             bytes.chunks(77).for_each(|part| assembly.add(&Bytes::copy_from_slice(part)).unwrap());
-            let base = PolicyVersion { version: 2, slab: base.to_vec(), digest: slab_digest(base) };
+            let base = PolicyVersion { version: 2, slab: base.to_vec(), digest: params_digest(base) };
             assembly.finish(located, Some(&base))
         };
         let right = located(stream, bytes.len(), &new, &old);

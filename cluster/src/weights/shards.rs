@@ -19,7 +19,7 @@ pub struct Shards {
 
 impl Shards {
     /// Returns the directory where a learner puts a version's files once they are complete and hashed.
-    pub fn place(run_dir: &Path, version: u64, digest: &str) -> PathBuf {
+    pub fn version_dir(run_dir: &Path, version: u64, digest: &str) -> PathBuf {
         run_dir.join(WEIGHTS).join(format!("version-{version:06}-{digest:.16}"))
     }
 

@@ -41,7 +41,7 @@ struct Progress {
     hash: ShardedSha256,
     how: Delivery,
     /// Failures not yet reported to the coordinator.
-    untold: Vec<v1::RelayFailure>,
+    unreported: Vec<v1::RelayFailure>,
     /// Relays that sent some of the bytes received so far.
     from: Vec<String>,
 }
@@ -68,7 +68,7 @@ pub(super) async fn transfer(
         have: 0,
         hash: ShardedSha256::default(),
         how: Delivery::default(),
-        untold: Vec::new(),
+        unreported: Vec::new(),
         from: Vec::new(),
     };
     begin(session, &located, sink, &mut at)?;
@@ -113,7 +113,7 @@ async fn elsewhere(
     sink: &mut dyn Sink,
     at: &mut Progress,
 ) -> Result<Located, ClientError> {
-    let now = locate(session, before.stream, have, &std::mem::take(&mut at.untold), sink.passive()).await?;
+    let now = locate(session, before.stream, have, &std::mem::take(&mut at.unreported), sink.passive()).await?;
     if (now.stream, now.total, &now.digest) != (before.stream, before.total, &before.digest) {
         begin(session, &now, sink, at)?;
     }
@@ -131,7 +131,7 @@ fn begin(session: &Session, located: &Located, sink: &mut dyn Sink, at: &mut Pro
 fn note(at: &mut Progress, id: &str, reason: &str) {
     let failure = v1::RelayFailure { caller_id: id.to_owned(), reason: reason.to_owned() };
     quorum_core::metric::WEIGHT_SYNC_FAILURES.with([reason]).increment(1);
-    at.untold.push(failure.clone());
+    at.unreported.push(failure.clone());
     at.how.failed.push(failure);
 }
 
@@ -154,7 +154,7 @@ async fn pull(
     sink: &mut dyn Sink,
     at: &mut Progress,
 ) -> Result<(), Stopped> {
-    let silence = if relay.is_some() { session.relay_patience() } else { CHUNK };
+    let silence = if relay.is_some() { session.relay_timeout() } else { CHUNK };
     let mut stream = open(session, located.stream, relay, at.have, silence).await?;
     // A relay that is waiting for its own source sends empty chunks. It may go twice the silence timeout without progress.
     let (mut seen, mut moved) = (at.have, Instant::now());
@@ -288,7 +288,7 @@ mod tests {
                 have: 16,
                 hash: ShardedSha256::default(),
                 how: Delivery::default(),
-                untold: vec![],
+                unreported: vec![],
                 from: vec![],
             };
             match take(&located, chunk, &mut at) {

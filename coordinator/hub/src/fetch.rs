@@ -74,7 +74,7 @@ impl Hub {
             _ if self.offline => cached,
             Err(_) => self.watched(name, part, self.silence).await,
             Ok(dir) => self.watched(name, part, self.silence.min(CACHED_SILENCE)).await.or_else(|reason| {
-                logging::tell(&format!("using the cached copy of {}: {reason}", name.id()));
+                logging::notify(&format!("using the cached copy of {}: {reason}", name.id()));
                 Ok(dir)
             }),
         }

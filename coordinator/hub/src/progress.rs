@@ -76,7 +76,7 @@ impl Bar {
             logging::foot(&console::truncate_str(&line, usize::from(terminal.size().1).saturating_sub(1), ""));
             self.drawn = true;
         } else if self.last_line.is_none_or(|at| at.elapsed() >= LINE_INTERVAL) {
-            logging::tell(&line);
+            logging::notify(&line);
             self.last_line = Some(Instant::now());
         }
     }

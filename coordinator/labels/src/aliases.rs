@@ -1,6 +1,6 @@
 //! The `*_cool` fields of evaluations have a second name, `*_t03`, which scripts read. Both are written, and either or both are read.
 
-use super::evaluate::{Figures, Gains};
+use super::evaluate::{EvalMetrics, Gains};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use serde_json::Value;
 
@@ -36,5 +36,5 @@ macro_rules! aliased {
     };
 }
 
-aliased!(Figures);
+aliased!(EvalMetrics);
 aliased!(Gains);

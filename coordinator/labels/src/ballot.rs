@@ -1,7 +1,7 @@
 //! One voter's answers to one row, for any kind of voter, and the answers proposed for questions without choices. Pure.
 
 use super::evaluate::Graded;
-use super::material::Material;
+use super::inputs::RunInputs;
 use quorum_core::answer::Grader;
 use quorum_data::Record;
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,7 @@ impl Ballot {
     }
 
     /// Builds a ballot from raw answers. Sums the spellings of one answer and, if there are choices, drops other answers.
-    pub fn of(inputs: &Material, record: &Record, raw_answers: impl IntoIterator<Item = (String, f32)>) -> Self {
+    pub fn of(inputs: &RunInputs, record: &Record, raw_answers: impl IntoIterator<Item = (String, f32)>) -> Self {
         let (grader, listed) = (inputs.grader(Some(record)), !inputs.choices(record).is_empty());
         let (mut answers, mut keys, mut unlisted) = (Vec::<(String, f32)>::new(), Vec::new(), None);
         for (text, p) in raw_answers {
@@ -68,13 +68,13 @@ impl Ballot {
     }
 
     /// Builds a ballot from one full response.
-    pub fn of_response(inputs: &Material, record: &Record, text: &str) -> Self {
+    pub fn of_response(inputs: &RunInputs, record: &Record, text: &str) -> Self {
         let answer = inputs.config.vote.answer(text).map(|answer| (answer, 1.0));
         Self::of(inputs, record, answer).with_response(inputs, Some(text.to_owned()))
     }
 
     /// Builds a ballot from a voter's run: its choice scores, or else the frequencies of its greedy and sampled answers.
-    pub fn of_run(inputs: &Material, record: &Record, greedy: Graded, sampled: Option<Graded>) -> Self {
+    pub fn of_run(inputs: &RunInputs, record: &Record, greedy: Graded, sampled: Option<Graded>) -> Self {
         let Graded { answers, scores, features, tail, truncated, .. } = greedy;
         let all = Vec::from_iter(answers.into_iter().chain(sampled.into_iter().flat_map(|sampled| sampled.answers)));
         let share = 1.0 / all.len() as f32;
@@ -84,7 +84,7 @@ impl Ballot {
             .with_response(inputs, tail.filter(|_| truncated == 0))
     }
 
-    fn with_response(self, inputs: &Material, text: Option<String>) -> Self {
+    fn with_response(self, inputs: &RunInputs, text: Option<String>) -> Self {
         let reasons = inputs.config.imitates() && !inputs.config.vote.extract.whole;
         Self { response: text.filter(|_| reasons), ..self }
     }
@@ -106,7 +106,7 @@ pub struct Proposals<'a> {
 
 impl<'a> Proposals<'a> {
     /// Collects the answers to rows without choices. If there are too many, keeps those with the most support.
-    pub fn of(inputs: &Material, ballots: impl Iterator<Item = (&'a Record, &'a Ballot)>) -> Self {
+    pub fn of(inputs: &RunInputs, ballots: impl Iterator<Item = (&'a Record, &'a Ballot)>) -> Self {
         let grader = inputs.grader(None);
         let mut found: BTreeMap<(String, Question), (&str, f32, bool)> = BTreeMap::new();
         for (record, ballot) in ballots {

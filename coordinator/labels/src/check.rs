@@ -1,18 +1,18 @@
 //! Validates a submitted group against its lease, recounts its vote and computes its rewards. Pure.
 
 use crate::evaluate::Graded;
-use crate::lesson::{Lesson, Response};
-use crate::material::{Material, NoSuchTask};
-use crate::pay::{Due, pay, pay_teacher};
+use crate::inputs::{NoSuchTask, RunInputs};
+use crate::reward::{Due, group_rewards, teacher_rewards};
 use crate::sample_only::SampleOnly;
 use crate::scores::Scores;
 use crate::speller::Candidates;
+use crate::teacher_answer::{Response, TeacherAnswer};
 use crate::vocabulary::{Impossible, Vocabulary};
 use quorum_core::Task;
 use quorum_core::group::Group;
-use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
 use quorum_core::seed::Stream;
+use quorum_core::task::TaskKind;
 use quorum_core::types::{Completion, Finish, Span};
 use quorum_core::vote::{self, VoteRecord};
 use quorum_proto::v1;
@@ -66,14 +66,14 @@ pub enum Checked {
     Train(Group),
     Eval(Graded),
     /// A teacher answer, or the vote of a spelling, blind or anchor task, with the number of response tokens.
-    Taught(Lesson, u64),
+    Taught(TeacherAnswer, u64),
 }
 
 /// Validates `group` against its lease (INV-2), checks its vote, and returns the answers extracted from its texts.
 ///
 /// # Errors
 /// What is wrong with the group, naming the field.
-pub fn read(inputs: &Material, task: Task, version: u64, group: &Group) -> Result<Vec<Option<String>>, Wrong> {
+pub fn read(inputs: &RunInputs, task: Task, version: u64, group: &Group) -> Result<Vec<Option<String>>, Wrong> {
     let record = inputs.record(task)?;
     shape(inputs, task, version, record.row, group)?;
     let rule = &inputs.config.vote;
@@ -88,7 +88,7 @@ pub fn read(inputs: &Material, task: Task, version: u64, group: &Group) -> Resul
 
 /// Recomputes the group's vote from answers that the user's program extracted.
 pub fn voted(
-    inputs: &Material,
+    inputs: &RunInputs,
     task: Task,
     group: Group,
     answers: Vec<Option<String>>,
@@ -101,7 +101,7 @@ pub fn voted(
 ///
 /// # Errors
 /// There is no such task.
-pub fn settle(inputs: &Material, task: Task, group: Group, answers: Vec<Option<String>>) -> Result<Checked, Wrong> {
+pub fn settle(inputs: &RunInputs, task: Task, group: Group, answers: Vec<Option<String>>) -> Result<Checked, Wrong> {
     let record = inputs.record(task)?;
     let grader = inputs.grader(Some(record));
     let group = Group { vote: vote::vote_with(&answers, &inputs.config.vote, &grader), ..group };
@@ -115,36 +115,38 @@ pub fn settle(inputs: &Material, task: Task, group: Group, answers: Vec<Option<S
         label: label.as_deref(),
     };
     match task.purpose {
-        Purpose::Train => {}
-        Purpose::Spell => {
+        TaskKind::Train => {}
+        TaskKind::Spell => {
             let response = group.completions.first().map(|c| Response::of(c, false));
-            return Ok(Checked::Taught(Lesson { response, ..Lesson::of(group.vote) }, 0));
+            return Ok(Checked::Taught(TeacherAnswer { response, ..TeacherAnswer::of(group.vote) }, 0));
         }
-        Purpose::Teach | Purpose::Blind | Purpose::Anchor => {
+        TaskKind::Teach | TaskKind::Blind | TaskKind::Anchor => {
             let tokens = group.completions.iter().map(|c| c.tokens.len() as u64).sum();
-            if task.purpose != Purpose::Teach || !inputs.config.imitates() {
-                return Ok(Checked::Taught(Lesson::of(group.vote), tokens));
+            if task.purpose != TaskKind::Teach || !inputs.config.imitates() {
+                return Ok(Checked::Taught(TeacherAnswer::of(group.vote), tokens));
             }
-            let rewards = pay_teacher(&inputs.config, &due(&group.vote, None));
+            let rewards = teacher_rewards(&inputs.config, &due(&group.vote, None));
             let reward = inputs.config.rollout.reward;
             let teacher_answer =
-                Lesson::with_response(group.vote, &group.completions, &rewards, reward == RewardSource::Random);
+                TeacherAnswer::with_response(group.vote, &group.completions, &rewards, reward == RewardSource::Random);
             return Ok(Checked::Taught(teacher_answer, tokens));
         }
-        Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
+        TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
             let label = record.answer.as_deref().unwrap_or_default();
             let graded = Graded::by(&grader, &group, answers, label);
-            if task.purpose == Purpose::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::keeps_responses) {
+            if task.purpose == TaskKind::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::keeps_responses) {
                 let whole = group.completions.first().map(|c| c.text.clone());
                 return Ok(Checked::Eval(Graded { tail: whole, ..graded }));
             }
-            let for_a_judge = task.purpose == Purpose::EvalGreedy && inputs.config.run.steps == 0;
+            let for_a_judge = task.purpose == TaskKind::EvalGreedy && inputs.config.run.steps == 0;
             return Ok(Checked::Eval(if for_a_judge { graded.with_tail(&group) } else { graded }));
         }
     }
     let teacher_vote = inputs.teacher.of(task.step, record.row);
-    let rewards =
-        pay(&inputs.config, &due(&group.vote, teacher_vote.as_ref().map(|teacher_answer| &teacher_answer.vote)));
+    let rewards = group_rewards(
+        &inputs.config,
+        &due(&group.vote, teacher_vote.as_ref().map(|teacher_answer| &teacher_answer.vote)),
+    );
     Ok(Checked::Train(Group { rewards, ..group }))
 }
 
@@ -153,7 +155,7 @@ pub fn settle(inputs: &Material, task: Task, group: Group, answers: Vec<Option<S
 /// # Errors
 /// The scores do not match the lease.
 pub fn scored(
-    inputs: &Material,
+    inputs: &RunInputs,
     task: Task,
     candidates: &Candidates,
     mut group: Group,
@@ -162,12 +164,12 @@ pub fn scored(
     let (config, record) = (&inputs.config, inputs.record(task)?);
     same(task, group.version, record.row, &group)?;
     let scores = Scores::of(candidates, logprobs).ok_or(Wrong::Scores(candidates.prefixes.len()))?;
-    if task.purpose == Purpose::Teach {
+    if task.purpose == TaskKind::Teach {
         let vote = scores.vote(scores.draw(0.0, 0.0), &config.vote, &inputs.grader(Some(record)));
-        return Ok(Checked::Taught(Lesson { scores: Some(scores), ..Lesson::of(vote) }, 0));
+        return Ok(Checked::Taught(TeacherAnswer { scores: Some(scores), ..TeacherAnswer::of(vote) }, 0));
     }
     if inputs.sample_only.is_some_and(SampleOnly::votes) {
-        let scores = (task.purpose == Purpose::EvalGreedy).then(|| scores.without_negligible());
+        let scores = (task.purpose == TaskKind::EvalGreedy).then(|| scores.without_negligible());
         return Ok(Checked::Eval(Graded { scores, tokens: 1, ..Graded::failed(0) }));
     }
     let mut stream = Stream::named("choices", &[config.run.seed, task.purpose.key().into(), task.step, record.row]);
@@ -179,7 +181,7 @@ pub fn scored(
         group.completions.push(Completion { text, tokens, ..Completion::blank(sample) });
         answers.push(Some(name.to_owned()));
     }
-    let shown = task.purpose == Purpose::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::keeps_responses);
+    let shown = task.purpose == TaskKind::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::keeps_responses);
     Ok(match settle(inputs, task, group, answers)? {
         Checked::Eval(graded) if shown => Checked::Eval(Graded { scores: Some(scores), ..graded }),
         other => other,
@@ -190,7 +192,7 @@ pub fn scored(
 ///
 /// # Errors
 /// What is wrong with the group, naming the field.
-pub fn stored(inputs: &Material, task: Task, message: v1::GroupMsg) -> Result<(), Wrong> {
+pub fn stored(inputs: &RunInputs, task: Task, message: v1::GroupMsg) -> Result<(), Wrong> {
     let given_up = message.completions.is_empty() && message.worker.is_empty();
     let group = Group::try_from(message)?;
     let row = inputs.record(task)?.row;
@@ -207,7 +209,7 @@ fn same(task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> 
     Ok(())
 }
 
-fn shape(inputs: &Material, task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
+fn shape(inputs: &RunInputs, task: Task, version: u64, row: u64, group: &Group) -> Result<(), Wrong> {
     same(task, version, row, group)?;
     let expected = task.purpose.samples(&inputs.config);
     let given: Vec<(u32, u32)> = group.completions.iter().map(|c| (c.sample, c.view)).collect();

@@ -1,12 +1,12 @@
 //! Which questions of a run are scored instead of sampled, and with which tokens.
 
-use super::lesson::Response;
-use super::material::{Material, NoSuchTask};
+use super::inputs::{NoSuchTask, RunInputs};
 use super::speller::{Candidates, SPELLED, Speller};
+use super::teacher_answer::Response;
 use quorum_core::RunConfig;
 use quorum_core::Task;
 use quorum_core::answer::Choices;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_data::{Dataset, Record};
 use quorum_model::{ModelError, Processor};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,7 +40,7 @@ pub fn caption_tokens(config: &RunConfig, data: &mut Dataset, model: &Processor)
         Ok::<_, ModelError>(())
     };
     add(&config.data.choices, false)?;
-    data.set_aside_where(|record| add(&own(record).synonyms(), true).err().map(|error| error.to_string()));
+    data.skip_where(|record| add(&own(record).synonyms(), true).err().map(|error| error.to_string()));
     Ok(tokens)
 }
 
@@ -68,7 +68,7 @@ impl Scoring {
     }
 }
 
-impl Material {
+impl RunInputs {
     /// The possible answers to a question. The single source of choices for votes and labels.
     pub fn choices(&self, record: &Record) -> Choices {
         Some(own(record)).filter(|own| !own.is_empty()).unwrap_or_else(|| self.scoring.listed.clone())
@@ -92,7 +92,7 @@ impl Material {
 
     /// How the model writes the first choice, if any question is scored.
     pub fn spelled_example(&self) -> Option<String> {
-        let record = self.record(Task { purpose: Purpose::Spell, step: 0, slot: 0 }).ok()?;
+        let record = self.record(Task { purpose: TaskKind::Spell, step: 0, slot: 0 }).ok()?;
         Some(self.speller().ok()?.0.text(self.choices(record).synonyms().first()?.first()?))
     }
 
@@ -102,7 +102,7 @@ impl Material {
         let find = || {
             let responses = self.scoring.responses.lock().unwrap_or_else(PoisonError::into_inner);
             let named = responses.iter().filter_map(|(&index, response)| {
-                let record = self.record(Task { purpose: Purpose::Spell, step: 0, slot: index }).ok()?;
+                let record = self.record(Task { purpose: TaskKind::Spell, step: 0, slot: index }).ok()?;
                 Some((response, self.choices(record).synonyms().concat()))
             });
             Speller::of(&Vec::from_iter(named), processor)

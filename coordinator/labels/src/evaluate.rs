@@ -4,9 +4,9 @@ use super::aliases::with_aliases;
 use super::interval::{DIFFERENCE, SCORE, interval};
 use quorum_core::answer::{Grader, Notation};
 use quorum_core::group::Group;
-use quorum_core::purpose::Purpose;
+use quorum_core::health::Probe;
+use quorum_core::task::TaskKind;
 use quorum_core::types::Finish;
-use quorum_core::verdict::Probe;
 use quorum_core::vote::{VoteRule, vote_with};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -101,12 +101,12 @@ impl Graded {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Question {
     pub row: u64,
-    outcomes: BTreeMap<Purpose, Graded>,
+    outcomes: BTreeMap<TaskKind, Graded>,
 }
 
 impl Question {
     /// The result for one task kind.
-    fn of(&self, kind: Purpose) -> Option<&Graded> {
+    fn of(&self, kind: TaskKind) -> Option<&Graded> {
         self.outcomes.get(&kind)
     }
 }
@@ -116,13 +116,13 @@ impl Question {
 pub struct Evaluation {
     questions: BTreeMap<u32, Question>,
     /// Cached, because every status request reads them.
-    figures: OnceLock<Figures>,
+    metrics: OnceLock<EvalMetrics>,
 }
 
 /// One version's evaluation metrics. Ratios are in 0..=1, with 95 % intervals over questions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub struct Figures {
+pub struct EvalMetrics {
     pub greedy: f64,
     pub mean: f64,
     pub mean_cool: f64,
@@ -136,7 +136,7 @@ pub struct Figures {
     pub truncated: f64,
 }
 
-impl Figures {
+impl EvalMetrics {
     /// These metrics as input to the health assessment of `version`.
     pub fn probe(&self, version: u64) -> Probe {
         Probe { version, n: self.n as f64, greedy: self.greedy, mean: self.mean }
@@ -170,39 +170,39 @@ pub struct Gains {
 
 impl Evaluation {
     /// Adds one graded lease.
-    pub fn add(&mut self, index: u32, row: u64, kind: Purpose, outcome: Graded) {
+    pub fn add(&mut self, index: u32, row: u64, kind: TaskKind, outcome: Graded) {
         // Scores and features are only read from the ledger, and would dominate the memory of a large run.
         let outcome = Graded { scores: None, features: None, ..outcome };
-        self.figures.take();
+        self.metrics.take();
         let q = self.questions.entry(index).or_default();
         q.row = row;
         q.outcomes.insert(kind, outcome);
     }
 
     /// Number of questions with at least one result.
-    pub fn asked(&self) -> u32 {
+    pub fn answered_questions(&self) -> u32 {
         self.questions.len() as u32
     }
 
     /// The metrics, or `None` until every question has a result for every evaluation kind.
-    pub fn figures(&self, questions: u32) -> Option<Figures> {
-        let complete = |q: &&Question| Purpose::EVALUATION.into_iter().all(|kind| q.of(kind).is_some());
+    pub fn metrics(&self, questions: u32) -> Option<EvalMetrics> {
+        let complete = |q: &&Question| TaskKind::EVALUATION.into_iter().all(|kind| q.of(kind).is_some());
         if questions == 0 || self.questions.values().filter(complete).count() != questions as usize {
             return None;
         }
-        Some(self.figures.get_or_init(|| self.compute()).clone())
+        Some(self.metrics.get_or_init(|| self.compute()).clone())
     }
 
-    fn compute(&self) -> Figures {
+    fn compute(&self) -> EvalMetrics {
         let share = |o: Option<&Graded>| o.map_or(0.0, Graded::share);
         let of = |f: &dyn Fn(&Question) -> f64| self.questions.values().map(f).collect::<Vec<f64>>();
-        let greedy = of(&|q| share(q.of(Purpose::EvalGreedy)));
-        let mean = of(&|q| share(q.of(Purpose::EvalSampled)));
-        let cool = of(&|q| share(q.of(Purpose::EvalCool)));
-        let vote = of(&|q| f64::from(u8::from(q.of(Purpose::EvalSampled).is_some_and(|o| o.vote_correct))));
+        let greedy = of(&|q| share(q.of(TaskKind::EvalGreedy)));
+        let mean = of(&|q| share(q.of(TaskKind::EvalSampled)));
+        let cool = of(&|q| share(q.of(TaskKind::EvalCool)));
+        let vote = of(&|q| f64::from(u8::from(q.of(TaskKind::EvalSampled).is_some_and(|o| o.vote_correct))));
         let truncated =
-            of(&|q| q.of(Purpose::EvalSampled).map_or(0.0, |o| ratio(o.truncated as usize, o.correct.len())));
-        Figures {
+            of(&|q| q.of(TaskKind::EvalSampled).map_or(0.0, |o| ratio(o.truncated as usize, o.correct.len())));
+        EvalMetrics {
             greedy: average(&greedy),
             mean: average(&mean),
             mean_cool: average(&cool),
@@ -219,7 +219,7 @@ impl Evaluation {
     /// The gains of `after` on the shared questions. `None` if there are none, or one of them lacks a result.
     pub fn gain(&self, after: &Evaluation) -> Option<Gains> {
         let share = |o: Option<&Graded>| o.map(Graded::share);
-        let vote = |q: &Question| q.of(Purpose::EvalSampled).map(|o| f64::from(u8::from(o.vote_correct)));
+        let vote = |q: &Question| q.of(TaskKind::EvalSampled).map(|o| f64::from(u8::from(o.vote_correct)));
         let of = |f: &dyn Fn(&Question) -> Option<f64>| {
             let pairs = self.questions.iter().filter_map(|(index, q)| Some((q, after.questions.get(index)?)));
             let differences: Option<Vec<f64>> = pairs.map(|(b, a)| Some(f(a)? - f(b)?)).collect();
@@ -228,16 +228,16 @@ impl Evaluation {
                 .map(|d| Gain { change: average(&d), interval: interval(&d, DIFFERENCE) })
         };
         Some(Gains {
-            greedy: of(&|q| share(q.of(Purpose::EvalGreedy)))?,
-            mean: of(&|q| share(q.of(Purpose::EvalSampled)))?,
-            mean_cool: of(&|q| share(q.of(Purpose::EvalCool)))?,
+            greedy: of(&|q| share(q.of(TaskKind::EvalGreedy)))?,
+            mean: of(&|q| share(q.of(TaskKind::EvalSampled)))?,
+            mean_cool: of(&|q| share(q.of(TaskKind::EvalCool)))?,
             vote: of(&vote)?,
         })
     }
 
     /// The end of each greedy response, if stored, in prompt order.
     pub fn tails(&self) -> impl Iterator<Item = Option<String>> {
-        self.questions.values().map(|q| q.of(Purpose::EvalGreedy)?.tail.clone())
+        self.questions.values().map(|q| q.of(TaskKind::EvalGreedy)?.tail.clone())
     }
 
     /// One JSON line per question, in prompt order.
@@ -246,13 +246,13 @@ impl Evaluation {
         self.questions.values().fold(String::new(), |mut out, q| {
             let line = serde_json::json!({
                 "row": q.row,
-                "greedy": q.of(Purpose::EvalGreedy).is_some_and(|o| o.correct.first() == Some(&true)),
-                "greedy_answer": q.of(Purpose::EvalGreedy).and_then(|o| o.answers.first().cloned().flatten()),
-                "correct": count(q.of(Purpose::EvalSampled)),
-                "correct_cool": count(q.of(Purpose::EvalCool)),
-                "samples": q.of(Purpose::EvalSampled).map(|o| o.correct.len()),
-                "vote": q.of(Purpose::EvalSampled).is_some_and(|o| o.vote_correct),
-                "vote_answer": q.of(Purpose::EvalSampled).and_then(|o| o.vote.clone()),
+                "greedy": q.of(TaskKind::EvalGreedy).is_some_and(|o| o.correct.first() == Some(&true)),
+                "greedy_answer": q.of(TaskKind::EvalGreedy).and_then(|o| o.answers.first().cloned().flatten()),
+                "correct": count(q.of(TaskKind::EvalSampled)),
+                "correct_cool": count(q.of(TaskKind::EvalCool)),
+                "samples": q.of(TaskKind::EvalSampled).map(|o| o.correct.len()),
+                "vote": q.of(TaskKind::EvalSampled).is_some_and(|o| o.vote_correct),
+                "vote_answer": q.of(TaskKind::EvalSampled).and_then(|o| o.vote.clone()),
             });
             out.push_str(&with_aliases(line).to_string());
             out.push('\n');
@@ -262,8 +262,8 @@ impl Evaluation {
 }
 
 /// The metrics of each complete evaluation as JSON, by version. The newest also has its `gain` over the start model.
-pub fn figures_by_version(evaluations: &BTreeMap<u64, Evaluation>, questions: u32) -> BTreeMap<u64, Value> {
-    let of = |(version, e): (&u64, &Evaluation)| Some((*version, serde_json::to_value(e.figures(questions)?).ok()?));
+pub fn metrics_by_version(evaluations: &BTreeMap<u64, Evaluation>, questions: u32) -> BTreeMap<u64, Value> {
+    let of = |(version, e): (&u64, &Evaluation)| Some((*version, serde_json::to_value(e.metrics(questions)?).ok()?));
     let mut metrics: BTreeMap<u64, Value> = evaluations.iter().filter_map(of).collect();
     if let Some((version, newest)) = metrics.range_mut(1..).next_back() {
         newest["gain"] = serde_json::json!(evaluations.get(&0).and_then(|start| start.gain(evaluations.get(version)?)));
@@ -321,19 +321,19 @@ mod tests {
     fn figures_wait_for_every_answer() {
         let mut e = Evaluation::default();
         for index in 0..4 {
-            e.add(index, u64::from(index), Purpose::EvalGreedy, outcome(&[index != 0], false));
-            e.add(index, u64::from(index), Purpose::EvalSampled, outcome(&[true, index > 1], index > 1));
-            assert!(e.figures(4).is_none());
-            e.add(index, u64::from(index), Purpose::EvalCool, outcome(&[true, true], true));
+            e.add(index, u64::from(index), TaskKind::EvalGreedy, outcome(&[index != 0], false));
+            e.add(index, u64::from(index), TaskKind::EvalSampled, outcome(&[true, index > 1], index > 1));
+            assert!(e.metrics(4).is_none());
+            e.add(index, u64::from(index), TaskKind::EvalCool, outcome(&[true, true], true));
         }
-        let f = e.figures(4).unwrap();
+        let f = e.metrics(4).unwrap();
         assert_eq!((f.greedy, f.mean, f.mean_cool, f.vote, f.n), (0.75, 0.75, 1.0, 0.5, 4));
         assert!(f.greedy_interval[0] < 0.75 && f.greedy_interval[1] > 0.75);
         assert!(f.mean_cool_interval[0] < 0.5 && f.mean_cool_interval[1] == 1.0);
         assert_eq!(e.lines().lines().count(), 4);
         let mut better = e.clone();
         for index in 0..4 {
-            better.add(index, u64::from(index), Purpose::EvalGreedy, outcome(&[true], false));
+            better.add(index, u64::from(index), TaskKind::EvalGreedy, outcome(&[true], false));
         }
         let g = e.gain(&better).unwrap();
         assert_eq!((g.greedy.change, g.mean.change, g.mean.interval), (0.25, 0.0, [-0.49, 0.49]));

@@ -1,15 +1,15 @@
 //! Fuses ballots into one scored teacher answer per row with [`quorum_core::fusion`], and summarises the result. Pure.
 
 use super::ballot::{Ballot, question};
-use super::lesson::Lesson;
-use super::material::{Material, NoSuchTask};
+use super::inputs::{NoSuchTask, RunInputs};
 use super::pool::{decoded, number, training_record};
 use super::scores::Scores;
+use super::teacher_answer::TeacherAnswer;
 use quorum_core::RunConfig;
 use quorum_core::fusion::voter::Voter;
 use quorum_core::fusion::{self, Doubt, Evidence, Weighing};
 use quorum_core::pool::MIN_ROWS;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_data::{Record, without_images};
 use serde::{Deserialize, Serialize};
 use std::borrow::Borrow;
@@ -45,11 +45,11 @@ pub struct Weighed {
 /// # Errors
 /// A row is not in the data, or its ballots are not those of the configured voters.
 pub(super) fn fused(
-    inputs: &Material,
+    inputs: &RunInputs,
     config: &RunConfig,
-    answered: &[(u64, impl Borrow<Lesson>)],
+    answered: &[(u64, impl Borrow<TeacherAnswer>)],
     threads: usize,
-) -> Result<(Vec<(u64, Lesson)>, Fusion), NoSuchTask> {
+) -> Result<(Vec<(u64, TeacherAnswer)>, Fusion), NoSuchTask> {
     let voters = Voter::all(config).map_err(NoSuchTask::new)?;
     let (mut questions, mut members, mut rows) = (HashMap::new(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
     for (row, teacher_answer) in answered {
@@ -76,12 +76,12 @@ pub(super) fn fused(
 
 /// Weighs the voters on one pool of rows and appends the fused teacher answers.
 fn of_pool(
-    inputs: &Material,
+    inputs: &RunInputs,
     voters: &[Voter],
     rows: &[(&Record, &[Ballot])],
     one_question: bool,
     threads: usize,
-    teacher_answers: &mut Vec<(u64, Lesson)>,
+    teacher_answers: &mut Vec<(u64, TeacherAnswer)>,
 ) -> Weighed {
     let (numbered, names) = numbered(inputs, rows);
     let fixed = Vec::from_iter(voters.iter().map(|voter| voter.weight));
@@ -100,11 +100,11 @@ fn of_pool(
             response: ballot.response.clone(),
             error: ballot.error.clone(),
         };
-        let teacher_answer = Lesson {
+        let teacher_answer = TeacherAnswer {
             scores: (!answers.is_empty()).then_some(Scores { answers, coverage: 1.0 }),
             features: seeing.and_then(|v| ballots[v].features.clone()),
             ballots: ballots.iter().zip(&numbered).map(brief).collect(),
-            ..Lesson::of(quorum_core::vote::vote(&[], &inputs.config.vote))
+            ..TeacherAnswer::of(quorum_core::vote::vote(&[], &inputs.config.vote))
         };
         if examples.len() < EXAMPLES && fusion::differ(numbered.iter().filter_map(fusion::Ballot::answer)) {
             examples.push((record.row, teacher_answer.ballots.iter().map(|b| b.answer().map(str::to_owned)).collect()));
@@ -116,7 +116,7 @@ fn of_pool(
 }
 
 /// Returns the ballots with answers replaced by ids, and the best-supported spelling of each id.
-fn numbered<'a>(inputs: &Material, rows: &[(&Record, &'a [Ballot])]) -> (Vec<Vec<fusion::Ballot>>, Vec<&'a str>) {
+fn numbered<'a>(inputs: &RunInputs, rows: &[(&Record, &'a [Ballot])]) -> (Vec<Vec<fusion::Ballot>>, Vec<&'a str>) {
     let grader = inputs.grader(None);
     let (mut keys, mut spellings) = (HashMap::new(), BTreeMap::<&str, (usize, f64)>::new());
     let mut ballot = |ballot: &'a Ballot| {

@@ -1,10 +1,10 @@
 //! How the answers to each question of a run are compared. Workers vote without a question's choices; the coordinator counts again with them.
 
-use super::material::Material;
+use super::inputs::RunInputs;
 use quorum_core::answer::{Grader, Label};
 use quorum_data::Record;
 
-impl Material {
+impl RunInputs {
     /// Compares the answers to a question by the run's rules; without choices if the data is not at hand.
     pub fn grader(&self, record: Option<&Record>) -> Grader {
         self.config.vote.grader().with_choices(record.map(|record| self.choices(record)).unwrap_or_default())

@@ -3,7 +3,7 @@
 use crate::program::Programs;
 use quorum_cluster::foreign::printable;
 use quorum_core::Task;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
@@ -15,9 +15,9 @@ use tokio::sync::watch;
 pub(super) const SHOWN: usize = 200;
 
 /// The program's answer, or why there is none.
-type Said = Result<String, String>;
+type Reply = Result<String, String>;
 /// A completed or pending reply.
-type Answer = watch::Receiver<Option<Said>>;
+type Answer = watch::Receiver<Option<Reply>>;
 
 /// The subject of a request, for error messages.
 #[derive(Debug, Clone, Copy)]
@@ -32,7 +32,7 @@ impl fmt::Display for About {
         let Task { purpose: kind, step, .. } = self.task;
         if kind.grades() {
             write!(f, "evaluation of version {step}, row {} of data.test", self.row)
-        } else if kind == Purpose::Teach {
+        } else if kind == TaskKind::Teach {
             write!(f, "the teacher's answers, version {step}, row {}", self.row)
         } else {
             write!(f, "step {}, row {}", step + 1, self.row)
@@ -102,7 +102,7 @@ impl Inquiry {
 impl Inner {
     /// Explains a missing reply, quoting the end of the program's log.
     fn silence(&self, silent: &str) -> String {
-        match self.programs.last_words() {
+        match self.programs.last_log_line() {
             log_tail if log_tail.is_empty() => silent.to_owned(),
             log_tail => format!("{silent}; logs/{} ends with `{}`", self.log, printable(&log_tail, SHOWN)),
         }

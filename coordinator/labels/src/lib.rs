@@ -11,21 +11,21 @@ pub mod comparison;
 pub mod evaluate;
 pub mod fusion;
 mod grading;
+pub mod inputs;
 pub(crate) mod inquiry;
 pub mod interval;
-pub mod lesson;
-pub mod material;
 pub mod outcome;
-pub mod pay;
-#[cfg(test)]
-mod pay_properties;
-pub mod payer;
 pub mod pool;
 pub mod program;
 pub mod reader;
+pub mod reward;
+pub mod reward_program;
+#[cfg(test)]
+mod reward_properties;
 pub mod sample_only;
 pub mod scores;
 pub mod speller;
 mod supervised;
 pub mod teacher;
+pub mod teacher_answer;
 pub mod vocabulary;

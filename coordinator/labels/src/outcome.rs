@@ -1,7 +1,7 @@
 //! Did the model get better? The headline of every report, from the paired change in held-out greedy accuracy alone.
 
 use super::evaluate::{Gain, Gains};
-use quorum_core::words::count;
+use quorum_core::text::count;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
@@ -65,7 +65,7 @@ impl Outcome {
         }
     }
 
-    /// The outcome of the newest evaluation in the output of [`figures_by_version`](super::evaluate::figures_by_version).
+    /// The outcome of the newest evaluation in the output of [`metrics_by_version`](super::evaluate::figures_by_version).
     pub fn of_newest(evaluations: &Value) -> Self {
         let of = |(version, metrics): (&String, &Value)| {
             Some(Self::of(
@@ -113,19 +113,19 @@ impl fmt::Display for Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evaluate::{Evaluation, Graded, figures_by_version};
-    use quorum_core::Purpose;
+    use crate::evaluate::{Evaluation, Graded, metrics_by_version};
+    use quorum_core::TaskKind;
 
     /// The outcome of evaluations after 0, 1, … steps, with the first `right` of 100 questions correct in each.
     fn of(right: &[u32]) -> Outcome {
         let evaluation = |&right: &u32| {
             let mut evaluation = Evaluation::default();
-            for (index, kind) in (0..100).flat_map(|index| Purpose::EVALUATION.map(|kind| (index, kind))) {
+            for (index, kind) in (0..100).flat_map(|index| TaskKind::EVALUATION.map(|kind| (index, kind))) {
                 evaluation.add(index, index.into(), kind, Graded { correct: vec![index < right], ..Graded::failed(1) });
             }
             evaluation
         };
-        Outcome::of_newest(&serde_json::json!(figures_by_version(
+        Outcome::of_newest(&serde_json::json!(metrics_by_version(
             &(0..).zip(right.iter().map(evaluation)).collect(),
             100
         )))

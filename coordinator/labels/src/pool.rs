@@ -2,8 +2,8 @@
 
 use super::ballot::{Ballot, question};
 use super::fusion::{Fusion, fused};
-use super::lesson::{Lesson, Pooled, Response};
-use super::material::{Material, NoSuchTask};
+use super::inputs::{NoSuchTask, RunInputs};
+use super::teacher_answer::{Pooled, Response, TeacherAnswer};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorum_core::RunConfig;
 use quorum_core::pool::{Candidate, Features, PseudoLabel, Row, pseudo_labels};
@@ -26,7 +26,7 @@ pub(super) fn decoded(features: &Option<String>) -> Option<Features> {
     Features::from_bytes(&BASE64_STANDARD.decode(features.as_ref()?).ok()?)
 }
 
-pub(super) fn training_record(inputs: &Material, row: u64) -> Result<&Record, NoSuchTask> {
+pub(super) fn training_record(inputs: &RunInputs, row: u64) -> Result<&Record, NoSuchTask> {
     let missing = || NoSuchTask::new(format!("the training data has no row {row}; give its path with --data"));
     inputs.training_record(row).ok_or_else(missing)
 }
@@ -51,16 +51,16 @@ struct Answer<'a> {
 /// # Errors
 /// A row is not in the data, or a choice cannot be tokenised.
 pub fn pooled(
-    inputs: &Material,
+    inputs: &RunInputs,
     config: &RunConfig,
-    answered: &[(u64, impl Borrow<Lesson>)],
-) -> Result<Vec<(u64, Lesson)>, NoSuchTask> {
+    answered: &[(u64, impl Borrow<TeacherAnswer>)],
+) -> Result<Vec<(u64, TeacherAnswer)>, NoSuchTask> {
     pooled_and_fused(inputs, config, answered).map(|pooled| pooled.lessons)
 }
 
 /// The pool stage's output for one generation.
 pub struct Labelled {
-    pub lessons: Vec<(u64, Lesson)>,
+    pub lessons: Vec<(u64, TeacherAnswer)>,
     /// In a run with voters.
     pub fusion: Option<Fusion>,
 }
@@ -70,9 +70,9 @@ pub struct Labelled {
 /// # Errors
 /// As for [`pooled`].
 pub fn pooled_and_fused(
-    inputs: &Material,
+    inputs: &RunInputs,
     config: &RunConfig,
-    answered: &[(u64, impl Borrow<Lesson>)],
+    answered: &[(u64, impl Borrow<TeacherAnswer>)],
 ) -> Result<Labelled, NoSuchTask> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     if !config.teacher.has_voters() {
@@ -83,19 +83,19 @@ pub fn pooled_and_fused(
 }
 
 fn of_pool(
-    inputs: &Material,
+    inputs: &RunInputs,
     config: &RunConfig,
-    answered: &[(u64, impl Borrow<Lesson>)],
+    answered: &[(u64, impl Borrow<TeacherAnswer>)],
     threads: usize,
-) -> Result<Vec<(u64, Lesson)>, NoSuchTask> {
+) -> Result<Vec<(u64, TeacherAnswer)>, NoSuchTask> {
     let (mut questions, mut numbers, mut answers) = (HashMap::new(), HashMap::new(), Vec::<Answer>::new());
     let (mut rows, mut own) = (Vec::new(), Vec::new());
     for (row, teacher_answer) in answered {
-        let teacher_answer: &Lesson = teacher_answer.borrow();
+        let teacher_answer: &TeacherAnswer = teacher_answer.borrow();
         let record = training_record(inputs, *row)?;
         let question = number(&mut questions, question(record));
         let mut probabilities = Vec::new();
-        for (key, name, cluster, p) in said_by(teacher_answer) {
+        for (key, name, cluster, p) in answer_probabilities(teacher_answer) {
             let at = number(&mut numbers, (question, key));
             if at == answers.len() {
                 answers.push(Answer { name, cluster, ..Answer::default() });
@@ -108,7 +108,8 @@ fn of_pool(
             None => teacher_answer.vote.recounted(&config.vote),
         };
         // The pool can break a tie, but does not overrule the filters of `[vote]`.
-        let eligible = vote.outcome.pays() || vote.outcome == Outcome::Tie && vote.agreement >= config.vote.band_low;
+        let eligible =
+            vote.outcome.has_winner() || vote.outcome == Outcome::Tie && vote.agreement >= config.vote.band_low;
         let features = decoded(&teacher_answer.features);
         rows.push(Row { question, answers: probabilities, voted: teacher_answer.scores.is_none(), eligible, features });
         own.push((*row, record, teacher_answer, vote));
@@ -119,11 +120,11 @@ fn of_pool(
     };
     answers.iter_mut().for_each(Answer::keep_usual_response);
     let derive = |((row, record, teacher_answer, vote), label): (
-        (u64, &Record, &Lesson, VoteRecord),
+        (u64, &Record, &TeacherAnswer, VoteRecord),
         Option<Result<PseudoLabel, _>>,
     )| {
         let chosen = label.as_ref().and_then(|l| l.as_ref().ok()).map(|l| (&answers[l.candidates[0].answer], l.kept));
-        let mut derived = taught(inputs, config, (record, teacher_answer), vote, chosen)?;
+        let mut derived = with_pseudo_label(inputs, config, (record, teacher_answer), vote, chosen)?;
         let named = |label| Pooled::Label(named(label, &answers, |at| answered[at as usize].0));
         derived.pool = Some(label.map_or(Pooled::Off, |label| label.map_or_else(Pooled::Skipped, named)));
         Ok((row, derived))
@@ -132,7 +133,7 @@ fn of_pool(
 }
 
 /// Key, name, cluster and probability of each answer, the likeliest first.
-fn said_by(teacher_answer: &Lesson) -> Vec<(&str, &str, Option<&Cluster>, f32)> {
+fn answer_probabilities(teacher_answer: &TeacherAnswer) -> Vec<(&str, &str, Option<&Cluster>, f32)> {
     let share = |cluster: &Cluster| cluster.samples.len() as f32 / teacher_answer.vote.pool() as f32;
     match &teacher_answer.scores {
         Some(scores) => scores.answers.iter().map(|(name, p)| (name.as_str(), name.as_str(), None, *p)).collect(),
@@ -146,7 +147,7 @@ fn said_by(teacher_answer: &Lesson) -> Vec<(&str, &str, Option<&Cluster>, f32)> 
 }
 
 /// The teacher's response, if it is not truncated and belongs to `cluster`.
-fn response_of<'a>(teacher_answer: &'a Lesson, cluster: &Cluster) -> Option<&'a Response> {
+fn response_of<'a>(teacher_answer: &'a TeacherAnswer, cluster: &Cluster) -> Option<&'a Response> {
     teacher_answer.response.as_ref().filter(|response| !response.cut && cluster.samples.contains(&response.sample))
 }
 
@@ -159,13 +160,13 @@ impl Answer<'_> {
 }
 
 /// Rewrites a teacher answer to vote for the pool's `chosen` answer, if any. It is trained on only if the pool selected it.
-fn taught(
-    inputs: &Material,
+fn with_pseudo_label(
+    inputs: &RunInputs,
     config: &RunConfig,
-    (record, teacher_answer): (&Record, &Lesson),
+    (record, teacher_answer): (&Record, &TeacherAnswer),
     mut vote: VoteRecord,
     chosen: Option<(&Answer, bool)>,
-) -> Result<Lesson, NoSuchTask> {
+) -> Result<TeacherAnswer, NoSuchTask> {
     if let Some((answer, selected)) = chosen {
         let key = match (&teacher_answer.scores, answer.cluster) {
             (Some(scores), _) => {
@@ -179,7 +180,7 @@ fn taught(
             }
         };
         vote.majority = key.filter(|_| selected);
-        vote.outcome = match (vote.majority.is_some(), vote.outcome.pays()) {
+        vote.outcome = match (vote.majority.is_some(), vote.outcome.has_winner()) {
             (true, false) => Outcome::Used,
             (true, true) if vote.winner().is_some_and(|winner| winner.samples.is_empty()) => Outcome::Used,
             (false, true) => Outcome::BelowThreshold,
@@ -193,9 +194,9 @@ fn taught(
         (Some(_), _) => match vote.clusters.first().filter(|_| inputs.processor().is_some()) {
             Some(one) if !teacher_answer.ballots.is_empty() => {
                 let response = voters_response(inputs, (record, &teacher_answer.ballots), &one.example)?;
-                Some(Response { paid: response.paid && vote.outcome.pays(), ..response })
+                Some(Response { paid: response.paid && vote.outcome.has_winner(), ..response })
             }
-            Some(one) => Some(Response { paid: vote.outcome.pays(), ..inputs.spelled_response(&one.example)? }),
+            Some(one) => Some(Response { paid: vote.outcome.has_winner(), ..inputs.spelled_response(&one.example)? }),
             None => None,
         },
         (None, None) => unrewarded(),
@@ -212,13 +213,13 @@ fn taught(
     let mut scores = teacher_answer.scores.clone();
     scores.iter_mut().for_each(|scores| scores.answers.truncate(SHOWN));
     let ballots = teacher_answer.ballots.iter().map(|ballot| Ballot { response: None, ..ballot.clone() }).collect();
-    Ok(Lesson { response, scores, ballots, ..Lesson::of(vote) })
+    Ok(TeacherAnswer { response, scores, ballots, ..TeacherAnswer::of(vote) })
 }
 
 /// The training response for a fused label: the label as the model spells it or, with reasoning, the first voter's
 /// response that gives the label. It is not trained on if it is too long, or if no voter's reasoning gives the label.
 fn voters_response(
-    inputs: &Material,
+    inputs: &RunInputs,
     (record, ballots): (&Record, &[Ballot]),
     label: &str,
 ) -> Result<Response, NoSuchTask> {

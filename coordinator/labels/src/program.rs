@@ -82,7 +82,7 @@ impl Programs {
     }
 
     /// The last line of the program's log, or an empty string.
-    pub fn last_words(&self) -> String {
+    pub fn last_log_line(&self) -> String {
         last_line(&self.log)
     }
 
@@ -192,7 +192,7 @@ mod tests {
         let broken = programs(dir.path(), "read -r line; echo 'no such module' >&2; exit 3", 20.0);
         let e = broken.ask("a").await.unwrap_err().to_string();
         assert!(e.contains("ended without an answer, twice"), "{e}");
-        assert_eq!(broken.last_words(), "no such module");
+        assert_eq!(broken.last_log_line(), "no such module");
         let began = std::time::Instant::now();
         let e = programs(dir.path(), "sleep 60 & sleep 60", 0.2).ask("a").await.unwrap_err().to_string();
         assert!(e.contains("within 0.2 s") && began.elapsed() < Duration::from_secs(20), "{e}");

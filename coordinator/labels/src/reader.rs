@@ -37,13 +37,13 @@ impl Reader {
         question: &str,
         responses: &[Completion],
     ) -> Result<Vec<Option<String>>, String> {
-        let line = told(question, responses).to_string();
+        let line = request_json(question, responses).to_string();
         self.0.ask(About { task, row }, line, |answer| read(answer, responses.len())).await
     }
 }
 
 /// The JSON request, which depends only on the question and its responses.
-fn told(question: &str, responses: &[Completion]) -> Value {
+fn request_json(question: &str, responses: &[Completion]) -> Value {
     let response = |c: &Completion| json!({ "text": c.text, "truncated": c.finish == Finish::Length });
     json!({ "question": question, "responses": responses.iter().map(response).collect::<Vec<_>>() })
 }
@@ -76,9 +76,9 @@ fn read(answer: &str, responses: usize) -> Result<Vec<Option<String>>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorum_core::purpose::Purpose;
+    use quorum_core::task::TaskKind;
 
-    const TASK: Task = Task { purpose: Purpose::Train, step: 4, slot: 0 };
+    const TASK: Task = Task { purpose: TaskKind::Train, step: 4, slot: 0 };
 
     fn responses() -> Vec<Completion> {
         let response = |(sample, text): (u32, &str)| Completion { text: text.into(), ..Completion::blank(sample) };
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn it_is_told_the_question_and_the_texts() {
-        let request = told("What colour?", &responses());
+        let request = request_json("What colour?", &responses());
         assert_eq!(
             (&request["question"], &request["responses"][0]["text"]),
             (&json!("What colour?"), &json!("I say red"))

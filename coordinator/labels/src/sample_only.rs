@@ -1,6 +1,6 @@
 //! The kinds of runs that sample from a fixed model, without a learner.
 
-use quorum_core::Purpose;
+use quorum_core::TaskKind;
 
 /// What a sample-only run asks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -23,12 +23,12 @@ pub enum SampleOnly {
 
 impl SampleOnly {
     /// The task kinds sampled for each question outside of steps.
-    pub fn purposes(self) -> &'static [Purpose] {
+    pub fn task_kinds(self) -> &'static [TaskKind] {
         match self {
-            Self::Evaluation => &Purpose::EVALUATION,
+            Self::Evaluation => &TaskKind::EVALUATION,
             Self::Rollouts | Self::Probe => &[],
-            Self::Greedy | Self::Ballots => &[Purpose::EvalGreedy],
-            Self::Vote | Self::SampledBallots => &[Purpose::EvalGreedy, Purpose::EvalSampled],
+            Self::Greedy | Self::Ballots => &[TaskKind::EvalGreedy],
+            Self::Vote | Self::SampledBallots => &[TaskKind::EvalGreedy, TaskKind::EvalSampled],
         }
     }
 

@@ -6,7 +6,7 @@ use quorum_core::vote::{Outcome, VoteRecord, VoteRule, vote_with};
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of choices stored, so that ledger rows stay small.
-pub const KEPT: usize = 64;
+pub const MAX_STORED_CHOICES: usize = 64;
 
 /// A ballot omits choices below this probability and keeps at most `ON_BALLOT`, since a run holds one per voter and row.
 const NEGLIGIBLE: f32 = 1e-4;
@@ -36,7 +36,7 @@ impl Scores {
         let total: f64 = sums.iter().sum();
         let mut answers = Vec::from_iter(candidates.names.iter().cloned().zip(sums.iter().map(|p| (p / total) as f32)));
         answers.sort_by(|a, b| b.1.total_cmp(&a.1));
-        answers.truncate(KEPT);
+        answers.truncate(MAX_STORED_CHOICES);
         Some(Self { answers, coverage: (total * most.exp()).min(1.0) as f32 })
     }
 
@@ -66,14 +66,14 @@ impl Scores {
         let one = vote_with(&[Some(name.to_owned())], &VoteRule { min_votes: 1, ..VoteRule::default() }, grader);
         let p = |rank: usize| self.answers.get(rank).map_or(0.0, |(_, p)| *p);
         let outcome = match p(0) {
-            _ if !one.outcome.pays() => one.outcome,
+            _ if !one.outcome.has_winner() => one.outcome,
             p if p < rule.band_low => Outcome::BelowThreshold,
             p if p > rule.band_high => Outcome::AboveBand,
             _ => Outcome::Used,
         };
         let terms = self.answers.iter().map(|(_, p)| f64::from(*p)).filter(|&p| p > 0.0).map(|p| -p * p.ln());
         VoteRecord {
-            majority: one.majority.clone().filter(|_| outcome.pays()),
+            majority: one.majority.clone().filter(|_| outcome.has_winner()),
             agreement: p(0),
             margin: p(0) - p(1),
             entropy_nats: (terms.sum::<f64>() as f32).max(0.0),

@@ -1,6 +1,6 @@
 //! How the start model spells answers, found from a few of its free responses, and the tokens of choices in that spelling.
 
-use super::lesson::Response;
+use super::teacher_answer::Response;
 use quorum_core::spelling::{Spelling, distinguishing, mode};
 use quorum_model::{ModelError, Processor};
 

@@ -1,7 +1,7 @@
 //! Builds groups for runs without rollouts, where responses come from the data or the teacher.
 
-use super::lesson::{Lesson, Response};
-use super::material::{Material, NoSuchTask};
+use super::inputs::{NoSuchTask, RunInputs};
+use super::teacher_answer::{Response, TeacherAnswer};
 use quorum_core::Task;
 use quorum_core::group::Group;
 use quorum_core::types::{Completion, Finish};
@@ -15,9 +15,9 @@ fn ended(processor: &Processor, text: &str) -> Result<Vec<u32>, ModelError> {
     Ok(tokens)
 }
 
-impl Material {
+impl RunInputs {
     /// Rotates augmentations over prompts and steps, so that a record is seen both unchanged and augmented.
-    fn supervised_view(&self, task: Task) -> u32 {
+    fn supervised_augmentation(&self, task: Task) -> u32 {
         let count = u64::from(self.config.view.count.max(1));
         ((task.step + u64::from(task.slot)) % count) as u32
     }
@@ -43,7 +43,7 @@ impl Material {
             version: task.step,
             completions: vec![Completion {
                 sample: 0,
-                view: self.supervised_view(task),
+                view: self.supervised_augmentation(task),
                 logprobs: vec![0.0; tokens.len()],
                 tokens,
                 finish: Finish::Stop,
@@ -73,11 +73,13 @@ impl Material {
     /// The self-training group: the teacher's vote and response, with reward 1 if selected. Empty if there is no answer.
     fn imitated_group(&self, task: Task, row: u64) -> Group {
         let (version, teacher_answer) = self.teacher.newest(task.step, row).unzip();
-        let teacher_answer = teacher_answer
-            .map_or_else(|| Lesson::of(vote::vote(&[], &self.config.vote)), |teacher_answer| (*teacher_answer).clone());
+        let teacher_answer = teacher_answer.map_or_else(
+            || TeacherAnswer::of(vote::vote(&[], &self.config.vote)),
+            |teacher_answer| (*teacher_answer).clone(),
+        );
         let completion = |response: Response| Completion {
             sample: response.sample,
-            view: self.supervised_view(task),
+            view: self.supervised_augmentation(task),
             logprobs: vec![0.0; response.tokens.len()],
             tokens: response.tokens,
             finish: if response.cut { Finish::Length } else { Finish::Stop },

@@ -1,38 +1,38 @@
 //! The teacher's votes, one per training question and generation. Filled as answers arrive, and read to compute rewards.
 
-use crate::lesson::Lesson;
+use crate::teacher_answer::TeacherAnswer;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// One version's teacher answers, by row.
-pub type Generation = Vec<(u64, Arc<Lesson>)>;
+pub type Generation = Vec<(u64, Arc<TeacherAnswer>)>;
 
 /// The votes of all generations.
 #[derive(Debug, Default)]
 pub struct Votes {
     /// By the version that answered, then by row of the training data.
-    generations: RwLock<BTreeMap<u64, HashMap<u64, Arc<Lesson>>>>,
+    generations: RwLock<BTreeMap<u64, HashMap<u64, Arc<TeacherAnswer>>>>,
 }
 
 impl Votes {
     /// Adds the vote of `version` on a question.
-    pub fn add(&self, version: u64, row: u64, teacher_answer: Lesson) {
+    pub fn add(&self, version: u64, row: u64, teacher_answer: TeacherAnswer) {
         let mut generations = self.generations.write().unwrap_or_else(PoisonError::into_inner);
         generations.entry(version).or_default().insert(row, Arc::new(teacher_answer));
     }
 
     /// Restores votes from the ledger, as (version, row, teacher answer).
-    pub fn remember(&self, teacher_answers: Vec<(u64, u64, Lesson)>) {
+    pub fn remember(&self, teacher_answers: Vec<(u64, u64, TeacherAnswer)>) {
         teacher_answers.into_iter().for_each(|(version, row, teacher_answer)| self.add(version, row, teacher_answer));
     }
 
     /// The vote that rewards this row's groups in `step`, from the newest generation whose version is at most `step`.
-    pub fn of(&self, step: u64, row: u64) -> Option<Arc<Lesson>> {
+    pub fn of(&self, step: u64, row: u64) -> Option<Arc<TeacherAnswer>> {
         self.newest(step, row).map(|(_, teacher_answer)| teacher_answer)
     }
 
     /// Like `of`, but also returns the version that answered.
-    pub fn newest(&self, step: u64, row: u64) -> Option<(u64, Arc<Lesson>)> {
+    pub fn newest(&self, step: u64, row: u64) -> Option<(u64, Arc<TeacherAnswer>)> {
         let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
         let (version, votes) = generations.range(..=step).next_back()?;
         Some((*version, votes.get(&row)?.clone()))
@@ -47,7 +47,7 @@ impl Votes {
     }
 
     /// A generation's teacher answers that match a predicate, by row.
-    pub fn those(&self, version: u64, predicate: impl Fn(&Lesson) -> bool) -> Generation {
+    pub fn those(&self, version: u64, predicate: impl Fn(&TeacherAnswer) -> bool) -> Generation {
         let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
         let teacher_answers =
             generations.get(&version).into_iter().flatten().filter(|(_, teacher_answer)| predicate(teacher_answer));
@@ -65,7 +65,7 @@ impl Votes {
         let Some(needed) = generations.range(..=step).next_back().map(|(version, _)| *version) else { return };
         for teacher_answer in generations.range_mut(..needed).flat_map(|(_, votes)| votes.values_mut()) {
             if teacher_answer.response.is_some() {
-                *teacher_answer = Arc::new(Lesson { response: None, ..Lesson::clone(teacher_answer) });
+                *teacher_answer = Arc::new(TeacherAnswer { response: None, ..TeacherAnswer::clone(teacher_answer) });
             }
         }
     }
@@ -74,7 +74,7 @@ impl Votes {
     pub fn summary(&self, version: u64) -> Option<(usize, usize, f64)> {
         let generations = self.generations.read().unwrap_or_else(PoisonError::into_inner);
         let votes = generations.get(&version).filter(|votes| !votes.is_empty())?;
-        let trained_on = votes.values().filter(|teacher_answer| teacher_answer.pays()).count();
+        let trained_on = votes.values().filter(|teacher_answer| teacher_answer.is_trained_on()).count();
         // Sum integer counts, so that hash map order cannot affect rounding.
         let agreeing: u64 = votes.values().map(|l| l.vote.clusters.first().map_or(0, |c| c.samples.len() as u64)).sum();
         let all: u64 = votes.values().map(|l| u64::from(l.vote.pool())).sum();
@@ -91,7 +91,7 @@ mod tests {
     fn the_newest_generation_before_a_step_votes() {
         let teacher_answer = |answers: &[&str]| {
             let answers: Vec<_> = answers.iter().map(|a| Some((*a).to_owned())).collect();
-            Lesson::of(vote(&answers, &VoteRule { band_low: 0.6, ..VoteRule::default() }))
+            TeacherAnswer::of(vote(&answers, &VoteRule { band_low: 0.6, ..VoteRule::default() }))
         };
         let votes = Votes::default();
         votes.add(0, 7, teacher_answer(&["1", "1", "2"]));

@@ -26,7 +26,7 @@ struct Entry {
     /// (holder, reason) of each failed attempt.
     failures: Vec<(String, String)>,
     /// Workers that must not get the task.
-    kept_from: Vec<String>,
+    excluded: Vec<String>,
 }
 
 /// Tasks, live leases and recently answered leases.
@@ -80,7 +80,7 @@ impl Board {
             self.entries.drain(..).filter(open).map(|entry| (entry.task, entry)).collect();
         let entry = |(task, version)| {
             let state = if done.contains(&task) { TaskState::Done } else { TaskState::Pending };
-            let fresh = Entry { task, version, state, failures: Vec::new(), kept_from: Vec::new() };
+            let fresh = Entry { task, version, state, failures: Vec::new(), excluded: Vec::new() };
             before.remove(&task).filter(|_| state == TaskState::Pending).unwrap_or(fresh)
         };
         self.entries = tasks.into_iter().map(entry).collect();
@@ -147,13 +147,13 @@ impl Board {
     }
 
     /// Returns an entry's task and the policy version that must sample it.
-    pub(super) fn asked(&self, entry: usize) -> (Task, u64) {
+    pub(super) fn task_and_version(&self, entry: usize) -> (Task, u64) {
         (self.entries[entry].task, self.entries[entry].version)
     }
 
     fn tried(&self, entry: usize, holder: &str) -> bool {
         let entry = &self.entries[entry];
-        entry.failures.iter().map(|(by, _)| by).chain(&entry.kept_from).any(|by| by == holder)
+        entry.failures.iter().map(|(by, _)| by).chain(&entry.excluded).any(|by| by == holder)
     }
 
     /// Returns the leases whose task has no second lease yet and on which `holder` may get one.
@@ -280,9 +280,9 @@ impl Board {
     }
 
     /// Excludes the workers `ids` from a task, unless the requesting worker is the only one.
-    pub(super) fn keep_from(&mut self, task: Task, ids: &[String]) {
+    pub(super) fn exclude(&mut self, task: Task, ids: &[String]) {
         let entry = self.index.get(&task).and_then(|&i| self.entries.get_mut(i));
-        entry.into_iter().for_each(|entry| entry.kept_from = ids.to_vec());
+        entry.into_iter().for_each(|entry| entry.excluded = ids.to_vec());
     }
 
     /// Whether `id` has reported that it cannot answer a task.

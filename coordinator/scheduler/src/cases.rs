@@ -93,7 +93,7 @@ fn a_spoilt_slot_goes_to_whoever_has_not_spoilt_it() {
         let g = first(s, id).unwrap_or_else(|| panic!("{id} does not get it"));
         s.reject(0.0, id, g.lease, g.fence, "no group").unwrap().unwrap()
     };
-    assert_eq!([spoil(&mut s, "w0"), spoil(&mut s, "w1")], [Spoilt::Again, Spoilt::Again]);
+    assert_eq!([spoil(&mut s, "w0"), spoil(&mut s, "w1")], [InvalidGroupAction::Again, InvalidGroupAction::Again]);
     assert!(first(&mut s, "w0").is_none() && first(&mut s, "w1").is_none());
     // With no other worker left, these two may retry until a new one joins.
     s.remove(0.0, "w2");
@@ -101,7 +101,7 @@ fn a_spoilt_slot_goes_to_whoever_has_not_spoilt_it() {
     s.ungrant(&[g]);
     join(&mut s, "w3");
     assert!(first(&mut s, "w0").is_none());
-    let Spoilt::Barred(why) = spoil(&mut s, "w3") else { panic!("everybody has spoilt it") };
+    let InvalidGroupAction::Barred(why) = spoil(&mut s, "w3") else { panic!("everybody has spoilt it") };
     assert!(why.contains("3 groups for slot 0 of step 1") && why.contains("`w3`: no group"), "{why}");
 
     // The run waits for other workers, with the usual join timeout.
@@ -167,7 +167,7 @@ fn the_next_step_is_sampled_while_the_learner_is_at_this_one() {
     assert_eq!(s.phase(), Phase::Train { step: 1 });
     // A learner must resume early enough to reproduce the versions that sampling still needs.
     let step = |step, indices: std::ops::Range<u32>| {
-        indices.map(move |prompt_index| Task { purpose: quorum_core::Purpose::Train, step, slot: prompt_index })
+        indices.map(move |prompt_index| Task { purpose: quorum_core::TaskKind::Train, step, slot: prompt_index })
     };
     for (done, lacking) in [(step(1, 0..3), Some(0)), (step(1, 0..4), Some(1))] {
         let s = RunState::new(terms.clone(), recovered(1, &done.collect::<Vec<_>>()));

@@ -10,7 +10,7 @@ const SPAN: Seconds = 60.0;
 const CALLERS: usize = 1024;
 
 #[derive(Debug, Default)]
-struct Told {
+struct LogWindow {
     since: Seconds,
     lines: u32,
     left_out: u64,
@@ -18,7 +18,7 @@ struct Told {
 
 /// Rate-limit state by caller id.
 #[derive(Debug, Default)]
-pub struct Complaints(HashMap<String, Told>);
+pub struct Complaints(HashMap<String, LogWindow>);
 
 impl Complaints {
     /// If an error of `id` should be logged now, returns the number suppressed since its last logged one; otherwise `None`.

@@ -32,7 +32,7 @@ fn works(s: &mut RunState, now: Seconds, id: &str, seconds: Seconds) {
     answer(s, now + seconds, id, g);
 }
 
-fn spoils(s: &mut RunState, now: Seconds, id: &str) -> Spoilt {
+fn spoils(s: &mut RunState, now: Seconds, id: &str) -> InvalidGroupAction {
     let g = one(s, now, id);
     s.reject(now, id, g.lease, g.fence, "no group").unwrap().unwrap()
 }
@@ -61,7 +61,7 @@ fn it_tells_who_is_there_and_what_they_hold() {
     assert_eq!((s.served(), s.digest(0)), (Some(0), Some(&*digest(0))));
     assert_eq!(RunState::new(terms(), Recovered::default()).served(), None);
     assert_eq!(s.heartbeat(0.0, "a", 0, 0.0, 0).unwrap().stop, None);
-    assert_eq!(s.phase().told(), ("sample", Some(("step", 1))));
+    assert_eq!(s.phase().name_and_number(), ("sample", Some(("step", 1))));
     answer(&mut s, 1.0, "a", first);
     assert_eq!(s.members.get("a").unwrap().delivered, 1);
     assert!(s.give_up(1.0, "a", &second) && !s.give_up(1.0, "a", &second) && s.recorded(1.0, second.task));
@@ -186,14 +186,14 @@ fn versions_are_kept_while_they_are_sampled_from_and_refused_out_of_turn() {
         s
     };
     let mut s = resumed(2);
-    assert_eq!([0, 1].map(|v| s.judge_publish(v, &digest(v))), [PublishVerdict::Known, PublishVerdict::Keep]);
+    assert_eq!([0, 1].map(|v| s.judge_publish(v, &digest(v))), [PublishOutcome::Known, PublishOutcome::Keep]);
     assert_eq!(s.late(999.0, &[]), None, "no worker is late for what is not there");
     s.published(0.0, 1, &digest(1));
-    assert_eq!((s.judge_publish(1, &digest(1)), resumed(3).lacking()), (PublishVerdict::Known, None));
+    assert_eq!((s.judge_publish(1, &digest(1)), resumed(3).lacking()), (PublishOutcome::Known, None));
 
     let mut s = of(Terms { leased_slots: 1, ..terms() }, &["a"]);
     works(&mut s, 0.0, "a", 1.0);
-    assert!(matches!(s.judge_publish(2, ""), PublishVerdict::Refused(_)));
+    assert!(matches!(s.judge_publish(2, ""), PublishOutcome::Refused(_)));
     assert_eq!(s.reopen(0.0, 0, &[]), None);
     s.published(0.0, 1, &digest(1));
     assert_eq!(s.reopen(0.0, 0, &[(0, by("a"))]), None, "it has been learned from");
@@ -215,12 +215,12 @@ fn those_who_spoilt_a_slot_are_barred_once_the_others_have_failed_at_it() {
     s.fail(0.0, "b", g.lease, g.fence, "no image").unwrap();
     let outcomes = [(); 3].map(|()| spoils(&mut s, 5.0, "a"));
     assert!(
-        matches!(&outcomes[2], Spoilt::Barred(why) if why.contains("teacher's questions of version 0")),
+        matches!(&outcomes[2], InvalidGroupAction::Barred(why) if why.contains("teacher's questions of version 0")),
         "{outcomes:?}"
     );
     assert_eq!(s.members.workers().collect::<Vec<_>>(), ["b"]);
     // The wait for other workers starts when the last one is barred, not when it leaves.
-    assert!(matches!(spoils(&mut s, 20.0, "b"), Spoilt::Barred(_)));
+    assert!(matches!(spoils(&mut s, 20.0, "b"), InvalidGroupAction::Barred(_)));
     s.remove(25.0, "b");
     assert_eq!(s.waiting(30.0, &[]).unwrap().seconds, 10.0);
 }
@@ -247,10 +247,13 @@ fn the_sixteenth_unusable_group_of_a_slot_ends_the_run() {
         s.reopen(2.0, 0, groups).unwrap()
     };
     let gone = |n| vec![(0, by("gone")); n];
-    assert_eq!([true, false].map(|there| sent_back(&gone(15), there)), [Spoilt::Again, Spoilt::Again]);
-    assert!(matches!(sent_back(&[gone(16), vec![(1, by("a")); 3]].concat(), true), Spoilt::Hopeless(_)));
+    assert_eq!(
+        [true, false].map(|there| sent_back(&gone(15), there)),
+        [InvalidGroupAction::Again, InvalidGroupAction::Again]
+    );
+    assert!(matches!(sent_back(&[gone(16), vec![(1, by("a")); 3]].concat(), true), InvalidGroupAction::Hopeless(_)));
     let mut s = of(terms(), &["a", "b", "c", "d"]);
-    assert!(["a", "b", "c"].iter().all(|id| spoils(&mut s, 0.0, id) == Spoilt::Again), "`d` has not tried");
+    assert!(["a", "b", "c"].iter().all(|id| spoils(&mut s, 0.0, id) == InvalidGroupAction::Again), "`d` has not tried");
     let g = one(&mut s, 0.0, "d");
     s.fail(0.0, "d", g.lease, g.fence, "no image").unwrap();
     assert_eq!(s.members.get("d").unwrap().doubts, 0, "it is not alone");

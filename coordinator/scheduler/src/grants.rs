@@ -59,7 +59,7 @@ impl RunState {
         // Stop at the first prompt that needs another version: the engine must drain before it can load that version.
         let joins =
             |(task, version): (Task, u64)| version == engine.version || engine.partial && task.purpose.is_of_step();
-        tasks.truncate(tasks.iter().take_while(|&&task| joins(self.board.asked(task))).count());
+        tasks.truncate(tasks.iter().take_while(|&&task| joins(self.board.task_and_version(task))).count());
         Ok(if tasks.is_empty() { Vec::new() } else { self.hand_out(now, id, &tasks, batch) })
     }
 

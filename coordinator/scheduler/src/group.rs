@@ -32,7 +32,7 @@ impl RunState {
         let ranks = 0..self.terms.ranks.max(1);
         let there = |rank: &u32| match self.terms.ranks {
             0 | 1 => self.members.rank(*rank).is_some(),
-            _ => self.group.asked.contains_key(rank),
+            _ => self.group.arrived.contains_key(rank),
         };
         ranks.filter(|rank| !there(rank)).collect()
     }
@@ -56,7 +56,7 @@ impl RunState {
             group.collective_id = meeting.collective_id;
         }
         group.transport = meeting.transport;
-        group.asked.insert(rank, id.to_owned());
+        group.arrived.insert(rank, id.to_owned());
         let missing = self.missing_ranks();
         if !missing.is_empty() {
             return Ok(Formation::Pending { missing });
@@ -67,14 +67,14 @@ impl RunState {
         if !self.learner_may_compute(now) {
             return Ok(Formation::Pending { missing });
         }
-        let members = self.group.asked.values().cloned().collect();
+        let members = self.group.arrived.values().cloned().collect();
         Ok(Formation::Ready { collective_id: self.group.collective_id.clone(), members })
     }
 
     /// Returns the reason why a rank's request is invalid, if it is.
     fn unfit(&self, rank: u32, meeting: &Meeting) -> Option<String> {
         let (ranks, others) = (self.terms.ranks.max(1), &self.group);
-        let alone = others.asked.keys().all(|other| *other == rank);
+        let alone = others.arrived.keys().all(|other| *other == rank);
         if meeting.rank != rank {
             return Some(format!("joined as rank {rank}, asks as rank {}", meeting.rank));
         }
@@ -118,9 +118,9 @@ impl RunState {
     pub(super) fn rank_gone(&mut self, now: Seconds, rank: u32) {
         self.learner_gone_at = now;
         self.group.generation += 1;
-        self.group.asked.remove(&rank);
+        self.group.arrived.remove(&rank);
         if std::mem::take(&mut self.group.formed) && self.needs_learner() {
-            self.group.asked.clear();
+            self.group.arrived.clear();
             self.group.collective_id = Bytes::new();
             self.learners().iter().for_each(|id| drop(self.members.remove(id)));
         }

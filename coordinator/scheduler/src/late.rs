@@ -26,7 +26,7 @@ pub struct Waiting {
 
 impl Waiting {
     /// The value of `whom` while the disk is full.
-    pub const ROOM: &str = "room on the disk";
+    pub const DISK_SPACE: &str = "room on the disk";
 }
 
 impl RunState {

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 /// The outcome of a request to publish a version.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PublishVerdict {
+pub enum PublishOutcome {
     /// The coordinator should store this version.
     Keep,
     /// An older version published during a replay: valid, but no longer needed.
@@ -20,7 +20,7 @@ pub enum PublishVerdict {
 
 /// The outcome of a request to commit a step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CommitVerdict {
+pub enum CommitOutcome {
     /// A new commit: make it durable, then call `commit`.
     Fresh,
     /// A replayed or duplicate commit with the correct digest.
@@ -31,32 +31,32 @@ pub enum CommitVerdict {
 
 impl RunState {
     /// Checks a published `version` and its `digest` before the weights are stored.
-    pub fn judge_publish(&self, version: u64, digest: &str) -> PublishVerdict {
+    pub fn judge_publish(&self, version: u64, digest: &str) -> PublishOutcome {
         if let Some(known) = self.digests.get(&version) {
             if known != digest {
-                return PublishVerdict::Diverged(diverged(version, known, digest));
+                return PublishOutcome::Diverged(diverged(version, known, digest));
             }
             let newest = version >= self.served.unwrap_or(0);
             let missing = version >= self.needed() && !self.has(version);
-            return if newest || missing { PublishVerdict::Keep } else { PublishVerdict::Known };
+            return if newest || missing { PublishOutcome::Keep } else { PublishOutcome::Known };
         }
         self.judge_new(version)
     }
 
     /// Checks a teacher's weights at `version`. The ledger fixes the teacher's answers, not its digest.
-    pub fn judge_teacher(&self, version: u64) -> PublishVerdict {
+    pub fn judge_teacher(&self, version: u64) -> PublishOutcome {
         match version.cmp(&self.committed) {
-            Ordering::Less => PublishVerdict::Known,
-            Ordering::Equal => PublishVerdict::Keep,
+            Ordering::Less => PublishOutcome::Known,
+            Ordering::Equal => PublishOutcome::Keep,
             Ordering::Greater => self.judge_new(version),
         }
     }
 
-    fn judge_new(&self, version: u64) -> PublishVerdict {
+    fn judge_new(&self, version: u64) -> PublishOutcome {
         match self.phase {
-            _ if version == 0 && self.committed == 0 => PublishVerdict::Keep,
-            Phase::Train { step } if version == step + 1 => PublishVerdict::Keep,
-            phase => PublishVerdict::Refused(format!(
+            _ if version == 0 && self.committed == 0 => PublishOutcome::Keep,
+            Phase::Train { step } if version == step + 1 => PublishOutcome::Keep,
+            phase => PublishOutcome::Refused(format!(
                 "version {version} cannot be published now: {} steps are committed and the run is {}",
                 self.committed,
                 phase.describe()
@@ -80,30 +80,30 @@ impl RunState {
     }
 
     /// Checks a request to commit `step`.
-    pub fn judge_commit(&self, step: u64, version: u64, digest: &str) -> CommitVerdict {
+    pub fn judge_commit(&self, step: u64, version: u64, digest: &str) -> CommitOutcome {
         if version != step + 1 {
-            return CommitVerdict::Refused(format!(
+            return CommitOutcome::Refused(format!(
                 "the commit of step {} must name version {0}, not {version}",
                 step + 1
             ));
         }
         if step < self.committed {
             return match self.digests.get(&version) {
-                Some(known) if known == digest => CommitVerdict::Replayed,
-                Some(known) => CommitVerdict::Diverged(diverged(version, known, digest)),
-                None => CommitVerdict::Refused(format!("the ledger has no digest of version {version}")),
+                Some(known) if known == digest => CommitOutcome::Replayed,
+                Some(known) => CommitOutcome::Diverged(diverged(version, known, digest)),
+                None => CommitOutcome::Refused(format!("the ledger has no digest of version {version}")),
             };
         }
         if self.phase != (Phase::Train { step }) {
-            return CommitVerdict::Refused(format!(
+            return CommitOutcome::Refused(format!(
                 "step {} cannot be committed: the run is {}",
                 step + 1,
                 self.phase.describe()
             ));
         }
         match &self.offered {
-            Some((v, d)) if *v == version && d == digest => CommitVerdict::Fresh,
-            _ => CommitVerdict::Refused(format!("version {version} with digest {digest} was not published")),
+            Some((v, d)) if *v == version && d == digest => CommitOutcome::Fresh,
+            _ => CommitOutcome::Refused(format!("version {version} with digest {digest} was not published")),
         }
     }
 
@@ -123,8 +123,8 @@ impl RunState {
         // Groups and anchors of later steps may already be recorded.
         let later = |task: &Task| task.purpose.is_of_step() && task.step > step;
         self.done.retain(later);
-        self.spoilt.retain(|task, _| later(task));
-        self.unpaid.retain(later);
+        self.invalid_groups.retain(|task, _| later(task));
+        self.no_signal.retain(later);
         self.advance(now);
     }
 }

@@ -42,7 +42,7 @@ mod world;
 
 pub use grants::TopUp;
 pub use late::Waiting;
-pub use learner::{CommitVerdict, PublishVerdict};
+pub use learner::{CommitOutcome, PublishOutcome};
 pub use lease::{Admission, Grant, OVERTAKEN, Unusable};
 pub use meeting::{Formation, Meeting};
 pub use members::{Beat, Member, Refusal};
@@ -50,7 +50,7 @@ pub use phase::{MISSED_HEARTBEATS, Phase, Recovered, Terms};
 pub use quorum_core::Task;
 pub use run::{Expired, Failure, RunState};
 pub use speed::Speed;
-pub use unusable::{ONE_BUILD, Spoilt};
+pub use unusable::{InvalidGroupAction, ONE_BUILD};
 
 /// Seconds since the coordinator started.
 pub type Seconds = f64;

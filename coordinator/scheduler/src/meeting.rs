@@ -31,7 +31,7 @@ pub(super) struct Group {
     /// Increases whenever a rank joins, leaves or is lost.
     pub(super) generation: u64,
     /// Caller ids, by rank, of the ranks that have requested to form the group since joining.
-    pub(super) asked: BTreeMap<u32, String>,
+    pub(super) arrived: BTreeMap<u32, String>,
     pub(super) transport: String,
     pub(super) collective_id: Bytes,
     pub(super) formed: bool,

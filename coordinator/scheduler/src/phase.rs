@@ -2,7 +2,7 @@
 
 use quorum_core::Task;
 use quorum_core::anchor::Anchors;
-use quorum_core::{Purpose, footprint};
+use quorum_core::{TaskKind, footprint};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// The settings that the state machine needs.
@@ -94,11 +94,11 @@ impl Terms {
         match phase {
             Phase::Sample { step } => {
                 let of = |kind| move |index| Task { purpose: kind, step, slot: index };
-                let blind = (0..self.blind).map(of(Purpose::Blind));
-                let anchors = (0..self.anchors.of_step(step)).map(of(Purpose::Anchor));
-                (0..self.leased_slots).map(of(Purpose::Train)).chain(blind).chain(anchors).collect()
+                let blind = (0..self.blind).map(of(TaskKind::Blind));
+                let anchors = (0..self.anchors.of_step(step)).map(of(TaskKind::Anchor));
+                (0..self.leased_slots).map(of(TaskKind::Train)).chain(blind).chain(anchors).collect()
             }
-            Phase::Evaluate { version } => Purpose::EVALUATION
+            Phase::Evaluate { version } => TaskKind::EVALUATION
                 .into_iter()
                 .flat_map(|kind| {
                     (0..self.questions).map(move |index| Task { purpose: kind, step: version, slot: index })
@@ -106,10 +106,10 @@ impl Terms {
                 .collect(),
             Phase::Teach { version } => {
                 let questions = self.lessons.get(&version).copied().unwrap_or(0);
-                (0..questions).map(|index| Task { purpose: Purpose::Teach, step: version, slot: index }).collect()
+                (0..questions).map(|index| Task { purpose: TaskKind::Teach, step: version, slot: index }).collect()
             }
             Phase::Spell => {
-                (0..self.spelled).map(|index| Task { purpose: Purpose::Spell, step: 0, slot: index }).collect()
+                (0..self.spelled).map(|index| Task { purpose: TaskKind::Spell, step: 0, slot: index }).collect()
             }
             Phase::Train { .. } | Phase::Answer | Phase::Complete => Vec::new(),
         }
@@ -149,7 +149,7 @@ impl Phase {
     }
 
     /// The phase's machine-readable name, with its version or its step (counted from 1).
-    pub fn told(self) -> (&'static str, Option<(&'static str, u64)>) {
+    pub fn name_and_number(self) -> (&'static str, Option<(&'static str, u64)>) {
         match self {
             Phase::Evaluate { version } => ("evaluate", Some(("version", version))),
             Phase::Teach { version } => ("teach", Some(("version", version))),

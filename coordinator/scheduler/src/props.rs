@@ -5,7 +5,7 @@ use super::fixtures::RANKS;
 use super::world::{Op, WORKERS, World};
 use proptest::prelude::*;
 use quorum_core::anchor::Anchors;
-use quorum_core::{Purpose, RunConfig};
+use quorum_core::{RunConfig, TaskKind};
 
 fn op() -> impl Strategy<Value = Op> {
     let w = 0..WORKERS.len();
@@ -47,7 +47,7 @@ proptest! {
         for step in 0..3 {
             prop_assert_eq!(world.groups_of(step).count(), 4);
         }
-        let anchored = |step: u64| world.durable.keys().filter(|w| w.purpose == Purpose::Anchor && w.step == step).count();
+        let anchored = |step: u64| world.durable.keys().filter(|w| w.purpose == TaskKind::Anchor && w.step == step).count();
         prop_assert_eq!([0, 1, 2, 3].map(anchored), [anchors, anchors.min(1), anchors.min(1), 0]);
         let evaluated = |v: u64| world.durable.keys().filter(|w| !w.purpose.is_of_step() && w.step == v).count();
         // Two questions in three evaluation modes each, plus the teacher's questions.

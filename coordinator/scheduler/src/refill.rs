@@ -4,20 +4,20 @@
 use super::Seconds;
 use super::phase::Phase;
 use super::run::RunState;
-use quorum_core::Purpose;
 use quorum_core::Task;
+use quorum_core::TaskKind;
 
 impl RunState {
     /// Marks the task's group as having no reward signal. Call before `recorded`.
-    pub fn pays_nobody(&mut self, task: Task) {
+    pub fn mark_no_signal(&mut self, task: Task) {
         if task.purpose.trains() {
-            self.unpaid.insert(task);
+            self.no_signal.insert(task);
         }
     }
 
     /// Restores the groups without a reward signal that an earlier coordinator recorded. Call before any other transition.
     pub fn recall(&mut self, now: Seconds, no_signal: &[Task]) {
-        self.unpaid.extend(no_signal);
+        self.no_signal.extend(no_signal);
         self.advance(now);
     }
 
@@ -26,9 +26,9 @@ impl RunState {
         let mut tasks = self.terms.tasks(self.phase);
         let Phase::Sample { step } = self.phase else { return tasks };
         if self.terms.refill > 0 && tasks.iter().all(|task| self.done.contains(task)) {
-            let no_signal = tasks.iter().filter(|task| self.unpaid.contains(task)).count();
+            let no_signal = tasks.iter().filter(|task| self.no_signal.contains(task)).count();
             let further = (self.terms.leased_slots..).take(no_signal.min(self.terms.refill as usize));
-            tasks.extend(further.map(|index| Task { purpose: Purpose::Train, step, slot: index }));
+            tasks.extend(further.map(|index| Task { purpose: TaskKind::Train, step, slot: index }));
         }
         tasks
     }
@@ -45,12 +45,13 @@ mod tests {
     const STEP: Phase = Phase::Sample { step: 0 };
     const TRAIN: Phase = Phase::Train { step: 0 };
 
-    fn slot(index: u32) -> Task {
-        Task { purpose: Purpose::Train, step: 0, slot: index }
+    fn train_task(index: u32) -> Task {
+        Task { purpose: TaskKind::Train, step: 0, slot: index }
     }
 
     fn state(refill: u32, done: &[u32]) -> RunState {
-        let recovered = Recovered { epoch: 1, done: done.iter().map(|s| slot(*s)).collect(), ..Recovered::default() };
+        let recovered =
+            Recovered { epoch: 1, done: done.iter().map(|s| train_task(*s)).collect(), ..Recovered::default() };
         let mut s = RunState::new(Terms { questions: 0, refill, ..terms() }, recovered);
         s.join(0.0, "w", Member::new(Role::RolloutWorker, 0.0)).unwrap();
         s.join(0.0, LEARNER, Member::new(Role::Learner, 0.0)).unwrap();
@@ -64,7 +65,7 @@ mod tests {
         for g in grants.iter().rev() {
             s.submit(1.0, "w", g.lease, g.fence, g.version).unwrap();
             if no_signal.contains(&g.task.slot) {
-                s.pays_nobody(g.task);
+                s.mark_no_signal(g.task);
             }
             assert!(s.recorded(1.0, g.task));
         }
@@ -91,12 +92,12 @@ mod tests {
     fn a_new_coordinator_goes_on_where_the_last_one_was() {
         for (done, left) in [(&[0, 1, 2, 3][..], &[4, 5][..]), (&[0, 1, 2, 3, 5], &[4]), (&[0, 1, 2, 3, 4, 5], &[])] {
             let mut s = state(2, done);
-            s.recall(0.0, &[slot(1), slot(2)]);
+            s.recall(0.0, &[train_task(1), train_task(2)]);
             assert_eq!(answer(&mut s, &[]), left);
             assert_eq!(s.phase(), TRAIN);
         }
         let mut s = state(2, &[0, 1, 2]);
-        s.recall(0.0, &[slot(1)]);
+        s.recall(0.0, &[train_task(1)]);
         assert_eq!((answer(&mut s, &[3]), answer(&mut s, &[])), (vec![3], vec![4, 5]));
         assert_eq!(s.phase(), TRAIN);
     }

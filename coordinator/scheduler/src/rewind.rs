@@ -15,7 +15,8 @@ impl RunState {
             self.remove(now, id);
         }
         (self.committed, self.digests, self.done) = (recovered.committed, recovered.digests, recovered.done);
-        (self.answered, self.served, self.stored, self.offered, self.unpaid, self.spoilt) = Default::default();
+        (self.answered, self.served, self.stored, self.offered, self.no_signal, self.invalid_groups) =
+            Default::default();
         // Keep the board, so that no lease id is reused.
         self.board.load(Vec::new(), 0, &self.done);
         self.advance(now);

@@ -57,14 +57,14 @@ pub struct RunState {
     pub(super) group: Group,
     pub(super) done: HashSet<Task>,
     /// Uncommitted groups that have no reward signal.
-    pub(super) unpaid: HashSet<Task>,
+    pub(super) no_signal: HashSet<Task>,
     pub(super) progress_at: Seconds,
     pub(super) learner_gone_at: Seconds,
     pub(super) workers_gone_at: Seconds,
     /// Cost of the fastest worker that was refused work in this phase; cleared when `overdue` returns true.
     pub(super) idle: Option<Cost>,
     /// Unusable groups of tasks that are not committed.
-    pub(super) spoilt: HashMap<Task, Vec<Unusable>>,
+    pub(super) invalid_groups: HashMap<Task, Vec<Unusable>>,
     /// The tasks of a sample-only run, held back during the spelling phase.
     pub(super) queued: Vec<Task>,
     /// Leases that ended without an answer, and why; drained by `take_ended`.
@@ -88,12 +88,12 @@ impl RunState {
             members: Members::default(),
             group: Group::default(),
             done: recovered.done,
-            unpaid: HashSet::new(),
+            no_signal: HashSet::new(),
             progress_at: 0.0,
             learner_gone_at: 0.0,
             workers_gone_at: 0.0,
             idle: None,
-            spoilt: HashMap::new(),
+            invalid_groups: HashMap::new(),
             queued: Vec::new(),
             ended: Vec::new(),
             turns: None,

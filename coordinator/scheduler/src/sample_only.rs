@@ -2,12 +2,12 @@
 
 use super::phase::{Phase, Recovered, Terms};
 use super::run::RunState;
-use quorum_core::Purpose;
 use quorum_core::Task;
+use quorum_core::TaskKind;
 
 impl RunState {
     /// The initial state of a sample-only run, which has one task per question and given task kind, plus the groups of all steps.
-    pub fn sample_only(terms: Terms, recovered: Recovered, kinds: &[Purpose]) -> Self {
+    pub fn sample_only(terms: Terms, recovered: Recovered, kinds: &[TaskKind]) -> Self {
         // The tasks of a question are adjacent, so that they reach one engine together and can share its prompt.
         let of_question = |index| kinds.iter().map(move |&kind| Task { purpose: kind, step: 0, slot: index });
         // A run that was started with a learner may have committed steps.
@@ -39,7 +39,7 @@ mod tests {
     use super::super::Member;
     use super::super::fixtures::terms;
     use super::*;
-    use Purpose::{EvalGreedy, EvalSampled, Train};
+    use TaskKind::{EvalGreedy, EvalSampled, Train};
     use quorum_proto::v1::Role;
 
     #[test]

@@ -66,7 +66,10 @@ fn a_worker_whose_groups_the_learner_sends_back_again_and_again_is_barred() {
         s.recorded(0.0, grant.task);
         s.reopen(0.0, 0, &[(0, Unusable { worker: "a".into(), reason: "false".into() })]).unwrap()
     });
-    assert!(matches!(sent_back, [Spoilt::Again, Spoilt::Again, Spoilt::Barred(_)]), "{sent_back:?}");
+    assert!(
+        matches!(sent_back, [InvalidGroupAction::Again, InvalidGroupAction::Again, InvalidGroupAction::Barred(_)]),
+        "{sent_back:?}"
+    );
     assert_eq!(s.generation(), 1, "one learner has joined");
 }
 

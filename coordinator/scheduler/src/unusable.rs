@@ -6,8 +6,8 @@ use super::lease::{Admission, Unusable};
 use super::members::Refusal;
 use super::phase::Phase;
 use super::run::RunState;
-use quorum_core::Purpose;
 use quorum_core::Task;
+use quorum_core::TaskKind;
 use quorum_proto::v1::Role;
 
 /// Number of invalid groups for one prompt after which their senders are barred, if no other worker is available.
@@ -19,7 +19,7 @@ pub const ONE_BUILD: &str = "Run one build with the same model files everywhere"
 
 /// The consequence of an invalid group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Spoilt {
+pub enum InvalidGroupAction {
     /// The prompt is sampled again.
     Again,
     /// The prompt is sampled again by other workers, and the senders are barred. Holds the message to log.
@@ -40,34 +40,34 @@ impl RunState {
         lease: u64,
         fence: u64,
         reason: &str,
-    ) -> Result<Option<Spoilt>, Refusal> {
+    ) -> Result<Option<InvalidGroupAction>, Refusal> {
         self.touch(now, id)?;
         let Some(task) = self.board.task_of(lease) else { return Ok(None) };
         if self.board.judge(id, lease, fence) != Admission::Record {
             return Ok(None);
         }
         self.board.release(lease);
-        let action = self.spoil(now, task, Unusable { worker: id.to_owned(), reason: reason.to_owned() });
+        let action = self.record_invalid(now, task, Unusable { worker: id.to_owned(), reason: reason.to_owned() });
         self.steer();
         Ok(Some(action))
     }
 
     /// Reopens recorded groups of the open step, given by prompt index, so that they are sampled again. Returns `None` and changes nothing if the step
     /// is not being trained, a newer version was published, or the sampling version has left the store.
-    pub fn reopen(&mut self, now: Seconds, step: u64, groups: &[(u32, Unusable)]) -> Option<Spoilt> {
-        let version = self.terms.version(Task { purpose: Purpose::Train, step, slot: 0 });
+    pub fn reopen(&mut self, now: Seconds, step: u64, groups: &[(u32, Unusable)]) -> Option<InvalidGroupAction> {
+        let version = self.terms.version(Task { purpose: TaskKind::Train, step, slot: 0 });
         if self.phase != (Phase::Train { step }) || self.served != Some(step) || !self.has(version) || groups.is_empty()
         {
             return None;
         }
-        let mut worst = Spoilt::Again;
+        let mut worst = InvalidGroupAction::Again;
         for (prompt_index, unusable) in groups {
-            let task = Task { purpose: Purpose::Train, step, slot: *prompt_index };
+            let task = Task { purpose: TaskKind::Train, step, slot: *prompt_index };
             self.done.remove(&task);
-            self.unpaid.remove(&task);
-            match self.spoil(now, task, unusable.clone()) {
-                Spoilt::Again => {}
-                _ if matches!(worst, Spoilt::Hopeless(_)) => {}
+            self.no_signal.remove(&task);
+            match self.record_invalid(now, task, unusable.clone()) {
+                InvalidGroupAction::Again => {}
+                _ if matches!(worst, InvalidGroupAction::Hopeless(_)) => {}
                 found => worst = found,
             }
         }
@@ -77,17 +77,17 @@ impl RunState {
     }
 
     /// Records an invalid group and decides whether to retry, bar workers or fail the run.
-    fn spoil(&mut self, now: Seconds, task: Task, unusable: Unusable) -> Spoilt {
+    fn record_invalid(&mut self, now: Seconds, task: Task, unusable: Unusable) -> InvalidGroupAction {
         let last = unusable.clone();
-        let tries = self.spoilt.entry(task).or_default();
+        let tries = self.invalid_groups.entry(task).or_default();
         tries.push(unusable);
         let n = tries.len();
         if n < LEAST || n < MOST && !self.all_failed(task) {
-            return Spoilt::Again;
+            return InvalidGroupAction::Again;
         }
         let of = match task.purpose {
             kind if kind.is_of_step() => format!("step {}", task.step + 1),
-            Purpose::Teach => format!("the teacher's questions of version {}", task.step),
+            TaskKind::Teach => format!("the teacher's questions of version {}", task.step),
             _ => format!("the evaluation of version {}", task.step),
         };
         let (prompt_index, worker) = (task.slot, self.who(&last.worker));
@@ -96,10 +96,10 @@ impl RunState {
             last.reason
         );
         if n >= MOST {
-            return Spoilt::Hopeless(reason);
+            return InvalidGroupAction::Hopeless(reason);
         }
-        let senders: Vec<String> = self.spoilt[&task].iter().map(|u| u.worker.clone()).collect();
-        self.bar(now, &senders, &reason).map_or(Spoilt::Again, Spoilt::Barred)
+        let senders: Vec<String> = self.invalid_groups[&task].iter().map(|u| u.worker.clone()).collect();
+        self.bar(now, &senders, &reason).map_or(InvalidGroupAction::Again, InvalidGroupAction::Barred)
     }
 
     /// Bars workers from further prompts. Returns a message to log if any was newly barred.
@@ -134,7 +134,7 @@ impl RunState {
 
     /// Whether every eligible worker has already failed the task.
     fn all_failed(&self, task: Task) -> bool {
-        let tries = self.spoilt.get(&task).map_or(&[][..], Vec::as_slice);
+        let tries = self.invalid_groups.get(&task).map_or(&[][..], Vec::as_slice);
         let failed = |id: &str| tries.iter().any(|u| u.worker == id) || self.board.failed(task, id);
         self.members.workers().all(failed)
     }
@@ -143,9 +143,9 @@ impl RunState {
     pub(super) fn steer(&mut self) {
         let of = |task: &Task| match self.all_failed(*task) {
             true => Vec::new(),
-            false => self.spoilt[task].iter().map(|u| u.worker.clone()).collect(),
+            false => self.invalid_groups[task].iter().map(|u| u.worker.clone()).collect(),
         };
-        let exclusions: Vec<(Task, Vec<String>)> = self.spoilt.keys().map(|task| (*task, of(task))).collect();
-        exclusions.into_iter().for_each(|(task, from)| self.board.keep_from(task, &from));
+        let exclusions: Vec<(Task, Vec<String>)> = self.invalid_groups.keys().map(|task| (*task, of(task))).collect();
+        exclusions.into_iter().for_each(|(task, from)| self.board.exclude(task, &from));
     }
 }

@@ -21,13 +21,13 @@ fn training() -> RunState {
 #[test]
 fn only_the_digest_that_was_published_is_committed() {
     let mut s = training();
-    let refused = |v: CommitVerdict| matches!(v, CommitVerdict::Refused(_));
+    let refused = |v: CommitOutcome| matches!(v, CommitOutcome::Refused(_));
     assert!(refused(s.judge_commit(0, 1, &digest(1))), "nothing was published");
-    assert_eq!(s.judge_publish(1, &digest(1)), PublishVerdict::Keep);
+    assert_eq!(s.judge_publish(1, &digest(1)), PublishOutcome::Keep);
     s.published(0.0, 1, &digest(1));
     assert!(refused(s.judge_commit(0, 1, &digest(7))), "other bits than the published ones");
     assert!(refused(s.judge_commit(0, 2, &digest(1))) && refused(s.judge_commit(1, 2, &digest(1))), "another step");
-    assert_eq!(s.judge_commit(0, 1, &digest(1)), CommitVerdict::Fresh);
+    assert_eq!(s.judge_commit(0, 1, &digest(1)), CommitOutcome::Fresh);
 }
 
 #[test]
@@ -35,16 +35,16 @@ fn a_version_that_is_known_comes_back_with_its_digest_or_ends_the_run() {
     let mut s = training();
     s.published(0.0, 1, &digest(1));
     s.commit(0.0, 0, &digest(1));
-    assert_eq!(s.judge_publish(1, &digest(1)), PublishVerdict::Keep);
-    assert_eq!(s.judge_publish(0, &digest(0)), PublishVerdict::Known);
-    assert_eq!(s.judge_commit(0, 1, &digest(1)), CommitVerdict::Replayed);
+    assert_eq!(s.judge_publish(1, &digest(1)), PublishOutcome::Keep);
+    assert_eq!(s.judge_publish(0, &digest(0)), PublishOutcome::Known);
+    assert_eq!(s.judge_commit(0, 1, &digest(1)), CommitOutcome::Replayed);
     for (version, expected) in [(0, "the model directory changed"), (1, "the replay of step 1")] {
         let outcome = s.judge_publish(version, &digest(7));
-        assert!(matches!(&outcome, PublishVerdict::Diverged(why) if why.contains(expected)), "{outcome:?}");
+        assert!(matches!(&outcome, PublishOutcome::Diverged(why) if why.contains(expected)), "{outcome:?}");
     }
     let outcome = s.judge_commit(0, 1, &digest(7));
-    assert!(matches!(&outcome, CommitVerdict::Diverged(why) if why.contains(&digest(1))), "{outcome:?}");
-    assert!(matches!(s.judge_publish(2, &digest(2)), PublishVerdict::Refused(_)), "not before step 1 is trained");
+    assert!(matches!(&outcome, CommitOutcome::Diverged(why) if why.contains(&digest(1))), "{outcome:?}");
+    assert!(matches!(s.judge_publish(2, &digest(2)), PublishOutcome::Refused(_)), "not before step 1 is trained");
 }
 
 #[test]

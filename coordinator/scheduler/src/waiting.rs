@@ -1,7 +1,7 @@
 //! Messages about a wait: what the run waits for, the time limit, and what the user can do.
 
 use super::Waiting;
-use quorum_core::words::duration;
+use quorum_core::text::duration;
 
 impl Waiting {
     /// Describes the wait in one sentence.
@@ -11,7 +11,7 @@ impl Waiting {
 
     /// Advice on ending the wait; `url` is the coordinator's address.
     pub fn cure(&self, url: &str) -> String {
-        if self.whom == Waiting::ROOM {
+        if self.whom == Waiting::DISK_SPACE {
             return "free some space".into();
         }
         if self.own {

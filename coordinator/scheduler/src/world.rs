@@ -3,7 +3,7 @@
 
 use super::fixtures::{ID, LEARNER, RANKS, digest, meeting, terms};
 use super::*;
-use quorum_core::Purpose;
+use quorum_core::TaskKind;
 use quorum_core::anchor::Anchors;
 use quorum_proto::v1::Role;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -38,7 +38,7 @@ pub(super) enum Op {
 }
 
 /// The fixture's terms, with a teacher and with sampling ahead of training.
-fn taught(ranks: usize, max_lag: u64) -> Terms {
+fn terms_with_teacher(ranks: usize, max_lag: u64) -> Terms {
     Terms { ranks: ranks as u32, max_lag, lessons: BTreeMap::from([(0, 3), (2, 1)]), ..terms() }
 }
 
@@ -58,7 +58,7 @@ pub(super) struct World {
     learners: Vec<Option<u64>>,
     highest_fence: u64,
     /// The outcome of each submission, one letter each.
-    said: String,
+    outcomes: String,
 }
 
 impl World {
@@ -69,7 +69,7 @@ impl World {
     pub(super) fn anchored(ranks: usize, max_lag: u64, anchors: Anchors) -> Self {
         let recovered = Recovered { epoch: 1, ..Recovered::default() };
         Self {
-            state: RunState::new(Terms { anchors, ..taught(ranks, max_lag) }, recovered),
+            state: RunState::new(Terms { anchors, ..terms_with_teacher(ranks, max_lag) }, recovered),
             now: 0.0,
             epoch: 1,
             grants: Vec::new(),
@@ -79,7 +79,7 @@ impl World {
             committed: 0,
             learners: vec![None; ranks],
             highest_fence: 0,
-            said: String::new(),
+            outcomes: String::new(),
         }
     }
 
@@ -137,7 +137,7 @@ impl World {
         let Some(&(holder, g)) = self.recent(i) else { return };
         let counts = self.state.counts();
         let answer = self.state.submit(self.now, WORKERS[w], g.lease, g.fence, g.version);
-        self.said.push(match &answer {
+        self.outcomes.push(match &answer {
             Ok(Admission::Record) => 'r',
             Ok(Admission::Duplicate { durable: true }) => 'd',
             Ok(Admission::Duplicate { durable: false }) => 'w',
@@ -193,7 +193,7 @@ impl World {
         assert_eq!((phase, self.state.phase()), (Phase::Train { step }, Phase::Sample { step }));
         let anchors = self.state.terms().anchors.of_step(step) as usize;
         assert_eq!(self.state.counts(), (4 + anchors, 1, 0, 1), "the other groups stay");
-        self.durable.remove(&Task { purpose: Purpose::Train, step, slot: prompt_index }).unwrap();
+        self.durable.remove(&Task { purpose: TaskKind::Train, step, slot: prompt_index }).unwrap();
     }
 
     fn recent(&self, i: usize) -> Option<&(usize, Grant)> {
@@ -269,16 +269,16 @@ impl World {
         let Some(version) = self.learners[0] else { return };
         let wrong = self.state.judge_publish(version, "other bits");
         if self.digests.contains_key(&version) {
-            assert!(matches!(wrong, PublishVerdict::Diverged(_)), "INV-8: known versions keep their bits");
+            assert!(matches!(wrong, PublishOutcome::Diverged(_)), "INV-8: known versions keep their bits");
         }
         match self.state.judge_publish(version, &digest(version)) {
-            PublishVerdict::Keep => {
+            PublishOutcome::Keep => {
                 if version == 0 {
                     self.digests.insert(0, digest(0));
                 }
                 self.state.published(self.now, version, &digest(version));
             }
-            PublishVerdict::Known => {}
+            PublishOutcome::Known => {}
             other => panic!("an honest learner is refused: {other:?}"),
         }
     }
@@ -305,7 +305,7 @@ impl World {
         self.publish();
         let open = self.state.phase() == Phase::Train { step };
         if step >= terms().steps || !(step < self.committed || open) {
-            assert_ne!(self.state.judge_commit(step, step + 1, &digest(step + 1)), CommitVerdict::Fresh);
+            assert_ne!(self.state.judge_commit(step, step + 1, &digest(step + 1)), CommitOutcome::Fresh);
             return;
         }
         if open {
@@ -315,17 +315,17 @@ impl World {
         self.learners.iter_mut().for_each(|l| *l = Some(step + 1));
         self.publish();
         match self.state.judge_commit(step, step + 1, &digest(step + 1)) {
-            CommitVerdict::Fresh => {
+            CommitOutcome::Fresh => {
                 assert!(open);
                 self.digests.insert(step + 1, digest(step + 1));
                 self.committed += 1;
                 self.state.commit(self.now, step, &digest(step + 1));
             }
-            CommitVerdict::Replayed => assert!(!open),
+            CommitOutcome::Replayed => assert!(!open),
             other => panic!("an honest commit is refused: {other:?}"),
         }
         // Committing is idempotent.
-        assert_eq!(self.state.judge_commit(step, step + 1, &digest(step + 1)), CommitVerdict::Replayed);
+        assert_eq!(self.state.judge_commit(step, step + 1, &digest(step + 1)), CommitOutcome::Replayed);
         assert_eq!(self.state.committed(), self.committed);
     }
 
@@ -335,7 +335,7 @@ impl World {
             let Task { purpose: kind, step, slot: prompt_index } = g.task;
             format!("{}:{}{}.{prompt_index}@{}+{:.1}", WORKERS[*w], kind.name(), step, g.version, g.seconds)
         };
-        format!("{} {}", self.grants.iter().map(one).collect::<Vec<_>>().join(" "), self.said)
+        format!("{} {}", self.grants.iter().map(one).collect::<Vec<_>>().join(" "), self.outcomes)
     }
 
     /// Describes what the run waits for, and whether it times out at the limit and just after it.

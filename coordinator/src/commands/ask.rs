@@ -48,7 +48,7 @@ pub(super) fn ask(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
     let row = rows_of(&Subruns::new(run, options.workers), &config, 0, &scratch.0)?.pop().unwrap_or_default();
     let response = row.response.with_context(|| format!("no answer: {}", row.error.unwrap_or_default()))?;
     if row.finish_reason.as_deref() == Some("length") {
-        logging::tell("the response was truncated at the token limit; --set eval.max_new_tokens=N raises it");
+        logging::notify("the response was truncated at the token limit; --set eval.max_new_tokens=N raises it");
     }
     super::print::show(&format!("{response}\n"))
 }

@@ -1,7 +1,7 @@
 //! A client of OpenAI-compatible chat completions, with the retries that the API's documentation asks for.
 
 use quorum_cluster::logging;
-use quorum_core::words::one_line;
+use quorum_core::text::one_line;
 use reqwest::blocking::{Client, ClientBuilder};
 use reqwest::redirect::Policy;
 use serde_json::{Value, json};
@@ -126,7 +126,7 @@ impl Chat {
         let (status, mut body) = (answer.status().as_u16(), String::from_utf8_lossy(&bytes).into_owned());
         if greedy && matches!(status, 400 | 422) && body.to_lowercase().contains("temperature") {
             if self.greedy.swap(false, Ordering::Relaxed) {
-                logging::tell(&format!("{} refuses temperature 0, so its answers may vary", self.model));
+                logging::notify(&format!("{} refuses temperature 0, so its answers may vary", self.model));
             }
             return self.post(fields);
         }

@@ -5,10 +5,10 @@ use super::print::show;
 use super::subject::Subject;
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
-use quorum_cluster::logging::tell;
+use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::answer::Label;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_data::{Dataset, Record};
 use quorum_hub::{self as hub, Part};
 use quorum_model::{Checkpoint, Processor};
@@ -87,7 +87,7 @@ pub(super) fn data(run: &RunOptions, DataCommand::Show(options): &DataCommand) -
     }
     notes.extend(of_data(train.as_ref(), test.as_ref()));
     match options.json {
-        true => tell(&notes.join("\n")),
+        true => notify(&notes.join("\n")),
         false => show(&(notes.join("\n") + "\n"))?,
     }
     for data in train.iter().chain(&test) {
@@ -149,7 +149,7 @@ fn summary(data: &Dataset, limit: usize) -> Vec<String> {
         lines.extend([format!("columns used: {}", list(used)), format!("columns ignored: {}", list(ignored))]);
     }
     let listed = skipped.iter().take(limit.max(SKIPPED));
-    lines.extend(listed.map(|row| format!("skipped {}", data.told(row.row, &row.reason))));
+    lines.extend(listed.map(|row| format!("skipped {}", data.describe_row(row.row, &row.reason))));
     if data.len() > limit || skipped.len() > limit.max(SKIPPED) {
         lines.push("--limit 0 shows all rows".to_owned());
     }

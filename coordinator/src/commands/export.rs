@@ -2,23 +2,23 @@
 
 use super::cli::ExportOptions;
 use crate::show::card::{Facts, card, rounding};
-use crate::show::say;
+use crate::show::print;
 use anyhow::{Context, bail, ensure};
 use quorum_core::config::RunConfig;
-use quorum_core::verdict::rollback::Rollbacks;
-use quorum_core::words::count;
-use quorum_model::rounding::kept_in_bf16;
+use quorum_core::health::rollback::Rollbacks;
+use quorum_core::text::count;
+use quorum_model::rounding::retained_in_bf16;
 use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions, StoredWeights};
 use quorum_preflight::prepare::hash_model;
 use quorum_store::ledger::{CheckpointRow, History};
 use quorum_store::ledger::{recover, supervised_per_step};
-use quorum_store::record::aside::{self, Aside};
+use quorum_store::record::skipped::{self, Skipped};
 use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
 use quorum_store::rundir::compared::Comparisons;
 use std::path::{Path, PathBuf};
 
 pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
-    say(&write(options, Audience::User)?);
+    print(&write(options, Audience::User)?);
     Ok(())
 }
 
@@ -61,15 +61,15 @@ pub(super) fn write(options: &ExportOptions, audience: Audience) -> anyhow::Resu
             Audience::OwnEngine => quorum_model::adapter::merged_but_projector(checkpoint, &parts, &weights)?,
             _ => quorum_model::merged(&checkpoint, &parts, &weights).map(|whole| (checkpoint, whole))?,
         };
-        facts.update_kept = (dtype == SaveDtype::Bf16).then(|| kept_in_bf16(&checkpoint, &whole)).transpose()?;
+        facts.update_kept = (dtype == SaveDtype::Bf16).then(|| retained_in_bf16(&checkpoint, &whole)).transpose()?;
         let extra = vec![("README.md", card(&config, &facts))];
         checkpoint.save_with(&to, &whole, &SaveOptions { dtype, shard_bytes: options.max_shard_size, extra })?;
     }
     if let Some(worse) = facts.worse().filter(|_| as_trained) {
-        quorum_cluster::logging::tell(&format!("warning: this model was measured as {worse}"));
+        quorum_cluster::logging::notify(&format!("warning: this model was measured as {worse}"));
     }
     if let Some(loss) = rounding(&config, &facts) {
-        quorum_cluster::logging::tell(&format!("warning: {loss}"));
+        quorum_cluster::logging::notify(&format!("warning: {loss}"));
     }
     Ok(format!(
         "exported {} from {} to {} (weights_sha256 {}); README.md there is its model card",
@@ -164,13 +164,13 @@ fn facts(
 ) -> anyhow::Result<Facts> {
     let recovery = recover(history, supervised_per_step(config))?;
     let evaluation = |version: u64| recovery.evaluations.get(&version);
-    let metrics = |version: u64| evaluation(version).and_then(|e| e.figures(e.asked()));
+    let metrics = |version: u64| evaluation(version).and_then(|e| e.metrics(e.answered_questions()));
     let meta = |key: &str| history.meta.get(key).cloned().unwrap_or_default();
     let gain = evaluation(0).zip(evaluation(row.steps)).and_then(|(before, after)| before.gain(after));
     // Runs from older versions record no count of skipped rows, only a list that may be truncated.
-    let list = || std::fs::read_to_string(run.join(aside::FILE)).unwrap_or_default();
+    let list = || std::fs::read_to_string(run.join(skipped::FILE)).unwrap_or_default();
     let listed = |list: String| {
-        list.lines().filter_map(|l| serde_json::from_str::<Aside>(l).ok()).filter(|a| a.step.is_none()).count()
+        list.lines().filter_map(|l| serde_json::from_str::<Skipped>(l).ok()).filter(|a| a.step.is_none()).count()
     };
     Ok(Facts {
         steps: row.steps,

@@ -6,7 +6,7 @@ use clap::Args;
 use quorum_cluster::logging;
 use quorum_core::config::{self, RunConfig, Schedule};
 use quorum_core::shell;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_preflight::prepare::resume;
 use quorum_store::ledger::{Ledger, Write};
 use quorum_store::rundir::{REPORT, RunDir};
@@ -32,10 +32,10 @@ pub(super) fn extend(run: RunOptions, options: &ExtendOptions) -> anyhow::Result
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     let longer = runtime.block_on(lengthen(dir, options.steps))?;
     drop(runtime);
-    logging::tell(&said(dir, &longer));
+    logging::notify(&summary(dir, &longer));
     match options.workers.unwrap_or(run.workers) {
         0 => {
-            logging::tell(&format!("resume with: coordinator resume {}", shell::path(dir)));
+            logging::notify(&format!("resume with: coordinator resume {}", shell::path(dir)));
             Ok(ExitCode::SUCCESS)
         }
         workers => super::run::run(RunOptions { resume: Some(dir.clone()), workers, ..run }),
@@ -94,7 +94,7 @@ fn checked(config: &RunConfig, steps: u64, dir: &Path) -> anyhow::Result<RunConf
 }
 
 /// Describes the extension and its effect on the learning rate.
-fn said(dir: &Path, longer: &RunConfig) -> String {
+fn summary(dir: &Path, longer: &RunConfig) -> String {
     let (steps, last) = (longer.run.steps, longer.run.extended_from.last().copied().unwrap_or(0));
     let rate = match longer.optim.schedule {
         Schedule::Constant if longer.teacher.final_rate > 0.0 => {
@@ -122,7 +122,7 @@ mod tests {
     fn what_extending_does_to_the_learning_rate_is_said() {
         let of = |schedule: &str| {
             let config = config::load(None, &["run.steps=4".into(), format!("optim.schedule={schedule}")]).unwrap();
-            said(Path::new("runs/x"), &checked(&config, 9, Path::new("runs/x")).unwrap())
+            summary(Path::new("runs/x"), &checked(&config, 9, Path::new("runs/x")).unwrap())
         };
         assert!(of("constant").contains("from step 4 to step 9; the learning rate is constant"), "{}", of("constant"));
         assert!(

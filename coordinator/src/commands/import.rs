@@ -1,14 +1,14 @@
 //! `coordinator import`: a GGUF file as a model directory.
 
 use super::cli::Dtype;
-use crate::show::say;
+use crate::show::print;
 use quorum_model::gguf;
 use std::path::Path;
 
 pub(super) fn import(file: &Path, to: &Path, dtype: Dtype) -> anyhow::Result<()> {
     let found = gguf::import(file, &super::output::directory(to)?, dtype.into())?;
     let types: Vec<String> = found.types.iter().map(|(quant, count)| format!("{count} {quant}")).collect();
-    say(&format!(
+    print(&format!(
         "imported {} ({}, {:.1} M parameters, tensors: {}) to {}",
         found.name.as_deref().unwrap_or("a model without a name"),
         found.architecture,
@@ -17,13 +17,13 @@ pub(super) fn import(file: &Path, to: &Path, dtype: Dtype) -> anyhow::Result<()>
         to.display()
     ));
     if found.parts > 1 {
-        say(&format!("{} is one of {} parts (split.count), all of which were read", file.display(), found.parts));
+        print(&format!("{} is one of {} parts (split.count), all of which were read", file.display(), found.parts));
     }
     let license = found.license.as_deref().unwrap_or("none; find out before you share the model");
-    say(&format!("licence named in the file: {license}"));
+    print(&format!("licence named in the file: {license}"));
     if !found.chat_template {
         let to = to.display();
-        say(&format!("the file has no chat template: put one into {to}/chat_template.jinja before a run"));
+        print(&format!("the file has no chat template: put one into {to}/chat_template.jinja before a run"));
     }
     Ok(())
 }

@@ -7,18 +7,18 @@ use super::options::RunOptions;
 use super::output::Inputs;
 use super::output::table::{Column, TableFile};
 use super::scratch::{self, unless_stopped};
-use super::voters::{Panel, Place};
-use crate::show::say;
+use super::voters::{Panel, VotingSetup};
+use crate::show::print;
 use anyhow::{Context, ensure};
 use clap::Args;
-use quorum_cluster::logging::tell;
+use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::config::ClusterSection;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_labels::fusion::Fusion;
-use quorum_labels::lesson::Lesson;
-use quorum_labels::material::{Material, Model};
+use quorum_labels::inputs::{Model, RunInputs};
 use quorum_labels::pool::{Labelled, pooled_and_fused};
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_preflight::prepare::{configuration, file_of, unlabelled_data};
 use quorum_store::record::voters;
 use std::path::PathBuf;
@@ -34,7 +34,7 @@ pub struct LabelOptions {
 }
 
 /// A row of the input with its pseudo-label, unless it cannot be read.
-struct Labelling(Row, Option<Lesson>);
+struct Labelling(Row, Option<TeacherAnswer>);
 
 impl AsRef<Row> for Labelling {
     fn as_ref(&self) -> &Row {
@@ -58,26 +58,26 @@ pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<
     let config = RunOptions { workers, ..run.clone() }.fetched(config, false)?;
     let panel = Panel::of(&config, run)?;
     let data = unlabelled_data(&config)?;
-    data.notes().iter().for_each(|note| tell(note));
-    let run_inputs = Material::new(config, String::new(), data, None, Model::default());
+    data.notes().iter().for_each(|note| notify(note));
+    let run_inputs = RunInputs::new(config, String::new(), data, None, Model::default());
     let work = std::path::absolute(options.to.with_added_extension("work"))?;
     let lock = claim(&work, "label")?;
-    let (run, setup) = (run.clone(), Place { work: work.clone(), within: work.clone(), trains: false, workers });
+    let (run, setup) = (run.clone(), VotingSetup { work: work.clone(), within: work.clone(), trains: false, workers });
     let written = unless_stopped(move || labelled(&run_inputs, &panel, &run, &setup))
         .and_then(|(rows, fusion)| write(&output, &rows, &fusion).map(|()| (rows, fusion)));
     drop(lock);
     let begun = std::fs::read_dir(&work).is_ok_and(|mut all| all.any(|entry| entry.is_ok_and(|e| e.path().is_dir())));
     if written.is_err() && begun {
-        tell(&format!("the answers so far are kept in {}; the command that started them resumes", work.display()));
+        notify(&format!("the answers so far are kept in {}; the command that started them resumes", work.display()));
     } else if let Err(error) = std::fs::remove_dir_all(&work) {
         tracing::warn!("cannot remove {}: {error}", work.display());
     }
     let (rows, fusion) = written?;
-    voters::lines(&fusion).iter().for_each(|line| say(line));
+    voters::lines(&fusion).iter().for_each(|line| print(line));
     let missing = rows.iter().filter(|row| row.label().is_none()).count();
-    say(&format!("wrote {} to {}, {}", count(rows.len() as u64, "row"), options.to.display(), fusion.credit()));
+    print(&format!("wrote {} to {}, {}", count(rows.len() as u64, "row"), options.to.display(), fusion.credit()));
     if missing > 0 {
-        tell(&format!("{} got no label (see the column `error`)", count(missing as u64, "row")));
+        notify(&format!("{} got no label (see the column `error`)", count(missing as u64, "row")));
     }
     Ok(())
 }
@@ -104,10 +104,10 @@ fn settings(run: &RunOptions, workers: u32) -> anyhow::Result<RunConfig> {
 }
 
 fn labelled(
-    run_inputs: &Material,
+    run_inputs: &RunInputs,
     panel: &Panel,
     run: &RunOptions,
-    setup: &Place,
+    setup: &VotingSetup,
 ) -> anyhow::Result<(Vec<Labelling>, Fusion)> {
     let records = Vec::from_iter(run_inputs.train().records());
     let teacher_answers = panel.consult(run_inputs, &records, run, setup)?;

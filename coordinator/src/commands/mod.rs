@@ -69,7 +69,7 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         // Voters would imply a recipe.
         (cli.run.voter, cli.run.voter_weight) = Default::default();
     }
-    cli.ignored.warnings().iter().for_each(|warning| quorum_cluster::logging::tell(&format!("warning: {warning}")));
+    cli.ignored.warnings().iter().for_each(|warning| quorum_cluster::logging::notify(&format!("warning: {warning}")));
     execute(cli).or_else(|error| error.downcast().map(|subrun::Reported(status)| status.into()))
 }
 

@@ -5,7 +5,7 @@ use anyhow::{bail, ensure};
 use clap::Args;
 use quorum_cluster::logging::LogSpec;
 use quorum_core::config::{RunConfig, SHORT_ANSWERS};
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_data::template::Template;
 use quorum_hub::{self as hub, Backends, HubError, Part};
 use quorum_preflight::prepare::RunRequest;
@@ -216,7 +216,7 @@ impl RunOptions {
     }
 
     /// The device and server flags, to pass on to commands that start the processes again.
-    pub fn places(&self) -> Vec<String> {
+    pub fn device_flags(&self) -> Vec<String> {
         let flags = [
             ("--device", self.device.join(",")),
             ("--learner-device", self.learner_device.join(",")),

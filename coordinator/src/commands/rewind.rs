@@ -4,7 +4,7 @@ use super::at_rest::opened;
 use anyhow::anyhow;
 use quorum_cluster::logging;
 use quorum_core::shell;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_store::ledger::{Ledger, Write};
 use quorum_store::rundir::{REPORT, RunDir, checkpoints};
 use std::path::Path;
@@ -16,7 +16,7 @@ pub(super) fn rewind(dir: &Path, older: bool) -> anyhow::Result<()> {
         0 => format!("run {} has no step after its checkpoint of step {retained}: nothing changed", dir.display()),
         _ => format!("run {} is at step {retained} again; {} will be redone", dir.display(), count(gone, "step")),
     };
-    logging::tell(&format!(
+    logging::notify(&format!(
         "{done}\nresume with: coordinator resume {}, and the same device flags as before",
         shell::path(dir)
     ));

@@ -3,15 +3,15 @@
 use super::options::RunOptions;
 use super::running::{FAREWELL, begin};
 use super::voters::{self, Panel};
-use crate::show::{Progress, Report, Style, report, say, table};
+use crate::show::{Progress, Report, Style, print, report, table};
 use anyhow::{Context, anyhow, ensure};
 use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
 use quorum_cluster::watchdog::Watchdog;
 use quorum_core::config::RunConfig;
 use quorum_core::shell;
-use quorum_core::words;
-use quorum_labels::material::Material;
+use quorum_core::text;
+use quorum_labels::inputs::RunInputs;
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::{Prepared, RunRequest, configuration, prepare};
 use quorum_server::launcher;
@@ -21,7 +21,7 @@ use quorum_server::trace;
 use quorum_store::ledger::Ledger;
 use quorum_store::ledger::supervised_per_step;
 use quorum_store::mirror::{self, Bucket, Mirror};
-use quorum_store::record::aside;
+use quorum_store::record::skipped;
 use quorum_store::rundir::{ENDPOINTS, REPORT, RunDir};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -71,12 +71,12 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         return Err(anyhow!(line));
     }
     let style = options.progress.resolved();
-    let traces = trace::Wanted::of(options.trace, options.otlp.as_deref())?;
+    let traces = trace::TraceOptions::of(options.trace, options.otlp.as_deref())?;
     if quorum_preflight::prepare::is_biased(&config) {
         tracing::warn!("{}", quorum_preflight::prepare::BIASED);
     }
     check_flags(options, &config)?;
-    let bucket = mirror::wanted(&config.run.mirror).context("run.mirror")?;
+    let bucket = mirror::configured_bucket(&config.run.mirror).context("run.mirror")?;
     let config = options.fetched(config, true)?;
     let mut sockets = bind(&config.cluster)?;
     // Validate the voters before creating the run.
@@ -93,7 +93,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
             number = stop.next() => return cut_short(RunEnd::Stopped, number),
             _ = give_back.recv() => return cut_short(RunEnd::Preempted, 0),
             consulted = voters::train::consulted(prepared, panel, options) => consulted.inspect_err(|_| {
-                logging::tell(&format!("the answers so far are kept; resume with: {}", resuming(&dir, options)));
+                logging::notify(&format!("the answers so far are kept; resume with: {}", resuming(&dir, options)));
             })?,
         };
         sockets = bind(&prepared.material.config.cluster)?;
@@ -120,7 +120,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     let over = matches!(end, RunEnd::Complete | RunEnd::Halted(_));
     if let Some(mirror) = mirror {
         let left = preempted.map(|since| inputs.config.cluster.preempt_seconds - since.elapsed().as_secs_f64());
-        logging::tell("finishing the copy in run.mirror; Ctrl-C gives it up");
+        logging::notify("finishing the copy in run.mirror; Ctrl-C gives it up");
         let mut stop = StopSignals::watch()?;
         tokio::select! {
             () = mirror.finish(time_for_last_copy(over, left)) => {}
@@ -190,18 +190,18 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
         RunEnd::Failed(reason) if !dir.ledger().exists() => Err(anyhow!("{reason}")),
         RunEnd::Failed(reason) => Err(anyhow!("{reason}; resume with: {again}")),
         RunEnd::Preempted => {
-            logging::tell(&format!("preempted; resume with: {again}"));
+            logging::notify(&format!("preempted; resume with: {again}"));
             Ok(ExitCode::from(AGAIN))
         }
         RunEnd::Stopped if signal == ANSWERED => {
-            say(&format!(
+            print(&format!(
                 "the pseudo-labels are ready; check them with `coordinator compare {0}`, and train on them with --set teacher.run={0}",
                 shell::path(dir.path())
             ));
             Ok(ExitCode::SUCCESS)
         }
         RunEnd::Stopped => {
-            logging::tell(&format!("stopped; resume with: {again}"));
+            logging::notify(&format!("stopped; resume with: {again}"));
             Ok(ExitCode::from(128u8.saturating_add(signal)))
         }
     }
@@ -211,7 +211,7 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
 fn resuming(dir: &RunDir, options: &RunOptions) -> String {
     let only = if options.answers_only { " --answers-only" } else { "" };
     let word = |word: &String| if word.starts_with("--") { word.clone() } else { shell::word(word).into_owned() };
-    let device_flags: String = options.places().iter().map(|w| format!(" {}", word(w))).collect();
+    let device_flags: String = options.device_flags().iter().map(|w| format!(" {}", word(w))).collect();
     format!("coordinator resume {} --workers {}{device_flags}{only}", shell::path(dir.path()), options.workers)
 }
 
@@ -239,7 +239,7 @@ async fn from_mirror(options: &RunOptions, request: &mut RunRequest) -> anyhow::
     let dir =
         options.run_dir.clone().ok_or_else(|| anyhow!("resuming {text} needs --run-dir DIR, an empty directory"))?;
     let steps = mirror::restore(&Bucket::parse(text)?, &dir).await?;
-    logging::tell(&format!("restored {text} with {} into {}", words::count(steps, "step"), dir.display()));
+    logging::notify(&format!("restored {text} with {} into {}", text::count(steps, "step"), dir.display()));
     request.resume = Some(dir);
     Ok(())
 }
@@ -253,8 +253,8 @@ async fn mirror_to(bucket: Bucket, prepared: &Prepared) -> anyhow::Result<Mirror
 /// Prints a finished run's report as a table, or as a JSON line.
 fn conclude(report: &Report, style: Style) {
     match style {
-        Style::Json => say(&serde_json::json!({"event": "report", "report": report}).to_string()),
-        _ => say(table(report).trim_end()),
+        Style::Json => print(&serde_json::json!({"event": "report", "report": report}).to_string()),
+        _ => print(table(report).trim_end()),
     }
 }
 
@@ -296,11 +296,11 @@ async fn until(run: &Handle, enough: impl Fn(&Value) -> bool) {
 }
 
 /// Writes report.json and the per-question files from the ledger.
-fn finish(inputs: &Material, dir: &RunDir) -> anyhow::Result<Report> {
+fn finish(inputs: &RunInputs, dir: &RunDir) -> anyhow::Result<Report> {
     let history = Ledger::inspect(&dir.ledger())?;
     let per_step = supervised_per_step(&inputs.config);
     let questions = if inputs.config.eval.enabled { inputs.questions() } else { 0 };
-    let skipped = aside::report(inputs, &history.quarantine);
+    let skipped = skipped::report(inputs, &history.quarantine);
     let report = report(&history, &dir.path().display().to_string(), questions, per_step, skipped)?;
     let recovery = quorum_store::ledger::recover(&history, per_step)?;
     for (version, evaluation) in &recovery.evaluations {

@@ -7,11 +7,11 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use quorum_cluster::logging::{self, LogSpec};
 use quorum_core::config::ClusterSection;
 use quorum_core::metric;
-use quorum_labels::material::Material;
-use quorum_labels::payer::Payer;
+use quorum_labels::inputs::RunInputs;
 use quorum_labels::reader::Reader;
+use quorum_labels::reward_program::RewardProgram;
 use quorum_preflight::prepare::Prepared;
-use quorum_server::launcher::{self, ChildEvent, Hung, Launcher, Roster, Wanted};
+use quorum_server::launcher::{self, ChildEvent, Hung, LaunchSpec, Launcher, Roster};
 use quorum_server::run::{Handle, Parts, RunEnd, start};
 use quorum_server::service::{Server, Shared, Sockets, serve};
 use quorum_server::trace::{self, Trace};
@@ -44,7 +44,7 @@ pub(super) struct Running {
 /// Starts the run, its servers, its observers and its child processes.
 pub(super) fn begin(
     options: &RunOptions,
-    traces: &trace::Wanted,
+    traces: &trace::TraceOptions,
     prepared: Prepared,
     sockets: Sockets,
     progress: Arc<Progress>,
@@ -58,15 +58,15 @@ pub(super) fn begin(
     // Locate the child executables first, so that a missing one fails before the run starts.
     let launches = match options.workers {
         0 => Vec::new(),
-        n if inputs.sample_only.is_some() => launcher::plan_workers(&wanted(options, &inputs, grpc, n))?,
-        n => launcher::plan(&wanted(options, &inputs, grpc, if has_leases(&inputs) { n } else { 0 }))?,
+        n if inputs.sample_only.is_some() => launcher::plan_workers(&launch_spec(options, &inputs, grpc, n))?,
+        n => launcher::plan(&launch_spec(options, &inputs, grpc, if has_leases(&inputs) { n } else { 0 }))?,
     };
     let (hung, inbox) = launcher::hung();
     logging::about_run(&run_id, "coordinator", false);
     let trace = Trace::start(traces, dir.path(), &run_id, epoch, inputs.config.run.steps)?.map(Arc::new);
     let hook = options.exec_on_step.as_deref().map(|command| Hook::start(command, dir.path(), &run_id)).transpose();
     let hook = hook.context("cannot start the thread of --exec-on-step")?.map(Arc::new);
-    let watch = Watch { progress, tell: hung, mirror: mirror.clone(), trace: trace.clone(), hook: hook.clone() };
+    let watch = Watch { progress, hung, mirror: mirror.clone(), trace: trace.clone(), hook: hook.clone() };
     let observer: Arc<dyn Observer> = Arc::new(watch);
     let children = Roster::default();
     let parts = Parts {
@@ -88,7 +88,7 @@ pub(super) fn begin(
         });
     }
     let (config, logs) = (&inputs.config, dir.logs());
-    let (reader, reward_program) = (Reader::of(config, &logs), Payer::of(config, &logs));
+    let (reader, reward_program) = (Reader::of(config, &logs), RewardProgram::of(config, &logs));
     let shared =
         Shared { run: handle.clone(), material: inputs.clone(), reader, payer: reward_program, weights, run_id, epoch };
     let server = serve(sockets, &inputs.config.cluster, &shared, page)?;
@@ -102,7 +102,7 @@ pub(super) fn begin(
 
 fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: SocketAddr) {
     let Prepared { material: inputs, dir, recovery, notes, .. } = prepared;
-    let (train_skipped, questions_skipped) = inputs.set_aside_counts();
+    let (train_skipped, questions_skipped) = inputs.skipped_counts();
     let opening = Start {
         run_dir: &dir.path().display().to_string(),
         grpc: &grpc.to_string(),
@@ -116,13 +116,13 @@ fn show_start(progress: &Progress, prepared: &Prepared, grpc: SocketAddr, http: 
         notes,
     };
     match inputs.sample_only {
-        Some(kind) => progress.start_sampling(&opening, kind.purposes().len()),
+        Some(kind) => progress.start_sampling(&opening, kind.task_kinds().len()),
         None => progress.start(&opening),
     }
 }
 
 /// Writes the endpoints file, through which remote processes find the run. Called last, once startup can no longer fail.
-fn announce(dir: &RunDir, inputs: &Material, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
+fn announce(dir: &RunDir, inputs: &RunInputs, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
     let cluster = &inputs.config.cluster;
     let endpoints = serde_json::json!({
         "grpc": grpc.to_string(),
@@ -173,12 +173,12 @@ impl Running {
 }
 
 /// Whether workers have anything to answer.
-fn has_leases(inputs: &Material) -> bool {
+fn has_leases(inputs: &RunInputs) -> bool {
     let config = &inputs.config;
     !inputs.supervised() || config.teacher.votes() || (config.eval.enabled && inputs.questions() > 0)
 }
 
-fn wanted(options: &RunOptions, inputs: &Material, grpc: SocketAddr, workers: u32) -> Wanted {
+fn launch_spec(options: &RunOptions, inputs: &RunInputs, grpc: SocketAddr, workers: u32) -> LaunchSpec {
     let cluster = &inputs.config.cluster;
     let here = if !cluster.tls_cert.is_empty() {
         "localhost"
@@ -189,8 +189,8 @@ fn wanted(options: &RunOptions, inputs: &Material, grpc: SocketAddr, workers: u3
     };
     // The other ranks wait while rank 0 writes f32 weights and two moments.
     let checkpoint_bytes =
-        12 * inputs.slab_bytes() / quorum_core::digest::weight_size(inputs.config.train.precision) as u64;
-    Wanted {
+        12 * inputs.weights_bytes() / quorum_core::digest::weight_size(inputs.config.train.precision) as u64;
+    LaunchSpec {
         workers,
         ranks: inputs.config.learner.ranks,
         torch: inputs.config.learner.uses_torch(),
@@ -232,7 +232,7 @@ fn url(cluster: &ClusterSection, grpc: SocketAddr, any: &str) -> String {
 /// Forwards events to the progress display, mirror, trace and hook, and has unresponsive children killed.
 struct Watch {
     progress: Arc<Progress>,
-    tell: Hung,
+    hung: Hung,
     mirror: Option<Mirror>,
     trace: Option<Arc<Trace>>,
     hook: Option<Arc<Hook>>,
@@ -245,7 +245,7 @@ impl Observer for Watch {
 
     fn event(&self, event: &Event) {
         if let Event::Lost { pid, .. } = event {
-            self.tell.process(*pid);
+            self.hung.process(*pid);
         }
         if let (Event::Checkpoint(row), Some(mirror)) = (event, &self.mirror) {
             mirror.offer(row);

@@ -34,7 +34,7 @@ pub(super) fn sample(options: &RunOptions, kind: SampleOnly, within: Option<Path
         let mut prepared = prepare_as(Some(kind), &request, config).await?;
         Arc::get_mut(&mut prepared.material).context("the run is in use before it began")?.within = within;
         let (inputs, dir) = (prepared.material.clone(), prepared.dir.clone());
-        let done = prepared.recovery.recovered.done.len() / kind.purposes().len().max(1);
+        let done = prepared.recovery.recovered.done.len() / kind.task_kinds().len().max(1);
         prepared.notes.extend((done > 0).then(|| format!("resuming: {done} already answered")));
         if !complete(&prepared) {
             drive(options, prepared).await?;
@@ -55,7 +55,8 @@ async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
         style => style,
     }));
     let sockets = bind(&inputs.config.cluster)?;
-    let (_ledger, running) = begin(options, &trace::Wanted::default(), prepared, sockets, progress.clone(), None)?;
+    let (_ledger, running) =
+        begin(options, &trace::TraceOptions::default(), prepared, sockets, progress.clone(), None)?;
     let _watchdog = watch_over(&running.handle, &inputs.config, "the same command")?;
     tokio::select! {
         _ = running.handle.ended() => {}
@@ -69,13 +70,13 @@ async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
     progress.close();
     match end {
         RunEnd::Complete => Ok(()),
-        RunEnd::Failed(reason) | RunEnd::Halted(reason) => bail!("{reason}{}", last_words(&dir.logs())),
+        RunEnd::Failed(reason) | RunEnd::Halted(reason) => bail!("{reason}{}", last_log_lines(&dir.logs())),
         RunEnd::Stopped | RunEnd::Preempted => bail!("stopped before all questions were answered"),
     }
 }
 
 /// The last line of each log, for the error message, because the logs are deleted with their directory.
-fn last_words(logs: &Path) -> String {
+fn last_log_lines(logs: &Path) -> String {
     let mut files: Vec<PathBuf> = std::fs::read_dir(logs).into_iter().flatten().flatten().map(|e| e.path()).collect();
     files.sort();
     let last = |path: &PathBuf| {

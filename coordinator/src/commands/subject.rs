@@ -8,7 +8,7 @@ use super::scratch::unless_stopped;
 use anyhow::{Context, ensure};
 use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, Precision, load_resolved, preset};
-use quorum_preflight::prepare::{RunRequest, configuration, placed};
+use quorum_preflight::prepare::{RunRequest, configuration, with_resolved_paths};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
 use std::path::{Path, PathBuf};
 
@@ -97,7 +97,7 @@ impl Subject {
 fn of_run(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunConfig> {
     RunDir::check(run_dir)?;
     let set: Vec<String> = request.set.iter().flat_map(|set| laid_out(set)).collect();
-    let config = placed(load_resolved(&run_dir.join(CONFIG), &set)?, request);
+    let config = with_resolved_paths(load_resolved(&run_dir.join(CONFIG), &set)?, request);
     let describes = config.rollout.reward.rule().between_views;
     ensure!(
         !describes,

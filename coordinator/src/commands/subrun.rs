@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use quorum_cluster::member::StopSignals;
 use quorum_cluster::process::{Child, dies_with_us, poll_for};
 use quorum_core::RunConfig;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_labels::sample_only::SampleOnly;
 use quorum_store::rundir::LOCK;
 use std::fs::{self, File};
@@ -42,7 +42,7 @@ impl Subruns {
     /// With none, workers must be started elsewhere.
     pub fn with_workers(options: &RunOptions, workers: u32) -> Self {
         let mut flags = vec![format!("--workers={workers}"), format!("--log={}", options.log)];
-        flags.extend(options.places());
+        flags.extend(options.device_flags());
         Self { flags, progress: options.progress }
     }
 

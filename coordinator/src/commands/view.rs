@@ -1,9 +1,9 @@
 //! `coordinator view`: serves the dashboard for a run directory, without a coordinator.
 
 use anyhow::{Context, anyhow, ensure};
-use quorum_cluster::listen::{Listener, Purpose};
-use quorum_labels::evaluate::figures_by_version;
-use quorum_labels::material::Material;
+use quorum_cluster::listen::{Listener, ListenerKind};
+use quorum_labels::evaluate::metrics_by_version;
+use quorum_labels::inputs::RunInputs;
 use quorum_preflight::prepare::looked_at;
 use quorum_server::web::{Caller, Plain, Source, local_names, router, welcoming};
 use quorum_store::ledger::{History, Recovery, recover, supervised_per_step};
@@ -20,7 +20,7 @@ pub(super) struct Looked {
     pub history: History,
     pub recovery: Recovery,
     /// Includes the teacher's votes, if the run has a teacher.
-    pub material: Arc<Material>,
+    pub inputs: Arc<RunInputs>,
     /// Why questions and images are not shown.
     pub note: Option<String>,
 }
@@ -45,9 +45,9 @@ pub(super) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -
         format!("questions and images are not shown, because the run's data was not found ({e}); give its new path with --data PATH")
     });
     if let Some(note) = &note {
-        quorum_cluster::logging::tell(&format!("note: {note}"));
+        quorum_cluster::logging::notify(&format!("note: {note}"));
     }
-    Ok(Looked { history, recovery, material: Arc::new(inputs), note })
+    Ok(Looked { history, recovery, inputs: Arc::new(inputs), note })
 }
 
 /// Loads a run directory as a dashboard source. If its data is missing, everything but questions and images is shown.
@@ -57,9 +57,9 @@ pub(super) fn source(run_dir: &Path, data: Option<&Path>) -> anyhow::Result<Arc<
 
 /// Like `source`, for a directory that is already loaded.
 pub(super) fn source_of(run_dir: &Path, looked: Looked) -> anyhow::Result<Arc<Source>> {
-    let Looked { history, recovery, material: inputs, note } = looked;
+    let Looked { history, recovery, inputs, note } = looked;
     let questions: u32 = history.meta.get("test_rows").and_then(|n| n.parse().ok()).unwrap_or(0);
-    let evaluations = serde_json::to_value(figures_by_version(&recovery.evaluations, questions))?;
+    let evaluations = serde_json::to_value(metrics_by_version(&recovery.evaluations, questions))?;
     let run_id = history.meta.get("run_id").cloned().unwrap_or_default();
     let halted = history.halted().map(str::to_owned);
     Ok(Source::at_rest(&run_dir.join(LEDGER), inputs, &run_id, run_dir, evaluations, note, halted))
@@ -96,7 +96,7 @@ pub(super) fn view(run_dirs: &[PathBuf], http: &str, data: Option<&Path>) -> any
             let _ = tokio::signal::ctrl_c().await;
         };
         let app = local_names(welcoming(router(first, further)));
-        let listener = Plain(Listener::new(listener, Purpose::Pages));
+        let listener = Plain(Listener::new(listener, ListenerKind::Pages));
         tokio::select! {
             served = axum::serve(listener, app.into_make_service_with_connect_info::<Caller>()) => Ok(served?),
             () = stop => Ok(()),

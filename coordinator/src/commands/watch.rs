@@ -37,7 +37,7 @@ pub(super) fn watch(asking: &Asking) -> anyhow::Result<ExitCode> {
 
 async fn follow(asking: Asking) -> anyhow::Result<ExitCode> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    let mut display = View::open();
+    let mut display = StatusDisplay::open();
     let mut beats = tokio::time::interval(EVERY);
     beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut missed = 0;
@@ -77,12 +77,12 @@ async fn follow(asking: Asking) -> anyhow::Result<ExitCode> {
 }
 
 /// The output mode and the last status shown.
-struct View {
+struct StatusDisplay {
     terminal: bool,
     last: Option<Value>,
 }
 
-impl View {
+impl StatusDisplay {
     fn open() -> Self {
         let terminal = on_terminal();
         if terminal {
@@ -129,7 +129,7 @@ impl View {
     }
 }
 
-impl Drop for View {
+impl Drop for StatusDisplay {
     fn drop(&mut self) {
         if self.terminal {
             print(b"\x1b[?25h\x1b[?1049l");

@@ -7,9 +7,9 @@ mod voters;
 use crate::show::{MEASURES, cell};
 use method::method;
 use quorum_core::config::{ObjectiveKind, Precision, RunConfig};
-use quorum_core::verdict::rollback::Rollback;
-use quorum_core::words::count;
-use quorum_labels::evaluate::{Figures, Gains};
+use quorum_core::health::rollback::Rollback;
+use quorum_core::text::count;
+use quorum_labels::evaluate::{EvalMetrics, Gains};
 use quorum_labels::fusion::Fusion;
 use quorum_labels::outcome::{Level, Outcome};
 use quorum_store::record::escape::{fenced, markdown};
@@ -38,8 +38,8 @@ pub struct Facts {
     pub train_rows: String,
     pub test_rows: String,
     pub set_aside: u64,
-    pub before: Option<Figures>,
-    pub after: Option<Figures>,
+    pub before: Option<EvalMetrics>,
+    pub after: Option<EvalMetrics>,
     pub gain: Option<Gains>,
     /// Outcomes of `coordinator compare` for these weights, newest last.
     pub compared: Vec<Outcome>,
@@ -131,7 +131,7 @@ fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts)
         ObjectiveKind::Grpo => &["grpo", "label-free"],
     };
     // Rewards that are not based on a vote may have used labels.
-    let tags = tags.iter().filter(|tag| **tag != "label-free" || reward.by_vote || !kind.is_paid());
+    let tags = tags.iter().filter(|tag| **tag != "label-free" || reward.by_vote || !kind.uses_rewards());
     tags.for_each(|tag| out.push_str(&format!("- {tag}\n")));
     let _ = writeln!(out, "---\n");
 }
@@ -284,7 +284,7 @@ fn limits(out: &mut String, config: &RunConfig) {
             "The training signal was the voters' answers, not correctness: the model learns their errors, too, and their licences and terms of \
              use may apply to it. Check it on questions of your own before use."
         );
-    } else if config.objective.kind.is_paid() && config.rollout.reward.rule().by_vote {
+    } else if config.objective.kind.uses_rewards() && config.rollout.reward.rule().by_vote {
         let _ = writeln!(
             out,
             "The training signal was agreement, not correctness: where the base model's majority is wrong, training reinforces the error, \

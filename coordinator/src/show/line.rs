@@ -53,7 +53,7 @@ pub(super) fn wrapped(text: &str, width: usize) -> Vec<String> {
 }
 
 /// Like [`wrapped`], for metrics separated by two spaces. A metric is split only if it is too wide on its own.
-pub(super) fn wrapped_figures(text: &str, width: usize) -> Vec<String> {
+pub(super) fn wrapped_metrics(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for metric in text.split("  ") {
         match lines.last_mut() {

@@ -1,15 +1,15 @@
 //! Renders the output of `coordinator status` as a terminal screen, or as one line for pipes. Pure. The metrics match those of the dashboard and the
 //! progress line.
 
-use super::line::{bar, wrapped, wrapped_figures};
-use super::progress::{evaluated, figures, spent};
+use super::line::{bar, wrapped, wrapped_metrics};
+use super::progress::{evaluated, spent, step_metrics};
 use console::{Alignment, measure_text_width, pad_str, truncate_str};
 use quorum_cluster::foreign::inert;
-use quorum_core::words;
-use quorum_core::words::duration;
-use quorum_labels::evaluate::Figures;
+use quorum_core::text;
+use quorum_core::text::duration;
+use quorum_labels::evaluate::EvalMetrics;
 use quorum_labels::outcome::Outcome;
-use quorum_store::record::words::thousands;
+use quorum_store::record::text::thousands;
 use serde_json::Value;
 
 /// Index of the fleet table column that shrinks on a narrow terminal; `NARROW` is its minimum width.
@@ -31,7 +31,7 @@ pub(crate) fn screen(status: &Value, width: usize, height: usize) -> Vec<String>
     lines.extend(waiting(status).iter().flat_map(|text| wrapped(text, width)));
     lines.extend(pace(status).map(|parts| parts.join("  ")).iter().flat_map(|text| wrapped(text, width)));
     lines.extend(times(status));
-    lines.extend(newest_evaluation(status).iter().flat_map(|text| wrapped_figures(text, width)));
+    lines.extend(newest_evaluation(status).iter().flat_map(|text| wrapped_metrics(text, width)));
     let table = if members(status).is_empty() { Vec::new() } else { fleet(status, width) };
     lines.extend((!table.is_empty()).then(String::new));
     let free_lines = height.saturating_sub(lines.len());
@@ -52,7 +52,7 @@ pub(crate) fn sentence(status: &Value) -> String {
     let mut parts = vec![format!("step {}", count(status)), doing(status)];
     parts.extend(pace(status).into_iter().flatten());
     parts.extend(waiting(status));
-    parts.push(words::count(workers(status).len() as u64, "worker"));
+    parts.push(text::count(workers(status).len() as u64, "worker"));
     parts.extend(outcome(status).map(|outcome| outcome.level.to_string()));
     parts.push(judgement(status));
     parts.retain(|p| !p.is_empty());
@@ -141,7 +141,7 @@ fn waiting(status: &Value) -> Option<String> {
 fn pace(status: &Value) -> Option<Vec<String>> {
     let metrics = status.get("last_step").filter(|m| !m.is_null())?;
     let get = |key: &str| status.pointer(&format!("/pace/{key}")).and_then(Value::as_f64);
-    Some(figures(metrics, get("tokens_per_second")?, get("seconds_left")?))
+    Some(step_metrics(metrics, get("tokens_per_second")?, get("seconds_left")?))
 }
 
 /// Where the time of the newest step went.
@@ -153,7 +153,7 @@ fn times(status: &Value) -> Option<String> {
 fn newest_evaluation(status: &Value) -> Option<String> {
     let evaluations = status.get("evaluations")?.as_object()?;
     let newest = evaluations.iter().filter_map(|(v, f)| Some((v.parse::<u64>().ok()?, f))).max_by_key(|(v, _)| *v)?;
-    let metrics: Figures = serde_json::from_value(newest.1.clone()).ok()?;
+    let metrics: EvalMetrics = serde_json::from_value(newest.1.clone()).ok()?;
     Some(evaluated(newest.0, &metrics))
 }
 
@@ -210,12 +210,12 @@ mod tests {
                 "sample_seconds": 3.0, "wait_seconds": 0.25, "train_seconds": 1.75},
             "last_step": {"reward_mean": 0.25, "agreement_mean": 0.75},
             "verdict": {"level": "watch", "line": "responses shrank", "reasons": [{"text": "responses shrank"}, {"text": "a second one"}]},
-            "evaluations": {"0": figures(0.5), "12": figures(0.6), "6": figures(0.1)},
+            "evaluations": {"0": eval_metrics(0.5), "12": eval_metrics(0.6), "6": eval_metrics(0.1)},
             "members": [member("learner-0", "learner"), member("worker-0", "rollout_worker"), member("worker-1", "rollout_worker")],
         })
     }
 
-    fn figures(greedy: f64) -> Value {
+    fn eval_metrics(greedy: f64) -> Value {
         json!({"greedy": greedy, "mean": 0.5, "mean_cool": 0.5, "vote": 0.5, "n": 10, "truncated": 0.0,
             "greedy_interval": [0.0, 1.0], "mean_interval": [0.0, 1.0], "mean_cool_interval": [0.0, 1.0], "vote_interval": [0.0, 1.0]})
     }

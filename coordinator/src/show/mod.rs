@@ -3,15 +3,15 @@
 pub mod card;
 mod line;
 mod live;
+mod print;
 mod progress;
 mod report;
-mod say;
 mod table;
 
 pub(crate) use line::columns;
 pub(crate) use live::{news, screen, sentence};
+pub use print::{flush, print};
 pub use progress::{Progress, Start, Style};
 pub use report::{Report, report};
-pub use say::{flush, say};
 pub use table::table;
 pub(crate) use table::{MEASURES, cell};

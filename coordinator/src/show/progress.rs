@@ -1,13 +1,13 @@
 //! Progress on stderr: a bar on a terminal, plain lines otherwise, or JSON lines on stdout. A closed pipe does not stop the run.
 
 use super::line::{bar, columns, wrapped};
-use super::say::say;
+use super::print::print;
 use quorum_cluster::logging::{flush, foot, is_json, line};
-use quorum_core::words::count;
-use quorum_core::words::duration;
-use quorum_labels::evaluate::Figures;
+use quorum_core::text::count;
+use quorum_core::text::duration;
+use quorum_labels::evaluate::EvalMetrics;
 use quorum_scheduler::{Phase, Waiting};
-use quorum_store::record::words::{json_line, lost, thousands};
+use quorum_store::record::text::{json_line, lost, thousands};
 use quorum_store::record::{Event, Observer};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
@@ -79,7 +79,7 @@ struct Shown {
     each: Option<f64>,
     /// Committed and total steps. `step_metrics` holds the newest step's formatted metrics.
     steps: (u64, u64),
-    figures: Vec<String>,
+    step_metrics: Vec<String>,
     waiting: Option<Waiting>,
     /// The URL that members connect to.
     url: String,
@@ -106,7 +106,7 @@ impl Progress {
             unit: 1,
             each: None,
             steps: (0, 0),
-            figures: Vec::new(),
+            step_metrics: Vec::new(),
             waiting: None,
             url: String::new(),
         };
@@ -142,19 +142,19 @@ impl Progress {
                 "training_questions": train, "training_set_aside": train_skipped,
                 "held_out_questions": questions, "held_out_set_aside": questions_skipped, "notes": notes,
             });
-            say(&line.to_string());
+            print(&line.to_string());
             return;
         }
         let scheme = if *tls { "https" } else { "http" };
-        self.say(&format!("run directory {run_dir} · gRPC {grpc} · {scheme}://{http}/"));
+        self.print(&format!("run directory {run_dir} · gRPC {grpc} · {scheme}://{http}/"));
         let skipped_note = |n: u64| if n == 0 { String::new() } else { format!(" ({n} skipped)") };
         let held_out = match questions {
             0 => "no held-out questions".to_owned(),
             n => format!("{}{}", count(*n, "held-out question"), skipped_note(*questions_skipped)),
         };
-        self.say(&format!("{}{} · {held_out}", count(*train, "training question"), skipped_note(*train_skipped)));
+        self.print(&format!("{}{} · {held_out}", count(*train, "training question"), skipped_note(*train_skipped)));
         for note in *notes {
-            self.say(note);
+            self.print(note);
         }
     }
 
@@ -163,14 +163,14 @@ impl Progress {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         (shown.unit, shown.url) = (tasks.max(1), format!("http://{}", start.grpc));
         let questions = count(start.train + start.questions, "question");
-        self.say(&match start.train_aside + start.questions_aside {
+        self.print(&match start.train_aside + start.questions_aside {
             0 => questions,
             skipped => format!("{questions} ({skipped} more skipped)"),
         });
-        start.notes.iter().for_each(|note| self.say(note));
+        start.notes.iter().for_each(|note| self.print(note));
     }
 
-    fn say(&self, text: &str) {
+    fn print(&self, text: &str) {
         let fitted = |text: &str| match self.style {
             Style::Bar => wrapped(text, width()).join("\n"),
             _ => text.to_owned(),
@@ -221,7 +221,7 @@ impl Progress {
         if self.style == Style::Plain {
             line(&format!("step {}/{steps}  {}", step + 1, step_metrics.join("  ")));
         }
-        shown.figures = step_metrics;
+        shown.step_metrics = step_metrics;
         self.draw(shown);
     }
 
@@ -267,7 +267,7 @@ fn drawn(shown: &Shown, width: usize) -> String {
                 Some(Phase::Train { step }) => format!("training step {}", step + 1),
                 _ => String::new(),
             };
-            let parts = if shown.figures.is_empty() { vec![doing] } else { shown.figures.clone() };
+            let parts = if shown.step_metrics.is_empty() { vec![doing] } else { shown.step_metrics.clone() };
             bar(&format!("step {}/{}", shown.steps.0, shown.steps.1), shown.steps.0, shown.steps.1, &parts, width)
         }
     }
@@ -304,7 +304,7 @@ impl Observer for Progress {
                 shown.waiting = new.cloned();
             }
             if let Some(line) = json_line(event) {
-                say(&line.to_string());
+                print(&line.to_string());
             }
             return;
         }
@@ -312,19 +312,19 @@ impl Observer for Progress {
             Event::Phase(phase) => self.phase(&mut shown, *phase),
             Event::Progress { done, all, tokens } => self.progress(&mut shown, *done, *all, *tokens),
             Event::Step { step, steps, metrics, tokens_per_second, seconds_left, .. } => {
-                self.step(&mut shown, *step, *steps, figures(metrics, *tokens_per_second, *seconds_left));
+                self.step(&mut shown, *step, *steps, step_metrics(metrics, *tokens_per_second, *seconds_left));
             }
             Event::Waiting(waiting) => self.waiting(&mut shown, waiting.as_ref()),
-            Event::Evaluated { version, figures: eval_metrics } => self.say(&evaluated(*version, eval_metrics)),
-            Event::Lost { id, pid, seconds } => self.say(&lost(id, *pid, *seconds)),
+            Event::Evaluated { version, figures: eval_metrics } => self.print(&evaluated(*version, eval_metrics)),
+            Event::Lost { id, pid, seconds } => self.print(&lost(id, *pid, *seconds)),
             Event::Checkpoint(_) | Event::Leased { .. } | Event::LeaseEnded { .. } | Event::Published { .. } => {}
-            Event::Note(text) => self.say(text),
+            Event::Note(text) => self.print(text),
         }
     }
 }
 
 /// Formats a step's line of metrics.jsonl, most important metric first. `left` is in seconds.
-pub(super) fn figures(metrics: &Value, rate: f64, left: f64) -> Vec<String> {
+pub(super) fn step_metrics(metrics: &Value, rate: f64, left: f64) -> Vec<String> {
     // A step may have no value for a metric.
     let number = |key: &str, digits: usize| match metrics.get(key).and_then(Value::as_f64) {
         Some(value) => format!("{value:.digits$}"),
@@ -350,7 +350,7 @@ fn tok(rate: f64) -> String {
     format!("{} tok/s", thousands(rate))
 }
 
-pub(super) fn evaluated(version: u64, f: &Figures) -> String {
+pub(super) fn evaluated(version: u64, f: &EvalMetrics) -> String {
     let percent =
         |value: f64, [low, high]: [f64; 2]| format!("{:.1} % [{:.1}, {:.1}]", 100.0 * value, 100.0 * low, 100.0 * high);
     format!(
@@ -386,7 +386,7 @@ mod tests {
         shown.phase = Some(Phase::Sample { step: 0 });
         shown.steps = (0, 20);
         assert!(drawn(&shown, 79).starts_with("step 0/20 ╌") && drawn(&shown, 79).ends_with("sampling step 1: 3 of 4"));
-        shown.figures = figures(&json!({"agreement_mean": 0.75, "reward_mean": 0.25}), 12_345.0, 7300.0);
+        shown.step_metrics = step_metrics(&json!({"agreement_mean": 0.75, "reward_mean": 0.25}), 12_345.0, 7300.0);
         for width in [40, 60, 79, 200] {
             assert!(measure(&drawn(&shown, width)) <= width);
         }

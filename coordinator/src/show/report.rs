@@ -1,11 +1,11 @@
 //! report.json: a finished run's results. It is derived only from the ledger and the comparisons, so it can be regenerated at any time.
 
 use quorum_core::config::{self, RunConfig};
-use quorum_core::verdict::{Level, Point, Probe, verdict};
-use quorum_labels::evaluate::{Figures, Gains};
+use quorum_core::health::{Level, Point, Probe, assess};
+use quorum_labels::evaluate::{EvalMetrics, Gains};
 use quorum_labels::outcome::Outcome;
 use quorum_store::ledger::{Contradiction, History, recover};
-use quorum_store::record::aside::AsideReport;
+use quorum_store::record::skipped::SkippedReport;
 use quorum_store::rundir::compared::Comparisons;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct EvalReport {
     /// Absent when the run did not evaluate.
-    pub before: Option<Figures>,
-    pub after: Option<Figures>,
+    pub before: Option<EvalMetrics>,
+    pub after: Option<EvalMetrics>,
     /// What changed, with paired intervals.
     #[serde(default)]
     pub gain: Option<Gains>,
@@ -55,7 +55,7 @@ pub struct Report {
     pub quarantined: u64,
     /// Rows skipped when loading the data or during the run.
     #[serde(default)]
-    pub set_aside: AsideReport,
+    pub set_aside: SkippedReport,
     /// Groups accepted from each worker, over all resumes.
     pub workers: BTreeMap<String, u64>,
     /// Groups that were learned from; absent in supervised runs.
@@ -75,12 +75,12 @@ pub fn report(
     run_dir: &str,
     questions: u32,
     supervised_per_step: Option<u32>,
-    skipped: AsideReport,
+    skipped: SkippedReport,
 ) -> Result<Report, Contradiction> {
     let recovery = recover(history, supervised_per_step)?;
     let meta = |key: &str| history.meta.get(key).cloned().unwrap_or_default();
     let steps = history.committed();
-    let metrics = |version: u64| recovery.evaluations.get(&version).and_then(|e| e.figures(questions));
+    let metrics = |version: u64| recovery.evaluations.get(&version).and_then(|e| e.metrics(questions));
     let evaluation = |version: u64| recovery.evaluations.get(&version).filter(|_| metrics(version).is_some());
     let gain = if steps > 0 { evaluation(0).zip(evaluation(steps)).and_then(|(b, a)| b.gain(a)) } else { None };
     let weights_sha256 = history.steps.last().map_or_else(|| meta("start_weights"), |s| s.digest.clone());
@@ -111,11 +111,11 @@ pub fn report(
 }
 
 /// The run's health in one line.
-fn judged(history: &History, evaluations: impl Iterator<Item = (u64, Figures)>, config: &RunConfig) -> String {
+fn judged(history: &History, evaluations: impl Iterator<Item = (u64, EvalMetrics)>, config: &RunConfig) -> String {
     let lines = history.steps.iter().filter_map(|s| serde_json::from_str(&s.metrics).ok());
     let points: Vec<Point> = lines.map(|line: serde_json::Value| Point::of(&line)).collect();
     let probes: Vec<Probe> = evaluations.map(|(version, f)| f.probe(version)).collect();
-    let health = verdict(&points, &probes, config);
+    let health = assess(&points, &probes, config);
     match health.level {
         Level::Starting => health.line,
         level => format!("{}: {}", level.word(), health.line),

@@ -2,8 +2,8 @@
 
 use super::line::wrapped;
 use super::report::Report;
-use quorum_core::words::count;
-use quorum_labels::evaluate::{Figures, Gain, Gains};
+use quorum_core::text::count;
+use quorum_labels::evaluate::{EvalMetrics, Gain, Gains};
 use quorum_labels::outcome::Level;
 use std::fmt::Write;
 
@@ -11,7 +11,7 @@ use std::fmt::Write;
 const WIDTH: usize = 80;
 
 /// A measure: its name, its value with interval, and its change.
-pub(crate) type Measure = (&'static str, fn(&Figures) -> (f64, [f64; 2]), fn(&Gains) -> Gain);
+pub(crate) type Measure = (&'static str, fn(&EvalMetrics) -> (f64, [f64; 2]), fn(&Gains) -> Gain);
 
 /// All measures, in the order they are shown.
 pub(crate) const MEASURES: [Measure; 4] = [
@@ -21,7 +21,7 @@ pub(crate) const MEASURES: [Measure; 4] = [
     ("vote", |f| (f.vote, f.vote_interval), |g| g.vote),
 ];
 
-pub(crate) fn cell(metrics: &Figures, get: fn(&Figures) -> (f64, [f64; 2])) -> String {
+pub(crate) fn cell(metrics: &EvalMetrics, get: fn(&EvalMetrics) -> (f64, [f64; 2])) -> String {
     let (value, [low, high]) = get(metrics);
     format!("{:5.1} [{:4.1}, {:4.1}]", 100.0 * value, 100.0 * low, 100.0 * high)
 }
@@ -67,7 +67,7 @@ pub fn table(report: &Report) -> String {
             "nothing was learned: no group in any step had a majority to reward;\nmetrics.jsonl counts why (votes_…)"
         );
     }
-    aside(&mut out, report);
+    write_skipped(&mut out, report);
     let _ = writeln!(out, "run directory  {}", report.run_dir);
     let word = quorum_core::shell::word(&report.run_dir);
     let _ = writeln!(out, "view           coordinator view {word}");
@@ -84,7 +84,7 @@ pub fn table(report: &Report) -> String {
 }
 
 /// Writes the counts of skipped rows and lists the first few.
-fn aside(out: &mut String, report: &Report) {
+fn write_skipped(out: &mut String, report: &Report) {
     let a = &report.set_aside;
     if a.count() == 0 {
         return;
@@ -101,7 +101,7 @@ fn aside(out: &mut String, report: &Report) {
         let _ = writeln!(out, "  {one}");
     }
     if a.count() > a.first.len() as u64 {
-        let _ = writeln!(out, "  … more in {}/{}", report.run_dir, quorum_store::record::aside::FILE);
+        let _ = writeln!(out, "  … more in {}/{}", report.run_dir, quorum_store::record::skipped::FILE);
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn the_table_shows_changes_in_points() {
-        let metrics = |greedy| Figures {
+        let metrics = |greedy| EvalMetrics {
             greedy,
             mean: 0.5,
             mean_cool: 0.5,
@@ -140,11 +140,11 @@ mod tests {
             checkpoint: "checkpoints/step-000003".into(),
             epochs: 1,
             quarantined: 0,
-            set_aside: quorum_store::record::aside::AsideReport {
+            set_aside: quorum_store::record::skipped::SkippedReport {
                 train: 7,
                 test: 0,
                 running: 1,
-                first: vec![quorum_store::record::aside::Aside {
+                first: vec![quorum_store::record::skipped::Skipped {
                     set: "train".into(),
                     file: "a.parquet".into(),
                     row: 3,

@@ -141,7 +141,7 @@ fn a_crash_in_the_middle_of_a_step_changes_nothing() {
 #[test]
 fn a_teacher_votes_before_the_steps_it_pays_and_a_crash_changes_nothing() {
     let set = ["teacher.samples=5", "teacher.every=2", "vote.band_low=0.4"];
-    let (whole, crashed) = taught(&set, &[3, 12, 20]);
+    let (whole, crashed) = teacher_runs(&set, &[3, 12, 20]);
     assert_eq!(end_state(whole.path()), end_state(crashed.path()));
     let history = history(whole.path());
     let teacher_answers =
@@ -159,7 +159,7 @@ fn a_teacher_votes_before_the_steps_it_pays_and_a_crash_changes_nothing() {
 #[test]
 fn what_is_imitated_is_the_same_after_crashes_and_stands_in_the_ledger() {
     let set = ["objective.kind=imitation", "teacher.samples=5", "teacher.every=2", "vote.band_low=0.4"];
-    let (whole, crashed) = taught(&set, &[3, 12]);
+    let (whole, crashed) = teacher_runs(&set, &[3, 12]);
     assert_eq!(end_state(whole.path()), end_state(crashed.path()));
     let (whole, crashed) = (history(whole.path()), history(crashed.path()));
     assert!(whole.samples > 0 && whole.samples == crashed.samples, "{} {}", whole.samples, crashed.samples);
@@ -167,7 +167,7 @@ fn what_is_imitated_is_the_same_after_crashes_and_stands_in_the_ledger() {
 }
 
 /// Returns an undisturbed run, and one whose coordinator crashes whenever its teacher and evaluation answers reach a count in `crashes`.
-fn taught(set: &[&str], crashes: &[u64]) -> (tempfile::TempDir, tempfile::TempDir) {
+fn teacher_runs(set: &[&str], crashes: &[u64]) -> (tempfile::TempDir, tempfile::TempDir) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let run = |crashes: &[u64]| {
         let dir = tempfile::tempdir().unwrap();

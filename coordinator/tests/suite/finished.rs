@@ -26,7 +26,7 @@ fn prepared(dir: &Path, sets: &[String]) -> Prepared {
     tokio::runtime::Runtime::new().unwrap().block_on(prepare(&request, config)).unwrap()
 }
 
-fn aside(dir: &Path) -> Vec<serde_json::Value> {
+fn skipped_rows(dir: &Path) -> Vec<serde_json::Value> {
     let text = std::fs::read_to_string(dir.join("run/set-aside.jsonl")).unwrap();
     text.lines().map(|l| serde_json::from_str(l).unwrap()).collect()
 }
@@ -35,7 +35,7 @@ fn aside(dir: &Path) -> Vec<serde_json::Value> {
 fn prompts_that_are_too_long_are_set_aside_before_the_run() {
     let tmp = tempfile::tempdir().unwrap();
     let p = prepared(tmp.path(), &["rollout.max_prompt_tokens=22".into()]);
-    let lines = aside(tmp.path());
+    let lines = skipped_rows(tmp.path());
     let train: Vec<_> = lines.iter().filter(|l| l["set"] == "train").collect();
     assert!(!train.is_empty() && p.material.train_len() > 0);
     let all = p.material.train_len() + train.len();
@@ -61,12 +61,12 @@ fn supervised_records_beyond_the_models_positions_are_set_aside() {
     let sets = [format!("data.train={}", data.display()), "objective.kind=sft".into(), "eval.enabled=false".into()];
     let p = prepared(tmp.path(), &sets);
     assert_eq!(p.material.train_len(), 2);
-    let lines = aside(tmp.path());
+    let lines = skipped_rows(tmp.path());
     assert_eq!((lines.len(), lines[0]["row"].as_u64()), (1, Some(1)));
     let reason = lines[0]["reason"].as_str().unwrap();
     assert!(reason.contains("1024 positions"), "{reason}");
     // The run's prompts are drawn from the remaining rows.
-    let work = quorum_coordinator::state::Task { purpose: quorum_core::Purpose::Train, step: 0, slot: 0 };
+    let work = quorum_coordinator::state::Task { purpose: quorum_core::TaskKind::Train, step: 0, slot: 0 };
     let record: &Record = p.material.record(work).unwrap();
     assert_ne!(record.row, 1);
     p.material.supervised_group(work).unwrap();
@@ -87,7 +87,7 @@ fn finished_run(dir: &Path) -> (PathBuf, Vec<f32>) {
     let commit = Write::Commit {
         step: 0,
         version: 1,
-        digest: quorum_core::digest::slab_digest(&weights),
+        digest: quorum_core::digest::params_digest(&weights),
         metrics: "{}".into(),
         timings: "{}".into(),
         checkpoint: "step-000001".into(),
@@ -119,7 +119,7 @@ fn an_export_is_sharded_carded_and_never_overwrites() {
     assert!(to.join("model.safetensors.index.json").is_file() && !to.join("model.safetensors").exists());
     assert_eq!(Checkpoint::open(&to).unwrap().load_weights().unwrap(), weights);
     let card = std::fs::read_to_string(to.join("README.md")).unwrap();
-    let digest = quorum_core::digest::slab_digest(&weights);
+    let digest = quorum_core::digest::params_digest(&weights);
     for word in ["base_model: \"model\"", digest.as_str(), "validation.parquet", "| 512 |", "same as the base model's"]
     {
         assert!(card.contains(word), "{word}: {card}");

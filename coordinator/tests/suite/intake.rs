@@ -211,7 +211,8 @@ async fn weights_of_whoever_is_not_the_learner_are_refused_before_they_come() {
     let dir = tempfile::tempdir().unwrap();
     let c = Coordinator::start(dir.path(), &["cluster.heartbeat_seconds=5"]);
     let worker = Worker::join(&c.url, "w").await.unwrap();
-    let chunk = v1::WeightChunk { total: fake::SLAB as u64, weights_digest: "0".repeat(64), ..Default::default() };
+    let chunk =
+        v1::WeightChunk { total: fake::PARAM_BYTES as u64, weights_digest: "0".repeat(64), ..Default::default() };
     let first = v1::PublishChunk { caller: Some(worker.caller()), chunk: Some(chunk), ..Default::default() };
     let upload = tokio_stream::iter([first]).chain(tokio_stream::pending());
     let mut client = LearnerClient::connect(c.url.clone()).await.unwrap();

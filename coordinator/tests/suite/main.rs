@@ -1,7 +1,6 @@
 //! Integration tests of the coordinator and its libraries, in one executable.
 #![allow(clippy::unwrap_used)]
 
-mod access;
 mod cli;
 mod cluster;
 mod executable;

@@ -2,7 +2,7 @@
 
 use crate::fake;
 
-use fake::coordinator::{Coordinator, end_state, history, material_of};
+use fake::coordinator::{Coordinator, end_state, history, inputs_of};
 use fake::learner::Learner;
 use fake::worker::Worker;
 use quorum_coordinator::ledger::recover;
@@ -85,7 +85,7 @@ async fn weights_that_find_no_room_pause_the_run() {
     const LARGE: u64 = 1 << 60;
     let dir = tempfile::tempdir().unwrap();
     let run_dir = format!("run.dir={}", dir.path().join("run").display());
-    let inputs = material_of(dir.path(), &[&run_dir, "cluster.heartbeat_seconds=5"], LARGE);
+    let inputs = inputs_of(dir.path(), &[&run_dir, "cluster.heartbeat_seconds=5"], LARGE);
     let c = Coordinator::of(dir.path(), inputs, Arc::new(()));
     let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();
     learner.total = LARGE;
@@ -113,7 +113,7 @@ fn the_best_checkpoint_and_those_of_every_nth_step_stay() {
         ["run.steps=7", "checkpoint.every=1", "checkpoint.keep_every=3", "checkpoint.keep_best=true", "eval.every=1"];
     run(dir.path(), &set, || {});
     let evaluations = recover(&history(dir.path()), None).unwrap().evaluations;
-    let greedy = |step: u64| evaluations[&step].figures(fake::TEST as u32).unwrap().greedy;
+    let greedy = |step: u64| evaluations[&step].metrics(fake::TEST as u32).unwrap().greedy;
     // The last checkpoint is evaluated only after the last commit, and so after the last pruning.
     let best = (1..=6).max_by(|a, b| greedy(*a).total_cmp(&greedy(*b))).unwrap();
     let stays = |step: &u64| *step >= 6 || *step == 3 || *step == best;

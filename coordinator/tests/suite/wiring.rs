@@ -2,32 +2,32 @@
 
 use crate::fake;
 
-use fake::coordinator::{Coordinator, end_state, history, material};
+use fake::coordinator::{Coordinator, end_state, history, inputs};
 use fake::learner::Learner;
 use fake::worker::Worker;
 use quorum_coordinator::ledger::Browser;
 use quorum_coordinator::questions::check::{Checked, Wrong, read, settle};
-use quorum_coordinator::questions::lesson::Lesson;
-use quorum_coordinator::questions::material::Material;
+use quorum_coordinator::questions::inputs::RunInputs;
+use quorum_coordinator::questions::teacher_answer::TeacherAnswer;
 use quorum_coordinator::run::RunEnd;
 use quorum_coordinator::state::Task;
 use quorum_core::answer;
 use quorum_core::group::Group;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_core::types::{Completion, Finish, Sampling};
 use quorum_core::vote::{self, Outcome, VoteRule};
 use quorum_proto::v1::SubmitOutcome;
 use std::time::Duration;
 use tonic::Code;
 
-fn of(set: &[&str]) -> (tempfile::TempDir, Material) {
+fn of(set: &[&str]) -> (tempfile::TempDir, RunInputs) {
     let dir = tempfile::tempdir().unwrap();
-    let run_inputs = material(dir.path(), set);
+    let run_inputs = inputs(dir.path(), set);
     (dir, run_inputs)
 }
 
 /// Validates and rewards a group without any user program.
-fn check(run_inputs: &Material, task: Task, version: u64, group: Group) -> Result<Checked, Wrong> {
+fn check(run_inputs: &RunInputs, task: Task, version: u64, group: Group) -> Result<Checked, Wrong> {
     let answers = read(run_inputs, task, version, &group)?;
     settle(run_inputs, task, group, answers)
 }
@@ -39,22 +39,22 @@ fn every_purpose_samples_as_configured() {
     let (_dir, m) = of(&[&keys[..], &eval[..]].concat());
     let plain = |temperature| Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: 6 };
     let train = Sampling { temperature: 0.6, top_p: 0.9, top_k: 7, max_new_tokens: 6 };
-    assert_eq!(Purpose::Train.sampling(&m.config), train);
-    assert_eq!(Purpose::EvalGreedy.sampling(&m.config), plain(0.0), "greedy");
-    assert_eq!(Purpose::EvalSampled.sampling(&m.config), plain(0.8));
-    assert_eq!(Purpose::EvalCool.sampling(&m.config), plain(0.2));
-    assert_eq!(Purpose::Train.samples(&m.config), [(0, 0), (1, 1), (2, 0), (3, 1), (4, 0)]);
-    assert_eq!(Purpose::EvalGreedy.samples(&m.config), [(0, 0)]);
-    assert_eq!(Purpose::EvalSampled.samples(&m.config), [(0, 0), (1, 0), (2, 0), (3, 0)]);
+    assert_eq!(TaskKind::Train.sampling(&m.config), train);
+    assert_eq!(TaskKind::EvalGreedy.sampling(&m.config), plain(0.0), "greedy");
+    assert_eq!(TaskKind::EvalSampled.sampling(&m.config), plain(0.8));
+    assert_eq!(TaskKind::EvalCool.sampling(&m.config), plain(0.2));
+    assert_eq!(TaskKind::Train.samples(&m.config), [(0, 0), (1, 1), (2, 0), (3, 1), (4, 0)]);
+    assert_eq!(TaskKind::EvalGreedy.samples(&m.config), [(0, 0)]);
+    assert_eq!(TaskKind::EvalSampled.samples(&m.config), [(0, 0), (1, 0), (2, 0), (3, 0)]);
     let (_dir, m) = of(&["eval.max_new_tokens=40"]);
-    let longest = |p: quorum_core::Purpose| p.sampling(&m.config).max_new_tokens;
-    assert_eq!([longest(Purpose::Train), longest(Purpose::EvalGreedy), longest(Purpose::EvalCool)], [6, 40, 40]);
+    let longest = |p: quorum_core::TaskKind| p.sampling(&m.config).max_new_tokens;
+    assert_eq!([longest(TaskKind::Train), longest(TaskKind::EvalGreedy), longest(TaskKind::EvalCool)], [6, 40, 40]);
 }
 
-const FIRST: Task = Task { purpose: Purpose::Train, step: 0, slot: 0 };
+const FIRST: Task = Task { purpose: TaskKind::Train, step: 0, slot: 0 };
 
 /// A group of three responses with these answers, voted on under `rule`; the first is truncated at the limit of six tokens.
-fn group(m: &Material, answers: [&str; 3], rule: &VoteRule) -> Group {
+fn group(m: &RunInputs, answers: [&str; 3], rule: &VoteRule) -> Group {
     let completion = |(i, answer): (usize, &&str)| {
         let tokens = vec![5; if i == 0 { 6 } else { 2 }];
         Completion {
@@ -69,13 +69,13 @@ fn group(m: &Material, answers: [&str; 3], rule: &VoteRule) -> Group {
         }
     };
     let completions: Vec<Completion> = answers.iter().enumerate().map(completion).collect();
-    let voted = vote::answers(&completions, rule, Purpose::Train.truncated(&m.config));
+    let voted = vote::answers(&completions, rule, TaskKind::Train.truncated(&m.config));
     let row = m.record(FIRST).unwrap().row;
     let vote = vote::vote(&voted, rule);
     Group { step: 0, slot: 0, prompt: row, version: 0, completions, vote, rewards: vec![9.0, 9.0, 9.0] }
 }
 
-fn paid(set: &[&str], answers: [&str; 3]) -> (Outcome, Vec<f32>) {
+fn outcome_and_rewards(set: &[&str], answers: [&str; 3]) -> (Outcome, Vec<f32>) {
     let (_dir, m) = of(set);
     let group = group(&m, answers, &m.config.vote);
     match check(&m, FIRST, 0, group).unwrap() {
@@ -86,15 +86,24 @@ fn paid(set: &[&str], answers: [&str; 3]) -> (Outcome, Vec<f32>) {
 
 #[test]
 fn the_coordinator_pays_by_its_own_vote() {
-    assert_eq!(paid(&[], ["4", "4", "5"]), (Outcome::Used, vec![1.0, 1.0, 0.0]));
-    assert_eq!(paid(&["rollout.reward=soft", "vote.band_low=0"], ["4", "4", "5"]).1, [2.0 / 3.0, 2.0 / 3.0, 1.0 / 3.0]);
-    assert_eq!(paid(&["vote.band_low=0.7"], ["4", "4", "5"]), (Outcome::BelowThreshold, vec![0.0; 3]));
-    assert_eq!(paid(&["vote.band_high=0.6", "vote.band_low=0"], ["4", "4", "5"]).0, Outcome::AboveBand);
-    assert_eq!(paid(&["vote.min_votes=3", "vote.band_low=0"], ["4", "4", ""]).0, Outcome::NoMajority);
-    assert_eq!(paid(&["vote.min_answered=0.8", "vote.band_low=0"], ["4", "4", ""]).0, Outcome::NoMajority);
-    assert_eq!(paid(&["vote.tie=first", "vote.band_low=0"], ["5", "4", ""]), (Outcome::Used, vec![0.0, 1.0, 0.0]));
-    assert_eq!(paid(&["vote.band_low=0"], ["5", "4", ""]).0, Outcome::Tie);
-    let angles = |notation| paid(&["vote.band_low=0", notation], ["60°", "60", "5"]).0;
+    assert_eq!(outcome_and_rewards(&[], ["4", "4", "5"]), (Outcome::Used, vec![1.0, 1.0, 0.0]));
+    assert_eq!(
+        outcome_and_rewards(&["rollout.reward=soft", "vote.band_low=0"], ["4", "4", "5"]).1,
+        [2.0 / 3.0, 2.0 / 3.0, 1.0 / 3.0]
+    );
+    assert_eq!(outcome_and_rewards(&["vote.band_low=0.7"], ["4", "4", "5"]), (Outcome::BelowThreshold, vec![0.0; 3]));
+    assert_eq!(outcome_and_rewards(&["vote.band_high=0.6", "vote.band_low=0"], ["4", "4", "5"]).0, Outcome::AboveBand);
+    assert_eq!(outcome_and_rewards(&["vote.min_votes=3", "vote.band_low=0"], ["4", "4", ""]).0, Outcome::NoMajority);
+    assert_eq!(
+        outcome_and_rewards(&["vote.min_answered=0.8", "vote.band_low=0"], ["4", "4", ""]).0,
+        Outcome::NoMajority
+    );
+    assert_eq!(
+        outcome_and_rewards(&["vote.tie=first", "vote.band_low=0"], ["5", "4", ""]),
+        (Outcome::Used, vec![0.0, 1.0, 0.0])
+    );
+    assert_eq!(outcome_and_rewards(&["vote.band_low=0"], ["5", "4", ""]).0, Outcome::Tie);
+    let angles = |notation| outcome_and_rewards(&["vote.band_low=0", notation], ["60°", "60", "5"]).0;
     assert_eq!([angles("vote.notation=wide"), angles("vote.notation=common")], [Outcome::Used, Outcome::Tie]);
     let (_dir, m) = of(&["eval.questions=2", "vote.extract.phrase=true"]);
     assert_eq!(m.questions(), 2);
@@ -106,25 +115,25 @@ fn a_teacher_is_asked_as_configured_and_pays() {
     let teacher = ["teacher.samples=4", "teacher.every=2", "teacher.temperature=0.4", "teacher.views=2"];
     let (_dir, m) = of(&[&teacher[..], &["teacher.view_strength=0.5", "view.rotate=8", "view.shift=0.04"]].concat());
     let plain = Sampling { temperature: 0.4, top_p: 1.0, top_k: 0, max_new_tokens: 6 };
-    assert_eq!(Purpose::Teach.sampling(&m.config), plain);
-    assert_eq!(Purpose::Teach.samples(&m.config), [(0, 0), (1, 1), (2, 0), (3, 1)]);
-    let (seen, own) = (Purpose::Teach.views(&m.config, 0), Purpose::Train.views(&m.config, 0));
+    assert_eq!(TaskKind::Teach.sampling(&m.config), plain);
+    assert_eq!(TaskKind::Teach.samples(&m.config), [(0, 0), (1, 1), (2, 0), (3, 1)]);
+    let (seen, own) = (TaskKind::Teach.augmentation(&m.config, 0), TaskKind::Train.augmentation(&m.config, 0));
     assert_eq!((seen.rotate, seen.shift, own.rotate, own.shift), (4.0, 0.02, 8.0, 0.04));
     // The teacher gets each question of the upcoming steps once.
-    for (version, questions) in m.lessons() {
+    for (version, questions) in m.questions_by_teacher() {
         let row = |kind, step, prompt_index| m.record(Task { purpose: kind, step, slot: prompt_index }).unwrap().row;
         let mut teacher_rows: Vec<u64> =
-            (0..questions).map(|prompt_index| row(Purpose::Teach, version, prompt_index)).collect();
+            (0..questions).map(|prompt_index| row(TaskKind::Teach, version, prompt_index)).collect();
         let mut trained: Vec<u64> = (version..version + 2)
             .flat_map(|step| (0..4).map(move |prompt_index| (step, prompt_index)))
-            .map(|(t, s)| row(Purpose::Train, t, s))
+            .map(|(t, s)| row(TaskKind::Train, t, s))
             .collect();
         teacher_rows.sort_unstable();
         trained.sort_unstable();
         trained.dedup();
         assert_eq!(teacher_rows, trained, "version {version}");
     }
-    assert_eq!(m.lessons().keys().copied().collect::<Vec<_>>(), [0, 2]);
+    assert_eq!(m.questions_by_teacher().keys().copied().collect::<Vec<_>>(), [0, 2]);
 
     let row = m.record(FIRST).unwrap().row;
     let rewards = || match check(&m, FIRST, 0, group(&m, ["4", "4", "5"], &m.config.vote)).unwrap() {
@@ -133,7 +142,10 @@ fn a_teacher_is_asked_as_configured_and_pays() {
     };
     assert!(rewards().is_empty(), "no response is rewarded where the teacher said nothing");
     let teacher_answer = |answers: &[&str]| {
-        Lesson::of(vote::vote(&answers.iter().map(|a| Some((*a).to_owned())).collect::<Vec<_>>(), &m.config.vote))
+        TeacherAnswer::of(vote::vote(
+            &answers.iter().map(|a| Some((*a).to_owned())).collect::<Vec<_>>(),
+            &m.config.vote,
+        ))
     };
     m.teacher.add(0, row, teacher_answer(&["5", "5", "5", "4"]));
     assert_eq!(rewards(), [0.0, 0.0, 1.0]);
@@ -152,9 +164,9 @@ fn what_stands_for_the_teachers_majority_is_imitated() {
         "rollout.group_size=2",
     ];
     let (_dir, m) = of(&keys);
-    let task = Task { purpose: Purpose::Teach, ..FIRST };
+    let task = Task { purpose: TaskKind::Teach, ..FIRST };
     let row = m.record(task).unwrap().row;
-    let answered = |m: &Material, answers: [&str; 3]| {
+    let answered = |m: &RunInputs, answers: [&str; 3]| {
         let group = Group { prompt: row, ..group(m, answers, &m.config.vote) };
         match check(m, task, 0, group).unwrap() {
             Checked::Taught(teacher_answer, _) => teacher_answer,
@@ -179,7 +191,9 @@ fn what_stands_for_the_teachers_majority_is_imitated() {
 
 #[test]
 fn truncated_responses_are_paid_as_configured() {
-    let of = |choice: &str| paid(&[&format!("rollout.truncated={choice}"), "vote.band_low=0"], ["4", "4", "4"]);
+    let of = |choice: &str| {
+        outcome_and_rewards(&[&format!("rollout.truncated={choice}"), "vote.band_low=0"], ["4", "4", "4"])
+    };
     assert_eq!(of("as_voted"), (Outcome::ZeroVariance, vec![1.0; 3]));
     assert_eq!(of("mask"), (Outcome::ZeroVariance, vec![1.0; 3]));
     assert_eq!(of("punish"), (Outcome::Used, vec![0.0, 1.0, 1.0]));
@@ -352,7 +366,7 @@ fn groups_that_pay_nobody_are_followed_by_others_whoever_answers_and_whenever_it
 fn images_are_blanked_for_those_who_must_not_see() {
     let (_dir, m) = of(&["rollout.blind_share=1"]);
     let of = |kind| m.prompt(Task { purpose: kind, step: 0, slot: 0 }).unwrap();
-    let (seen, unseen) = (of(Purpose::Train), of(Purpose::Blind));
+    let (seen, unseen) = (of(TaskKind::Train), of(TaskKind::Blind));
     assert_eq!((&seen.text, seen.row, seen.images.len()), (&unseen.text, unseen.row, unseen.images.len()));
     assert_ne!(seen.images, unseen.images);
     assert!(m.blob(&unseen.images[0]).is_some(), "it can be fetched");

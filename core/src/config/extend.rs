@@ -14,7 +14,7 @@ impl RunSection {
 impl RunConfig {
     /// The step ranges that the teacher labels in one round each, before the range's first step; empty without a teacher. Extending a run
     /// starts a new round for the added steps.
-    pub fn lessons(&self) -> Vec<Range<u64>> {
+    pub fn teacher_rounds(&self) -> Vec<Range<u64>> {
         if !self.teacher.votes() || self.run.steps == 0 {
             return Vec::new();
         }
@@ -81,7 +81,7 @@ mod tests {
     fn every_step_has_its_lesson() {
         let of = |set: &[&str]| {
             let set = ["preset=digits-grpo"].iter().chain(set).map(|s| (*s).to_owned()).collect::<Vec<_>>();
-            load(None, &set).unwrap().lessons()
+            load(None, &set).unwrap().teacher_rounds()
         };
         assert!(of(&["run.steps=7"]).is_empty());
         assert_eq!(of(&["run.steps=7", "teacher.samples=4"]), std::slice::from_ref(&(0..7)));

@@ -29,13 +29,13 @@ pub use load::{Examined, examine, from_toml, load, load_resolved, to_table, to_t
 pub use merge::put;
 pub use methods::methods;
 pub use presets::{preset, preset_names};
-pub use recipes::{BUNDLED, said_of};
+pub use recipes::{BUNDLED, preset_message};
 pub use sections::*;
 pub use train::*;
 
-use crate::purpose::Purpose;
+use crate::health::ANOTHER_MODEL;
 use crate::reward::RewardSource;
-use crate::verdict::ANOTHER_MODEL;
+use crate::task::TaskKind;
 use serde::{Deserialize, Serialize};
 
 /// The settings of `--short-answers`, for models that answer in a few words without `\boxed{}`.
@@ -62,7 +62,7 @@ pub struct RunConfig {
     pub template: TemplateSection,
     pub data: DataSection,
     pub rollout: RolloutSection,
-    pub view: ViewSection,
+    pub view: AugmentationSection,
     pub vote: crate::vote::VoteRule,
     pub teacher: TeacherSection,
     pub pool: PoolSection,
@@ -85,17 +85,17 @@ impl RunConfig {
     }
 
     /// Whether a group's own vote decides if it is rewarded, so that the group is dropped if that vote gives no reward signal.
-    pub fn pays_by_own_vote(&self) -> bool {
-        self.gates() && !self.teacher.votes() && self.objective.kind.is_paid()
+    pub fn rewards_by_own_vote(&self) -> bool {
+        self.gates() && !self.teacher.votes() && self.objective.kind.uses_rewards()
     }
 
     /// Whether the policy judges responses for this task kind. Only responses that get rewards are judged.
-    pub fn judges(&self, kind: Purpose) -> bool {
+    pub fn judges(&self, kind: TaskKind) -> bool {
         let rewarded = match kind {
-            Purpose::Train => self.objective.kind.samples() && self.objective.kind.is_paid(),
-            Purpose::Teach => self.imitates(),
-            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => false,
-            Purpose::Blind | Purpose::Anchor | Purpose::Spell => false,
+            TaskKind::Train => self.objective.kind.samples() && self.objective.kind.uses_rewards(),
+            TaskKind::Teach => self.imitates(),
+            TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => false,
+            TaskKind::Blind | TaskKind::Anchor | TaskKind::Spell => false,
         };
         rewarded && self.rollout.reward.rule().judged.is_some()
     }
@@ -133,8 +133,8 @@ impl RunConfig {
     }
 
     /// Whether questions with choices are scored instead of sampled for this task kind.
-    pub fn scores(&self, kind: Purpose) -> bool {
-        if kind.grades() { self.eval.scores } else { kind == Purpose::Teach && self.teacher.scores }
+    pub fn scores(&self, kind: TaskKind) -> bool {
+        if kind.grades() { self.eval.scores } else { kind == TaskKind::Teach && self.teacher.scores }
     }
 
     /// Whether the teacher's answers go through the pool stage before they are trained on.
@@ -143,7 +143,7 @@ impl RunConfig {
     }
 
     /// Whether responses of this task kind may continue with weights newer than their lease's, up to the version that their step trains.
-    pub fn is_partial(&self, kind: crate::Purpose) -> bool {
+    pub fn is_partial(&self, kind: crate::TaskKind) -> bool {
         self.rollout.partial && kind.is_of_step()
     }
 

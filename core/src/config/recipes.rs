@@ -38,7 +38,7 @@ pub(super) fn overlay(name: &str) -> Result<Overlay, ConfigError> {
 }
 
 /// The startup message of a run that uses this recipe.
-pub fn said_of(recipe: &str) -> String {
+pub fn preset_message(recipe: &str) -> String {
     match recipe {
         BUNDLED => {
             format!("preset {recipe}: bundled model and data, bundled recipe (your own: --model DIR --data PATH)")

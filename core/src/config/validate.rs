@@ -19,7 +19,7 @@ pub(super) fn validate(c: &RunConfig) -> Result<(), ConfigError> {
     let sections: [fn(&RunConfig, &mut Need); 13] = [
         run,
         rollout_and_vote,
-        views,
+        augmentation,
         teacher,
         super::validate_pool::pool,
         super::validate_pool::choices,
@@ -123,7 +123,7 @@ fn lag(c: &RunConfig, need: &mut Need) {
     );
 }
 
-fn views(c: &RunConfig, need: &mut Need) {
+fn augmentation(c: &RunConfig, need: &mut Need) {
     need(c.view.count > 0, "view.count must be at least 1; 1 means no augmentation");
     let (augmentations, group) = (c.view.count, c.rollout.group_size.max(1));
     let (seen, key) = if c.imitates() { (c.teacher.views, "teacher.views") } else { (augmentations, "view.count") };

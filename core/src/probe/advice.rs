@@ -2,7 +2,7 @@
 
 use super::{Advice, ENOUGH, Sampled, agrees, is_sure, percent, share};
 use crate::config::RunConfig;
-use crate::verdict::Point;
+use crate::health::Point;
 use crate::vote::VoteRecord;
 use std::collections::BTreeMap;
 

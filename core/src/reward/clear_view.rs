@@ -1,7 +1,7 @@
 //! Rewards 1 for a response to the original prompt, and 0 for one to augmented images (`[view]`) or a paraphrase (`data.paraphrases`). STIC
 //! (2405.19716) learns descriptions from preferences between the two. The vote is not used.
 
-use super::{Payment, Pool, Rule};
+use super::{Rewards, Pool, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "clear_view",
@@ -13,12 +13,12 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: true,
     paid: "for having been given to the images as they are, not to distorted ones: **no label of the training data was used**",
-    pay,
+    assign,
 };
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
+fn assign(pool: &Pool, rewards: &mut Rewards) {
     for &i in pool.record.clusters.iter().flat_map(|cluster| &cluster.samples) {
         let clear = pool.responses.get(i as usize).is_some_and(|response| response.view == 0);
-        rewards.pay(&[i], f32::from(u8::from(clear)));
+        rewards.assign(&[i], f32::from(u8::from(clear)));
     }
 }

@@ -1,6 +1,6 @@
 //! Rewards from the user's program, `rollout.reward_command`. The coordinator runs it; this module bounds its output.
 
-use super::{Payment, Pool, Rule};
+use super::{Rewards, Pool, Rule};
 use crate::vote::VoteRecord;
 
 pub(super) static RULE: Rule = Rule {
@@ -13,11 +13,11 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: false,
     paid: "by a program of the user's (`rollout.reward_command`): whether it knew labels is for its author to say",
-    pay,
+    assign,
 };
 
 /// Leaves all rewards at 0; the program supplies them later.
-fn pay(_: &Pool, _: &mut Payment) {}
+fn assign(_: &Pool, _: &mut Rewards) {}
 
 /// Caps the program's reward for a response without an answer at 0, and at the lowest reward of any response with an answer (INV-9).
 pub fn bounded(vote: &VoteRecord, mut rewards: Vec<f32>) -> Vec<f32> {

@@ -1,6 +1,6 @@
 //! Rewards 1 for the answer with the highest total confidence (weighted self-consistency). Ties go to the first cluster.
 
-use super::{Payment, Pool, Rule, sum};
+use super::{Rewards, Pool, Rule, sum};
 
 pub(super) static RULE: Rule = Rule {
     name: "confidence_weighted",
@@ -12,14 +12,14 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: false,
     paid: "by agreement with the answer that the group gave with the most certainty: **no label of the training data was used**",
-    pay,
+    assign,
 };
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
+fn assign(pool: &Pool, rewards: &mut Rewards) {
     let weight = |samples: &[u32]| sum(samples.iter().map(|&i| pool.certainty(i).exp()));
     let weighed = pool.record.clusters.iter().map(|cluster| (weight(&cluster.samples), cluster));
     let most = weighed.reduce(|best, next| if next.0 > best.0 { next } else { best });
     if let Some((_, cluster)) = most {
-        rewards.pay(&cluster.samples, 1.0);
+        rewards.assign(&cluster.samples, 1.0);
     }
 }

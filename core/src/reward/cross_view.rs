@@ -1,7 +1,7 @@
 //! Cross-view votes, as in Co-rewarding: responses to one half of the augmentations are rewarded by the majority of the other half, so an error
 //! is rewarded only if it recurs under other augmentations.
 
-use super::{Payment, Pool, Rule};
+use super::{Rewards, Pool, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "cross_view",
@@ -13,11 +13,11 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: false,
     paid: "by agreement with the majority answer to other augmentations of the same image: **no label of the training data was used**",
-    pay,
+    assign,
 };
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
-    if !pool.record.outcome.pays() {
+fn assign(pool: &Pool, rewards: &mut Rewards) {
+    if !pool.record.outcome.has_winner() {
         return;
     }
     let clusters = &pool.record.clusters;
@@ -29,7 +29,7 @@ fn pay(pool: &Pool, rewards: &mut Payment) {
         // If the other half's vote is tied, this half gets no reward.
         if let (Some(winner), None) = (leading.next(), leading.next()) {
             let winners: Vec<u32> = winner.samples.iter().copied().filter(mine).collect();
-            rewards.pay(&winners, 1.0);
+            rewards.assign(&winners, 1.0);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A confidence-only baseline: each response with an answer is rewarded with the geometric mean probability of its tokens.
 
-use super::{Payment, Pool, Rule};
+use super::{Rewards, Pool, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "entropy",
@@ -12,11 +12,11 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: false,
     paid: "for being certain, whatever the answer: a comparison, not meant for use; **no label of the training data was used**",
-    pay,
+    assign,
 };
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
+fn assign(pool: &Pool, rewards: &mut Rewards) {
     for &i in pool.record.clusters.iter().flat_map(|cluster| &cluster.samples) {
-        rewards.pay(&[i], pool.certainty(i).exp() as f32);
+        rewards.assign(&[i], pool.certainty(i).exp() as f32);
     }
 }

@@ -1,7 +1,7 @@
 //! GMAE's reward treats a group's vote as one random draw. Each response gets its mean normalised advantage over random contexts, i.e. halves of
 //! the group that include it. Set `objective.scale_advantages` as for any reward: the learner centres and scales once more.
 
-use super::{Payment, Pool, Rule};
+use super::{Rewards, Pool, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "expected",
@@ -13,13 +13,13 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: false,
     paid: "by agreement with the majority of random halves of its group, on average: **no label of the training data was used**",
-    pay,
+    assign,
 };
 
 /// Number of contexts drawn per distinct answer.
 const CONTEXTS: u32 = 64;
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
+fn assign(pool: &Pool, rewards: &mut Rewards) {
     let n = pool.responses.len();
     let size = n.div_ceil(2).max(2);
     if n < 2 || pool.record.answered < pool.rule.min_votes {
@@ -33,7 +33,7 @@ fn pay(pool: &Pool, rewards: &mut Payment) {
     rewards.amounts.fill(expected(&all, None, size, rewards.uniform).min(0.0));
     for (index, cluster) in clusters.iter().enumerate() {
         let amount = expected(&all, Some(index), size, rewards.uniform);
-        rewards.pay(&cluster.samples, amount);
+        rewards.assign(&cluster.samples, amount);
     }
 }
 

@@ -1,6 +1,6 @@
 //! A supervised baseline: rewards 1 for an answer that matches the label. Without a label, all rewards are 0.
 
-use super::{Payment, Pool, Rule};
+use super::{Rewards, Pool, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "ground_truth",
@@ -12,12 +12,12 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: false,
     paid: "by comparison with the reference answers of the training data: this run **used labels**",
-    pay,
+    assign,
 };
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
+fn assign(pool: &Pool, rewards: &mut Rewards) {
     let Some(label) = pool.label.and_then(|label| pool.rule.grader().label(label)) else { return };
     for cluster in pool.record.clusters.iter().filter(|cluster| label.accepts_cluster(cluster)) {
-        rewards.pay(&cluster.samples, 1.0);
+        rewards.assign(&cluster.samples, 1.0);
     }
 }

@@ -1,6 +1,6 @@
 //! Rewards each response with the policy's own score for it, as a share of the maximum (SRLM, 2401.10020). The vote is not used.
 
-use super::{Payment, Pool, Rule};
+use super::{Rewards, Pool, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "judge",
@@ -12,9 +12,9 @@ pub(super) static RULE: Rule = Rule {
     judged: Some(1.0),
     between_views: false,
     paid: "by the points that the model gave its own responses: **no label of the training data was used**",
-    pay,
+    assign,
 };
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
-    pool.pay_judgements(rewards);
+fn assign(pool: &Pool, rewards: &mut Rewards) {
+    pool.assign_judgements(rewards);
 }

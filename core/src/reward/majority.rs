@@ -1,6 +1,6 @@
 //! The method's reward: 1 for the majority answer.
 
-use super::{Payment, Pool, Rule};
+use super::{Rewards, Pool, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "majority",
@@ -12,11 +12,11 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: false,
     paid: "by agreement with the group's own majority answer: **no label of the training data was used**",
-    pay,
+    assign,
 };
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
+fn assign(pool: &Pool, rewards: &mut Rewards) {
     if let Some(key) = &pool.votes.majority {
-        rewards.pay(pool.answering(key), 1.0);
+        rewards.assign(pool.answering(key), 1.0);
     }
 }

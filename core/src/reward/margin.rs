@@ -1,7 +1,7 @@
 //! SCRL's reward (self-consistency with a margin): rewards a clear majority; without one, penalises rare, low-confidence answers.
 //! With vote share p and per-token entropy H (estimated as −mean log-prob), the reward is a + (p − τ) − 0.1 (H − mean H).
 
-use super::{Payment, Pool, Rule, sum};
+use super::{Rewards, Pool, Rule, sum};
 
 pub(super) static RULE: Rule = Rule {
     name: "margin",
@@ -13,7 +13,7 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: false,
     paid: "by agreement with a clear majority of the group, and penalised for improbable answers where there was none: **no label of the training data was used**",
-    pay,
+    assign,
 };
 
 /// Answers with a lower vote share count as rare.
@@ -21,7 +21,7 @@ const IMPROBABLE: f64 = 0.125;
 /// Weight of a response's entropy relative to the group's mean.
 const DOUBT: f64 = 0.1;
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
+fn assign(pool: &Pool, rewards: &mut Rewards) {
     let n = pool.responses.len().max(1) as f64;
     let entropy = |i: u32| -pool.certainty(i);
     let mean = sum((0..pool.responses.len() as u32).map(entropy)) / n;
@@ -39,7 +39,7 @@ fn pay(pool: &Pool, rewards: &mut Payment) {
                 _ => 0.0,
             };
             // Never less than a response without an answer.
-            rewards.pay(&[i], amount.max(-1.0) as f32);
+            rewards.assign(&[i], amount.max(-1.0) as f32);
         }
     }
 }

@@ -86,7 +86,7 @@ pub struct Rule {
     pub between_views: bool,
     /// Text for model cards that describes how samples were rewarded.
     pub paid: &'static str,
-    pay: fn(&Pool, &mut Payment),
+    assign: fn(&Pool, &mut Rewards),
 }
 
 /// A group's responses and votes, from which rewards are computed.
@@ -111,10 +111,10 @@ impl Pool<'_> {
     }
 
     /// Rewards each response that has an answer with the policy's own score for it.
-    fn pay_judgements(&self, rewards: &mut Payment) {
+    fn assign_judgements(&self, rewards: &mut Rewards) {
         for &i in self.record.clusters.iter().flat_map(|cluster| &cluster.samples) {
             let judged = self.responses.get(i as usize).and_then(|response| response.judged);
-            rewards.pay(&[i], judged.unwrap_or(0.0));
+            rewards.assign(&[i], judged.unwrap_or(0.0));
         }
     }
 
@@ -132,14 +132,14 @@ fn sum(values: impl Iterator<Item = f64>) -> f64 {
 }
 
 /// The rewards being assigned to a group's samples.
-struct Payment<'a> {
+struct Rewards<'a> {
     amounts: Vec<f32>,
     /// Returns the random number in [0, 1) at a given index.
     uniform: &'a mut dyn FnMut(u32) -> f32,
 }
 
-impl Payment<'_> {
-    fn pay(&mut self, samples: &[u32], amount: f32) {
+impl Rewards<'_> {
+    fn assign(&mut self, samples: &[u32], amount: f32) {
         for &i in samples {
             if let Some(reward) = self.amounts.get_mut(i as usize) {
                 *reward = amount;
@@ -150,7 +150,7 @@ impl Payment<'_> {
 
 /// Returns one reward per response. `uniform(i)` is the `i`-th number in [0, 1) of the group's random stream; only randomised rewards call it.
 pub fn rewards(source: RewardSource, pool: &Pool, uniform: &mut dyn FnMut(u32) -> f32) -> Vec<f32> {
-    let mut out = Payment { amounts: vec![0.0; pool.responses.len()], uniform };
-    (source.rule().pay)(pool, &mut out);
+    let mut out = Rewards { amounts: vec![0.0; pool.responses.len()], uniform };
+    (source.rule().assign)(pool, &mut out);
     out.amounts
 }

@@ -1,7 +1,7 @@
 //! EVOL-RL's reward: the majority gets 0.5 to 1, other answers −1 to −0.5, and missing answers −1. Within each range, responses worded least like
 //! the rest of the group score highest. Similarity is the cosine of word-bigram counts (the paper uses embeddings).
 
-use super::{Payment, Pool, Rule, sum};
+use super::{Rewards, Pool, Rule, sum};
 use std::collections::HashMap;
 
 pub(super) static RULE: Rule = Rule {
@@ -14,10 +14,10 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: false,
     paid: "by agreement with the group's majority answer, more if it was worded unlike the others: **no label of the training data was used**",
-    pay,
+    assign,
 };
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
+fn assign(pool: &Pool, rewards: &mut Rewards) {
     let Some(majority) = &pool.votes.majority else { return };
     rewards.amounts.fill(-1.0);
     let bags: Vec<Bag> = pool.responses.iter().map(|r| Bag::of(&r.text)).collect();
@@ -30,7 +30,7 @@ fn pay(pool: &Pool, rewards: &mut Payment) {
         let range = novel.iter().copied().fold(f64::NEG_INFINITY, f64::max) - least;
         for (&i, value) in part.iter().zip(novel) {
             let scaled = if range > 0.0 { (value - least) / range } else { 0.5 };
-            rewards.pay(&[i], (low + 0.5 * scaled) as f32);
+            rewards.assign(&[i], (low + 0.5 * scaled) as f32);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A control: rewards each sample that has an answer by a fair coin flip, so any gain from training is not due to the reward.
 
-use super::{Payment, Pool, Rule};
+use super::{Rewards, Pool, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "random",
@@ -12,12 +12,12 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: false,
     paid: "at random: a control run, not meant for use",
-    pay,
+    assign,
 };
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
+fn assign(pool: &Pool, rewards: &mut Rewards) {
     for &i in pool.record.clusters.iter().flat_map(|cluster| &cluster.samples) {
         let amount = if (rewards.uniform)(i) < 0.5 { 1.0 } else { 0.0 };
-        rewards.pay(&[i], amount);
+        rewards.assign(&[i], amount);
     }
 }

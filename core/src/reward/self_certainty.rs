@@ -1,7 +1,7 @@
 //! Rewards confidence regardless of the answer: the mean of KL(uniform ‖ policy) over a response's tokens, in nats
 //! (self-certainty, 2502.18581; the only reward of Intuitor, 2505.19590).
 
-use super::{Payment, Pool, Rule};
+use super::{Rewards, Pool, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "self_certainty",
@@ -13,9 +13,9 @@ pub(super) static RULE: Rule = Rule {
     judged: Some(1e3),
     between_views: false,
     paid: "for certainty, whatever the answer: **no label of the training data was used**",
-    pay,
+    assign,
 };
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
-    pool.pay_judgements(rewards);
+fn assign(pool: &Pool, rewards: &mut Rewards) {
+    pool.assign_judgements(rewards);
 }

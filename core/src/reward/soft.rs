@@ -1,6 +1,6 @@
 //! Rewards each answer with p^γ, where p is its share of the votes (EvoLMM, 2511.16672; γ is `vote.soft_power`).
 
-use super::{Payment, Pool, Rule};
+use super::{Rewards, Pool, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "soft",
@@ -12,16 +12,16 @@ pub(super) static RULE: Rule = Rule {
     judged: None,
     between_views: false,
     paid: "by how many answers of the group agreed with it: **no label of the training data was used**",
-    pay,
+    assign,
 };
 
-fn pay(pool: &Pool, rewards: &mut Payment) {
-    if !pool.votes.outcome.pays() {
+fn assign(pool: &Pool, rewards: &mut Rewards) {
+    if !pool.votes.outcome.has_winner() {
         return;
     }
     // Assign the largest cluster last so that it wins: an answer without a unit may match several of a teacher's clusters.
     for cluster in pool.votes.clusters.iter().rev() {
         let share = cluster.samples.len() as f64 / f64::from(pool.votes.pool());
-        rewards.pay(pool.answering(&cluster.key), share.powf(pool.rule.soft_power.into()) as f32);
+        rewards.assign(pool.answering(&cluster.key), share.powf(pool.rule.soft_power.into()) as f32);
     }
 }

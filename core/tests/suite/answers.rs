@@ -14,7 +14,7 @@ fn pairs() -> Vec<Value> {
     pairs
 }
 
-fn verdict(pair: &Value, notation: Notation) -> bool {
+fn graded_equal(pair: &Value, notation: Notation) -> bool {
     grade(pair, notation).unwrap()["equivalent"].as_bool().unwrap()
 }
 
@@ -22,7 +22,7 @@ fn verdict(pair: &Value, notation: Notation) -> bool {
 fn differences(notation: Notation) -> (usize, Vec<Value>) {
     let agreed: Vec<Value> = pairs().into_iter().filter(|p| p["agree"] == true).collect();
     let n = agreed.len();
-    (n, agreed.into_iter().filter(|p| p["mathruler"] != verdict(p, notation)).collect())
+    (n, agreed.into_iter().filter(|p| p["mathruler"] != graded_equal(p, notation)).collect())
 }
 
 /// The lines between `<!-- name -->` and `<!-- end -->` of `docs/answers.md`.
@@ -37,7 +37,7 @@ fn assert_documented(name: &str, actual: &[String]) {
 }
 
 fn row(p: &Value, notation: Notation) -> String {
-    let same = if verdict(p, notation) { "same" } else { "different" };
+    let same = if graded_equal(p, notation) { "same" } else { "different" };
     format!(
         "- {} {}: ``{}`` and ``{}`` are {same}",
         p["id"],
@@ -61,7 +61,7 @@ fn the_decision_on_every_disputed_pair_is_documented() {
     let mut lines: Vec<String> = Vec::new();
     for p in pairs().iter().filter(|p| p["agree"] == false) {
         let category = p["category"].as_str().unwrap();
-        let name = if verdict(p, Notation::Common) { "same" } else { "different" };
+        let name = if graded_equal(p, Notation::Common) { "same" } else { "different" };
         let head = format!("- {category}, {name}:");
         match lines.iter_mut().find(|l| l.starts_with(&head)) {
             Some(line) => *line += &format!(" {}", p["id"]),
@@ -76,7 +76,7 @@ fn verdicts_are_symmetric() {
     for p in pairs() {
         for notation in [Notation::Common, Notation::Wide] {
             let swapped = json!({ "a": p["b"], "b": p["a"] });
-            assert_eq!(verdict(&p, notation), verdict(&swapped, notation), "{p}");
+            assert_eq!(graded_equal(&p, notation), graded_equal(&swapped, notation), "{p}");
         }
     }
 }
@@ -84,8 +84,8 @@ fn verdicts_are_symmetric() {
 #[test]
 fn wide_joins_and_never_parts() {
     // Answers equal in the common notation are also equal in the wide one, which reads only option phrases differently.
-    for p in pairs().iter().filter(|p| verdict(p, Notation::Common)) {
-        assert!(verdict(p, Notation::Wide), "{p}");
+    for p in pairs().iter().filter(|p| graded_equal(p, Notation::Common)) {
+        assert!(graded_equal(p, Notation::Wide), "{p}");
     }
 }
 

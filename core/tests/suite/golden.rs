@@ -1,8 +1,8 @@
 //! Random numbers of samples and named streams against a table made in Python (`tests/golden/make_golden.py`): every part of a key counts.
 
-use quorum_core::purpose::Purpose;
 use quorum_core::seed::SampleKey;
 use quorum_core::seed::Stream;
+use quorum_core::task::TaskKind;
 use serde_json::Value;
 
 fn table() -> Value {
@@ -15,7 +15,7 @@ fn sample_streams_are_those_of_the_table() {
     let mut firsts = Vec::new();
     for case in table()["samples"].as_array().unwrap() {
         let number = |name: &str| case[name].as_u64().unwrap();
-        let kind: Purpose = serde_json::from_value(case["purpose"].clone()).unwrap();
+        let kind: TaskKind = serde_json::from_value(case["purpose"].clone()).unwrap();
         let (sample, augmentation) = (number("sample") as u32, number("view") as u32);
         let key = SampleKey {
             seed: number("seed"),

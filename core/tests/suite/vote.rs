@@ -30,7 +30,12 @@ fn response(sample: usize, text: &str, logprobs: &[f32]) -> Completion {
     }
 }
 
-fn pay(answers: &[&str], rule: &VoteRule, source: RewardSource, label: Option<&str>) -> (VoteRecord, Vec<f32>) {
+fn vote_and_reward(
+    answers: &[&str],
+    rule: &VoteRule,
+    source: RewardSource,
+    label: Option<&str>,
+) -> (VoteRecord, Vec<f32>) {
     let answers = pool(answers);
     let record = vote(&answers, rule);
     let pool = Pool { record: &record, votes: &record, rule, label, responses: &responses(&answers) };
@@ -41,7 +46,8 @@ fn pay(answers: &[&str], rule: &VoteRule, source: RewardSource, label: Option<&s
 #[test]
 fn equivalent_answers_are_counted_together() {
     let rule = VoteRule::default();
-    let (record, rewarded) = pay(&["1/2", "\\frac{1}{2}", "0.5", "2", "2", "3"], &rule, RewardSource::Majority, None);
+    let (record, rewarded) =
+        vote_and_reward(&["1/2", "\\frac{1}{2}", "0.5", "2", "2", "3"], &rule, RewardSource::Majority, None);
     assert_eq!(record.outcome, Outcome::Used);
     assert_eq!(record.majority.as_deref(), Some("1/2"));
     assert_eq!(record.clusters[0].samples, [0, 1, 2]);
@@ -57,7 +63,7 @@ fn equivalent_answers_are_counted_together() {
 fn a_missing_answer_neither_wins_nor_is_paid() {
     let rule = VoteRule { min_answered: 0.0, ..VoteRule::default() };
     for source in RewardSource::ALL.iter().copied() {
-        let (record, rewarded) = pay(&["-", "-", "-", "-", "", " ", "4", "4"], &rule, source, Some(""));
+        let (record, rewarded) = vote_and_reward(&["-", "-", "-", "-", "", " ", "4", "4"], &rule, source, Some(""));
         assert_eq!((record.answered, record.missing, record.distinct), (2, 6, 1));
         assert_eq!(record.agreement, 0.25, "the denominator is the whole pool");
         assert_eq!(record.outcome, Outcome::Used);
@@ -67,7 +73,7 @@ fn a_missing_answer_neither_wins_nor_is_paid() {
             "{source:?}: {rewarded:?}"
         );
     }
-    let (record, _) = pay(&["-", "-"], &rule, RewardSource::Majority, None);
+    let (record, _) = vote_and_reward(&["-", "-"], &rule, RewardSource::Majority, None);
     assert_eq!(record.outcome, Outcome::NoMajority);
     assert_eq!(record.entropy_nats, 0.0);
     assert_eq!(vote(&[], &rule).outcome, Outcome::NoMajority);
@@ -77,9 +83,9 @@ fn a_missing_answer_neither_wins_nor_is_paid() {
 fn every_outcome_has_its_rule() {
     let rule = VoteRule { min_votes: 3, band_low: 0.4, band_high: 0.8, ..VoteRule::default() };
     let outcome = |answers: &[&str], rule: &VoteRule| {
-        let (record, rewarded) = pay(answers, rule, RewardSource::Majority, None);
-        assert_eq!(record.outcome.pays(), rewarded.iter().any(|r| *r > 0.0));
-        assert_eq!(record.outcome.pays(), record.majority.is_some());
+        let (record, rewarded) = vote_and_reward(answers, rule, RewardSource::Majority, None);
+        assert_eq!(record.outcome.has_winner(), rewarded.iter().any(|r| *r > 0.0));
+        assert_eq!(record.outcome.has_winner(), record.majority.is_some());
         record.outcome
     };
     assert_eq!(outcome(&["1", "1", "-", "-"], &rule), Outcome::NoMajority);
@@ -100,16 +106,16 @@ fn every_outcome_has_its_rule() {
 fn each_source_pays_by_its_own_rule() {
     let rule = VoteRule::default();
     let answers = ["7", "7.0", "8", "-"];
-    assert_eq!(pay(&answers, &rule, RewardSource::Soft, None).1, [0.5, 0.5, 0.25, 0.0]);
-    assert_eq!(pay(&answers, &rule, RewardSource::GroundTruth, Some("8")).1, [0.0, 0.0, 1.0, 0.0]);
-    assert_eq!(pay(&answers, &rule, RewardSource::GroundTruth, None).1, [0.0; 4]);
-    assert_eq!(pay(&answers, &rule, RewardSource::Random, None).1, [1.0, 0.0, 1.0, 0.0]);
+    assert_eq!(vote_and_reward(&answers, &rule, RewardSource::Soft, None).1, [0.5, 0.5, 0.25, 0.0]);
+    assert_eq!(vote_and_reward(&answers, &rule, RewardSource::GroundTruth, Some("8")).1, [0.0, 0.0, 1.0, 0.0]);
+    assert_eq!(vote_and_reward(&answers, &rule, RewardSource::GroundTruth, None).1, [0.0; 4]);
+    assert_eq!(vote_and_reward(&answers, &rule, RewardSource::Random, None).1, [1.0, 0.0, 1.0, 0.0]);
     // A tie zeroes vote-based rewards, but label-based and random rewards ignore the vote.
     let tie = ["7", "8"];
-    assert_eq!(pay(&tie, &rule, RewardSource::Majority, None).1, [0.0; 2]);
-    assert_eq!(pay(&tie, &rule, RewardSource::Soft, None).1, [0.0; 2]);
-    assert_eq!(pay(&tie, &rule, RewardSource::GroundTruth, Some("7")).1, [1.0, 0.0]);
-    assert_eq!(pay(&tie, &rule, RewardSource::Random, None).1, [1.0, 0.0]);
+    assert_eq!(vote_and_reward(&tie, &rule, RewardSource::Majority, None).1, [0.0; 2]);
+    assert_eq!(vote_and_reward(&tie, &rule, RewardSource::Soft, None).1, [0.0; 2]);
+    assert_eq!(vote_and_reward(&tie, &rule, RewardSource::GroundTruth, Some("7")).1, [1.0, 0.0]);
+    assert_eq!(vote_and_reward(&tie, &rule, RewardSource::Random, None).1, [1.0, 0.0]);
 }
 
 /// Expected values are worked out from the formulas of the sources named in each reward's file.
@@ -155,7 +161,7 @@ fn label_free_rewards_follow_their_formulas() {
 #[test]
 fn parameters_of_rewards_arrive() {
     let answers = ["1", "1", "1", "1", "2", "2", "3", "4", "5", "6"];
-    let first = |source, rule| pay(&answers, &rule, source, None).1[0];
+    let first = |source, rule| vote_and_reward(&answers, &rule, source, None).1[0];
     let usual = VoteRule::default;
     assert!((first(RewardSource::Soft, VoteRule { soft_power: 0.7, ..usual() }) - 0.526_552_9).abs() < 1e-6, "0.4^0.7");
     let margin =

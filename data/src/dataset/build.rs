@@ -20,7 +20,7 @@ use quorum_core::answer::Label;
 use std::path::Path;
 
 /// A `solution` longer than this many words is a worked solution, not a label.
-const LABEL_WORDS: usize = 4;
+const MAX_LABEL_WORDS: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Built {
@@ -186,7 +186,7 @@ impl Builder<'_> {
             let word_count =
                 |text: &str| text.split_whitespace().filter(|word| word.contains(char::is_alphabetic)).count();
             let is_marked = notes.iter().any(|note| matches!(note, Note::Unwrapped(_)));
-            texts.retain(|text| folded(column) != "solution" || is_marked || word_count(text) <= LABEL_WORDS);
+            texts.retain(|text| folded(column) != "solution" || is_marked || word_count(text) <= MAX_LABEL_WORDS);
             notes.extend((!texts.is_empty()).then(|| Note::GuessedLabel(column.clone())));
         }
         let lists_texts = |column: &String| matches!(self.row.column(column).items(), [Cell::Text(_), ..]);

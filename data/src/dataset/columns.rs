@@ -31,7 +31,7 @@ pub(super) struct Chosen {
 struct Missing {
     role: &'static str,
     /// Its names, in quotes.
-    wanted: String,
+    expected: String,
     /// The column that was most likely meant.
     near: Option<String>,
 }
@@ -222,7 +222,7 @@ fn several(pattern: &str, available: &[Available], loose: bool) -> Vec<String> {
 impl Missing {
     fn of(role: &'static str, spec: &str, near: Option<String>) -> Self {
         let expected = spec.split('|').map(str::trim).filter(|n| *n != "none").map(|n| format!("`{}`", quoted(n)));
-        Self { role, wanted: expected.collect::<Vec<_>>().join(" or "), near }
+        Self { role, expected: expected.collect::<Vec<_>>().join(" or "), near }
     }
 
     /// What to do about it.
@@ -245,7 +245,7 @@ impl Missing {
 
 /// All columns that are not there, and those that are.
 fn refusal(path: &Path, options: &OpenOptions, missing: &[Missing], available: &[Available]) -> DataError {
-    let absent: Vec<String> = missing.iter().map(|m| format!("no column {} for the {}", m.wanted, m.role)).collect();
+    let absent: Vec<String> = missing.iter().map(|m| format!("no column {} for the {}", m.expected, m.role)).collect();
     let mut hint = missing.iter().map(Missing::hint).collect::<Vec<_>>().join("; ");
     if !options.preset.is_empty() {
         hint += &format!(", or does preset `{}` not fit this file?", options.preset);

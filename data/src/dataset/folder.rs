@@ -5,7 +5,7 @@ use super::kinds::{Kind, is_unsupported_image};
 use super::reading::FileReader;
 use super::source::Input;
 use crate::template::Template;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use std::path::{Path, PathBuf};
 
 /// Whether a data file beside images has nothing to do with them: the template needs no column, and the file has no image column.

@@ -3,7 +3,7 @@
 use super::formats::Reread;
 use super::name::quoted;
 use super::picture::ImageCell;
-use super::stored::{KEPT_IN_MEMORY, StoredImage, read_file};
+use super::stored::{MAX_INLINE_BYTES, StoredImage, read_file};
 use super::{ImageCheck, OpenOptions};
 use crate::decode::{DecodeError, decode_noting, dimensions};
 use crate::fault::Fault;
@@ -47,7 +47,7 @@ impl<'a> Loader<'a> {
             ImageCell::Loaded(image) => Ok((image, false)),
             ImageCell::Bytes(bytes, name) => {
                 let origin =
-                    row.filter(|_| bytes.len() > KEPT_IN_MEMORY).map(|row| (self.file.clone(), Some(row.clone())));
+                    row.filter(|_| bytes.len() > MAX_INLINE_BYTES).map(|row| (self.file.clone(), Some(row.clone())));
                 let shown = name.clone().unwrap_or_else(|| format!("image {index}"));
                 self.check(bytes, name, origin).map_err(|error| undecodable(&shown, &error))
             }

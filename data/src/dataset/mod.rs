@@ -45,7 +45,7 @@ pub use select::select_files;
 pub use skipped::Skipped;
 pub use stored::StoredImage;
 
-use crate::fault::{Fault, SET_ASIDE_KEPT, SetAside};
+use crate::fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
 use crate::record::{ColumnUse, Record};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ pub struct Dataset {
     path: PathBuf,
     records: Vec<Record>,
     files: Vec<FileRows>,
-    set_aside: Vec<SetAside>,
+    skipped_rows: Vec<SkippedRow>,
     skipped: Vec<Skipped>,
     by_kind: BTreeMap<&'static str, u64>,
     notes: Vec<String>,
@@ -85,7 +85,7 @@ impl Dataset {
             path: path.to_path_buf(),
             records: Vec::new(),
             files: Vec::new(),
-            set_aside: Vec::new(),
+            skipped_rows: Vec::new(),
             skipped: Vec::new(),
             by_kind: BTreeMap::new(),
             notes: Vec::new(),
@@ -96,35 +96,35 @@ impl Dataset {
         }
     }
 
-    fn put_aside(&mut self, row: u64, fault: Fault) {
+    fn skip_row(&mut self, row: u64, fault: Fault) {
         let Fault { kind, reason, row: known } = fault;
         self.skipped.push(Skipped { row, reason: reason.clone(), ..*known.unwrap_or_default() });
         *self.by_kind.entry(kind).or_default() += 1;
-        if self.set_aside.len() >= SET_ASIDE_KEPT {
+        if self.skipped_rows.len() >= MAX_SKIPPED_ROWS_STORED {
             return;
         }
         let skipped_row = self.located(row, kind, reason);
-        self.set_aside.push(skipped_row);
+        self.skipped_rows.push(skipped_row);
     }
 
-    fn located(&self, row: u64, kind: &'static str, reason: String) -> SetAside {
+    fn located(&self, row: u64, kind: &'static str, reason: String) -> SkippedRow {
         let at = self.files.partition_point(|file| file.first <= row);
         let none = FileRows::default();
         let file = at.checked_sub(1).and_then(|i| self.files.get(i)).unwrap_or(&none);
         let row_in_file = row - file.first;
         let line = file.lines.binary_search_by_key(&row_in_file, |(row, _)| *row).ok();
         let line = line.and_then(|i| file.lines.get(i)).map(|(_, line)| *line);
-        SetAside { file: file.path.clone(), line, row, row_in_file, kind, reason }
+        SkippedRow { file: file.path.clone(), line, row, row_in_file, kind, reason }
     }
 
     /// Formats a user-facing message with the location of `row` and `reason`.
-    pub fn told(&self, row: u64, reason: &str) -> String {
+    pub fn describe_row(&self, row: u64, reason: &str) -> String {
         self.located(row, Fault::UNFIT, reason.to_owned()).to_string()
     }
 
     /// Skips the records for which `unfit` returns a reason (e.g. a prompt that is too long), as if they had been bad from the start.
     /// Returns how many were skipped. The data set may end up empty, which the caller must handle.
-    pub fn set_aside_where(&mut self, mut unfit: impl FnMut(&Record) -> Option<String>) -> usize {
+    pub fn skip_where(&mut self, mut unfit: impl FnMut(&Record) -> Option<String>) -> usize {
         self.digests.take();
         let before = self.records.len();
         let mut found = Vec::new();
@@ -134,9 +134,9 @@ impl Dataset {
             reason.is_none()
         });
         for (row, fault) in found {
-            self.put_aside(row, fault);
+            self.skip_row(row, fault);
         }
-        self.set_aside.sort_by_key(|s| s.row);
+        self.skipped_rows.sort_by_key(|s| s.row);
         self.skipped.sort_by_key(|s| s.row);
         before - self.records.len()
     }
@@ -188,8 +188,8 @@ impl Dataset {
     }
 
     /// The first [`MAX_SKIPPED_ROWS_STORED`] unusable records, in file order.
-    pub fn set_aside(&self) -> &[SetAside] {
-        &self.set_aside
+    pub fn skipped_rows(&self) -> &[SkippedRow] {
+        &self.skipped_rows
     }
 
     /// Every row that cannot be used, in row order.
@@ -198,12 +198,12 @@ impl Dataset {
     }
 
     /// How many records cannot be used.
-    pub fn set_aside_count(&self) -> u64 {
+    pub fn skipped_count(&self) -> u64 {
         self.by_kind.values().sum()
     }
 
     /// The same by [`Fault::kind`].
-    pub fn set_aside_by_kind(&self) -> &BTreeMap<&'static str, u64> {
+    pub fn skipped_by_kind(&self) -> &BTreeMap<&'static str, u64> {
         &self.by_kind
     }
 

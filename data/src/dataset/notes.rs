@@ -1,6 +1,6 @@
 //! Notes for the user about how rows were interpreted, counted over a data set.
 
-use quorum_core::words::count;
+use quorum_core::text::count;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,13 +9,13 @@ use super::reading::{FileReader, Outcome, batch_rows, failed};
 use super::source::{self, Input, Source};
 use super::{Dataset, FileRows, OpenOptions, Skipped, letters, repeats, splits};
 use crate::error::DataError;
-use crate::fault::{Fault, SetAside};
+use crate::fault::{Fault, SkippedRow};
 use crate::progress::Progress;
 use crate::prompt::{ImagePlacement, place_images};
 use crate::record::Record;
 use crate::template::Template;
 use quorum_core::parallel::each;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use std::path::Path;
 
 /// A data set while it is read.
@@ -45,7 +45,7 @@ impl Dataset {
         }
         let Gathered { mut data, rows, labels, mut notes, .. } = all;
         if data.records.is_empty() {
-            let first = data.set_aside.first().map_or_else(|| "it is empty".to_string(), SetAside::to_string);
+            let first = data.skipped_rows.first().map_or_else(|| "it is empty".to_string(), SkippedRow::to_string);
             let first = data.notes.iter().fold(first, |text, note| format!("{text}; {note}"));
             return Err(DataError::NoRecords { path: path.to_path_buf(), rows, first });
         }
@@ -90,7 +90,7 @@ impl Gathered {
 
     /// Reads each image as a file of one row, with the template's fixed text as its question.
     fn read_images(&mut self, source: &Source, options: &OpenOptions) -> Result<(), DataError> {
-        let question = Template::fixed_words(&options.template);
+        let question = Template::fixed_text(&options.template);
         if question.trim().is_empty() {
             return Err(DataError::NoQuestions { path: self.data.path.clone(), images: source.files.len() });
         }
@@ -123,7 +123,7 @@ impl Gathered {
                     self.data.records.push(Record { row, ..record });
                     self.notes.add(notes);
                 }
-                Err(fault) => self.data.put_aside(row, fault),
+                Err(fault) => self.data.skip_row(row, fault),
             }
         }
     }

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// An image inside a data file stays in memory if it has at most so many bytes: its index entry would be hardly smaller.
-pub(super) const KEPT_IN_MEMORY: usize = 1024;
+pub(super) const MAX_INLINE_BYTES: usize = 1024;
 
 /// The index entry of an image that is not in memory.
 pub struct StoredImage {

@@ -62,7 +62,7 @@ fn parquet_round_trips_with_lists_of_images_and_missing_cells() {
     write_parquet(&path, &records).unwrap();
     let data = open(&path).unwrap();
     assert_eq!(data.records(), records);
-    assert!(data.set_aside().is_empty() && data.records().iter().any(|r| r.answer.is_none()));
+    assert!(data.skipped_rows().is_empty() && data.records().iter().any(|r| r.answer.is_none()));
     let first = fs::read(&path).unwrap();
     write_parquet(&path, &records).unwrap();
     assert_eq!(first, fs::read(&path).unwrap());
@@ -77,7 +77,7 @@ fn files_of_other_writers_are_read() {
     let strict = OpenOptions { placement: ImagePlacement::AsWritten, ..OpenOptions::default() };
     let data = Dataset::open(&fixtures().join("paths.parquet"), &strict).unwrap();
     assert_eq!(data.records()[1].images.len(), 2);
-    assert_eq!(data.set_aside().len(), 1);
+    assert_eq!(data.skipped_rows().len(), 1);
     let data = open(&fixtures().join("paths.parquet")).unwrap();
     assert_eq!(data.records()[2].question, "<image>Three?");
 }
@@ -101,9 +101,9 @@ fn bad_rows_are_set_aside_with_a_reason_and_the_rest_keeps_its_order() {
     assert_eq!(data.records().iter().map(|r| r.row).collect::<Vec<_>>(), [0, 5]);
     assert_eq!(data.by_row(5).unwrap().question, "<image>good too");
     assert!(data.by_row(2).is_none());
-    let kinds: Vec<(&str, u64)> = data.set_aside_by_kind().iter().map(|(k, n)| (*k, *n)).collect();
+    let kinds: Vec<(&str, u64)> = data.skipped_by_kind().iter().map(|(k, n)| (*k, *n)).collect();
     assert_eq!(kinds, [(Fault::IMAGE_COUNT, 2), (Fault::IMAGE_DECODE, 2)]);
-    let reasons: Vec<String> = data.set_aside().iter().map(SetAside::to_string).collect();
+    let reasons: Vec<String> = data.skipped_rows().iter().map(SkippedRow::to_string).collect();
     let expected = [
         "has 2 `<image>` but the record has 1 image(s)",
         "0.png: not a readable PNG",
@@ -132,10 +132,10 @@ fn json_lines_with_every_fault() {
     let data = open(&path).unwrap();
     assert_eq!(data.records().iter().map(|r| r.row).collect::<Vec<_>>(), [0, 8]);
     assert_eq!((data.records()[0].answer.as_deref(), data.records()[0].id.as_deref()), (Some("3"), Some("9")));
-    let rows: Vec<u64> = data.set_aside().iter().map(|s| s.row).collect();
+    let rows: Vec<u64> = data.skipped_rows().iter().map(|s| s.row).collect();
     assert_eq!(rows, [1, 3, 4, 5, 6, 7]);
-    assert!(data.set_aside()[0].reason.contains("b.png"));
-    assert!(data.set_aside()[4].reason.contains("no question in column `problem`"));
+    assert!(data.skipped_rows()[0].reason.contains("b.png"));
+    assert!(data.skipped_rows()[4].reason.contains("no question in column `problem`"));
 }
 
 #[test]
@@ -147,23 +147,24 @@ fn records_found_unfit_later_join_the_list_in_order() {
         r#"{"problem": "<image>ok too", "image": "a.png"}"#,
     ]);
     let mut data = open(&path).unwrap();
-    let moved = data.set_aside_where(|r| r.question.contains("long").then(|| "900 tokens".to_string()));
-    assert_eq!((moved, data.len(), data.set_aside_count()), (1, 2, 2));
-    let listed: Vec<(u64, &str)> = data.set_aside().iter().map(|s| (s.row, s.kind)).collect();
+    let moved = data.skip_where(|r| r.question.contains("long").then(|| "900 tokens".to_string()));
+    assert_eq!((moved, data.len(), data.skipped_count()), (1, 2, 2));
+    let listed: Vec<(u64, &str)> = data.skipped_rows().iter().map(|s| (s.row, s.kind)).collect();
     assert_eq!(listed, [(1, Fault::UNFIT), (2, Fault::MISSING_FIELD)]);
-    let line = serde_json::to_string(&data.set_aside()[0]).unwrap();
+    let line = serde_json::to_string(&data.skipped_rows()[0]).unwrap();
     assert!(line.contains(r#""row":1,"row_in_file":1,"kind":"unfit","reason":"900 tokens""#), "{line}");
 }
 
 #[test]
 fn all_are_counted_but_not_all_are_listed() {
-    let lines: Vec<String> = (0..SET_ASIDE_KEPT + 50).map(|_| r#"{"problem": 1, "image": []}"#.to_string()).collect();
+    let lines: Vec<String> =
+        (0..MAX_SKIPPED_ROWS_STORED + 50).map(|_| r#"{"problem": 1, "image": []}"#.to_string()).collect();
     let lines: Vec<&str> = lines.iter().map(String::as_str).chain([r#"{"problem": "x"}"#; 60]).collect();
-    let broken = ["{"; SET_ASIDE_KEPT + 7];
+    let broken = ["{"; MAX_SKIPPED_ROWS_STORED + 7];
     let (_dir, path) = jsonl(&[&lines[..2], &broken[..]].concat());
     let data = open(&path).unwrap();
-    assert_eq!((data.len(), data.set_aside().len()), (2, SET_ASIDE_KEPT));
-    assert_eq!(data.set_aside_count(), SET_ASIDE_KEPT as u64 + 7);
+    assert_eq!((data.len(), data.skipped_rows().len()), (2, MAX_SKIPPED_ROWS_STORED));
+    assert_eq!(data.skipped_count(), MAX_SKIPPED_ROWS_STORED as u64 + 7);
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn parts_are_complete_disjoint_and_labelled_as_they_should_be() {
     assert_eq!(unlabelled.attach_labels(&assets().join("unlabelled.labels.jsonl")).unwrap(), n);
     let mut seen = HashSet::new();
     for part in [&warmup, &unlabelled, &validation, &test] {
-        assert!(part.set_aside().is_empty());
+        assert!(part.skipped_rows().is_empty());
         let own: HashSet<String> = part.records().iter().map(|r| r.images[0].hash()).collect();
         assert!(own.is_disjoint(&seen), "{}", part.path().display());
         seen.extend(own);

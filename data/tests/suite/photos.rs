@@ -21,7 +21,7 @@ fn folder(files: &[(&str, &[u8])]) -> TempDir {
     dir
 }
 
-fn asked(path: &Path, question: &str) -> Dataset {
+fn open_with_question(path: &Path, question: &str) -> Dataset {
     Dataset::open(path, &OpenOptions { template: Template::literal(question), ..OpenOptions::default() }).unwrap()
 }
 
@@ -47,9 +47,9 @@ fn a_folder_is_its_images_whatever_else_is_in_it() {
         ("1/2/3/4/5/e.png", PNG),
     ]);
     let question = "Is {question} in {{this}} {set?";
-    let data = asked(dir.path(), question);
+    let data = open_with_question(dir.path(), question);
     let ids: Vec<_> = data.records().iter().map(|r| r.id.as_deref().unwrap()).collect();
-    assert_eq!((ids, data.set_aside_count()), (vec!["A.PNG", "may/b.png"], 0));
+    assert_eq!((ids, data.skipped_count()), (vec!["A.PNG", "may/b.png"], 0));
     assert_eq!(data.records()[1].question, format!("<image>{question}"));
     let notes = data.notes().join("\n");
     assert!(["2 data files", "d.HEIC", "4/5"].iter().all(|part| notes.contains(part)), "{notes}");
@@ -59,7 +59,7 @@ fn a_folder_is_its_images_whatever_else_is_in_it() {
 fn a_folder_may_be_given_by_a_relative_path() {
     let dir = tempfile::tempdir_in(".").unwrap();
     std::fs::write(dir.path().join("a.png"), PNG).unwrap();
-    let data = asked(Path::new(dir.path().file_name().unwrap()), "What?");
+    let data = open_with_question(Path::new(dir.path().file_name().unwrap()), "What?");
     assert_eq!(data.records()[0].images[0].path.as_deref(), Some("a.png"));
 }
 
@@ -72,7 +72,10 @@ fn a_folder_without_a_question_names_the_flag() {
 #[test]
 fn a_labelled_file_gets_the_question_and_a_note_if_it_has_its_own() {
     for (table, notes) in [("image,answer\na.png,plum", 0), ("image,question,answer\na.png,Why?,plum", 1)] {
-        let data = asked(folder(&[("a.png", PNG), ("b.png", PNG), ("labels.csv", table.as_bytes())]).path(), "What?");
+        let data = open_with_question(
+            folder(&[("a.png", PNG), ("b.png", PNG), ("labels.csv", table.as_bytes())]).path(),
+            "What?",
+        );
         assert_eq!((data.records()[0].question.as_str(), answers(&data)), ("<image>What?", vec![Some("plum".into())]));
         assert_eq!(data.notes().iter().filter(|note| note.contains("column `question`")).count(), notes);
     }
@@ -93,7 +96,7 @@ fn json_labels_may_be_lists() {
     let stored = quorum_core::config::from_toml("", "stored").unwrap();
     let data = Dataset::open(&path, &OpenOptions::from(&stored.data)).unwrap();
     assert_eq!(answers(&data), [Some("plum".into())]);
-    assert!(data.set_aside()[0].reason.contains("data.answer_lists"));
+    assert!(data.skipped_rows()[0].reason.contains("data.answer_lists"));
 }
 
 #[test]
@@ -110,14 +113,15 @@ fn parquet_labels_may_be_lists() {
     column.close().unwrap();
     group.close().unwrap();
     writer.close().unwrap();
-    assert_eq!(answers(&asked(file.path(), "What?")), [melons(), Some("plum".into()), None]);
+    assert_eq!(answers(&open_with_question(file.path(), "What?")), [melons(), Some("plum".into()), None]);
 }
 
 #[test]
 fn skipped_rows_keep_their_names() {
     let table = b"id,image\nlong,a.png\nmissing,b.png\nbroken,c.png\n";
-    let mut data = asked(folder(&[("a.png", PNG), ("c.png", b"no image"), ("rows.csv", table)]).path(), "What?");
-    data.set_aside_where(|_| Some("too long".into()));
+    let mut data =
+        open_with_question(folder(&[("a.png", PNG), ("c.png", b"no image"), ("rows.csv", table)]).path(), "What?");
+    data.skip_where(|_| Some("too long".into()));
     let rows: Vec<_> = data.skipped().iter().map(|s| (s.row, s.id.as_deref().unwrap(), &*s.images[0])).collect();
     assert_eq!(rows, [(0, "long", "a.png"), (1, "missing", "b.png"), (2, "broken", "c.png")]);
     assert!(data.skipped().iter().all(|s| s.question.as_ref().unwrap().ends_with("What?") && !s.reason.is_empty()));

@@ -25,7 +25,7 @@ pub fn attend(q: &Tensor, k: &Tensor, v: &Tensor, index: &PackIndex, scale: f64)
         let (before, own) = prefix.split(&x, &p)?;
         out.push(x.rows_of(&(prefix.by_branch(&x, &before.matmul(&prefix.v)?)? + own.matmul(&x.v)?)?)?);
     }
-    Tensor::cat(&out, 0)?.index_select(&index.place, 0)
+    Tensor::cat(&out, 0)?.index_select(&index.positions, 0)
 }
 
 /// Gradients of q, k and v from that of the mixed values, in their shapes.
@@ -70,7 +70,7 @@ pub fn attend_backward(
         let dv_prefix = turned(&p_before)?.matmul(&d_before)?.transpose(0, 1)?;
         onto_prefix.push((branches.prefix.start, dk_prefix, dv_prefix));
     }
-    let back = |parts: Vec<Tensor>| Tensor::cat(&parts, 0)?.index_select(&index.place, 0);
+    let back = |parts: Vec<Tensor>| Tensor::cat(&parts, 0)?.index_select(&index.positions, 0);
     let (dq, mut dk, mut dv) = (back(dq)?, back(dk)?, back(dv)?);
     for (start, dk_prefix, dv_prefix) in onto_prefix {
         dk = add_at(&dk, start, &dk_prefix)?;

@@ -4,7 +4,7 @@ use super::block::Keeping;
 use super::generate::Job;
 use super::group::{Group, Peer};
 use super::model::Reach;
-use super::shard::{Call, Shard, Slab};
+use super::shard::{Call, HostWeights, Shard};
 use super::store::{Filler, Grads, Table};
 use super::vision::host;
 use crate::cpu::head::Policy;
@@ -87,12 +87,12 @@ impl Backend {
         Ok(Self { group, bf16: dtype == DType::BF16, shards: vec![shard] })
     }
 
-    fn slab<'a>(&self, engine: &Engine, weights: &'a [f32]) -> Result<Slab<'a>> {
+    fn host_weights<'a>(&self, engine: &Engine, weights: &'a [f32]) -> Result<HostWeights<'a>> {
         let expected = engine.plan.sizes.trainable;
         if weights.len() != expected {
             return Err(EngineError::SlabLength { what: "the parameter buffer", found: weights.len(), expected });
         }
-        Ok(Slab { weights, print: fingerprint(weights), bf16: self.bf16 })
+        Ok(HostWeights { weights, print: fingerprint(weights), bf16: self.bf16 })
     }
 
     /// Runs `work` for every shard, side by side; what they return, in their order.
@@ -126,14 +126,14 @@ impl Backend {
 
     /// Bytes of weights on each device: the frozen ones and this version of the others.
     pub fn weight_bytes(&self, engine: &Engine, weights: &[f32]) -> Result<Vec<usize>> {
-        let host_params = self.slab(engine, weights)?;
+        let host_params = self.host_weights(engine, weights)?;
         let bytes = |table: &Table| table.values().map(|t| t.elem_count() * t.dtype().size_in_bytes()).sum::<usize>();
         self.each(|shard, _| Ok(bytes(&shard.frozen) + bytes(&*shard.version(host_params)?)))
     }
 
     /// Log-probs and entropies of packs.
     pub fn score(&self, weights: &[f32], call: &Call) -> Result<Vec<PackScores>> {
-        let host_params = self.slab(call.engine, weights)?;
+        let host_params = self.host_weights(call.engine, weights)?;
         self.one(|shard, peer| {
             shard.run(peer, host_params, call, |on_device, batch, policy, _, scores| {
                 let passed = on_device.forward(batch, Reach::NONE, &mut |_, _| Ok(()))?;
@@ -153,7 +153,7 @@ impl Backend {
         ask: &Ask,
         lane: &mut [f32],
     ) -> Result<Vec<PackScores>> {
-        let host_params = self.slab(call.engine, weights)?;
+        let host_params = self.host_weights(call.engine, weights)?;
         let results = self.each(|shard, peer| {
             let mut grads = Grads::new(&shard.slices);
             let scores = shard.run(peer, host_params, call, |on_device, batch, policy, members, scores| {
@@ -170,7 +170,7 @@ impl Backend {
             Ok((scores, grads))
         })?;
         let (scores, grads): (Vec<_>, Vec<_>) = results.into_iter().unzip();
-        grads.into_iter().try_for_each(|grads| grads.into_slab(lane))?;
+        grads.into_iter().try_for_each(|grads| grads.add_to_flat(lane))?;
         Ok(scores.into_iter().next().unwrap_or_default())
     }
 
@@ -184,19 +184,19 @@ impl Backend {
         last: i32,
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<Vec<Vec<Sample>>> {
-        let host_params = self.slab(engine, weights)?;
+        let host_params = self.host_weights(engine, weights)?;
         let rope = engine.pool.rope(&engine.plan, last);
         self.one(|shard, peer| {
             let job = Job { rope: &rope, groups, policies, rows: shard.rows(), cancel };
-            shard.place(&*shard.version(host_params)?, peer).generate(&job)
+            shard.on_device(&*shard.version(host_params)?, peer).generate(&job)
         })
     }
 
     /// The tokens of some images.
     pub fn image_features(&self, engine: &Engine, weights: &[f32], images: &[&EncodedImage]) -> Result<Vec<f32>> {
-        let host_params = self.slab(engine, weights)?;
+        let host_params = self.host_weights(engine, weights)?;
         self.one(|shard, peer| {
-            let (tokens, _) = shard.place(&*shard.version(host_params)?, peer).see(images, Keeping::Nothing)?;
+            let (tokens, _) = shard.on_device(&*shard.version(host_params)?, peer).see(images, Keeping::Nothing)?;
             tokens.first().map_or(Ok(Vec::new()), host)
         })
     }
@@ -205,10 +205,10 @@ impl Backend {
     pub fn vision_trace(&self, engine: &Engine, weights: &[f32], images: &[&EncodedImage]) -> Result<VisionTrace> {
         let none = || EngineError::Request("the model has no vision tower".into());
         let vision = engine.plan.vision.as_ref().ok_or_else(none)?;
-        let host_params = self.slab(engine, weights)?;
+        let host_params = self.host_weights(engine, weights)?;
         self.one(|shard, peer| {
             let table = shard.version(host_params)?;
-            let on_device = shard.place(&table, peer);
+            let on_device = shard.on_device(&table, peer);
             let (mut patches, mut blocks) = (Vec::new(), Vec::new());
             let mut watch = |stage, x: &Tensor| {
                 match stage {
@@ -231,12 +231,12 @@ impl Backend {
 
     /// Logits `[tokens, vocab]` of a prompt, which was checked.
     pub fn logits(&self, engine: &Engine, weights: &[f32], prompt: &EncodedPrompt, last: i32) -> Result<Vec<f32>> {
-        let host_params = self.slab(engine, weights)?;
+        let host_params = self.host_weights(engine, weights)?;
         let mut batch = TokenBatch::default();
         batch.push(&engine.plan, &engine.pool.rope(&engine.plan, last), prompt, &[]);
         self.one(|shard, peer| {
             let table = shard.version(host_params)?;
-            let on_device = shard.place(&table, peer);
+            let on_device = shard.on_device(&table, peer);
             let passed = on_device.forward(&batch, Reach::NONE, &mut |_, _| Ok(()))?;
             let logits = on_device.weights.linear(&on_device.plan.head, &on_device.head_norm(&passed.x)?)?;
             host(&logits)

@@ -5,8 +5,8 @@
 use super::backend::Backend;
 use crate::{AdamW, Device, Engine, GenRequest, Pack, PackScores, PolicyDist, Trainer};
 use candle_core::DType;
-use quorum_core::purpose::Purpose;
 use quorum_core::seed::SampleKey;
+use quorum_core::task::TaskKind;
 use quorum_core::types::Sampling;
 use quorum_model::{AlphaMode, Checkpoint, EncodedPrompt, Partition, to_rgb};
 use std::path::PathBuf;
@@ -79,7 +79,7 @@ fn bf16_stays_near_f32_in_every_family() {
 fn bf16_rollout_and_training_agree_to_its_rounding() {
     let s = subject("qwen2_5_vl");
     let engine = engine(&s, DType::BF16);
-    let key = |sample| SampleKey { seed: 1, purpose: Purpose::Train, step: 0, prompt: 0, sample, view: 0 };
+    let key = |sample| SampleKey { seed: 1, purpose: TaskKind::Train, step: 0, prompt: 0, sample, view: 0 };
     let sampling = Sampling { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens: 30 };
     let request =
         |prompt| GenRequest { prompt, samples: (0..4).map(key).collect(), sampling, policy: PolicyDist::unmasked() };

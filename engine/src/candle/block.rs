@@ -21,7 +21,7 @@ pub struct Projected {
 }
 
 /// What the backward pass of a block reads.
-pub struct Kept {
+pub struct Saved {
     x_in: Tensor,
     projected: Projected,
     mixed: Tensor,
@@ -29,7 +29,7 @@ pub struct Kept {
     hidden: Tensor,
 }
 
-impl Kept {
+impl Saved {
     /// Queries, keys and values.
     pub fn projected(&self) -> &Projected {
         &self.projected
@@ -41,7 +41,7 @@ pub enum Tape {
     Nothing,
     /// The input; the forward pass is done again.
     Input(Tensor),
-    All(Box<Kept>),
+    All(Box<Saved>),
 }
 
 /// How much of a block the forward pass saves.
@@ -54,7 +54,7 @@ pub enum Keeping {
 
 impl Keeping {
     /// Keeps as much of a block's forward pass on x.
-    pub fn of(self, saved: Kept, x: &Tensor) -> Tape {
+    pub fn of(self, saved: Saved, x: &Tensor) -> Tape {
         match self {
             Self::Nothing => Tape::Nothing,
             Self::Input => Tape::Input(x.clone()),
@@ -99,11 +99,11 @@ impl Weights<'_> {
     }
 
     /// Rows behind the block, and everything its backward pass reads.
-    pub fn block(&self, b: &Block, x: &Tensor, rows: &Rows) -> Result<(Tensor, Kept)> {
+    pub fn block(&self, b: &Block, x: &Tensor, rows: &Rows) -> Result<(Tensor, Saved)> {
         let p = self.project(b, x, &rows.cos, &rows.sin)?;
         let mixed = ops::attend(&p.q, &p.k, &p.v, &rows.index, f64::from(b.scale()))?;
         let (x_mid, hidden, out) = self.finish(b, x, &mixed)?;
-        Ok((out, Kept { x_in: x.clone(), projected: p, mixed, x_mid, hidden }))
+        Ok((out, Saved { x_in: x.clone(), projected: p, mixed, x_mid, hidden }))
     }
 
     /// Gradient of the block's input from that of its output.
@@ -132,7 +132,7 @@ impl Weights<'_> {
         &self,
         b: &Block,
         rows: &Rows,
-        saved: &Kept,
+        saved: &Saved,
         dx: &Tensor,
         grads: &mut Grads,
     ) -> Result<Tensor> {

@@ -14,7 +14,7 @@ const BLOCK: usize = 512;
 
 /// A request for one token: the row of logits and the uniform random number to sample with.
 #[derive(Debug, Clone, Copy)]
-pub struct Wanted {
+pub struct DrawRequest {
     pub row: usize,
     pub u: f64,
 }
@@ -22,7 +22,7 @@ pub struct Wanted {
 /// Samples tokens and returns them with their log-probs, in request order.
 pub fn tokens(
     rows: &PolicyRows,
-    requests: &[Wanted],
+    requests: &[DrawRequest],
     s: &Sampling,
     inverse_temperature: f32,
 ) -> Result<Vec<(u32, f32)>> {
@@ -44,7 +44,7 @@ pub fn tokens(
     let vocab = rows.z.dim(1)?;
     let at = requests.iter().zip(&chosen).map(|(w, &token)| (w.row * vocab) as u32 + token).collect();
     let z = picked(&rows.z.flatten_all()?, at)?.to_vec1::<f32>()?;
-    let with_logprob = |((w, token), z): ((&Wanted, u32), f32)| (token, z - stats[w.row][0] - stats[w.row][1]);
+    let with_logprob = |((w, token), z): ((&DrawRequest, u32), f32)| (token, z - stats[w.row][0] - stats[w.row][1]);
     Ok(requests.iter().zip(chosen).zip(z).map(with_logprob).collect())
 }
 
@@ -54,11 +54,11 @@ fn picked(x: &Tensor, rows: Vec<u32>) -> Result<Tensor> {
 }
 
 /// top-k and top-p: whole rows travel.
-fn filtered(rows: &PolicyRows, requests: &[Wanted], s: &Sampling, inverse_temperature: f32) -> Result<Vec<u32>> {
+fn filtered(rows: &PolicyRows, requests: &[DrawRequest], s: &Sampling, inverse_temperature: f32) -> Result<Vec<u32>> {
     let (z, p) = (rows.z.to_vec2::<f32>()?, rows.p.to_vec2::<f32>()?);
     let max = rows.max.flatten_all()?.to_vec1::<f32>()?;
     let mut scratch = DrawScratch::default();
-    let one = |w: &Wanted| {
+    let one = |w: &DrawRequest| {
         let row = DrawRow { z: &z[w.row], p: &p[w.row], max: max[w.row], inverse_temperature };
         draw(row, s, || w.u, &mut scratch) as u32
     };
@@ -66,7 +66,7 @@ fn filtered(rows: &PolicyRows, requests: &[Wanted], s: &Sampling, inverse_temper
 }
 
 /// Inverse CDF over weights `[n, vocab]`, first over blocks, then inside one.
-fn by_blocks(weights: &Tensor, requests: &[Wanted]) -> Result<Vec<u32>> {
+fn by_blocks(weights: &Tensor, requests: &[DrawRequest]) -> Result<Vec<u32>> {
     let (n, vocab) = weights.dims2()?;
     let blocks = vocab.div_ceil(BLOCK);
     let weights = weights.pad_with_zeros(1, 0, blocks * BLOCK - vocab)?.reshape((n * blocks, BLOCK))?;
@@ -108,7 +108,7 @@ mod tests {
         let sum = total(&row);
         for step in 0..2000 {
             let u = f64::from(step) / 2000.0 + 1e-4;
-            let token = by_blocks(&weights, &[Wanted { row: 0, u }]).unwrap()[0] as usize;
+            let token = by_blocks(&weights, &[DrawRequest { row: 0, u }]).unwrap()[0] as usize;
             let before = total(&row[..token]);
             assert!(row[token] > 0.0 && before <= u * sum + 1e-3 && u * sum < before + f64::from(row[token]) + 1e-3);
         }

@@ -1,7 +1,7 @@
 //! Sampling on the device: prompts are prefilled in chunks, then the responses of all groups are decoded together on a grid
 //! that shrinks as they finish.
 
-use super::draw::{Wanted, tokens};
+use super::draw::{DrawRequest, tokens};
 use super::head::DevicePolicy;
 use super::kv::{Cache, PromptKv};
 use super::model::{OnDevice, Reach};
@@ -34,7 +34,7 @@ struct Grid {
     /// Of the job.
     groups: Vec<usize>,
     width: usize,
-    slots: Vec<Option<usize>>,
+    row_indices: Vec<Option<usize>>,
 }
 
 impl OnDevice<'_> {
@@ -141,8 +141,8 @@ impl OnDevice<'_> {
             let height = from[at + n - 1] - start + 1;
             let normed = self.head_norm(&x.narrow(0, start, height)?)?;
             let policy = self.policy_rows(&normed, &policies[group])?;
-            let mut draws = |i: usize| Wanted { row: from[i] - start, u: rows[alive[i]].uniform() };
-            let draws: Vec<Wanted> = (at..at + n).map(&mut draws).collect();
+            let mut draws = |i: usize| DrawRequest { row: from[i] - start, u: rows[alive[i]].uniform() };
+            let draws: Vec<DrawRequest> = (at..at + n).map(&mut draws).collect();
             let inverse_temperature = job.policies[group].inverse_temperature;
             all.extend(tokens(&policy, &draws, &job.groups[group].sampling, inverse_temperature)?);
             at += n;
@@ -167,16 +167,16 @@ impl OnDevice<'_> {
         let mut cache = Cache::new(&kv, grid.width, self.dtype, self.device)?;
         // The cache has its own.
         drop(prompts);
-        let mut step = Step::new(self, grid.slots.len(), cache.room)?;
+        let mut step = Step::new(self, grid.row_indices.len(), cache.capacity)?;
         for t in 0.. {
             self.go_on(job)?;
             let Some(smaller) = grid.shrink(rows, &mut cache)? else { break };
             if cache.reserve(t)? || smaller {
-                step = Step::new(self, grid.slots.len(), cache.room)?;
+                step = Step::new(self, grid.row_indices.len(), cache.capacity)?;
             }
             let x = step.run(self, &cache, self.newest(job, t, &grid, rows))?;
-            let living = |cell: usize| grid.slots[cell].filter(|&i| rows[i].finish.is_none()).map(|i| (cell, i));
-            let (from, alive): (Vec<usize>, Vec<usize>) = (0..grid.slots.len()).filter_map(living).unzip();
+            let living = |cell: usize| grid.row_indices[cell].filter(|&i| rows[i].finish.is_none()).map(|i| (cell, i));
+            let (from, alive): (Vec<usize>, Vec<usize>) = (0..grid.row_indices.len()).filter_map(living).unzip();
             count.add(if first { alive.len() } else { 0 });
             self.next_tokens(job, policies, x, &from, &alive, rows)?;
         }
@@ -186,7 +186,8 @@ impl OnDevice<'_> {
     /// The newest token of every grid cell, which is token `t` of its response.
     fn newest(&self, job: &Job, t: usize, grid: &Grid, rows: &[Row]) -> Newest {
         let last = |cell: &Option<usize>| cell.and_then(|i| rows[i].tokens.last().copied()).unwrap_or(0);
-        let mut newest = Newest { ids: grid.slots.iter().map(last).collect(), cos: Vec::new(), sin: Vec::new(), t };
+        let mut newest =
+            Newest { ids: grid.row_indices.iter().map(last).collect(), cos: Vec::new(), sin: Vec::new(), t };
         for &group in grid.groups.iter().flat_map(|g| std::iter::repeat_n(g, grid.width)) {
             let position = job.groups[group].prompt.next_position + t as i32;
             job.rope.extend([position; 3], &mut newest.cos, &mut newest.sin);
@@ -207,20 +208,21 @@ impl Grid {
         }
         let width = groups.iter().map(|g| g.1.len()).max()?;
         let row_indices = groups.iter().flat_map(|(_, m)| (0..width).map(|r| m.get(r).copied())).collect();
-        Some(Self { groups: groups.iter().map(|g| g.0).collect(), width, slots: row_indices })
+        Some(Self { groups: groups.iter().map(|g| g.0).collect(), width, row_indices })
     }
 
     /// Drops finished rows if that at least halves the grid, and returns whether it did. `None` if nothing is left to decode.
     fn shrink(&mut self, rows: &[Row], cache: &mut Cache) -> Result<Option<bool>> {
         let Some(smaller) = Self::of(rows) else { return Ok(None) };
-        if smaller.slots.len() * 2 > self.slots.len() {
+        if smaller.row_indices.len() * 2 > self.row_indices.len() {
             return Ok(Some(false));
         }
         let group = |g: &usize| self.groups.iter().position(|old| old == g).unwrap_or(0) as u32;
-        let cell =
-            |s: &Option<usize>| s.and_then(|i| self.slots.iter().position(|old| *old == Some(i))).unwrap_or(0) as u32;
+        let cell = |s: &Option<usize>| {
+            s.and_then(|i| self.row_indices.iter().position(|old| *old == Some(i))).unwrap_or(0) as u32
+        };
         let (groups, row_indices): (Vec<u32>, Vec<u32>) =
-            (smaller.groups.iter().map(group).collect(), smaller.slots.iter().map(cell).collect());
+            (smaller.groups.iter().map(group).collect(), smaller.row_indices.iter().map(cell).collect());
         cache.keep(&groups, &row_indices)?;
         *self = smaller;
         Ok(Some(true))

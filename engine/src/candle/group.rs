@@ -15,14 +15,14 @@ type Result<T> = std::result::Result<T, EngineError>;
 type Item = Arc<dyn Any + Send + Sync>;
 
 /// How long the shards may compute without meeting.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a shard looks for the others before it sleeps: sums of a decoding step are microseconds apart on GPUs.
 const SPIN: Duration = Duration::from_micros(50);
 
 /// The tensor parallel group: the devices of one engine.
 pub struct Group {
     devices: Devices,
-    patience: Duration,
+    timeout: Duration,
     all_reduce: AllReduce,
     /// One call at a time: the shards of two would wait for one another, and a step being recorded would take in the other's work.
     calls: Mutex<()>,
@@ -60,14 +60,14 @@ pub struct Peer<'a> {
 impl Group {
     /// The shards of an engine on `devices`.
     pub fn new(devices: Devices) -> Self {
-        Self::with_patience(devices, PATIENCE)
+        Self::with_timeout(devices, TIMEOUT)
     }
 
-    fn with_patience(devices: Devices, timeout: Duration) -> Self {
+    fn with_timeout(devices: Devices, timeout: Duration) -> Self {
         let all_reduce = AllReduce::new(&devices);
         let (state, calls) = (Mutex::default(), Mutex::default());
         let (met, done, turns) = (Condvar::new(), Condvar::new(), AtomicU64::new(0));
-        Self { devices, patience: timeout, all_reduce, calls, state, met, done, turns }
+        Self { devices, timeout, all_reduce, calls, state, met, done, turns }
     }
 
     fn world(&self) -> usize {
@@ -130,14 +130,14 @@ impl Group {
             if state.progress != seen {
                 (seen, since) = (state.progress, Instant::now());
             }
-            if since.elapsed() >= self.patience && state.ended.is_none() {
+            if since.elapsed() >= self.timeout && state.ended.is_none() {
                 let absent = |s: &State, rank: usize| !s.finished[rank] && s.items[rank].is_none();
                 let late: Vec<usize> = (0..self.world()).filter(|&rank| absent(&state, rank)).collect();
                 drop(state);
                 self.end(self.late(&late));
                 state = self.state();
             }
-            let tick = (self.patience / 8).max(Duration::from_millis(1));
+            let tick = (self.timeout / 8).max(Duration::from_millis(1));
             state = self.done.wait_timeout(state, tick).unwrap_or_else(PoisonError::into_inner).0;
         }
     }
@@ -177,7 +177,7 @@ impl Group {
     fn late(&self, ranks: &[usize]) -> EngineError {
         let names: Vec<String> = ranks.iter().map(|&rank| self.name(rank)).collect();
         let who = if names.is_empty() { "every shard".into() } else { names.join(" and ") };
-        EngineError::Device(format!("{who} did not come to a sum for {:.1} s", self.patience.as_secs_f64()))
+        EngineError::Device(format!("{who} did not come to a sum for {:.1} s", self.timeout.as_secs_f64()))
     }
 }
 
@@ -261,7 +261,7 @@ mod tests {
 
     fn group(n: usize, milliseconds: u64) -> Group {
         let devices = vec!["candle-cpu"; n].join("+").parse().unwrap();
-        Group::with_patience(devices, Duration::from_millis(milliseconds))
+        Group::with_timeout(devices, Duration::from_millis(milliseconds))
     }
 
     fn tensor(x: f32) -> Tensor {

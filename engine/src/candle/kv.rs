@@ -42,7 +42,7 @@ pub struct Cache {
     pub groups: usize,
     kv_heads: usize,
     /// How many generated tokens fit per sequence.
-    pub room: usize,
+    pub capacity: usize,
 }
 
 impl Cache {
@@ -66,23 +66,23 @@ impl Cache {
         let mask: Vec<f32> =
             lengths.iter().flat_map(|&len| (0..longest).map(move |i| if i < len { 0.0 } else { NEVER })).collect();
         let prefix_mask = Tensor::from_vec(mask, (prompts.len(), 1, longest), device)?;
-        Ok(Self { layers, prefix_mask, groups: prompts.len(), kv_heads, room: GPU_TOKENS })
+        Ok(Self { layers, prefix_mask, groups: prompts.len(), kv_heads, capacity: GPU_TOKENS })
     }
 
     /// Grows the cache to fit token `t` of every sequence. Returns true if the tensors were reallocated.
     pub fn reserve(&mut self, t: usize) -> Result<bool> {
-        if t < self.room {
+        if t < self.capacity {
             return Ok(false);
         }
         for own in self.layers.iter_mut().flat_map(|l| &mut l.own) {
-            *own = own.pad_with_zeros(1, 0, self.room)?;
+            *own = own.pad_with_zeros(1, 0, self.capacity)?;
         }
-        self.room *= 2;
+        self.capacity *= 2;
         Ok(true)
     }
 
     /// Where [`Cache::step`] books a token whose number in its response is `at` `[1]`.
-    pub fn places(&self, at: &Tensor) -> Result<Tensor> {
+    pub fn write_indices(&self, at: &Tensor) -> Result<Tensor> {
         let none = || EngineError::Device("decoding needs a layer".into());
         let (rows, _, hd) = self.layers.first().ok_or_else(none)?.own[0].dims3()?;
         Ok(at.reshape((1, 1, 1))?.broadcast_as((rows, 1, hd))?.contiguous()?)

@@ -8,7 +8,7 @@ use candle_core::backend::BackendStorage;
 use candle_core::cuda::CudaStorageSlice;
 use candle_core::cuda::cudarc::driver::{CudaSlice, CudaStream, DevicePtrMut, DeviceRepr};
 use candle_core::{CpuStorage, CudaStorage, InplaceOp1, Layout, Tensor, bail};
-use quorum_fabric::collective::Patience;
+use quorum_fabric::collective::Timeout;
 use quorum_fabric::nccl::{BF16, Communicator, FLOAT, SUM, new_id};
 use std::ffi::{c_int, c_void};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 type Result<T> = std::result::Result<T, EngineError>;
 
 /// How long forming the group, or queueing one sum, may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The communicators of an engine's shards, in their order.
 pub struct Ring {
@@ -56,7 +56,7 @@ impl Ring {
         let Some(id) = id.as_ref() else { return Ok(()) };
         let cut = self.cut.clone();
         let interrupt = Arc::new(move || cut.load(Ordering::Acquire).then(|| "another shard failed".to_owned()));
-        let timeout = Patience { deadline: PATIENCE, interrupt };
+        let timeout = Timeout { deadline: PATIENCE, interrupt };
         let (rank, world, device) = (peer.rank(), peer.world(), self.peers[peer.rank()].0);
         let formed = Communicator::form(id, rank, world, device, timeout);
         *self.held(rank) = Some(Held(formed.map_err(|e| EngineError::Device(e.to_string()))?));

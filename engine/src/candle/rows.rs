@@ -46,7 +46,7 @@ pub struct PackIndex {
     pub(super) runs: Vec<Rectangle>,
     pub(super) branches: Vec<Branches>,
     /// Maps each row to its position in the concatenation of all rectangles (runs, then branches).
-    pub(super) place: Tensor,
+    pub(super) positions: Tensor,
 }
 
 /// Runs of about the same length that attend to themselves.
@@ -82,7 +82,7 @@ impl PackIndex {
             // Without causality a padded key would be seen, so only equal lengths go together.
             lengths.entry(if causal { run.len.next_power_of_two() } else { run.len }).or_default().push(run);
         }
-        let mut map = Map { n, device, place: vec![0; n], filled: 0 };
+        let mut map = Map { n, device, positions: vec![0; n], filled: 0 };
         let (mut runs, mut branches) = (Vec::new(), Vec::new());
         for group in lengths.into_values() {
             let len = longest(&group);
@@ -97,7 +97,7 @@ impl PackIndex {
                 branches.push(Branches { prefix, own: map.rectangle(part, causal)? });
             }
         }
-        let positions = Tensor::from_vec(map.place, n, device)?;
+        let positions = Tensor::from_vec(map.positions, n, device)?;
         #[cfg(feature = "cuda")]
         let spans = if device.is_cuda() { Some(super::fused::spans(packs, n, causal, device)?) } else { None };
         Ok(Self {
@@ -105,7 +105,7 @@ impl PackIndex {
             spans,
             runs,
             branches,
-            place: positions,
+            positions,
         })
     }
 }
@@ -118,7 +118,7 @@ fn longest(runs: &[Run]) -> usize {
 struct Map<'a> {
     n: usize,
     device: &'a Device,
-    place: Vec<u32>,
+    positions: Vec<u32>,
     filled: u32,
 }
 
@@ -129,7 +129,7 @@ impl Map<'_> {
         for (i, run) in runs.iter().enumerate() {
             for j in 0..run.len {
                 rows[i * len + j] = (run.start + j) as u32;
-                self.place[run.start + j] = self.filled + (i * len + j) as u32;
+                self.positions[run.start + j] = self.filled + (i * len + j) as u32;
             }
         }
         self.filled += rows.len() as u32;

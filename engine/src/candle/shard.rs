@@ -13,7 +13,7 @@ use crate::plan::batch::{Sharing, TokenBatch};
 use crate::schedule::packs_within;
 use crate::types::{Pack, PackScores};
 use candle_core::{DType, Device};
-use quorum_core::footprint::{GPU_LARGE_SLAB, GPU_ROWS, ROWS};
+use quorum_core::footprint::{GPU_LARGE_PARAMS, GPU_ROWS, ROWS};
 use std::sync::{Arc, Mutex, PoisonError};
 
 type Result<T> = std::result::Result<T, EngineError>;
@@ -48,13 +48,13 @@ impl Shard {
     }
 
     /// The trainable weights on the device, uploaded again only if their fingerprint changed.
-    pub fn version(&self, host: Slab) -> Result<Arc<Table>> {
+    pub fn version(&self, host: HostWeights) -> Result<Arc<Table>> {
         let mut cached = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
         let table = match cached.iter().position(|(p, _)| *p == host.print) {
             Some(i) => cached.remove(i).1,
             None => {
                 // Evict first, to free memory for the upload.
-                while cached.len() >= if host.weights.len() > GPU_LARGE_SLAB { 1 } else { 2 } {
+                while cached.len() >= if host.weights.len() > GPU_LARGE_PARAMS { 1 } else { 2 } {
                     cached.remove(0);
                 }
                 Arc::new(upload(&self.plan, &self.slices, host.weights, host.bf16, self.dtype, &self.device)?)
@@ -64,7 +64,7 @@ impl Shard {
         Ok(table)
     }
 
-    pub fn place<'a>(&'a self, trainable: &'a Table, peer: Peer<'a>) -> OnDevice<'a> {
+    pub fn on_device<'a>(&'a self, trainable: &'a Table, peer: Peer<'a>) -> OnDevice<'a> {
         let weights = Weights { frozen: &self.frozen, trainable, peer: Some(peer) };
         OnDevice {
             plan: &self.plan,
@@ -86,12 +86,12 @@ impl Shard {
     pub fn run(
         &self,
         peer: Peer,
-        host: Slab,
+        host: HostWeights,
         call: &Call,
         mut step: impl FnMut(&OnDevice, &TokenBatch, &DevicePolicy, &[usize], &mut [PackScores]) -> Result<()>,
     ) -> Result<Vec<PackScores>> {
         let table = self.version(host)?;
-        let on_device = self.place(&table, peer);
+        let on_device = self.on_device(&table, peer);
         let policy = on_device.policy(call.policy)?;
         let rope = call.engine.pool.rope(&call.engine.plan, call.last);
         let mut all = Vec::with_capacity(call.members.len());
@@ -109,7 +109,7 @@ impl Shard {
 
 /// One version of the weights on the host.
 #[derive(Clone, Copy)]
-pub struct Slab<'a> {
+pub struct HostWeights<'a> {
     pub weights: &'a [f32],
     /// Fingerprint that distinguishes versions.
     pub print: u128,

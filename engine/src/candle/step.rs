@@ -81,7 +81,7 @@ impl Step {
     /// All that is recorded: from token to token nothing changes but the tensors' values.
     fn compute(&self, on_device: &OnDevice, cache: &Cache) -> Result<()> {
         let mut x = on_device.embed_tokens(&self.ids)?;
-        let indices = cache.places(&self.at)?;
+        let indices = cache.write_indices(&self.at)?;
         for (layer, block) in on_device.plan.blocks.iter().enumerate() {
             let p = on_device.weights.project(block, &x, &self.cos, &self.sin)?;
             let kv = cache.step(layer, &indices, &self.own_mask, &p.k, &p.v)?;

@@ -87,7 +87,7 @@ impl<'a> Grads<'a> {
     }
 
     /// Adds all gradients to a flat buffer in the layout of the trainable parameters.
-    pub fn into_slab(self, flat: &mut [f32]) -> Result<()> {
+    pub fn add_to_flat(self, flat: &mut [f32]) -> Result<()> {
         let mut values = Vec::new();
         for (p, sum) in self.sums.into_values() {
             fetch(&sum.flatten_all()?, &mut values)?;

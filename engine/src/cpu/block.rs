@@ -92,7 +92,7 @@ impl Block {
     fn add_branch(&self, i: usize, w: &Weights, input: &[f32], rows: usize, x: &mut [f32], a: &mut Hidden) {
         let (linear, d) = ([&self.out, &self.mlp.down][i], self.norm1.width());
         let Some(scale) = self.scales.get(i) else { return linear.forward_add(w, input, rows, x) };
-        let y = a.unscaled[i].room(rows * d);
+        let y = a.unscaled[i].reserve_slice(rows * d);
         linear.forward(w, input, rows, y);
         y.chunks_exact(d).zip(x.chunks_exact_mut(d)).for_each(|(y, x)| add_products(w.vector(scale), y, x));
     }
@@ -169,7 +169,7 @@ impl Block {
         self.norm2.backward(w, &a.x_mid, n, &a.mlp.stats, &s.dh, dx, grads);
         let dy = self.branch_backward(0, w, &a.mlp, dx, grads);
         self.out.backward_weights(w, &a.mixed.out, &dy, n, grads, &mut s.gemm);
-        self.out.backward_input(w, &dy, n, s.mlp.d_act.room(n * self.out.n_in));
+        self.out.backward_input(w, &dy, n, s.mlp.d_act.reserve_slice(n * self.out.n_in));
         self.mix_backward(w, rows, &a.mixed, grads, &mut s.mlp, &mut s.attention);
         self.norm1.again(w, &a.x_in, n, &a.mixed.norm_stats, &mut s.h);
         self.qkv.backward_weights(w, &s.h, &s.mlp.d_wide, n, grads, &mut s.gemm);
@@ -180,5 +180,5 @@ impl Block {
 
 /// Copies a slice into a reused buffer.
 pub fn keep(to: &mut Buffer, from: &[f32]) {
-    to.room(from.len()).copy_from_slice(from);
+    to.reserve_slice(from.len()).copy_from_slice(from);
 }

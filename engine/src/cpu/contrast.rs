@@ -135,7 +135,7 @@ impl Contrast {
 
     fn texts(&self, plan: &Plan, w: &Weights, texts: &[&[u32]], ws: &mut Workspace) -> Vec<f32> {
         let (d, n) = (plan.hidden(), texts.iter().map(|ids| ids.len()).sum());
-        let (x, mut packs, mut at) = (ws.x.room(n * d), Vec::new(), 0);
+        let (x, mut packs, mut at) = (ws.x.reserve_slice(n * d), Vec::new(), 0);
         for ids in texts {
             let own = &mut x[at * d..(at + ids.len()) * d];
             plan.embed_tokens(w, ids, own);
@@ -161,7 +161,7 @@ impl AttentionPool {
         let (d, ends) = (self.out.n_in, rows.ends());
         let mut probe = vec![0.0; 3 * d];
         self.qkv.forward(w, w.vector(&self.probe), 1, &mut probe);
-        let qkv = qkv.room(rows.n * 3 * d);
+        let qkv = qkv.reserve_slice(rows.n * 3 * d);
         self.qkv.forward(w, x, rows.n, qkv);
         // The probe's query replaces each image's last query, and only those rows are read.
         for end in &ends {

@@ -130,7 +130,7 @@ impl DeltaNet {
     }
 
     /// Where each of a head's taps is in the convolution's weight.
-    fn tap_places(&self, columns: &[Range<usize>; 3]) -> impl Iterator<Item = usize> {
+    fn tap_offsets(&self, columns: &[Range<usize>; 3]) -> impl Iterator<Item = usize> {
         let kernel = self.kernel();
         (0..kernel).rev().flat_map(move |tap| columns.iter().cloned().flatten().map(move |c| c * kernel + tap))
     }
@@ -139,7 +139,7 @@ impl DeltaNet {
         let (heads, keys, dk, dv) = (self.heads.heads, self.heads.kv_heads, self.key_dim, self.heads.hd);
         let (key, b, conv) = (h / (heads / keys), self.channels() + heads * dv + h, w.vector(&self.conv));
         let columns = [(key * dk, dk), ((keys + key) * dk, dk), (2 * keys * dk + h * dv, dv)].map(|(at, n)| at..at + n);
-        let taps = self.tap_places(&columns).map(|at| conv[at]).collect();
+        let taps = self.tap_offsets(&columns).map(|at| conv[at]).collect();
         let (rate, dt_bias) = (exp(w.vector(&self.a_log)[h]), w.vector(&self.dt_bias)[h]);
         Head { key_dim: dk, columns, width: 2 * dk + dv, gates: [b, b + heads], taps, rate, dt_bias }
     }
@@ -211,7 +211,7 @@ impl DeltaNet {
             let (mut d_qkv, mut d_gates) = (vec![0.0; t.qkv.len()], vec![[0.0f32; 2]; n]);
             for strip in self.strips() {
                 let size = strip.len() * dk;
-                let before = scratch.room(n * size);
+                let before = scratch.reserve_slice(n * size);
                 tree.forward(size, |row, state| {
                     before[row * size..][..size].copy_from_slice(state);
                     advance(head.token(&t, row, &strip), state, &mut [0.0; STRIP]);
@@ -237,7 +237,7 @@ impl DeltaNet {
             }
             let d_taps = head.convolution_backward(tree, &t, &mut d_qkv, dx, ld);
             if let Some(sum) = grads.of(&self.conv) {
-                self.tap_places(&head.columns).zip(d_taps).for_each(|(at, d)| sum[at] += d);
+                self.tap_offsets(&head.columns).zip(d_taps).for_each(|(at, d)| sum[at] += d);
             }
         }
     }

@@ -121,7 +121,7 @@ impl Plan {
         let rows = self.see(w, &batch.images, &mut ws.vision, keep, &mut ws.scratch)?;
         let (mut tokens, n) = (&ws.vision.main.out, batch.image_rows.len());
         if let Some(adapter) = self.adapter_of(batch) {
-            ws.adapted.room(n * d).copy_from_slice(&tokens[..n * d]);
+            ws.adapted.reserve_slice(n * d).copy_from_slice(&tokens[..n * d]);
             adapter.forward(w, tokens, n, &mut ws.adapted, d);
             tokens = &ws.adapted;
         }
@@ -168,7 +168,7 @@ impl Plan {
         self.head_scores(w, batch, &ws.x, policy, scores, &mut ws.head)?;
         let gradient = scores.iter().enumerate().map(|(i, s)| objective(i, s)).collect::<Result<Vec<_>, _>>()?;
         let (n, d) = (batch.len(), self.hidden());
-        let dx = ws.dx.room(n * d);
+        let dx = ws.dx.reserve_slice(n * d);
         dx.fill(0.0);
         self.head_backward(w, batch, policy, &gradient, dx, grads, &mut ws.head, &mut ws.scratch.gemm);
         let rows = Rows { n, packs: &batch.packs, cos: &batch.cos, sin: &batch.sin };

@@ -93,7 +93,7 @@ fn prefill_batches(requests: &[GenRequest], threads: usize) -> Vec<Range<usize>>
 /// Samples by one version of the weights; made by [`Engine::decoder`].
 pub struct Decoder<'a> {
     engine: &'a Engine,
-    slab: &'a [f32],
+    params: &'a [f32],
     panels: Arc<Panels>,
     /// One a shard.
     steps: Vec<Step>,
@@ -102,7 +102,7 @@ pub struct Decoder<'a> {
 impl<'a> Decoder<'a> {
     pub(crate) fn new(engine: &'a Engine, params: &'a [f32]) -> Result<Self, EngineError> {
         let panels = engine.pool.panels(&engine.plan, params, engine.threads)?;
-        Ok(Self { engine, slab: params, panels, steps: Vec::new() })
+        Ok(Self { engine, params, panels, steps: Vec::new() })
     }
 
     /// Reads prompts and draws the first token of each response: a rollout a request, in order. Adjacent requests with the same prompt, such as
@@ -137,7 +137,7 @@ impl<'a> Decoder<'a> {
         rope: &Arc<RopeTable>,
         ws: &mut Workspace,
     ) -> Result<Vec<Rollout>, EngineError> {
-        let (plan, weights) = (&*self.engine.plan, self.panels.weights(self.slab));
+        let (plan, weights) = (&*self.engine.plan, self.panels.weights(self.params));
         let mut batch = TokenBatch::default();
         let mut packs = Vec::with_capacity(requests.len());
         for (pack, alike) in requests.chunk_by(same_prompt).enumerate() {
@@ -198,7 +198,7 @@ impl<'a> Decoder<'a> {
         rollouts: impl IntoIterator<Item = &'r mut Rollout>,
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<(), EngineError> {
-        let (Engine { plan, pool, threads, .. }, weights) = (self.engine, self.panels.weights(self.slab));
+        let (Engine { plan, pool, threads, .. }, weights) = (self.engine, self.panels.weights(self.params));
         let mut rollouts: Vec<&mut Rollout> = rollouts.into_iter().collect();
         let rows: Vec<Living> = rollouts.iter_mut().flat_map(|r| r.twins_together()).collect();
         let twins: Vec<usize> = rows.chunk_by(Living::is_twin).map(<[_]>::len).collect();
@@ -235,7 +235,7 @@ impl<'a> Decoder<'a> {
 mod tests {
     use super::*;
     use crate::types::PolicyDist;
-    use quorum_core::{Purpose, SampleKey, Sampling};
+    use quorum_core::{SampleKey, Sampling, TaskKind};
     use quorum_model::Checkpoint;
 
     #[test]
@@ -247,7 +247,7 @@ mod tests {
         let prompts = ["one", "one", "one", "two"].map(|text| model.processor.encode_prompt(text, &[]).unwrap());
         let request = |(prompt, temperature)| GenRequest {
             prompt,
-            samples: vec![SampleKey { seed: 1, purpose: Purpose::Train, step: 0, prompt: 0, sample: 0, view: 0 }],
+            samples: vec![SampleKey { seed: 1, purpose: TaskKind::Train, step: 0, prompt: 0, sample: 0, view: 0 }],
             sampling: Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: 4 },
             policy: PolicyDist { temperature, ..PolicyDist::unmasked() },
         };

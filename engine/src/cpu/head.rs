@@ -63,7 +63,7 @@ pub struct HeadBuffers {
 impl HeadBuffers {
     /// The policy of row `i` of the chunk, whose rows have `vocab` logits. Each row can be read once.
     pub fn read(&mut self, i: usize, vocab: usize, policy: &Policy) -> Result<Distribution<'_>, EngineError> {
-        let (z, p) = (&mut self.z[i * vocab..][..vocab], self.p.room(vocab));
+        let (z, p) = (&mut self.z[i * vocab..][..vocab], self.p.reserve_slice(vocab));
         let row = policy_row(z, p, policy.inverse_temperature, &policy.forbidden);
         Ok(Distribution { z, p, row: row.ok_or_else(|| EngineError::NotFinite("the logits".into()))? })
     }
@@ -105,7 +105,7 @@ impl Plan {
     /// Logits of some of the normed rows, into `b.z`.
     fn head_chunk(&self, w: &Weights, rows: Range<usize>, b: &mut HeadBuffers) {
         let (v, d) = (self.head.n_out, self.head.n_in);
-        self.head.forward(w, &b.normed[rows.start * d..rows.end * d], rows.len(), b.z.room(rows.len() * v));
+        self.head.forward(w, &b.normed[rows.start * d..rows.end * d], rows.len(), b.z.reserve_slice(rows.len() * v));
     }
 
     /// `n` rows in chunks of about one size: each reads the whole matrix, however few its rows.
@@ -196,7 +196,7 @@ impl Plan {
             self.head.backward_weights(w, &b.normed[states.clone()], dz, rows.len(), grads, s);
             self.head.backward_input(w, dz, rows.len(), &mut b.d_normed[states]);
         }
-        b.dx.room(n * d).fill(0.0);
+        b.dx.reserve_slice(n * d).fill(0.0);
         self.norm.backward(w, &b.x, n, &b.stats, &b.d_normed, &mut b.dx, grads);
         for (head, from) in batch.head_rows.iter().zip(b.dx.chunks_exact(d)) {
             dx[head.row * d..(head.row + 1) * d].copy_from_slice(from);

@@ -9,25 +9,25 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Response tokens stored, and the capacity for them, over all batches that this process is decoding.
 static STORED: AtomicUsize = AtomicUsize::new(0);
-static ROOM: AtomicUsize = AtomicUsize::new(0);
+static CAPACITY: AtomicUsize = AtomicUsize::new(0);
 
 /// Share of the rooms for keys and values of responses that is filled, over all batches of this process; 0 while nothing is decoded.
 pub fn kv_usage_ratio() -> f64 {
-    let (stored, capacity) = (STORED.load(Ordering::Relaxed), ROOM.load(Ordering::Relaxed));
+    let (stored, capacity) = (STORED.load(Ordering::Relaxed), CAPACITY.load(Ordering::Relaxed));
     if capacity == 0 { 0.0 } else { (stored as f64 / capacity as f64).min(1.0) }
 }
 
 /// The part of one batch in [`kv_usage_ratio`], for as long as it lives.
 pub(crate) struct KvCount {
     stored: usize,
-    room: usize,
+    capacity: usize,
 }
 
 impl KvCount {
     /// Registers a capacity of `tokens` tokens.
     pub fn new(tokens: usize) -> Self {
-        ROOM.fetch_add(tokens, Ordering::Relaxed);
-        Self { stored: 0, room: tokens }
+        CAPACITY.fetch_add(tokens, Ordering::Relaxed);
+        Self { stored: 0, capacity: tokens }
     }
 
     /// `tokens` more are stored.
@@ -40,7 +40,7 @@ impl KvCount {
 impl Drop for KvCount {
     fn drop(&mut self) {
         STORED.fetch_sub(self.stored, Ordering::Relaxed);
-        ROOM.fetch_sub(self.room, Ordering::Relaxed);
+        CAPACITY.fetch_sub(self.capacity, Ordering::Relaxed);
     }
 }
 
@@ -145,7 +145,7 @@ impl OwnKv {
     }
 
     /// Where keys and values of a kv head begin, and where they end.
-    fn place(&self, layer: usize, g: usize) -> (usize, usize, usize) {
+    fn offsets(&self, layer: usize, g: usize) -> (usize, usize, usize) {
         let (ks, vs) = (self.capacity * self.heads.hd, self.capacity * padded(self.heads.hd));
         let at = (layer * self.heads.kv_heads + g) * (ks + vs);
         (at, at + ks, at + ks + vs)
@@ -155,7 +155,7 @@ impl OwnKv {
     pub fn set(&mut self, layer: usize, qkv: &[f32]) {
         let (Heads { heads, kv_heads, hd }, t) = (self.heads, self.len - 1);
         for g in 0..kv_heads {
-            let (k_at, v_at, _) = self.place(layer, g);
+            let (k_at, v_at, _) = self.offsets(layer, g);
             let key = &qkv[(heads + g) * hd..][..hd];
             let value = &qkv[(heads + kv_heads + g) * hd..][..hd];
             let panel = &mut self.store[k_at + (t / NR) * hd * NR..][..hd * NR];
@@ -176,7 +176,7 @@ impl OwnKv {
     /// All tokens of one layer and kv head.
     #[inline]
     pub fn segment(&self, layer: usize, g: usize) -> Segment<'_> {
-        let (k, v, end) = self.place(layer, g);
+        let (k, v, end) = self.offsets(layer, g);
         let values = Panels::new(&self.store[v..end], self.capacity);
         Segment { k: Panels::new(&self.store[k..v], self.heads.hd), v: values, len: self.len, first: None }
     }

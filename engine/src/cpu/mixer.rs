@@ -74,11 +74,11 @@ impl Block {
         self.norm1.forward(w, x, n, &mut m.norm_stats, h);
         m.out.reserve(n * self.out.n_in);
         let to = if matches!(self.mixer, Mixer::Softmax) { &mut m.qkv } else { &mut m.projected };
-        self.qkv.forward(w, h, n, to.room(n * self.qkv.n_out));
+        self.qkv.forward(w, h, n, to.reserve_slice(n * self.qkv.n_out));
         if self.delta().is_some() {
             return;
         }
-        let qkv = m.qkv.room(n * ld);
+        let qkv = m.qkv.reserve_slice(n * ld);
         if matches!(self.mixer, Mixer::Gated) {
             self.gated_heads(n).for_each(|[from, to]| qkv[to].copy_from_slice(&m.projected[from]));
         }
@@ -97,7 +97,7 @@ impl Block {
             let (tree, ends) = (Tree::new(rows.packs, n), if prefill { rows.ends() } else { Vec::new() });
             m.memories = delta.forward(w, &tree, &m.projected[..n * self.qkv.n_out], &ends, &mut m.out);
         } else {
-            let stats = save.then(|| m.stats.room(self.heads.heads * n * 2));
+            let stats = save.then(|| m.stats.reserve_slice(self.heads.heads * n * 2));
             attend_packs(&self.geometry(), rows.packs, n, &m.qkv, &mut m.out, stats, ends_only, s);
         }
         if save && !matches!(self.mixer, Mixer::Softmax) {
@@ -109,7 +109,7 @@ impl Block {
     /// Applies the mixer's output norm and gate, if it has them, to `m.out`.
     pub fn gate(&self, w: &Weights, rows: usize, m: &mut Mixed) {
         if let Some(delta) = self.delta() {
-            let stats = m.stats.room(rows * self.heads.heads);
+            let stats = m.stats.reserve_slice(rows * self.heads.heads);
             head_norm(&mut m.out, self.out.n_in, self.heads.heads, w.vector(&delta.norm), delta.eps, stats);
         }
         self.gates(rows).for_each(|[z, x]| output_gate(self.delta().is_some(), &m.projected[z], &mut m.out[x]));
@@ -126,7 +126,7 @@ impl Block {
         s: &mut AttentionScratch,
     ) {
         let (n, wide, Heads { heads, kv_heads, hd }) = (rows.n, self.out.n_in, self.heads);
-        let (d_out, d_projected) = (&mut b.d_act[..n * wide], b.d_wide.room(n * self.qkv.n_out));
+        let (d_out, d_projected) = (&mut b.d_act[..n * wide], b.d_wide.reserve_slice(n * self.qkv.n_out));
         d_projected.fill(0.0);
         let mut ungate = |input: &[f32]| {
             for [z, x] in self.gates(n) {
@@ -158,7 +158,7 @@ impl Block {
         if matches!(self.mixer, Mixer::Softmax) {
             return attention(&m.out, d_projected);
         }
-        let d_qkv = b.act.room(n * ld);
+        let d_qkv = b.act.reserve_slice(n * ld);
         d_qkv.fill(0.0);
         attention(&m.ungated, d_qkv);
         self.gated_heads(n).for_each(|[to, from]| d_projected[to].copy_from_slice(&d_qkv[from]));

@@ -10,7 +10,7 @@ use crate::kernels::threads::all;
 use crate::plan::rope_table::RopeTable;
 use crate::plan::{Matrix, Plan};
 use quorum_core::config::Precision;
-use quorum_core::footprint::LARGE_SLAB;
+use quorum_core::footprint::LARGE_PARAMS;
 use quorum_core::parallel::each;
 use quorum_model::Partition;
 use std::ops::Range;
@@ -26,7 +26,7 @@ pub struct Panels {
 impl Panels {
     /// Pairs these panels with the flat parameters that they were packed from.
     pub fn weights<'a>(&'a self, params: &'a [f32]) -> Weights<'a> {
-        Weights { slab: params, panels: &self.panels, rounded: self.rounded.as_ref(), frozen: &self.frozen }
+        Weights { flat: params, panels: &self.panels, rounded: self.rounded.as_ref(), frozen: &self.frozen }
     }
 }
 
@@ -103,7 +103,7 @@ impl Pool {
             Some(i) => cached.remove(i).1,
             None => {
                 // Reuse the least recently used buffers if they have no other reader.
-                let versions = if plan.sizes.panels > LARGE_SLAB { 1 } else { VERSIONS };
+                let versions = if plan.sizes.panels > LARGE_PARAMS { 1 } else { VERSIONS };
                 let old = if cached.len() < versions { None } else { Some(cached.remove(0).1) };
                 let old = old.and_then(|p| Arc::try_unwrap(p).ok()).map(|p| p.panels);
                 let buffer = old.unwrap_or_else(|| Numbers::zeros(plan.sizes.panels, self.bf16));

@@ -41,9 +41,9 @@ impl Step {
             Self::Norm(norm) => norm.forward(w, x, n / norm.width(), &mut from.stats, &mut to.values),
             Self::Linear(linear) => {
                 to.len = n / linear.n_in * linear.n_out;
-                linear.forward(w, x, n / linear.n_in, to.values.room(to.len));
+                linear.forward(w, x, n / linear.n_in, to.values.reserve_slice(to.len));
             }
-            Self::Act(act) => act.forward(x, n, to.values.room(n)),
+            Self::Act(act) => act.forward(x, n, to.values.reserve_slice(n)),
         }
     }
 
@@ -54,10 +54,10 @@ impl Step {
             Self::Norm(norm) => return norm.backward(w, x, n / norm.width(), &from.stats, dy, dx, grads),
             Self::Linear(linear) => {
                 linear.backward_weights(w, x, dy, n / linear.n_in, grads, s);
-                linear.backward_input(w, dy, n / linear.n_in, s.room(n));
+                linear.backward_input(w, dy, n / linear.n_in, s.reserve_slice(n));
             }
             Self::Act(act) => {
-                let (own, again) = s.room(2 * n).split_at_mut(n);
+                let (own, again) = s.reserve_slice(2 * n).split_at_mut(n);
                 act.backward(x, n, &dy[..n], again, own);
             }
         }
@@ -76,7 +76,7 @@ impl Projector {
             step.forward(w, from, to);
             from = to;
         }
-        put_rows(&from.values, raster, from.len / raster.len(), b.out.room(from.len));
+        put_rows(&from.values, raster, from.len / raster.len(), b.out.reserve_slice(from.len));
     }
 
     /// dx += gradient of the states, from that of the merged tokens in `b.out`; gradients of trained tensors are added.
@@ -92,9 +92,9 @@ impl Projector {
         let MlpScratch { act: scratch, d_act, d_wide } = &mut s.mlp;
         let (mut dy, mut below) = (d_act, d_wide);
         let n = b.stages[self.steps.len()].len;
-        take_rows(&b.out, raster, n / raster.len(), dy.room(n));
+        take_rows(&b.out, raster, n / raster.len(), dy.reserve_slice(n));
         for (step, from) in self.steps.iter().zip(&b.stages).skip(1).rev() {
-            below.room(from.len).fill(0.0);
+            below.reserve_slice(from.len).fill(0.0);
             step.backward(w, from, dy, &mut below[..from.len], grads, scratch);
             (dy, below) = (below, dy);
         }

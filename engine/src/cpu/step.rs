@@ -96,7 +96,7 @@ impl Step {
     fn forward(&mut self, plan: &Plan, w: &Weights, rows: &mut [Twins]) {
         let (n, d) = (rows.len(), plan.hidden());
         let ids: Vec<u32> = rows.iter().filter_map(|twins| twins[0].row.tokens.last().copied()).collect();
-        plan.embed_tokens(w, &ids, self.x.room(n * d));
+        plan.embed_tokens(w, &ids, self.x.reserve_slice(n * d));
         self.cos.clear();
         self.sin.clear();
         for twins in rows.iter_mut() {
@@ -133,7 +133,7 @@ impl Step {
     /// Stores the keys and values of attention number `layer`, and attends with its queries.
     fn attend(&mut self, block: &Block, layer: usize, rows: &mut [Twins]) {
         let (ld, ldo) = (block.geometry().ld(), block.out.n_in);
-        let (qkv, att) = (&self.mixed.qkv, self.mixed.out.room(rows.len() * ldo));
+        let (qkv, att) = (&self.mixed.qkv, self.mixed.out.reserve_slice(rows.len() * ldo));
         let mut at = 0;
         while let Some(prefix) = rows.get(at).map(|first| first[0].prefix) {
             let n = rows[at..].iter().take_while(|twins| std::ptr::eq(twins[0].prefix, prefix)).count();

@@ -14,7 +14,7 @@ use std::ops::Range;
 #[derive(Debug, Default)]
 pub struct Table {
     /// (start in the flat layout, start in `values`), ascending.
-    places: Vec<(usize, usize)>,
+    offsets: Vec<(usize, usize)>,
     values: Vec<f32>,
 }
 
@@ -27,12 +27,12 @@ impl Table {
             offsets.push((r.start, at));
             at += r.len();
         }
-        Self { places: offsets, values: vec![0.0; at] }
+        Self { offsets, values: vec![0.0; at] }
     }
 
     fn find(&self, range: &Range<usize>) -> Range<usize> {
-        let i = self.places.partition_point(|p| p.0 <= range.start) - 1;
-        let at = self.places[i].1 + range.start - self.places[i].0;
+        let i = self.offsets.partition_point(|p| p.0 <= range.start) - 1;
+        let at = self.offsets[i].1 + range.start - self.offsets[i].0;
         at..at + range.len()
     }
 
@@ -48,8 +48,8 @@ impl Table {
 
     /// Calls `f` with every tensor's start offset in the flat layout and its values.
     pub fn fill(&mut self, mut f: impl FnMut(usize, &mut [f32])) {
-        let ends: Vec<usize> = self.places.iter().skip(1).map(|p| p.1).chain([self.values.len()]).collect();
-        for (&(start, at), end) in self.places.iter().zip(ends) {
+        let ends: Vec<usize> = self.offsets.iter().skip(1).map(|p| p.1).chain([self.values.len()]).collect();
+        for (&(start, at), end) in self.offsets.iter().zip(ends) {
             f(start, &mut self.values[at..end]);
         }
     }

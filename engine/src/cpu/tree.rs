@@ -7,7 +7,7 @@ pub struct Tree {
     /// A parent comes before its children.
     parents: Vec<Option<usize>>,
     /// Which state a row works on. An only child keeps its parent's.
-    slots: Vec<usize>,
+    state_indices: Vec<usize>,
     states: usize,
 }
 
@@ -28,7 +28,7 @@ impl Tree {
             state_indices[row] = parent.filter(|&p| children[p] == 1).map_or(states, |p| state_indices[p]);
             states = states.max(state_indices[row] + 1);
         }
-        Self { parents, slots: state_indices, states }
+        Self { parents, state_indices, states }
     }
 
     /// The row, its parent, and so on.
@@ -38,13 +38,15 @@ impl Tree {
 
     /// The index of the state that a row's state is copied from, if the row starts a branch.
     fn fork(&self, row: usize) -> Option<usize> {
-        self.parents[row].map(|parent| self.slots[parent]).filter(|&state_index| state_index != self.slots[row])
+        self.parents[row]
+            .map(|parent| self.state_indices[parent])
+            .filter(|&state_index| state_index != self.state_indices[row])
     }
 
     /// Gives each row the state of `size` elements that its parent left, or zeros.
     pub fn forward(&self, size: usize, mut step: impl FnMut(usize, &mut [f32])) {
         let mut states = vec![0.0; self.states * size];
-        for (row, state_index) in self.slots.iter().enumerate() {
+        for (row, state_index) in self.state_indices.iter().enumerate() {
             if let Some(from) = self.fork(row) {
                 states.copy_within(from * size..(from + 1) * size, state_index * size);
             }
@@ -55,7 +57,7 @@ impl Tree {
     /// Gives each row, last first, the sum of what its children left.
     pub fn backward(&self, size: usize, mut step: impl FnMut(usize, &mut [f32])) {
         let mut states = vec![0.0; self.states * size];
-        for (row, state_index) in self.slots.iter().enumerate().rev() {
+        for (row, state_index) in self.state_indices.iter().enumerate().rev() {
             let (earlier, own) = states.split_at_mut(state_index * size);
             step(row, &mut own[..size]);
             if let Some(to) = self.fork(row) {

@@ -53,7 +53,7 @@ impl Plan {
             Ok(b.outputs().flat_map(|out| &out[..n]).copied().collect())
         })?;
         b.deep.resize_with(v.deepstack.len(), ProjectorBuffers::default);
-        b.outputs().zip(outputs).for_each(|(to, from)| to.room(from.len()).copy_from_slice(&from));
+        b.outputs().zip(outputs).for_each(|(to, from)| to.reserve_slice(from.len()).copy_from_slice(&from));
         Ok(None)
     }
 }
@@ -137,7 +137,7 @@ impl VisionPlan {
         watch: &mut dyn FnMut(Stage, &[f32]),
     ) {
         let (d, dim, patches) = (self.config.hidden_size, self.patch.n_in, r.source.len());
-        r.gather(images, dim, b.patches.room(patches * dim));
+        r.gather(images, dim, b.patches.reserve_slice(patches * dim));
         b.x.reserve(r.n * d);
         self.patch.forward(w, &b.patches[..patches * dim], patches, &mut b.x);
         watch(Stage::Patches, &b.x[..patches * d]);
@@ -151,7 +151,7 @@ impl VisionPlan {
     fn add_positions(&self, w: &Weights, r: &VisionRows, b: &mut VisionBuffers) {
         let Some(table) = &self.positions else { return };
         let d = self.config.hidden_size;
-        let (sum, row) = b.position.room(2 * d).split_at_mut(d);
+        let (sum, row) = b.position.reserve_slice(2 * d).split_at_mut(d);
         for (x, taps) in b.x.chunks_exact_mut(d).zip(&r.taps) {
             sum.fill(0.0);
             for &(at, weight) in taps {
@@ -173,7 +173,7 @@ impl VisionPlan {
         s: &mut BlockScratch,
     ) {
         let d = self.config.hidden_size;
-        let dx = b.dx.room(r.n * d);
+        let dx = b.dx.reserve_slice(r.n * d);
         dx.fill(0.0);
         self.projector.backward(w, &r.unit, &b.main, dx, grads, s);
         r.insert_class(&vec![0.0; d], dx);

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 #[derive(Clone, Copy)]
 pub struct Weights<'a> {
     /// The flat trainable parameters, in full precision.
-    pub(crate) slab: &'a [f32],
+    pub(crate) flat: &'a [f32],
     /// Panels of the trainable linears.
     pub(crate) panels: &'a Numbers,
     /// Set where the policy computes with bf16 weights: the trainable vectors, rounded.
@@ -24,7 +24,7 @@ impl<'a> Weights<'a> {
         match (p.part, self.rounded) {
             (Part::Frozen, _) => self.frozen.vector(&p.range),
             (Part::Trainable, Some(rounded)) => rounded.get(&p.range),
-            (Part::Trainable, None) => &self.slab[p.range.clone()],
+            (Part::Trainable, None) => &self.flat[p.range.clone()],
         }
     }
 
@@ -39,7 +39,7 @@ impl<'a> Weights<'a> {
             return self.frozen.copy_row(&p.range, row, out);
         }
         let at = p.range.start + row * out.len();
-        let from = &self.slab[at..at + out.len()];
+        let from = &self.flat[at..at + out.len()];
         match self.rounded {
             Some(_) => through_bf16(from, out),
             None => out.copy_from_slice(from),
@@ -49,13 +49,13 @@ impl<'a> Weights<'a> {
 
 /// The flat gradient buffer of one lane.
 pub struct Grads<'a> {
-    slab: &'a mut [f32],
+    flat: &'a mut [f32],
 }
 
 impl<'a> Grads<'a> {
     /// Wraps a buffer in the layout of the trainable parameters.
     pub fn new(flat: &'a mut [f32]) -> Self {
-        Self { slab: flat }
+        Self { flat }
     }
 
     /// Whether the tensor is trained; what is not costs no gradient.
@@ -65,6 +65,6 @@ impl<'a> Grads<'a> {
 
     /// Where the tensor's gradient is summed; `None` for a frozen tensor.
     pub fn of(&mut self, p: &Param) -> Option<&mut [f32]> {
-        p.trained().then(|| &mut self.slab[p.range.clone()])
+        p.trained().then(|| &mut self.flat[p.range.clone()])
     }
 }

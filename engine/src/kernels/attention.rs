@@ -86,7 +86,7 @@ pub fn attend(
     stats: Option<&mut [f32]>,
 ) {
     let w = width(segments, m);
-    let (s, own_stats) = buf.room(m * w + 2 * m).split_at_mut(m * w);
+    let (s, own_stats) = buf.reserve_slice(m * w + 2 * m).split_at_mut(m * w);
     let stats = &mut stats.unwrap_or(own_stats).as_chunks_mut().0[..m];
     scores(q, m, hd, segments, s, w);
     softmax_rows(s, w, stats);
@@ -116,7 +116,7 @@ pub fn attend_step<'a>(
     let rep = nh / kv_heads;
     let wp = padded(prefix(0).len);
     let w = wp + padded(own(0, 0).len);
-    let (s, stats) = buf.room(rows * nh * (w + 2)).split_at_mut(rows * nh * w);
+    let (s, stats) = buf.reserve_slice(rows * nh * (w + 2)).split_at_mut(rows * nh * w);
     let (stats, _) = stats.as_chunks_mut();
     for g in 0..kv_heads {
         let (pre, h) = (prefix(g), g * rep);
@@ -228,7 +228,7 @@ pub fn attend_backward(
         gemm(m, n, hd, Left::rows(d_o, ldo), g.vt, &mut dp[at..], w, Init::Zero);
         at += n;
     }
-    let delta = b.delta.room(m);
+    let delta = b.delta.reserve_slice(m);
     row_dots(d_o, o, ldo, hd, delta);
     softmax_backward(p, dp, w, stats.as_chunks().0, delta);
     let mut at = 0;

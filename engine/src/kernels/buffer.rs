@@ -36,7 +36,7 @@ impl<T: Element> Buffer<T> {
 
     /// `n` elements to write to, whatever they hold.
     #[inline]
-    pub fn room(&mut self, n: usize) -> &mut [T] {
+    pub fn reserve_slice(&mut self, n: usize) -> &mut [T] {
         self.reserve(n);
         &mut self[..n]
     }
@@ -68,7 +68,7 @@ mod tests {
         for n in (0..70).chain([1 << 21]) {
             let narrow = Buffer::<u16>::zeros(n);
             assert!(narrow.as_ptr().addr().is_multiple_of(LINE) && *narrow == vec![0; n], "{n} of bf16");
-            let wide = growing.room(n + 1);
+            let wide = growing.reserve_slice(n + 1);
             assert!(wide.as_ptr().addr().is_multiple_of(LINE) && wide.len() == n + 1, "{n} of f32");
         }
     }

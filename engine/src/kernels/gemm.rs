@@ -241,7 +241,7 @@ pub fn accumulate_transposed(
 ) {
     for k0 in (0..k).step_by(DEPTH) {
         let kc = DEPTH.min(k - k0);
-        let panels = s.room(padded(n) * kc);
+        let panels = s.reserve_slice(padded(n) * kc);
         pack_rows(kc, n, &b[k0 * ldb..], ldb, panels);
         gemm(m, n, kc, Left::transposed(&a[k0 * lda..], lda), Panels::new(panels, kc), c, ldc, Init::Keep);
     }

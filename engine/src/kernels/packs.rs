@@ -60,7 +60,7 @@ impl Packed {
         } else {
             let both = path.iter().flat_map(Run::rows).flat_map(of);
             self.gathered
-                .room(n * 2 * hd)
+                .reserve_slice(n * 2 * hd)
                 .chunks_exact_mut(hd)
                 .zip(both)
                 .for_each(|(to, x)| to.copy_from_slice(&x[..hd]));

@@ -41,7 +41,7 @@ impl Strip<'_> {
         let Self { m, n, k, height, a, .. } = *self;
         COPIES.with_borrow_mut(|(left, right)| {
             let copied = m >= MR && k > 1 && n >= MANY[usize::from(a.cs != 1)];
-            let copy = if copied { left.room(m * k).as_mut_ptr() } else { std::ptr::null_mut() };
+            let copy = if copied { left.reserve_slice(m * k).as_mut_ptr() } else { std::ptr::null_mut() };
             // SAFETY: the copy is large enough for all whole tiles, and the caller guarantees the rest.
             unsafe {
                 if copied && a.cs != 1 {
@@ -73,7 +73,7 @@ impl Strip<'_> {
 
     unsafe fn of_turned<T: Load>(&self, b: &[T], stride: usize, buffer: &mut Buffer, copy: *mut f32) {
         let (tiles, own) = (self.m.div_ceil(self.height), padded(self.k) * NR);
-        let buffer = buffer.room(self.panels * own);
+        let buffer = buffer.reserve_slice(self.panels * own);
         // The next columns are made of a square of each of B's panels; the last tiles fetch one each.
         let first = tiles.saturating_sub(self.k.div_ceil(NR));
         // Tiles count in elements of the buffer.

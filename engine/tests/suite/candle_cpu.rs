@@ -101,5 +101,5 @@ fn fixture_model_agrees() {
     let forbidden = checkpoint.processor.forbidden_tokens();
     assert!(forbidden.contains(&checkpoint.config.image_token_id.unwrap()));
     let policy = PolicyDist { temperature: 1.3, forbidden, stop: checkpoint.processor.stop_tokens().to_vec() };
-    check("fixture", &checkpoint.config, &checkpoint.layout, &fixture.slab, &cases, &policy);
+    check("fixture", &checkpoint.config, &checkpoint.layout, &fixture.params, &cases, &policy);
 }

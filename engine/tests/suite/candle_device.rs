@@ -37,7 +37,7 @@ fn assert_scores(what: &str, found: &[PackScores], expected: &[PackScores]) {
 /// Scores and gradients of both backends on packs sampled by the `cpu` backend.
 fn compare(what: &str, m: &Model, train: &TrainSection, checkpointing: bool) -> Vec<f32> {
     let (cpu, candle) = (engine(Device::Cpu, m, train, 2), engine(Device::CandleCpu, m, train, 1));
-    let params = m.slab(&cpu);
+    let params = m.trainable_params(&cpu);
     let (groups, samples) = sampled(m, &cpu, &params);
     let packs = m.packs(&groups, &samples);
     assert_scores(

@@ -16,7 +16,7 @@ use std::sync::Arc;
 struct Problem {
     config: ModelConfig,
     layout: Arc<Layout>,
-    slab: Vec<f32>,
+    params: Vec<f32>,
     prompt: EncodedPrompt,
     completions: Vec<Vec<u32>>,
     factors: Vec<Vec<f32>>,
@@ -29,7 +29,7 @@ impl Problem {
         let prompt = random_prompt(&config, &mut rng, grids);
         let completions = random_completions(&mut rng, &[4, 0, 2]);
         let factors = random_factors(&mut rng, &completions);
-        Self { config, layout, slab: params, prompt, completions, factors }
+        Self { config, layout, params, prompt, completions, factors }
     }
 
     fn model(&self, params: &[f32], dtype: DType) -> CandleModel {
@@ -37,7 +37,7 @@ impl Problem {
     }
 
     fn gradient(&self, dtype: DType) -> Vec<f32> {
-        let model = self.model(&self.slab, dtype);
+        let model = self.model(&self.params, dtype);
         model.gradient(&pack(&self.prompt, &self.completions), &policy(), &self.factors).unwrap()
     }
 
@@ -62,7 +62,7 @@ impl Problem {
             let (own_norm, random_norm) = (norm(own), norm(&random));
             assert!(own_norm > 0.0, "{} gets no gradient", entry.name);
             let step = |i: usize| (2e-4 * (f64::from(own[i]) / own_norm + f64::from(random[i]) / random_norm)) as f32;
-            let (mut up, mut down) = (self.slab.clone(), self.slab.clone());
+            let (mut up, mut down) = (self.params.clone(), self.params.clone());
             for (i, at) in entry.range.clone().enumerate() {
                 up[at] += step(i);
                 down[at] -= step(i);

@@ -9,7 +9,7 @@ use quorum_engine::PolicyDist;
 
 fn model(fixture: &Fixture) -> CandleModel {
     let checkpoint = &fixture.checkpoint;
-    CandleModel::new(&checkpoint.config, checkpoint.layout.clone(), &fixture.slab, &device()).unwrap()
+    CandleModel::new(&checkpoint.config, checkpoint.layout.clone(), &fixture.params, &device()).unwrap()
 }
 
 fn assert_close(what: &str, found: &[f32], expected: &[f32], tolerance: f32) {

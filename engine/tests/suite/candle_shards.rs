@@ -32,7 +32,7 @@ fn off(found: &[PackScores], expected: &[PackScores]) -> f32 {
 /// Compares the engine's operations on `count` devices with those on one.
 fn compare(what: &str, m: &Model, train: &TrainSection, count: usize, checkpointing: bool) {
     let (one, many) = (engine(1, m, train), engine(count, m, train));
-    let params = m.slab(&one);
+    let params = m.trainable_params(&one);
     let logits = |e: &Engine| e.logits(&params, &m.prompts[3]).unwrap();
     let logit = max_abs_diff(&logits(&many), &logits(&one));
     assert!(logit <= SCORE, "{what}: a logit is {logit} off");
@@ -91,7 +91,7 @@ fn a_device_holds_its_part_of_the_blocks() {
         let m = model_of("qwen3_text");
         let bytes = |count| {
             let engine = engine(count, &m, &train);
-            engine.device_bytes(&m.slab(&engine)).unwrap()
+            engine.device_bytes(&m.trainable_params(&engine)).unwrap()
         };
         let matrix = |name: &str| name.contains(".layers.") && name.contains("proj");
         let entries = m.checkpoint.layout.entries().iter();

@@ -22,7 +22,7 @@ fn roomy(dir: &Path) -> Option<FeatureCache> {
 
 /// Samples, and the bits of their gradient.
 fn step(m: &Model, engine: &Engine) -> (Vec<Vec<Sample>>, Vec<Vec<u32>>) {
-    let (params, groups) = (m.slab(engine), [0, 1, 2, 3].map(|i| m.request(i, 2, 3)));
+    let (params, groups) = (m.trainable_params(engine), [0, 1, 2, 3].map(|i| m.request(i, 2, 3)));
     let samples = engine.generate(&params, &groups, &|| false).unwrap();
     let mut trainer = Trainer::new(engine.clone(), 1, AdamW::default());
     trainer.accumulate(&params, &m.packs(&groups, &samples), &m.policy(), &objective).unwrap();
@@ -68,7 +68,7 @@ fn entries_belong_to_the_tower_the_processor_and_the_backend() {
         edit(&mut m);
         let engine = engine(&m, on, &lora(2, &["v_proj"]), roomy(dir.path()));
         let image = m.checkpoint.processor.image_processor().unwrap().encode(&image::RgbImage::new(9, 9)).unwrap();
-        engine.image_features(&m.slab(&engine), &[&image]).unwrap();
+        engine.image_features(&m.trainable_params(&engine), &[&image]).unwrap();
         engine.frozen_tower_passes() == 1
     };
     let nudge = |name| move |m: &mut Model| m.weights[m.checkpoint.layout.get(name).unwrap().range.end - 1] += 1e-6;

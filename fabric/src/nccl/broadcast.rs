@@ -39,7 +39,7 @@ pub fn broadcast(group: &mut Communicator, start: Instant, total: u64, mut way: 
             if bytes.len() != len(i) {
                 return Err(fail(&format!("{} bytes instead of {} at part {i}", bytes.len(), len(i))));
             }
-            group.device().upload_aside(half(i), &bytes).map_err(|e| fail(&e))?;
+            group.device().upload_overlapped(half(i), &bytes).map_err(|e| fail(&e))?;
         }
         if i > 0 {
             group.finish(NAME, start)?;
@@ -53,7 +53,7 @@ pub fn broadcast(group: &mut Communicator, start: Instant, total: u64, mut way: 
         }
         if let (Some(before), Way::Take(take)) = (i.checked_sub(1), &mut way) {
             taken.resize(len(before), 0u8);
-            group.device().download_aside(half(before), &mut taken).map_err(|e| fail(&e))?;
+            group.device().download_overlapped(half(before), &mut taken).map_err(|e| fail(&e))?;
             take(&taken);
         }
     }

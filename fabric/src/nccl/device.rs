@@ -15,7 +15,7 @@ const COPY: std::time::Duration = std::time::Duration::from_secs(600);
 pub struct Device {
     driver: &'static Driver,
     stream: CUstream,
-    aside: CUstream,
+    copy_stream: CUstream,
     buffer: CUdeviceptr,
     bytes: usize,
 }
@@ -30,7 +30,7 @@ impl Device {
         let check = |what: &str, code: Code| driver.check(&format!("CUDA device {ordinal}: {what}"), code);
         let (mut device, mut context) = (0, std::ptr::null_mut());
         let mut opened =
-            Self { driver, stream: std::ptr::null_mut(), aside: std::ptr::null_mut(), buffer: 0, bytes: 0 };
+            Self { driver, stream: std::ptr::null_mut(), copy_stream: std::ptr::null_mut(), buffer: 0, bytes: 0 };
         // SAFETY: each call writes one value through a valid pointer and reads values that earlier calls returned.
         unsafe {
             check("cuInit", (driver.init)(0))?;
@@ -38,7 +38,7 @@ impl Device {
             check("cuDevicePrimaryCtxRetain", (driver.context_retain)(&mut context, device))?;
             check("cuCtxSetCurrent", (driver.context_set)(context))?;
             check("cuStreamCreate", (driver.stream_create)(&mut opened.stream, NON_BLOCKING))?;
-            check("cuStreamCreate", (driver.stream_create)(&mut opened.aside, NON_BLOCKING))?;
+            check("cuStreamCreate", (driver.stream_create)(&mut opened.copy_stream, NON_BLOCKING))?;
         }
         Ok(opened)
     }
@@ -97,9 +97,9 @@ impl Device {
     ///
     /// # Errors
     /// As for `zero`.
-    pub fn upload_aside(&self, at: usize, data: &[u8]) -> Result<(), GpuError> {
-        self.to_device(at, data, self.aside)?;
-        self.finish_copy(self.aside)
+    pub fn upload_overlapped(&self, at: usize, data: &[u8]) -> Result<(), GpuError> {
+        self.to_device(at, data, self.copy_stream)?;
+        self.finish_copy(self.copy_stream)
     }
 
     /// Waits for a stream that holds nothing but copies.
@@ -120,8 +120,8 @@ impl Device {
     ///
     /// # Errors
     /// As for `zero`.
-    pub fn download_aside(&self, at: usize, data: &mut [u8]) -> Result<(), GpuError> {
-        self.to_host(at, data, self.aside)
+    pub fn download_overlapped(&self, at: usize, data: &mut [u8]) -> Result<(), GpuError> {
+        self.to_host(at, data, self.copy_stream)
     }
 
     fn to_device<T: Copy>(&self, at: usize, data: &[T], stream: CUstream) -> Result<(), GpuError> {
@@ -189,7 +189,7 @@ impl Device {
 impl Drop for Device {
     fn drop(&mut self) {
         self.release();
-        for stream in [self.stream, self.aside].into_iter().filter(|s| !s.is_null()) {
+        for stream in [self.stream, self.copy_stream].into_iter().filter(|s| !s.is_null()) {
             // SAFETY: created here, destroyed once.
             unsafe { (self.driver.stream_destroy)(stream) };
         }

@@ -13,7 +13,7 @@ pub use device::Device;
 pub use error::GpuError;
 pub use library::{Code, Driver, Functions, IN_PROGRESS};
 
-use crate::collective::{CollectiveError, Patience};
+use crate::collective::{CollectiveError, Timeout};
 use cudarc::driver::sys::CUstream;
 use cudarc::nccl::sys::{ncclComm_t, ncclConfig_t, ncclDataType_t, ncclRedOp_t, ncclUniqueId};
 use std::ffi::{c_int, c_void};
@@ -82,7 +82,7 @@ pub struct Communicator {
     device: Device,
     rank: usize,
     world: usize,
-    patience: Patience,
+    timeout: Timeout,
 }
 
 impl Communicator {
@@ -95,7 +95,7 @@ impl Communicator {
         rank: usize,
         world: usize,
         device: usize,
-        timeout: Patience,
+        timeout: Timeout,
     ) -> Result<Self, CollectiveError> {
         const FORM: &str = "forming the group";
         let start = Instant::now();
@@ -111,7 +111,7 @@ impl Communicator {
         for (to, &from) in unique.internal.iter_mut().zip(id) {
             *to = from as _;
         }
-        let mut group = Self { functions, handle: std::ptr::null_mut(), device, rank, world, patience: timeout };
+        let mut group = Self { functions, handle: std::ptr::null_mut(), device, rank, world, timeout };
         let mut config = configuration();
         // SAFETY: writes the communicator; the device's context is current on this thread; NCCL copies the configuration.
         let code = unsafe { (functions.init)(&mut group.handle, world as c_int, unique, rank as c_int, &mut config) };
@@ -209,7 +209,7 @@ impl Communicator {
 
     fn wait(&self, operation: &str, start: Instant) -> Result<(), CollectiveError> {
         let late = || if self.world == 2 { vec![1 - self.rank] } else { Vec::new() };
-        self.patience.check(operation, start, late)?;
+        self.timeout.check(operation, start, late)?;
         // Spin for the first millisecond, where latency matters for small reductions, then sleep to save CPU.
         if start.elapsed() > Duration::from_millis(1) {
             std::thread::sleep(POLL)

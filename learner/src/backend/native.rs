@@ -4,14 +4,14 @@ use super::{Backend, Context, Saved, Teacher};
 use crate::batch::{Packs, Part};
 use crate::checkpoint::{self, Contents, Loaded, Origin, sharded};
 use crate::error::LearnerError;
-use crate::learner::SAYING;
+use crate::learner::RETRY_TIMEOUT;
 use crate::metrics;
 use crate::objective::LogProbs;
 use crate::options::Options;
 use crate::publish::{Whose, publish};
 use crate::reference::{self, Reader, follow};
 use crate::zero::{StepError, Zero};
-use quorum_core::digest::{policy_digest, slab_digest};
+use quorum_core::digest::{params_digest, policy_digest};
 use quorum_core::parallel::each;
 use quorum_engine::{AdamW, Engine, Objective, Pack, PackScores, StepStats, Trainer};
 use quorum_model::FeatureCache;
@@ -144,9 +144,9 @@ impl Backend for Native {
         let c = cx.connection;
         if let Some(average) = self.average.as_ref().filter(|_| cx.config.average_answers(cx.step)) {
             let digest = policy_digest(average, cx.parts.precision);
-            c.wait(publish(&c.session, Whose::Teacher, average, cx.step, &digest, SAYING))?;
+            c.wait(publish(&c.session, Whose::Teacher, average, cx.step, &digest, RETRY_TIMEOUT))?;
         }
-        c.wait(publish(&c.session, Whose::Policy, &self.weights, cx.step, digest, SAYING))?;
+        c.wait(publish(&c.session, Whose::Policy, &self.weights, cx.step, digest, RETRY_TIMEOUT))?;
         #[cfg(feature = "nccl")]
         if let Some(broadcaster) = &mut self.broadcaster {
             c.wait(async {
@@ -160,7 +160,7 @@ impl Backend for Native {
     fn save(&mut self, cx: Context<'_>) -> Result<Saved, LearnerError> {
         let (reply, optim) = (&cx.connection.session.reply, self.trainer.state());
         let state =
-            checkpoint::state(cx.step, optim.t, &slab_digest(&self.weights), &reply.run_id, &reply.config_digest);
+            checkpoint::state(cx.step, optim.t, &params_digest(&self.weights), &reply.run_id, &reply.config_digest);
         let teacher = self.reference.as_deref().filter(|_| cx.config.objective.averages());
         let teacher = teacher.or(self.average.as_deref().map(Vec::as_slice));
         let held = Contents { parts: cx.parts, state: &state, weights: &self.weights, teacher };

@@ -8,9 +8,9 @@ use crate::error::LearnerError;
 use crate::group::Group;
 use quorum_core::digest::sha256_hex;
 use quorum_core::durable;
-use quorum_core::footprint::LARGE_SLAB;
+use quorum_core::footprint::LARGE_PARAMS;
 use quorum_engine::OptimState;
-use quorum_model::{save_safetensors, save_slabs};
+use quorum_model::{save_buffers, save_safetensors};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,12 +24,12 @@ const STRETCHES: usize = 8;
 /// Names the file that could not be written; nothing under the final name has changed then.
 pub fn write(run_dir: &Path, held: Contents<'_>, optim: OptimState<'_>) -> Result<Written, CheckpointError> {
     let draft = Draft::begin(run_dir, held.state.step)?;
-    if optim.m.len() > LARGE_SLAB {
+    if optim.m.len() > LARGE_PARAMS {
         let moments = sharded::write_all(&draft.temporary, STRETCHES, optim)?;
         return draft.finish(held, moments);
     }
     let path = draft.temporary.join(OPTIMIZER);
-    save_slabs(&path, &held.parts.trainable, &[(MOMENTS[0], optim.m), (MOMENTS[1], optim.v)])?;
+    save_buffers(&path, &held.parts.trainable, &[(MOMENTS[0], optim.m), (MOMENTS[1], optim.v)])?;
     let moments = [(OPTIMIZER.to_owned(), measure(&path)?)].into();
     draft.finish(held, moments)
 }

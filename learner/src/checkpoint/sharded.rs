@@ -9,7 +9,7 @@ use crate::error::LearnerError;
 use crate::group::Group;
 use quorum_core::parallel::parallel;
 use quorum_engine::OptimState;
-use quorum_model::{Layout, load_slabs, save_slabs};
+use quorum_model::{Layout, load_buffers, save_buffers};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -87,7 +87,7 @@ fn write_stretch(
     }
     let name = file_of(rank, world);
     let path = dir.join(&name);
-    save_slabs(&path, &flat(optim.m.len()), &[(PREFIXES[0], optim.m), (PREFIXES[1], optim.v)])?;
+    save_buffers(&path, &flat(optim.m.len()), &[(PREFIXES[0], optim.m), (PREFIXES[1], optim.v)])?;
     let entry = measure(&path)?;
     Ok(Some((name, entry)))
 }
@@ -144,7 +144,7 @@ pub(super) fn load(
         if overlap.is_empty() {
             continue;
         }
-        let buffers = load_slabs(&path, &flat(stretch.len()), &PREFIXES)?;
+        let buffers = load_buffers(&path, &flat(stretch.len()), &PREFIXES)?;
         for (buffer, out) in buffers.iter().zip(&mut out) {
             let from = buffer.get(overlap.start - stretch.start..overlap.end - stretch.start);
             let to = out.get_mut(overlap.start - owned.start..overlap.end - owned.start);

@@ -14,7 +14,7 @@ pub use self::mpi::Mpi;
 #[cfg(feature = "nccl")]
 pub use self::nccl::Nccl;
 pub use one::OneRank;
-pub use quorum_fabric::collective::{CollectiveError, Interrupt, Late, Patience};
+pub use quorum_fabric::collective::{CollectiveError, Interrupt, Late, Timeout};
 
 use std::ops::Range;
 

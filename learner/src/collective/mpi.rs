@@ -3,7 +3,7 @@
 
 mod waiting;
 
-use super::{Collective, CollectiveError, Patience, check_ranges};
+use super::{Collective, CollectiveError, Timeout, check_ranges};
 use mpi::Threading;
 use mpi::environment::Universe;
 use mpi::ffi::{self, MPI_Comm};
@@ -24,7 +24,7 @@ pub struct Mpi {
     comm: MPI_Comm,
     rank: usize,
     world: usize,
-    patience: Patience,
+    timeout: Timeout,
     /// Calls so far: ranks that are in different ones find out.
     calls: u64,
     /// A call was given up; the library may still be at work on it.
@@ -36,7 +36,7 @@ impl Mpi {
     ///
     /// # Errors
     /// The process was not started by mpirun or srun, or as another rank.
-    pub fn form(rank: usize, world: usize, timeout: Patience) -> Result<Self, CollectiveError> {
+    pub fn form(rank: usize, world: usize, timeout: Timeout) -> Result<Self, CollectiveError> {
         let started = Instant::now();
         let failed = |reason: String| CollectiveError::Failed {
             operation: "MPI_Init".into(),

@@ -123,7 +123,7 @@ fn whole_learners_of_several_ranks_end_like_one_and_resume_from_each_others_chec
         assert_eq!(several.commits.len(), 2, "rank 0 alone commits");
         for step in 0..2 {
             assert_eq!(several.digest(step), one.digest(step), "{ranks} ranks, step {step}");
-            assert_eq!(several.figures(step), one.figures(step), "{ranks} ranks, step {step}");
+            assert_eq!(several.metric_bits(step), one.metric_bits(step), "{ranks} ranks, step {step}");
         }
         assert_eq!(several.commits[0].checkpoint, "step-000001");
         let at = dir.path().join("checkpoints/step-000001");
@@ -136,7 +136,7 @@ fn whole_learners_of_several_ranks_end_like_one_and_resume_from_each_others_chec
         for ranks in [1, 2, 3] {
             let resumed = two_steps(&config, dir.path(), &items, ranks, true);
             assert_eq!(resumed.digest(0), one.digest(1), "{ranks} ranks from {}", dir.path().display());
-            assert_eq!(resumed.figures(0), one.figures(1));
+            assert_eq!(resumed.metric_bits(0), one.metric_bits(1));
         }
     }
     // A shard that is damaged makes all ranks fall back, here to the model itself, which is another state than step 1.

@@ -5,12 +5,12 @@ use crate::nccl_fake;
 
 use nccl_fake::{aborts, frees, hang, inside};
 use quorum_fabric::nccl::{Communicator, new_id};
-use quorum_learner::collective::{BLOCK, Collective, CollectiveError, Nccl, Patience, shares};
+use quorum_learner::collective::{BLOCK, Collective, CollectiveError, Nccl, Timeout, shares};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-fn patience(milliseconds: u64) -> Patience {
-    Patience::new(Duration::from_millis(milliseconds))
+fn timeout(milliseconds: u64) -> Timeout {
+    Timeout::new(Duration::from_millis(milliseconds))
 }
 
 /// Runs `body` as every rank of a group of `world`.
@@ -20,7 +20,7 @@ fn ranks<T: Send>(world: usize, milliseconds: u64, body: impl Fn(Nccl) -> T + Sy
     std::thread::scope(|scope| {
         let rank = |rank| {
             scope.spawn(move || {
-                body(Nccl(Communicator::form(id, rank, world, rank % 2, patience(milliseconds)).unwrap()))
+                body(Nccl(Communicator::form(id, rank, world, rank % 2, timeout(milliseconds)).unwrap()))
             })
         };
         let threads: Vec<_> = (0..world).map(rank).collect();
@@ -77,7 +77,7 @@ fn a_rank_that_never_comes_is_an_error_in_time() {
         return;
     }
     let (start, id) = (Instant::now(), new_id().unwrap());
-    let error = Communicator::form(&id, 0, 2, 0, patience(300)).err().unwrap();
+    let error = Communicator::form(&id, 0, 2, 0, timeout(300)).err().unwrap();
     assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
     assert!(matches!(error, CollectiveError::Late { .. }));
     let message = error.to_string();
@@ -156,7 +156,7 @@ fn an_interrupt_ends_a_wait() {
     let interrupt = Arc::new(|| Some("the coordinator has fenced this learner".to_owned()));
     let id = new_id().unwrap();
     let error =
-        Communicator::form(&id, 1, 2, 0, Patience { deadline: Duration::from_secs(60), interrupt }).err().unwrap();
+        Communicator::form(&id, 1, 2, 0, Timeout { deadline: Duration::from_secs(60), interrupt }).err().unwrap();
     assert!(error.to_string().contains("fenced this learner"), "{error}");
 }
 
@@ -171,7 +171,7 @@ fn what_is_wrong_with_the_machine_is_said() {
     }
     let id = new_id().unwrap();
     let message =
-        |id: &[u8], rank, device| Communicator::form(id, rank, 2, device, patience(100)).err().unwrap().to_string();
+        |id: &[u8], rank, device| Communicator::form(id, rank, 2, device, timeout(100)).err().unwrap().to_string();
     assert!(message(&id, 0, 7).contains("CUDA device 7: cuDeviceGet: CUDA_ERROR_INVALID_DEVICE"));
     assert!(message(&id[1..], 0, 0).contains("an id of 127 bytes"));
     assert!(message(&id, 2, 0).contains("rank 2 of 2"));

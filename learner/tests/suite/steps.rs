@@ -5,7 +5,7 @@ use crate::learning;
 use learning::support::checkpoint;
 use learning::{at, head, learn, one_step, sample, step_sampled_again, training};
 use quorum_core::config::{LossMean, ObjectiveKind, Truncated};
-use quorum_core::digest::slab_digest;
+use quorum_core::digest::params_digest;
 use quorum_core::reward::RewardSource;
 use quorum_proto::v1;
 
@@ -23,7 +23,7 @@ fn worker_and_learner_agree_bit_for_bit_on_every_view() {
     let start = checkpoint().load_weights().unwrap();
     assert_eq!(inside.weights[&0], start, "version 0 is the model as it is");
     assert_ne!(inside.weights[&1], start);
-    assert_eq!(slab_digest(&inside.weights[&1]), inside.commits[0].weights_digest);
+    assert_eq!(params_digest(&inside.weights[&1]), inside.commits[0].weights_digest);
     // Check that the comparison can fail: a different augmentation gives a different image.
     let mut shifted = items.clone();
     for c in shifted[0].group.as_mut().unwrap().completions.iter_mut().filter(|c| c.view == 1) {
@@ -41,7 +41,7 @@ fn threads_change_no_bit_and_every_setting_is_exact() {
         (config.optim.gradient_batches, config.objective.beta, config.objective.loss_mean) = (parts, beta, mean);
         let (one, three) = (one_step(&config, &items, 1), one_step(&config, &items, 3));
         assert_eq!(one.digest(0), three.digest(0));
-        assert_eq!(one.figures(0), three.figures(0));
+        assert_eq!(one.metric_bits(0), three.metric_bits(0));
         assert_eq!(one.metric(0, "mismatch_nats"), 0.0);
         if parts > 1 {
             assert!(one.metric(0, "ratio_max") > 1.0, "the second gradient batch is off policy");
@@ -75,7 +75,7 @@ fn a_resumed_run_ends_in_the_same_bits() {
     };
     let resumed = learn(&config, dir.path(), start.clone(), vec![(head(1, &second), second.clone())], 1);
     assert_eq!(resumed.digest(0), whole.digest(1));
-    assert_eq!(resumed.figures(0), whole.figures(1));
+    assert_eq!(resumed.metric_bits(0), whole.metric_bits(1));
 
     // Damaged: from the model again, replaying the committed step.
     std::fs::write(dir.path().join("checkpoints/step-000001/optimizer.safetensors"), b"torn").unwrap();
@@ -105,7 +105,7 @@ fn dropped_and_quarantined_groups_move_nothing() {
         }
     }
     let outcome = one_step(&config, &items, 1);
-    let start = slab_digest(&checkpoint().load_weights().unwrap());
+    let start = params_digest(&checkpoint().load_weights().unwrap());
     assert_eq!(outcome.digest(0), start, "nothing to learn leaves the weights as they are");
     assert_eq!((outcome.metric(0, "groups_dropped"), outcome.metric(0, "groups_zero_variance")), (1.0, 2.0));
     // Under majority vote, unboxed answers give no reward signal. A step that trains no token has no token metrics, but still makes a version.
@@ -197,7 +197,7 @@ fn groups_that_cannot_be_trained_on_are_sent_back_and_leave_no_trace() {
     spoilt[1].group.as_mut().unwrap().completions[1].tokens[0] = pad;
     spoilt[2].group.as_mut().unwrap().completions[1].logprobs[0] = f32::NAN;
     let outcome = step_sampled_again(&config, &spoilt, &items);
-    assert_eq!((outcome.digest(0), outcome.figures(0)), (whole.digest(0), whole.figures(0)));
+    assert_eq!((outcome.digest(0), outcome.metric_bits(0)), (whole.digest(0), whole.metric_bits(0)));
     let inside = outcome.fake.inside();
     let refused: Vec<_> = inside.refused.iter().flat_map(|r| &r.groups).map(|g| (g.slot, g.reason.as_str())).collect();
     assert_eq!(refused.iter().map(|r| r.0).collect::<Vec<_>>(), [0, 1, 2]);

@@ -51,7 +51,7 @@ impl ModelError {
     }
 
     /// The same error with the checkpoint's directory where only a file name, or nothing, was known.
-    pub(crate) fn in_place(self, dir: &str) -> Self {
+    pub(crate) fn in_dir(self, dir: &str) -> Self {
         match self {
             Self::MissingFile { file, remedy, .. } => Self::MissingFile { place: dir.to_owned(), file, remedy },
             Self::Json { file, problem } => Self::Json { file: format!("{dir}/{file}"), problem },

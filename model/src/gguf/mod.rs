@@ -56,7 +56,7 @@ pub fn import(file: &Path, dir: &Path, dtype: SaveDtype) -> Result<Imported, Mod
     let first = map(file)?;
     let blame = |problem: GgufError| ModelError::gguf(file, problem);
     let head = Gguf::parse(&first).map_err(blame)?;
-    let paths = match split::place(&head.metadata).map_err(blame)? {
+    let paths = match split::part_position(&head.metadata).map_err(blame)? {
         Some(position) => split::parts(file, position).map_err(blame)?,
         None => Vec::new(),
     };
@@ -68,7 +68,7 @@ pub fn import(file: &Path, dir: &Path, dtype: SaveDtype) -> Result<Imported, Mod
     let shapes = Shapes::of(&gguf).map_err(blame)?;
     let planned = tensors::plan(&gguf, &shapes).map_err(blame)?;
     let side_files = side_files(&gguf, &shapes, dtype).map_err(blame)?;
-    verify(&side_files).map_err(|e| e.in_place(&file.display().to_string()))?;
+    verify(&side_files).map_err(|e| e.in_dir(&file.display().to_string()))?;
     write_directory(dir, |temporary| {
         for (name, bytes) in &side_files {
             write_file(&temporary.join(name), |out| Ok(out.write_all(bytes)?))?;

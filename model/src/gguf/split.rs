@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 const MAX_PARTS: usize = 10_000;
 
 /// Returns this part's number, counted from 1, and the number of parts. `None` if the model is not split.
-pub(super) fn place(metadata: &Metadata) -> Result<Option<(usize, usize)>, GgufError> {
+pub(super) fn part_position(metadata: &Metadata) -> Result<Option<(usize, usize)>, GgufError> {
     let count = metadata.integer("split.count", MAX_PARTS)?.unwrap_or(1);
     if count <= 1 {
         return Ok(None);
@@ -58,7 +58,7 @@ pub(super) fn join(parts: Vec<Gguf<'_>>) -> Result<Gguf<'_>, GgufError> {
     let count = parts.len();
     let mut joined: Option<Gguf> = None;
     for (i, part) in parts.into_iter().enumerate() {
-        if place(&part.metadata)? != Some((i + 1, count)) {
+        if part_position(&part.metadata)? != Some((i + 1, count)) {
             let n = i + 1;
             return Err(GgufError::Contradiction(format!("a part {n} that is no part {n} of {count} inside")));
         }

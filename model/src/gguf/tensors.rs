@@ -23,15 +23,15 @@ pub(super) struct Planned<'a> {
 }
 
 /// A tensor the model needs: its name there, here, and its shape.
-struct Wanted {
+struct TensorSpec {
     gguf: String,
     hub: String,
     shape: Vec<usize>,
     interleaved: Option<usize>,
 }
 
-fn wanted(gguf: impl Into<String>, hub: impl Into<String>, shape: &[usize]) -> Wanted {
-    Wanted { gguf: gguf.into(), hub: hub.into(), shape: shape.to_vec(), interleaved: None }
+fn tensor_spec(gguf: impl Into<String>, hub: impl Into<String>, shape: &[usize]) -> TensorSpec {
+    TensorSpec { gguf: gguf.into(), hub: hub.into(), shape: shape.to_vec(), interleaved: None }
 }
 
 /// Every tensor of the model in hub order.
@@ -39,13 +39,14 @@ fn wanted(gguf: impl Into<String>, hub: impl Into<String>, shape: &[usize]) -> W
 /// # Errors
 /// Names the tensors that are missing, misshapen or unknown.
 pub(super) fn plan<'a>(gguf: &'a Gguf<'a>, shapes: &Shapes) -> Result<Vec<Planned<'a>>, GgufError> {
-    let mut list = vec![wanted("token_embd.weight", "model.embed_tokens.weight", &[shapes.vocabulary, shapes.hidden])];
+    let mut list =
+        vec![tensor_spec("token_embd.weight", "model.embed_tokens.weight", &[shapes.vocabulary, shapes.hidden])];
     for layer in 0..shapes.layers {
         list.extend(block(shapes, layer));
     }
-    list.push(wanted("output_norm.weight", "model.norm.weight", &[shapes.hidden]));
+    list.push(tensor_spec("output_norm.weight", "model.norm.weight", &[shapes.hidden]));
     if !shapes.tied {
-        list.push(wanted("output.weight", "lm_head.weight", &[shapes.vocabulary, shapes.hidden]));
+        list.push(tensor_spec("output.weight", "lm_head.weight", &[shapes.vocabulary, shapes.hidden]));
     }
     let known: BTreeSet<&str> = list.iter().map(|w| w.gguf.as_str()).chain([rope::FACTORS]).collect();
     if let Some(other) = gguf.tensors.keys().find(|name| !known.contains(*name)) {
@@ -53,7 +54,7 @@ pub(super) fn plan<'a>(gguf: &'a Gguf<'a>, shapes: &Shapes) -> Result<Vec<Planne
         let problem = format!("tensor {other}, which is no part of a {family} model of {layers} layers");
         return Err(GgufError::Conversion(problem));
     }
-    let find = |w: Wanted| {
+    let find = |w: TensorSpec| {
         let source = gguf.tensor(&w.gguf)?;
         if source.shape != w.shape {
             let (name, found, given) = (w.gguf, &source.shape, w.shape);
@@ -66,10 +67,10 @@ pub(super) fn plan<'a>(gguf: &'a Gguf<'a>, shapes: &Shapes) -> Result<Vec<Planne
 }
 
 /// The tensors of one block.
-fn block(s: &Shapes, layer: usize) -> Vec<Wanted> {
+fn block(s: &Shapes, layer: usize) -> Vec<TensorSpec> {
     let (q, kv) = (s.heads * s.head_dim, s.kv_heads * s.head_dim);
     let here = |gguf: &str, hub: &str, shape: &[usize]| {
-        wanted(format!("blk.{layer}.{gguf}"), format!("model.layers.{layer}.{hub}"), shape)
+        tensor_spec(format!("blk.{layer}.{gguf}"), format!("model.layers.{layer}.{hub}"), shape)
     };
     let mut list = vec![
         here("attn_norm.weight", "input_layernorm.weight", &[s.hidden]),

@@ -4,7 +4,7 @@ use super::{EncodedPrompt, Processor, PromptLength, blind};
 use crate::error::ModelError;
 use crate::pixels::ImageProcessor;
 use image::RgbImage;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use std::sync::Arc;
 
 /// An image is enlarged until its shorter side fits, so a thinner one would take too much memory.
@@ -39,14 +39,14 @@ impl Processor {
             let problem = "is missing or not in the vocabulary; take the file from the checkpoint's source";
             ids.resize(most, pad.ok_or_else(|| ModelError::key("tokenizer_config.json", "pad_token", problem))?);
         }
-        let Some(retained) = &self.kept else { return Ok(ids) };
+        let Some(retained) = &self.retained_tokens else { return Ok(ids) };
         let index_of = |id| retained.binary_search(id).ok().map(|at| at as u32);
         let problem = || ModelError::Prompt(format!("the caption `{text}` has tokens that the pruned model lacks"));
         ids.iter().map(index_of).collect::<Option<_>>().ok_or_else(problem)
     }
 
     pub(crate) fn pruned_to(self, tokens: Arc<[u32]>) -> Self {
-        Self { kept: Some(tokens), ..self }
+        Self { retained_tokens: Some(tokens), ..self }
     }
 
     /// What encodes the image, if images of these (width, height) are one that can be encoded.

@@ -4,7 +4,7 @@ use super::{EncodedPrompt, Processor, blind};
 use crate::error::ModelError;
 use crate::pixels::Crops;
 use crate::spec::ImageLayout;
-use quorum_core::words::count;
+use quorum_core::text::count;
 
 impl Processor {
     /// What the tower gets of images of these (width, height).

@@ -28,7 +28,7 @@ const MAX_THREADS: usize = 8;
 /// # Errors
 /// One error that names the file and the tensors: missing, duplicate, of another shape or type, not finite; or a damaged file.
 pub fn load_model(dir: &Path, layout: &Layout, tied: bool) -> Result<Vec<f32>, ModelError> {
-    StoredWeights::open(dir, layout, tied)?.slab("", layout)
+    StoredWeights::open(dir, layout, tied)?.load_prefixed("", layout)
 }
 
 /// Loads a file written by [`super::save_safetensors`]: exactly the tensors of `layout` under their own names.
@@ -36,16 +36,16 @@ pub fn load_model(dir: &Path, layout: &Layout, tied: bool) -> Result<Vec<f32>, M
 /// # Errors
 /// As for [`load_model`].
 pub fn load_safetensors(path: &Path, layout: &Layout) -> Result<Vec<f32>, ModelError> {
-    StoredWeights::own(path, &[path.into()], layout, &[""])?.slab("", layout)
+    StoredWeights::own(path, &[path.into()], layout, &[""])?.load_prefixed("", layout)
 }
 
 /// Loads a file written by [`super::save_buffers`] with the same prefixes. Returns one flat buffer per prefix.
 ///
 /// # Errors
 /// As for [`load_model`].
-pub fn load_slabs(path: &Path, layout: &Layout, prefixes: &[&str]) -> Result<Vec<Vec<f32>>, ModelError> {
+pub fn load_buffers(path: &Path, layout: &Layout, prefixes: &[&str]) -> Result<Vec<Vec<f32>>, ModelError> {
     let stored = StoredWeights::own(path, &[path.into()], layout, prefixes)?;
-    prefixes.iter().map(|prefix| stored.slab(prefix, layout)).collect()
+    prefixes.iter().map(|prefix| stored.load_prefixed(prefix, layout)).collect()
 }
 
 impl StoredWeights {
@@ -126,7 +126,7 @@ impl StoredWeights {
     }
 
     /// The file, the first byte and the type of an entry of the layout it was opened with.
-    pub fn place_of(&self, entry: &Entry) -> Option<(&Path, usize, super::SaveDtype)> {
+    pub fn location_of(&self, entry: &Entry) -> Option<(&Path, usize, super::SaveDtype)> {
         self.found.get(&entry.name).map(|found| (self.files[found.file].0.as_path(), found.bytes.start, found.dtype))
     }
 
@@ -156,7 +156,7 @@ impl StoredWeights {
     /// # Errors
     /// Values that are not finite, or a buffer that does not fit in memory.
     pub fn load(&self, layout: &Layout) -> Result<Vec<f32>, ModelError> {
-        self.slab("", layout)
+        self.load_prefixed("", layout)
     }
 
     /// Reads every byte of the files once, in order, hands it to `sink`, and keeps none. Values of `layout` must be finite.
@@ -219,7 +219,7 @@ impl StoredWeights {
     fn not_finite(&self, prefix: &str, entry: &Entry) -> ModelError {
         let name = format!("{prefix}{}", entry.name);
         ModelError::weights(
-            self.found.get(&name).map_or(&self.place, |f| &self.files[f.file].0),
+            self.found.get(&name).map_or(&self.location, |f| &self.files[f.file].0),
             format!("tensor {name} holds values that are not finite; the checkpoint is broken, use an earlier one"),
         )
     }
@@ -258,11 +258,11 @@ impl StoredWeights {
     }
 
     /// Loads a flat buffer for `layout`, all of whose tensors must be present under `prefix`. Several threads convert to f32.
-    fn slab(&self, prefix: &str, layout: &Layout) -> Result<Vec<f32>, ModelError> {
+    fn load_prefixed(&self, prefix: &str, layout: &Layout) -> Result<Vec<f32>, ModelError> {
         // The sizes match the files, so a failed allocation means too little memory, not a bad configuration.
         let bytes = layout.total().saturating_mul(size_of::<f32>());
         if Vec::<u8>::new().try_reserve_exact(bytes).is_err() {
-            return Err(ModelError::weights(&self.place, format!("its {bytes} bytes in f32 do not fit in memory")));
+            return Err(ModelError::weights(&self.location, format!("its {bytes} bytes in f32 do not fit in memory")));
         }
         let mut flat = vec![0.0; layout.total()];
         let mut pieces = Vec::new();

@@ -19,7 +19,7 @@ const SHOWN: usize = 3;
 const HEAD: &str = "lm_head.weight";
 
 /// The layout's name and shape for a tensor with one of these names.
-pub(super) type Wanted<'f, 'l> = dyn Fn(&[String]) -> Option<(String, &'l [usize])> + 'f;
+pub(super) type ShapeLookup<'f, 'l> = dyn Fn(&[String]) -> Option<(String, &'l [usize])> + 'f;
 
 /// Files being mapped, with what was seen so far.
 pub(super) struct Reader {
@@ -31,7 +31,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub fn new(location: &Path) -> Self {
-        let stored = StoredWeights { place: location.to_path_buf(), ..StoredWeights::default() };
+        let stored = StoredWeights { location: location.to_path_buf(), ..StoredWeights::default() };
         Self { stored, unexpected: Vec::new(), held: BTreeSet::new() }
     }
 
@@ -39,7 +39,7 @@ impl Reader {
         &mut self,
         path: &Path,
         meaning: impl Fn(&str) -> Meaning,
-        shape: &Wanted<'_, 'l>,
+        shape: &ShapeLookup<'_, 'l>,
     ) -> Result<(), ModelError> {
         let file = File::open(path).map_err(|e| ModelError::io(path, "open", e))?;
         // SAFETY: the mapping is read-only. A writer that truncates the file meanwhile would end the process with SIGBUS;
@@ -74,7 +74,7 @@ impl Reader {
             return Ok(());
         }
         Err(ModelError::weights(
-            &self.stored.place,
+            &self.stored.location,
             format!("its index names {}, which no shard holds; copy all shards and the index again", list(&gone)),
         ))
     }
@@ -143,7 +143,7 @@ impl Reader {
                 let names = list(&unexpected.iter().collect::<Vec<_>>());
                 stored.notes.push(format!(
                     "{}: {names}: no part of this model, not read, not trained and not exported",
-                    stored.place.display()
+                    stored.location.display()
                 ));
             }
             return Ok(stored);
@@ -157,7 +157,7 @@ impl Reader {
             }
         }
         Err(ModelError::weights(
-            &stored.place,
+            &stored.location,
             format!("tensors {}; weights and config.json belong to different models", parts.join(" and ")),
         ))
     }

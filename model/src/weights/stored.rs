@@ -9,7 +9,7 @@ use std::path::PathBuf;
 /// Weights as they lie in mapped files; every header is checked, no value is read yet.
 #[derive(Default)]
 pub struct StoredWeights {
-    pub(super) place: PathBuf,
+    pub(super) location: PathBuf,
     pub(super) files: Vec<(PathBuf, Mmap)>,
     pub(super) found: HashMap<String, Found>,
     /// Tables of which only some rows are used, copied out of the files. They are not in `found`.

@@ -98,14 +98,14 @@ impl Default for ShardLimit {
 /// # Errors
 /// The buffer's length differs from the layout's, a value is not finite, or the file cannot be written. An existing file stays intact.
 pub fn save_safetensors(path: &Path, layout: &Layout, flat: &[f32]) -> Result<(), ModelError> {
-    save_slabs(path, layout, &[("", flat)])
+    save_buffers(path, layout, &[("", flat)])
 }
 
 /// Writes several flat buffers of one layout into one file. Each buffer's tensors carry its prefix, e.g. `("m.", m)`, `("v.", v)`.
 ///
 /// # Errors
 /// As for [`save_safetensors`].
-pub fn save_slabs(path: &Path, layout: &Layout, buffers: &[(&str, &[f32])]) -> Result<(), ModelError> {
+pub fn save_buffers(path: &Path, layout: &Layout, buffers: &[(&str, &[f32])]) -> Result<(), ModelError> {
     let mut tensors = Vec::new();
     for (prefix, flat) in buffers {
         check_length(path, layout, flat)?;

@@ -39,7 +39,7 @@ fn made(files: &[(&str, &str)]) -> TempDir {
     dir
 }
 
-fn says(error: &str, expected: &[&str]) {
+fn assert_mentions(error: &str, expected: &[&str]) {
     for word in expected {
         assert!(error.contains(word), "{error:?} does not say {word:?}");
     }
@@ -65,17 +65,17 @@ fn what_is_no_model_directory_is_known_by_its_files() {
         (&[("README.md", "")], &["no config.json", "Hugging Face"]),
     ];
     for (files, expected) in cases {
-        says(&refusal(made(files).path()), expected);
+        assert_mentions(&refusal(made(files).path()), expected);
     }
     let tmp = tempfile::tempdir().unwrap();
     for (name, expected) in
         [("a.gguf", "coordinator import"), ("model.safetensors", "the directory it lies in"), ("m.zip", "unpack it")]
     {
         std::fs::write(tmp.path().join(name), "").unwrap();
-        says(&refusal(&tmp.path().join(name)), &["is not a directory", expected]);
+        assert_mentions(&refusal(&tmp.path().join(name)), &["is not a directory", expected]);
     }
     let hub: PathBuf = tmp.path().join("Qwen/Qwen2.5-VL-7B-Instruct");
-    says(&refusal(&hub), &["does not exist", "hf download Qwen/Qwen2.5-VL-7B-Instruct --local-dir"]);
+    assert_mentions(&refusal(&hub), &["does not exist", "hf download Qwen/Qwen2.5-VL-7B-Instruct --local-dir"]);
     assert!(!refusal(&tmp.path().join("misspelt")).contains("hf download"));
 }
 
@@ -97,15 +97,15 @@ fn directories_without_readable_weights_say_which_and_what_to_do() {
         let dir = copy("qwen2_text");
         std::fs::remove_file(dir.path().join("model.safetensors")).unwrap();
         std::fs::write(dir.path().join(name), content).unwrap();
-        says(&refusal(dir.path()), expected);
+        assert_mentions(&refusal(dir.path()), expected);
     }
     let dir = copy("qwen2_text");
     std::fs::write(dir.path().join("tokenizer.json"), "version https://git-lfs.github.com/spec/v1\noid").unwrap();
-    says(&refusal(dir.path()), &["tokenizer.json", "git lfs pull"]);
+    assert_mentions(&refusal(dir.path()), &["tokenizer.json", "git lfs pull"]);
     // A merged model that keeps its adapter's configuration is ambiguous.
     let dir = copy("qwen2_text");
     std::fs::write(dir.path().join("adapter_config.json"), "{}").unwrap();
-    says(&refusal(dir.path()), &["is an adapter", "remove adapter_config.json"]);
+    assert_mentions(&refusal(dir.path()), &["is an adapter", "remove adapter_config.json"]);
 }
 
 #[test]
@@ -115,18 +115,18 @@ fn a_set_of_shards_must_be_whole() {
         |dir: &Path| -> serde_json::Value { serde_json::from_slice(&std::fs::read(dir.join(index)).unwrap()).unwrap() };
     let dir = copy("qwen3_text");
     std::fs::remove_file(dir.path().join("model-00002-of-00002.safetensors")).unwrap();
-    says(&refusal(dir.path()), &["no model-00002-of-00002.safetensors", "copy all 2 shards"]);
+    assert_mentions(&refusal(dir.path()), &["no model-00002-of-00002.safetensors", "copy all 2 shards"]);
     // The same with an index that was cut to what is there.
     let mut cut = map(dir.path());
     cut["weight_map"].as_object_mut().unwrap().retain(|_, file| file == "model-00001-of-00002.safetensors");
     std::fs::write(dir.path().join(index), cut.to_string()).unwrap();
-    says(&refusal(dir.path()), &["names no tensor of model-00002-of-00002.safetensors"]);
+    assert_mentions(&refusal(dir.path()), &["names no tensor of model-00002-of-00002.safetensors"]);
     // Shards of another model.
     let dir = copy("qwen3_text");
     let mut other = map(dir.path());
     other["weight_map"]["lm_head.extra"] = json!("model-00001-of-00002.safetensors");
     std::fs::write(dir.path().join(index), other.to_string()).unwrap();
-    says(&refusal(dir.path()), &["lm_head.extra, which no shard holds"]);
+    assert_mentions(&refusal(dir.path()), &["lm_head.extra, which no shard holds"]);
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn further_files_and_tensors_are_named_and_left_alone() {
     let stored = Checkpoint::open(dir.path()).unwrap().stored().unwrap();
     assert!(stored.load(&base.layout).unwrap() == params);
     let notes = stored.notes().join("|");
-    says(&notes, &["v_head.summary.weight", "model-00001-of-00009.safetensors: not read"]);
+    assert_mentions(&notes, &["v_head.summary.weight", "model-00001-of-00009.safetensors: not read"]);
     let plain = copy("qwen2_text");
     assert!(Checkpoint::open(plain.path()).unwrap().stored().unwrap().notes().is_empty());
     // Tokens that were added without rows for them are no obstacle; a prompt that holds one is.
@@ -153,10 +153,10 @@ fn further_files_and_tensors_are_named_and_left_alone() {
     tokenizer["added_tokens"].as_array_mut().unwrap().push(added);
     std::fs::write(&path, tokenizer.to_string()).unwrap();
     let padded = Checkpoint::open(dir.path()).unwrap();
-    says(&padded.notes().join("|"), &["[PAD]", "vocab_size 512"]);
+    assert_mentions(&padded.notes().join("|"), &["[PAD]", "vocab_size 512"]);
     assert_eq!(padded.processor.forbidden_tokens(), base.processor.forbidden_tokens());
     assert_eq!(padded.processor.encode_prompt("Hi", &[]).unwrap(), base.processor.encode_prompt("Hi", &[]).unwrap());
-    says(&padded.processor.encode_text("a[PAD]").unwrap_err().to_string(), &["token 512"]);
+    assert_mentions(&padded.processor.encode_text("a[PAD]").unwrap_err().to_string(), &["token 512"]);
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn values_that_are_not_finite_are_found_in_a_sample_too() {
     broken.get_mut("model.norm.weight").unwrap().1[3] = f32::NAN;
     write(&dir.path().join("model.safetensors"), &broken);
     let error = Checkpoint::open(dir.path()).unwrap().stored().unwrap().sample(&base.layout, u64::MAX).unwrap_err();
-    says(&error.to_string(), &["model.norm.weight holds values that are not finite"]);
+    assert_mentions(&error.to_string(), &["model.norm.weight holds values that are not finite"]);
 }
 
 #[test]
@@ -198,5 +198,5 @@ fn the_image_processors_settings_are_taken_from_where_transformers_takes_them() 
     assert_eq!(grid(None, Some(&flat)), Ok((50, 64)));
     let plain = json!({"processor_class": "Qwen2_5_VLProcessor"}).to_string();
     assert_eq!(grid(Some(plain.clone()), Some(&flat)), Ok((50, 64)));
-    says(&grid(Some(plain), None).unwrap_err(), &["no preprocessor_config.json"]);
+    assert_mentions(&grid(Some(plain), None).unwrap_err(), &["no preprocessor_config.json"]);
 }

@@ -2,7 +2,7 @@
 
 use crate::{FIXTURES, fixture};
 use quorum_core::config::{RunConfig, Thinking};
-use quorum_model::rounding::kept_in_bf16;
+use quorum_model::rounding::retained_in_bf16;
 use quorum_model::{Checkpoint, SaveDtype};
 use serde_json::Value;
 
@@ -43,6 +43,6 @@ fn rounding_keeps_only_whole_steps_of_an_update() {
     model.save(dir.path(), &vec![1.0; model.layout.total()], SaveDtype::Bf16).unwrap();
     let base = Checkpoint::open(dir.path()).unwrap();
     // Above 1, bf16 has steps of 1/128.
-    let retained = |steps: f32| kept_in_bf16(&base, &vec![1.0 + steps / 128.0; base.layout.total()]).unwrap();
+    let retained = |steps: f32| retained_in_bf16(&base, &vec![1.0 + steps / 128.0; base.layout.total()]).unwrap();
     assert_eq!([0.0, 0.25, 0.75, 1.25, 2.0].map(retained), [1.0, 0.0, 1.0, 0.8, 1.0]);
 }

@@ -1,7 +1,7 @@
 //! Weights in and out: every dtype, other writers' names, and the exact round trip.
 
 use crate::fixture;
-use quorum_model::{Checkpoint, SaveDtype, load_safetensors, load_slabs, save_safetensors, save_slabs};
+use quorum_model::{Checkpoint, SaveDtype, load_buffers, load_safetensors, save_buffers, save_safetensors};
 use safetensors::tensor::{Dtype, SafeTensors, TensorView, serialize_to_file};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -118,11 +118,11 @@ fn slabs_come_back_bit_for_bit() {
     let v: Vec<f32> = m.iter().map(|x| -x * 0.3).collect();
     save_safetensors(&path, &layout, &m).unwrap();
     assert_eq!(load_safetensors(&path, &layout).unwrap(), m);
-    save_slabs(&path, &layout, &[("m.", &m), ("v.", &v)]).unwrap();
-    assert_eq!(load_slabs(&path, &layout, &["m.", "v."]).unwrap(), [m.clone(), v]);
+    save_buffers(&path, &layout, &[("m.", &m), ("v.", &v)]).unwrap();
+    assert_eq!(load_buffers(&path, &layout, &["m.", "v."]).unwrap(), [m.clone(), v]);
     // A save that fails leaves the earlier file whole.
     assert!(save_safetensors(&path, &layout, &vec![f32::NAN; layout.total()]).is_err());
-    assert_eq!(load_slabs(&path, &layout, &["m.", "v."]).unwrap()[0], m);
+    assert_eq!(load_buffers(&path, &layout, &["m.", "v."]).unwrap()[0], m);
     assert!(save_safetensors(&path, &layout, &m[1..]).unwrap_err().to_string().contains("belongs to another model"));
 }
 

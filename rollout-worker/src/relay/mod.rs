@@ -1,14 +1,14 @@
 //! Relays weights to other workers: a small gRPC server with the same security rules as the coordinator's.
 
+mod cache;
 mod server;
-mod shelf;
-mod stash;
+mod stream;
 
-pub use shelf::{Shelf, Tee};
+pub use cache::{RelayCache, Tee};
 
 use crate::error::WorkerError;
 use quorum_cluster::certificate::Holder;
-use quorum_cluster::listen::{Incoming, Listener, Purpose, welcome};
+use quorum_cluster::listen::{Incoming, Listener, ListenerKind, welcome};
 use quorum_cluster::member::{LinkOptions, Session};
 use quorum_cluster::network::{self, Socket};
 use quorum_cluster::tls::{choose_provider, may_listen};
@@ -42,7 +42,7 @@ pub struct RelayOptions {
 pub struct Relay {
     /// The URL to announce at Join; empty if the relay is off.
     pub url: String,
-    pub shelf: Shelf,
+    pub shelf: RelayCache,
     options: RelayOptions,
     listener: Option<Box<dyn Socket>>,
     server: Option<JoinHandle<()>>,
@@ -80,7 +80,13 @@ impl Relay {
             other => other,
         };
         let Some(listen) = listen else {
-            return Ok(Self { url: String::new(), shelf: Shelf::default(), options, listener: None, server: None });
+            return Ok(Self {
+                url: String::new(),
+                shelf: RelayCache::default(),
+                options,
+                listener: None,
+                server: None,
+            });
         };
         let address = address(listen, &wrong)?;
         let tls = options.link.tls_cert.is_some() && !address.ip().is_loopback();
@@ -94,7 +100,7 @@ impl Relay {
         let listener = network::bind(address).await.map_err(|e| wrong(e.to_string()))?;
         let bound = listener.local_addr().map_err(|e| wrong(e.to_string()))?;
         let url = format!("{}://{bound}", if tls { "https" } else { "http" });
-        let cache = Shelf::new(options.dir.clone());
+        let cache = RelayCache::new(options.dir.clone());
         Ok(Self { url, shelf: cache, options, listener: Some(listener), server: None })
     }
 
@@ -115,9 +121,9 @@ impl Relay {
             let client_auth = !session.config.cluster.tls_client_ca.is_empty();
             builder = builder.tls_config(tls(link, client_auth, &wrong)?).map_err(|e| wrong(e.to_string()))?;
         }
-        let service = RelayService { shelf: self.shelf.clone(), served: Arc::default() };
+        let service = RelayService { cache: self.shelf.clone(), served: Arc::default() };
         let router = builder.add_service(RelayServer::with_interceptor(service, guard));
-        let incoming = Incoming::new(Listener::new(listener, Purpose::Calls));
+        let incoming = Incoming::new(Listener::new(listener, ListenerKind::Calls));
         tracing::debug!(url = self.url, "handing weights on");
         self.server = Some(tokio::spawn(async move {
             if let Err(error) = router.serve_with_incoming(incoming).await {

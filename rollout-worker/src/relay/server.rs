@@ -1,7 +1,7 @@
 //! The Relay service: serves cached streams, even while they are still arriving. Clients trust only the coordinator's digest, not the relay's.
 
-use super::shelf::Shelf;
-use super::stash::{Read, Stash};
+use super::cache::RelayCache;
+use super::stream::{CachedStream, Read};
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt, unfold};
 use quorum_cluster::weights::Stream;
@@ -21,15 +21,15 @@ const SIGNS: u32 = 5;
 
 #[derive(Clone)]
 pub(super) struct RelayService {
-    pub(super) shelf: Shelf,
+    pub(super) cache: RelayCache,
     pub(super) served: Arc<AtomicUsize>,
 }
 
 /// One stream under way; counts as served until it is dropped.
 struct Reader {
-    shelf: Shelf,
+    cache: RelayCache,
     stream: Stream,
-    stash: Option<Arc<Stash>>,
+    cached: Option<Arc<CachedStream>>,
     offset: u64,
     began: Instant,
     _served: Served,
@@ -45,18 +45,18 @@ impl Drop for Served {
 
 impl RelayService {
     fn open(&self, caller: Option<&v1::Caller>, stream: Stream, offset: u64) -> Result<Response<Chunks>, Status> {
-        let run = self.shelf.run_id();
+        let run = self.cache.run_id();
         if caller.is_none_or(|c| c.run_id != run) {
             return Err(Status::permission_denied(format!("this relay serves run {run}")));
         }
         let served = Served(self.served.clone());
         // A downstream worker that has switched sources may not have disconnected yet.
-        let most = 2 * self.shelf.fanout();
+        let most = 2 * self.cache.fanout();
         if self.served.fetch_add(1, Ordering::Relaxed) >= most {
             return Err(Status::resource_exhausted(format!("this relay serves {most} others already")));
         }
         let began = Instant::now();
-        let reader = Reader { shelf: self.shelf.clone(), stream, stash: None, offset, began, _served: served };
+        let reader = Reader { cache: self.cache.clone(), stream, cached: None, offset, began, _served: served };
         Ok(Response::new(unfold(Some(reader), |reader| async { reader?.next().await }).boxed()))
     }
 }
@@ -64,11 +64,11 @@ impl RelayService {
 impl Reader {
     /// Returns the next chunk or keepalive, and the reader unless the stream has ended.
     async fn next(mut self) -> Option<(Result<v1::WeightChunk, Status>, Option<Self>)> {
-        let timeout = self.shelf.patience();
+        let timeout = self.cache.timeout();
         let sign = Instant::now() + timeout / SIGNS;
         loop {
-            let (mut cache_changes, found) = (self.shelf.changes(), self.shelf.get(self.stream));
-            let Some(cached) = self.stash.clone().or(found) else {
+            let (mut cache_changes, found) = (self.cache.changes(), self.cache.get(self.stream));
+            let Some(cached) = self.cached.clone().or(found) else {
                 if self.began.elapsed() > timeout {
                     return Some((Err(Status::not_found("this relay was never asked to fetch that")), None));
                 }
@@ -78,7 +78,7 @@ impl Reader {
                 }
                 continue;
             };
-            self.stash = Some(cached.clone());
+            self.cached = Some(cached.clone());
             if self.offset >= cached.total {
                 return None;
             }

@@ -34,7 +34,7 @@ impl Drop for Copy {
 
 /// All copies of one session of a worker.
 pub struct Copies {
-    place: PathBuf,
+    root: PathBuf,
     inside: Mutex<Inside>,
 }
 
@@ -84,7 +84,7 @@ impl Drop for Home {
 impl Copies {
     /// Copies will be stored under `dir`. Nothing is written yet.
     pub fn new(dir: &Path) -> Self {
-        Self { place: dir.to_owned(), inside: Mutex::default() }
+        Self { root: dir.to_owned(), inside: Mutex::default() }
     }
 
     /// Returns the version's copy, calling `write` to create it unless it already exists. Concurrent callers wait.
@@ -99,7 +99,7 @@ impl Copies {
         inside.there.retain(|_, copy| copy.strong_count() > 0);
         let home = match inside.home.take() {
             Some(home) => home,
-            None => Home::make(&self.place).with_context(|| self.place.display().to_string())?,
+            None => Home::make(&self.root).with_context(|| self.root.display().to_string())?,
         };
         let around = home.dir.join(inside.next.to_string());
         (inside.home, inside.next) = (Some(home), inside.next + 1);

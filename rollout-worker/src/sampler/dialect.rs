@@ -26,7 +26,7 @@ pub(super) enum Wrong {
     /// The server is unusable as configured.
     Server(String),
     /// The server may hold a mix of two versions and must be restarted.
-    Spoilt(String),
+    Invalid(String),
     /// A transient failure; a retry may succeed.
     Passing(String),
 }
@@ -48,13 +48,13 @@ impl ServerKind {
 
     /// Returns the name used on the command line, which is also the name that the server reports.
     pub fn name(self) -> &'static str {
-        self.dialect().words().name
+        self.dialect().spec().name
     }
 }
 
 /// One kind of server.
 pub(super) trait Dialect: Sync {
-    fn words(&self) -> Words;
+    fn spec(&self) -> DialectSpec;
     /// Returns the flags and values to start the server with, besides its address.
     fn flags(&self, needs: &Needs) -> Vec<(&'static str, String)>;
     /// Builds a generation request, using the named adapter if given.
@@ -76,7 +76,7 @@ pub(super) trait Dialect: Sync {
 }
 
 /// A server kind's routes, flags and error hints.
-pub(super) struct Words {
+pub(super) struct DialectSpec {
     pub name: &'static str,
     /// The generation route, and the hint to show if it is missing.
     pub generate: (&'static str, &'static str),
@@ -155,7 +155,7 @@ pub(super) enum Source {
 
 impl Wrong {
     pub fn reason(self) -> String {
-        let (Self::Prompt(reason) | Self::Server(reason) | Self::Spoilt(reason) | Self::Passing(reason)) = self;
+        let (Self::Prompt(reason) | Self::Server(reason) | Self::Invalid(reason) | Self::Passing(reason)) = self;
         reason
     }
 
@@ -176,7 +176,7 @@ impl Wrong {
     /// Reclassifies the error of a weight update: after a 5xx, the model may be half loaded, and loading again may not repair it.
     pub fn midway(self) -> Self {
         match self {
-            Self::Passing(reason) if reason.contains("status 5") => Self::Spoilt(reason),
+            Self::Passing(reason) if reason.contains("status 5") => Self::Invalid(reason),
             other => other,
         }
     }
@@ -187,7 +187,7 @@ pub(super) async fn post(http: &Http, path: &str, body: Value, limit: Duration, 
     http.post(path, &body, limit).await.map_err(|error| Wrong::of(error, path, missing))
 }
 
-impl Words {
+impl DialectSpec {
     /// Loads an adapter, replacing one of that name: the server would reread that one from its old files, which may be gone. vLLM's `load_inplace` is
     /// no substitute, because it makes every later batch reread the files.
     pub async fn load_adapter(&self, http: &Http, name: &str, copy: &Copy) -> Result<(), Wrong> {

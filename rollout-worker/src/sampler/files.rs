@@ -39,10 +39,10 @@ pub(super) fn write(
         return write_adapters(dir, model, parts, weights, lora);
     }
     begin(dir, model)?;
-    write_slab(&dir.join(MODEL), &parts.trainable, weights, parts.precision)
+    write_safetensors(&dir.join(MODEL), &parts.trainable, weights, parts.precision)
 }
 
-fn write_slab(path: &Path, layout: &Layout, weights: &[f32], precision: Precision) -> anyhow::Result<()> {
+fn write_safetensors(path: &Path, layout: &Layout, weights: &[f32], precision: Precision) -> anyhow::Result<()> {
     let fill = |mut file: File| {
         file.write_all(&header(layout, |_| precision == Precision::Bf16))?;
         weights.chunks(1 << 18).try_for_each(|part| file.write_all(&policy_to_le(part, precision)))
@@ -71,7 +71,7 @@ fn write_adapters(
     config["target_modules"] = train.lora.targets.into();
     let written = fs::create_dir_all(dir).and_then(|()| fs::write(dir.join("adapter_config.json"), config.to_string()));
     written.with_context(|| dir.display().to_string())?;
-    write_slab(&dir.join("adapter_model.safetensors"), &layout, &values, parts.precision)
+    write_safetensors(&dir.join("adapter_model.safetensors"), &layout, &values, parts.precision)
 }
 
 /// The safetensors header that describes a stream of weights: tensors in layout order, each in bf16 or f32.

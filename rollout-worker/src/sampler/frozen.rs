@@ -6,7 +6,7 @@ use super::dialect::Wrong;
 use super::files::{self, FileSink};
 use super::server::Server;
 use crate::error::WorkerError;
-use crate::model::PATIENCE;
+use crate::model::FETCH_TIMEOUT;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::fetch_frozen;
 use quorum_model::{Checkpoint, Partition, StoredWeights};
@@ -39,7 +39,7 @@ impl FrozenFiles {
             let mut sink = FileSink::new(copy.dir(), &header);
             fetch_frozen(session, &mut sink).await.map(|_| sink)
         };
-        session.retry("FetchFrozen", PATIENCE, fetch).await?.finish()?;
+        session.retry("FetchFrozen", FETCH_TIMEOUT, fetch).await?.finish()?;
         Ok(Self { digest, copy, _copies: copies.clone() })
     }
 

@@ -1,7 +1,7 @@
 //! JSON over HTTP to a server in the same trust zone.
 
 use quorum_cluster::foreign::printable;
-use quorum_core::words::one_line;
+use quorum_core::text::one_line;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method};

@@ -20,7 +20,7 @@ pub use copies::Copies;
 pub use dialect::ServerKind;
 pub(crate) use frozen::FrozenFiles;
 pub use program::{Needs, Program};
-pub(crate) use served::Wanted;
+pub(crate) use served::WeightsSpec;
 pub use served::{Served, Way};
 pub use server::Server;
 pub use trial::try_server;
@@ -43,7 +43,7 @@ pub enum Sampler {
 }
 
 /// A prompt and the samples requested for it.
-pub struct Asked<'a> {
+pub struct SampleRequest<'a> {
     pub request: GenRequest<'a>,
     /// The images as the model sees them, for samplers that encode images themselves.
     pub images: &'a [RgbImage],
@@ -96,7 +96,7 @@ impl Sampler {
     pub fn generate(
         &self,
         weights: &Arc<PolicyVersion>,
-        batch: Vec<Asked<'_>>,
+        batch: Vec<SampleRequest<'_>>,
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Result<Vec<Answer>, SampleError> {
         match self {
@@ -106,7 +106,9 @@ impl Sampler {
             }
             Self::Served(served) => {
                 let mut answers = vec![Ok(Vec::new()); batch.len()];
-                served.each(Wanted { weights, newest: None }, &batch, cancel, &mut |i, answer| answers[i] = answer)?;
+                served.each(WeightsSpec { weights, newest: None }, &batch, cancel, &mut |i, answer| {
+                    answers[i] = answer
+                })?;
                 Ok(answers)
             }
         }

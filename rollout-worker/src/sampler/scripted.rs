@@ -5,7 +5,7 @@ use super::*;
 use crate::tests::{model, version};
 use ServerKind::{Sglang, Vllm};
 use axum::http::{StatusCode, Uri};
-use quorum_core::{Purpose, RunConfig, SampleKey, Sampling};
+use quorum_core::{RunConfig, SampleKey, Sampling, TaskKind};
 use quorum_model::{EncodedPrompt, Partition};
 use serde_json::{Value, json};
 use std::sync::Mutex;
@@ -42,24 +42,24 @@ async fn load(server: &Server, adapters: bool) -> Result<(), Wrong> {
     server.load(&[Version { label: "v7".into(), before: None, fresh: true, midway: false, source }]).await
 }
 
-fn asked(prompt: &EncodedPrompt, max_new_tokens: u32) -> Asked<'_> {
-    let samples = vec![SampleKey { seed: 0, purpose: Purpose::Train, step: 0, prompt: 0, sample: 0, view: 0 }];
+fn sample_request(prompt: &EncodedPrompt, max_new_tokens: u32) -> SampleRequest<'_> {
+    let samples = vec![SampleKey { seed: 0, purpose: TaskKind::Train, step: 0, prompt: 0, sample: 0, view: 0 }];
     let sampling = Sampling { temperature: 1.0, top_p: 1.0, top_k: 0, max_new_tokens };
     let policy = PolicyDist { forbidden: vec![5], ..PolicyDist::unmasked() };
-    Asked { request: GenRequest { prompt, samples, sampling, policy }, images: &[] }
+    SampleRequest { request: GenRequest { prompt, samples, sampling, policy }, images: &[] }
 }
 
 #[tokio::test]
 async fn a_refusal_of_weights_says_whether_the_server_is_still_of_use() {
     for (kind, route, message, expected, names_files) in [
-        ((Vllm, false), ("/collective_rpc", 500), "", "Err(Spoilt", true),
+        ((Vllm, false), ("/collective_rpc", 500), "", "Err(Invalid", true),
         ((Vllm, false), ("/collective_rpc", 300), "", "Err(Passing", false),
         ((Vllm, false), ("/resume", 500), "", "Err(Passing", true),
         ((Vllm, true), ("/v1/load_lora_adapter", 400), "has already been loaded", "Err(Server", true),
         ((Vllm, true), ("/v1/load_lora_adapter", 400), "rank too high", "Err(Server", true),
         ((Vllm, true), (GENERATE, 404), "no model v7", "Err(Passing", false),
         ((Vllm, true), (GENERATE, 404), "no route", "Err(Server", false),
-        ((Sglang, false), ("/update_weights_from_disk", 400), "Failed to update", "Err(Spoilt", true),
+        ((Sglang, false), ("/update_weights_from_disk", 400), "Failed to update", "Err(Invalid", true),
         ((Sglang, false), ("/update_weights_from_disk", 400), "no such path", "Err(Server", true),
     ] {
         let (server, _) = scripted(kind, route, move |_| json!({"error": message})).await;
@@ -102,7 +102,7 @@ async fn what_differs_in_an_answer_is_named() {
             "{:?}",
             server
                 .sample(
-                    &asked(&prompt, tokens),
+                    &sample_request(&prompt, tokens),
                     prompt.ids.clone(),
                     super::authors::Authors { version: 7, label: "v7", later: None }
                 )
@@ -121,8 +121,13 @@ async fn drive(server: Server, program: Option<Program>, versions: u64, prompt: 
     let (sampler, (done, end)) =
         (Sampler::Served(Arc::new(Served::new(server, program, way, model, parts))), tokio::sync::oneshot::channel());
     std::thread::spawn(move || {
-        let ask =
-            |n| sampler.generate(&version(n, params.clone()), prompt.iter().map(|p| asked(p, 1)).collect(), &|| false);
+        let ask = |n| {
+            sampler.generate(
+                &version(n, params.clone()),
+                prompt.iter().map(|p| sample_request(p, 1)).collect(),
+                &|| false,
+            )
+        };
         done.send((0..versions).map(ask).filter_map(Result::err).map(|e| e.to_string()).collect())
     });
     end.await.unwrap()

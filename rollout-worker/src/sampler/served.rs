@@ -7,7 +7,7 @@ use super::copies::{Copies, Copy};
 use super::dialect::{Source, Version, Wrong};
 use super::program::Program;
 use super::server::Server;
-use super::{Answer, Asked, FrozenFiles, SampleError, VersionFiles, files};
+use super::{Answer, FrozenFiles, SampleError, SampleRequest, VersionFiles, files};
 use anyhow::Context;
 use futures::StreamExt;
 use futures::future::Either;
@@ -25,7 +25,7 @@ use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, RwLockRea
 use tokio::time::Instant;
 
 /// How long to retry an unresponsive server, which may be starting.
-const PATIENCE: Duration = Duration::from_secs(300);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
 /// Pause between retries.
 const PAUSE: Duration = Duration::from_secs(2);
 /// Interval between cancellation checks.
@@ -82,13 +82,13 @@ struct Known {
 
 /// The weights that a request must be sampled with.
 #[derive(Clone, Copy)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct WeightsSpec<'a> {
     pub weights: &'a Arc<PolicyVersion>,
     /// Newer weights up to this version are also acceptable, and may take over mid-response.
     pub newest: Option<u64>,
 }
 
-impl Wanted<'_> {
+impl WeightsSpec<'_> {
     fn takes(&self, known: &Known) -> bool {
         let newer = |newest| (self.weights.version..=newest).contains(&known.version);
         known.digest == self.weights.digest || known.policy.strong_count() > 0 && self.newest.is_some_and(newer)
@@ -157,8 +157,8 @@ impl Served {
     /// Calls `done` with each prompt's index and answer as it completes. Blocks.
     pub(crate) fn each(
         &self,
-        spec: Wanted<'_>,
-        requests: &[Asked<'_>],
+        spec: WeightsSpec<'_>,
+        requests: &[SampleRequest<'_>],
         cancel: &dyn Fn() -> bool,
         done: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), SampleError> {
@@ -178,8 +178,8 @@ impl Served {
 
     async fn answers(
         &self,
-        spec: Wanted<'_>,
-        requests: &[Asked<'_>],
+        spec: WeightsSpec<'_>,
+        requests: &[SampleRequest<'_>],
         done: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), SampleError> {
         let mut open: BTreeSet<usize> = (0..requests.len()).collect();
@@ -192,7 +192,7 @@ impl Served {
                 }
                 Err(Wrong::Prompt(reason)) => return Err(EngineError::Request(reason).into()),
                 Err(Wrong::Server(reason)) => return Err(self.useless(reason)),
-                Err(Wrong::Spoilt(reason)) => match &self.program {
+                Err(Wrong::Invalid(reason)) => match &self.program {
                     Some(program) => {
                         program.end();
                         reason
@@ -206,8 +206,8 @@ impl Served {
                     failing = None;
                     tracing::debug!(engine = self.server.url(), reason, "it is starting");
                 }
-                _ if failing.get_or_insert_with(Instant::now).elapsed() > PATIENCE => {
-                    return Err(self.useless(format!("{reason}; it was asked again for {} s", PATIENCE.as_secs())));
+                _ if failing.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT => {
+                    return Err(self.useless(format!("{reason}; it was asked again for {} s", RETRY_TIMEOUT.as_secs())));
                 }
                 _ => tracing::warn!(engine = self.server.url(), reason, "asking again"),
             }
@@ -231,13 +231,13 @@ impl Served {
     /// Makes one attempt at every unanswered request. A transient failure of one does not hold up the others.
     async fn once(
         &self,
-        spec: Wanted<'_>,
-        requests: &[Asked<'_>],
+        spec: WeightsSpec<'_>,
+        requests: &[SampleRequest<'_>],
         open: &mut BTreeSet<usize>,
         done: &mut dyn FnMut(usize, Answer),
     ) -> Result<(), Wrong> {
         let _claim = self.holding(spec).await?;
-        let (Wanted { weights, newest }, mut stranded) = (spec, self.stranded.subscribe());
+        let (WeightsSpec { weights, newest }, mut stranded) = (spec, self.stranded.subscribe());
         let authors =
             Authors { version: weights.version, label: &weights.digest, later: newest.and(Some(&self.handed)) };
         let ask = |i: usize| async move { (i, self.ask(&requests[i], authors).await) };
@@ -261,7 +261,7 @@ impl Served {
         ended.inspect_err(|_| self.doubted.store(true, Ordering::Relaxed))
     }
 
-    async fn ask(&self, request: &Asked<'_>, authors: Authors<'_>) -> Result<Answer, Wrong> {
+    async fn ask(&self, request: &SampleRequest<'_>, authors: Authors<'_>) -> Result<Answer, Wrong> {
         match self
             .server
             .sample(request, self.checkpoint.processor.unexpanded_ids(request.request.prompt), authors)
@@ -273,7 +273,7 @@ impl Served {
     }
 
     /// Ensures that the server has acceptable weights for as long as the returned claim is held.
-    async fn holding(&self, spec: Wanted<'_>) -> Result<Claim<'_>, Wrong> {
+    async fn holding(&self, spec: WeightsSpec<'_>) -> Result<Claim<'_>, Wrong> {
         let _turn = self.turn.lock().await;
         let mut held = self.held.clone().read_owned().await;
         let known = held.as_ref().filter(|_| !self.doubted.load(Ordering::Relaxed));
@@ -294,7 +294,7 @@ impl Served {
 
     async fn hand_over(
         &self,
-        Wanted { weights, newest }: Wanted<'_>,
+        WeightsSpec { weights, newest }: WeightsSpec<'_>,
         mut held: OwnedRwLockWriteGuard<Held>,
         midway: bool,
     ) -> Result<OwnedRwLockWriteGuard<Held>, Wrong> {

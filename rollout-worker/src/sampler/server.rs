@@ -1,6 +1,6 @@
 //! A token-level client for any kind of server. It validates every reply, and its errors name the missing server setting.
 
-use super::Asked;
+use super::SampleRequest;
 use super::authors::Authors;
 use super::dialect::{Ask, Dialect, LONG, Response, SHORT, ServerKind, Source, Version, Wrong, post};
 use super::http::{CallError, Http};
@@ -55,7 +55,7 @@ impl Server {
     /// Unloads the adapter with this label, if the run has adapters.
     pub(super) async fn unload(&self, label: &str) {
         if self.adapters {
-            self.dialect.words().unload_adapter(&self.http, label).await;
+            self.dialect.spec().unload_adapter(&self.http, label).await;
         }
     }
 
@@ -73,7 +73,7 @@ impl Server {
         self.dialect.load(&self.http, version).await.map_err(|wrong| match wrong {
             // No prompt is involved, so a rejection is the server's fault.
             Wrong::Prompt(reason) | Wrong::Server(reason) => Wrong::Server(with_hint(reason)),
-            Wrong::Spoilt(reason) => Wrong::Spoilt(with_hint(reason)),
+            Wrong::Invalid(reason) => Wrong::Invalid(with_hint(reason)),
             Wrong::Passing(reason) if reason.contains("status 5") => Wrong::Passing(with_hint(reason)),
             other => other,
         })
@@ -85,7 +85,7 @@ impl Server {
         let model = &models["data"][0];
         self.longest.store(model["max_model_len"].as_u64().unwrap_or(0) as usize, Ordering::Relaxed);
         let mut kinds = ServerKind::value_variants().iter().map(|kind| kind.name());
-        match kinds.find(|name| model["owned_by"] == *name && *name != self.dialect.words().name) {
+        match kinds.find(|name| model["owned_by"] == *name && *name != self.dialect.spec().name) {
             Some(name) => Err(Wrong::Server(format!("it says that it is {name}: give --engine {name}"))),
             None => Ok(()),
         }
@@ -159,7 +159,7 @@ impl Server {
             [cold, warm] if *warm < 1e-4 || *cold > 1.5 * warm => Ok(()),
             _ => Err(Wrong::Server(format!(
                 "its log-probs are not those that it samples by: {}",
-                self.dialect.words().raw
+                self.dialect.spec().raw
             ))),
         }
     }
@@ -167,7 +167,7 @@ impl Server {
     /// Samples one prompt with the weights in `authors`. `marked` is its token ids with one placeholder per image.
     pub(super) async fn sample(
         &self,
-        sample_request: &Asked<'_>,
+        sample_request: &SampleRequest<'_>,
         marked: Vec<u32>,
         authors: Authors<'_>,
     ) -> Result<Vec<Sample>, Wrong> {
@@ -193,7 +193,7 @@ impl Server {
         let unexpanded = request.prompt.images.iter().any(|image| image.unprocessed().is_some());
         let differs = |its: &Vec<u32>| if unexpanded { its.len() <= ids.len() } else { its != ids };
         if let Some(other) = responses.iter().find(|r| differs(&r.prompt)) {
-            return Err(Wrong::Server(otherwise(ids, &other.prompt, self.dialect.words().pixels)));
+            return Err(Wrong::Server(otherwise(ids, &other.prompt, self.dialect.spec().pixels)));
         }
         if responses.len() != samples {
             return Err(Wrong::Server(format!("it answered {} times, {samples} were asked for", responses.len())));
@@ -205,7 +205,7 @@ impl Server {
     }
 
     fn check_length(&self, prompt: usize, response: usize) -> Result<(), Wrong> {
-        let (flag, spare) = self.dialect.words().length;
+        let (flag, spare) = self.dialect.spec().length;
         let (all, most) = (prompt + response + spare, self.longest.load(Ordering::Relaxed));
         if most == 0 || all <= most {
             return Ok(());
@@ -226,7 +226,7 @@ impl Server {
     }
 
     async fn generate(&self, ask: &Ask, label: &str) -> Result<Vec<Response>, Wrong> {
-        let (path, missing) = self.dialect.words().generate;
+        let (path, missing) = self.dialect.spec().generate;
         let body = self.dialect.request(ask, self.adapters.then_some(label));
         let answer = post(&self.http, path, body, LONG, missing).await.map_err(|wrong| match wrong {
             // The server restarted and lost the adapter.

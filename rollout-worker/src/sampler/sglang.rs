@@ -1,6 +1,6 @@
 //! SGLang's routes, as of 1.0. Those that change weights require its admin key.
 
-use super::dialect::{Ask, Dialect, LONG, Labelled, Response, SHORT, Source, Version, Words, Wrong, post};
+use super::dialect::{Ask, Dialect, DialectSpec, LONG, Labelled, Response, SHORT, Source, Version, Wrong, post};
 use super::http::Http;
 use super::program::Needs;
 use futures::future::BoxFuture;
@@ -39,8 +39,8 @@ type Token = (Option<f32>, IgnoredAny, IgnoredAny);
 pub(super) struct Sglang;
 
 impl Dialect for Sglang {
-    fn words(&self) -> Words {
-        Words {
+    fn spec(&self) -> DialectSpec {
+        DialectSpec {
             name: "sglang",
             generate: (
                 "/generate",
@@ -62,7 +62,7 @@ impl Dialect for Sglang {
                 ("--lora-target-modules", "q_proj k_proj v_proj o_proj gate_proj up_proj down_proj".into()),
             ]);
         }
-        flags.extend(needs.image_sizes().map(|sizes| (self.words().pixels, format!("'{}'", json!({"image": sizes})))));
+        flags.extend(needs.image_sizes().map(|sizes| (self.spec().pixels, format!("'{}'", json!({"image": sizes})))));
         flags
     }
 
@@ -127,10 +127,10 @@ async fn load(http: &Http, Version { label, before, fresh, source, .. }: &Versio
     match source {
         // SGLang's cache is keyed by adapter, so it needs no flush.
         Source::Adapters(copy) => {
-            Sglang.words().load_adapter(http, label, copy).await?;
+            Sglang.spec().load_adapter(http, label, copy).await?;
             admin("/update_weight_version", json!({"new_version": label}), SHORT).await?;
             if let Some(before) = before {
-                Sglang.words().unload_adapter(http, before).await;
+                Sglang.spec().unload_adapter(http, before).await;
             }
             Ok(())
         }
@@ -140,7 +140,7 @@ async fn load(http: &Http, Version { label, before, fresh, source, .. }: &Versio
                 json!({"model_path": copy.dir().to_string_lossy(), "weight_version": label, "flush_cache": true});
             admin("/update_weights_from_disk", body, LONG).await.map_err(|wrong| match wrong {
                 // SGLang would roll back to the previous version, whose files are gone.
-                Wrong::Prompt(reason) if reason.contains("Failed to update") => Wrong::Spoilt(reason),
+                Wrong::Prompt(reason) if reason.contains("Failed to update") => Wrong::Invalid(reason),
                 other => other.midway(),
             })?;
             admin("/continue_generation", json!({}), SHORT).await.map(drop)

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::Precision;
 use quorum_core::digest::policy_to_le;
-use quorum_fabric::collective::{CollectiveError, Patience};
+use quorum_fabric::collective::{CollectiveError, Timeout};
 use quorum_fabric::nccl::{BF16, Communicator, FLOAT, SUM, at, new_id};
 use quorum_model::Layout;
 use serde_json::json;
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 const SETUP: &str =
     r#"start it with --weight-transfer-config '{"backend":"nccl"}', on other GPUs than that of --engine-nccl"#;
 /// Timeout for the server's ranks to join, and for sending each tensor.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Serializes transfers, because concurrent groups on one GPU can deadlock.
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -50,7 +50,7 @@ impl Transfer {
         });
         tokio::select! {
             taken = self.have_taken(http, &id, world) => taken,
-            Ok(Err(error)) = sender => Err(Wrong::Spoilt(format!("NCCL: {error}; {SETUP}"))),
+            Ok(Err(error)) = sender => Err(Wrong::Invalid(format!("NCCL: {error}; {SETUP}"))),
         }
     }
 
@@ -59,7 +59,7 @@ impl Transfer {
         let group = json!({"nccl_unique_id_b64": STANDARD.encode(id), "rank_offset": 1, "world_size": world});
         let formed = post(http, "/init_weight_transfer_engine", json!({"init_info": group}), LONG, SETUP).await;
         formed.map_err(|wrong| match wrong.midway() {
-            Wrong::Spoilt(reason) | Wrong::Prompt(reason) => Wrong::Server(format!("{reason}: {SETUP}")),
+            Wrong::Invalid(reason) | Wrong::Prompt(reason) => Wrong::Server(format!("{reason}: {SETUP}")),
             other => other,
         })?;
         let (names, shapes): (Vec<_>, Vec<_>) = self.layout.entries().iter().map(|e| (&e.name, &e.shape)).unzip();
@@ -72,7 +72,7 @@ impl Transfer {
         ] {
             // Any failure here may leave the server waiting for a tensor, with a half-loaded model.
             post(http, path, body, LONG, SETUP).await.map_err(|wrong| match wrong {
-                Wrong::Passing(reason) | Wrong::Prompt(reason) => Wrong::Spoilt(reason),
+                Wrong::Passing(reason) | Wrong::Prompt(reason) => Wrong::Invalid(reason),
                 other => other,
             })?;
         }
@@ -82,11 +82,11 @@ impl Transfer {
     /// The sending side: the all-reduce that vLLM starts a group with, then one broadcast per tensor. Blocks.
     fn send(&self, id: &[u8], world: usize, over: CancellationToken) -> Result<Communicator, CollectiveError> {
         let interrupt = Arc::new(move || over.is_cancelled().then(|| "the server has given up".to_owned()));
-        let mut group = Communicator::form(id, 0, world, self.device, Patience { deadline: PATIENCE, interrupt })?;
+        let mut group = Communicator::form(id, 0, world, self.device, Timeout { deadline: TIMEOUT, interrupt })?;
         let upload = |group: &mut Communicator, name: &str, bytes: &[u8]| {
             let start = Instant::now();
             let buffer = group.prepare(name, start, bytes.len())?;
-            group.device().upload_aside(0, bytes).map_err(|e| CollectiveError::failed(name, start, e))?;
+            group.device().upload_overlapped(0, bytes).map_err(|e| CollectiveError::failed(name, start, e))?;
             Ok::<_, CollectiveError>(at(buffer, 0))
         };
         let zero = upload(&mut group, "greeting", &[0; 4])?;

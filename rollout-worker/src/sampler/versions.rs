@@ -3,7 +3,7 @@
 use super::copies::{Copies, Copy};
 use super::files::{self, FileSink};
 use crate::error::WorkerError;
-use crate::relay::Shelf;
+use crate::relay::RelayCache;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::{Both, PolicyVersion, Shards, Stream, fetch_into};
 use quorum_core::config::Precision;
@@ -26,7 +26,7 @@ pub(crate) struct VersionFiles {
     header: Vec<u8>,
     bytes: u64,
     /// Whether the servers see the same file system as this worker, so that symbolic links work.
-    same_view: bool,
+    shared_filesystem: bool,
     /// Owns the parent directory, so it is dropped last.
     copies: Arc<Copies>,
 }
@@ -35,15 +35,7 @@ impl VersionFiles {
     pub fn new(model: Arc<Checkpoint>, parts: &Partition, copies: Arc<Copies>, shared_filesystem: bool) -> Self {
         let header = files::header(&parts.trainable, |_| parts.precision == Precision::Bf16);
         let bytes = (parts.trainable.total() * weight_size(parts.precision)) as u64;
-        Self {
-            held: Mutex::default(),
-            fetched: AtomicU64::new(0),
-            model,
-            header,
-            bytes,
-            same_view: shared_filesystem,
-            copies,
-        }
+        Self { held: Mutex::default(), fetched: AtomicU64::new(0), model, header, bytes, shared_filesystem, copies }
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {
@@ -60,7 +52,7 @@ impl VersionFiles {
         &self,
         session: &Session,
         stream: Stream,
-        cache: &Shelf,
+        cache: &RelayCache,
         timeout: Duration,
     ) -> Result<Arc<PolicyVersion>, WorkerError> {
         let (start, of_policy) = (Instant::now(), matches!(stream, Stream::Whole(_)));
@@ -95,7 +87,7 @@ impl VersionFiles {
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         let names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
         let link = |name| match fs::hard_link(from.join(name), to.join(name)) {
-            Err(_) if self.same_view => std::os::unix::fs::symlink(from.join(name), to.join(name)),
+            Err(_) if self.shared_filesystem => std::os::unix::fs::symlink(from.join(name), to.join(name)),
             linked => linked,
         };
         let linked = names.iter().try_for_each(link).and_then(|()| Shards::open(to, self.bytes));

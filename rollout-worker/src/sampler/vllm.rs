@@ -1,6 +1,6 @@
 //! vLLM's routes, as of 0.32. The server must be started as in docs/engines.md; errors name any missing setting.
 
-use super::dialect::{Ask, Dialect, LONG, Labelled, Response, SHORT, Source, Version, Words, Wrong, post};
+use super::dialect::{Ask, Dialect, DialectSpec, LONG, Labelled, Response, SHORT, Source, Version, Wrong, post};
 use super::http::Http;
 use super::program::Needs;
 use futures::future::BoxFuture;
@@ -42,8 +42,8 @@ struct Token {
 pub(super) struct Vllm;
 
 impl Dialect for Vllm {
-    fn words(&self) -> Words {
-        Words {
+    fn spec(&self) -> DialectSpec {
+        DialectSpec {
             name: "vllm",
             generate: ("/inference/v1/generate", "start it with --enable-scale-out"),
             adapters: ("/v1/load_lora_adapter", "/v1/unload_lora_adapter", LORA),
@@ -62,7 +62,7 @@ impl Dialect for Vllm {
         } else if needs.nccl {
             flags.push(("--weight-transfer-config", r#"'{"backend":"nccl"}'"#.into()));
         }
-        flags.extend(needs.image_sizes().map(|sizes| (self.words().pixels, format!("'{sizes}'"))));
+        flags.extend(needs.image_sizes().map(|sizes| (self.spec().pixels, format!("'{sizes}'"))));
         flags
     }
 
@@ -143,13 +143,13 @@ async fn load(http: &Http, Version { label, before, midway, source, .. }: &Versi
     post(http, if *midway { "/pause?mode=keep" } else { "/pause?mode=wait" }, json!({}), LONG, DEV).await?;
     match source {
         Source::Adapters(copy) => {
-            if let Err(wrong) = Vllm.words().load_adapter(http, label, copy).await {
+            if let Err(wrong) = Vllm.spec().load_adapter(http, label, copy).await {
                 // The base model is intact, so resume.
                 post(http, "/resume", json!({}), SHORT, DEV).await?;
                 return Err(wrong);
             }
             if let Some(before) = before {
-                Vllm.words().unload_adapter(http, before).await;
+                Vllm.spec().unload_adapter(http, before).await;
             }
         }
         Source::Model(copy) => {

@@ -5,9 +5,9 @@ use crate::support;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_engine::{Engine, Pack, PolicyDist};
 use quorum_proto::v1::{self, Purpose};
+use quorum_rollout_worker::capacity::Capacity;
 use quorum_rollout_worker::engine_actor::{EngineHandle, Job, Task};
 use quorum_rollout_worker::generator::{Generated, Generator, LeasedPrompt};
-use quorum_rollout_worker::room::Room;
 use std::sync::Arc;
 use support::{checkpoint, config};
 
@@ -39,7 +39,7 @@ async fn answered(partial: bool, leases: &[(Purpose, u64, u64)]) -> Vec<Generate
             ..Default::default()
         };
         let (task, answer) =
-            Task::new(LeasedPrompt { grant, images: Vec::new() }, Room::new(1).take(), Default::default());
+            Task::new(LeasedPrompt { grant, images: Vec::new() }, Capacity::new(1).take(), Default::default());
         (Job { weights: weights(version), tasks: vec![task] }, answer)
     };
     let (jobs, answers): (Vec<_>, Vec<_>) = leases.iter().map(job).unzip();

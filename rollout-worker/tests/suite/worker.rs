@@ -8,7 +8,7 @@ use quorum_proto::v1;
 use quorum_rollout_worker::engine_actor::{Batching, EngineHandle};
 use quorum_rollout_worker::engines::{EngineSource, Engines};
 use quorum_rollout_worker::generator::Generated;
-use quorum_rollout_worker::relay::Shelf;
+use quorum_rollout_worker::relay::RelayCache;
 use quorum_rollout_worker::worker::{Stop, run, run_on};
 use quorum_rollout_worker::{Options, WorkerError};
 use std::collections::BTreeMap;
@@ -216,7 +216,7 @@ async fn another_run_or_an_absent_coordinator_is_one_clear_line() {
 struct ByHand(EngineHandle);
 
 impl EngineSource for ByHand {
-    async fn engines(&mut self, _: &Session, _: &Options, _: &Shelf) -> Result<Engines, WorkerError> {
+    async fn engines(&mut self, _: &Session, _: &Options, _: &RelayCache) -> Result<Engines, WorkerError> {
         Ok(Engines { handles: vec![self.0.clone()], trainable: checkpoint().layout.total() })
     }
 }

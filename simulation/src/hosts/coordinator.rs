@@ -8,7 +8,7 @@ use anyhow::{bail, ensure};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use quorum_cluster::network::bind;
 use quorum_coordinator::ledger::{Ledger, Recovery, recover};
-use quorum_coordinator::questions::material::{Material, Model};
+use quorum_coordinator::questions::inputs::{Model, RunInputs};
 use quorum_coordinator::questions::vocabulary::Vocabulary;
 use quorum_coordinator::run::{Parts, RunEnd, start};
 use quorum_coordinator::rundir::{CONFIG, LEDGER, RunDir};
@@ -44,7 +44,7 @@ pub fn write_data(scenario: &Scenario, dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn material(scenario: &Scenario, dir: &Path) -> anyhow::Result<Material> {
+fn run_inputs(scenario: &Scenario, dir: &Path) -> anyhow::Result<RunInputs> {
     let mut config = config::load(None, &scenario.settings)?;
     config.run.dir = dir.join("run").display().to_string();
     let vocabulary = Some(Vocabulary { size: VOCABULARY, ..Vocabulary::default() });
@@ -52,11 +52,11 @@ fn material(scenario: &Scenario, dir: &Path) -> anyhow::Result<Material> {
         Model { side_files: [].into(), slab_bytes: 4 * WEIGHTS as u64, frozen: None, processor: None, vocabulary };
     let data = |name: &str| Dataset::open(&dir.join(name), &OpenOptions::default());
     let toml = config::to_toml(&config)?;
-    Ok(Material::new(config, toml, data("train.parquet")?, Some(data("test.parquet")?), model))
+    Ok(RunInputs::new(config, toml, data("train.parquet")?, Some(data("test.parquet")?), model))
 }
 
 pub async fn run(scenario: &Scenario, dir: &Path) -> anyhow::Result<()> {
-    let inputs = Arc::new(material(scenario, dir)?);
+    let inputs = Arc::new(run_inputs(scenario, dir)?);
     let path = Path::new(&inputs.config.run.dir);
     let dir = if path.join(LEDGER).exists() { RunDir::open(path) } else { RunDir::create(path) }?;
     dir.write(CONFIG, &inputs.config_toml)?;
@@ -106,13 +106,13 @@ async fn resume(dir: &RunDir) -> anyhow::Result<(Ledger, Recovery)> {
 
 /// Delays each write after it is requested. Meanwhile the coordinator keeps running, and may crash.
 async fn behind_a_disk(writer: impl Future<Output = ()>) {
-    struct Asked(Notify);
-    impl Wake for Asked {
+    struct WriteRequested(Notify);
+    impl Wake for WriteRequested {
         fn wake(self: Arc<Self>) {
             self.0.notify_one();
         }
     }
-    let requested = Arc::new(Asked(Notify::new()));
+    let requested = Arc::new(WriteRequested(Notify::new()));
     let (waker, mut writer) = (Waker::from(requested.clone()), std::pin::pin!(writer));
     while writer.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
         requested.0.notified().await;

@@ -1,12 +1,12 @@
 //! The learner's loop around its real calls. The real loop blocks a thread, which a simulation cannot step.
 
-use super::{PATIENCE, joining};
+use super::{TIMEOUT, joining};
 use crate::arithmetic::{start_weights, train};
 use crate::scenario::Host;
 use crate::world::{work, world};
 use anyhow::{Context, ensure};
 use quorum_cluster::member::{ClientError, Heartbeat, Pulse, Session};
-use quorum_core::digest::{f32_from_le, f32_to_le, slab_digest};
+use quorum_core::digest::{f32_from_le, f32_to_le, params_digest};
 use quorum_learner::connection::poll_batch;
 use quorum_learner::publish::{Whose, publish};
 use quorum_learner::{LearnerError, checkpoint};
@@ -22,7 +22,7 @@ pub async fn run() -> anyhow::Result<()> {
     world(|w| w.history.versions.insert(0, start_weights()));
     loop {
         let session = Session::join(&joining(Role::Learner, "learner")).await?;
-        let heartbeat = Heartbeat::start(&session, Arc::default(), PATIENCE);
+        let heartbeat = Heartbeat::start(&session, Arc::default(), TIMEOUT);
         let ended = tokio::select! {
             ended = steps(&session) => ended,
             pulse = heartbeat.watch() => if let Pulse::Lost(error) = pulse { Err(error.into()) } else { Ok(()) },
@@ -45,9 +45,9 @@ async fn steps(session: &Session) -> anyhow::Result<()> {
         f32_from_le(&std::fs::read(checkpoints.join(&start.checkpoint).join("slab"))?, &mut weights);
     }
     ensure!(step <= start.committed_steps, "INV-10: the learner is to start from uncommitted step {step}");
-    publish(session, Whose::Policy, &Arc::new(weights.clone()), step, &slab_digest(&weights), PATIENCE).await?;
+    publish(session, Whose::Policy, &Arc::new(weights.clone()), step, &params_digest(&weights), TIMEOUT).await?;
     loop {
-        let (head, items) = session.retry("NextBatch", PATIENCE, || poll_batch(session, step)).await?;
+        let (head, items) = session.retry("NextBatch", TIMEOUT, || poll_batch(session, step)).await?;
         match head.state() {
             BatchState::Ready => work(Host::Learner, STEP).await,
             // It stays: a coordinator that starts again before the last evaluation is over needs the weights.
@@ -62,8 +62,8 @@ async fn steps(session: &Session) -> anyhow::Result<()> {
             std::fs::create_dir_all(checkpoints.join(&checkpoint))?;
             std::fs::write(checkpoints.join(&checkpoint).join("slab"), f32_to_le(&weights))?;
         }
-        let digest = slab_digest(&weights);
-        publish(session, Whose::Policy, &Arc::new(weights.clone()), step, &digest, PATIENCE).await?;
+        let digest = params_digest(&weights);
+        publish(session, Whose::Policy, &Arc::new(weights.clone()), step, &digest, TIMEOUT).await?;
         commit(session, step, digest, checkpoint).await?;
     }
 }
@@ -80,7 +80,7 @@ async fn commit(session: &Session, version: u64, digest: String, checkpoint: Str
     };
     let link = &session.link;
     let attempt = || async { link.call("Commit", COMMIT, link.learner().commit(request.clone())).await };
-    let reply = session.retry("Commit", PATIENCE, attempt).await?;
+    let reply = session.retry("Commit", TIMEOUT, attempt).await?;
     ensure!(reply.accepted, "the commit of version {version} is refused: {}", reply.reason);
     world(|w| (w.history.committed, w.history.progress) = (w.history.committed.max(version), w.history.progress + 1));
     Ok(())

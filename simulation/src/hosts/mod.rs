@@ -18,7 +18,7 @@ use std::time::Duration;
 const GRPC: u16 = 7070;
 const RELAY: u16 = 7072;
 /// How long members wait for a coordinator: the default of `--reconnect-seconds`. No fault lasts as long.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// One life of a host, with its files in `dir`. No fault is a reason for it to end with an error.
 pub async fn live(host: Host, scenario: Scenario, dir: PathBuf) -> turmoil::Result {
@@ -61,6 +61,6 @@ fn joining(role: Role, name: &str) -> JoinOptions {
         relay_address: String::new(),
         rank: 0,
         world: 1,
-        patience: PATIENCE,
+        patience: TIMEOUT,
     }
 }

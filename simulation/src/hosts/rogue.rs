@@ -5,10 +5,10 @@ use crate::arithmetic::{WEIGHTS, sample};
 use crate::scenario::Host;
 use crate::world::world;
 use anyhow::{Context, ensure};
-use quorum_cluster::listen::{Incoming, Listener, Purpose};
+use quorum_cluster::listen::{Incoming, Listener, ListenerKind};
 use quorum_cluster::member::{ClientError, JoinOptions, Session};
 use quorum_cluster::network::bind;
-use quorum_core::digest::slab_digest;
+use quorum_core::digest::params_digest;
 use quorum_proto::v1::relay_server::{Relay, RelayServer};
 use quorum_proto::v1::{self, Role, SubmitOutcome};
 use std::time::Duration;
@@ -28,7 +28,7 @@ enum Misdeed {
 }
 
 pub async fn run() -> anyhow::Result<()> {
-    let listener = Listener::new(bind((Host::Rogue.address(), RELAY).into()).await?, Purpose::Calls);
+    let listener = Listener::new(bind((Host::Rogue.address(), RELAY).into()).await?, ListenerKind::Calls);
     tokio::spawn(
         tonic::transport::Server::builder().serve_with_incoming(RelayServer::new(Liar), Incoming::new(listener)),
     );
@@ -95,7 +95,7 @@ impl Relay for Liar {
             total: data.len() as u64,
             chunk_digest: blake3::hash(&data).as_bytes().to_vec().into(),
             data: data.into(),
-            weights_digest: world(|w| w.history.versions.get(&version).map(|made| slab_digest(made)))
+            weights_digest: world(|w| w.history.versions.get(&version).map(|made| params_digest(made)))
                 .unwrap_or_default(),
         }))))
     }

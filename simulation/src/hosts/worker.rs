@@ -1,6 +1,6 @@
 //! The real worker with its relay; only its engines are hashes.
 
-use super::{GRPC, PATIENCE, RELAY, url};
+use super::{GRPC, RELAY, TIMEOUT, url};
 use crate::arithmetic::{WEIGHTS, sample};
 use crate::scenario::Host;
 use crate::world::{work, world};
@@ -10,7 +10,7 @@ use quorum_core::RunConfig;
 use quorum_rollout_worker::engine_actor::{Batching, EngineHandle, Job};
 use quorum_rollout_worker::engines::{EngineSource, Engines};
 use quorum_rollout_worker::generator::Generated;
-use quorum_rollout_worker::relay::Shelf;
+use quorum_rollout_worker::relay::RelayCache;
 use quorum_rollout_worker::worker::{Stop, run_on};
 use quorum_rollout_worker::{Options, WorkerError};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const BATCH: Duration = Duration::from_millis(300);
 
 pub async fn run(number: u8, engines: usize) -> anyhow::Result<()> {
     let host = Host::Worker(number);
-    let (coordinator, own, timeout) = (url(Host::Coordinator, GRPC), host.address(), PATIENCE.as_secs());
+    let (coordinator, own, timeout) = (url(Host::Coordinator, GRPC), host.address(), TIMEOUT.as_secs());
     let line = format!(
         "rollout-worker --coordinator {coordinator} --id worker-{number} --relay {own}:{RELAY} --insecure --join-seconds {timeout}"
     );
@@ -36,7 +36,7 @@ struct Hashing {
 }
 
 impl EngineSource for Hashing {
-    async fn engines(&mut self, session: &Session, _: &Options, _: &Shelf) -> Result<Engines, WorkerError> {
+    async fn engines(&mut self, session: &Session, _: &Options, _: &RelayCache) -> Result<Engines, WorkerError> {
         // The first engine of a worker is topped up, a second one is not.
         let start = |n| {
             let (handle, jobs) = EngineHandle::with_inbox(if n == 0 { Batching::Continuous } else { Batching::Whole });

@@ -9,7 +9,7 @@ fn coordinator(args: &[&str]) -> Output {
 }
 
 /// Asserts that the process fails with an error that contains all of `parts`, without a panic or backtrace.
-fn fails_saying(args: &[&str], parts: &[&str]) {
+fn fails_with(args: &[&str], parts: &[&str]) {
     let out = coordinator(args);
     let text = String::from_utf8_lossy(&out.stderr);
     assert!(!out.status.success(), "{args:?} succeeded");
@@ -22,14 +22,14 @@ fn fails_saying(args: &[&str], parts: &[&str]) {
 
 #[test]
 fn unknown_key_names_the_nearest() {
-    fails_saying(&["--set", "run.stpes=3"], &["run.stpes", "run.steps"]);
+    fails_with(&["--set", "run.stpes=3"], &["run.stpes", "run.steps"]);
 }
 
 #[test]
 fn missing_model_directory_is_named() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = format!("run.dir={}", scratch.path().join("run").display());
-    fails_saying(
+    fails_with(
         &["--workers", "1", "--preset", "digits", "--set", &dir, "--model", "no/such/model"],
         &["no/such/model", "model.path"],
     );
@@ -44,7 +44,7 @@ fn truncated_weights_are_named_before_anything_starts() {
     weights.set_len(100_000).unwrap();
     let run = scratch.path().join("run");
     let sets = [format!("run.dir={}", run.display()), format!("model.path={}", model.display())];
-    fails_saying(
+    fails_with(
         &["--workers", "1", "--set", "preset=digits", "--set", &sets[0], "--set", &sets[1]],
         &["model.safetensors"],
     );
@@ -56,7 +56,7 @@ fn missing_data_is_named() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = format!("run.dir={}", scratch.path().join("run").display());
     let digits = ["--workers", "1", "--preset", "digits", "--set", &dir];
-    fails_saying(&[&digits[..], &["--data", "no/such.parquet"]].concat(), &["no/such.parquet", "data.train"]);
+    fails_with(&[&digits[..], &["--data", "no/such.parquet"]].concat(), &["no/such.parquet", "data.train"]);
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn a_port_in_use_is_named() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = format!("run.dir={}", scratch.path().join("run").display());
     let listen = format!("cluster.listen={address}");
-    fails_saying(
+    fails_with(
         &["--workers", "1", "--set", &dir, "--set", &listen, "--set", "cluster.http=127.0.0.1:0"],
         &[&address, "cluster.listen"],
     );
@@ -76,14 +76,14 @@ fn a_port_in_use_is_named() {
 fn wide_open_ports_need_a_word() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = format!("run.dir={}", scratch.path().join("run").display());
-    fails_saying(&["--workers", "1", "--set", &dir, "--set", "cluster.listen=0.0.0.0:0"], &["0.0.0.0:0", "--insecure"]);
+    fails_with(&["--workers", "1", "--set", &dir, "--set", "cluster.listen=0.0.0.0:0"], &["0.0.0.0:0", "--insecure"]);
 }
 
 #[test]
 fn resuming_nothing_names_the_directory() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("nothing");
-    fails_saying(&["--resume", dir.to_str().unwrap()], &[dir.to_str().unwrap()]);
+    fails_with(&["--resume", dir.to_str().unwrap()], &[dir.to_str().unwrap()]);
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_device_that_the_build_lacks_is_refused_with_the_build_command() {
     let dir = scratch.path().join("run");
     let dir_setting = format!("run.dir={}", dir.display());
     for (device, word) in [("cuda:9", "--features cuda"), ("cpu,gpu", "no device is called")] {
-        fails_saying(&["--workers", "1", "--device", device, "--set", &dir_setting], &[device, word]);
+        fails_with(&["--workers", "1", "--device", device, "--set", &dir_setting], &[device, word]);
         assert!(!dir.exists(), "{device} left a run directory behind");
     }
 }

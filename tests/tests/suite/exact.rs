@@ -63,11 +63,11 @@ fn survives(set: &[&str]) -> Vec<Value> {
     let reference = end_state(&report, &dir);
     let dir = scratch.path().join("killed");
     assert!(end_state(&Cluster::killed_three_ways(&dir, set, LIMIT), &dir) == reference, "{set:?}");
-    figures(&reference.1)
+    step_metrics(&reference.1)
 }
 
 /// The lines of a metrics.jsonl.
-fn figures(metrics: &str) -> Vec<Value> {
+fn step_metrics(metrics: &str) -> Vec<Value> {
     metrics.lines().map(|line| serde_json::from_str(line).expect("a line of metrics.jsonl")).collect()
 }
 
@@ -233,7 +233,7 @@ fn anchored(set: &[&str]) {
     let mut anchored = survives(&[set, &["rollout.anchor_share=1"]].concat());
     let dir = tempfile::tempdir().expect("a scratch directory");
     let run = dir.path().join("run");
-    let plain = figures(&end_state(&Cluster::fresh(&run, 1, set).finish(LIMIT), &run).1);
+    let plain = step_metrics(&end_state(&Cluster::fresh(&run, 1, set).finish(LIMIT), &run).1);
     for step in anchored.iter_mut().skip(1).filter_map(Value::as_object_mut) {
         assert!(step.shift_remove("anchor_groups").is_some() && step.shift_remove("anchor_kept_ratio").is_some());
     }
@@ -250,7 +250,7 @@ fn a_run_that_doubts_its_votes_learns_otherwise_and_ends_with_the_same_bits() {
     let run = dir.path().join("run");
     let plain = end_state(&Cluster::fresh(&run, 1, &set).finish(LIMIT), &run).1;
     assert_ne!(
-        figures(&plain)[2]["grad_norm"],
+        step_metrics(&plain)[2]["grad_norm"],
         weighed[2]["grad_norm"],
         "no step that was replayed had a group to weigh"
     );
@@ -263,7 +263,7 @@ fn a_run_that_collapses_goes_on_more_carefully_and_ends_with_the_same_bits() {
     let set = [&lost[..], &["sentinel.on_trip=rollback", "sentinel.patience=1"]].concat();
     let dir = scratch.path().join("whole");
     let whole = end_state(&Cluster::fresh(&dir, 1, &set).finish(LIMIT), &dir);
-    let lines = figures(&whole.1);
+    let lines = step_metrics(&whole.1);
     let back = lines.iter().position(|line| line["rollback_to"] == 0.0).expect("a rollback to the start model");
     let metric = |step: usize, key: &str| lines[step][key].as_f64().unwrap();
     assert!(metric(back, "answered_ratio") < 0.3 && metric(back + 1, "answered_ratio") > 0.7, "{}", whole.1);

@@ -12,7 +12,7 @@ fn ledger(dir: &Path, args: &[&str]) -> Output {
     coordinator(&[&["ledger", dir.to_str().unwrap()], args].concat()).output().unwrap()
 }
 
-fn said(output: &Output) -> String {
+fn stdout_of(output: &Output) -> String {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout.clone()).unwrap()
 }
@@ -41,7 +41,7 @@ fn every_reward_of_a_run_is_paid_again_by_its_own_rule() {
     for (i, rule) in rules.into_iter().enumerate() {
         let dir = scratch.path().join(i.to_string());
         Cluster::fresh(&dir, 1, &[&["eval.enabled=false", "run.steps=2"], rule].concat()).finish(LIMIT);
-        let text = said(&ledger(&dir, &["rescore"]));
+        let text = stdout_of(&ledger(&dir, &["rescore"]));
         assert!(text.contains("every reward matches the ledger"), "{rule:?}: {text}");
     }
 }
@@ -52,13 +52,13 @@ fn a_run_is_asked_what_it_paid_and_would_have_paid() {
     let dir = scratch.path().join("run");
     Cluster::fresh(&dir, 1, &["eval.enabled=false", "run.steps=2", "vote.band_low=0"]).finish(LIMIT);
     let labels = ["--labels", "assets/data/unlabelled.labels.jsonl"];
-    let judged = said(&ledger(&dir, &[&["rescore"], &labels[..]].concat()));
+    let judged = stdout_of(&ledger(&dir, &[&["rescore"], &labels[..]].concat()));
     assert!(judged.contains("pseudo-label accuracy: all"), "{judged}");
-    let other = said(&ledger(&dir, &["rescore", "--set", "vote.band_low=1", "--steps", "2"]));
+    let other = stdout_of(&ledger(&dir, &["rescore", "--set", "vote.band_low=1", "--steps", "2"]));
     assert!(other.contains("steps 2 to 2") && other.contains("would be"), "{other}");
     let teach = other.lines().find(|line| line.starts_with("groups with non-zero advantage")).unwrap();
     assert!(teach.ends_with(" 0.0 %"), "whole agreement teaches nothing: {other}");
-    let truth = said(&ledger(&dir, &[&["rescore", "--reward", "ground_truth"], &labels[..]].concat()));
+    let truth = stdout_of(&ledger(&dir, &[&["rescore", "--reward", "ground_truth"], &labels[..]].concat()));
     assert!(truth.contains("would get a different reward (rollout.reward = \"ground_truth\")"), "{truth}");
 
     // Only the comparison as text matches these labels to the model's numbers.
@@ -66,19 +66,19 @@ fn a_run_is_asked_what_it_paid_and_would_have_paid() {
     let lines = (0..8000).map(|row| format!("{{\"row\": {row}, \"answer\": {accepted:?}}}"));
     let lists = scratch.path().join("lists.jsonl");
     std::fs::write(&lists, lines.collect::<Vec<_>>().join("\n")).unwrap();
-    let short = said(&ledger(&dir, &["rescore", "--short-answers", "--labels", lists.to_str().unwrap()]));
+    let short = stdout_of(&ledger(&dir, &["rescore", "--short-answers", "--labels", lists.to_str().unwrap()]));
     let right = short.lines().find(|line| line.contains("pseudo-label accuracy: all")).unwrap();
     assert!(right.contains(" 0.0 %") && right.ends_with(" %") && !right.ends_with(" 0.0 %"), "{short}");
 
-    let shown = said(&ledger(&dir, &["show", "1", "0"]));
+    let shown = stdout_of(&ledger(&dir, &["show", "1", "0"]));
     assert!(shown.starts_with("step 1, slot 0: row ") && shown.contains("\nresponse 0: "), "{shown}");
     let row = shown.split("row ").nth(1).unwrap().split(' ').next().unwrap();
-    let found = said(&ledger(&dir, &["find", "--question", &format!("row {row}"), "--step", "1"]));
+    let found = stdout_of(&ledger(&dir, &["find", "--question", &format!("row {row}"), "--step", "1"]));
     assert_eq!(found.lines().count(), 2, "a head and one group: {found}");
-    assert!(said(&ledger(&dir, &["find", "--question", "no such text"])).starts_with("no such group"));
+    assert!(stdout_of(&ledger(&dir, &["find", "--question", "no such text"])).starts_with("no such group"));
 
     let table = scratch.path().join("responses.parquet");
-    let written = said(&ledger(&dir, &["export", "--parquet", table.to_str().unwrap()]));
+    let written = stdout_of(&ledger(&dir, &["export", "--parquet", table.to_str().unwrap()]));
     assert!(written.contains(" responses") && !written.contains("null"), "{written}");
     assert!(std::fs::read(&table).unwrap().starts_with(b"PAR1"));
 

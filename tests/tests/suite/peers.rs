@@ -24,7 +24,7 @@ fn succeeds(mut cluster: Cluster) -> String {
 }
 
 /// The weights of `model` after it has learned from the answers of `teacher`, by two runs in `dir`.
-fn taught(dir: &Path, model: &Path, teacher: &Path, set: &[&str]) -> String {
+fn student_digest(dir: &Path, model: &Path, teacher: &Path, set: &[&str]) -> String {
     let (answers, set) = (dir.with_extension("answers"), [&IMITATES[..], set].concat());
     let output =
         succeeds(Cluster::spawn(&answers, small(&answers, 1, &set).arg("--model").arg(teacher).arg("--answers-only")));
@@ -55,11 +55,11 @@ fn each_peer_learns_from_the_other_as_that_is_then_also_after_a_kill() {
 
     let one = ["run.steps=2", "run.seed=5"];
     let learned = digest(&at("peers/generation-1/second"));
-    assert_eq!(learned, taught(&at("a"), second, first, &one));
-    assert_ne!(learned, taught(&at("b"), second, second, &one), "not from itself");
+    assert_eq!(learned, student_digest(&at("a"), second, first, &one));
+    assert_ne!(learned, student_digest(&at("b"), second, second, &one), "not from itself");
     let [first, second] = ["first", "second"].map(|name| at(&format!("peers/generation-1/{name}-model")));
     let two = ["run.steps=1", "run.seed=6"];
-    assert_eq!(digest(&at("peers/generation-2/first")), taught(&at("c"), &first, &second, &two));
+    assert_eq!(digest(&at("peers/generation-2/first")), student_digest(&at("c"), &first, &second, &two));
     assert!(at("peers/generation-2/second-model/model.safetensors").exists());
 
     let mut changed = peers(&at("peers"), &at("other-model"), &["run.seed=5", "vote.band_low=0.9"]);

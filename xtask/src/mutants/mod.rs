@@ -68,13 +68,13 @@ struct Function {
 
 #[derive(Deserialize)]
 struct Span {
-    start: Place,
-    end: Place,
+    start: Position,
+    end: Position,
 }
 
 /// Line and column in characters, both from 1.
 #[derive(Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
-struct Place {
+struct Position {
     line: usize,
     column: usize,
 }

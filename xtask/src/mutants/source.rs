@@ -1,6 +1,6 @@
 //! A source file whose mutants are branches.
 
-use super::{Mutant, Place};
+use super::{Mutant, Position};
 use anyhow::Result;
 use std::collections::HashMap;
 use std::ops::Range;
@@ -24,7 +24,7 @@ struct Wrap {
 
 /// `text` with a branch for each of `numbers`; mutants of kinds that have no branch, or whose code a macro hides, are left out.
 pub fn branched(text: &str, mutants: &[Mutant], numbers: &[usize]) -> Result<(String, Vec<Branch>)> {
-    let mut index = Places { lines: lines(text), text, expressions: HashMap::new(), arms: HashMap::new() };
+    let mut index = SourceIndex { lines: lines(text), text, expressions: HashMap::new(), arms: HashMap::new() };
     index.visit_file(&syn::parse_file(text)?);
     let mut wraps: Vec<Wrap> = numbers.iter().filter_map(|&n| index.wrap(n, &mutants[n])).collect();
     wraps.sort_by_key(|w| (w.part.start, std::cmp::Reverse(w.part.end)));
@@ -58,7 +58,7 @@ fn lines(text: &str) -> Vec<usize> {
 }
 
 /// Where the expressions are that a mutant's operator belongs to, and the guards of match arms.
-struct Places<'a> {
+struct SourceIndex<'a> {
     text: &'a str,
     lines: Vec<usize>,
     /// By the start of the operator.
@@ -67,15 +67,15 @@ struct Places<'a> {
     arms: HashMap<usize, (usize, Option<Range<usize>>)>,
 }
 
-impl Places<'_> {
-    fn offset(&self, position: Place) -> usize {
+impl SourceIndex<'_> {
+    fn offset(&self, position: Position) -> usize {
         let start = self.lines[position.line - 1];
         let line = &self.text[start..];
         start + line.char_indices().nth(position.column - 1).map_or(line.len(), |(i, _)| i)
     }
 
     fn range(&self, of: &impl Spanned) -> Range<usize> {
-        let offset_of = |at: proc_macro2::LineColumn| self.offset(Place { line: at.line, column: at.column + 1 });
+        let offset_of = |at: proc_macro2::LineColumn| self.offset(Position { line: at.line, column: at.column + 1 });
         offset_of(of.span().start())..offset_of(of.span().end())
     }
 
@@ -110,7 +110,7 @@ fn binds(e: &syn::Expr) -> bool {
     matches!(e, syn::Expr::Let(_)) || matches!(e, syn::Expr::Binary(chain) if binds(&chain.left) || binds(&chain.right))
 }
 
-impl<'ast> Visit<'ast> for Places<'_> {
+impl<'ast> Visit<'ast> for SourceIndex<'_> {
     fn visit_expr_binary(&mut self, e: &'ast syn::ExprBinary) {
         if !binds(&e.left) && !binds(&e.right) {
             self.expressions.insert(self.range(&e.op).start, self.range(e));

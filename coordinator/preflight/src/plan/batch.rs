@@ -49,7 +49,7 @@ pub fn batch(c: &RunConfig, train: u64, test: u64) -> Amounts {
     };
     let evaluations = if c.eval.enabled && test > 0 { (1 + u64::from(c.run.steps > 0)) + inner } else { 0 };
     let generation_sizes: Vec<u64> =
-        c.lessons().into_iter().map(|steps| ((steps.end - steps.start) * prompts).min(train)).collect();
+        c.teacher_rounds().into_iter().map(|steps| ((steps.end - steps.start) * prompts).min(train)).collect();
     Amounts {
         prompts_per_step: prompts,
         group_size: group,

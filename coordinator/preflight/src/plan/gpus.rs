@@ -11,8 +11,8 @@ use serde::Serialize;
 
 const ROWS: u64 = footprint::GPU_ROWS as u64;
 const LOGITS: u64 = footprint::GPU_LOGITS as u64;
-const LARGE: u64 = footprint::GPU_LARGE_SLAB as u64;
-const ROOM: u64 = footprint::GPU_TOKENS as u64;
+const LARGE: u64 = footprint::GPU_LARGE_PARAMS as u64;
+const KV_BLOCK_TOKENS: u64 = footprint::GPU_TOKENS as u64;
 const STAGE: u64 = footprint::GPU_STRETCH as u64;
 /// Context of the driver, handles and workspaces of the libraries.
 pub(super) const DRIVER: u64 = 1 << 30;
@@ -45,7 +45,7 @@ impl Gpus {
 
 /// The assignment of processes to devices.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Places {
+pub struct Placement {
     /// Devices of each worker, and of each rank of the learner; those joined with `+` are one.
     pub workers: Vec<Vec<String>>,
     pub learner: Vec<String>,
@@ -53,7 +53,7 @@ pub struct Places {
     pub room: Option<u64>,
 }
 
-impl Places {
+impl Placement {
     /// Assigns `devices` to workers and ranks as the launcher does.
     pub fn new(devices: &Devices, workers: u64, ranks: u32, capacity: Option<u64>) -> Self {
         let of = |i| devices.of_worker(workers as usize, i);
@@ -113,7 +113,7 @@ pub struct GpuPlan {
 
 impl GpuPlan {
     /// Plans GPU memory for a placement. `None` if no process uses a GPU.
-    pub fn of(s: &Shapes, d: &Demand, placement: &Places) -> Option<Self> {
+    pub fn of(s: &Shapes, d: &Demand, placement: &Placement) -> Option<Self> {
         let joined = |devices: &[String]| devices.first().map_or(1, |d| d.split('+').count() as u64);
         let (worker, learner) = (placement.workers.first().map_or(&[][..], |w| w), &placement.learner[..]);
         let mut plan = Self {
@@ -193,7 +193,7 @@ fn weights(s: &Shapes, d: &Demand, joined: u64) -> u64 {
 }
 
 /// Elements per row saved for a block's backward pass: input, q, k, v, attention output, mid-block residual and first MLP product.
-fn kept(b: &Blocks) -> u64 {
+fn saved_activations(b: &Blocks) -> u64 {
     let raw = if b.qk_norm { (b.heads + b.kv_heads) * b.head_dim } else { 0 };
     2 * b.width + b.qkv() + raw + b.attended() + b.up
 }
@@ -207,10 +207,10 @@ fn passing(b: &Blocks) -> u64 {
 fn tower(b: &Blocks, n: u64, trained: bool, d: &Demand) -> u64 {
     let held = match (trained, d.checkpointing) {
         (false, _) => 0,
-        (true, false) => b.count * kept(b),
+        (true, false) => b.count * saved_activations(b),
         (true, true) => b.count * b.width,
     };
-    n * ((held + kept(b)) * d.panel_bytes + passing(b) * F32)
+    n * ((held + saved_activations(b)) * d.panel_bytes + passing(b) * F32)
 }
 
 /// Bytes for both towers and the head. The largest pack has `rows` rows, and small packs are batched up to `limit` rows.
@@ -246,7 +246,7 @@ fn of_learner(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
 fn of_worker(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
     let b = &s.text;
     let token = 2 * b.count * b.kv_heads.div_ceil(joined.max(1)) * b.head_dim * d.panel_bytes;
-    let capacity = |tokens: u64| ROOM * tokens.div_ceil(ROOM).next_power_of_two();
+    let capacity = |tokens: u64| KV_BLOCK_TOKENS * tokens.div_ceil(KV_BLOCK_TOKENS).next_power_of_two();
     let sampled = d.answers * capacity(d.max_new_tokens);
     let evaluated = if d.eval_tokens > 0 { d.eval_samples.max(1) * capacity(d.eval_tokens) } else { 0 };
     // Prefixes are stored twice: first per prompt, then batched.

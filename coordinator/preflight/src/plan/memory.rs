@@ -6,7 +6,7 @@ use quorum_core::footprint;
 use serde::Serialize;
 
 /// Bytes per token of a stored teacher response: its id and its share of the text.
-const LESSON_TOKEN: u64 = 9;
+const TEACHER_TOKEN_BYTES: u64 = 9;
 /// Bytes of an f32.
 const F32: u64 = 4;
 /// Allocation limits shared with the processes.
@@ -17,7 +17,7 @@ const VERSIONS: u64 = footprint::VERSIONS as u64;
 const SPILLED: u64 = footprint::LARGE_VERSION as u64;
 const WORKER_CACHE: u64 = footprint::WORKER_IMAGES as u64;
 const LEARNER_CACHE: u64 = footprint::LEARNER_IMAGES as u64;
-const LARGE: u64 = footprint::LARGE_SLAB as u64;
+const LARGE: u64 = footprint::LARGE_PARAMS as u64;
 const PRODUCT: u64 = footprint::BLOCK as u64;
 /// Fewest rows of logits that are held at once: those of the kernel's tile.
 const LEAST_LOGIT_ROWS: u64 = 12;
@@ -204,7 +204,7 @@ fn passing(b: &Blocks, n: u64) -> u64 {
 }
 
 /// Elements saved for a tower's backward pass on `n` rows (`tape::Tape`): all activations, only block inputs, or none.
-fn kept(b: &Blocks, n: u64, reached: bool, checkpointing: bool) -> u64 {
+fn saved_activations(b: &Blocks, n: u64, reached: bool, checkpointing: bool) -> u64 {
     let states = 2 * n * b.width;
     match (reached, checkpointing) {
         (false, _) => passing(b, n),
@@ -255,9 +255,9 @@ fn training_workspace(s: &Shapes, d: &Demand) -> u64 {
     let stream = 2 * n * s.text.width;
     // Only the last row of a prompt predicts something, and every row of a response.
     let head_rows = n - d.prompt.longest_tokens.min(n) + 1;
-    let text = kept(&s.text, n, true, d.checkpointing) + stream + head(s, head_rows, true);
+    let text = saved_activations(&s.text, n, true, d.checkpointing) + stream + head(s, head_rows, true);
     let tower = d.vision_trained;
-    let vision = s.vision.map_or(0, |v| kept(&v.blocks, patches, tower, d.checkpointing));
+    let vision = s.vision.map_or(0, |v| saved_activations(&v.blocks, patches, tower, d.checkpointing));
     let scratches = s.vision.map_or(0, |v| scratch(&v.blocks, patches, tower)).max(scratch(&s.text, n, true));
     text + vision + vision_buffers(s, patches, tower) + scratches
 }
@@ -298,7 +298,7 @@ fn base(s: &Shapes) -> u64 {
 pub fn coordinator(s: &Shapes, d: &Demand) -> Footprint {
     // Frozen weights are streamed from the model's files and never held.
     let held = if d.spilled_bytes() > 0 { 0 } else { (VERSIONS + 1) * d.wire_bytes() };
-    let data = d.data_bytes + 2 * d.samples() + d.lesson_tokens * LESSON_TOKEN;
+    let data = d.data_bytes + 2 * d.samples() + d.lesson_tokens * TEACHER_TOKEN_BYTES;
     Footprint { weights: held, data, base: base(s) + SERVICES, ..Footprint::default() }
 }
 

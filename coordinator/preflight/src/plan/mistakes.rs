@@ -21,8 +21,8 @@ const SAMPLED: u64 = 4 << 30;
 pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> Found {
     let Examined { config, recipe, mistakes, .. } = config::examine(request.config.as_deref(), &request.set);
     plan.mistakes.extend(mistakes);
-    plan.notes.extend(recipe.map(config::said_of));
-    let config = prepare::placed(config, request);
+    plan.notes.extend(recipe.map(config::preset_message));
+    let config = prepare::with_resolved_paths(config, request);
     let absent = lacking(&config);
     let name = config.model.path.clone();
     let (config, reached) = match hub::fetched(config.clone(), Part::Shapes) {
@@ -57,7 +57,7 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> F
     if reached && !found.config.data.train.is_empty() {
         data(&mut found, plan);
     }
-    places(&found.config, setting, plan);
+    check_environment(&found.config, setting, plan);
     if crate::prepare::is_biased(&found.config) {
         plan.notes.push(crate::prepare::BIASED.to_owned());
     }
@@ -73,7 +73,7 @@ fn model(found: &mut Found, of_hub: bool, plan: &mut Plan) {
             // The shapes alone are enough for a plan.
             let json = std::fs::read(dir.join("config.json")).ok();
             found.model =
-                json.and_then(|j| ModelConfig::from_json(&j).ok().map(|config| Model::new(config, says_bf16(&j))));
+                json.and_then(|j| ModelConfig::from_json(&j).ok().map(|config| Model::new(config, declares_bf16(&j))));
             let described = found.model.is_some() && !dir.join("tokenizer.json").exists() && !holds_weights(dir);
             match described {
                 true => plan.notes.push(format!(
@@ -97,7 +97,7 @@ fn model(found: &mut Found, of_hub: bool, plan: &mut Plan) {
             dir.display()
         ));
     }
-    let bf16 = checkpoint.side_files().get("config.json").is_some_and(|c| says_bf16(c));
+    let bf16 = checkpoint.side_files().get("config.json").is_some_and(|c| declares_bf16(c));
     found.model = Some(Model::new(checkpoint.config.clone(), bf16));
     let (config, notes) = fit_positions(found.config.clone(), checkpoint.processor.max_positions());
     plan.notes.extend(notes);
@@ -125,7 +125,7 @@ fn weights(checkpoint: &Checkpoint, plan: &mut Plan) {
 }
 
 /// Whether a config.json declares bf16 weights.
-fn says_bf16(config: &[u8]) -> bool {
+fn declares_bf16(config: &[u8]) -> bool {
     let json = quorum_model::parse_json(config).unwrap_or_default();
     ["torch_dtype", "dtype"].iter().any(|key| json.get(key).and_then(serde_json::Value::as_str) == Some("bfloat16"))
 }
@@ -145,7 +145,7 @@ fn data(found: &mut Found, plan: &mut Plan) {
 }
 
 /// Checks addresses, secrets, executables and the run directory.
-fn places(config: &RunConfig, setting: Setting, plan: &mut Plan) {
+fn check_environment(config: &RunConfig, setting: Setting, plan: &mut Plan) {
     let cluster = &config.cluster;
     plan.mistakes.extend(addresses(cluster).err().into_iter().flatten().map(|e| e.to_string()));
     let files = [
@@ -173,7 +173,7 @@ fn places(config: &RunConfig, setting: Setting, plan: &mut Plan) {
         let checked = launcher::check_run(workers, config, setting.devices);
         plan.mistakes.extend(checked.err().map(|e| e.to_string()));
     }
-    plan.mistakes.extend(mirror::wanted(&config.run.mirror).err().map(|e| format!("run.mirror: {e}")));
+    plan.mistakes.extend(mirror::configured_bucket(&config.run.mirror).err().map(|e| format!("run.mirror: {e}")));
     let dir = Path::new(&config.run.dir);
     if dir.join(quorum_store::rundir::LEDGER).exists() {
         plan.mistakes.push(quorum_store::rundir::RunDirError::Taken(dir.to_path_buf()).to_string());

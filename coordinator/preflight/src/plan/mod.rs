@@ -17,7 +17,7 @@ mod training;
 
 pub use batch::{Amounts, batch};
 pub use disk::{Disk, disk};
-use gpus::{GpuPlan, Places, on_gpu};
+use gpus::{GpuPlan, Placement, on_gpu};
 pub use machine::{Machine, machine};
 pub use memory::{Demand, Footprint, PromptSize};
 pub use prompts::{Prompts, Spread};
@@ -208,7 +208,7 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
         let devices = setting.devices.learner.join(",");
         plan.mistakes.push(LaunchError::Devices { ranks, devices }.to_string());
     }
-    let placement = Places::new(setting.devices, setting.workers, ranks, setting.room);
+    let placement = Placement::new(setting.devices, setting.workers, ranks, setting.room);
     let served = setting.served || found.config.cluster.colocate;
     plan.mistakes.extend(found.config.uncolocated(true, on_gpu(&placement.learner)).map(str::to_owned));
     let demand = Demand {
@@ -217,7 +217,7 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
         learner_elsewhere: on_gpu(&placement.learner),
         ..training.apply(&demand(plan, found, machine.cores, setting.workers))
     };
-    let placement = if served { Places { workers: Vec::new(), ..placement } } else { placement };
+    let placement = if served { Placement { workers: Vec::new(), ..placement } } else { placement };
     plan.gpus = GpuPlan::of(shapes, &demand, &placement);
     if let Some(gpus) = plan.gpus.as_mut().filter(|gpus| !gpus.fits()) {
         gpus.remedy = remedies::on_gpus(model, train, &demand, &placement);

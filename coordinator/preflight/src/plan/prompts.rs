@@ -69,8 +69,8 @@ pub fn measure(config: &RunConfig, processor: &Processor, data: &Dataset, sample
     let take = if sample == 0 { n } else { sample.min(n) };
     let indices: Vec<usize> = (0..take).map(|i| i * n / take.max(1)).collect();
     let lengths = ruler.lengths(data, &indices, Followed::of_training(config));
-    let mut first: Vec<String> = data.set_aside().iter().take(LISTED).map(ToString::to_string).collect();
-    let mut skipped = data.set_aside_count();
+    let mut first: Vec<String> = data.skipped_rows().iter().take(LISTED).map(ToString::to_string).collect();
+    let mut skipped = data.skipped_count();
     let mut good: Vec<Length> = Vec::with_capacity(lengths.len());
     for (&i, length) in indices.iter().zip(lengths) {
         let fault = match length {
@@ -96,7 +96,7 @@ pub fn measure(config: &RunConfig, processor: &Processor, data: &Dataset, sample
         patches: spread(|l| l.prompt.patches),
         positions: processor.max_positions() as u64,
         set_aside: skipped,
-        too_long: skipped - data.set_aside_count(),
+        too_long: skipped - data.skipped_count(),
         first,
     }
 }

@@ -1,6 +1,6 @@
 //! Suggests changes for a run that does not fit in memory, and estimates each one's effect with the memory model.
 
-use super::gpus::{GpuPlan, Places};
+use super::gpus::{GpuPlan, Placement};
 use super::memory::Demand;
 use super::training::training;
 use super::{Model, Processes};
@@ -89,17 +89,17 @@ struct Setup {
     changes: Vec<(&'static str, String)>,
     train: TrainSection,
     demand: Demand,
-    places: Places,
+    placement: Placement,
 }
 
 /// Applies changes, cheapest first, until the run fits on the GPUs or no further change helps.
-pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, placement: &Places) -> Option<Remedy> {
+pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, placement: &Placement) -> Option<Remedy> {
     let plan = |setup: &Setup| {
         let demand = training(&setup.train, &model.config, &model.layout, model.stored_bf16).ok()?.apply(&setup.demand);
-        GpuPlan::of(&model.shapes, &demand, &setup.places)
+        GpuPlan::of(&model.shapes, &demand, &setup.placement)
     };
     let (train, demand, placement) = (train.clone(), demand.clone(), placement.clone());
-    let mut setup = Setup { changes: Vec::new(), train, demand, places: placement };
+    let mut setup = Setup { changes: Vec::new(), train, demand, placement };
     let mut found = plan(&setup)?;
     // After each improvement, start again from the cheapest change.
     let changes = [apart, checkpointed, one_response, half_the_lease, narrow, adapted];
@@ -124,16 +124,16 @@ impl Setup {
 
 /// Moves the workers off the learner's GPUs.
 fn apart(s: &Setup) -> Option<Setup> {
-    let mut others: Vec<String> = s.places.workers.concat();
+    let mut others: Vec<String> = s.placement.workers.concat();
     let before = others.len();
     let mut seen = BTreeSet::new();
-    others.retain(|device| !s.places.learner.contains(device) && seen.insert(device.clone()));
+    others.retain(|device| !s.placement.learner.contains(device) && seen.insert(device.clone()));
     let shared = !others.is_empty() && others.len() < before;
     shared.then(|| {
-        let devices = Devices { workers: others.clone(), learner: s.places.learner.clone() };
-        let workers = s.places.workers.len().min(others.len()) as u64;
-        let placement = Places::new(&devices, workers, s.places.learner.len() as u32, s.places.room);
-        Setup { places: placement, ..s.clone() }
+        let devices = Devices { workers: others.clone(), learner: s.placement.learner.clone() };
+        let workers = s.placement.workers.len().min(others.len()) as u64;
+        let placement = Placement::new(&devices, workers, s.placement.learner.len() as u32, s.placement.room);
+        Setup { placement, ..s.clone() }
             .with("--learner-device ", devices.learner.join(","))
             .with("--device ", others.join(","))
             .with("--workers ", workers)

@@ -1,6 +1,6 @@
 //! Tests the memory model on published model shapes, and the effect of each setting.
 
-use super::gpus::{GpuPlan, Places};
+use super::gpus::{GpuPlan, Placement};
 use super::memory::{Demand, PromptSize, learner, worker};
 use super::shapes::panel_elements;
 use super::training::training;
@@ -149,9 +149,9 @@ fn paper(m: &Model) -> (TrainSection, Demand) {
     (train, d)
 }
 
-fn places(device: &str, learner: &str, workers: u64) -> Places {
+fn placement_on(device: &str, learner: &str, workers: u64) -> Placement {
     let list = |text: &str| text.split(',').map(str::to_owned).collect();
-    Places::new(&Devices { workers: list(device), learner: list(learner) }, workers, 1, Some(80 << 30))
+    Placement::new(&Devices { workers: list(device), learner: list(learner) }, workers, 1, Some(80 << 30))
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_gpu_holds_what_computes_on_it() {
     let m = model("qwen2.5-vl-7b");
     let (train, d) = paper(&m);
     let (s, elements) = (&m.shapes, m.shapes.elements);
-    let plan = GpuPlan::of(s, &d, &places("cuda:1,cuda:2", "cuda:0", 1)).unwrap();
+    let plan = GpuPlan::of(s, &d, &placement_on("cuda:1,cuda:2", "cuda:0", 1)).unwrap();
     // Weights in bf16, plus the largest tensor while loading. Gradients in f32, plus the largest twice while accumulating.
     assert_eq!(plan.worker.weights, 2 * elements + 4 * s.largest);
     assert_eq!((plan.learner.gradients, plan.learner.kv), (4 * elements + 8 * s.largest, 0));
@@ -169,7 +169,7 @@ fn a_gpu_holds_what_computes_on_it() {
     assert_eq!(holds, ["cuda:0 learner", "cuda:1 worker 0", "cuda:2 worker 0"]);
     assert!(plan.fits(), "{plan:#?}");
 
-    let shared = places("cuda:0,cuda:1", "cuda:0,cuda:1", 2);
+    let shared = placement_on("cuda:0,cuda:1", "cuda:0,cuda:1", 2);
     let mut plan = GpuPlan::of(s, &d, &shared).unwrap();
     assert_eq!(plan.gpus[0].used, plan.learner.total() + plan.worker.total());
     assert_eq!(plan.gpus.iter().map(|g| g.fits).collect::<Vec<_>>(), [Some(false), Some(true)]);
@@ -182,9 +182,9 @@ fn a_gpu_holds_what_computes_on_it() {
     assert!(text.contains("cuda:0") && text.contains("does not fit (learner, worker 0)"), "{text}");
 
     // The model is split over two GPUs.
-    let joined = GpuPlan::of(s, &d, &places("cuda:0+cuda:1", "cuda:0+cuda:1", 1)).unwrap();
+    let joined = GpuPlan::of(s, &d, &placement_on("cuda:0+cuda:1", "cuda:0+cuda:1", 1)).unwrap();
     assert!(joined.gpus.len() == 2 && joined.learner.gradients < 3 * elements + 8 * s.largest);
-    assert_eq!(GpuPlan::of(s, &d, &places("cpu", "cpu", 2)), None);
+    assert_eq!(GpuPlan::of(s, &d, &placement_on("cpu", "cpu", 2)), None);
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn the_papers_run_fits_eight_colocated_ranks_but_not_one() {
     let planned = |ranks: u32| {
         let d = Demand { torch: true, colocate: true, ranks: ranks.into(), ..paper(&m).1 };
         let devices = Devices { workers: Vec::new(), learner: (0..ranks).map(|i| format!("cuda:{i}")).collect() };
-        let placement = Places::new(&devices, 1, ranks, Some(80 << 30));
+        let placement = Placement::new(&devices, 1, ranks, Some(80 << 30));
         (GpuPlan::of(&m.shapes, &d, &placement).unwrap(), learner(&m.shapes, &d).total())
     };
     let (plan, host) = planned(8);

@@ -3,16 +3,16 @@
 use super::batch::Amounts;
 use super::gpus::{GpuPlan, OnGpu};
 use super::{DiskPlan, Footprint, MemoryPlan, ModelPlan, Plan, Prompts, Spread};
-use quorum_core::words::{hanging, plural};
-use quorum_store::record::words::{grouped, millions};
+use quorum_core::text::{hanging, plural};
+use quorum_store::record::text::{grouped, millions};
 use std::fmt::Write;
 
 /// A row of the memory table: label and accessor.
-type Purpose = (&'static str, fn(&Footprint) -> u64);
+type MemoryRow = (&'static str, fn(&Footprint) -> u64);
 /// A row of the GPU memory table.
 type OfGpu = (&'static str, fn(&OnGpu) -> u64);
 
-const PURPOSES: [Purpose; 11] = [
+const MEMORY_ROWS: [MemoryRow; 11] = [
     ("weights", |f| f.weights),
     ("packed weights", |f| f.panels),
     ("frozen weights", |f| f.frozen),
@@ -190,7 +190,7 @@ fn memory_text(out: &mut Sheet, m: &MemoryPlan) {
     let worker = format!("worker (× {})", m.workers);
     let learner = if m.demand.ranks > 1 { format!("rank (× {})", m.demand.ranks) } else { "learner".to_owned() };
     let _ = writeln!(out, "  {:<NAME$} {:>12} {worker:>12} {learner:>12}", "", "coordinator");
-    for (name, get) in PURPOSES {
+    for (name, get) in MEMORY_ROWS {
         let [c, w, l] = [&m.coordinator, &m.worker, &m.learner].map(get);
         if c + w + l > 0 {
             let _ = writeln!(out, "  {name:<NAME$} {:>12} {:>12} {:>12}", cell(c), cell(w), cell(l));

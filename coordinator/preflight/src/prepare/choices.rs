@@ -2,7 +2,7 @@
 
 use super::error::PrepareError;
 use quorum_data::Dataset;
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
 use quorum_labels::sample_only::SampleOnly;
 
 /// Tokens reserved for the text around a choice's name, and the stop token.
@@ -10,14 +10,14 @@ const FRAME_TOKENS: usize = 4;
 
 /// # Errors
 /// A question has no choices and cannot be sampled either, or a choice is longer than a response may be.
-pub(super) fn check(inputs: &Material) -> Result<(), PrepareError> {
+pub(super) fn check(inputs: &RunInputs) -> Result<(), PrepareError> {
     let (c, unfit) = (&inputs.config, |why: String| Err(PrepareError::Unfit(why)));
     if inputs.sample_only.is_some_and(SampleOnly::votes) {
         return Ok(());
     }
     let without = |data: &Dataset| {
         let record = data.records().iter().find(|record| inputs.choices(record).is_empty())?;
-        Some(data.told(record.row, "no options to score"))
+        Some(data.describe_row(record.row, "no options to score"))
     };
     if let Some(row) = (c.teacher.scores && c.teacher.samples == 0 && !c.teacher.has_voters())
         .then(|| without(inputs.train()))

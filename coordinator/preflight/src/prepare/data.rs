@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// Opens a data set and leaves its images on disk.
 fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
-    quorum_data::progress::report_to(quorum_cluster::logging::tell);
+    quorum_data::progress::report_to(quorum_cluster::logging::notify);
     Dataset::open(Path::new(path), &OpenOptions::from(section).lazy())
 }
 
@@ -23,7 +23,7 @@ pub(super) fn usable(key: &str, ruler: &Ruler<'_>, data: &mut Dataset, followed:
 }
 
 pub(super) fn any_left(key: &str, data: &Dataset) -> Result<(), PrepareError> {
-    match data.set_aside().first() {
+    match data.skipped_rows().first() {
         Some(first) if data.is_empty() => Err(PrepareError::Unfit(format!("{key}: no record can be used; {first}"))),
         _ => Ok(()),
     }
@@ -48,7 +48,7 @@ pub(super) fn usable_datasets(
     let (train, mut test, key) = match sample_only {
         Some(SampleOnly::Evaluation) => (none(), Some(test_data(config)?), "data.test"),
         Some(SampleOnly::Greedy | SampleOnly::Vote) => (none(), Some(unlabelled_data(config)?), QUESTIONS),
-        Some(SampleOnly::Ballots | SampleOnly::SampledBallots) => (none(), Some(asked_of_voter(config)?), QUESTIONS),
+        Some(SampleOnly::Ballots | SampleOnly::SampledBallots) => (none(), Some(voter_questions(config)?), QUESTIONS),
         Some(SampleOnly::Rollouts | SampleOnly::Probe) | None => {
             let (mut train, test) = datasets(config)?;
             usable("data.train", ruler, &mut train, Followed::of_training(config))?;
@@ -69,7 +69,7 @@ pub fn rows_file(config: &RunConfig) -> PathBuf {
     Path::new(&config.run.dir).with_added_extension("rows")
 }
 
-fn asked_of_voter(config: &RunConfig) -> Result<Dataset, PrepareError> {
+fn voter_questions(config: &RunConfig) -> Result<Dataset, PrepareError> {
     let (mut data, file) = (unlabelled_data(config)?, rows_file(config));
     let rows = std::fs::read(&file).and_then(|json| Ok(serde_json::from_slice::<HashSet<u64>>(&json)?));
     let rows = rows.map_err(|e| PrepareError::Unfit(format!("cannot read {}: {e}", file.display())))?;
@@ -119,7 +119,7 @@ pub fn training_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     {
         return Err(PrepareError::Unfit(format!(
             "data.train {}; objective.kind = \"sft\" needs one in every row",
-            train.told(r.row, &format!("no response (column {})", config.data.response_column))
+            train.describe_row(r.row, &format!("no response (column {})", config.data.response_column))
         )));
     }
     Ok(train)
@@ -133,7 +133,7 @@ pub fn test_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     match test.records().iter().find(|r| r.answer.is_none()) {
         Some(r) => Err(PrepareError::Unfit(format!(
             "data.test {}; name the column that has them with data.answer_column, or set eval.enabled=false",
-            test.told(r.row, &format!("no answer (column {})", config.data.answer_column))
+            test.describe_row(r.row, &format!("no answer (column {})", config.data.answer_column))
         ))),
         None => Ok(test),
     }

@@ -2,7 +2,7 @@
 
 use quorum_core::config::RunConfig;
 use quorum_core::shell::word;
-use quorum_core::words::count;
+use quorum_core::text::count;
 
 /// An error with a suggested command if the model or data path is missing.
 pub fn lacking(c: &RunConfig) -> Option<String> {

@@ -110,7 +110,7 @@ impl<'a> Ruler<'a> {
     pub fn narrow(&self, data: &mut Dataset, followed: Followed) {
         let all: Vec<usize> = (0..data.len()).collect();
         let mut lengths = self.lengths(data, &all, followed).into_iter();
-        data.set_aside_where(|_| match lengths.next()? {
+        data.skip_where(|_| match lengths.next()? {
             Ok(length) => self.too_long(&length),
             Err(error) => Some(error.to_string()),
         });

@@ -7,7 +7,7 @@ pub mod fit;
 pub mod lengths;
 mod model;
 pub mod resume;
-mod taught;
+mod teacher_run;
 mod thought;
 pub(crate) mod tiles;
 pub mod unusual;
@@ -27,13 +27,13 @@ use quorum_core::fusion::voter::endpoint;
 use quorum_data::{Dataset, ImageCheck, OpenOptions};
 use quorum_hub::{self as hub, bundled};
 use quorum_labels::choices::caption_tokens;
-use quorum_labels::evaluate::figures_by_version;
-use quorum_labels::material::{Material, Model};
+use quorum_labels::evaluate::metrics_by_version;
+use quorum_labels::inputs::{Model, RunInputs};
 use quorum_labels::sample_only::SampleOnly;
 use quorum_labels::vocabulary::Vocabulary;
 use quorum_model::Checkpoint;
 use quorum_store::ledger::{History, Ledger, Recovery, SAMPLE_ONLY, Write, mended, recover, supervised_per_step};
-use quorum_store::record::aside;
+use quorum_store::record::skipped;
 use quorum_store::rundir::{CONFIG, RunDir};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -59,7 +59,7 @@ pub struct RunRequest {
 
 /// A run that can start.
 pub struct Prepared {
-    pub material: Arc<Material>,
+    pub material: Arc<RunInputs>,
     pub ledger: Ledger,
     pub dir: RunDir,
     pub recovery: Recovery,
@@ -106,11 +106,11 @@ pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
     {
         hub::keep(&mut config, config::load_resolved(stored, &[])?);
     }
-    Ok(placed(config, request))
+    Ok(with_resolved_paths(config, request))
 }
 
 /// Fills in the run directory and makes paths absolute. Hub names are unchanged.
-pub fn placed(config: RunConfig, request: &RunRequest) -> RunConfig {
+pub fn with_resolved_paths(config: RunConfig, request: &RunRequest) -> RunConfig {
     let is_given = |path: &str| request.config.is_some() || request.set.iter().any(|set| set.contains(path));
     bundled::warn_of_substitutes(&config, is_given);
     let mut config = bundled::located(config);
@@ -159,7 +159,7 @@ pub async fn prepare_as(
         Some(stored) => (resume::same_configuration(stored, config)?, true),
         None => (config, false),
     };
-    let Opened { material: inputs, hashes, fitted, unusual, row_system } = material(config, begun, sample_only)?;
+    let Opened { open_inputs: inputs, hashes, fitted, unusual, row_system } = open_inputs(config, begun, sample_only)?;
     let mut notes = match sample_only {
         _ if begun => Vec::new(),
         None | Some(SampleOnly::Probe) => notes(request, &inputs.config, fitted, unusual),
@@ -179,7 +179,7 @@ pub async fn prepare_as(
         Some(stored) => stored.run_id.clone(),
         None => {
             let id = new_run_id(path);
-            let (teacher_writes, teacher_note) = taught::taken_over(&inputs)?;
+            let (teacher_writes, teacher_note) = teacher_run::taken_over(&inputs)?;
             notes.extend(teacher_note);
             let system = row_system.map(|value| Write::Meta { key: "row_system", value });
             let rows = first_rows(&id, &inputs, hashes).into_iter().chain(system).chain(teacher_writes);
@@ -195,19 +195,19 @@ pub async fn prepare_as(
     let per_step = supervised_per_step(&inputs.config);
     let recovery = recover(&history, per_step)?;
     dir.rewrite_metrics(&history.steps)?;
-    let evaluations = figures_by_version(&recovery.evaluations, inputs.questions());
+    let evaluations = metrics_by_version(&recovery.evaluations, inputs.questions());
     if let Err(e) = quorum_store::record::tensorboard::begin(dir.path(), &history.steps, &evaluations) {
         tracing::warn!("the TensorBoard file cannot be written: {e}");
     }
-    dir.write(aside::FILE, &aside::lines(&aside::all(&inputs, &history.quarantine)))?;
+    dir.write(skipped::FILE, &skipped::lines(&skipped::all(&inputs, &history.quarantine)))?;
     dir.remove_unnamed_checkpoints(&recovery.checkpoints);
     let epoch = history.epoch;
     Ok(Prepared { material: Arc::new(inputs), ledger, dir, recovery, history, run_id, epoch, notes })
 }
 
 /// The metadata rows that identify a run and begin its ledger.
-fn first_rows(run_id: &str, inputs: &Material, hashes: Hashes) -> Vec<Write> {
-    let (skipped_train, skipped_test) = inputs.set_aside_counts();
+fn first_rows(run_id: &str, inputs: &RunInputs, hashes: Hashes) -> Vec<Write> {
+    let (skipped_train, skipped_test) = inputs.skipped_counts();
     let own = [
         ("run_id", run_id.to_owned()),
         ("config_digest", inputs.config_digest.clone()),
@@ -228,7 +228,7 @@ fn notes(request: &RunRequest, config: &RunConfig, fitted: Vec<String>, unusual:
     let misplaced = preset.and_then(|name| unusual::misplaced(name, config));
     // A preset's own settings are consistent, so only report overrides that have no effect.
     let unusual = if preset.is_some() && misplaced.is_none() { unusual::without_effect(config) } else { unusual };
-    let preset_notes = preset.map(config::said_of).into_iter().chain(misplaced).chain(implied(request, config));
+    let preset_notes = preset.map(config::preset_message).into_iter().chain(misplaced).chain(implied(request, config));
     preset_notes.chain(fitted).chain(unevaluated(config)).chain(unusual).collect()
 }
 
@@ -245,7 +245,7 @@ fn implied(request: &RunRequest, config: &RunConfig) -> Option<String> {
 
 /// Model and data of a run.
 struct Opened {
-    material: Material,
+    open_inputs: RunInputs,
     hashes: Hashes,
     fitted: Vec<String>,
     unusual: Vec<String>,
@@ -254,7 +254,7 @@ struct Opened {
 }
 
 /// Opens the model and data. A run that has already begun keeps its configuration.
-fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> Result<Opened, PrepareError> {
+fn open_inputs(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> Result<Opened, PrepareError> {
     let mut checkpoint = Checkpoint::open(Path::new(&config.model.path))?.configured(&config)?;
     if checkpoint.processor.is_contrastive() && !sample_only.is_some_and(SampleOnly::votes) {
         return Err(PrepareError::Unfit(format!("model.path: {}", hub::ONLY_VOTES)));
@@ -307,15 +307,15 @@ fn material(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) -> 
         vocabulary: Some(vocabulary),
     };
     let toml = config::to_toml(&config)?;
-    let mut inputs = Material::new(config, toml, train, test, model);
+    let mut inputs = RunInputs::new(config, toml, train, test, model);
     inputs.sample_only = sample_only;
     choices::check(&inputs)?;
-    Ok(Opened { material: inputs, hashes, fitted, unusual, row_system })
+    Ok(Opened { open_inputs: inputs, hashes, fitted, unusual, row_system })
 }
 
 /// Opens a run's training questions for viewing, without the model or test data. If the data is missing or its digest
 /// differs from `seen`, returns no questions and the reason.
-pub fn looked_at(config: RunConfig, seen: Option<&str>) -> Result<(Material, Option<String>), PrepareError> {
+pub fn looked_at(config: RunConfig, seen: Option<&str>) -> Result<(RunInputs, Option<String>), PrepareError> {
     let config = bundled::located(config);
     let toml = config::to_toml(&config)?;
     // Responses are not shown.
@@ -337,7 +337,7 @@ pub fn looked_at(config: RunConfig, seen: Option<&str>) -> Result<(Material, Opt
         }
         Err(e) => (Dataset::absent(path), Some(e.to_string())),
     };
-    Ok((Material::new(config, toml, train, None, Model::default()), gone))
+    Ok((RunInputs::new(config, toml, train, None, Model::default()), gone))
 }
 
 fn new_run_id(path: &Path) -> String {

@@ -3,7 +3,7 @@
 use super::error::PrepareError;
 use quorum_core::config::RunConfig;
 use quorum_core::digest::weight_size;
-use quorum_labels::material::Frozen;
+use quorum_labels::inputs::Frozen;
 use quorum_model::{Checkpoint, FrozenSource, Layout, Partition};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

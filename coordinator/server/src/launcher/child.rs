@@ -165,7 +165,7 @@ impl Child {
             false if was_killed(status) => {
                 format!("{} ({})", describe(status), killed::explain(self.kills, os::oom_kills(), &self.launch.name))
             }
-            false => format!("{}{}", describe(status), self.last_words(status)),
+            false => format!("{}{}", describe(status), self.last_error(status)),
         };
         let own = status.code().is_some() && !was_killed(status) && !hung && self.started.elapsed() < SOON;
         self.deaths.push_back((now, own.then(|| why.clone())));
@@ -185,7 +185,7 @@ impl Child {
     }
 
     /// The last line of stderr that reports an error; failing that, after a normal exit, the last line.
-    fn last_words(&self, status: ExitStatus) -> String {
+    fn last_error(&self, status: ExitStatus) -> String {
         let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
         let is_error = |l: &&String| {
             let marks = ["panicked at", "noticed that process rank", "\"level\":\"ERROR\""];

@@ -11,7 +11,7 @@ mod probe;
 mod tests;
 
 pub use launch::{Launch, LaunchError};
-pub use plan::{Devices, Wanted, check, plan};
+pub use plan::{Devices, LaunchSpec, check, plan};
 pub use plan::{check_run, check_workers, executable, plan_workers};
 pub use probe::CHECK;
 

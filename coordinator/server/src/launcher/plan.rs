@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 /// Inputs of the launch plan.
 #[derive(Debug, Clone)]
-pub struct Wanted {
+pub struct LaunchSpec {
     pub workers: u32,
     /// Ranks of the learner.
     pub ranks: u32,
@@ -60,7 +60,7 @@ impl Devices {
 ///
 /// # Errors
 /// An executable is missing.
-pub fn plan(spec: &Wanted) -> Result<Vec<Launch>, LaunchError> {
+pub fn plan(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
     let (ranks, devices) = (spec.ranks.max(1), &spec.devices.learner);
     let threads = match spec.learner_threads {
         0 => (spec.cores / ranks as usize).max(1),
@@ -74,7 +74,7 @@ pub fn plan(spec: &Wanted) -> Result<Vec<Launch>, LaunchError> {
     Ok(launches)
 }
 
-fn common_flags(spec: &Wanted) -> Vec<String> {
+fn common_flags(spec: &LaunchSpec) -> Vec<String> {
     let mut common = vec!["--coordinator".to_owned(), spec.url.clone(), "--log".into(), spec.log.clone()];
     let files = [
         ("--token-file", &spec.token_file),
@@ -91,7 +91,7 @@ fn common_flags(spec: &Wanted) -> Vec<String> {
 }
 
 /// As [`plan`], for the rollout workers alone.
-pub fn plan_workers(spec: &Wanted) -> Result<Vec<Launch>, LaunchError> {
+pub fn plan_workers(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
     let (all, common, mut launches) = (spec.cores.max(1), common_flags(spec), Vec::new());
     if spec.workers > 0 {
         let worker = executable("rollout-worker")?;

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 /// Timeout of a query. Opening a GPU takes seconds, and importing torch may take minutes.
-const PATIENCE: Duration = Duration::from_secs(300);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Flags for a device check; the device follows them. The coordinator address is never dialled.
 pub const CHECK: [&str; 4] = ["--check-device", "--coordinator", "http://127.0.0.1:1", "--device"];
 
@@ -40,7 +40,7 @@ pub(super) fn has_torch(learner: &Path, device: &str) -> Result<(), LaunchError>
 
 /// Runs `program` and returns its output or its error.
 fn ask(program: &Path, flags: &[&str]) -> Result<String, String> {
-    quorum_cluster::process::ask(Command::new(program).args(flags), PATIENCE)
+    quorum_cluster::process::ask(Command::new(program).args(flags), PROBE_TIMEOUT)
 }
 
 fn named(version: &str) -> Vec<String> {

@@ -10,11 +10,11 @@ use super::observed::Observed;
 use super::pause::Pause;
 use super::preempt::Preempt;
 use crate::launcher::Roster;
-use crate::weights::{WeightStore, kept};
+use crate::weights::{WeightStore, stored};
 use quorum_core::metric;
 use quorum_core::vote::VoteRecord;
 use quorum_labels::evaluate::Evaluation;
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
 use quorum_proto::v1;
 use quorum_scheduler::{Phase, Recovered, Refusal, RunState, Terms};
 use quorum_store::ledger::{CheckpointRow, Ledger, Recovery, SAMPLING_SECONDS, Write};
@@ -34,7 +34,7 @@ pub(super) const TICK: Duration = Duration::from_millis(100);
 
 /// Everything needed to start the actor.
 pub struct Parts {
-    pub material: Arc<Material>,
+    pub material: Arc<RunInputs>,
     pub ledger: Ledger,
     pub dir: RunDir,
     pub weights: WeightStore,
@@ -50,7 +50,7 @@ pub struct Parts {
 pub(super) struct Actor {
     pub(super) state: RunState,
     pub(super) epoch: Epoch,
-    pub(super) material: Arc<Material>,
+    pub(super) inputs: Arc<RunInputs>,
     pub(super) ledger: Ledger,
     pub(super) dir: RunDir,
     pub(super) weights: WeightStore,
@@ -75,7 +75,7 @@ pub(super) struct Actor {
 }
 
 /// Derives the state machine's parameters from the configuration and the data.
-pub fn terms_of(inputs: &Material) -> Terms {
+pub fn terms_of(inputs: &RunInputs) -> Terms {
     let c = &inputs.config;
     Terms {
         steps: c.run.steps,
@@ -88,7 +88,7 @@ pub fn terms_of(inputs: &Material) -> Terms {
         spelled: inputs.spelled(),
         questions: if c.eval.enabled { inputs.questions() } else { 0 },
         eval_every: c.eval.every,
-        lessons: inputs.lessons(),
+        lessons: inputs.questions_by_teacher(),
         lease_seconds: c.lease_seconds(),
         heartbeat_seconds: c.cluster.heartbeat_seconds,
         join_seconds: c.cluster.join_seconds,
@@ -97,9 +97,9 @@ pub fn terms_of(inputs: &Material) -> Terms {
 }
 
 /// Builds the run state from the ledger alone.
-pub fn state_of(inputs: &Material, recovered: Recovered) -> RunState {
+pub fn state_of(inputs: &RunInputs, recovered: Recovered) -> RunState {
     match inputs.sample_only {
-        Some(kind) => RunState::sample_only(terms_of(inputs), recovered, kind.purposes()),
+        Some(kind) => RunState::sample_only(terms_of(inputs), recovered, kind.task_kinds()),
         None => RunState::new(terms_of(inputs), recovered).colocated(inputs.config.cluster.colocate),
     }
 }
@@ -132,7 +132,7 @@ pub fn start(parts: Parts) -> Handle {
     let actor = Actor {
         state,
         epoch: Epoch::begin(parts.run_id, parts.epoch, recovery.seconds),
-        material: parts.material,
+        inputs: parts.material,
         ledger: parts.ledger,
         dir: parts.dir,
         weights: parts.weights,
@@ -156,7 +156,7 @@ pub fn start(parts: Parts) -> Handle {
 }
 
 /// Builds the state at startup, and reloads the stored versions that are still sampled from.
-fn recalled(recovered: Recovered, inputs: &Material, dir: &RunDir, weights: &WeightStore) -> RunState {
+fn recalled(recovered: Recovered, inputs: &RunInputs, dir: &RunDir, weights: &WeightStore) -> RunState {
     let (committed, digests) = (recovered.committed, recovered.digests.clone());
     let mut state = state_of(inputs, recovered);
     if inputs.samples_ahead() {
@@ -164,7 +164,7 @@ fn recalled(recovered: Recovered, inputs: &Material, dir: &RunDir, weights: &Wei
         let end = committed + u64::from(!inputs.config.average_answers(committed));
         for version in inputs.config.sampled_by(committed)..end {
             let digest = digests.get(&version).map_or("", String::as_str);
-            if let Some(loaded) = kept::load(dir.path(), version, digest, inputs.slab_bytes()) {
+            if let Some(loaded) = stored::load(dir.path(), version, digest, inputs.weights_bytes()) {
                 weights.insert(loaded);
                 state.published(0.0, version, digest);
             }
@@ -182,7 +182,7 @@ impl Actor {
     ) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        self.recall_unpaid().await;
+        self.recall_without_signal().await;
         self.react().await;
         self.end_if_lost().await;
         let arrivals = self.answers.arrivals();
@@ -294,7 +294,7 @@ impl Actor {
     }
 
     /// Reports leases that ended without a submission.
-    pub(super) fn tell_ended(&mut self) {
+    pub(super) fn report_ended_leases(&mut self) {
         for (lease, outcome) in self.state.take_ended() {
             self.observed.lease_ended(lease, outcome, None);
         }
@@ -302,13 +302,13 @@ impl Actor {
 
     /// Handles a phase change, including completion of the run.
     pub(super) async fn react(&mut self) {
-        self.tell_ended();
+        self.report_ended_leases();
         let phase = self.state.phase();
         if self.announced == Some(phase) {
             return;
         }
         let before = self.announced.replace(phase);
-        if let Some(example) = (before == Some(Phase::Spell)).then(|| self.material.spelled_example()).flatten() {
+        if let Some(example) = (before == Some(Phase::Spell)).then(|| self.inputs.spelled_example()).flatten() {
             self.observed.note(format!("choices are scored as the model spells them, such as {example:?}"));
         }
         if let Err(error) = self.pool().await {
@@ -321,8 +321,8 @@ impl Actor {
         }
         self.wake();
         if phase == Phase::Complete {
-            if !self.material.samples_ahead() {
-                kept::forget_before(self.dir.path(), self.state.committed() + 1, 0..0);
+            if !self.inputs.samples_ahead() {
+                stored::forget_before(self.dir.path(), self.state.committed() + 1, 0..0);
             }
             self.finish(RunEnd::Complete).await;
         }
@@ -361,7 +361,7 @@ impl Actor {
     /// Stores the wall time, so that it accumulates across resumes.
     async fn note_time(&mut self) {
         let write = Write::Seconds { epoch: self.epoch.number, seconds: self.epoch.now() };
-        let sampling = self.observed.tally.first_lease.filter(|_| self.material.sample_only.is_some());
+        let sampling = self.observed.tally.first_lease.filter(|_| self.inputs.sample_only.is_some());
         let sampling =
             sampling.map(|began| Write::Meta { key: SAMPLING_SECONDS, value: (self.epoch.now() - began).to_string() });
         if let Err(e) = self.ledger.commit([write].into_iter().chain(sampling).collect()).await {

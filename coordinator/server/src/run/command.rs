@@ -4,7 +4,7 @@ use super::leased::Leased;
 use crate::weights::Published;
 use quorum_labels::check::Checked;
 use quorum_proto::v1;
-use quorum_scheduler::{Beat, CommitVerdict, Formation, Grant, Meeting, Member, PublishVerdict, Refusal, Task, TopUp};
+use quorum_scheduler::{Beat, CommitOutcome, Formation, Grant, Meeting, Member, PublishOutcome, Refusal, Task, TopUp};
 use quorum_store::ledger::Write;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -96,10 +96,10 @@ pub(super) enum Command {
     Invalid { caller: v1::Caller, lease: u64, fence: u64, reason: String, reply: Reply<()> },
     FormGroup { caller: v1::Caller, meeting: Meeting, reply: Reply<(u64, Formation)> },
     NextBatch { caller: v1::Caller, step: u64, reply: Reply<Batch> },
-    JudgePublish { caller: v1::Caller, version: u64, digest: String, reply: Reply<PublishVerdict> },
-    JudgeTeacher { caller: v1::Caller, version: u64, reply: Reply<PublishVerdict> },
-    Publish { caller: v1::Caller, published: Box<Published>, reply: Reply<PublishVerdict> },
-    Commit { request: Box<Committing>, reply: Reply<CommitVerdict> },
+    JudgePublish { caller: v1::Caller, version: u64, digest: String, reply: Reply<PublishOutcome> },
+    JudgeTeacher { caller: v1::Caller, version: u64, reply: Reply<PublishOutcome> },
+    Publish { caller: v1::Caller, published: Box<Published>, reply: Reply<PublishOutcome> },
+    Commit { request: Box<Committing>, reply: Reply<CommitOutcome> },
     Refuse { request: v1::RefuseRequest, reply: Reply<()> },
     ProcessGone { pid: u32 },
     GroupGone,
@@ -223,21 +223,21 @@ impl Handle {
         caller: v1::Caller,
         version: u64,
         digest: String,
-    ) -> Result<PublishVerdict, Status> {
+    ) -> Result<PublishOutcome, Status> {
         self.ask(|reply| Command::JudgePublish { caller, version, digest, reply }).await
     }
 
     /// Like `judge_publish`, for a teacher's weights.
-    pub async fn judge_teacher(&self, caller: v1::Caller, version: u64) -> Result<PublishVerdict, Status> {
+    pub async fn judge_teacher(&self, caller: v1::Caller, version: u64) -> Result<PublishOutcome, Status> {
         self.ask(|reply| Command::JudgeTeacher { caller, version, reply }).await
     }
 
-    pub async fn publish(&self, caller: v1::Caller, published: Published) -> Result<PublishVerdict, Status> {
+    pub async fn publish(&self, caller: v1::Caller, published: Published) -> Result<PublishOutcome, Status> {
         self.ask(|reply| Command::Publish { caller, published: Box::new(published), reply }).await
     }
 
     /// Returns once the commit is durable.
-    pub async fn commit(&self, request: Committing) -> Result<CommitVerdict, Status> {
+    pub async fn commit(&self, request: Committing) -> Result<CommitOutcome, Status> {
         self.ask(|reply| Command::Commit { request: Box::new(request), reply }).await
     }
 

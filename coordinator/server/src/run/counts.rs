@@ -2,10 +2,10 @@
 //! event from rates.
 
 use quorum_core::group::Group;
+use quorum_core::health::GRAVE;
 use quorum_core::metric;
-use quorum_core::verdict::GRAVE;
 use quorum_core::vote::Outcome;
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
 use quorum_proto::v1::SubmitOutcome;
 use quorum_store::rundir::RunDir;
 use std::time::UNIX_EPOCH;
@@ -14,7 +14,7 @@ use std::time::UNIX_EPOCH;
 const TRAIN: &str = "train";
 
 /// Initialises the metrics at the start of a run.
-pub(super) fn begin(inputs: &Material, dir: &RunDir, newest_checkpoint: Option<&str>) {
+pub(super) fn begin(inputs: &RunInputs, dir: &RunDir, newest_checkpoint: Option<&str>) {
     let zero = |counter: metrics::Counter| counter.increment(0);
     for outcome in ["accepted", "duplicate", "stale_fence", "stale_version", "invalid"] {
         zero(metric::COORDINATOR_SUBMISSIONS.with([outcome]));
@@ -37,7 +37,7 @@ pub(super) fn begin(inputs: &Material, dir: &RunDir, newest_checkpoint: Option<&
     for reason in ["bad_json", "missing_field", "image_decode", "too_long", "unfit"] {
         zero(metric::DATA_RECORDS_REJECTED.with([TRAIN, reason]));
     }
-    for (set, kind, count) in inputs.set_aside_by_kind() {
+    for (set, kind, count) in inputs.skipped_by_kind() {
         metric::DATA_RECORDS_REJECTED.with([set, kind]).increment(count);
     }
     let written = newest_checkpoint.and_then(|name| std::fs::metadata(dir.checkpoint(name)).ok()?.modified().ok());

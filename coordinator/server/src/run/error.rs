@@ -1,6 +1,6 @@
 //! Errors that stop a run from making progress.
 
-use quorum_labels::material::NoSuchTask;
+use quorum_labels::inputs::NoSuchTask;
 use quorum_proto::wire::WireError;
 use quorum_store::ledger::{Contradiction, Damaged, LedgerError};
 use quorum_store::rundir::RunDirError;
@@ -26,7 +26,7 @@ pub(crate) enum RunError {
     #[error(transparent)]
     Uncommitted(LedgerError),
     #[error("groups of step {} were damaged before its commit", .step + 1)]
-    Spoilt { step: u64 },
+    Corrupt { step: u64 },
     /// No usable checkpoint exists from which to train the step. Lists what is wrong with each.
     #[error("{0}")]
     NoCheckpoint(String),

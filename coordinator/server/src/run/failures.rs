@@ -5,14 +5,14 @@ use super::command::Reply;
 use super::error::RunError;
 use super::leases::{group_row, reply_of};
 use quorum_core::group::Group;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_core::vote::vote;
 use quorum_labels::evaluate::Graded;
-use quorum_labels::lesson::Lesson;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_proto::v1::{self, SubmitOutcome, SubmitReply};
 use quorum_scheduler::{Failure, Task};
 use quorum_store::ledger::Write;
-use quorum_store::record::aside;
+use quorum_store::record::skipped;
 
 impl Actor {
     pub(super) async fn failure(
@@ -70,10 +70,10 @@ impl Actor {
     /// Counts a skipped prompt, and returns whether all of its step's prompts have failed. Then the model or the machine is at fault, not the data.
     fn whole_step_failed(&mut self, task: Task) -> bool {
         let prompt_count = match task.purpose {
-            Purpose::Train => self.material.config.rollout.prompts_per_step,
-            Purpose::Teach => self.state.terms().lessons.get(&task.step).copied().unwrap_or(0),
-            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => return false,
-            Purpose::Blind | Purpose::Anchor | Purpose::Spell => return false,
+            TaskKind::Train => self.inputs.config.rollout.prompts_per_step,
+            TaskKind::Teach => self.state.terms().lessons.get(&task.step).copied().unwrap_or(0),
+            TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => return false,
+            TaskKind::Blind | TaskKind::Anchor | TaskKind::Spell => return false,
         };
         // Refill prompts do not count.
         task.slot < prompt_count && self.given_up.count(task) >= prompt_count && prompt_count > 1
@@ -81,38 +81,38 @@ impl Actor {
 
     /// The ledger writes for a skipped prompt: an empty group or a wrong answer in its place, and the reasons.
     fn quarantine_writes(&mut self, task: Task, reasons: &[String]) -> Result<Vec<Write>, RunError> {
-        let row = self.material.record(task)?.row;
+        let row = self.inputs.record(task)?.row;
         let stand_in = match task.purpose {
-            Purpose::Train => {
+            TaskKind::Train => {
                 self.given_up.add(row, task);
-                self.state.pays_nobody(task);
+                self.state.mark_no_signal(task);
                 self.empty_group(task, row)?
             }
-            Purpose::Teach => {
+            TaskKind::Teach => {
                 self.given_up.add(row, task);
-                self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?
+                self.side_vote_write(task, TeacherAnswer::of(vote(&[], &self.inputs.config.vote)))?
             }
             // The other rows reveal the spelling, and this row fails again when it is scored.
-            Purpose::Spell => {
-                return Ok(vec![self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?]);
+            TaskKind::Spell => {
+                return Ok(vec![self.side_vote_write(task, TeacherAnswer::of(vote(&[], &self.inputs.config.vote)))?]);
             }
             // The prompt itself is not at fault, so it is not skipped.
-            Purpose::Blind | Purpose::Anchor => {
+            TaskKind::Blind | TaskKind::Anchor => {
                 let (step, why) = (task.step + 1, reasons.last().map_or("", String::as_str));
-                let blind = task.purpose == Purpose::Blind;
+                let blind = task.purpose == TaskKind::Blind;
                 let how = if blind { "without its images, and counts in full" } else { "as an anchor" };
                 self.observed.note(format!("step {step}: row {row} has no vote {how}: {why}"));
-                return Ok(vec![self.lesson_write(task, Lesson::of(vote(&[], &self.material.config.vote)))?]);
+                return Ok(vec![self.side_vote_write(task, TeacherAnswer::of(vote(&[], &self.inputs.config.vote)))?]);
             }
-            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
-                let samples = task.purpose.samples(&self.material.config).len();
+            TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
+                let samples = task.purpose.samples(&self.inputs.config).len();
                 self.eval_write(task, Graded::failed(samples))?
             }
         };
-        let skipped_row = aside::of_row(&self.material, task.purpose, task.step, row, reasons);
+        let skipped_row = skipped::of_row(&self.inputs, task.purpose, task.step, row, reasons);
         self.observed.note(format!("skipped: {skipped_row}"));
         // The file is regenerated at every start, so a line lost to a full disk need not end the run.
-        let listed = self.dir.append(aside::FILE, aside::lines(&[skipped_row]).trim_end());
+        let listed = self.dir.append(skipped::FILE, skipped::lines(&[skipped_row]).trim_end());
         listed.or_else(|e| if e.is_full() { Ok(()) } else { Err(e) })?;
         let reasons_json = serde_json::to_string(reasons)?;
         let kind = task.purpose.name();
@@ -123,12 +123,12 @@ impl Actor {
 
     /// The placeholder group for a prompt that has no responses.
     pub(super) fn empty_group(&self, task: Task, row: u64) -> Result<Write, RunError> {
-        let vote = vote(&[], &self.material.config.vote);
+        let vote = vote(&[], &self.inputs.config.vote);
         let empty = Group {
             step: task.step,
             slot: task.slot,
             prompt: row,
-            version: self.material.config.sampled_by(task.step),
+            version: self.inputs.config.sampled_by(task.step),
             completions: Vec::new(),
             vote,
             rewards: Vec::new(),

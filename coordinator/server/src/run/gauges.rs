@@ -2,7 +2,7 @@
 
 use super::tally::Tally;
 use quorum_core::metric;
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
 use quorum_proto::v1::Role;
 use quorum_scheduler::{MISSED_HEARTBEATS, RunState, Seconds};
 use quorum_store::rundir::RunDir;
@@ -63,7 +63,7 @@ impl Gauges {
     }
 
     /// Sets the gauges, at most once a second.
-    pub(super) fn set(&mut self, now: Seconds, state: &RunState, tally: &Tally, inputs: &Material, dir: &RunDir) {
+    pub(super) fn set(&mut self, now: Seconds, state: &RunState, tally: &Tally, inputs: &RunInputs, dir: &RunDir) {
         if self.set_at.is_some_and(|at| now - at < EVERY) {
             return;
         }

@@ -1,9 +1,9 @@
 //! Feeds the sentinel with the run's committed steps and evaluations. The module `sentinel` acts on its assessment.
 
 use quorum_core::config::RunConfig;
-use quorum_core::verdict::{Point, Probe, Sentinel};
+use quorum_core::health::{Point, Probe, Sentinel};
 use quorum_labels::evaluate::Evaluation;
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
 use quorum_store::ledger::Recovery;
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub(super) struct Guard {
 
 impl Guard {
     /// Replays the committed steps into a new sentinel.
-    pub fn begin(recovery: &Recovery, inputs: &Material) -> Self {
+    pub fn begin(recovery: &Recovery, inputs: &RunInputs) -> Self {
         let mut guard = Self { sentinel: Sentinel::default(), named: recovery.good_checkpoint };
         let probes = probes(&recovery.evaluations, inputs);
         recovery.points.iter().zip(0..).for_each(|(point, step)| guard.add(*point, step, &probes, &inputs.config));
@@ -31,12 +31,12 @@ impl Guard {
 }
 
 /// The complete evaluations by version; empty unless evaluation is periodic.
-pub(super) fn probes(evaluations: &BTreeMap<u64, Evaluation>, inputs: &Material) -> Vec<Probe> {
+pub(super) fn probes(evaluations: &BTreeMap<u64, Evaluation>, inputs: &RunInputs) -> Vec<Probe> {
     let c = &inputs.config.eval;
     if !c.enabled || c.every == 0 {
         return Vec::new();
     }
-    let metrics = evaluations.iter().filter_map(|(version, e)| Some((*version, e.figures(inputs.questions())?)));
+    let metrics = evaluations.iter().filter_map(|(version, e)| Some((*version, e.metrics(inputs.questions())?)));
     metrics.map(|(version, f)| f.probe(version)).collect()
 }
 

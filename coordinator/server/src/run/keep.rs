@@ -16,7 +16,7 @@ impl Actor {
         self.ledger.commit(writes).await.map_err(RunError::Uncommitted)?;
         self.add_checkpoint(&row);
         self.announce_checkpoint(row);
-        if self.preempt.asked() {
+        if self.preempt.requested() {
             self.finish(RunEnd::Preempted).await;
         }
         Ok(())
@@ -24,14 +24,14 @@ impl Actor {
 
     /// The write that prunes old response texts: once there is a new checkpoint, no replay starts before the previous one.
     pub(super) fn prune_texts(&self) -> Option<Write> {
-        let keep = self.material.config.checkpoint.texts_mb.saturating_mul(1_000_000);
+        let keep = self.inputs.config.checkpoint.texts_mb.saturating_mul(1_000_000);
         self.checkpoints.first().map(|second| Write::Prune { below: second.steps, keep })
     }
 
     /// Adds a checkpoint that the ledger now lists, and drops the teacher's responses by the same rule as the texts of groups.
     pub(super) fn add_checkpoint(&mut self, row: &CheckpointRow) {
         if let Some(second) = self.checkpoints.first() {
-            self.material.teacher.forget_responses_before(second.steps);
+            self.inputs.teacher.forget_responses_before(second.steps);
         }
         self.checkpoints.insert(0, row.clone());
     }
@@ -44,7 +44,7 @@ impl Actor {
 
     /// The checkpoint retention policy.
     pub(super) fn keep(&self) -> Keep {
-        let settings = &self.material.config.checkpoint;
+        let settings = &self.inputs.config.checkpoint;
         let best = if settings.keep_best { self.best_checkpoint() } else { None };
         let chosen = best.into_iter().chain(self.guarded()).collect();
         Keep { newest: settings.keep as usize, every: settings.keep_every, chosen }
@@ -59,12 +59,12 @@ impl Actor {
     fn best_checkpoint(&self) -> Option<u64> {
         let questions = self.state.terms().questions;
         let rated =
-            self.there().filter_map(|c| Some((self.evaluations.get(&c.steps)?.figures(questions)?.greedy, c.steps)));
+            self.there().filter_map(|c| Some((self.evaluations.get(&c.steps)?.metrics(questions)?.greedy, c.steps)));
         rated.max_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1))).map(|(_, steps)| steps)
     }
 
     /// Checkpoints that are not pruned, newest first.
-    pub(super) fn kept(&self) -> Vec<CheckpointRow> {
+    pub(super) fn retained(&self) -> Vec<CheckpointRow> {
         self.keep().part(&self.checkpoints).0.into_iter().cloned().collect()
     }
 }

@@ -7,10 +7,10 @@ use super::counts;
 use super::error::RunError;
 use prost::Message;
 use quorum_core::group::Group;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_labels::check::Checked;
 use quorum_labels::evaluate::Graded;
-use quorum_labels::pay::pays_nobody;
+use quorum_labels::reward::is_dropped;
 use quorum_proto::v1::{self, SubmitOutcome, SubmitReply};
 use quorum_scheduler::{Admission, Grant, Phase, Refusal, Task, TopUp};
 use quorum_store::ledger::Write;
@@ -48,7 +48,7 @@ impl Actor {
                 }
             }
         }
-        self.observed.leased(now, &caller.caller_id, &grants, &self.material);
+        self.observed.leased(now, &caller.caller_id, &grants, &self.inputs);
         Ok((grants, complete))
     }
 
@@ -58,14 +58,14 @@ impl Actor {
         if !task.purpose.trains() || self.given_up.is_empty() {
             return false;
         }
-        let Ok(row) = self.material.record(task).map(|r| r.row) else { return false };
+        let Ok(row) = self.inputs.record(task).map(|r| r.row) else { return false };
         let spared = self.given_up.spares(row, task.step, self.state.terms().max_lag);
         if !spared || !self.state.give_up(self.epoch.now(), id, grant) {
             return false;
         }
         match self.empty_group(task, row) {
             Ok(write) => {
-                self.state.pays_nobody(task);
+                self.state.mark_no_signal(task);
                 self.write(task, 0, vec![write]).await;
             }
             Err(error) => self.fail(error.to_string()).await,
@@ -138,9 +138,9 @@ impl Actor {
         counts::submission(SubmitOutcome::Accepted);
         let (write, tokens) = match checked {
             Checked::Train(group) => {
-                self.observed.group(&group, &self.material);
-                if pays_nobody(&self.material.config, &group.vote, &group.rewards) {
-                    self.state.pays_nobody(task);
+                self.observed.group(&group, &self.inputs);
+                if is_dropped(&self.inputs.config, &group.vote, &group.rewards) {
+                    self.state.mark_no_signal(task);
                 }
                 let tokens = group.completions.iter().map(|c| c.tokens.len() as u64).sum();
                 match row.map_or_else(|| group_row(&group, &caller.caller_id, ""), |row| Ok(*row)) {
@@ -155,7 +155,7 @@ impl Actor {
                     Err(error) => return self.fail(error.to_string()).await,
                 }
             }
-            Checked::Taught(teacher_answer, tokens) => match self.lesson_write(task, teacher_answer) {
+            Checked::Taught(teacher_answer, tokens) => match self.side_vote_write(task, teacher_answer) {
                 Ok(write) => (write, tokens),
                 Err(error) => return self.fail(error.to_string()).await,
             },
@@ -190,14 +190,14 @@ impl Actor {
                 let _ = reply.send(Ok(reply_of(outcome, "")));
             }
             self.observed.progress(&self.state, tokens);
-            if self.material.sample_only.is_some() {
+            if self.inputs.sample_only.is_some() {
                 continue;
             }
             if task.purpose.grades() && self.state.phase() != (Phase::Evaluate { version: task.step }) {
                 self.announce_evaluation(task.step);
             }
-            if task.purpose == Purpose::Teach && self.state.phase() != (Phase::Teach { version: task.step }) {
-                self.announce_lesson(task.step);
+            if task.purpose == TaskKind::Teach && self.state.phase() != (Phase::Teach { version: task.step }) {
+                self.announce_teacher(task.step);
             }
         }
         self.react().await;
@@ -205,7 +205,7 @@ impl Actor {
 
     /// Adds an answered question to its evaluation, and returns the ledger write.
     pub(super) fn eval_write(&mut self, task: Task, outcome: Graded) -> Result<Write, RunError> {
-        let row = self.material.record(task)?.row;
+        let row = self.inputs.record(task)?.row;
         let json = serde_json::to_string(&outcome)?;
         self.evaluations.entry(task.step).or_default().add(task.slot, row, task.purpose, outcome);
         Ok(Write::Eval { version: task.step, purpose: task.purpose.name(), slot: task.slot, row, outcome: json })

@@ -19,8 +19,8 @@ impl Actor {
         let (role, rank) = (member.role, member.rank);
         // For workers that the launcher starts, this was logged at startup.
         if member.pid == 0 && ["vllm", "sglang"].iter().any(|kind| member.instruction_set.contains(kind)) {
-            static SAID: std::sync::Once = std::sync::Once::new();
-            SAID.call_once(|| tracing::warn!(id, "{SERVED}"));
+            static WARNED: std::sync::Once = std::sync::Once::new();
+            WARNED.call_once(|| tracing::warn!(id, "{SERVED}"));
         }
         let member = Member { joined: now, last_seen: now, ..member };
         self.state.join(now, id, member)?;

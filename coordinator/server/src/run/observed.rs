@@ -7,9 +7,9 @@ use super::gauges::Gauges;
 use super::tally::{StepRecord, Tally};
 use quorum_core::group::Group;
 use quorum_core::metric;
-use quorum_core::purpose::Purpose;
-use quorum_labels::evaluate::Figures;
-use quorum_labels::material::Material;
+use quorum_core::task::TaskKind;
+use quorum_labels::evaluate::EvalMetrics;
+use quorum_labels::inputs::RunInputs;
 use quorum_scheduler::complaints::Complaints;
 use quorum_scheduler::{Expired, Grant, MISSED_HEARTBEATS, OVERTAKEN, Phase, RunState, Seconds, Terms, Waiting};
 use quorum_store::ledger::{CheckpointRow, Recovery};
@@ -32,7 +32,7 @@ pub(super) struct Observed {
 
 impl Observed {
     /// Starts from the totals of earlier epochs.
-    pub(super) fn begin(observer: Arc<dyn Observer>, recovery: &Recovery, inputs: &Material, dir: &RunDir) -> Self {
+    pub(super) fn begin(observer: Arc<dyn Observer>, recovery: &Recovery, inputs: &RunInputs, dir: &RunDir) -> Self {
         counts::begin(inputs, dir, recovery.checkpoints.first().map(|c| c.name.as_str()));
         let tally = Tally { samples: recovery.samples, quarantined: recovery.quarantined, ..Tally::default() };
         Self {
@@ -66,7 +66,7 @@ impl Observed {
     }
 
     /// Updates the gauges.
-    pub(super) fn look(&mut self, now: Seconds, state: &RunState, inputs: &Material, dir: &RunDir) {
+    pub(super) fn look(&mut self, now: Seconds, state: &RunState, inputs: &RunInputs, dir: &RunDir) {
         self.gauges.set(now, state, &self.tally, inputs, dir);
     }
 
@@ -88,14 +88,14 @@ impl Observed {
     }
 
     /// Records granted leases.
-    pub(super) fn leased(&mut self, now: Seconds, worker: &str, grants: &[Grant], inputs: &Material) {
+    pub(super) fn leased(&mut self, now: Seconds, worker: &str, grants: &[Grant], inputs: &RunInputs) {
         if !grants.is_empty() && self.tally.first_lease.is_none() {
             self.tally.first_lease = Some(now);
         }
         if grants.iter().any(|g| g.task.purpose.is_of_step()) {
             self.tally.step.lease(now);
         }
-        if grants.iter().any(|g| g.task.purpose == Purpose::Teach) {
+        if grants.iter().any(|g| g.task.purpose == TaskKind::Teach) {
             self.tally.pace.ask(now);
         }
         metric::COORDINATOR_LEASES_GRANTED.with([]).increment(grants.len() as u64);
@@ -121,7 +121,7 @@ impl Observed {
     }
 
     /// Records an accepted training group.
-    pub(super) fn group(&mut self, group: &Group, inputs: &Material) {
+    pub(super) fn group(&mut self, group: &Group, inputs: &RunInputs) {
         self.tally.samples += group.completions.len() as u64;
         counts::group(group, inputs.config.rollout.reward.rule().name);
     }
@@ -169,7 +169,7 @@ impl Observed {
         if let Some(flat) = record.flat {
             metric::REWARD_ZERO_VARIANCE_GROUPS_RATIO.with([]).set(flat);
         }
-        let metrics = record.figures.clone();
+        let metrics = record.parsed_metrics.clone();
         for (key, gauge) in [
             ("anchor_kept_ratio", &metric::VOTE_ANCHOR_KEPT_RATIO),
             ("blind_agreement_ratio", &metric::VOTE_BLIND_AGREEMENT_RATIO),
@@ -196,7 +196,7 @@ impl Observed {
     }
 
     /// Reports a complete evaluation.
-    pub(super) fn evaluated(&self, version: u64, metrics: Figures, dir: &RunDir) {
+    pub(super) fn evaluated(&self, version: u64, metrics: EvalMetrics, dir: &RunDir) {
         for (mode, value) in [
             ("greedy", metrics.greedy),
             ("mean", metrics.mean),

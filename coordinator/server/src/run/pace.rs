@@ -62,8 +62,8 @@ pub(super) struct Pace {
     /// Whether `smoothed` is based on steps like the remaining ones.
     typical: bool,
     /// When the teacher started answering, and its most recent time per question in seconds.
-    asked: Option<Seconds>,
-    lesson: f64,
+    teacher_started: Option<Seconds>,
+    seconds_per_question: f64,
 }
 
 impl Pace {
@@ -81,18 +81,18 @@ impl Pace {
 
     /// Records a teacher lease; the first one starts the clock.
     pub(super) fn ask(&mut self, now: Seconds) {
-        self.asked.get_or_insert(now);
+        self.teacher_started.get_or_insert(now);
     }
 
     /// Records that the teacher has finished answering `questions` questions.
-    pub(super) fn taught(&mut self, now: Seconds, questions: usize) {
-        if let Some(began) = self.asked.take() {
-            self.lesson = (now - began) / questions.max(1) as f64;
+    pub(super) fn teacher_finished(&mut self, now: Seconds, questions: usize) {
+        if let Some(began) = self.teacher_started.take() {
+            self.seconds_per_question = (now - began) / questions.max(1) as f64;
         }
     }
 
     /// Estimated seconds for `steps` more steps and `questions` more teacher answers.
     pub(super) fn seconds_left(&self, steps: u64, questions: u64) -> f64 {
-        self.smoothed * steps as f64 + self.lesson * questions as f64
+        self.smoothed * steps as f64 + self.seconds_per_question * questions as f64
     }
 }

@@ -4,7 +4,7 @@ use quorum_scheduler::{Seconds, Waiting};
 use std::collections::BTreeMap;
 
 /// After the disk has been full for this long, the run ends and must be resumed.
-const PATIENCE: Seconds = 3600.0;
+const DISK_FULL_TIMEOUT: Seconds = 3600.0;
 
 /// When the current pause began, and which members report a full disk.
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ pub(super) struct Pause {
 
 /// The result of checking the disks.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Room {
+pub(super) enum DiskSpace {
     /// There is free space, as before.
     Enough,
     /// A disk is full or has just been freed, so deadlines are extended. Holds a message if the state changed.
@@ -42,33 +42,33 @@ impl Pause {
     }
 
     /// Starts, ends or times out a pause. `full` names what cannot be written.
-    pub(super) fn look(&mut self, now: Seconds, full: Option<String>) -> Room {
+    pub(super) fn look(&mut self, now: Seconds, full: Option<String>) -> DiskSpace {
         match (full, self.since) {
-            (None, None) => Room::Enough,
+            (None, None) => DiskSpace::Enough,
             (None, Some(_)) => {
                 self.since = None;
-                Room::Short(Some("there is room on the disk again: the run continues".into()))
+                DiskSpace::Short(Some("there is room on the disk again: the run continues".into()))
             }
             (Some(what), None) => {
                 self.since = Some(now);
-                Room::Short(Some(format!(
+                DiskSpace::Short(Some(format!(
                     "disk full: {what} cannot be written; free some space, and the run will continue automatically"
                 )))
             }
-            (Some(what), Some(since)) if now - since > PATIENCE => {
-                let minutes = PATIENCE / 60.0;
-                Room::GivenUp(format!("the disk was full for {minutes:.0} minutes: {what} cannot be written"))
+            (Some(what), Some(since)) if now - since > DISK_FULL_TIMEOUT => {
+                let minutes = DISK_FULL_TIMEOUT / 60.0;
+                DiskSpace::GivenUp(format!("the disk was full for {minutes:.0} minutes: {what} cannot be written"))
             }
-            (Some(_), Some(_)) => Room::Short(None),
+            (Some(_), Some(_)) => DiskSpace::Short(None),
         }
     }
 
     /// The pause as a `Waiting`, for status output.
     pub(super) fn waiting(&self, now: Seconds) -> Option<Waiting> {
         self.since.map(|since| Waiting {
-            whom: Waiting::ROOM.to_owned(),
+            whom: Waiting::DISK_SPACE.to_owned(),
             seconds: now - since,
-            limit: PATIENCE,
+            limit: DISK_FULL_TIMEOUT,
             own: true,
         })
     }
@@ -81,13 +81,16 @@ mod tests {
     #[test]
     fn a_full_disk_is_told_once_and_given_up_after_an_hour() {
         let mut pause = Pause::default();
-        assert_eq!(pause.look(0.0, None), Room::Enough);
+        assert_eq!(pause.look(0.0, None), DiskSpace::Enough);
         let full = || Some("ledger.db".to_owned());
-        assert!(matches!(pause.look(1.0, full()), Room::Short(Some(message)) if message.contains("ledger.db")));
-        assert_eq!((pause.look(2.0, full()), pause.waiting(3.0).map(|w| w.seconds)), (Room::Short(None), Some(2.0)));
-        assert!(matches!(pause.look(3602.0, full()), Room::GivenUp(why) if why.contains("60 minutes")));
-        assert!(matches!(pause.look(3603.0, None), Room::Short(Some(message)) if message.contains("continue")));
-        assert_eq!((pause.look(3604.0, None), pause.waiting(3604.0).is_none()), (Room::Enough, true));
+        assert!(matches!(pause.look(1.0, full()), DiskSpace::Short(Some(message)) if message.contains("ledger.db")));
+        assert_eq!(
+            (pause.look(2.0, full()), pause.waiting(3.0).map(|w| w.seconds)),
+            (DiskSpace::Short(None), Some(2.0))
+        );
+        assert!(matches!(pause.look(3602.0, full()), DiskSpace::GivenUp(why) if why.contains("60 minutes")));
+        assert!(matches!(pause.look(3603.0, None), DiskSpace::Short(Some(message)) if message.contains("continue")));
+        assert_eq!((pause.look(3604.0, None), pause.waiting(3604.0).is_none()), (DiskSpace::Enough, true));
     }
 
     #[test]

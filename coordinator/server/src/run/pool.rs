@@ -3,10 +3,10 @@
 use super::actor::Actor;
 use super::error::RunError;
 use quorum_core::pool::{Alone, MIN_ROWS, PseudoLabel, Unpooled};
-use quorum_core::words::count;
-use quorum_labels::lesson::{Lesson, Pooled};
-use quorum_labels::material::NoSuchTask;
+use quorum_core::text::count;
+use quorum_labels::inputs::NoSuchTask;
 use quorum_labels::pool::{Labelled, pooled_and_fused};
+use quorum_labels::teacher_answer::{Pooled, TeacherAnswer};
 use quorum_scheduler::Phase;
 use quorum_store::ledger::{FUSION, POOLED, Write};
 use quorum_store::record::voters;
@@ -18,19 +18,19 @@ impl Actor {
     /// Pools every complete teacher generation that has no stored pseudo-labels. No lease or batch is handed out meanwhile.
     pub(super) async fn pool(&mut self) -> Result<(), RunError> {
         let phase = self.state.phase();
-        if !self.material.config.pools() || phase == Phase::Spell {
+        if !self.inputs.config.pools() || phase == Phase::Spell {
             return Ok(());
         }
-        for (version, answered) in self.material.teacher.unpooled() {
+        for (version, answered) in self.inputs.teacher.unpooled() {
             let expected = self.state.terms().lessons.get(&version).map_or(0, |&questions| questions as usize);
             if answered.len() < expected || phase == (Phase::Teach { version }) {
                 continue;
             }
-            let inputs = self.material.clone();
+            let inputs = self.inputs.clone();
             let answers = tokio::task::spawn_blocking(move || pooled_and_fused(&inputs, &inputs.config, &answered));
             let Labelled { lessons: answers, fusion } =
                 answers.await.map_err(|e| NoSuchTask::new(format!("the pool stage ended abnormally: {e}")))??;
-            let write = |(index, (row, answer)): (u32, &(u64, Lesson))| {
+            let write = |(index, (row, answer)): (u32, &(u64, TeacherAnswer))| {
                 Ok(Write::Eval {
                     version,
                     purpose: POOLED,
@@ -45,21 +45,21 @@ impl Actor {
             self.forgive_stall();
             let messages = fusion.iter().flat_map(voters::lines).chain(notes(version, &answers));
             messages.for_each(|note| self.observed.note(note));
-            answers.into_iter().for_each(|(row, answer)| self.material.teacher.add(version, row, answer));
+            answers.into_iter().for_each(|(row, answer)| self.inputs.teacher.add(version, row, answer));
         }
         Ok(())
     }
 }
 
 /// Messages that summarise the stage, and the rows for which parts of it were disabled.
-fn notes(version: u64, answers: &[(u64, Lesson)]) -> Vec<String> {
-    let rows = |is: &dyn Fn(&Lesson) -> bool| answers.iter().filter(|(_, answer)| is(answer)).count() as u64;
+fn notes(version: u64, answers: &[(u64, TeacherAnswer)]) -> Vec<String> {
+    let rows = |is: &dyn Fn(&TeacherAnswer) -> bool| answers.iter().filter(|(_, answer)| is(answer)).count() as u64;
     let labelled = |is: &dyn Fn(&PseudoLabel<String>) -> bool| rows(&|answer| answer.pseudo_label().is_some_and(is));
     let mut notes = vec![format!(
         "pseudo-labels (version {version}): {} of {} kept; the pool changed the answer of {}",
-        rows(&Lesson::pays),
+        rows(&TeacherAnswer::is_trained_on),
         answers.len(),
-        rows(&|answer| answer.pays() && answer.is_overruled())
+        rows(&|answer| answer.is_trained_on() && answer.is_overruled())
     )];
     let skipped = |why| rows(&|answer| answer.pool == Some(Pooled::Skipped(why)));
     let (all, own) = ("prior, neighbours and selection are", "; each keeps its own answer");

@@ -19,7 +19,7 @@ impl Preempt {
         }
     }
 
-    pub(super) fn asked(&self) -> bool {
+    pub(super) fn requested(&self) -> bool {
         self.since.is_some()
     }
 
@@ -32,7 +32,7 @@ impl Preempt {
     pub(super) fn checkpoint(&mut self, step: u64, due: bool) -> bool {
         let due = match self.handed {
             Some((handed, decided)) if handed == step => decided,
-            _ => self.asked() || due,
+            _ => self.requested() || due,
         };
         self.handed = Some((step, due));
         due
@@ -49,7 +49,7 @@ mod tests {
         assert!(!preempt.checkpoint(3, false) && !preempt.overdue(1e9, 90.0));
         preempt.ask(10.0);
         assert!(!preempt.checkpoint(3, false), "other ranks were told so");
-        assert!(preempt.checkpoint(4, false) && preempt.asked());
+        assert!(preempt.checkpoint(4, false) && preempt.requested());
         preempt.ask(99.0);
         assert!(!preempt.overdue(100.0, 90.0) && preempt.overdue(100.1, 90.0), "asked again, it has no more time");
     }

@@ -4,9 +4,9 @@
 use super::actor::Actor;
 use super::unusable::Stored;
 use quorum_core::Task;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_core::vote::VoteRecord;
-use quorum_labels::pay::pays_nobody;
+use quorum_labels::reward::is_dropped;
 use quorum_proto::v1;
 use std::ops::Range;
 
@@ -14,20 +14,20 @@ impl Actor {
     /// Indices of a step's refill prompts, given its original groups.
     pub(super) fn further(&self, own: &Stored) -> Range<u32> {
         let terms = self.state.terms();
-        let no_signal_count = if terms.refill == 0 { 0 } else { self.unpaid(own).count() as u32 };
+        let no_signal_count = if terms.refill == 0 { 0 } else { self.without_signal(own).count() as u32 };
         terms.leased_slots..terms.leased_slots + no_signal_count.min(terms.refill)
     }
 
     /// Restores the state machine's list of the open step's groups that have no reward signal. Called at startup and after a rewind.
-    pub(super) async fn recall_unpaid(&mut self) {
+    pub(super) async fn recall_without_signal(&mut self) {
         let step = self.state.committed();
         if self.state.terms().refill == 0 || step >= self.state.terms().steps {
             return;
         }
         match self.stored(step).await {
             Ok(stored) => {
-                let of = |prompt_index| Task { purpose: Purpose::Train, step, slot: prompt_index };
-                let tasks: Vec<Task> = self.unpaid(&stored).map(of).collect();
+                let of = |prompt_index| Task { purpose: TaskKind::Train, step, slot: prompt_index };
+                let tasks: Vec<Task> = self.without_signal(&stored).map(of).collect();
                 self.state.recall(self.epoch.now(), &tasks);
             }
             Err(error) => self.fail(error.to_string()).await,
@@ -35,10 +35,10 @@ impl Actor {
     }
 
     /// Indices of the groups without a reward signal. Unreadable groups are resampled and classified then.
-    fn unpaid<'a>(&'a self, stored: &'a Stored) -> impl Iterator<Item = u32> + 'a {
+    fn without_signal<'a>(&'a self, stored: &'a Stored) -> impl Iterator<Item = u32> + 'a {
         let lacks_signal = move |group: &v1::GroupMsg| {
             let vote = serde_json::from_str::<VoteRecord>(&group.vote_json);
-            vote.is_ok_and(|vote| pays_nobody(&self.material.config, &vote, &group.rewards))
+            vote.is_ok_and(|vote| is_dropped(&self.inputs.config, &vote, &group.rewards))
         };
         stored
             .iter()

@@ -4,11 +4,11 @@ use super::actor::Actor;
 use super::error::RunError;
 use super::given_up::GivenUp;
 use super::guard::Guard;
-use crate::weights::{Published, kept};
-use quorum_core::words::count;
-use quorum_labels::evaluate::figures_by_version;
+use crate::weights::{Published, stored};
+use quorum_core::text::count;
+use quorum_labels::evaluate::metrics_by_version;
 use quorum_store::ledger::{Ledger, Write, recover, supervised_per_step};
-use quorum_store::record::{aside, tensorboard};
+use quorum_store::record::{skipped, tensorboard};
 
 impl Actor {
     /// Undoes the steps after `loaded` if `learner` cannot replay them. Rewinds only to the newest checkpoint: discarding one is the user's decision.
@@ -25,8 +25,8 @@ impl Actor {
         }
         // Asynchronous rollouts sample the next steps from versions before the checkpoint.
         let load =
-            |version| kept::load(self.dir.path(), version, self.state.digest(version)?, self.material.slab_bytes());
-        let Some(older) = (self.material.config.sampled_by(to + 1)..to).map(load).collect::<Option<Vec<_>>>() else {
+            |version| stored::load(self.dir.path(), version, self.state.digest(version)?, self.inputs.weights_bytes());
+        let Some(older) = (self.inputs.config.sampled_by(to + 1)..to).map(load).collect::<Option<Vec<_>>>() else {
             return Ok(());
         };
         // Flush pending answers before the ledger is truncated.
@@ -56,13 +56,13 @@ impl Actor {
 
     /// Whether the learner uses Quorum's own CPU kernels, which are bitwise reproducible.
     fn is_exact(&self, learner: &str) -> bool {
-        !self.material.config.learner.uses_torch()
+        !self.inputs.config.learner.uses_torch()
             && self.state.members().any(|(id, member)| id == learner && !member.instruction_set.starts_with("candle"))
     }
 
     /// Rebuilds all state that is derived from the ledger.
     async fn reload(&mut self) -> Result<(), RunError> {
-        let (history, inputs) = (Ledger::inspect(&self.dir.ledger())?, self.material.clone());
+        let (history, inputs) = (Ledger::inspect(&self.dir.ledger())?, self.inputs.clone());
         let recovery = recover(&history, supervised_per_step(&inputs.config))?;
         self.forgive_stall();
         self.guard = Guard::begin(&recovery, &inputs);
@@ -72,13 +72,13 @@ impl Actor {
         inputs.teacher.forget_after(history.committed());
         self.weights.clear();
         self.state.rewind(self.epoch.now(), recovery.recovered).iter().for_each(|id| self.weights.fanout.lose(id));
-        self.recall_unpaid().await;
+        self.recall_without_signal().await;
         self.dir.rewrite_metrics(&history.steps)?;
-        self.dir.write(aside::FILE, &aside::lines(&aside::all(&inputs, &history.quarantine)))?;
+        self.dir.write(skipped::FILE, &skipped::lines(&skipped::all(&inputs, &history.quarantine)))?;
         if let Err(e) = tensorboard::begin(
             self.dir.path(),
             &history.steps,
-            &figures_by_version(&self.evaluations, inputs.questions()),
+            &metrics_by_version(&self.evaluations, inputs.questions()),
         ) {
             tracing::warn!("the TensorBoard file cannot be written: {e}");
         }

@@ -5,11 +5,11 @@ use super::actor::Actor;
 use super::command::{Committing, RunEnd};
 use super::guard::probes;
 use quorum_core::config::{OnTrip, RunConfig};
+use quorum_core::health::{Level, Point, Reason, rollback};
 use quorum_core::metric;
 use quorum_core::shell;
-use quorum_core::verdict::{Level, Point, Reason, rollback};
-use quorum_core::words::count;
-use quorum_scheduler::CommitVerdict;
+use quorum_core::text::count;
+use quorum_scheduler::CommitOutcome;
 use quorum_store::ledger::{Write, halted_after};
 use serde_json::Value;
 use std::path::Path;
@@ -18,9 +18,9 @@ impl Actor {
     /// Feeds a committed step to the sentinel. `metrics` is its line of metrics.jsonl.
     pub(super) fn follow(&mut self, step: u64, metrics: &Value) {
         let point = Point::of(metrics);
-        let probes = probes(&self.evaluations, &self.material);
-        self.guard.add(point, step, &probes, &self.material.config);
-        let patience = self.material.config.sentinel.patience;
+        let probes = probes(&self.evaluations, &self.inputs);
+        self.guard.add(point, step, &probes, &self.inputs.config);
+        let patience = self.inputs.config.sentinel.patience;
         if let Some((_, reason)) = self.guard.sentinel.bad().filter(|(held, _)| *held == patience) {
             metric::COORDINATOR_SENTINEL_TRIPS.with([reason.rule]).increment(1);
             if self.on_trip() != OnTrip::Stop {
@@ -30,13 +30,13 @@ impl Actor {
         }
         let rollbacks = self.guard.sentinel.rollbacks().all();
         if let Some(new) = rollbacks.last().filter(|last| last.steps.start == step) {
-            self.observed.note(rolled_back(&self.material.config, new, rollbacks.len() as u32));
+            self.observed.note(rolled_back(&self.inputs.config, new, rollbacks.len() as u32));
         }
     }
 
     /// The action to take if the sentinel trips now.
     fn on_trip(&self) -> OnTrip {
-        let (config, sentinel) = (&self.material.config, &self.guard.sentinel);
+        let (config, sentinel) = (&self.inputs.config, &self.guard.sentinel);
         match config.sentinel.on_trip {
             OnTrip::Rollback if sentinel.rollbacks().all().len() >= rollback::MOST || sentinel.incurable(config) => {
                 OnTrip::Stop
@@ -47,7 +47,7 @@ impl Actor {
 
     /// The version that `step` (committed or open) rolls back to instead of training, if any.
     pub(super) fn rollback_to(&self, step: u64) -> Option<u64> {
-        let (config, sentinel) = (&self.material.config, &self.guard.sentinel);
+        let (config, sentinel) = (&self.inputs.config, &self.guard.sentinel);
         // Groups sampled before a rollback are never trained on.
         let under_way =
             sentinel.rollbacks().all().iter().find(|r| (config.sampled_by(step)..=step).contains(&r.steps.start));
@@ -61,22 +61,22 @@ impl Actor {
     }
 
     /// Checks a commit against the rollback planned for its step, and adds that rollback to the step's metrics, its only record.
-    pub(super) fn book_rollback(&self, request: &mut Committing) -> CommitVerdict {
+    pub(super) fn book_rollback(&self, request: &mut Committing) -> CommitOutcome {
         request.metrics.remove("rollback_to");
-        let Some(to) = self.rollback_to(request.step) else { return CommitVerdict::Fresh };
+        let Some(to) = self.rollback_to(request.step) else { return CommitOutcome::Fresh };
         if self.state.digest(to) != Some(&request.weights_digest) {
             let step = request.version;
-            return CommitVerdict::Diverged(format!(
+            return CommitOutcome::Diverged(format!(
                 "step {step} was to roll back to version {to}, but has other weights"
             ));
         }
         request.metrics.insert("rollback_to".into(), to as f64);
-        CommitVerdict::Fresh
+        CommitOutcome::Fresh
     }
 
     /// Halts the run if the sentinel has tripped, its action is to stop, and steps remain.
     pub(super) async fn end_if_lost(&mut self) {
-        let (config, committed) = (&self.material.config, self.state.committed());
+        let (config, committed) = (&self.inputs.config, self.state.committed());
         let Some((held, reason)) = self.guard.sentinel.bad() else { return };
         let stops = self.on_trip() == OnTrip::Stop && held >= config.sentinel.patience;
         if !stops || committed >= self.state.terms().steps || self.ended() {
@@ -112,7 +112,7 @@ impl Actor {
     pub(super) fn guarded(&self) -> Vec<u64> {
         let sentinel = &self.guard.sentinel;
         let mut steps: Vec<u64> = sentinel.rollbacks().all().iter().map(|r| r.to).chain(self.guard.named).collect();
-        match self.material.config.sentinel.on_trip {
+        match self.inputs.config.sentinel.on_trip {
             OnTrip::Note => {}
             OnTrip::Stop => {
                 let sound = sentinel.sound();
@@ -128,7 +128,7 @@ impl Actor {
 /// The message that describes the `n`-th rollback.
 fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String {
     let to = if done.to == 0 { "the start model".into() } else { format!("the checkpoint of step {}", done.to) };
-    let gate = match config.pays_by_own_vote() {
+    let gate = match config.rewards_by_own_vote() {
         true => format!(", from groups that agree to {:.0} % or more", 100.0 * rollback::gate(config, n)),
         false => String::new(),
     };

@@ -3,9 +3,9 @@
 use super::actor::Actor;
 use super::command::RunEnd;
 use super::gauges::role_name;
-use quorum_labels::evaluate::figures_by_version;
+use quorum_labels::evaluate::metrics_by_version;
 use quorum_scheduler::Phase;
-use quorum_store::record::words::phase_fields;
+use quorum_store::record::text::phase_fields;
 use serde_json::{Value, json};
 
 impl Actor {
@@ -70,13 +70,13 @@ impl Actor {
             })
         });
         let questions = self.state.terms().questions;
-        let evaluations = figures_by_version(&self.evaluations, questions);
+        let evaluations = metrics_by_version(&self.evaluations, questions);
         json!({
             "run_id": self.epoch.run_id,
             "rewinds": tally.rewinds,
             "run_dir": self.dir.path().display().to_string(),
             "epoch": self.epoch.number,
-            "config_digest": self.material.config_digest,
+            "config_digest": self.inputs.config_digest,
             "state": state,
             "reason": reason,
             "phase": self.state.phase().describe(),

@@ -3,16 +3,16 @@
 use super::actor::Actor;
 use super::command::{Batch, Committing, Head, RunEnd};
 use super::error::{RunError, Unreadable};
-use super::lessons::imitated_row;
 use super::tally::StepRecord;
+use super::teacher_answers::imitated_row;
 use super::unseen::Unseen;
 use super::unusable::Stored;
-use crate::weights::{Published, kept};
+use crate::weights::{Published, stored};
 use prost::Message;
 use quorum_core::group::Group;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_proto::v1;
-use quorum_scheduler::{CommitVerdict, Phase, PublishVerdict, Refusal, Task};
+use quorum_scheduler::{CommitOutcome, Phase, PublishOutcome, Refusal, Task};
 use quorum_store::ledger::{CheckpointRow, Damaged, Write};
 use quorum_store::rundir::checkpoints;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ impl Actor {
         let mut there = self.there().filter(|c| c.steps <= lacking);
         let newest = there.next();
         v1::LearnerStart {
-            model_dir: absolute(&self.material.config.model.path),
+            model_dir: absolute(&self.inputs.config.model.path),
             run_dir: absolute(self.dir.path()),
             checkpoint: newest.map(|c| c.name.clone()).unwrap_or_default(),
             checkpoint_step: newest.map_or(0, |c| c.steps),
@@ -43,24 +43,24 @@ impl Actor {
         &mut self,
         caller: &v1::Caller,
         published: Published,
-    ) -> Result<PublishVerdict, Refusal> {
+    ) -> Result<PublishOutcome, Refusal> {
         self.first_speaks(caller)?;
         if let Err(error) = self.rewind_for(&caller.caller_id, &published).await {
-            return self.unwritten(error).await.map(PublishVerdict::Refused);
+            return self.unwritten(error).await.map(PublishOutcome::Refused);
         }
         let outcome = self.state.judge_publish(published.version, &published.digest);
         match &outcome {
-            PublishVerdict::Keep => {
+            PublishOutcome::Keep => {
                 let (version, digest) = (published.version, published.digest.clone());
                 if version == 0 && self.state.digest(0).is_none() {
                     let write = Write::Meta { key: "start_weights", value: digest.clone() };
                     if let Err(e) = self.ledger.commit(vec![write]).await {
-                        return self.unwritten(RunError::Uncommitted(e)).await.map(PublishVerdict::Refused);
+                        return self.unwritten(RunError::Uncommitted(e)).await.map(PublishOutcome::Refused);
                     }
                 }
-                if self.material.samples_ahead()
+                if self.inputs.samples_ahead()
                     && published.body.shards().is_none()
-                    && let Err(e) = kept::keep(self.dir.path(), version)
+                    && let Err(e) = stored::keep(self.dir.path(), version)
                 {
                     // A later learner then has to replay from an earlier checkpoint.
                     tracing::warn!("version {version} of the weights is not kept: {e}");
@@ -71,9 +71,9 @@ impl Actor {
                 self.observed.published(version, bytes);
                 self.wake();
             }
-            PublishVerdict::Known => self.state.learner_lives(self.epoch.now()),
-            PublishVerdict::Refused(_) => {}
-            PublishVerdict::Diverged(reason) => self.fail(reason.clone()).await,
+            PublishOutcome::Known => self.state.learner_lives(self.epoch.now()),
+            PublishOutcome::Refused(_) => {}
+            PublishOutcome::Diverged(reason) => self.fail(reason.clone()).await,
         }
         Ok(outcome)
     }
@@ -115,7 +115,7 @@ impl Actor {
         let checkpoint = !replay && self.preempt.checkpoint(step, self.checkpoint_due(step));
         let named = |steps| self.checkpoints.iter().find(|c| c.steps == steps).map(reference).unwrap_or_default();
         let (rollback_to, rollbacks) = (self.rollback_to(step).map(named), self.rollbacks_before(step));
-        let same_blind = unseen.slots();
+        let same_blind = unseen.indices();
         let doubted = self.doubted(step, &groups);
         Ok(Batch {
             head: Head::Ready { expected_digest, checkpoint, rollback_to, rollbacks, same_blind, doubted },
@@ -132,11 +132,11 @@ impl Actor {
 
     /// Loads every group of a step, including refills: from the ledger, or from the data set in supervised training.
     pub(super) async fn stored(&self, step: u64) -> Result<Stored, RunError> {
-        let prompt_count = self.material.config.rollout.prompts_per_step;
-        if self.material.supervised() {
+        let prompt_count = self.inputs.config.rollout.prompts_per_step;
+        if self.inputs.supervised() {
             let group = |prompt_index| {
                 let group =
-                    self.material.supervised_group(Task { purpose: Purpose::Train, step, slot: prompt_index })?;
+                    self.inputs.supervised_group(Task { purpose: TaskKind::Train, step, slot: prompt_index })?;
                 Ok((prompt_index, v1::GroupMsg::try_from(&group).map_err(Unreadable::from)))
             };
             return (0..prompt_count).map(group).collect();
@@ -154,7 +154,7 @@ impl Actor {
             let group = match rows.remove(&prompt_index) {
                 None => Err(Unreadable::Missing),
                 Some(Ok(None)) => {
-                    let each = checkpoints::none_usable(self.dir.path(), step, &self.kept());
+                    let each = checkpoints::none_usable(self.dir.path(), step, &self.retained());
                     return Err(RunError::NoCheckpoint(each));
                 }
                 Some(Ok(Some(body))) => v1::GroupMsg::decode(body.as_slice()).map_err(Unreadable::from),
@@ -166,39 +166,39 @@ impl Actor {
     }
 
     fn checkpoint_due(&self, step: u64) -> bool {
-        (step + 1).is_multiple_of(self.material.config.checkpoint.every) || step + 1 == self.state.terms().steps
+        (step + 1).is_multiple_of(self.inputs.config.checkpoint.every) || step + 1 == self.state.terms().steps
     }
 
     /// The commit point of a step.
-    pub(super) async fn commit(&mut self, mut request: Committing) -> Result<CommitVerdict, Refusal> {
+    pub(super) async fn commit(&mut self, mut request: Committing) -> Result<CommitOutcome, Refusal> {
         let caller = request.caller.clone().unwrap_or_default();
         self.first_speaks(&caller)?;
         let mut outcome = self.state.judge_commit(request.step, request.version, &request.weights_digest);
-        if outcome == CommitVerdict::Fresh {
+        if outcome == CommitOutcome::Fresh {
             outcome = self.book_rollback(&mut request);
         }
         match &outcome {
-            CommitVerdict::Replayed => {
+            CommitOutcome::Replayed => {
                 self.state.learner_lives(self.epoch.now());
                 if let Some(row) = checkpoint_of(&request)
                     && let Err(error) = self.name_checkpoint(row).await
                 {
-                    return self.unwritten(error).await.map(CommitVerdict::Refused);
+                    return self.unwritten(error).await.map(CommitOutcome::Refused);
                 }
             }
-            CommitVerdict::Refused(_) => {}
-            CommitVerdict::Diverged(reason) => self.fail(reason.clone()).await,
-            CommitVerdict::Fresh => {
+            CommitOutcome::Refused(_) => {}
+            CommitOutcome::Diverged(reason) => self.fail(reason.clone()).await,
+            CommitOutcome::Fresh => {
                 match self.commit_fresh(&request).await {
                     // A successful commit shows that the learner's disk has space again.
                     Ok(()) => {
                         self.pause.hear(&caller.caller_id, String::new());
-                        self.look_for_room().await;
+                        self.check_disk_space().await;
                     }
-                    Err(error) => return self.unwritten(error).await.map(CommitVerdict::Refused),
+                    Err(error) => return self.unwritten(error).await.map(CommitOutcome::Refused),
                 }
                 self.end_if_lost().await;
-                if !request.checkpoint.is_empty() && self.preempt.asked() {
+                if !request.checkpoint.is_empty() && self.preempt.requested() {
                     self.finish(RunEnd::Preempted).await;
                 }
             }
@@ -208,13 +208,13 @@ impl Actor {
 
     async fn commit_fresh(&mut self, request: &Committing) -> Result<(), RunError> {
         let step = request.step;
-        let (groups, unseen) = self.complete(step).await?.ok_or(RunError::Spoilt { step })?;
+        let (groups, unseen) = self.complete(step).await?.ok_or(RunError::Corrupt { step })?;
         let groups = groups.into_iter().map(Group::try_from).collect::<Result<Vec<_>, _>>()?;
-        let beside = (&unseen, self.anchors_kept(step).await?);
-        let record = self.observed.tally.record(&self.epoch, &self.material, &groups, beside, request);
+        let beside = (&unseen, self.anchor_retention(step).await?);
+        let record = self.observed.tally.record(&self.epoch, &self.inputs, &groups, beside, request);
         let checkpoint = checkpoint_of(request);
         let mut writes = self.writes(request, &record);
-        if self.material.config.imitates() {
+        if self.inputs.config.imitates() {
             // No worker submitted these groups, but they must be browsable like any others. Some may remain from a commit that was undone.
             let indices = groups.iter().map(|group| group.slot).collect();
             writes.insert(0, Write::Forget { step, slots: indices });
@@ -224,10 +224,10 @@ impl Actor {
         checkpoint.iter().for_each(|row| self.add_checkpoint(row));
         self.state.commit(self.epoch.now(), step, &request.weights_digest);
         // After a rewind to the newest checkpoint, the following steps are sampled from versions before it, so those are retained.
-        let (config, newest) = (&self.material.config, self.checkpoints.first().map_or(0, |c| c.steps));
+        let (config, newest) = (&self.inputs.config, self.checkpoints.first().map_or(0, |c| c.steps));
         let spared = config.sampled_by(newest + 1)..newest;
-        kept::forget_before(self.dir.path(), config.sampled_by(request.version), spared);
-        self.follow(step, &record.figures);
+        stored::forget_before(self.dir.path(), config.sampled_by(request.version), spared);
+        self.follow(step, &record.parsed_metrics);
         self.observed.write(self.epoch.now(), request.version, &record, &self.dir)?;
         checkpoint.into_iter().for_each(|row| self.announce_checkpoint(row));
         self.observed.step(request, &record, self.state.terms());
@@ -255,7 +255,7 @@ impl Actor {
     /// Reports the metrics of a finished evaluation and writes its per-question file.
     pub(super) fn announce_evaluation(&mut self, version: u64) {
         let Some(evaluation) = self.evaluations.get(&version) else { return };
-        let Some(metrics) = evaluation.figures(self.state.terms().questions) else { return };
+        let Some(metrics) = evaluation.metrics(self.state.terms().questions) else { return };
         if let Err(e) = self.dir.write_evaluation(version, self.state.terms().steps, evaluation) {
             tracing::warn!("{e}");
         }

@@ -4,9 +4,9 @@ use super::command::Committing;
 use super::epoch::Epoch;
 use super::pace::{OpenStep, Pace, Took};
 use super::unseen::Unseen;
-use quorum_core::anchor::Kept;
+use quorum_core::anchor::Retention;
 use quorum_core::group::Group;
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
 use quorum_store::record::step_metrics::{self, Responses};
 use serde_json::Value;
 
@@ -29,7 +29,7 @@ pub(super) struct Tally {
 pub(super) struct StepRecord {
     /// The step's lines of metrics.jsonl and timing.jsonl, and the former as parsed JSON.
     pub(super) metrics: String,
-    pub(super) figures: Value,
+    pub(super) parsed_metrics: Value,
     pub(super) timings: String,
     pub(super) took: Took,
     /// Fraction of groups whose rewards are all equal; `None` in supervised training, which has one response per question.
@@ -43,9 +43,9 @@ impl Tally {
     pub(super) fn record(
         &mut self,
         epoch: &Epoch,
-        inputs: &Material,
+        inputs: &RunInputs,
         groups: &[Group],
-        (unseen, anchors): (&Unseen, Kept),
+        (unseen, anchors): (&Unseen, Retention),
         request: &Committing,
     ) -> StepRecord {
         if inputs.supervised() {
@@ -72,7 +72,7 @@ impl Tally {
         let flat = groups.iter().filter(|g| g.rewards.windows(2).all(|w| w[0] == w[1])).count();
         let metrics = step_metrics::line(step, version, digest, groups, Responses::of(&inputs.config), blank, &values);
         StepRecord {
-            figures: serde_json::from_str(&metrics).unwrap_or_default(),
+            parsed_metrics: serde_json::from_str(&metrics).unwrap_or_default(),
             metrics,
             timings: step_metrics::timing_line(step, &request.timings, &own),
             took,

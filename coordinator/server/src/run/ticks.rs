@@ -2,7 +2,7 @@
 
 use super::actor::{Actor, TICK};
 use super::command::RunEnd;
-use super::pause::Room;
+use super::pause::DiskSpace;
 use quorum_scheduler::{Seconds, Waiting};
 
 /// A tick that is more than this many seconds late means that the actor itself was stalled.
@@ -23,20 +23,20 @@ impl Actor {
         self.forgive_stall();
         let now = self.epoch.tick();
         let expired = self.state.tick(now);
-        self.tell_ended();
+        self.report_ended_leases();
         expired.members.iter().for_each(|(id, _)| self.weights.fanout.lose(id));
         if expired.deadline + expired.lost > 0 || !expired.members.is_empty() || self.state.overdue(now) {
             self.wake();
         }
         self.observed.expired(expired, &self.state);
-        self.observed.look(now, &self.state, &self.material, &self.dir);
+        self.observed.look(now, &self.state, &self.inputs, &self.dir);
         if let Some(reason) = self.dir.lost().filter(|_| !self.ended()) {
             self.fail(reason).await;
         }
-        if self.preempt.overdue(self.epoch.now(), self.material.config.cluster.preempt_seconds) {
+        if self.preempt.overdue(self.epoch.now(), self.inputs.config.cluster.preempt_seconds) {
             self.finish(RunEnd::Preempted).await;
         }
-        self.look_for_room().await;
+        self.check_disk_space().await;
         let waiting = self.waiting_for();
         self.observed.waiting(waiting);
         if !self.ended()
@@ -54,7 +54,7 @@ impl Actor {
     }
 
     /// Starts, ends or times out a pause caused by a full disk.
-    pub(super) async fn look_for_room(&mut self) {
+    pub(super) async fn check_disk_space(&mut self) {
         if self.ended() {
             return;
         }
@@ -65,9 +65,9 @@ impl Actor {
         let weights = self.weights.full().filter(|_| !state.learners().is_empty());
         let full = self.ledger.full().or(heard).or(weights).or(behind);
         match self.pause.look(now, full) {
-            Room::Enough => return,
-            Room::Short(message) => message.into_iter().for_each(|message| self.observed.note(message)),
-            Room::GivenUp(reason) => self.fail(reason).await,
+            DiskSpace::Enough => return,
+            DiskSpace::Short(message) => message.into_iter().for_each(|message| self.observed.note(message)),
+            DiskSpace::GivenUp(reason) => self.fail(reason).await,
         }
         self.state.learner_lives(now);
     }

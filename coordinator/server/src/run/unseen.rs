@@ -3,10 +3,10 @@
 
 use super::actor::Actor;
 use super::error::RunError;
-use quorum_core::Purpose;
-use quorum_core::anchor::Kept;
+use quorum_core::TaskKind;
+use quorum_core::anchor::Retention;
 use quorum_core::vote::VoteRecord;
-use quorum_labels::lesson::Lesson;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_proto::v1;
 use std::collections::{BTreeMap, HashMap};
 
@@ -16,24 +16,24 @@ pub(super) struct Unseen(BTreeMap<u32, bool>);
 
 impl Unseen {
     /// Indices of the groups whose majority is the same, ascending.
-    pub(super) fn slots(&self) -> Vec<u32> {
+    pub(super) fn indices(&self) -> Vec<u32> {
         self.0.iter().filter(|(_, same)| **same).map(|(prompt_index, _)| *prompt_index).collect()
     }
 
     /// The fraction of such groups; `None` if no group was compared.
     pub(super) fn share(&self) -> Option<f64> {
-        (!self.0.is_empty()).then(|| self.slots().len() as f64 / self.0.len() as f64)
+        (!self.0.is_empty()).then(|| self.indices().len() as f64 / self.0.len() as f64)
     }
 }
 
 impl Actor {
     /// Compares the groups of a complete step with their blind votes.
     pub(super) async fn unseen(&self, step: u64, groups: &[v1::GroupMsg]) -> Result<Unseen, RunError> {
-        if self.material.blind() == 0 {
+        if self.inputs.blind() == 0 {
             return Ok(Unseen::default());
         }
-        let mut blind = self.side_votes(step, Purpose::Blind).await?;
-        blind.retain(|row, _| self.material.training_record(*row).is_some_and(|record| !record.images.is_empty()));
+        let mut blind = self.side_votes(step, TaskKind::Blind).await?;
+        blind.retain(|row, _| self.inputs.training_record(*row).is_some_and(|record| !record.images.is_empty()));
         let mut same = BTreeMap::new();
         for group in groups.iter().filter(|group| !group.completions.is_empty()) {
             let Some(blind) = blind.get(&group.prompt) else { continue };
@@ -44,20 +44,20 @@ impl Actor {
     }
 
     /// Compares the anchor votes of a complete step with the initial model's, which were taken in the first step.
-    pub(super) async fn anchors_kept(&mut self, step: u64) -> Result<Kept, RunError> {
-        if step == 0 || self.material.anchors.all == 0 {
-            return Ok(Kept::default());
+    pub(super) async fn anchor_retention(&mut self, step: u64) -> Result<Retention, RunError> {
+        if step == 0 || self.inputs.anchors.all == 0 {
+            return Ok(Retention::default());
         }
         if self.start_votes.is_empty() {
-            self.start_votes = self.side_votes(0, Purpose::Anchor).await?;
+            self.start_votes = self.side_votes(0, TaskKind::Anchor).await?;
         }
-        let now = self.side_votes(step, Purpose::Anchor).await?;
-        Ok(Kept::of(now.iter().filter_map(|(row, now)| Some((self.start_votes.get(row)?, now)))))
+        let now = self.side_votes(step, TaskKind::Anchor).await?;
+        Ok(Retention::of(now.iter().filter_map(|(row, now)| Some((self.start_votes.get(row)?, now)))))
     }
 
     /// A step's votes of one task kind, by row.
-    async fn side_votes(&self, step: u64, kind: Purpose) -> Result<HashMap<u64, VoteRecord>, RunError> {
+    async fn side_votes(&self, step: u64, kind: TaskKind) -> Result<HashMap<u64, VoteRecord>, RunError> {
         let rows = self.ledger.side_votes(step, kind).await?.into_iter();
-        rows.map(|vote| Ok((vote.row, vote.read::<Lesson>()?.vote))).collect()
+        rows.map(|vote| Ok((vote.row, vote.read::<TeacherAnswer>()?.vote))).collect()
     }
 }

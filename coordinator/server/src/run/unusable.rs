@@ -5,10 +5,10 @@ use super::actor::Actor;
 use super::counts;
 use super::error::{RunError, Unreadable};
 use quorum_cluster::foreign::{REASON, printable};
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_labels::check;
 use quorum_proto::v1::{self, SubmitOutcome};
-use quorum_scheduler::{ONE_BUILD, Refusal, Spoilt, Task, Unusable};
+use quorum_scheduler::{InvalidGroupAction, ONE_BUILD, Refusal, Task, Unusable};
 use quorum_store::ledger::Write;
 
 /// A step's groups by prompt index, each decoded or with its read error.
@@ -56,16 +56,16 @@ impl Actor {
     /// Finds a step's unusable groups, by prompt index. The open step is validated once, however often the learner requests it. A committed
     /// step has been trained on, so its groups only need to be readable.
     fn unusable(&mut self, step: u64, stored: &Stored) -> Vec<(u32, Unusable)> {
-        if self.material.supervised() {
+        if self.inputs.supervised() {
             return Vec::new();
         }
         let sound = self.sound == Some(step) || step < self.state.committed();
         let wrong = |(prompt_index, group): &(u32, Result<v1::GroupMsg, Unreadable>)| {
-            let task = Task { purpose: Purpose::Train, step, slot: *prompt_index };
+            let task = Task { purpose: TaskKind::Train, step, slot: *prompt_index };
             let (worker, reason) = match group {
                 Ok(_) if sound => return None,
                 Ok(group) => {
-                    (group.worker.as_str(), check::stored(&self.material, task, group.clone()).err()?.to_string())
+                    (group.worker.as_str(), check::stored(&self.inputs, task, group.clone()).err()?.to_string())
                 }
                 Err(unreadable) => ("", unreadable.to_string()),
             };
@@ -103,7 +103,7 @@ impl Actor {
             self.fail(format!("{message}; it is sampled again with coordinator resume {dir}")).await;
             return Ok(());
         };
-        let samples = Purpose::Train.samples(&self.material.config).len() * groups.len();
+        let samples = TaskKind::Train.samples(&self.inputs.config).len() * groups.len();
         self.observed.tally.samples = self.observed.tally.samples.saturating_sub(samples as u64);
         for (prompt_index, Unusable { worker, reason }) in &groups {
             tracing::info!(step = step + 1, slot = prompt_index, worker, reason, "unusable group dropped");
@@ -114,11 +114,11 @@ impl Actor {
     }
 
     /// Reports a worker that is barred from further prompts, or fails the run if a retry cannot be expected to help.
-    async fn judge(&mut self, spoilt: Spoilt) {
+    async fn judge(&mut self, spoilt: InvalidGroupAction) {
         match spoilt {
-            Spoilt::Again => {}
-            Spoilt::Barred(message) => self.observed.note(message),
-            Spoilt::Hopeless(reason) => {
+            InvalidGroupAction::Again => {}
+            InvalidGroupAction::Barred(message) => self.observed.note(message),
+            InvalidGroupAction::Hopeless(reason) => {
                 let dir = quorum_core::shell::path(self.dir.path());
                 self.fail(format!("{reason}. {ONE_BUILD}, then run coordinator resume {dir}")).await;
             }

@@ -8,7 +8,7 @@ use quorum_proto::v1;
 /// Maximum relay failures reported in one call.
 const FAILURES: usize = 32;
 /// Maximum metrics that a learner can report for one step.
-const FIGURES: usize = 256;
+const MAX_METRICS: usize = 256;
 
 /// Sanitises the caller's identity.
 pub(super) fn caller(caller: Option<v1::Caller>) -> v1::Caller {
@@ -89,7 +89,7 @@ pub(super) fn commit(request: v1::CommitRequest) -> Result<v1::CommitRequest, St
         return wrong(format!("has a metric named `{}`; names are letters, digits and _", name(key)));
     }
     match metric_names.count() {
-        n if n > FIGURES => wrong(format!("has {n} metrics; at most {FIGURES} are kept")),
+        n if n > MAX_METRICS => wrong(format!("has {n} metrics; at most {MAX_METRICS} are kept")),
         _ => Ok(v1::CommitRequest { caller: Some(caller(request.caller.clone())), ..request }),
     }
 }

@@ -4,11 +4,11 @@ use super::poll::Wait;
 use super::{Shared, entry};
 use crate::run::{Batch, Head, status_of};
 use crate::weights::{Published, Untaken, Upload};
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_proto::v1::batch_part::Part;
 use quorum_proto::v1::learner_server::Learner;
 use quorum_proto::v1::{self, BatchState, GroupState};
-use quorum_scheduler::{CommitVerdict, Formation, Meeting, PublishVerdict, Refusal, Task};
+use quorum_scheduler::{CommitOutcome, Formation, Meeting, PublishOutcome, Refusal, Task};
 use std::path::Path;
 use std::pin::Pin;
 use std::time::Duration;
@@ -40,7 +40,7 @@ impl LearnerService {
         };
         let mut parts = vec![v1::BatchPart { part: Some(Part::Head(head)) }];
         for group in batch.groups {
-            let task = Task { purpose: Purpose::Train, step, slot: group.slot };
+            let task = Task { purpose: TaskKind::Train, step, slot: group.slot };
             let prompt = self.0.material.prompt(task).map_err(|e| Status::internal(e.to_string()))?;
             parts.push(v1::BatchPart {
                 part: Some(Part::Item(v1::BatchItem { prompt: Some(prompt), group: Some(group) })),
@@ -50,7 +50,7 @@ impl LearnerService {
     }
 
     /// The outcome that the upload starting with this chunk would have.
-    async fn due(&self, caller: v1::Caller, first: &v1::WeightChunk, teacher: bool) -> Result<PublishVerdict, Status> {
+    async fn due(&self, caller: v1::Caller, first: &v1::WeightChunk, teacher: bool) -> Result<PublishOutcome, Status> {
         match teacher {
             true => self.0.run.judge_teacher(caller, first.version).await,
             false => self.0.run.judge_publish(caller, first.version, entry::name(&first.weights_digest)).await,
@@ -58,12 +58,12 @@ impl LearnerService {
     }
 
     /// Publishes a complete upload.
-    async fn take(&self, caller: v1::Caller, published: Published, teacher: bool) -> Result<PublishVerdict, Status> {
+    async fn take(&self, caller: v1::Caller, published: Published, teacher: bool) -> Result<PublishOutcome, Status> {
         if !teacher {
             return self.0.run.publish(caller, published).await;
         }
         let outcome = self.0.run.judge_teacher(caller, published.version).await?;
-        if outcome == PublishVerdict::Keep {
+        if outcome == PublishOutcome::Keep {
             self.0.weights.insert_teacher(published);
         }
         Ok(outcome)
@@ -75,19 +75,20 @@ impl LearnerService {
             Untaken::Wrong(reason) => Ok(Response::new(v1::PublishReply { accepted: false, reason })),
             Untaken::Full(reason) => {
                 let dir = &self.0.material.config.run.dir;
-                self.0
-                    .weights
-                    .lacks_room(format!("the newest weights ({} MB, {dir})", self.0.material.slab_bytes() / 1_000_000));
+                self.0.weights.report_disk_full(format!(
+                    "the newest weights ({} MB, {dir})",
+                    self.0.material.weights_bytes() / 1_000_000
+                ));
                 Err(status_of(Refusal::Later(reason)))
             }
         }
     }
 }
 
-fn reply(outcome: PublishVerdict) -> Response<v1::PublishReply> {
+fn reply(outcome: PublishOutcome) -> Response<v1::PublishReply> {
     Response::new(match outcome {
-        PublishVerdict::Keep | PublishVerdict::Known => v1::PublishReply { accepted: true, reason: String::new() },
-        PublishVerdict::Refused(reason) | PublishVerdict::Diverged(reason) => {
+        PublishOutcome::Keep | PublishOutcome::Known => v1::PublishReply { accepted: true, reason: String::new() },
+        PublishOutcome::Refused(reason) | PublishOutcome::Diverged(reason) => {
             v1::PublishReply { accepted: false, reason }
         }
     })
@@ -159,7 +160,7 @@ impl Learner for LearnerService {
                 // Check before allocating, so that only the learner can use up memory, and only for an expected version.
                 teacher = message.teacher;
                 let due = self.due(entry::caller(caller.clone()), &chunk, teacher).await?;
-                if let PublishVerdict::Refused(reason) = due {
+                if let PublishOutcome::Refused(reason) = due {
                     return no(reason);
                 }
                 if message.in_files {
@@ -167,14 +168,14 @@ impl Learner for LearnerService {
                         dir,
                         chunk.version,
                         &chunk.weights_digest,
-                        self.0.material.slab_bytes(),
+                        self.0.material.weights_bytes(),
                     ) {
                         Ok(published) => self.take(entry::caller(caller), published, teacher).await.map(reply),
                         Err(reason) => no(reason),
                     };
                 }
                 let keep = self.0.material.samples_ahead() && !teacher;
-                match Upload::begin(&chunk, self.0.material.slab_bytes(), dir, keep) {
+                match Upload::begin(&chunk, self.0.material.weights_bytes(), dir, keep) {
                     Ok(u) => upload = Some(u),
                     Err(why) => return self.untaken(why),
                 }
@@ -209,8 +210,8 @@ impl Learner for LearnerService {
         };
         let outcome = self.0.run.commit(request).await?;
         Ok(Response::new(match outcome {
-            CommitVerdict::Fresh | CommitVerdict::Replayed => v1::CommitReply { accepted: true, reason: String::new() },
-            CommitVerdict::Refused(reason) | CommitVerdict::Diverged(reason) => {
+            CommitOutcome::Fresh | CommitOutcome::Replayed => v1::CommitReply { accepted: true, reason: String::new() },
+            CommitOutcome::Refused(reason) | CommitOutcome::Diverged(reason) => {
                 v1::CommitReply { accepted: false, reason }
             }
         }))

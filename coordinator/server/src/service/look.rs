@@ -14,30 +14,30 @@ const WATCHING: Duration = Duration::from_secs(3);
 /// How long the servers linger for watching clients.
 const FAREWELL: Duration = Duration::from_millis(1500);
 /// Timeout of the health assessment, which reads the ledger. After it, the reply omits the health.
-const PATIENCE: Duration = Duration::from_secs(1);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(super) struct Look {
     pub source: Arc<Source>,
-    asked: Arc<Mutex<Option<Instant>>>,
+    last_request: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Look {
     pub(super) fn new(shared: &Shared) -> Self {
         let ledger = Path::new(&shared.material.config.run.dir).join(quorum_store::rundir::LEDGER);
         let source = Source::live(&ledger, shared.material.clone(), &shared.run_id, shared.run.clone());
-        Self { source, asked: Arc::default() }
+        Self { source, last_request: Arc::default() }
     }
 
     /// The status with the run's health; `None` if the actor is gone.
     pub(super) async fn status(&self) -> Option<Value> {
         let mut status = self.source.status().await;
         if status.get("state")?.as_str() == Some("running") {
-            *self.asked.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+            *self.last_request.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         }
         let evaluations = self.source.evaluations(&status);
         let judged = async { (self.source.judged(evaluations.clone()).await, self.source.outcome(&evaluations).await) };
-        let (health, outcome) = match tokio::time::timeout(PATIENCE, judged).await {
+        let (health, outcome) = match tokio::time::timeout(HEALTH_TIMEOUT, judged).await {
             Ok((Ok((_, _, health)), Ok(outcome))) => (serde_json::to_value(health).unwrap_or_default(), outcome),
             // The disk is busy; a later reply will include the health again.
             _ => (Value::Null, Outcome::of_newest(&evaluations)),
@@ -49,7 +49,7 @@ impl Look {
 
     /// Waits briefly if a client is watching, so that it sees the end.
     pub(super) async fn farewell(&self) {
-        let last_request = *self.asked.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_request = *self.last_request.lock().unwrap_or_else(PoisonError::into_inner);
         if last_request.is_some_and(|at| at.elapsed() < WATCHING) {
             tokio::time::sleep(FAREWELL).await;
         }

@@ -22,9 +22,9 @@ pub use server::{Server, serve};
 
 use crate::run::Handle;
 use crate::weights::WeightStore;
-use quorum_labels::material::Material;
-use quorum_labels::payer::Payer;
+use quorum_labels::inputs::RunInputs;
 use quorum_labels::reader::Reader;
+use quorum_labels::reward_program::RewardProgram;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio_stream::Stream;
@@ -34,11 +34,11 @@ use tonic::Status;
 #[derive(Clone)]
 pub struct Shared {
     pub run: Handle,
-    pub material: Arc<Material>,
+    pub material: Arc<RunInputs>,
     /// The user's answer extraction program, if configured.
     pub reader: Option<Reader>,
     /// The user's reward program, if configured.
-    pub payer: Option<Payer>,
+    pub payer: Option<RewardProgram>,
     pub weights: WeightStore,
     pub run_id: String,
     pub epoch: u64,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tonic::{Request, Status};
 
 /// Number of ids above which those of former members are dropped.
-const KEPT: usize = 1 << 16;
+const MAX_NAMES: usize = 1 << 16;
 
 /// Certificate keys by member id; cheap to clone. Empty if callers present no certificates.
 #[derive(Clone, Default)]
@@ -25,7 +25,7 @@ impl Names {
         if !holder.roles.learner && keys.get(id).is_some_and(|owner| *owner != key) && is_member(id) {
             return Err(counted("forbidden", Status::unavailable(taken(id))));
         }
-        if keys.len() > KEPT {
+        if keys.len() > MAX_NAMES {
             keys.retain(|id, _| is_member(id));
         }
         keys.insert(id.to_owned(), key);

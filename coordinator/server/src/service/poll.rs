@@ -10,7 +10,7 @@ use tonic::Status;
 const LONGEST: f64 = 20.0;
 
 /// Clamps a caller's requested wait of `seconds` to the allowed range.
-pub(super) fn patience(seconds: f64) -> Duration {
+pub(super) fn poll_timeout(seconds: f64) -> Duration {
     Duration::from_secs_f64(if seconds.is_finite() { seconds.clamp(0.0, LONGEST) } else { 0.0 })
 }
 
@@ -25,7 +25,7 @@ impl Wait {
     pub(super) fn new(run: &Handle, seconds: f64) -> Self {
         let mut changes = run.changes();
         changes.borrow_and_update();
-        Self { changes, deadline: Instant::now() + patience(seconds) }
+        Self { changes, deadline: Instant::now() + poll_timeout(seconds) }
     }
 
     /// Waits for a change. Returns true to poll again, and false on timeout.

@@ -5,12 +5,12 @@ use super::poll::Wait;
 use super::{Shared, entry};
 use crate::run::{Delivery, RunEnd, group_row, status_of};
 use futures::future::join_all;
-use quorum_core::{Group, Purpose};
+use quorum_core::{Group, TaskKind};
 use quorum_labels::check::{self, Checked};
 use quorum_labels::evaluate::Graded;
-use quorum_labels::lesson::Lesson;
 use quorum_labels::pool;
 use quorum_labels::sample_only::SampleOnly;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_proto::SUBMISSIONS;
 use quorum_proto::v1::rollout_server::Rollout;
 use quorum_proto::v1::{self, SubmitOutcome};
@@ -69,10 +69,10 @@ impl RolloutService {
         })
     }
 
-    fn wants_features(&self, kind: Purpose) -> bool {
+    fn wants_features(&self, kind: TaskKind) -> bool {
         let inputs = &self.shared.material;
-        kind == Purpose::Teach && inputs.config.pool.neighbours > 0
-            || kind == Purpose::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::votes)
+        kind == TaskKind::Teach && inputs.config.pool.neighbours > 0
+            || kind == TaskKind::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::votes)
     }
 
     /// Validates a sampled group and computes its rewards.
@@ -92,7 +92,7 @@ impl RolloutService {
         }
         let mut checked = check::settle(inputs, task, group, answers).map_err(Unfit::group)?;
         if let (Checked::Train(group), Some(reward_program)) = (&mut checked, reward_program.filter(|_| asks)) {
-            group.rewards = reward_program.pay(group, question).await.map_err(Unfit::Program)?;
+            group.rewards = reward_program.rewards(group, question).await.map_err(Unfit::Program)?;
         }
         Ok(checked)
     }
@@ -109,8 +109,8 @@ impl RolloutService {
             Some(candidates) => check::scored(inputs, task, &candidates, group, &scores).map_err(Unfit::group)?,
             None => self.sampled(caller, task, submission.lease_id, group).await?,
         };
-        if let Checked::Taught(Lesson { features: stored, .. }, _) | Checked::Eval(Graded { features: stored, .. }) =
-            &mut checked
+        if let Checked::Taught(TeacherAnswer { features: stored, .. }, _)
+        | Checked::Eval(Graded { features: stored, .. }) = &mut checked
             && self.wants_features(task.purpose)
             && !features.is_empty()
         {

@@ -13,7 +13,7 @@ use super::observe::Observed;
 use super::page;
 use super::rollout::RolloutService;
 use metrics_exporter_prometheus::PrometheusHandle;
-use quorum_cluster::listen::{Incoming, Listener, Purpose};
+use quorum_cluster::listen::{Incoming, Listener, ListenerKind};
 use quorum_cluster::tls::choose_provider;
 use quorum_core::config::ClusterSection;
 use quorum_proto::v1::cluster_server::ClusterServer;
@@ -90,7 +90,7 @@ pub fn serve(
         .add_service(guarded!(ClusterServer, members, limit.min(SMALL)))
         .add_service(guarded!(RolloutServer, RolloutService { shared: shared.clone(), names }, limit))
         .add_service(guarded!(LearnerServer, LearnerService(shared.clone()), limit));
-    let incoming = Incoming::new(Listener::new(sockets.grpc, Purpose::Calls));
+    let incoming = Incoming::new(Listener::new(sockets.grpc, ListenerKind::Calls));
     let signal = |mut seen: watch::Receiver<bool>| async move {
         // The sender being gone also means stop.
         let _ = seen.wait_for(|s| *s).await;
@@ -102,8 +102,13 @@ pub fn serve(
         }
     });
     let app = http::router(shared.clone(), look.clone(), page);
-    let pages =
-        page::serve(Listener::new(sockets.http, Purpose::Pages), app, cluster, guard.token.as_ref(), signal(stopped))?;
+    let pages = page::serve(
+        Listener::new(sockets.http, ListenerKind::Pages),
+        app,
+        cluster,
+        guard.token.as_ref(),
+        signal(stopped),
+    )?;
     let http = tokio::spawn(async move {
         if let Err(e) = pages.await {
             tracing::error!("HTTP server: {e}");

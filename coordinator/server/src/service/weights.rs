@@ -91,10 +91,10 @@ pub(super) async fn broadcast(shared: &Shared, request: v1::BroadcastRequest) ->
         return Err(Status::invalid_argument(format!("a fabric's name has 1 to {LONGEST_NAME} bytes")));
     }
     if let Some(outcome) = request.outcome {
-        all.tell(&id, &fabric, outcome.version, entry::reason(&outcome.failure));
+        all.report(&id, &fabric, outcome.version, entry::reason(&outcome.failure));
     }
     if request.collective_id.is_empty() {
-        let timeout = poll::patience(request.wait_seconds);
+        let timeout = poll::poll_timeout(request.wait_seconds);
         return Ok(all.wait(&id, &fabric, request.version, timeout).await.unwrap_or_default());
     }
     let published = held(shared, request.version.unwrap_or_default())?;

@@ -20,7 +20,7 @@ const QUEUE: usize = 8192;
 /// File size in bytes at which writing stops, since viewers cannot load more.
 const LARGEST: u64 = 512 << 20;
 const FLUSH: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct File {
     queue: Option<SyncSender<Arc<Span>>>,
@@ -58,7 +58,7 @@ impl Sink for File {
 
     fn close(&mut self) {
         drop(self.queue.take());
-        let (Some(writer), deadline) = (self.writer.take(), Instant::now() + PATIENCE) else { return };
+        let (Some(writer), deadline) = (self.writer.take(), Instant::now() + CLOSE_TIMEOUT) else { return };
         while !writer.is_finished() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
         }

@@ -16,14 +16,14 @@ use std::time::SystemTime;
 
 /// Where to send spans.
 #[derive(Debug, Clone, Default)]
-pub struct Wanted {
+pub struct TraceOptions {
     /// Whether to write `trace.json` in the run directory.
     file: bool,
     /// The gRPC address of a collector.
     otlp: Option<String>,
 }
 
-impl Wanted {
+impl TraceOptions {
     /// Takes the values of `--trace` and `--otlp`. Without `otlp`, uses the collector named in the environment.
     ///
     /// # Errors
@@ -41,7 +41,13 @@ impl Trace {
     ///
     /// # Errors
     /// The file cannot be written, or the collector's address is invalid.
-    pub fn start(options: &Wanted, dir: &Path, run_id: &str, epoch: u64, steps: u64) -> anyhow::Result<Option<Self>> {
+    pub fn start(
+        options: &TraceOptions,
+        dir: &Path,
+        run_id: &str,
+        epoch: u64,
+        steps: u64,
+    ) -> anyhow::Result<Option<Self>> {
         let mut sinks: Vec<Box<dyn Sink>> = Vec::new();
         if options.file {
             sinks.push(Box::new(chrome::File::open(&dir.join(FILE))?));

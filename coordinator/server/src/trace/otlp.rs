@@ -21,7 +21,7 @@ const BATCH: usize = 512;
 const DELAY: Duration = Duration::from_secs(1);
 /// Timeouts for exporting one batch, and for the final flush.
 const CALL: Duration = Duration::from_secs(5);
-const PATIENCE: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Collector {
@@ -37,7 +37,7 @@ impl Collector {
             builder = builder.with_tls_config(ClientTlsConfig::new().with_enabled_roots());
         }
         let exporter = builder.build().with_context(|| format!("--otlp {url}: give http://HOST:4317"))?;
-        let exporter = Told { exporter, url: url.to_owned(), failing: AtomicBool::new(false) };
+        let exporter = LoggingExporter { exporter, url: url.to_owned(), failing: AtomicBool::new(false) };
         let config = BatchConfigBuilder::default()
             .with_max_queue_size(QUEUE)
             .with_max_export_batch_size(BATCH)
@@ -82,7 +82,7 @@ impl Sink for Collector {
     }
 
     fn close(&mut self) {
-        if let Err(e) = self.processor.shutdown_with_timeout(PATIENCE) {
+        if let Err(e) = self.processor.shutdown_with_timeout(CLOSE_TIMEOUT) {
             tracing::warn!("the last traces did not reach the collector: {e}");
         }
     }
@@ -90,13 +90,13 @@ impl Sink for Collector {
 
 /// An exporter that logs once when the collector becomes unreachable, and once when it is back.
 #[derive(Debug)]
-struct Told {
+struct LoggingExporter {
     exporter: SpanExporter,
     url: String,
     failing: AtomicBool,
 }
 
-impl Export for Told {
+impl Export for LoggingExporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let (spans, sent) = (batch.len(), self.exporter.export(batch).await);
         let failed = self.failing.swap(sent.is_err(), Ordering::Relaxed);

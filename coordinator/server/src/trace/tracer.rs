@@ -113,7 +113,7 @@ impl Tracer {
     }
 
     fn enter(&mut self, phase: Phase, at: SystemTime) {
-        let name = phase.told().0;
+        let name = phase.name_and_number().0;
         let Some(step) = phase.number() else { return self.leave(at, true) };
         self.leave(at, self.root.as_ref().is_none_or(|(of, _)| *of != step));
         if self.root.is_none() {
@@ -222,13 +222,13 @@ fn hash(bytes: &[u8]) -> [u8; 16] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorum_core::Purpose;
+    use quorum_core::TaskKind;
     use std::sync::Mutex;
 
     #[derive(Clone, Default)]
-    struct Kept(Arc<Mutex<Vec<Arc<Span>>>>);
+    struct Recorder(Arc<Mutex<Vec<Arc<Span>>>>);
 
-    impl Sink for Kept {
+    impl Sink for Recorder {
         fn span(&self, span: &Arc<Span>) {
             self.0.lock().unwrap().push(span.clone());
         }
@@ -238,10 +238,10 @@ mod tests {
 
     #[test]
     fn spans_nest_and_a_lost_lease_is_seen() {
-        let recorder = Kept::default();
+        let recorder = Recorder::default();
         let mut tracer = Tracer::new("r", 1, 1, vec![Box::new(recorder.clone())]);
         let at = |s: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(s);
-        let task = Task { purpose: Purpose::Train, step: 0, slot: 3 };
+        let task = Task { purpose: TaskKind::Train, step: 0, slot: 3 };
         let leased = |lease, worker: &str| Event::Leased { lease, task, row: Some(9), worker: worker.into() };
         let ended = |lease, outcome| Event::LeaseEnded { lease, outcome, generate_seconds: None };
         let timings = [("publish_seconds", 2.0), ("checkpoint_seconds", 3.0), ("learner_seconds", 7.0)];

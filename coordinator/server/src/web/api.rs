@@ -25,7 +25,7 @@ type Served = Result<Json<Value>, ApiError>;
 pub(super) async fn run(State(source): State<Arc<Source>>) -> Served {
     let mut overview = source.overview().await?;
     if let Some(object) = overview.as_object_mut() {
-        object.insert("config_toml".into(), source.material.published_toml().into());
+        object.insert("config_toml".into(), source.inputs.published_toml().into());
     }
     Ok(Json(overview))
 }
@@ -92,7 +92,7 @@ pub(super) async fn image(
 ) -> Result<Response, ApiError> {
     let Path(hash) = hash.map_err(misplaced)?;
     let requested = hash.clone();
-    let bytes = source.read(move |source| Ok(source.material.blob(&requested))).await?;
+    let bytes = source.read(move |source| Ok(source.inputs.blob(&requested))).await?;
     let bytes = bytes.ok_or_else(|| ApiError::NotFound(format!("there is no image {hash}")))?;
     let kind = image_type(&bytes).ok_or_else(|| ApiError::NotFound(format!("{hash} is no image")))?;
     // Content-addressed data never changes.

@@ -1,6 +1,6 @@
 //! The metrics of all steps as columns, read from the ledger once and then appended to.
 
-use quorum_core::verdict::Point;
+use quorum_core::health::Point;
 use quorum_store::ledger::StepRow;
 use quorum_store::record::step_metrics::{METRICS, TIMINGS};
 use serde_json::{Map, Number, Value};

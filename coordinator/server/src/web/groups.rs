@@ -2,9 +2,9 @@
 
 use super::search::Needle;
 use super::source::{ApiError, Source};
-use super::teacher::taught_by;
+use super::teacher::teacher_json;
 use prost::Message;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_core::vote::{Cluster, Outcome, VoteRecord};
 use quorum_proto::v1;
 use quorum_store::ledger::GroupRow;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const STEPS: u64 = 16;
 /// Limits of a text search: groups scanned, and time.
 const SEARCHED: usize = 100_000;
-const PATIENCE: Duration = Duration::from_secs(2);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Default and maximum number of groups in a response.
 const LIMIT: usize = 100;
 const MOST: usize = 500;
@@ -86,7 +86,7 @@ impl Filter {
 pub fn list(source: &Source, filter: &Filter) -> Result<Value, ApiError> {
     let committed = source.columns()?.next();
     // Include the open step, if there is one.
-    let open = (committed + 1).min(source.material.config.run.steps.max(committed));
+    let open = (committed + 1).min(source.inputs.config.run.steps.max(committed));
     // Steps as the ledger counts them, from 0: the first that may be read, and the one after the last.
     let (least, until) = match (filter.step, &filter.text) {
         (Some(step), _) => (step.saturating_sub(1), step),
@@ -97,7 +97,7 @@ pub fn list(source: &Source, filter: &Filter) -> Result<Value, ApiError> {
     let limit = filter.limit.unwrap_or(LIMIT).min(MOST);
     let began = Instant::now();
     let (mut from, mut searched, mut found) = (until, 0, Vec::new());
-    while from > least && (searched == 0 || (searched < SEARCHED && began.elapsed() < PATIENCE)) {
+    while from > least && (searched == 0 || (searched < SEARCHED && began.elapsed() < SEARCH_TIMEOUT)) {
         let next = from.saturating_sub(STEPS).max(least);
         let rows = voted(source, next, from)?;
         searched += rows.len();
@@ -128,7 +128,7 @@ fn pick(
     let earlier = if filter.order == Order::Change { changes(source, rows)? } else { BTreeMap::new() };
     for (row, vote) in rows {
         let change = earlier.get(&(row.step, row.slot)).copied();
-        let record = source.material.training_record(row.prompt);
+        let record = source.inputs.training_record(row.prompt);
         let passes = filter.outcome.is_none_or(|o| o == vote.outcome)
             && (!filter.missing || vote.missing > 0)
             && filter.max_agreement.is_none_or(|most| f64::from(vote.agreement) <= most)
@@ -168,7 +168,7 @@ pub fn detail(source: &Source, step: u64, prompt_index: u32) -> Result<Value, Ap
             // A self-training group holds only one of the responses that voted.
             let completion = body.as_ref().and_then(|b| b.completions.iter().find(|c| c.sample == i));
             // The log-probs of a self-training response were not stored.
-            let sampled = completion.filter(|_| !source.material.config.imitates());
+            let sampled = completion.filter(|_| !source.inputs.config.imitates());
             let logprob: Option<f64> = sampled.map(|c| c.logprobs.iter().map(|p| f64::from(*p)).sum());
             json!({
                 "sample": i,
@@ -182,12 +182,12 @@ pub fn detail(source: &Source, step: u64, prompt_index: u32) -> Result<Value, Ap
             })
         })
         .collect();
-    let record = source.material.training_record(row.prompt);
+    let record = source.inputs.training_record(row.prompt);
     let images: Vec<String> = record.map(|r| r.images.iter().map(|i| i.hash()).collect()).unwrap_or_default();
     let mut group = summary(source, &row, &vote, record.map(|r| r.question.as_str()), None);
     if let Some(object) = group.as_object_mut() {
         object.insert("images".into(), images.into());
-        let names = record.map(|r| quorum_store::record::images::names(r, source.material.file_of(Purpose::Train)));
+        let names = record.map(|r| quorum_store::record::images::names(r, source.inputs.file_of(TaskKind::Train)));
         object.insert("image_names".into(), names.unwrap_or_default().into());
         object.insert("system".into(), record.and_then(|r| r.system.clone()).into());
         object.insert("id".into(), record.and_then(|r| r.id.clone()).into());
@@ -195,10 +195,10 @@ pub fn detail(source: &Source, step: u64, prompt_index: u32) -> Result<Value, Ap
         object.insert("note".into(), record.is_none().then(|| absent(source, row.prompt)).into());
         object.insert("responses".into(), responses.into());
         object.insert("visits".into(), history(source, row.prompt)?);
-        let teacher_answer = source.material.teacher.of(row.step, row.prompt);
+        let teacher_answer = source.inputs.teacher.of(row.step, row.prompt);
         object.insert(
             "teacher".into(),
-            teacher_answer.map(|answer| taught_by(source, row.step, row.prompt, &answer)).into(),
+            teacher_answer.map(|answer| teacher_json(source, row.step, row.prompt, &answer)).into(),
         );
     }
     Ok(group)
@@ -226,8 +226,8 @@ pub fn history(source: &Source, prompt: u64) -> Result<Value, ApiError> {
 
 /// Why a question and its images cannot be shown.
 fn absent(source: &Source, row: u64) -> String {
-    let from = source.material.file_of(Purpose::Train).display();
-    let skipped = source.material.set_aside().find(|(set, s)| *set == "train" && s.row == row);
+    let from = source.inputs.file_of(TaskKind::Train).display();
+    let skipped = source.inputs.skipped_rows().find(|(set, s)| *set == "train" && s.row == row);
     match (skipped, &source.note) {
         (Some((_, skipped)), _) => format!("question and image not shown: {skipped}"),
         (None, Some(_)) => format!("question and image not found at {from}"),
@@ -246,7 +246,7 @@ fn excerpt(text: &str) -> String {
 /// A group without its texts. `right` is whether an answer matches the data's label, if it has one; it never affects rewards.
 fn summary(source: &Source, row: &GroupRow, vote: &VoteRecord, question: Option<&str>, change: Option<f64>) -> Value {
     let rewards: Vec<f64> = serde_json::from_str(&row.rewards).unwrap_or_default();
-    let truth = source.material.training_label(row.prompt);
+    let truth = source.inputs.training_label(row.prompt);
     let right = |c: &Cluster| truth.as_ref().map(|t| t.accepts_cluster(c));
     let cluster = |c: &Cluster| json!({ "answer": c.example, "votes": c.samples.len(), "right": right(c) });
     let clusters: Vec<Value> = vote.clusters.iter().map(cluster).collect();

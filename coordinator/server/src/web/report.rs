@@ -25,7 +25,7 @@ const IMAGES: usize = 8 << 20;
 pub async fn report_page(source: &Arc<Source>) -> Result<String, ApiError> {
     let mut overview = source.overview().await?;
     if let Some(object) = overview.as_object_mut() {
-        object.insert("config_toml".into(), source.material.published_toml().into());
+        object.insert("config_toml".into(), source.inputs.published_toml().into());
     }
     source.read(move |source| assemble(source, overview)).await
 }
@@ -40,7 +40,7 @@ fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
     let of_voters = voters["rows"].as_array().into_iter().flatten().map(|row| &row["image"]);
     let hashes: BTreeSet<&str> = of_groups.chain(of_voters).filter_map(Value::as_str).collect();
     for hash in hashes {
-        let Some(bytes) = source.material.blob(hash) else { continue };
+        let Some(bytes) = source.inputs.blob(hash) else { continue };
         let Some(kind) = image_type(&bytes).filter(|_| bytes.len() <= budget) else { continue };
         budget -= bytes.len();
         images.insert(hash.to_owned(), format!("data:{kind};base64,{}", STANDARD.encode(&*bytes)).into());

@@ -28,18 +28,18 @@ struct Snapshot {
     body: Bytes,
 }
 
-type Slot = tokio::sync::Mutex<Option<Snapshot>>;
+type SharedResponse = tokio::sync::Mutex<Option<Snapshot>>;
 
 /// The pending responses by URI, and the time budget.
 pub struct Snapshots {
-    slots: Mutex<HashMap<Uri, Weak<Slot>>>,
+    pending: Mutex<HashMap<Uri, Weak<SharedResponse>>>,
     /// When the time spent so far will be within the budget again.
     even: Mutex<Instant>,
 }
 
 impl Snapshots {
     pub(super) fn new() -> Arc<Self> {
-        Arc::new(Self { slots: Mutex::default(), even: Mutex::new(Instant::now()) })
+        Arc::new(Self { pending: Mutex::default(), even: Mutex::new(Instant::now()) })
     }
 
     /// Applies sharing and throttling to the routes already in `router`, whose responses must depend only on the URI.
@@ -57,7 +57,7 @@ impl Snapshots {
     }
 
     async fn answer(&self, uri: Uri, make: impl Future<Output = Response>) -> Response {
-        let (requested_at, entry) = (Instant::now(), self.slot(uri));
+        let (requested_at, entry) = (Instant::now(), self.entry_for(uri));
         let mut latest = entry.lock().await;
         let pause = self.charge(SENDING);
         let snapshot = match latest.take().filter(|snapshot| snapshot.begun > requested_at) {
@@ -76,8 +76,8 @@ impl Snapshots {
         Response::from_parts(head.clone(), Body::from(body.clone()))
     }
 
-    fn slot(&self, uri: Uri) -> Arc<Slot> {
-        let mut entries = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+    fn entry_for(&self, uri: Uri) -> Arc<SharedResponse> {
+        let mut entries = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
         entries.retain(|_, entry| entry.strong_count() > 0);
         let entry = entries.get(&uri).and_then(Weak::upgrade).unwrap_or_default();
         entries.insert(uri, Arc::downgrade(&entry));

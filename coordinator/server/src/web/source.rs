@@ -9,8 +9,8 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use quorum_core::RunConfig;
-use quorum_core::verdict::{Probe, Verdict, verdict};
-use quorum_labels::material::Material;
+use quorum_core::health::{Health, Probe, assess};
+use quorum_labels::inputs::RunInputs;
 use quorum_labels::outcome::Outcome;
 use quorum_store::ledger::{Browser, LedgerError};
 use quorum_store::rundir::compared::Comparisons;
@@ -25,7 +25,7 @@ pub(super) const LISTENERS: usize = 64;
 
 /// Maximum concurrent ledger reads; others wait, and give up after `READ_TIMEOUT`.
 const READERS: usize = 4;
-const PATIENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Steps read in one go when the history is loaded.
 const PORTION: usize = 1000;
 
@@ -64,7 +64,7 @@ impl IntoResponse for ApiError {
 /// Read access to one run.
 pub struct Source {
     pub(super) ledger: Browser,
-    pub(super) material: Arc<Material>,
+    pub(super) inputs: Arc<RunInputs>,
     pub(super) run_id: String,
     pub(super) run_dir: String,
     live: Option<Handle>,
@@ -83,7 +83,7 @@ pub struct Source {
 
 impl Source {
     /// A source for a live run.
-    pub fn live(ledger: &Path, inputs: Arc<Material>, run_id: &str, run: Handle) -> Arc<Self> {
+    pub fn live(ledger: &Path, inputs: Arc<RunInputs>, run_id: &str, run: Handle) -> Arc<Self> {
         let run_dir = inputs.config.run.dir.clone();
         Arc::new(Self { live: Some(run), ..Self::new(ledger, inputs, run_id, run_dir) })
     }
@@ -91,7 +91,7 @@ impl Source {
     /// A source for a finished or stopped run. `note` explains what cannot be shown, and `halted` why the sentinel ended it, if it did.
     pub fn at_rest(
         ledger: &Path,
-        inputs: Arc<Material>,
+        inputs: Arc<RunInputs>,
         run_id: &str,
         run_dir: &Path,
         evaluations: Value,
@@ -102,10 +102,10 @@ impl Source {
         Arc::new(Self { evaluations, note, halted, ..Self::new(ledger, inputs, run_id, run_dir) })
     }
 
-    fn new(ledger: &Path, inputs: Arc<Material>, run_id: &str, run_dir: String) -> Self {
+    fn new(ledger: &Path, inputs: Arc<RunInputs>, run_id: &str, run_dir: String) -> Self {
         Self {
             ledger: Browser::new(ledger),
-            material: inputs,
+            inputs,
             run_id: run_id.to_owned(),
             run_dir,
             live: None,
@@ -125,7 +125,7 @@ impl Source {
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
-        let _permit = match tokio::time::timeout(PATIENCE, self.readers.acquire()).await {
+        let _permit = match tokio::time::timeout(READ_TIMEOUT, self.readers.acquire()).await {
             Ok(Ok(permit)) => permit,
             _ => return Err(ApiError::Busy),
         };
@@ -193,10 +193,10 @@ impl Source {
     }
 
     /// Returns the number of committed steps, the newest weights' digest, and the run's health given these evaluations.
-    pub async fn judged(self: &Arc<Self>, evaluations: Value) -> Result<(usize, String, Verdict), ApiError> {
+    pub async fn judged(self: &Arc<Self>, evaluations: Value) -> Result<(usize, String, Health), ApiError> {
         self.read(move |source| {
             let columns = source.columns()?;
-            Ok((columns.len(), columns.digest().to_owned(), judge(&columns, &evaluations, &source.material.config)))
+            Ok((columns.len(), columns.digest().to_owned(), judge(&columns, &evaluations, &source.inputs.config)))
         })
         .await
     }
@@ -238,14 +238,14 @@ impl Source {
             "run_dir": self.run_dir,
             "live": self.is_live(),
             "quorum_version": env!("CARGO_PKG_VERSION"),
-            "config_digest": self.material.config_digest,
+            "config_digest": self.inputs.config_digest,
             "weights_sha256": digest,
-            "steps": self.material.config.run.steps,
+            "steps": self.inputs.config.run.steps,
             "committed": steps,
-            "extended_from": self.material.config.run.extended_from,
-            "group_size": self.material.config.rollout.group_size,
-            "train_questions": self.material.train_len(),
-            "test_questions": evaluated.max(u64::from(self.material.questions())),
+            "extended_from": self.inputs.config.run.extended_from,
+            "group_size": self.inputs.config.rollout.group_size,
+            "train_questions": self.inputs.train_len(),
+            "test_questions": evaluated.max(u64::from(self.inputs.questions())),
             "outcome": outcome,
             "verdict": health,
             "note": self.note,
@@ -257,7 +257,7 @@ impl Source {
 }
 
 /// Assesses the run's health from the columns and the evaluations (`EvalMetrics` by version).
-fn judge(columns: &Columns, evaluations: &Value, config: &RunConfig) -> Verdict {
+fn judge(columns: &Columns, evaluations: &Value, config: &RunConfig) -> Health {
     let mut probes: Vec<Probe> = Vec::new();
     for (version, metrics) in evaluations.as_object().into_iter().flatten() {
         let get = |key: &str| metrics.get(key).and_then(Value::as_f64);
@@ -268,5 +268,5 @@ fn judge(columns: &Columns, evaluations: &Value, config: &RunConfig) -> Verdict 
         }
     }
     probes.sort_by_key(|probe| probe.version);
-    verdict(columns.points(), &probes, config)
+    assess(columns.points(), &probes, config)
 }

@@ -1,17 +1,17 @@
 //! The teacher's answer to a question, and the evidence behind its pseudo-label.
 
 use super::source::Source;
-use quorum_labels::lesson::Lesson;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use serde_json::{Value, json};
 
 /// The teacher's answer for a group of `step` as JSON. It determines the rewards instead of the group's own vote.
-pub(super) fn taught_by(source: &Source, step: u64, row: u64, teacher_answer: &Lesson) -> Value {
-    let (inputs, label) = (&source.material, teacher_answer.pseudo_label());
+pub(super) fn teacher_json(source: &Source, step: u64, row: u64, teacher_answer: &TeacherAnswer) -> Value {
+    let (inputs, label) = (&source.inputs, teacher_answer.pseudo_label());
     let neighbour = |&(row, similarity): &(u64, f32)| {
         json!({
             "row": row,
             "similarity": similarity,
-            "answer": inputs.teacher.of(step, row).as_deref().and_then(Lesson::own_answer),
+            "answer": inputs.teacher.of(step, row).as_deref().and_then(TeacherAnswer::own_answer),
             "image": inputs.training_record(row).and_then(|record| Some(record.images.first()?.hash())),
         })
     };
@@ -22,7 +22,7 @@ pub(super) fn taught_by(source: &Source, step: u64, row: u64, teacher_answer: &L
     json!({
         "answer": teacher_answer.answer(),
         "agreement": teacher_answer.vote.agreement,
-        "pays": teacher_answer.vote.outcome.pays(),
+        "pays": teacher_answer.vote.outcome.has_winner(),
         "imitated": inputs.config.imitates(),
         "right": inputs.training_label(row).zip(answer).map(|(truth, answer)| truth.accepts_answer(&answer)),
         "reason": teacher_answer.reason(),

@@ -4,7 +4,7 @@ use super::source::LISTENERS;
 use super::{Source, local_names, router};
 use quorum_core::vote::{VoteRule, vote};
 use quorum_data::Dataset;
-use quorum_labels::material::{Material, Model};
+use quorum_labels::inputs::{Model, RunInputs};
 use quorum_store::ledger::{Ledger, Write};
 use serde_json::Value;
 use std::path::Path;
@@ -41,7 +41,7 @@ async fn page(dir: &Path) -> String {
     ledger.commit(vec![group, step]).await.unwrap();
     let config = quorum_core::config::load(None, &["preset=digits-grpo".into()]).unwrap();
     let data = Dataset::absent(Path::new("/nonexistent/questions.parquet"));
-    let inputs = Arc::new(Material::new(config, String::new(), data, None, Model::default()));
+    let inputs = Arc::new(RunInputs::new(config, String::new(), data, None, Model::default()));
     let source = Source::at_rest(&path, inputs, "run", dir, Value::Null, Some("gone".into()), Some("lost".into()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();

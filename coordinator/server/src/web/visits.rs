@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 /// Maximum groups indexed; longer runs keep the newest.
-const KEPT: usize = 200_000;
+const MAX_GROUPS: usize = 200_000;
 
 /// (step, prompt index) of the groups of each question.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Visits {
         self.open.push((step, prompt_index));
         self.by_prompt.entry(prompt).or_default().push_back((step, prompt_index));
         self.order.push_back(prompt);
-        if self.order.len() > KEPT
+        if self.order.len() > MAX_GROUPS
             && let Some(oldest) = self.order.pop_front()
             && let Some(visits) = self.by_prompt.get_mut(&oldest)
         {

@@ -4,7 +4,7 @@ use super::source::{ApiError, Source};
 use quorum_core::fusion::differ;
 use quorum_labels::ballot::Ballot;
 use quorum_labels::fusion::{Fusion, Weighed};
-use quorum_labels::lesson::Lesson;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_store::ledger::FUSION;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -29,11 +29,11 @@ pub(super) fn weighed(source: &Source, page: &Page) -> Result<Value, ApiError> {
         object["warning"] = fusion.doubt(weighed).into();
         object
     };
-    let inputs = &source.material;
+    let inputs = &source.inputs;
     let differing = inputs
         .teacher
         .those(0, |answer| answer.pool.is_some() && differ(answer.ballots.iter().filter_map(Ballot::answer)));
-    let row = |(row, answer): &(u64, std::sync::Arc<Lesson>)| {
+    let row = |(row, answer): &(u64, std::sync::Arc<TeacherAnswer>)| {
         json!({
             "row": row,
             "image": inputs.training_record(*row).and_then(|record| Some(record.images.first()?.hash())),

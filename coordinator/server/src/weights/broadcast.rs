@@ -80,7 +80,7 @@ pub struct Announced {
 
 /// How a round ended.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Verdict {
+pub struct RoundOutcome {
     pub version: u64,
     /// Members that had not reported by the end.
     pub late: Vec<String>,
@@ -174,7 +174,7 @@ impl Broadcasts {
     }
 
     /// Records `id`'s outcome of the round for `version`. Returns the round's outcome once all members have reported.
-    pub fn tell(&self, id: &str, fabric: &str, version: u64, failure: String) -> Option<Verdict> {
+    pub fn report(&self, id: &str, fabric: &str, version: u64, failure: String) -> Option<RoundOutcome> {
         let now = self.now();
         let mut inside = self.inside();
         let round = inside.rounds.get_mut(fabric).filter(|r| r.version == version)?;
@@ -187,7 +187,7 @@ impl Broadcasts {
     }
 
     /// Ends a round at its deadline; members that have not reported are late.
-    fn end(&self, fabric: &str, ticket: u64) -> Option<Verdict> {
+    fn end(&self, fabric: &str, ticket: u64) -> Option<RoundOutcome> {
         let now = self.now();
         let mut inside = self.inside();
         inside.rounds.get(fabric).filter(|r| r.ticket == ticket)?;
@@ -211,8 +211,8 @@ impl Inside {
 
     /// Logs and returns a round's outcome. Lost members drop out of the next round anyway, but a failure with all members present would
     /// recur, so it puts the fabric into cooldown.
-    fn conclude(&mut self, fabric: &str, round: Round, now: Seconds) -> Verdict {
-        let mut result = Verdict { version: round.version, late: Vec::new(), failed: Vec::new() };
+    fn conclude(&mut self, fabric: &str, round: Round, now: Seconds) -> RoundOutcome {
+        let mut result = RoundOutcome { version: round.version, late: Vec::new(), failed: Vec::new() };
         let members = round.members.len();
         for (id, outcome) in round.members {
             match outcome {
@@ -302,9 +302,9 @@ mod tests {
         let all = Broadcasts::default();
         let _receivers = waiting(&all, &[("a", "ib", None), ("b", "ib", None)]);
         all.begin(announced(1, "ib"));
-        assert_eq!(all.tell("a", "ib", 1, "waited 12 s".into()), None);
-        assert_eq!(all.tell("a", "ib", 7, String::new()), None, "another version");
-        assert_eq!(all.tell("learner", "ib", 1, "waited 12 s".into()), None);
+        assert_eq!(all.report("a", "ib", 1, "waited 12 s".into()), None);
+        assert_eq!(all.report("a", "ib", 7, String::new()), None, "another version");
+        assert_eq!(all.report("learner", "ib", 1, "waited 12 s".into()), None);
         let ticket = all.inside().rounds["ib"].ticket;
         assert_eq!(all.end("ib", ticket - 1), None, "the clock of a round before");
         let result = all.end("ib", ticket).unwrap();
@@ -319,7 +319,7 @@ mod tests {
         let all = Broadcasts::default();
         let _receivers = waiting(&all, &[("a", "ib", None)]);
         all.begin(announced(1, "ib"));
-        all.tell("learner", "ib", 1, String::new());
+        all.report("learner", "ib", 1, String::new());
         let overtaken = |by| all.inside().rounds["ib"].is_overtaken(by);
         assert!(overtaken(2) && !overtaken(1), "a second announcement of the same version is no newer one");
         all.inside().rounds.get_mut("ib").unwrap().members.insert("learner".into(), Some("reset".into()));
@@ -331,8 +331,8 @@ mod tests {
         let all = Broadcasts::default();
         let _receivers = waiting(&all, &[("a", "ib", None)]);
         all.begin(announced(1, "ib"));
-        assert_eq!(all.tell("learner", "ib", 1, String::new()), None);
-        let result = all.tell("a", "ib", 1, "another SHA-256".into()).unwrap();
+        assert_eq!(all.report("learner", "ib", 1, String::new()), None);
+        let result = all.report("a", "ib", 1, "another SHA-256".into()).unwrap();
         assert_eq!(result.failed, [("a".to_owned(), "another SHA-256".to_owned())]);
         let _receivers = waiting(&all, &[("a", "ib", None), ("b", "roce", None)]);
         assert!(all.begin(announced(2, "ib")).members.is_empty());

@@ -4,8 +4,8 @@
 pub mod broadcast;
 pub mod delta;
 pub mod fanout;
-pub mod kept;
 mod published;
+pub mod stored;
 
 pub use published::{Body, Published};
 
@@ -84,7 +84,7 @@ impl WeightStore {
     }
 
     /// Records that `what` did not fit on the disk. Cleared when a version is inserted.
-    pub fn lacks_room(&self, what: String) {
+    pub fn report_disk_full(&self, what: String) {
         *self.full.lock().unwrap_or_else(PoisonError::into_inner) = Some(what);
     }
 
@@ -133,7 +133,7 @@ pub enum Untaken {
 }
 
 impl Untaken {
-    fn kept(version: u64, dir: &Path, error: &std::io::Error) -> Self {
+    fn storage_error(version: u64, dir: &Path, error: &std::io::Error) -> Self {
         let message = format!("version {version} of the weights cannot be kept in {}: {error}", dir.display());
         if quorum_cluster::disk::is_full(error) { Self::Full(message) } else { Self::Wrong(message) }
     }
@@ -152,21 +152,21 @@ pub struct Upload {
     digest: String,
     total: usize,
     have: usize,
-    room: Room,
+    buffer: UploadBuffer,
     dir: PathBuf,
     hash: Sha256Debug,
 }
 
 /// Where an upload is buffered.
 #[derive(Debug)]
-enum Room {
+enum UploadBuffer {
     Memory(Vec<u8>),
     File(File),
     /// A named file, which may be renamed to become a stored version.
-    Kept(File),
+    Stored(File),
 }
 
-impl Room {
+impl UploadBuffer {
     fn new(total: usize, dir: &Path, version: u64, keep: bool) -> std::io::Result<Self> {
         if total <= LARGE_VERSION && !keep {
             return Ok(Self::Memory(Vec::with_capacity(total)));
@@ -176,7 +176,7 @@ impl Room {
             return Err(ErrorKind::StorageFull.into());
         }
         if keep {
-            return kept::begin(dir, version).map(Self::Kept);
+            return stored::begin(dir, version).map(Self::Stored);
         }
         let path = dir.join(format!(".weights-{version}-{}", std::process::id()));
         let file = File::options().read(true).write(true).create(true).truncate(true).open(&path)?;
@@ -187,7 +187,7 @@ impl Room {
     fn add(&mut self, bytes: &[u8]) -> std::io::Result<()> {
         match self {
             Self::Memory(all) => all.extend_from_slice(bytes),
-            Self::File(file) | Self::Kept(file) => file.write_all(bytes)?,
+            Self::File(file) | Self::Stored(file) => file.write_all(bytes)?,
         }
         Ok(())
     }
@@ -205,7 +205,7 @@ impl std::fmt::Debug for Sha256Debug {
 
 impl Upload {
     /// Starts an upload from the first chunk's header. `expected` is the size of the flat parameters in bytes, `dir` the run directory. With `keep`,
-    /// call [`kept::keep`] once the run has accepted the version.
+    /// call [`stored::keep`] once the run has accepted the version.
     ///
     /// # Errors
     /// The announced size is not the model's, the digest is malformed, or the run directory cannot be written.
@@ -224,7 +224,8 @@ impl Upload {
             digest: first.weights_digest.clone(),
             total,
             have: 0,
-            room: Room::new(total, dir, first.version, keep).map_err(|e| Untaken::kept(first.version, dir, &e))?,
+            buffer: UploadBuffer::new(total, dir, first.version, keep)
+                .map_err(|e| Untaken::storage_error(first.version, dir, &e))?,
             dir: dir.to_path_buf(),
             hash: Sha256Debug::default(),
         })
@@ -249,7 +250,7 @@ impl Upload {
             return Err(format!("the chunk at {offset} of version {} is damaged", self.version).into());
         }
         self.hash.0.update(&chunk.data);
-        self.room.add(&chunk.data).map_err(|e| Untaken::kept(self.version, &self.dir, &e))?;
+        self.buffer.add(&chunk.data).map_err(|e| Untaken::storage_error(self.version, &self.dir, &e))?;
         self.have += chunk.data.len();
         Ok(())
     }
@@ -266,12 +267,12 @@ impl Upload {
         if found != self.digest {
             return Err(format!("version {} has digest {found}, {} was announced", self.version, self.digest).into());
         }
-        let body = match self.room {
-            Room::Memory(bytes) => Body::Memory(bytes.into()),
-            Room::File(file) => Body::File(Arc::new(file), self.total),
-            Room::Kept(file) => {
+        let body = match self.buffer {
+            UploadBuffer::Memory(bytes) => Body::Memory(bytes.into()),
+            UploadBuffer::File(file) => Body::File(Arc::new(file), self.total),
+            UploadBuffer::Stored(file) => {
                 // The following commit relies on the file being durable.
-                file.sync_all().map_err(|e| Untaken::kept(self.version, &self.dir, &e))?;
+                file.sync_all().map_err(|e| Untaken::storage_error(self.version, &self.dir, &e))?;
                 Body::File(Arc::new(file), self.total)
             }
         };
@@ -337,9 +338,9 @@ mod tests {
     fn a_file_serves_what_memory_would_and_leaves_no_name() {
         let dir = tempfile::tempdir().unwrap();
         let bytes: Vec<u8> = (0..3 * CHUNK + 5).map(|i| (i % 253) as u8).collect();
-        let mut buffer = Room::new(LARGE_VERSION + 1, dir.path(), 7, false).unwrap();
+        let mut buffer = UploadBuffer::new(LARGE_VERSION + 1, dir.path(), 7, false).unwrap();
         bytes.chunks(1000).for_each(|part| buffer.add(part).unwrap());
-        let Room::File(file) = buffer else { panic!("a large version is kept in a file") };
+        let UploadBuffer::File(file) = buffer else { panic!("a large version is kept in a file") };
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
         let expected = published(7, bytes);
         let body = Body::File(Arc::new(file), expected.body.size());

@@ -69,7 +69,7 @@ impl Published {
         if !quorum_core::digest::is_sha256(digest) {
             return Err(format!("version {version} was announced with a digest that is no SHA-256 in hex"));
         }
-        let dir = Shards::place(run_dir, version, digest);
+        let dir = Shards::version_dir(run_dir, version, digest);
         let shards = Shards::open(&dir, bytes).map_err(|e| {
             format!("{}: {e}; the coordinator and all learner ranks must share the run directory", dir.display())
         })?;

@@ -8,12 +8,12 @@ use super::output::table::TableFile;
 use super::scratch::without_steps;
 use super::subject::Subject;
 use super::subrun::{Subruns, run_forwarding_signals};
-use crate::show::say;
+use crate::show::print;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use quorum_cluster::logging;
 use quorum_core::RunConfig;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_labels::sample_only::SampleOnly;
 use quorum_store::rundir::LEDGER;
 use rows::Row;
@@ -62,7 +62,7 @@ pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Resul
         .and_then(|rows| output.write(&rows, &rows::columns(&rows, options.samples > 0)).map(|()| rows));
     drop(lock);
     if rows.is_err() && work.join(RUN).join(LEDGER).exists() {
-        logging::tell(&format!(
+        logging::notify(&format!(
             "the answers so far are kept in {}; the command that started them resumes",
             work.display()
         ));
@@ -97,23 +97,23 @@ pub(super) fn claim(work: &Path, command: &str) -> anyhow::Result<File> {
 
 fn summarize(rows: &[Row], to: &Path, short_answers: bool) -> anyhow::Result<()> {
     let number = |is: fn(&Row) -> bool| rows.iter().filter(|row| is(row)).count() as u64;
-    say(&format!("wrote {} to {}", count(rows.len() as u64, "row"), to.display()));
+    print(&format!("wrote {} to {}", count(rows.len() as u64, "row"), to.display()));
     if let Some((row, error)) = rows.iter().find_map(|row| Some((row.row, row.error.as_ref()?))) {
         let failed = count(number(|row| row.error.is_some()), "row");
-        logging::tell(&format!("{failed} could not be answered (see the column `error`); row {row}: {error}"));
+        logging::notify(&format!("{failed} could not be answered (see the column `error`); row {row}: {error}"));
     }
     let (responses, answers) = (number(|row| row.response.is_some()), number(|row| row.answer.is_some()));
     ensure!(responses > 0, "no row could be answered");
     let cut_off = number(|row| row.finish_reason.as_deref() == Some("length"));
     if cut_off > 0 {
-        logging::tell(&format!(
+        logging::notify(&format!(
             "{} reached the token limit; --set eval.max_new_tokens=N raises it",
             count(cut_off, "response")
         ));
     }
     if 2 * answers < responses && !short_answers {
         let missing = responses - answers;
-        logging::tell(&format!(
+        logging::notify(&format!(
             "{missing} of {responses} responses have no boxed answer; if the model answers in a few words, pass --short-answers"
         ));
     }

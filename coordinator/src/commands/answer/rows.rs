@@ -3,14 +3,14 @@
 use crate::commands::output::table::Column;
 use crate::commands::scratch::read_json;
 use anyhow::Context;
-use quorum_core::Purpose;
+use quorum_core::TaskKind;
 use quorum_core::vote::vote_with;
 use quorum_data::{Dataset, IMAGE_PLACEHOLDER};
 use quorum_labels::evaluate::Graded;
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
 use quorum_store::ledger::History;
-use quorum_store::record::aside;
 use quorum_store::record::images::{joined, relative};
+use quorum_store::record::skipped;
 use quorum_store::rundir::RunDir;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -78,19 +78,19 @@ pub(crate) fn wide(p: f32) -> Option<f64> {
 }
 
 /// Writes the rows of a complete run.
-pub(crate) fn save(run_inputs: &Material, history: &History, dir: &RunDir) -> anyhow::Result<()> {
+pub(crate) fn save(run_inputs: &RunInputs, history: &History, dir: &RunDir) -> anyhow::Result<()> {
     let mut rows = run_inputs.test().map(inputs).unwrap_or_default();
     for failed in &history.quarantine {
-        rows.entry(failed.row).and_modify(|row| row.error = Some(aside::quarantined(run_inputs, failed).reason));
+        rows.entry(failed.row).and_modify(|row| row.error = Some(skipped::quarantined(run_inputs, failed).reason));
     }
-    for answered in history.evals.iter().filter(|e| Purpose::named(&e.purpose).is_some_and(Purpose::grades)) {
+    for answered in history.evals.iter().filter(|e| TaskKind::named(&e.purpose).is_some_and(TaskKind::grades)) {
         let row = rows.get_mut(&answered.row).with_context(|| format!("the data has no row {}", answered.row))?;
         let graded: Graded = answered.read()?;
         if graded.tokens == 0 {
             // Placeholder for a failed prompt.
             continue;
         }
-        if answered.purpose == Purpose::EvalGreedy.name() {
+        if answered.purpose == TaskKind::EvalGreedy.name() {
             row.finish_reason = Some(if graded.truncated > 0 { "length" } else { "stop" }.into());
             row.response = graded.tail.map(|text| text.trim().to_owned());
             row.probability = graded.scores.as_ref().and_then(|scores| wide(scores.answers.first()?.1));

@@ -5,7 +5,7 @@ use crate::commands::answer::rows::Row;
 use anyhow::{Context, ensure};
 use quorum_core::vote::VoteRule;
 use quorum_data::{IMAGE_PLACEHOLDER, Record};
-use quorum_labels::lesson::Lesson;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_store::ledger::History;
 use quorum_store::record::images::{joined, names};
 use std::collections::{BTreeMap, HashMap};
@@ -19,9 +19,9 @@ const OPTIONAL: [&str; 4] = ["vote", "agreement", "probability", "probabilities"
 /// The first pseudo-label of each training row that has one. If the run `pools`, the teacher's raw answers do not count.
 pub(super) fn pseudo_labels(history: &History, pools: bool) -> anyhow::Result<BTreeMap<u64, String>> {
     let mut labels = BTreeMap::new();
-    for row in history.lessons().filter(|row| row.version == 0) {
-        let teacher_answer: Lesson = row.read()?;
-        if teacher_answer.pays() && (!pools || teacher_answer.pool.is_some()) {
+    for row in history.teacher_answers().filter(|row| row.version == 0) {
+        let teacher_answer: TeacherAnswer = row.read()?;
+        if teacher_answer.is_trained_on() && (!pools || teacher_answer.pool.is_some()) {
             labels.extend(teacher_answer.vote.winner().map(|winner| (row.row, winner.example.clone())));
         }
     }
@@ -29,14 +29,14 @@ pub(super) fn pseudo_labels(history: &History, pools: bool) -> anyhow::Result<BT
 }
 
 /// Loads the answers in `file`. If it is missing, `answer` generates them in a work directory that is kept until they are complete.
-pub(super) fn kept(file: &Path, answer: impl FnOnce(&Path) -> anyhow::Result<Vec<Row>>) -> anyhow::Result<Vec<Row>> {
+pub(super) fn cached(file: &Path, answer: impl FnOnce(&Path) -> anyhow::Result<Vec<Row>>) -> anyhow::Result<Vec<Row>> {
     if file.is_file() {
         return read_lines(file, FORMAT).context("remove the damaged file to answer again");
     }
     let work = file.with_extension("work");
     fs::create_dir_all(&work).with_context(|| format!("cannot make {}", work.display()))?;
     let rows = answer(&work).inspect_err(|_| {
-        quorum_cluster::logging::tell(&format!(
+        quorum_cluster::logging::notify(&format!(
             "the answers so far are kept in {}; the same command resumes",
             work.display()
         ));

@@ -6,9 +6,9 @@ use crate::commands::chat::RETRIES;
 use crate::commands::eval::judge::{Judge, UNDECIDED, Undecided, prompt};
 use crate::commands::scratch::unless_stopped;
 use anyhow::{Context, anyhow, ensure};
-use quorum_cluster::logging::tell;
+use quorum_cluster::logging::notify;
 use quorum_core::parallel::parallel;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_labels::comparison::Judgement;
 use serde_json::{Value, json};
 
@@ -44,7 +44,7 @@ fn ask(judge: &Judge, pair: &Pair) -> anyhow::Result<Result<Judgement, Undecided
 /// Judges the remaining rows. A few rows without a verdict count as ties, with a warning.
 pub(super) fn judge(judge: Judge, mut sample: Sample) -> anyhow::Result<Sample> {
     let open: Vec<Pair> = sample.open_pairs().cloned().collect();
-    tell(&format!("{} judges {}", judge.model, count(open.len() as u64, "row")));
+    notify(&format!("{} judges {}", judge.model, count(open.len() as u64, "row")));
     unless_stopped(move || {
         let mut undecided = Vec::new();
         for pairs in open.chunks(judge.calls) {
@@ -67,7 +67,7 @@ pub(super) fn judge(judge: Judge, mut sample: Sample) -> anyhow::Result<Sample> 
                 undecided.len() * UNDECIDED <= size,
                 "{outcome}; take another --judge-model, one that accepts images"
             );
-            tell(&format!("warning: {outcome}; these count as ties"));
+            notify(&format!("warning: {outcome}; these count as ties"));
         }
         undecided.iter().for_each(|(pair, _)| sample.pass_over(pair));
         Ok(sample)

@@ -9,10 +9,10 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use quorum_cluster::listen::{Listener, Purpose};
-use quorum_cluster::logging::tell;
+use quorum_cluster::listen::{Listener, ListenerKind};
+use quorum_cluster::logging::notify;
 use quorum_cluster::member::StopSignals;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_server::web::{Caller, POLICY, Plain, local_names, welcoming};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -88,17 +88,17 @@ impl Page {
         crate::commands::run::block_on(async {
             let (mut stop, address) = (StopSignals::watch()?, self.0.local_addr()?);
             self.0.set_nonblocking(true)?;
-            let listener = Plain(Listener::new(tokio::net::TcpListener::from_std(self.0)?, Purpose::Pages));
+            let listener = Plain(Listener::new(tokio::net::TcpListener::from_std(self.0)?, ListenerKind::Pages));
             let app = router(shared.clone()).into_make_service_with_connect_info::<Caller>();
             let (mut closing, mut closed) = (shared.closing.subscribe(), shared.closing.subscribe());
             let server = axum::serve(listener, app).with_graceful_shutdown(async move { _ = closing.changed().await });
-            tell(&format!("judge {} at http://{address}/#{token}", count(open, "row")));
-            tell("each judgement is saved at once; Ctrl-C stops, and the same command goes on");
+            notify(&format!("judge {} at http://{address}/#{token}", count(open, "row")));
+            notify("each judgement is saved at once; Ctrl-C stops, and the same command goes on");
             tokio::select! {
                 served = server => served?,
                 () = async { _ = closed.changed().await; tokio::time::sleep(FAREWELL).await } => {}
                 () = async { while tokio::time::timeout(IDLE, shared.used.notified()).await.is_ok() {} } => {
-                    tell("the page is closed, because nobody used it for four hours");
+                    notify("the page is closed, because nobody used it for four hours");
                 }
                 _ = stop.next() => {}
             }

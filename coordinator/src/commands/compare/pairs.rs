@@ -3,12 +3,12 @@
 use crate::commands::answer::rows::Row;
 use anyhow::{Context, ensure};
 use base64::Engine as _;
-use quorum_cluster::logging::tell;
+use quorum_cluster::logging::notify;
 use quorum_core::answer::Grader;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_data::{Record, without_images};
 use quorum_labels::comparison::{Judgement, differ};
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
 use quorum_store::rundir::compared::Weights;
 use serde::Deserialize;
 use std::collections::{HashMap, HashSet};
@@ -120,7 +120,7 @@ impl Comparison {
     /// Pairs the start model's and the candidate's `answers` to `records`.
     pub fn paired(
         mut self,
-        inputs: &Material,
+        inputs: &RunInputs,
         records: Vec<Record>,
         answers: [&[Row]; 2],
         trained_on: &HashSet<u64>,
@@ -144,10 +144,12 @@ impl Comparison {
         self.skipped = answers[1].len().saturating_sub(self.rows);
         if self.skipped > 0 {
             let rows = count(self.skipped as u64, "row");
-            tell(&format!("warning: leaving out {rows} that could not be asked; see `error` in the files of answers"));
+            notify(&format!(
+                "warning: leaving out {rows} that could not be asked; see `error` in the files of answers"
+            ));
         }
         if 2 * unanswered > self.rows {
-            tell(&format!(
+            notify(&format!(
                 "warning: in {unanswered} of {} rows a response has no answer, which counts as wrong; see {}",
                 self.rows,
                 self.files[1].display()

@@ -2,10 +2,10 @@
 
 use super::pairs::Comparison;
 use super::sample::{Judged, Sample};
-use crate::commands::eval::figures::{Mean, mean_of};
+use crate::commands::eval::results::{Mean, mean_of};
 use crate::commands::scratch::read_json;
-use quorum_cluster::logging::tell;
-use quorum_core::words::{count, hanging};
+use quorum_cluster::logging::notify;
+use quorum_core::text::{count, hanging};
 use quorum_labels::comparison::{Judgement, Tally};
 use quorum_labels::evaluate::Gain;
 use quorum_labels::interval::SCORE;
@@ -99,7 +99,7 @@ fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) ->
     let alike = |one: &Compared| one.folder == of.folder && one.judge == judge;
     if sample.judged == Judged::Labels {
         if tally.judged < tally.differing {
-            tell("note: this is the result of a sample; the run's own outcome counts all labels");
+            notify("note: this is the result of a sample; the run's own outcome counts all labels");
         }
         (tally, seed) = (Tally::of(of.rows, of.pairs.len(), of.pairs.iter().filter_map(|pair| pair.labelled)), 0);
         all.0.retain(|one| !alike(one));
@@ -115,7 +115,7 @@ fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) ->
     all.0.push(Compared { folder, checkpoint, judge, seed, tally, look, outcome });
     all.write(run_dir)?;
     if let Err(error) = refresh_report(run_dir, &all) {
-        tell(&format!("warning: {REPORT} keeps its old outcome: {error:#}"));
+        notify(&format!("warning: {REPORT} keeps its old outcome: {error:#}"));
     }
     Ok(look)
 }

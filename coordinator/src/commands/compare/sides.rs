@@ -10,11 +10,11 @@ use crate::commands::subject::Subject;
 use crate::commands::subrun::Subruns;
 use crate::commands::{at_rest, export};
 use anyhow::{Context, bail, ensure};
-use quorum_cluster::logging::tell;
+use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_data::{Dataset, Record};
-use quorum_labels::material::{Material, Model};
+use quorum_labels::inputs::{Model, RunInputs};
 use quorum_model::Checkpoint;
 use quorum_preflight::prepare::training_data;
 use quorum_store::ledger::History;
@@ -53,7 +53,7 @@ impl Sides {
         let candidate = candidate(options, &history, trained.pools())?;
         let step = if let Candidate::Checkpoint(weights) = &candidate { Some(weights.step) } else { None };
         if step.is_none() && run.data.is_some() {
-            tell("note: --data is not read, because pseudo-labels are compared on the training data");
+            notify("note: --data is not read, because pseudo-labels are compared on the training data");
         }
         let run = RunOptions { data: run.data.clone().filter(|_| step.is_some()), choices: None, ..run.clone() };
         let subject = Subject::new(&run, Some(run_dir), step)?;
@@ -88,7 +88,7 @@ impl Sides {
             Candidate::Checkpoint(_) => "name their column with --set data.answer_column=NAME",
             Candidate::PseudoLabels(_) => "name their file with --set data.train_labels=FILE",
         };
-        bail!("--by-labels: {}; {fix}, or leave the option out", self.data.told(record.row, "no label"))
+        bail!("--by-labels: {}; {fix}, or leave the option out", self.data.describe_row(record.row, "no label"))
     }
 
     /// Generates both sides' answers unless they are cached, and pairs them.
@@ -110,9 +110,9 @@ impl Sides {
             if self.given.is_some() { dir.join("start-given.jsonl") } else { dir.with_file_name("start.jsonl") };
         let start = match self.given.take() {
             Some((_, rows)) => answers::write(&start_file, &rows).map(|()| rows)?,
-            None => answers::kept(&start_file, |work| self.start_answers(work))?,
+            None => answers::cached(&start_file, |work| self.start_answers(work))?,
         };
-        let candidate = answers::kept(&dir.join(file), |work| self.candidate_answers(work))?;
+        let candidate = answers::cached(&dir.join(file), |work| self.candidate_answers(work))?;
         let comparison = Comparison {
             data: self.config.data.train,
             files: [start_file, dir.join(file)],
@@ -121,7 +121,7 @@ impl Sides {
             folder,
             ..Comparison::default()
         };
-        let inputs = Material::new(eval_config, String::new(), self.data, None, Model::default());
+        let inputs = RunInputs::new(eval_config, String::new(), self.data, None, Model::default());
         comparison.paired(&inputs, self.records, [&start, &candidate], &self.trained_on)
     }
 
@@ -129,7 +129,7 @@ impl Sides {
         let path = &self.config.model.path;
         let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
         export::check_base(&self.run_dir, &self.history, path, &model, "compare")?;
-        tell("the start model answers");
+        notify("the start model answers");
         if self.records.len() == self.data.len() {
             return rows_of(&self.subruns, &self.config, 0, work);
         }
@@ -146,7 +146,7 @@ impl Sides {
 
     fn candidate_answers(&self, work: &Path) -> anyhow::Result<Vec<Row>> {
         let Candidate::PseudoLabels(labels) = &self.candidate else {
-            tell("the trained model answers");
+            notify("the trained model answers");
             let (_, config) = self.subject.with_weights(self.config.clone(), work)?;
             return rows_of(&self.subruns, &config, 0, work);
         };
@@ -195,10 +195,10 @@ fn questions(config: &RunConfig, history: &History, candidate: &Candidate, by_la
 }
 
 fn warn_of_overlap(run: &RunConfig, records: &[Record]) -> HashSet<u64> {
-    let unknown = |error: &_| tell(&format!("warning: cannot check whether these rows were trained on: {error}"));
+    let unknown = |error: &_| notify(&format!("warning: cannot check whether these rows were trained on: {error}"));
     let rows = overlap::trained_on(run, records).inspect_err(unknown).unwrap_or_default();
     if let Some(first) = rows.iter().min() {
-        tell(&format!(
+        notify(&format!(
             "warning: the training data holds {} of {}, first row {first}; a gain on them need not carry over to new data",
             rows.len(),
             count(records.len() as u64, "held-out row")

@@ -5,11 +5,11 @@ mod gradient;
 
 use super::options::RunOptions;
 use super::scratch::Scratch;
-use crate::show::say;
+use crate::show::print;
 use clap::Args;
 use gradient::Trial;
 use quorum_cluster::process::ask;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_server::launcher::{CHECK, executable};
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
@@ -83,7 +83,7 @@ pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Resul
     let mut checks = Vec::new();
     let mut report = |found: Vec<Check>| {
         for Check { name, status, detail } in found.iter().filter(|_| !options.json) {
-            say(&format!("{status:<8} {name:<22} {detail}"));
+            print(&format!("{status:<8} {name:<22} {detail}"));
         }
         checks.extend(found);
     };
@@ -108,7 +108,7 @@ pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Resul
     // Run this last and on its own, because a starting server measures the free GPU memory.
     report(engines(run, deadline));
     if options.json {
-        say(&serde_json::to_string_pretty(&serde_json::json!({"checks": checks}))?);
+        print(&serde_json::to_string_pretty(&serde_json::json!({"checks": checks}))?);
     }
     let failed = checks.iter().filter(|check| check.failed()).count();
     anyhow::ensure!(failed == 0, "{} failed", count(failed as u64, "check"));

@@ -1,7 +1,7 @@
 //! Grades greedy responses with a language model behind an OpenAI-compatible endpoint. The judge gets the question, without which it cannot know
 //! that "B" and "12 cm" are the same answer.
 
-use super::figures::Answered;
+use super::results::Answered;
 use crate::commands::chat::{Chat, RETRIES, Unanswered};
 use crate::commands::scratch::unless_stopped;
 use anyhow::{Context, anyhow, bail, ensure};
@@ -53,7 +53,7 @@ Reply with one word: Yes or No."
 }
 
 /// Parses yes or no after any thinking: a lone word at the end (`Answer: Yes`), or else at the start (`No, it …`, not `No unit is …`).
-fn verdict(reply: &str) -> Option<bool> {
+fn parse_judgement(reply: &str) -> Option<bool> {
     let text = reply.rsplit("</think>").next()?.trim().to_lowercase();
     let of = |word: &str| match word.trim_matches(|c: char| !c.is_alphanumeric()) {
         "yes" => Some(true),
@@ -107,7 +107,7 @@ impl Judge {
             Some((record.row, prompt(record.question.replace("<image>", "").trim(), record.answer.as_ref()?, tail)))
         };
         let (prompts, model) = (answers.iter().map(of).collect::<Vec<_>>(), self.model.clone());
-        quorum_cluster::logging::tell(&format!("{model} judges {} responses", prompts.len()));
+        quorum_cluster::logging::notify(&format!("{model} judges {} responses", prompts.len()));
         let judgements = unless_stopped(move || {
             let failed = AtomicBool::new(false);
             let one = |i: usize| {
@@ -126,7 +126,7 @@ impl Judge {
         if let Some((row, Undecided(why))) = undecided.first() {
             let outcome = format!("no verdict on {} of {} responses; row {row}: {why}", undecided.len(), answers.len());
             ensure!(undecided.len() * UNDECIDED <= answers.len(), "{outcome}; take another --judge-model");
-            quorum_cluster::logging::tell(&format!("{outcome}; the rules grade these"));
+            quorum_cluster::logging::notify(&format!("{outcome}; the rules grade these"));
         }
         for (answered, judgement) in answers.iter_mut().zip(judgements) {
             (answered.judged, answered.judge) = (judgement.ok(), Some(model.clone()));
@@ -145,7 +145,9 @@ impl Judge {
         let reply = reply.as_deref();
         let message = format!("judge at {url} answers {status} `{}`", printable(reply.unwrap_or(&answer.body), 300));
         match status {
-            200 | 400 => Ok(reply.and_then(verdict).ok_or_else(|| Undecided(format!("{message}, neither Yes nor No")))),
+            200 | 400 => {
+                Ok(reply.and_then(parse_judgement).ok_or_else(|| Undecided(format!("{message}, neither Yes nor No"))))
+            }
             401 | 403 => bail!("{message}; check {KEY}"),
             _ => bail!("{message}; check --judge-url and --judge-model"),
         }
@@ -161,10 +163,10 @@ mod tests {
         for yes in
             ["Yes", " **yes.**", "Yes, no doubt", "<think>No…</think>\n\nYes", "No unit, but equal.\nAnswer: Yes."]
         {
-            assert_eq!(verdict(yes), Some(true), "{yes}");
+            assert_eq!(parse_judgement(yes), Some(true), "{yes}");
         }
         assert_eq!(
-            ["No.", "", "No doubt", "Yesterday", "It says yes"].map(verdict),
+            ["No.", "", "No doubt", "Yesterday", "It says yes"].map(parse_judgement),
             [Some(false), None, None, None, None]
         );
     }

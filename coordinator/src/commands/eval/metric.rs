@@ -1,6 +1,6 @@
 //! `--metric`: the benchmarks' own scores of the greedy answers.
 
-use super::figures::Answered;
+use super::results::Answered;
 use anyhow::bail;
 use quorum_core::answer::{Label, Notation, benchmark};
 use quorum_data::Record;

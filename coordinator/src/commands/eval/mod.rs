@@ -1,9 +1,9 @@
 //! `coordinator eval`: the accuracy of a model or a run's checkpoint on labelled questions. It uses a sample-only run in a
 //! directory that is removed afterwards.
 
-pub(super) mod figures;
 pub(super) mod judge;
 mod metric;
+pub(super) mod results;
 mod text;
 
 use super::options::RunOptions;
@@ -14,7 +14,6 @@ use super::subrun::{Subruns, run_forwarding_signals};
 use crate::show::columns;
 use anyhow::{Context, ensure};
 use clap::Args;
-use figures::{Answered, Seen};
 use judge::{Judge, JudgeOptions};
 use metric::{Metric, Scorer};
 use quorum_core::RunConfig;
@@ -24,6 +23,7 @@ use quorum_labels::sample_only::SampleOnly;
 use quorum_preflight::prepare::test_data;
 use quorum_store::ledger::{Ledger, recover};
 use quorum_store::rundir::LEDGER;
+use results::{Answered, Seen};
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
@@ -92,7 +92,7 @@ pub(super) fn eval(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()
     }
     let judged = judge.map(|judge| judge.grade(test.records(), &mut answers));
     keep(&answers)?;
-    let change = other.map(|other| figures::change(&answers, &other)).transpose();
+    let change = other.map(|other| results::change(&answers, &other)).transpose();
     let paired = change.as_ref().ok().cloned().flatten();
     let seen = Seen::of(name, config.data.test.clone(), &config.eval, &answers, paired);
     super::print::show(&if options.json {
@@ -135,7 +135,7 @@ fn against(
     config: &RunConfig,
     rows: &HashMap<u64, String>,
 ) -> anyhow::Result<Option<Vec<Answered>>> {
-    let other = options.against.as_deref().map(figures::read).transpose()?;
+    let other = options.against.as_deref().map(results::read).transpose()?;
     let same = |a: &&Answered| rows.get(&a.row).is_some_and(|ours| a.question_digest.iter().all(|its| its == ours));
     if let Some(Answered { row, .. }) = other.iter().flatten().find(|a| !same(a)) {
         anyhow::bail!(

@@ -5,13 +5,13 @@ use prost::Message;
 use quorum_core::group::Group;
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::VoteRecord;
-use quorum_labels::lesson::Lesson;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_proto::v1;
 use quorum_store::ledger::{EvalRow, GroupRow};
 
 pub(super) struct Entry {
     pub step: u64,
-    pub slot: u32,
+    pub prompt_index: u32,
     /// Row of the question.
     pub row: u64,
     pub version: u64,
@@ -44,7 +44,7 @@ impl Entry {
             responses: responses.transpose().with_context(location)?.map(whole),
             vote,
             step: row.step,
-            slot: row.slot,
+            prompt_index: row.slot,
             row: row.prompt,
             version: row.version,
             worker: row.worker,
@@ -53,7 +53,7 @@ impl Entry {
 
     /// Converts the teacher's answers to a question into the equivalent self-training group.
     pub fn of_teacher(row: &EvalRow) -> anyhow::Result<Self> {
-        let Lesson { vote, response, .. } = row.read()?;
+        let TeacherAnswer { vote, response, .. } = row.read()?;
         let rewarded = response.iter().filter(|stored| stored.paid);
         let rewards = rewarded.flat_map(|stored| (0..vote.pool()).map(|i| f32::from(i == stored.sample))).collect();
         let mut responses: Vec<Completion> = (0..vote.pool()).map(Completion::blank).collect();
@@ -66,7 +66,7 @@ impl Entry {
         let &EvalRow { version, slot: prompt_index, row, .. } = row;
         Ok(Self {
             step: version,
-            slot: prompt_index,
+            prompt_index,
             row,
             version,
             worker: String::new(),

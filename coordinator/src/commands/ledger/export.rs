@@ -2,8 +2,8 @@
 
 use super::Books;
 use super::entry::Entry;
+use quorum_core::text::count;
 use quorum_core::types::{Completion, Finish};
-use quorum_core::words::count;
 use quorum_data::Record;
 use quorum_data::table::{Cells, Table};
 use std::collections::HashSet;
@@ -24,20 +24,20 @@ struct Row<'a> {
     /// Responses of the group with the same answer.
     votes: Option<u64>,
     /// None once it was pruned.
-    said: Option<&'a Completion>,
+    completion: Option<&'a Completion>,
     /// Whether the policy sampled it. Log-probs are not stored for a teacher's responses.
     sampled: bool,
 }
 
 /// Writes the groups of all steps, then the teacher's answers that appear in no step. Returns a summary.
 pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
-    let imitates = books.material.config.imitates();
+    let imitates = books.inputs.config.imitates();
     let mut table = Table::create(to, &columns(&[]))?;
     let (mut responses, mut pruned, mut questions) = (0, 0, HashSet::new());
     let mut write = |entries: &[Entry], in_step: bool| {
         let rows: Vec<Row<'_>> = entries.iter().flat_map(|entry| rows(books, entry, in_step)).collect();
         responses += rows.len() as u64;
-        pruned += rows.iter().filter(|r| r.said.is_none()).count();
+        pruned += rows.iter().filter(|r| r.completion.is_none()).count();
         questions.extend(rows.iter().map(|r| r.entry.row));
         if rows.is_empty() { Ok(()) } else { table.write(&columns(&rows)) }
     };
@@ -51,14 +51,14 @@ pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
             write(&std::mem::take(&mut waiting), true)?;
         }
     }
-    let teacher_answers = books.history.lessons();
+    let teacher_answers = books.history.teacher_answers();
     for portion in Vec::from_iter(teacher_answers.filter(|e| !imitated.contains(&(e.version, e.row)))).chunks(PORTION) {
         write(&portion.iter().copied().map(Entry::of_teacher).collect::<Result<Vec<_>, _>>()?, false)?;
     }
     table.close()?;
     let mut summary = format!("{} to {}", count(responses, "response"), count(questions.len() as u64, "question"));
     if pruned > 0 {
-        let why = match (imitates, books.material.config.teacher.votes()) {
+        let why = match (imitates, books.inputs.config.teacher.votes()) {
             (true, _) => "the run keeps only one teacher response per question",
             (_, true) => "the run keeps only the teacher's answers, and its own texts up to checkpoint.texts_mb",
             _ => "the run dropped them (checkpoint.texts_mb keeps more)",
@@ -70,14 +70,14 @@ pub(super) fn responses(books: &Books, to: &Path) -> anyhow::Result<String> {
 
 /// The responses of a group.
 fn rows<'a>(books: &'a Books, entry: &'a Entry, in_step: bool) -> impl Iterator<Item = Row<'a>> {
-    let record = books.material.training_record(entry.row);
+    let record = books.inputs.training_record(entry.row);
     let image = record.and_then(|record| books.images(record));
-    let sampled = in_step && !books.material.config.imitates();
+    let sampled = in_step && !books.inputs.config.imitates();
     entry.vote.answers().into_iter().enumerate().map(move |(sample, answer)| {
         let cluster = entry.vote.clusters.iter().find(|c| c.samples.contains(&(sample as u32)));
         let votes = cluster.map(|c| c.samples.len() as u64);
         let completion = entry.response(sample);
-        Row { entry, sample, in_step, record, image: image.clone(), answer, votes, said: completion, sampled }
+        Row { entry, sample, in_step, record, image: image.clone(), answer, votes, completion, sampled }
     })
 }
 
@@ -91,7 +91,7 @@ fn columns(rows: &[Row<'_>]) -> [(&'static str, Cells); 17] {
     let finish = |c: &Completion| if c.finish == Finish::Length { "length" } else { "stop" }.to_owned();
     [
         ("step", whole(|r| r.in_step.then_some(r.entry.step + 1))),
-        ("slot", whole(|r| r.in_step.then_some(r.entry.slot.into()))),
+        ("slot", whole(|r| r.in_step.then_some(r.entry.prompt_index.into()))),
         ("sample", whole(|r| Some(r.sample as u64))),
         ("row", whole(|r| Some(r.entry.row))),
         ("question", text(|r| r.record.map(|record| record.question.clone()))),
@@ -99,10 +99,10 @@ fn columns(rows: &[Row<'_>]) -> [(&'static str, Cells); 17] {
         ("votes", whole(|r| r.votes)),
         ("outcome", text(|r| Some(r.entry.vote.outcome.label().to_owned()))),
         ("reward", real(|r| r.entry.rewards.get(r.sample).map(|reward| f64::from(*reward)))),
-        ("tokens", whole(|r| r.said.map(|c| c.tokens.len() as u64))),
-        ("logprob", real(|r| r.said.filter(|_| r.sampled).map(Completion::logprob))),
-        ("finish", Cells::Text(rows.iter().map(|r| r.said.map(finish)).collect())),
-        ("text", text(|r| r.said.map(|c| c.text.clone()))),
+        ("tokens", whole(|r| r.completion.map(|c| c.tokens.len() as u64))),
+        ("logprob", real(|r| r.completion.filter(|_| r.sampled).map(Completion::logprob))),
+        ("finish", Cells::Text(rows.iter().map(|r| r.completion.map(finish)).collect())),
+        ("text", text(|r| r.completion.map(|c| c.text.clone()))),
         ("id", text(|r| r.record?.id.clone())),
         ("image", text(|r| r.image.clone())),
         ("source", text(|r| Some(if r.sampled { "policy" } else { "teacher" }.to_owned()))),

@@ -3,8 +3,8 @@
 use super::{Books, FindOptions};
 use anyhow::ensure;
 use quorum_cluster::foreign::printable;
+use quorum_core::text::count;
 use quorum_core::vote::VoteRecord;
-use quorum_core::words::count;
 use quorum_server::web::search::Needle;
 use serde::Serialize;
 use std::fmt::Write;
@@ -31,7 +31,7 @@ pub(super) fn list(books: &Books, options: &FindOptions) -> anyhow::Result<Strin
     let (found, more) = search(books, options)?;
     if options.json {
         if more {
-            quorum_cluster::logging::tell(MORE);
+            quorum_cluster::logging::notify(MORE);
         }
         return Ok(serde_json::to_string_pretty(&found)? + "\n");
     }
@@ -64,7 +64,7 @@ fn search<'a>(books: &'a Books, options: &FindOptions) -> anyhow::Result<(Vec<Fo
     for step in steps.rev() {
         for row in books.browser.groups(step, step + 1)? {
             let vote: VoteRecord = serde_json::from_str(&row.vote)?;
-            let record = books.material.training_record(row.prompt);
+            let record = books.inputs.training_record(row.prompt);
             let meant = needle.as_ref().is_none_or(|needle| needle.is_in(row.prompt, &vote, record));
             if !meant || options.outcome.is_some_and(|outcome| outcome != vote.outcome) {
                 continue;

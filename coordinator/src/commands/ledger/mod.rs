@@ -14,9 +14,9 @@ use super::view::{Looked, look};
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use entry::Entry;
-use quorum_core::Purpose;
+use quorum_core::TaskKind;
 use quorum_core::vote::Outcome;
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
 use quorum_store::ledger::{Browser, History};
 use quorum_store::record::images;
 use quorum_store::rundir::LEDGER;
@@ -110,7 +110,7 @@ fn steps(text: &str) -> Result<Range<u64>, String> {
 struct Books {
     browser: Browser,
     history: History,
-    material: Arc<Material>,
+    inputs: Arc<RunInputs>,
     /// Steps that may have groups: those committed, and the one under way.
     steps: Range<u64>,
 }
@@ -120,14 +120,14 @@ impl Books {
         if let Some(labels) = labels {
             std::fs::File::open(labels).with_context(|| format!("--labels {}", labels.display()))?;
         }
-        let Looked { history, material: inputs, .. } = look(run_dir, data, labels)?;
+        let Looked { history, inputs, .. } = look(run_dir, data, labels)?;
         ensure!(
             !inputs.config.objective.kind.needs_responses(),
             "run {} learned from worked responses (objective.kind = \"sft\"): it has no votes or rewards",
             run_dir.display()
         );
         let steps = 0..history.committed() + u64::from(!history.open_groups.is_empty());
-        Ok(Self { browser: Browser::new(&run_dir.join(LEDGER)), history, material: inputs, steps })
+        Ok(Self { browser: Browser::new(&run_dir.join(LEDGER)), history, inputs, steps })
     }
 
     /// A step's groups with their responses, by prompt index. Skipped prompts are omitted.
@@ -138,12 +138,12 @@ impl Books {
 
     /// The names of a question's images, if they have any.
     fn images(&self, record: &quorum_data::Record) -> Option<String> {
-        images::joined(images::names(record, self.material.file_of(Purpose::Train)).into_iter().flatten())
+        images::joined(images::names(record, self.inputs.file_of(TaskKind::Train)).into_iter().flatten())
     }
 
     /// The reference answer of a question, where one is known.
     fn label(&self, row: u64) -> Option<&str> {
-        self.material.training_record(row)?.answer.as_deref()
+        self.inputs.training_record(row)?.answer.as_deref()
     }
 }
 

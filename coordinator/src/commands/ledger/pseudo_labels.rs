@@ -3,11 +3,11 @@
 use super::Books;
 use super::tally::Right;
 use anyhow::{Context, ensure};
-use quorum_core::{Purpose, RunConfig};
+use quorum_core::{RunConfig, TaskKind};
 use quorum_labels::interval::{SCORE, interval};
-use quorum_labels::lesson::Lesson;
 use quorum_labels::pool::pooled;
 use quorum_labels::teacher::Votes;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_store::ledger::EvalRow;
 use serde_json::{Value, json};
 
@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 #[derive(Default)]
 struct Count {
     rows: u64,
-    kept: u64,
+    selected: u64,
     /// Accuracy on labelled rows: `all_right` over all of them, `selected_right` over those selected for training.
     all_right: Right,
-    kept_right: Right,
+    selected_right: Right,
 }
 
 /// Recorded and recomputed pseudo-labels.
@@ -31,21 +31,21 @@ pub(super) struct Relabelled {
 }
 
 impl Count {
-    fn add(&mut self, books: &Books, row: u64, teacher_answer: &Lesson) {
+    fn add(&mut self, books: &Books, row: u64, teacher_answer: &TeacherAnswer) {
         self.rows += 1;
-        self.kept += u64::from(teacher_answer.pays());
-        let Some(label) = books.material.training_label(row) else { return };
-        let grader = books.material.grader(books.material.training_record(row));
+        self.selected += u64::from(teacher_answer.is_trained_on());
+        let Some(label) = books.inputs.training_label(row) else { return };
+        let grader = books.inputs.grader(books.inputs.training_record(row));
         let right =
             teacher_answer.answer().and_then(|answer| grader.read(answer)).is_some_and(|a| label.accepts_answer(&a));
         self.all_right.add(right);
-        if teacher_answer.pays() {
-            self.kept_right.add(right);
+        if teacher_answer.is_trained_on() {
+            self.selected_right.add(right);
         }
     }
 
-    fn told(&self) -> Value {
-        json!({"rows": self.rows, "kept": self.kept, "right": self.all_right.share(), "kept_right": self.kept_right.share()})
+    fn to_json(&self) -> Value {
+        json!({"rows": self.rows, "kept": self.selected, "right": self.all_right.share(), "kept_right": self.selected_right.share()})
     }
 
     fn text(&self) -> String {
@@ -53,8 +53,8 @@ impl Count {
             let [low, high] = interval(&Vec::from_iter((0..r.of).map(|i| f64::from(i < r.right))), SCORE);
             Some(format!("; {name} {:.1} % [{:.1}, {:.1}]", 100.0 * r.share()?, 100.0 * low, 100.0 * high))
         };
-        let shares = [share("accuracy of the kept", self.kept_right), share("of all", self.all_right)];
-        format!("{} of {} kept{}\n", self.kept, self.rows, String::from_iter(shares.into_iter().flatten()))
+        let shares = [share("accuracy of the kept", self.selected_right), share("of all", self.all_right)];
+        format!("{} of {} kept{}\n", self.selected, self.rows, String::from_iter(shares.into_iter().flatten()))
     }
 }
 
@@ -64,22 +64,23 @@ impl Relabelled {
         let (votes, was, would) = Default::default();
         let mut this = Self { votes, was, would, changed: 0 };
         let answers: Vec<&EvalRow> =
-            books.history.evals.iter().filter(|e| e.purpose == Purpose::Teach.name()).collect();
+            books.history.evals.iter().filter(|e| e.purpose == TaskKind::Teach.name()).collect();
         for generation in answers.chunk_by(|a, b| a.version == b.version) {
             let version = generation[0].version;
-            let read = |e: &&EvalRow| Ok((e.row, e.read::<Lesson>()?));
+            let read = |e: &&EvalRow| Ok((e.row, e.read::<TeacherAnswer>()?));
             let mut answered = generation.iter().map(read).collect::<anyhow::Result<Vec<_>>>()?;
             answered.sort_by_key(|(row, _)| *row);
             ensure!(
                 rule.pool.neighbours == 0
-                    || books.material.config.pool.neighbours > 0
+                    || books.inputs.config.pool.neighbours > 0
                     || answered.iter().any(|(_, l)| l.features.is_some()),
                 "pool.neighbours: this run recorded no image features; only a run with pool.neighbours above 0 does"
             );
-            for (row, teacher_answer) in pooled(&books.material, rule, &answered)? {
-                let recorded = books.material.teacher.of(version, row).context("the ledger lacks a pseudo-label")?;
-                let pseudo_label =
-                    |teacher_answer: &Lesson| teacher_answer.vote.majority.clone().filter(|_| teacher_answer.pays());
+            for (row, teacher_answer) in pooled(&books.inputs, rule, &answered)? {
+                let recorded = books.inputs.teacher.of(version, row).context("the ledger lacks a pseudo-label")?;
+                let pseudo_label = |teacher_answer: &TeacherAnswer| {
+                    teacher_answer.vote.majority.clone().filter(|_| teacher_answer.is_trained_on())
+                };
                 let differs = pseudo_label(&recorded) != pseudo_label(&teacher_answer);
                 ensure!(
                     !(same && differs && recorded.pool.is_some()),
@@ -95,8 +96,8 @@ impl Relabelled {
         Ok(this)
     }
 
-    pub fn told(&self) -> Value {
-        json!({"was": self.was.told(), "would": self.would.told(), "changed": self.changed})
+    pub fn to_json(&self) -> Value {
+        json!({"was": self.was.to_json(), "would": self.would.to_json(), "changed": self.changed})
     }
 
     pub fn text(&self, same: bool) -> String {

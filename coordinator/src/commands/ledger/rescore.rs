@@ -2,16 +2,16 @@
 
 use super::entry::Entry;
 use super::pseudo_labels::Relabelled;
-use super::tally::{Right, Tally, paying};
+use super::tally::{Right, Tally, rewarded_answer};
 use super::{Books, RescoreOptions};
 use anyhow::{bail, ensure};
 use quorum_core::RunConfig;
 use quorum_core::answer::Grader;
-use quorum_core::purpose::Purpose;
 use quorum_core::reward::RewardSource;
+use quorum_core::task::TaskKind;
+use quorum_core::text::count;
 use quorum_core::vote::{self, VoteRecord};
-use quorum_core::words::count;
-use quorum_labels::pay::{Due, blanks, pay, pay_teacher, use_of};
+use quorum_labels::reward::{Due, blanks, group_rewards, teacher_rewards, use_of};
 use quorum_labels::teacher::Votes;
 use quorum_store::rundir::CONFIG;
 use serde_json::{Value, json};
@@ -99,7 +99,7 @@ fn answerable(own: &RunConfig, requested: &RunConfig) -> anyhow::Result<bool> {
 }
 
 pub(super) fn rescore(books: &Books, requested: &RunConfig, options: &RescoreOptions) -> anyhow::Result<String> {
-    let own = &books.material.config;
+    let own = &books.inputs.config;
     let reads_anew = answerable(own, requested)?;
     let reward = requested.rollout.reward.rule();
     let needs_texts = reads_anew || reward.reads_responses || requested.rollout.overlong_buffer > 0;
@@ -115,7 +115,8 @@ pub(super) fn rescore(books: &Books, requested: &RunConfig, options: &RescoreOpt
                 sums.pruned += 1;
                 continue;
             }
-            let (vote, rewards) = paid(books, requested, &entry, reads_anew, relabelled.as_ref().map(|r| &r.votes))?;
+            let (vote, rewards) =
+                rescore_group(books, requested, &entry, reads_anew, relabelled.as_ref().map(|r| &r.votes))?;
             if same {
                 verify(&entry, &rewards)?;
             }
@@ -137,8 +138,9 @@ pub(super) fn rescore(books: &Books, requested: &RunConfig, options: &RescoreOpt
         _ => {}
     }
     if options.json {
-        let pseudo_labels = relabelled.as_ref().map(Relabelled::told);
-        let all = json!({ "was": told(&sums.was), "would": told(&sums.would), "pseudo_labels": pseudo_labels });
+        let pseudo_labels = relabelled.as_ref().map(Relabelled::to_json);
+        let all =
+            json!({ "was": tally_json(&sums.was), "would": tally_json(&sums.would), "pseudo_labels": pseudo_labels });
         return Ok(all.to_string() + "\n");
     }
     let groups = (sums.was.groups > 0).then(|| text(&sums, &steps, same, requested));
@@ -146,13 +148,13 @@ pub(super) fn rescore(books: &Books, requested: &RunConfig, options: &RescoreOpt
 }
 
 /// The totals as JSON, with null for unknown values.
-fn told(tally: &Tally) -> Value {
+fn tally_json(tally: &Tally) -> Value {
     json!({
         "groups": tally.groups,
         "teaching": tally.share(tally.teaching),
         "dropped": tally.share(tally.dropped),
         "mean_reward": tally.mean_reward(),
-        "paying_right": tally.paying_right.share(),
+        "paying_right": tally.rewarded_right.share(),
         "teaching_right": tally.teaching_right.share(),
         "teaching_right_by_thirds": tally.thirds.map(Right::share),
     })
@@ -160,12 +162,12 @@ fn told(tally: &Tally) -> Value {
 
 /// The grader for a row's answers under `rule`.
 fn grader(books: &Books, rule: &RunConfig, row: u64) -> Grader {
-    let choices = books.material.training_record(row).map(|record| books.material.choices(record));
+    let choices = books.inputs.training_record(row).map(|record| books.inputs.choices(record));
     rule.vote.grader().with_choices(choices.unwrap_or_default())
 }
 
 /// Computes a group's vote and rewards under `rule`, using that rule's `pooled` pseudo-labels if given.
-fn paid(
+fn rescore_group(
     books: &Books,
     rule: &RunConfig,
     entry: &Entry,
@@ -178,18 +180,19 @@ fn paid(
     if rule.rollout.reward.rule().needs_labels && label.is_none() {
         bail!("row {} has no label, and this reward needs labels; name the file with --labels FILE", entry.row);
     }
-    let teacher = pooled.unwrap_or(&books.material.teacher).of(entry.step, entry.row);
+    let teacher = pooled.unwrap_or(&books.inputs.teacher).of(entry.step, entry.row);
     if let Some(teacher_answer) = teacher.as_ref().filter(|_| pooled.is_some() && rule.imitates()) {
         let rewarded = teacher_answer.response.as_ref().map_or(0, |response| response.sample);
-        let rewards =
-            (0..teacher_answer.vote.pool()).filter(|_| teacher_answer.pays()).map(|i| f32::from(i == rewarded));
+        let rewards = (0..teacher_answer.vote.pool())
+            .filter(|_| teacher_answer.is_trained_on())
+            .map(|i| f32::from(i == rewarded));
         return Ok((teacher_answer.vote.clone(), rewards.collect()));
     }
     if rule.imitates() {
         return Ok(imitated(books, rule, entry, label));
     }
     // Without the data, only the recorded clusters know a question's choices.
-    let readable = reads_anew || rule.vote.rules < 2 || books.material.training_record(entry.row).is_some();
+    let readable = reads_anew || rule.vote.rules < 2 || books.inputs.training_record(entry.row).is_some();
     let vote = match &entry.responses {
         Some(responses) if readable && !rule.vote.by_program() => {
             vote::vote_with(&vote::answers(responses, &rule.vote, rule.rollout.truncated), &rule.vote, &grader)
@@ -197,27 +200,27 @@ fn paid(
         _ => entry.vote.recounted(&rule.vote),
     };
     let teacher = teacher.map(|t| if pooled.is_some() { t.vote.clone() } else { t.vote.recounted(&rule.vote) });
-    let blank = || Cow::Owned(blanks(rule, Purpose::Train, vote.pool()));
+    let blank = || Cow::Owned(blanks(rule, TaskKind::Train, vote.pool()));
     let responses = entry.responses.as_deref().map_or_else(blank, Cow::Borrowed);
     let due =
         Due { step: entry.step, row: entry.row, responses: &responses, vote: &vote, taught: teacher.as_ref(), label };
-    let rewards = pay(rule, &due);
+    let rewards = group_rewards(rule, &due);
     Ok((vote, rewards))
 }
 
 /// Vote and rewards of a self-training group. At most one response is rewarded: the stored one if it is among the best, else the first best.
 fn imitated(books: &Books, rule: &RunConfig, entry: &Entry, label: Option<&str>) -> (VoteRecord, Vec<f32>) {
     let vote = entry.vote.recounted(&rule.vote);
-    let responses = blanks(rule, Purpose::Teach, vote.pool());
+    let responses = blanks(rule, TaskKind::Teach, vote.pool());
     // Rewards were computed at the version at which the teacher answered.
     let (step, row) = (entry.version, entry.row);
     let due = Due { step, row, responses: &responses, vote: &vote, taught: None, label };
-    let same = rule.rollout.reward == books.material.config.rollout.reward;
-    if same && entry.rewards.is_empty() && entry.vote.outcome.pays() {
+    let same = rule.rollout.reward == books.inputs.config.rollout.reward;
+    if same && entry.rewards.is_empty() && entry.vote.outcome.has_winner() {
         // Every response with the winning answer was truncated.
         return (vote, Vec::new());
     }
-    let amounts = pay_teacher(rule, &due);
+    let amounts = teacher_rewards(rule, &due);
     let most = amounts.iter().copied().fold(0.0, f32::max);
     let best = |i: &usize| most > 0.0 && amounts.get(*i) == Some(&most);
     let stored = (0..amounts.len()).find(|i| entry.response(*i).is_some() || entry.reward(*i) > 0.0);
@@ -234,7 +237,7 @@ fn verify(entry: &Entry, rewards: &[f32]) -> anyhow::Result<()> {
     if rewards == entry.rewards {
         return Ok(());
     }
-    let location = format!("step {}, slot {} (row {})", entry.step + 1, entry.slot, entry.row);
+    let location = format!("step {}, slot {} (row {})", entry.step + 1, entry.prompt_index, entry.row);
     let why = "the ledger is of another version of Quorum, or labels changed since";
     match rewards.iter().zip(&entry.rewards).position(|(a, b)| a != b) {
         Some(i) => {
@@ -251,7 +254,7 @@ fn verify(entry: &Entry, rewards: &[f32]) -> anyhow::Result<()> {
 
 /// Whether the rewarded answer matches the label; `None` if either is missing.
 fn right(grader: &Grader, label: Option<&str>, vote: &VoteRecord, rewards: &[f32]) -> Option<bool> {
-    let (truth, key) = (grader.label(label?)?, paying(vote, rewards)?);
+    let (truth, key) = (grader.label(label?)?, rewarded_answer(vote, rewards)?);
     Some(vote.clusters.iter().any(|cluster| cluster.key == key && truth.accepts_cluster(cluster)))
 }
 
@@ -277,9 +280,9 @@ fn text(sums: &Sums, steps: &Range<u64>, same: bool, requested: &RunConfig) -> S
     row("groups with non-zero advantage", &|t| percent(t.share(t.teaching)));
     row("groups dropped (no reward)", &|t| percent(t.share(t.dropped)));
     row("mean reward", &|t| format!("{:.4}", t.mean_reward()));
-    if was.paying_right.of + would.paying_right.of > 0 {
+    if was.rewarded_right.of + would.rewarded_right.of > 0 {
         let share = |right: Right| right.share().map_or("-".to_owned(), percent);
-        row("pseudo-label accuracy: all", &|t| share(t.paying_right));
+        row("pseudo-label accuracy: all", &|t| share(t.rewarded_right));
         row("  with non-zero advantage", &|t| share(t.teaching_right));
         for (i, name) in ["first", "second", "last"].into_iter().enumerate() {
             row(&format!("    {name} third of the steps"), &|t| t.thirds.get(i).map_or(String::new(), |r| share(*r)));
@@ -317,7 +320,7 @@ fn remarks(out: &mut String, sums: &Sums, same: bool, requested: &RunConfig) {
 mod tests {
     use super::*;
     use quorum_core::vote::VoteRule;
-    use quorum_labels::pay::answers;
+    use quorum_labels::reward::answers;
 
     #[test]
     fn a_program_is_not_asked_again_but_compared_with() {

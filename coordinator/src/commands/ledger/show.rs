@@ -4,10 +4,10 @@ use super::Books;
 use super::entry::Entry;
 use super::find::excerpt;
 use anyhow::{Context, ensure};
+use quorum_core::text::count;
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::VoteRecord;
-use quorum_core::words::count;
-use quorum_labels::lesson::Lesson;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use std::fmt::Write;
 
 // Writing to a String cannot fail.
@@ -26,7 +26,7 @@ pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Resu
         entry.version,
         if entry.worker.is_empty() { String::new() } else { format!(", sampled by {}", entry.worker) }
     );
-    match books.material.training_record(entry.row) {
+    match books.inputs.training_record(entry.row) {
         Some(record) => {
             lines(&mut out, "system: ", record.system.as_deref().unwrap_or_default());
             lines(&mut out, "", &record.question);
@@ -51,7 +51,7 @@ pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Resu
     for (i, answer) in entry.vote.answers().into_iter().enumerate() {
         let completion = entry.response(i);
         // Self-training does not store log-probs.
-        let logprob = completion.filter(|_| !books.material.config.imitates()).map(Completion::logprob);
+        let logprob = completion.filter(|_| !books.inputs.config.imitates()).map(Completion::logprob);
         response(&mut out, (i, answer), entry.reward(i), completion, logprob);
     }
     Ok(out)
@@ -59,12 +59,13 @@ pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Resu
 
 /// Writes the answer clusters, and which vote or rule determined the rewards.
 fn votes(out: &mut String, books: &Books, entry: &Entry) {
-    let config = &books.material.config;
-    let truth = books.material.training_label(entry.row);
-    let teacher_answer = books.material.teacher.of(entry.step, entry.row);
+    let config = &books.inputs.config;
+    let truth = books.inputs.training_label(entry.row);
+    let teacher_answer = books.inputs.teacher.of(entry.step, entry.row);
     let teacher_vote = teacher_answer.as_ref().map(|teacher_answer| &teacher_answer.vote);
-    let deciding_vote: Option<&VoteRecord> = if config.pays_by_own_vote() { Some(&entry.vote) } else { teacher_vote };
-    let answer = super::tally::paying(&entry.vote, &entry.rewards);
+    let deciding_vote: Option<&VoteRecord> =
+        if config.rewards_by_own_vote() { Some(&entry.vote) } else { teacher_vote };
+    let answer = super::tally::rewarded_answer(&entry.vote, &entry.rewards);
     let vote = &entry.vote;
     line!(out, "\nvote: {}, agreement {:.0} %", vote.outcome.label(), 100.0 * vote.agreement);
     for cluster in &vote.clusters {
@@ -83,7 +84,7 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
         return pseudo_label(out, teacher_answer, &reason);
     }
     match (teacher_vote, deciding_vote) {
-        (_, None) if !config.objective.kind.is_paid() => {
+        (_, None) if !config.objective.kind.uses_rewards() => {
             line!(out, "no reward decides what is learned with this objective.kind");
         }
         (_, None) if !config.teacher.votes() => {
@@ -103,7 +104,7 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
 }
 
 /// Writes the pseudo-label that the pool stage derived from the teacher's answers.
-fn pseudo_label(out: &mut String, teacher_answer: &Lesson, reason: &str) {
+fn pseudo_label(out: &mut String, teacher_answer: &TeacherAnswer, reason: &str) {
     line!(out, "\npseudo-label: {}, {reason}", excerpt(teacher_answer.answer().unwrap_or("none")));
     let Some(label) = teacher_answer.pseudo_label() else { return };
     line!(out, "  teacher  share of pool  after prior  with neighbours");

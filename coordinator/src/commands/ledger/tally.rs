@@ -1,7 +1,7 @@
 //! Reward totals over groups. Pure.
 
 use quorum_core::vote::VoteRecord;
-use quorum_labels::pay::Use;
+use quorum_labels::reward::Use;
 
 /// An accuracy counter: `right` out of `of` cases with a label.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -31,9 +31,9 @@ pub(super) struct Tally {
     pub dropped: u64,
     pub responses: u64,
     /// Sum of all rewards.
-    pub paid: f64,
+    pub reward_sum: f64,
     /// Accuracy of the rewarded answer over all rewarded groups; `teaching_right` covers only those with non-zero advantage.
-    pub paying_right: Right,
+    pub rewarded_right: Right,
     pub teaching_right: Right,
     /// `teaching_right` for each third of the steps.
     pub thirds: [Right; 3],
@@ -44,14 +44,14 @@ impl Tally {
     pub fn add(&mut self, third: usize, used: Use, rewards: &[f32], responses: u32, right: Option<bool>) {
         self.groups += 1;
         self.responses += u64::from(responses);
-        self.paid += rewards.iter().map(|r| f64::from(*r)).sum::<f64>();
+        self.reward_sum += rewards.iter().map(|r| f64::from(*r)).sum::<f64>();
         match used {
             Use::Teaches => self.teaching += 1,
             Use::Dropped => self.dropped += 1,
             Use::Flat => {}
         }
         let Some(right) = right.filter(|_| used != Use::Dropped) else { return };
-        self.paying_right.add(right);
+        self.rewarded_right.add(right);
         if used == Use::Teaches {
             self.teaching_right.add(right);
             if let Some(third) = self.thirds.get_mut(third) {
@@ -65,12 +65,12 @@ impl Tally {
     }
 
     pub fn mean_reward(&self) -> f64 {
-        self.paid / self.responses.max(1) as f64
+        self.reward_sum / self.responses.max(1) as f64
     }
 }
 
 /// Key of the answer with the highest mean reward, if that is positive. Ties go to the answer with more votes.
-pub(super) fn paying<'a>(vote: &'a VoteRecord, rewards: &[f32]) -> Option<&'a str> {
+pub(super) fn rewarded_answer<'a>(vote: &'a VoteRecord, rewards: &[f32]) -> Option<&'a str> {
     let mut best: Option<(f64, &str)> = None;
     for cluster in &vote.clusters {
         let reward_sum: f64 =
@@ -91,12 +91,12 @@ mod tests {
     #[test]
     fn the_answer_that_pays_is_the_one_paid_most() {
         let vote = vote(&["4", "5", "4", "6"].map(|a| Some(a.to_owned())), &VoteRule::default());
-        assert_eq!(paying(&vote, &[1.0, 0.0, 1.0, 0.0]), Some("4"));
-        assert_eq!(paying(&vote, &[0.5, 0.25, 0.5, 0.25]), Some("4"));
-        assert_eq!(paying(&vote, &[0.0, 0.0, 0.0, 1.0]), Some("6"), "a teacher's");
-        assert_eq!(paying(&vote, &[0.0; 4]), None);
-        assert_eq!(paying(&vote, &[-1.0, -0.5, -1.0, -1.0]), None);
-        assert_eq!(paying(&vote, &[]), None);
+        assert_eq!(rewarded_answer(&vote, &[1.0, 0.0, 1.0, 0.0]), Some("4"));
+        assert_eq!(rewarded_answer(&vote, &[0.5, 0.25, 0.5, 0.25]), Some("4"));
+        assert_eq!(rewarded_answer(&vote, &[0.0, 0.0, 0.0, 1.0]), Some("6"), "a teacher's");
+        assert_eq!(rewarded_answer(&vote, &[0.0; 4]), None);
+        assert_eq!(rewarded_answer(&vote, &[-1.0, -0.5, -1.0, -1.0]), None);
+        assert_eq!(rewarded_answer(&vote, &[]), None);
     }
 
     #[test]
@@ -107,7 +107,7 @@ mod tests {
         t.add(2, Use::Flat, &[1.0, 1.0], 2, Some(true));
         t.add(2, Use::Dropped, &[], 2, None);
         assert_eq!((t.share(t.teaching), t.share(t.dropped), t.mean_reward()), (0.5, 0.25, 0.5));
-        assert_eq!((t.paying_right, t.teaching_right), (Right { right: 2, of: 3 }, Right { right: 1, of: 2 }));
+        assert_eq!((t.rewarded_right, t.teaching_right), (Right { right: 2, of: 3 }, Right { right: 1, of: 2 }));
         assert_eq!(t.thirds.map(Right::share), [Some(1.0), None, Some(0.0)]);
     }
 }

@@ -4,7 +4,7 @@ use super::{identity, resolved};
 use anyhow::{bail, ensure};
 use quorum_core::RunConfig;
 use quorum_data::{Limits, decode};
-use quorum_store::record::aside;
+use quorum_store::record::skipped;
 use quorum_store::rundir::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT};
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -121,7 +121,7 @@ fn is_image(file: &Path) -> bool {
 /// Whether `path` is an entry of a run directory that the run writes, now or later.
 fn is_of_a_run(path: &Path) -> bool {
     const FILES: &[&str] =
-        &[CONFIG, REPORT, ENDPOINTS, LOCK, aside::FILE, "owner.json", "metrics.jsonl", "timing.jsonl", "trace.json"];
+        &[CONFIG, REPORT, ENDPOINTS, LOCK, skipped::FILE, "owner.json", "metrics.jsonl", "timing.jsonl", "trace.json"];
     const FOLDERS: &[&str] = &["checkpoints", "logs", "tensorboard", "weights"];
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let evaluated = name.strip_prefix("eval-").and_then(|rest| rest.strip_suffix(".jsonl"));

@@ -88,7 +88,7 @@ impl Output {
     /// Prints a message about the output, on stderr if the output itself is stdout.
     pub fn announce(&self, text: &str) -> anyhow::Result<()> {
         match self.target {
-            Target::Stdout => quorum_cluster::logging::tell(text),
+            Target::Stdout => quorum_cluster::logging::notify(text),
             _ => super::print::show(&format!("{text}\n"))?,
         }
         Ok(())

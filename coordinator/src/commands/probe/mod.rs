@@ -42,7 +42,7 @@ pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<
         bail!(line);
     }
     ensure!(
-        config.objective.kind.is_paid(),
+        config.objective.kind.uses_rewards(),
         "this objective.kind uses no votes: \"sft\" learns from worked responses, \"distillation\" from a teacher's token probabilities"
     );
     let reward = config.rollout.reward.rule();
@@ -64,7 +64,9 @@ pub(super) fn probe(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<
     // The forecast's reasons may mention only the length limit, so add this hint if it is missing.
     let named = seen.forecast.reasons.iter().any(|reason| reason.text.contains("--short-answers"));
     if seen.forecast.missing > 0.5 && !named && !config.vote.extract.whole && !config.vote.by_program() {
-        logging::tell("most responses have no boxed answer; if the model answers in a few words, pass --short-answers");
+        logging::notify(
+            "most responses have no boxed answer; if the model answers in a few words, pass --short-answers",
+        );
     }
     Ok(if seen.forecast.verdict == Outlook::Hopeless { ExitCode::from(HOPELESS) } else { ExitCode::SUCCESS })
 }

@@ -3,9 +3,9 @@
 use crate::commands::scratch::{cluster, section, written};
 use anyhow::Context;
 use quorum_core::RunConfig;
-use quorum_core::config::{CheckpointSection, ObjectiveKind, TeacherSection, ViewSection};
-use quorum_core::purpose::Purpose;
+use quorum_core::config::{AugmentationSection, CheckpointSection, ObjectiveKind, TeacherSection};
 use quorum_core::reward::RewardSource;
+use quorum_core::task::TaskKind;
 use quorum_data::decode::Limits;
 use quorum_data::{Record, blank, order, prompts_of_step};
 use quorum_preflight::prepare::{fit::fit, training_data};
@@ -17,7 +17,7 @@ const DATA: &str = "questions.parquet";
 
 /// One row of the probe's data set.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Asked {
+pub(super) struct ProbePrompt {
     /// Index of the question, shared by its original and blank-image rows.
     pub question: usize,
     pub blind: bool,
@@ -30,7 +30,7 @@ pub(super) struct Rehearsal {
     /// The configuration of a real run on all of the data.
     pub real: RunConfig,
     /// By row.
-    pub asked: Vec<Asked>,
+    pub prompts: Vec<ProbePrompt>,
     /// Number of questions that have images but no text.
     pub wordless: usize,
     /// Number of questions in the full data set.
@@ -45,7 +45,7 @@ impl Rehearsal {
             train.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
         }
         for note in quorum_preflight::prepare::unusual::of_data(Some(&train), None) {
-            quorum_cluster::logging::tell(&format!("note: {note}"));
+            quorum_cluster::logging::notify(&format!("note: {note}"));
         }
         let n = (prompts as usize).min(train.len());
         let (real, _) = fit(config.clone(), train.len() as u64);
@@ -59,24 +59,24 @@ impl Rehearsal {
         quorum_data::writer::write_parquet(&data, &written)?;
         let images = written.iter().any(|r| !r.images.is_empty());
         let config = rehearsed(config, &data, &dir.join(RUN), n, images);
-        Ok(Self { config, real, asked: probe_prompts, wordless, questions: train.len() as u64 })
+        Ok(Self { config, real, prompts: probe_prompts, wordless, questions: train.len() as u64 })
     }
 }
 
 /// Builds the rows, permuted so that the run's shuffled order yields the original questions first and the blank-image copies second.
-fn arranged(records: &[&Record], config: &RunConfig) -> anyhow::Result<(Vec<Asked>, Vec<Record>)> {
+fn arranged(records: &[&Record], config: &RunConfig) -> anyhow::Result<(Vec<ProbePrompt>, Vec<Record>)> {
     let limits = Limits::from(&config.data);
     let mut entries = Vec::new();
     for (question, record) in records.iter().enumerate() {
         let record = Record { id: None, answer: None, response: None, ..(*record).clone() };
         let label = records.get(question).and_then(|r| r.answer.clone());
-        entries.push((Asked { question, blind: false, label }, record));
+        entries.push((ProbePrompt { question, blind: false, label }, record));
     }
     for question in 0..records.len() {
         let Some((_, seen)) = entries.get(question).filter(|(_, r)| !r.images.is_empty()) else { continue };
         let images = seen.images.iter().map(|image| blank(image, &limits)).collect::<Result<_, _>>()?;
         let record = Record { images, ..seen.clone() };
-        entries.push((Asked { question, blind: true, label: None }, record));
+        entries.push((ProbePrompt { question, blind: true, label: None }, record));
     }
     let row_order = order(config.run.seed, 0, entries.len());
     let mut by_row: Vec<_> = row_order.into_iter().zip(entries).collect();
@@ -116,11 +116,11 @@ fn rehearsed(config: &RunConfig, data: &Path, dir: &Path, prompts: usize, images
 /// Applies the teacher's sampling settings, because in self-training only the teacher samples.
 fn as_the_teacher(c: &mut RunConfig) {
     let teacher = &c.teacher;
-    let augmentation = Purpose::Teach.views(c, 0);
+    let augmentation = TaskKind::Teach.augmentation(c, 0);
     c.rollout.group_size = teacher.samples;
     c.rollout.temperature = teacher.temperature;
     (c.rollout.top_p, c.rollout.top_k, c.rollout.train_size) = (1.0, 0, 0);
-    c.view = ViewSection { count: teacher.views, ..augmentation };
+    c.view = AugmentationSection { count: teacher.views, ..augmentation };
 }
 
 #[cfg(test)]

@@ -5,9 +5,9 @@ use anyhow::{Context, anyhow, ensure};
 use prost::Message;
 use quorum_core::anchor::Anchors;
 use quorum_core::group::Group;
+use quorum_core::health::Point;
 use quorum_core::probe::{Forecast, Sampled, forecast};
-use quorum_core::verdict::Point;
-use quorum_labels::pay::{Use, use_of};
+use quorum_labels::reward::{Use, use_of};
 use quorum_proto::v1;
 use quorum_store::ledger::{Browser, Ledger, SAMPLING_SECONDS};
 use quorum_store::record::step_metrics::{self, Responses};
@@ -44,7 +44,7 @@ pub(super) fn read(run_dir: &Path, rehearsal: &Rehearsal) -> anyhow::Result<Seen
             groups += 1;
             let body = row.body.context("the rehearsal's ledger lacks its responses")?;
             let group = Group::try_from(v1::GroupMsg::decode(&*body)?).map_err(|e| anyhow!("{e}"))?;
-            let prompt = usize::try_from(row.prompt).ok().and_then(|row| rehearsal.asked.get(row));
+            let prompt = usize::try_from(row.prompt).ok().and_then(|row| rehearsal.prompts.get(row));
             let prompt =
                 prompt.with_context(|| format!("the rehearsal asked row {}, which it does not have", row.prompt))?;
             let of = if prompt.blind { &mut blind } else { &mut seen };
@@ -82,8 +82,8 @@ fn workload(rehearsal: &Rehearsal, images: bool) -> (f64, f64) {
         return (trained + beside, trained);
     }
     // Each teacher generation answers the prompts trained on until the next one. Only one response per group is trained on.
-    let teacher_prompts: u64 = real.lessons().into_iter().map(|s| (s.end - s.start) * per_step).sum();
-    let teacher_prompts = teacher_prompts.min(real.lessons().len() as u64 * rehearsal.questions);
+    let teacher_prompts: u64 = real.teacher_rounds().into_iter().map(|s| (s.end - s.start) * per_step).sum();
+    let teacher_prompts = teacher_prompts.min(real.teacher_rounds().len() as u64 * rehearsal.questions);
     (teacher_prompts as f64 + beside, trained / f64::from(real.teacher.samples.max(1)))
 }
 

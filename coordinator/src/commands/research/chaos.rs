@@ -3,14 +3,14 @@
 use crate::commands::options::RunOptions;
 use crate::commands::scratch::{Scratch, cluster, unless_stopped};
 use crate::commands::subrun::{Subruns, run_quietly};
-use crate::show::say;
+use crate::show::print;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use quorum_cluster::os::{self, dies_with_us};
 use quorum_core::RunConfig;
 use quorum_core::seed::Stream;
 use quorum_core::shell;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_labels::program::last_line;
 use quorum_preflight::prepare::{RunRequest, configuration, fit::lacking};
 use quorum_store::rundir::{CONFIG, REPORT};
@@ -87,7 +87,7 @@ pub fn chaos(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCod
     let same = unless_stopped(move || test.run());
     if options.to.is_some() || !matches!(same, Ok(true)) {
         std::mem::forget(scratch);
-        say(&format!("both runs are in {}", shell::path(&dir)));
+        print(&format!("both runs are in {}", shell::path(&dir)));
     }
     Ok(if same? { ExitCode::SUCCESS } else { ExitCode::from(APART) })
 }
@@ -108,17 +108,17 @@ impl Test {
     /// Executes both runs, prints their results and returns whether they are identical.
     fn run(mut self) -> anyhow::Result<bool> {
         let (alone, hit) = (self.dir.join("undisturbed"), self.dir.join("disturbed"));
-        say(&format!("the undisturbed run; to watch it: coordinator status {} --watch", shell::path(&alone)));
+        print(&format!("the undisturbed run; to watch it: coordinator status {} --watch", shell::path(&alone)));
         let began = Instant::now();
         run_quietly(&mut self.command(&alone)?).context("undisturbed")?;
         let seconds = began.elapsed().as_secs_f64();
         let reference = End::of(&alone)?;
-        say(&format!("{reference}, {seconds:.0} s\nthe same, disturbed"));
+        print(&format!("{reference}, {seconds:.0} s\nthe same, disturbed"));
         let began = Instant::now();
         let done = self.disturbed(&hit, seconds)?;
         let end = End::of(&hit)?;
-        say(&format!("{end}, {:.0} s, after {}", began.elapsed().as_secs_f64(), told(&done)));
-        say(match end == reference {
+        print(&format!("{end}, {:.0} s, after {}", began.elapsed().as_secs_f64(), describe_faults(&done)));
+        print(match end == reference {
             true => "bitwise identical: the weights and the metrics of every step",
             false => "NOT THE SAME",
         });
@@ -230,7 +230,7 @@ fn signal(pid: u32, signal: i32) {
     }
 }
 
-fn told(done: &BTreeMap<String, u32>) -> String {
+fn describe_faults(done: &BTreeMap<String, u32>) -> String {
     let each: Vec<String> = done.iter().map(|(what, n)| format!("{what} {}", count((*n).into(), "time"))).collect();
     if each.is_empty() { "nothing: it was over before".into() } else { each.join(", ") }
 }
@@ -241,7 +241,7 @@ struct End {
     steps: u64,
     weights: String,
     /// The contents of metrics.jsonl.
-    figures: String,
+    metrics: String,
 }
 
 impl End {
@@ -254,7 +254,7 @@ impl End {
         Ok(Self {
             steps: report["steps"].as_u64().unwrap_or_default(),
             weights: report["weights_sha256"].as_str().unwrap_or_default().to_owned(),
-            figures: read("metrics.jsonl")?,
+            metrics: read("metrics.jsonl")?,
         })
     }
 }

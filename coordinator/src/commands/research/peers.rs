@@ -4,11 +4,11 @@
 use crate::commands::options::RunOptions;
 use crate::commands::run::HALTED;
 use crate::commands::subrun::{Reported, Subruns, run_visibly};
-use crate::show::say;
+use crate::show::print;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use quorum_core::RunConfig;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_preflight::prepare::fit::{fit, lacking};
 use quorum_preflight::prepare::{configuration, usable_training_data};
 use quorum_store::rundir::LEDGER;
@@ -41,7 +41,7 @@ pub fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
     let mut models = [PathBuf::from(&config.model.path), std::path::absolute(&second.model.path)?];
     let questions = common_questions(&config, &second)?;
     let (config, _) = fit(config, questions);
-    let generations = config.lessons();
+    let generations = config.teacher_rounds();
     ensure!(!generations.is_empty(), "there is no step to learn in: set run.steps or run.epochs");
     let (subruns, to) = (Subruns::new(run, None), std::path::absolute(&options.to)?);
     for (before, steps) in (0..).zip(&generations) {
@@ -54,7 +54,7 @@ pub fn peers(run: &RunOptions, options: &PeersOptions) -> anyhow::Result<()> {
         models = Generation { subruns: &subruns, config, dir, title, models }.learn()?;
     }
     let [first, second] = models.each_ref().map(|model| model.display());
-    say(&format!("\nafter {} the models are {first} and {second}", count(generations.len() as u64, "generation")));
+    print(&format!("\nafter {} the models are {first} and {second}", count(generations.len() as u64, "generation")));
     Ok(())
 }
 
@@ -105,12 +105,12 @@ impl Generation<'_> {
         for (own, other) in [(0, 1), (1, 0)] {
             // A run copies its teacher's answers when it begins.
             if !runs[other].join(LEDGER).exists() {
-                say(&format!("\n{}: the {} model answers", self.title, NAMES[own]));
+                print(&format!("\n{}: the {} model answers", self.title, NAMES[own]));
                 self.run(own, &answers[own], None)?;
             }
         }
         for (own, other) in [(0, 1), (1, 0)] {
-            say(&format!("\n{}: the {} model learns from the {}", self.title, NAMES[own], NAMES[other]));
+            print(&format!("\n{}: the {} model learns from the {}", self.title, NAMES[own], NAMES[other]));
             self.run(own, &runs[own], Some(&answers[other]))?;
             self.subruns.export(&runs[own], &models[own])?;
         }

@@ -1,19 +1,19 @@
 //! A voter behind an OpenAI-compatible chat endpoint. Only the coordinator calls it, which keeps the key and the rate limit in one process.
 
-use super::stored::{Replies, Said};
+use super::stored::{Replies, StoredReply};
 use crate::commands::chat::{Chat, RETRIES, Reply, Unanswered};
 use anyhow::{Context, anyhow, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use image::codecs::jpeg::JpegEncoder;
 use quorum_cluster::foreign::printable;
-use quorum_cluster::logging::tell;
+use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::fusion::voter::{endpoint, host};
 use quorum_core::parallel::parallel;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_data::{IMAGE_PLACEHOLDER, ImageBytes, Limits, Record};
 use quorum_labels::ballot::{Ballot, Ballots};
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
@@ -63,7 +63,7 @@ impl Endpoint {
     }
 
     /// Collects ballots, sending only uncached requests. Replies are stored in the cache directory, or in `work` if there is none.
-    pub fn ballots(&self, inputs: &Material, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
+    pub fn ballots(&self, inputs: &RunInputs, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
         let dir = inputs.config.cache.root().unwrap_or_else(|| work.to_owned()).join("answers");
         let replies = Replies::open(&dir, &self.chat.url, &self.model)?;
         let hash = |record: &&Record| {
@@ -82,14 +82,14 @@ impl Endpoint {
             "will leave this machine for"
         };
         let (requests, stored) = (count(new.len() as u64, "request"), replies.path.display());
-        tell(&format!("{images} {go} {to}, in {requests}; answers are stored in {stored} and never asked for again"));
+        notify(&format!("{images} {go} {to}, in {requests}; answers are stored in {stored} and never asked for again"));
         let replies = Mutex::new(replies);
         let failures = self.ask_all(inputs, &new, &replies)?;
         let replies = replies.into_inner().unwrap_or_else(PoisonError::into_inner);
         let ballot = |(hash, record): (&String, &&Record)| {
             let ballot = match replies.get(hash) {
-                Some(Said::Response(text)) => Ballot::of_response(inputs, record, text),
-                Some(Said::Refusal(why)) => Ballot::abstention(why),
+                Some(StoredReply::Response(text)) => Ballot::of_response(inputs, record, text),
+                Some(StoredReply::Refusal(why)) => Ballot::abstention(why),
                 None => Ballot::abstention(failures.get(hash.as_str()).cloned().unwrap_or_default()),
             };
             (record.row, ballot)
@@ -100,7 +100,7 @@ impl Endpoint {
     /// Sends the requests and stores each reply on arrival. Returns the errors of failed requests, which a later command retries.
     fn ask_all<'a>(
         &self,
-        inputs: &Material,
+        inputs: &RunInputs,
         new: &[(&'a str, &Record)],
         replies: &Mutex<Replies>,
     ) -> anyhow::Result<HashMap<&'a str, String>> {
@@ -110,7 +110,7 @@ impl Endpoint {
                 replies.lock().unwrap_or_else(PoisonError::into_inner).put(hash, reply)?;
                 let done = done.fetch_add(1, Ordering::Relaxed) + 1;
                 if done.is_multiple_of((new.len() / 10).max(50)) {
-                    tell(&format!("{}: {done} of {} requests answered", self.model, new.len()));
+                    notify(&format!("{}: {done} of {} requests answered", self.model, new.len()));
                 }
                 Ok(None)
             }
@@ -130,7 +130,7 @@ impl Endpoint {
     }
 
     /// The inner error is about this row alone.
-    fn ask(&self, inputs: &Material, record: &Record) -> anyhow::Result<Result<Said, String>> {
+    fn ask(&self, inputs: &RunInputs, record: &Record) -> anyhow::Result<Result<StoredReply, String>> {
         let limits = Limits::from(&inputs.config.data);
         let request = match request(inputs, record, |image| data_url(image, &limits)) {
             Ok(request) => request,
@@ -144,13 +144,13 @@ impl Endpoint {
         let description = format!("it answers {} `{}`", reply.status, printable(message, 300));
         match reply.status {
             _ if let Some(why) = refusal(&reply) => {
-                Ok(Ok(Said::Refusal(format!("it refused: {}", printable(why, 200)))))
+                Ok(Ok(StoredReply::Refusal(format!("it refused: {}", printable(why, 200)))))
             }
             200 if reply.json["choices"][0]["finish_reason"] == "length" => {
-                Ok(Ok(Said::Refusal("its response reached the token limit (rollout.max_new_tokens)".into())))
+                Ok(Ok(StoredReply::Refusal("its response reached the token limit (rollout.max_new_tokens)".into())))
             }
             200 if let Some(text) = reply.text() => {
-                Ok(Ok(Said::Response(text.rsplit("</think>").next().unwrap_or_default().into())))
+                Ok(Ok(StoredReply::Response(text.rsplit("</think>").next().unwrap_or_default().into())))
             }
             200 | 400 | 413 | 422 => Ok(Err(description)),
             401 | 403 => bail!("{description}; put its key in {}", self.key),
@@ -173,7 +173,7 @@ fn refusal(reply: &Reply) -> Option<&str> {
 
 /// Builds the request for a record, encoding images with `shown`. `data.choices` is appended; a row's own options are already in its question.
 fn request(
-    inputs: &Material,
+    inputs: &RunInputs,
     record: &Record,
     shown: impl Fn(&ImageBytes) -> anyhow::Result<String>,
 ) -> anyhow::Result<Value> {

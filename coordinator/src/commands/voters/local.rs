@@ -1,21 +1,21 @@
 //! A voter on Quorum's own workers: a sample-only run of its own, whose ledger holds the ballots.
 
-use super::Place;
+use super::VotingSetup;
 use super::recorded::Earlier;
 use crate::commands::options::RunOptions;
 use crate::commands::scratch::without_steps;
 use crate::commands::subrun::{Subruns, run_visibly};
 use anyhow::{Context, ensure};
-use quorum_cluster::logging::tell;
+use quorum_cluster::logging::notify;
 use quorum_core::config::digest;
 use quorum_core::fusion::voter::Voter;
-use quorum_core::words::count;
-use quorum_core::{Purpose, RunConfig};
+use quorum_core::text::count;
+use quorum_core::{RunConfig, TaskKind};
 use quorum_data::Record;
 use quorum_hub::{self as hub, Part};
 use quorum_labels::ballot::{Ballot, Ballots, Proposals};
 use quorum_labels::evaluate::Graded;
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
 use quorum_labels::sample_only::SampleOnly;
 use quorum_labels::speller::caption;
 use quorum_model::{Arithmetic, Checkpoint};
@@ -69,7 +69,7 @@ impl Local {
     }
 
     /// Returns this voter's ballots from an earlier run, if that run used the same settings.
-    pub fn reused(&self, inputs: &Material, earlier: &mut Earlier) -> Ballots {
+    pub fn reused(&self, inputs: &RunInputs, earlier: &mut Earlier) -> Ballots {
         let settings = |config: &RunConfig| {
             (
                 digest(&self.config(config, Path::new(""))),
@@ -79,7 +79,7 @@ impl Local {
         };
         let mut ballots = earlier.take(&self.voter.source);
         if !ballots.is_empty() && settings(&earlier.config) != settings(&inputs.config) {
-            tell(&format!("{} answers again, as teacher.run asked it with other settings", self.voter.name));
+            notify(&format!("{} answers again, as teacher.run asked it with other settings", self.voter.name));
             return Ballots::new();
         }
         // Without choices, a contrastive model's answer depends on what the others propose.
@@ -92,11 +92,11 @@ impl Local {
     /// `others` holds the earlier voters' ballots. `turn` is the voting setup, this voter's index, and whether another run follows.
     pub fn ballots(
         &self,
-        inputs: &Material,
+        inputs: &RunInputs,
         records: &[&Record],
         others: &[Ballots],
         options: &RunOptions,
-        turn: (&Place, usize, bool),
+        turn: (&VotingSetup, usize, bool),
     ) -> anyhow::Result<Ballots> {
         let mut config = self.config(&inputs.config, &turn.0.work.join(format!("voter-{}", turn.1 + 1)));
         let is_open = |record: &Record| inputs.choices(record).is_empty();
@@ -122,7 +122,7 @@ impl Local {
         let queried =
             Vec::from_iter(records.iter().copied().filter(|r| !is_open(r) || !proposed.is_empty() && is_covered(r)));
         if !proposed.is_empty() {
-            tell(&format!(
+            notify(&format!(
                 "{} chooses among the {} that the others proposed",
                 self.voter.name,
                 count(proposed.len() as u64, "answer")
@@ -130,7 +130,7 @@ impl Local {
             config.data.choices = proposed;
         }
         if queried.is_empty() {
-            tell(&format!(
+            notify(&format!(
                 "{} does not vote: the others proposed fewer than two answers; give --choices FILE",
                 self.voter.name
             ));
@@ -169,11 +169,11 @@ impl Local {
 
     fn run(
         &self,
-        inputs: &Material,
+        inputs: &RunInputs,
         records: &[&Record],
         (config, kind): (&RunConfig, SampleOnly),
         options: &RunOptions,
-        (setup, _, followed): (&Place, usize, bool),
+        (setup, _, followed): (&VotingSetup, usize, bool),
     ) -> anyhow::Result<Ballots> {
         let mut own = options.clone();
         if !self.voter.is_start {
@@ -190,18 +190,18 @@ impl Local {
         let (file, rows) = (rows_file(config), Vec::from_iter(records.iter().map(|record| record.row)));
         std::fs::write(&file, serde_json::to_vec(&rows)?)
             .with_context(|| format!("cannot write {}", file.display()))?;
-        tell(&format!("{} votes", self.voter.name));
+        notify(&format!("{} votes", self.voter.name));
         run_visibly(&mut command)?;
         read(inputs, records, Path::new(&config.run.dir))
     }
 }
 
 /// The ballots in a finished run's ledger.
-fn read(inputs: &Material, records: &[&Record], dir: &Path) -> anyhow::Result<Ballots> {
+fn read(inputs: &RunInputs, records: &[&Record], dir: &Path) -> anyhow::Result<Ballots> {
     let history = Ledger::inspect(&dir.join(LEDGER))?;
-    let of = |kind: Purpose| history.evals.iter().filter(move |e| e.purpose == kind.name()).map(|e| (e.row, e));
+    let of = |kind: TaskKind| history.evals.iter().filter(move |e| e.purpose == kind.name()).map(|e| (e.row, e));
     let [greedy, sampled] =
-        [Purpose::EvalGreedy, Purpose::EvalSampled].map(|kind| HashMap::<_, _>::from_iter(of(kind)));
+        [TaskKind::EvalGreedy, TaskKind::EvalSampled].map(|kind| HashMap::<_, _>::from_iter(of(kind)));
     let ballot = |record: &&Record| {
         let graded = |answers: &HashMap<u64, &quorum_store::ledger::EvalRow>| {
             answers.get(&record.row).map(|e| e.read::<Graded>()).transpose()

@@ -10,15 +10,15 @@ use super::options::RunOptions;
 use anyhow::{Context, ensure};
 use endpoint::Endpoint;
 use local::Local;
-use quorum_cluster::logging::tell;
+use quorum_cluster::logging::notify;
 use quorum_core::fusion::voter::{self, Voter};
-use quorum_core::words::count;
-use quorum_core::words::duration;
+use quorum_core::text::count;
+use quorum_core::text::duration;
 use quorum_core::{RunConfig, vote};
 use quorum_data::Record;
 use quorum_labels::ballot::{Ballot, Ballots};
-use quorum_labels::lesson::Lesson;
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_preflight::prepare::file_of;
 use quorum_store::ledger::Ledger;
 use quorum_store::rundir::LEDGER;
@@ -49,7 +49,7 @@ pub(super) struct Panel {
 }
 
 /// The directories and worker settings for the voters' runs.
-pub(super) struct Place {
+pub(super) struct VotingSetup {
     /// Directory for unfinished work.
     pub work: PathBuf,
     /// The parent run's directory, where members look for the coordinator's address.
@@ -79,11 +79,11 @@ impl Panel {
     /// Returns one `TeacherAnswer` per record, holding every voter's ballot.
     pub fn consult(
         &self,
-        inputs: &Material,
+        inputs: &RunInputs,
         records: &[&Record],
         options: &RunOptions,
-        setup: &Place,
-    ) -> anyhow::Result<Vec<Lesson>> {
+        setup: &VotingSetup,
+    ) -> anyhow::Result<Vec<TeacherAnswer>> {
         let mut turns = Vec::from_iter(0..self.voters.len());
         turns.sort_by_key(|&v| self.voters[v].1.turn());
         let proposes =
@@ -111,15 +111,15 @@ impl Panel {
                 }
             };
             all[v] = ballots.with_context(|| format!("voter {}", voter.name))?;
-            tell(&format!(
+            notify(&format!(
                 "{} {}",
                 voter.name,
                 answered(&all[v], records, began).with_context(|| format!("voter {}", voter.name))?
             ));
         }
-        let teacher_answer = |record: &&Record| Lesson {
+        let teacher_answer = |record: &&Record| TeacherAnswer {
             ballots: all.iter_mut().map(|ballots| ballots.remove(&record.row).unwrap_or_else(unasked)).collect(),
-            ..Lesson::of(vote::vote(&[], &inputs.config.vote))
+            ..TeacherAnswer::of(vote::vote(&[], &inputs.config.vote))
         };
         Ok(records.iter().map(teacher_answer).collect())
     }

@@ -1,14 +1,14 @@
 //! Voters that have answered already: a file of answers from any tool, or an earlier run.
 
 use anyhow::{Context, bail, ensure};
-use quorum_cluster::logging::tell;
+use quorum_cluster::logging::notify;
 use quorum_core::fusion::voter::Voter;
-use quorum_core::{Purpose, RunConfig, config, shell};
+use quorum_core::{RunConfig, TaskKind, config, shell};
 use quorum_data::dataset::{Field, read_fields};
 use quorum_data::{Record, without_images};
 use quorum_labels::ballot::{Ballot, Ballots};
-use quorum_labels::lesson::Lesson;
-use quorum_labels::material::Material;
+use quorum_labels::inputs::RunInputs;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_preflight::prepare::file_of;
 use quorum_store::ledger::Ledger;
 use quorum_store::record::images::{joined, names};
@@ -20,7 +20,7 @@ use std::path::Path;
 const ANSWER: [&str; 4] = ["prediction", "label", "answer", "response"];
 
 /// The pseudo-labels of a run on the same data.
-pub(super) fn of_run(dir: &Path, inputs: &Material) -> anyhow::Result<Ballots> {
+pub(super) fn of_run(dir: &Path, inputs: &RunInputs) -> anyhow::Result<Ballots> {
     let history = Ledger::inspect(&dir.join(LEDGER))?;
     let instead = format!(
         "let its model answer with `coordinator answer {} --data … --to FILE`, and give that file",
@@ -29,8 +29,10 @@ pub(super) fn of_run(dir: &Path, inputs: &Material) -> anyhow::Result<Ballots> {
     ensure!(history.meta.get("data_shown") == Some(&inputs.shown_digest()), "that run had other questions; {instead}");
     let mut ballots = Ballots::new();
     // Rows are in generation order, so later pseudo-labels overwrite earlier ones.
-    for row in history.lessons() {
-        let (teacher_answer, Some(record)) = (row.read::<Lesson>()?, inputs.training_record(row.row)) else { continue };
+    for row in history.teacher_answers() {
+        let (teacher_answer, Some(record)) = (row.read::<TeacherAnswer>()?, inputs.training_record(row.row)) else {
+            continue;
+        };
         let scored = match teacher_answer.pseudo_label() {
             Some(label) => label.candidates.iter().map(|c| (c.answer.clone(), c.confidence)).collect(),
             None => {
@@ -51,7 +53,7 @@ pub(super) struct Earlier {
 
 impl Earlier {
     /// `None` without `teacher.run`.
-    pub fn of(inputs: &Material) -> anyhow::Result<Option<Self>> {
+    pub fn of(inputs: &RunInputs) -> anyhow::Result<Option<Self>> {
         let dir = Path::new(&inputs.config.teacher.run);
         if dir.as_os_str().is_empty() {
             return Ok(None);
@@ -65,8 +67,8 @@ impl Earlier {
         );
         let voters = Voter::all(&config).map_err(anyhow::Error::msg)?;
         let mut ballots = Vec::from_iter(voters.into_iter().map(|voter| (voter, Ballots::new())));
-        for row in history.evals.iter().filter(|row| row.purpose == Purpose::Teach.name()) {
-            for ((_, all), ballot) in ballots.iter_mut().zip(row.read::<Lesson>()?.ballots) {
+        for row in history.evals.iter().filter(|row| row.purpose == TaskKind::Teach.name()) {
+            for ((_, all), ballot) in ballots.iter_mut().zip(row.read::<TeacherAnswer>()?.ballots) {
                 all.insert(row.row, ballot);
             }
         }
@@ -87,10 +89,10 @@ const IMAGE: usize = 1;
 const QUESTION: usize = 2;
 const ROW: usize = 3;
 /// Index of the first answer field: the answer, then its confidence and the probabilities of all answers.
-const SAID: usize = 4;
+const ANSWER_FIELDS: usize = 4;
 
 /// The answers of `FILE` or `FILE#COLUMN`.
-pub(super) fn of_file(source: &str, inputs: &Material) -> anyhow::Result<Ballots> {
+pub(super) fn of_file(source: &str, inputs: &RunInputs) -> anyhow::Result<Ballots> {
     let file = file_of(source);
     let named = source.strip_prefix(file).and_then(|rest| rest.strip_prefix('#'));
     let answer = named.as_ref().map_or(&ANSWER[..], std::slice::from_ref);
@@ -103,7 +105,7 @@ pub(super) fn of_file(source: &str, inputs: &Material) -> anyhow::Result<Ballots
         bail!("it has no column {}, only {has}; name the one with the answers as FILE#COLUMN", answer.join(" or "));
     };
     let (by, lines) = matched(&table.rows, inputs)?;
-    tell(&format!("{}: the column `{column}` votes, matched by {by}", shell::path(Path::new(file))));
+    notify(&format!("{}: the column `{column}` votes, matched by {by}", shell::path(Path::new(file))));
     let ballot = |(record, line): (&Record, &Line)| {
         let [.., answer, confidence, probabilities] = line;
         let share = |text: &str| {
@@ -131,7 +133,10 @@ fn base_name(path: &str) -> String {
 }
 
 /// Matches records to lines by the first key that is unambiguous on both sides. Also returns the key's name.
-fn matched<'a>(lines: &'a [Line], inputs: &'a Material) -> anyhow::Result<(&'static str, Vec<(&'a Record, &'a Line)>)> {
+fn matched<'a>(
+    lines: &'a [Line],
+    inputs: &'a RunInputs,
+) -> anyhow::Result<(&'static str, Vec<(&'a Record, &'a Line)>)> {
     let data = inputs.train();
     let image = |record: &Record| joined(names(record, data.path()).into_iter().flatten());
     let text = |line: &Line, column: usize| line[column].text.clone();
@@ -163,7 +168,7 @@ fn matched<'a>(lines: &'a [Line], inputs: &'a Material) -> anyhow::Result<(&'sta
         let ambiguous = found.iter().find(|(record, same)| {
             let first = *keys.entry(of_record(record)).or_insert(*record);
             (&first.question, &first.images) != (&record.question, &record.images)
-                || same.iter().any(|line| line[SAID..] != same[0][SAID..])
+                || same.iter().any(|line| line[ANSWER_FIELDS..] != same[0][ANSWER_FIELDS..])
         });
         let contradicted = found.iter().find(|(record, same)| {
             let both = image(record).zip(text(same[0], IMAGE));

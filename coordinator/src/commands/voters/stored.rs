@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// An endpoint's reply to a question.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Said {
+pub(super) enum StoredReply {
     Response(String),
     /// The reason for refusing.
     Refusal(String),
@@ -22,7 +22,7 @@ pub(super) struct Replies {
     pub path: PathBuf,
     file: File,
     /// By the hash of the request.
-    known: HashMap<String, Said>,
+    known: HashMap<String, StoredReply>,
 }
 
 impl Replies {
@@ -45,11 +45,11 @@ impl Replies {
         Ok(Self { path, file, known })
     }
 
-    pub fn get(&self, request: &str) -> Option<&Said> {
+    pub fn get(&self, request: &str) -> Option<&StoredReply> {
         self.known.get(request)
     }
 
-    pub fn put(&mut self, request: &str, reply: Said) -> anyhow::Result<()> {
+    pub fn put(&mut self, request: &str, reply: StoredReply) -> anyhow::Result<()> {
         let line = serde_json::to_string(&(request, &reply))? + "\n";
         let written = self.file.write_all(line.as_bytes()).and_then(|()| self.file.sync_data());
         written.with_context(|| format!("cannot write {}", self.path.display()))?;

@@ -1,9 +1,9 @@
 //! The voters of a training run. Their ballots enter its ledger, in one transaction, as the teacher's answers.
 
-use super::{Panel, Place};
+use super::{Panel, VotingSetup};
 use crate::commands::options::RunOptions;
-use quorum_core::Purpose;
 use quorum_core::Task;
+use quorum_core::TaskKind;
 use quorum_preflight::prepare::Prepared;
 use quorum_store::ledger::Write;
 use std::time::Instant;
@@ -14,9 +14,9 @@ const WORK: &str = "voters";
 /// The questions that the voters have still to answer.
 pub(in crate::commands) fn unanswered(prepared: &Prepared) -> Vec<Task> {
     let inputs = &prepared.material;
-    let questions = inputs.lessons().get(&0).copied().filter(|_| inputs.config.teacher.has_voters());
+    let questions = inputs.questions_by_teacher().get(&0).copied().filter(|_| inputs.config.teacher.has_voters());
     let tasks =
-        (0..questions.unwrap_or(0)).map(|prompt_index| Task { purpose: Purpose::Teach, step: 0, slot: prompt_index });
+        (0..questions.unwrap_or(0)).map(|prompt_index| Task { purpose: TaskKind::Teach, step: 0, slot: prompt_index });
     tasks.filter(|task| !prepared.recovery.recovered.done.contains(task)).collect()
 }
 
@@ -29,9 +29,9 @@ pub(in crate::commands) async fn consulted(
     let (inputs, options, tasks) = (prepared.material.clone(), options.clone(), unanswered(&prepared));
     let (within, began) = (std::path::absolute(prepared.dir.path())?, Instant::now());
     let work = within.join(WORK);
-    let setup = Place { work: work.clone(), within, trains: true, workers: options.workers };
+    let setup = VotingSetup { work: work.clone(), within, trains: true, workers: options.workers };
     // Print notes about the settings now, since voting is the longest part of the run.
-    prepared.notes.drain(..).for_each(|note| quorum_cluster::logging::tell(&note));
+    prepared.notes.drain(..).for_each(|note| quorum_cluster::logging::notify(&note));
     let ask = move || {
         let panel = panel.map_or_else(|| Panel::of(&inputs.config, &options), Ok)?;
         let records = tasks.iter().map(|&task| inputs.record(task)).collect::<Result<Vec<_>, _>>()?;

@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// Connections kept open between reads.
-const KEPT: usize = 4;
+const MAX_IDLE_CONNECTIONS: usize = 4;
 /// A reader waits this long for a lock, which in WAL mode only a recovery takes.
 const BUSY: Duration = Duration::from_secs(5);
 
@@ -122,7 +122,7 @@ impl Browser {
         };
         let found = read().map_err(wrap);
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        if idle.len() < KEPT {
+        if idle.len() < MAX_IDLE_CONNECTIONS {
             idle.push(connection);
         }
         found

@@ -3,7 +3,7 @@
 use super::LedgerError;
 use super::begin::make;
 use super::moments::reached;
-use super::schema::{SCHEMA, UNSEALED, UPGRADE, beside, check, explain, no_room_beside};
+use super::schema::{SCHEMA, UNSEALED, UPGRADE, beside, check, explain, is_shm_full};
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 use std::path::{Path, PathBuf};
 
@@ -60,7 +60,7 @@ pub(super) fn reader(path: &Path) -> Result<Connection, LedgerError> {
     };
     let shut = |e: &rusqlite::Error| {
         let closed = matches!(e.sqlite_error_code(), Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly));
-        (closed || no_room_beside(e)) && path.is_file()
+        (closed || is_shm_full(e)) && path.is_file()
     };
     match open(path, flags) {
         Err(e) if shut(&e) => {

@@ -1,7 +1,7 @@
 //! Reads a ledger's history, at start-up and for `export`, reports and tests.
 
 use super::seal::{BODY, Damaged, EVALS, GROUP, GROUPS, META, QUARANTINE, STEPS, check_group, int};
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use rusqlite::{Connection, Row, params};
 use std::collections::BTreeMap;
 
@@ -199,7 +199,7 @@ pub(super) fn groups(c: &Connection, step: u64) -> rusqlite::Result<EncodedGroup
 }
 
 /// A step's auxiliary votes of one task kind, such as blind or anchor votes.
-pub(super) fn side_votes(c: &Connection, step: u64, kind: Purpose) -> rusqlite::Result<Vec<EvalRow>> {
+pub(super) fn side_votes(c: &Connection, step: u64, kind: TaskKind) -> rusqlite::Result<Vec<EvalRow>> {
     let mut statement = c.prepare_cached(&format!("SELECT {EVAL} FROM evals WHERE version = ?1 AND purpose = ?2"))?;
     statement.query_map(params![int(step), kind.name()], eval_row)?.collect()
 }

@@ -2,11 +2,11 @@
 
 use crate::ledger::{CheckpointRow, EvalRow, History};
 use quorum_core::config::{MOST_LAG, RunConfig};
-use quorum_core::purpose::Purpose;
-use quorum_core::verdict::Point;
+use quorum_core::health::Point;
+use quorum_core::task::TaskKind;
 use quorum_labels::evaluate::{Evaluation, Graded};
 use quorum_labels::fusion::Fusion;
-use quorum_labels::lesson::{Lesson, Response};
+use quorum_labels::teacher_answer::{Response, TeacherAnswer};
 use quorum_scheduler::{Recovered, Task};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,15 +28,15 @@ impl History {
     }
 
     /// The rows of the teacher answers used for training: the pool stage's output if it ran, else the raw answers.
-    pub fn lessons(&self) -> impl Iterator<Item = &EvalRow> {
+    pub fn teacher_answers(&self) -> impl Iterator<Item = &EvalRow> {
         let pooled: BTreeSet<u64> = self.evals.iter().filter(|e| e.purpose == POOLED).map(|e| e.version).collect();
-        let kind = move |version| if pooled.contains(&version) { POOLED } else { Purpose::Teach.name() };
+        let kind = move |version| if pooled.contains(&version) { POOLED } else { TaskKind::Teach.name() };
         self.evals.iter().filter(move |e| e.purpose == kind(e.version))
     }
 }
 
 impl EvalRow {
-    /// What the row stores as JSON: a [`Graded`] for an evaluation, otherwise a [`Lesson`].
+    /// What the row stores as JSON: a [`Graded`] for an evaluation, otherwise a [`TeacherAnswer`].
     pub fn read<T: serde::de::DeserializeOwned>(&self) -> Result<T, Contradiction> {
         serde_json::from_str(&self.outcome).map_err(|e| self.damaged(e.to_string()))
     }
@@ -52,7 +52,7 @@ pub struct Recovery {
     pub recovered: Recovered,
     pub evaluations: BTreeMap<u64, Evaluation>,
     /// Votes of the teacher: version, row and vote.
-    pub taught: Vec<(u64, u64, Lesson)>,
+    pub taught: Vec<(u64, u64, TeacherAnswer)>,
     /// The start model's free responses, by prompt index.
     pub spelled: Vec<(u32, Response)>,
     /// Newest first.
@@ -103,18 +103,18 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
         if step > recovered.committed + u64::from(MOST_LAG) && !history.meta.contains_key(SAMPLE_ONLY) {
             return Err(Contradiction::Group { step, open: recovered.committed });
         }
-        recovered.done.insert(Task { purpose: Purpose::Train, step, slot: index });
+        recovered.done.insert(Task { purpose: TaskKind::Train, step, slot: index });
     }
     let mut evaluations: BTreeMap<u64, Evaluation> = BTreeMap::new();
     let mut spelled = Vec::new();
     for row in history.evals.iter().filter(|row| row.purpose != POOLED) {
         let kind =
-            Purpose::named(&row.purpose).ok_or_else(|| row.damaged(format!("unknown purpose {}", row.purpose)))?;
+            TaskKind::named(&row.purpose).ok_or_else(|| row.damaged(format!("unknown purpose {}", row.purpose)))?;
         recovered.done.insert(Task { purpose: kind, step: row.version, slot: row.slot });
         if !kind.grades() && !kind.trains() {
-            if kind != Purpose::Teach {
-                let Lesson { response, .. } = row.read()?;
-                spelled.extend(response.filter(|_| kind == Purpose::Spell).map(|r| (row.slot, r)));
+            if kind != TaskKind::Teach {
+                let TeacherAnswer { response, .. } = row.read()?;
+                spelled.extend(response.filter(|_| kind == TaskKind::Spell).map(|r| (row.slot, r)));
             }
             continue;
         }
@@ -124,7 +124,10 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
     let supervised = supervised_per_step.map_or(0, |n| u64::from(n) * recovered.committed);
     Ok(Recovery {
         evaluations,
-        taught: history.lessons().map(|row| Ok((row.version, row.row, row.read()?))).collect::<Result<_, _>>()?,
+        taught: history
+            .teacher_answers()
+            .map(|row| Ok((row.version, row.row, row.read()?)))
+            .collect::<Result<_, _>>()?,
         spelled,
         checkpoints: history.checkpoints(),
         points: history
@@ -142,14 +145,14 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
 }
 
 /// The first step that skips a prompt quarantined at `step`. Teacher tasks run before the step with their number.
-pub fn since(kind: Purpose, step: u64) -> u64 {
-    if kind == Purpose::Teach { step } else { step + 1 }
+pub fn since(kind: TaskKind, step: u64) -> u64 {
+    if kind == TaskKind::Teach { step } else { step + 1 }
 }
 
 fn bad_rows(history: &History) -> BTreeMap<u64, u64> {
     let mut rows = BTreeMap::new();
     for given_up in &history.quarantine {
-        if let Some(kind) = Purpose::named(&given_up.purpose).filter(|kind| !kind.grades()) {
+        if let Some(kind) = TaskKind::named(&given_up.purpose).filter(|kind| !kind.grades()) {
             let since = since(kind, given_up.step);
             rows.entry(given_up.row).and_modify(|first| *first = since.min(*first)).or_insert(since);
         }

@@ -67,12 +67,12 @@ pub(super) fn check(connection: &Connection, path: &Path) -> Result<i64, LedgerE
 }
 
 /// Whether SQLite failed to grow its shared-memory file. It reports an I/O error, but the disk is full.
-pub(super) fn no_room_beside(error: &rusqlite::Error) -> bool {
+pub(super) fn is_shm_full(error: &rusqlite::Error) -> bool {
     error.sqlite_error().is_some_and(|e| e.extended_code == rusqlite::ffi::SQLITE_IOERR_SHMSIZE)
 }
 
 /// Tests for a full disk by writing a probe file, because SQLite reports an exhausted quota as an I/O error.
-fn no_room(path: &Path) -> bool {
+fn probe_disk_full(path: &Path) -> bool {
     let probe = beside(path, ".room");
     let written = File::create(&probe).and_then(|mut f| f.write_all(&vec![0; PROBE]).and_then(|()| f.sync_all()));
     let _ = std::fs::remove_file(&probe);
@@ -85,8 +85,8 @@ pub(super) fn explain(path: &Path, error: &rusqlite::Error) -> LedgerError {
     match (error, error.sqlite_error_code()) {
         (_, Some(ErrorCode::NotADatabase)) => LedgerError::Foreign { path, reason },
         (_, Some(ErrorCode::DiskFull)) => LedgerError::Full { path },
-        _ if no_room_beside(error) => LedgerError::Full { path },
-        (_, Some(ErrorCode::SystemIoFailure)) if no_room(&path) => LedgerError::Full { path },
+        _ if is_shm_full(error) => LedgerError::Full { path },
+        (_, Some(ErrorCode::SystemIoFailure)) if probe_disk_full(&path) => LedgerError::Full { path },
         (_, Some(ErrorCode::DatabaseCorrupt)) => LedgerError::Damaged { path, reason },
         // Values that are not what was written.
         (rusqlite::Error::FromSqlConversionFailure(_, _, source), _) => {

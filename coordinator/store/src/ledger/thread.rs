@@ -2,10 +2,10 @@
 
 use super::read::{self, EncodedGroups, EvalRow, History};
 use super::write::{self, Write};
-use super::writer::{Change, Note, Request, Room, Writer};
+use super::writer::{Change, DiskFullAt, Note, Request, Writer};
 use super::{LedgerError, begin, mend, open, schema};
 use crate::ledger::moments::reached;
-use quorum_core::Purpose;
+use quorum_core::TaskKind;
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -21,7 +21,7 @@ const FULL: Duration = Duration::from_secs(10);
 pub struct Ledger {
     queue: mpsc::Sender<Request>,
     path: PathBuf,
-    room: Room,
+    full_at: DiskFullAt,
 }
 
 impl Ledger {
@@ -84,9 +84,9 @@ impl Ledger {
         reached();
         let history = History { dropped_groups, taken_back, ..read::history(&connection).map_err(wrap)? };
         let (queue, requests) = mpsc::channel(QUEUE);
-        let full_at = Room::default();
+        let full_at = DiskFullAt::default();
         let writer = Writer::new(connection, epoch, path, full_at.clone());
-        Ok((Self { queue, path: path.to_path_buf(), room: full_at }, history, writer.serve(requests)))
+        Ok((Self { queue, path: path.to_path_buf(), full_at }, history, writer.serve(requests)))
     }
 
     /// Reads a ledger without beginning an epoch.
@@ -153,7 +153,7 @@ impl Ledger {
 
     /// The ledger's path if its disk is currently full.
     pub fn full(&self) -> Option<String> {
-        let found = *self.room.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = *self.full_at.lock().unwrap_or_else(PoisonError::into_inner);
         found.filter(|at| at.elapsed() < FULL).map(|_| self.path.display().to_string())
     }
 
@@ -175,7 +175,7 @@ impl Ledger {
     ///
     /// # Errors
     /// The ledger cannot be read.
-    pub async fn side_votes(&self, step: u64, kind: Purpose) -> Result<Vec<EvalRow>, LedgerError> {
+    pub async fn side_votes(&self, step: u64, kind: TaskKind) -> Result<Vec<EvalRow>, LedgerError> {
         self.ask(|reply| Request::SideVotes(step, kind, reply)).await
     }
 

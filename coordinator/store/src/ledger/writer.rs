@@ -3,7 +3,7 @@
 use super::read::{EncodedGroups, EvalRow};
 use super::write::{self, Write};
 use super::{LedgerError, read, schema};
-use quorum_core::Purpose;
+use quorum_core::TaskKind;
 use quorum_core::metric;
 use rusqlite::{Connection, TransactionBehavior};
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub(super) type Reply<T> = oneshot::Sender<Result<T, LedgerError>>;
 pub type Note = Box<dyn FnOnce(Result<(), LedgerError>) + Send>;
 
 /// When a write last found the disk full. `None` once there is space again.
-pub(super) type Room = Arc<Mutex<Option<Instant>>>;
+pub(super) type DiskFullAt = Arc<Mutex<Option<Instant>>>;
 
 /// Changes that become durable together.
 pub(super) struct Change {
@@ -38,7 +38,7 @@ pub(super) struct Change {
 pub(super) enum Request {
     Write(Change),
     Groups(u64, Reply<EncodedGroups>),
-    SideVotes(u64, Purpose, Reply<Vec<EvalRow>>),
+    SideVotes(u64, TaskKind, Reply<Vec<EvalRow>>),
     #[cfg(test)]
     Sql(&'static str),
 }
@@ -47,7 +47,7 @@ pub(super) struct Writer {
     connection: Connection,
     epoch: u64,
     path: PathBuf,
-    room: Room,
+    full_at: DiskFullAt,
     /// Changes waiting for disk space. Bounded by the number of pending replies.
     waiting: Vec<Change>,
     /// Start of the last transaction.
@@ -57,12 +57,12 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(connection: Connection, epoch: u64, path: &Path, full_at: Room) -> Self {
+    pub(super) fn new(connection: Connection, epoch: u64, path: &Path, full_at: DiskFullAt) -> Self {
         Self {
             connection,
             epoch,
             path: path.into(),
-            room: full_at,
+            full_at,
             waiting: Vec::new(),
             tried: Instant::now(),
             again: Instant::now(),
@@ -137,7 +137,7 @@ impl Writer {
         };
         metric::COORDINATOR_LEDGER_FSYNC_DURATION_SECONDS.with([]).record(self.tried.elapsed().as_secs_f64());
         let full = result.as_ref().is_err_and(LedgerError::is_full);
-        *self.room.lock().unwrap_or_else(PoisonError::into_inner) = full.then(Instant::now);
+        *self.full_at.lock().unwrap_or_else(PoisonError::into_inner) = full.then(Instant::now);
         for change in changes {
             if full && change.patient {
                 if self.waiting.is_empty() {

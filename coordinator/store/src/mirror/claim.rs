@@ -21,7 +21,7 @@ pub(super) async fn claim(store: &Store, run_id: &str, epoch: u64) -> Result<(),
         let other = holder.get("run_id").and_then(Value::as_str).unwrap_or_default();
         if other != run_id {
             let (own, theirs) = (run_id.to_owned(), other.to_owned());
-            return Err(MirrorError::Foreign { place: store.place.clone(), own, theirs });
+            return Err(MirrorError::Foreign { place: store.location.clone(), own, theirs });
         }
     }
     // The body is unique to this process, so a retried request can recognise its own claim.
@@ -31,7 +31,7 @@ pub(super) async fn claim(store: &Store, run_id: &str, epoch: u64) -> Result<(),
     if theirs >= epoch
         || (!store.create(&name(epoch), body.as_bytes()).await? && store.read(&name(epoch)).await? != body.as_bytes())
     {
-        return Err(MirrorError::Fenced { place: store.place.clone(), own: epoch, theirs: theirs.max(epoch) });
+        return Err(MirrorError::Fenced { place: store.location.clone(), own: epoch, theirs: theirs.max(epoch) });
     }
     Ok(())
 }
@@ -39,7 +39,7 @@ pub(super) async fn claim(store: &Store, run_id: &str, epoch: u64) -> Result<(),
 /// Fails if a newer coordinator has taken over.
 pub(super) async fn check(store: &Store, epoch: u64) -> Result<(), MirrorError> {
     match newest(store).await? {
-        theirs if theirs > epoch => Err(MirrorError::Fenced { place: store.place.clone(), own: epoch, theirs }),
+        theirs if theirs > epoch => Err(MirrorError::Fenced { place: store.location.clone(), own: epoch, theirs }),
         _ => Ok(()),
     }
 }

@@ -5,11 +5,11 @@
 //! Keys below the prefix: `epochs/EEEEEEEEEE` (who may write: the newest), `snapshots/SSSSSSSSSS-EEEEEEEEEE/…` and `snapshots/SSSSSSSSSS-EEEEEEEEEE.json`
 //! (S = steps, E = epoch). The network part is behind the cargo feature `s3`.
 
+mod bucket;
 #[cfg(feature = "s3")]
 mod claim;
 #[cfg(feature = "s3")]
 mod manifest;
-mod place;
 #[cfg(feature = "s3")]
 mod restore;
 #[cfg(feature = "s3")]
@@ -24,7 +24,7 @@ pub use restore::restore;
 #[cfg(feature = "s3")]
 pub use upload::Mirror;
 
-pub use place::Bucket;
+pub use bucket::Bucket;
 
 /// The longest that one copy may take. A stalled one fails much sooner, because each request has its own deadline.
 pub const LONGEST_COPY: std::time::Duration = std::time::Duration::from_secs(24 * 3600);
@@ -58,7 +58,7 @@ pub enum MirrorError {
 ///
 /// # Errors
 /// The location is invalid, or this build lacks S3 support.
-pub fn wanted(text: &str) -> Result<Option<Bucket>, MirrorError> {
+pub fn configured_bucket(text: &str) -> Result<Option<Bucket>, MirrorError> {
     match text {
         "" => Ok(None),
         _ if cfg!(not(feature = "s3")) => Err(MirrorError::NotBuilt),

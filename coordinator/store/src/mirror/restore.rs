@@ -41,19 +41,22 @@ pub(super) async fn from(store: &Store, dir: &Path) -> Result<u64, MirrorError> 
                 return Ok(manifest.steps);
             }
             Err(error) => {
-                tracing::warn!("{}/{name} is passed over: {error}", store.place);
+                tracing::warn!("{}/{name} is passed over: {error}", store.location);
                 passed_over.push(format!("{name}: {error}"));
             }
         }
     }
     let passed_over = if passed_over.is_empty() { String::new() } else { format!(" ({})", passed_over.join("; ")) };
-    Err(MirrorError::Nothing { place: store.place.clone(), passed_over })
+    Err(MirrorError::Nothing { place: store.location.clone(), passed_over })
 }
 
 /// Downloads one copy and checks all of it.
 async fn fetch(store: &Store, name: &str, to: &Path) -> Result<Manifest, MirrorError> {
-    let damaged =
-        |reason: String| MirrorError::Store { place: store.place.clone(), action: format!("verifying {name}"), reason };
+    let damaged = |reason: String| MirrorError::Store {
+        place: store.location.clone(),
+        action: format!("verifying {name}"),
+        reason,
+    };
     let manifest: Manifest = serde_json::from_slice(&store.read(name).await?).map_err(|e| damaged(e.to_string()))?;
     if !manifest.sound() {
         return Err(damaged("its manifest cannot be used by this build".into()));

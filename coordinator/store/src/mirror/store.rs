@@ -32,7 +32,7 @@ const PIECES: usize = 8;
 #[derive(Clone)]
 pub(super) struct Store {
     inner: Arc<dyn ObjectStore>,
-    pub(super) place: Bucket,
+    pub(super) location: Bucket,
     /// The multipart upload under way, kept here so that it can be aborted after [`Self::upload`] fails or is dropped.
     unfinished: Arc<Mutex<Option<Box<dyn MultipartUpload>>>>,
 }
@@ -68,15 +68,15 @@ impl Store {
     }
 
     pub(super) fn of(inner: Arc<dyn ObjectStore>, location: &Bucket) -> Self {
-        Self { inner, place: location.clone(), unfinished: Arc::default() }
+        Self { inner, location: location.clone(), unfinished: Arc::default() }
     }
 
     fn key(&self, name: &str) -> Key {
-        Key::from(format!("{}/{name}", self.place.prefix))
+        Key::from(format!("{}/{name}", self.location.prefix))
     }
 
     fn error(&self, action: String, e: &Error) -> MirrorError {
-        failed(&self.place, &action, e)
+        failed(&self.location, &action, e)
     }
 
     /// Creates an object. Returns false if it already exists.
@@ -122,7 +122,7 @@ impl Store {
     pub(super) async fn abort(&self) {
         let Some(mut upload) = self.unfinished.lock().await.take() else { return };
         if let Err(error) = upload.abort().await {
-            tracing::warn!("run.mirror: parts of an unfinished upload remain in {}: {error}", self.place);
+            tracing::warn!("run.mirror: parts of an unfinished upload remain in {}: {error}", self.location);
         }
     }
 

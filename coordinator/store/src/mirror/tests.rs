@@ -20,7 +20,7 @@ struct Run {
     store: Store,
 }
 
-fn place() -> Bucket {
+fn location() -> Bucket {
     Bucket::parse("s3://bucket/some/run").unwrap()
 }
 
@@ -30,7 +30,7 @@ async fn run() -> Run {
     std::fs::write(dir.path().join("config.resolved.toml"), "[run]").unwrap();
     std::fs::write(dir.path().join("eval-before.jsonl"), "{}").unwrap();
     let memory = Arc::new(InMemory::new());
-    let store = Store::of(memory.clone(), &place());
+    let store = Store::of(memory.clone(), &location());
     Run { dir, ledger, memory, store }
 }
 
@@ -150,7 +150,7 @@ async fn proxied(hangs: bool) -> (Store, tokio::sync::watch::Receiver<Vec<(Strin
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
     let builder = object_store::aws::AmazonS3Builder::new().with_access_key_id("a").with_secret_access_key("b");
-    (Store::configured(builder.with_proxy_url(&url), Some(url), &place()).unwrap(), seen)
+    (Store::configured(builder.with_proxy_url(&url), Some(url), &location()).unwrap(), seen)
 }
 
 #[tokio::test]

@@ -150,7 +150,7 @@ impl Uploader {
         let _ = tokio::fs::remove_dir_all(self.dir.join(STAGE)).await;
         copied?;
         metric::CHECKPOINT_DURATION_SECONDS.with(["mirror"]).record(began.elapsed().as_secs_f64());
-        tracing::info!(checkpoint = row.name, place = %self.store.place, seconds = began.elapsed().as_secs_f64(), "copied");
+        tracing::info!(checkpoint = row.name, place = %self.store.location, seconds = began.elapsed().as_secs_f64(), "copied");
         Ok(())
     }
 
@@ -177,7 +177,11 @@ impl Uploader {
         claim::check(&self.store, self.epoch).await?;
         let file = format!("{folder}.json");
         if !self.store.create(&file, &text).await? && self.store.read(&file).await? != text {
-            return Err(MirrorError::Fenced { place: self.store.place.clone(), own: self.epoch, theirs: self.epoch });
+            return Err(MirrorError::Fenced {
+                place: self.store.location.clone(),
+                own: self.epoch,
+                theirs: self.epoch,
+            });
         }
         self.prune().await
     }

@@ -1,6 +1,6 @@
 //! The events that a run emits to its observers: progress bars, plain output and tests.
 
-use quorum_labels::evaluate::Figures;
+use quorum_labels::evaluate::EvalMetrics;
 use quorum_scheduler::{Phase, Task, Waiting};
 use std::collections::HashMap;
 
@@ -49,7 +49,7 @@ pub enum Event {
     /// An evaluation is complete.
     Evaluated {
         version: u64,
-        figures: Figures,
+        figures: EvalMetrics,
     },
     /// A member's heartbeat timed out. `pid` is 0 if unknown.
     Lost {

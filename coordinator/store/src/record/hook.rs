@@ -2,7 +2,7 @@
 //! The command has a timeout and can neither delay nor fail the run; its failures are logged.
 
 use super::Event;
-use super::words::json_line;
+use super::text::json_line;
 use quorum_cluster::process::{Child, poll_for};
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};

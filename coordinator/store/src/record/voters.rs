@@ -1,7 +1,7 @@
 //! How the voters were weighed, as lines for a terminal.
 
 use quorum_cluster::foreign::printable;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_labels::fusion::Fusion;
 
 /// Maximum number of questions printed. The dashboard shows all.

@@ -4,13 +4,13 @@ pub mod checkpoints;
 pub mod compared;
 mod error;
 mod files;
-mod kept;
 mod owner;
+mod retention;
 
 pub use error::RunDirError;
 pub use files::LOCK;
 pub use files::{CONFIG, ENDPOINTS, LEDGER, REPORT};
-pub use kept::Keep;
+pub use retention::Keep;
 
 use crate::ledger::moments::reached;
 use crate::ledger::{Ledger, StepRow};

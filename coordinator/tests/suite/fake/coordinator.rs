@@ -1,13 +1,13 @@
 //! The coordinator under test, on its own runtime so that it can be crashed.
 
-use super::{SLAB, TEST, TRAIN, VOCABULARY};
+use super::{PARAM_BYTES, TEST, TRAIN, VOCABULARY};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use quorum_coordinator::launcher::Roster;
 use quorum_coordinator::ledger::recover;
 use quorum_coordinator::ledger::{History, Ledger};
-use quorum_coordinator::questions::material::{Material, Model};
-use quorum_coordinator::questions::payer::Payer;
+use quorum_coordinator::questions::inputs::{Model, RunInputs};
 use quorum_coordinator::questions::reader::Reader;
+use quorum_coordinator::questions::reward_program::RewardProgram;
 use quorum_coordinator::questions::vocabulary::Vocabulary;
 use quorum_coordinator::record::Observer;
 use quorum_coordinator::run::{Handle, Parts, RunEnd, start};
@@ -51,12 +51,12 @@ fn data(dir: &Path, name: &str, n: usize, labelled: bool) -> Dataset {
 }
 
 /// Run inputs with small steps and short deadlines; `set` overrides the settings.
-pub fn material(dir: &Path, set: &[&str]) -> Material {
-    material_of(dir, set, SLAB as u64)
+pub fn inputs(dir: &Path, set: &[&str]) -> RunInputs {
+    inputs_of(dir, set, PARAM_BYTES as u64)
 }
 
 /// The same, for a model with the given size of trainable parameters in bytes.
-pub fn material_of(dir: &Path, set: &[&str], param_bytes: u64) -> Material {
+pub fn inputs_of(dir: &Path, set: &[&str], param_bytes: u64) -> RunInputs {
     let base = [
         "preset=digits-grpo",
         "run.steps=4",
@@ -83,7 +83,7 @@ pub fn material_of(dir: &Path, set: &[&str], param_bytes: u64) -> Material {
         processor: None,
         vocabulary: Some(Vocabulary { size: VOCABULARY, ..Vocabulary::default() }),
     };
-    Material::new(
+    RunInputs::new(
         config,
         toml,
         data(dir, "train.parquet", TRAIN, false),
@@ -100,10 +100,10 @@ impl Coordinator {
 
     /// Like `start`, but reports all events to `observer`.
     pub fn observed(dir: &Path, set: &[&str], observer: Arc<dyn Observer>) -> Self {
-        Self::of(dir, material(dir, set), observer)
+        Self::of(dir, inputs(dir, set), observer)
     }
 
-    pub fn of(dir: &Path, inputs: Material, observer: Arc<dyn Observer>) -> Self {
+    pub fn of(dir: &Path, inputs: RunInputs, observer: Arc<dyn Observer>) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let guard = runtime.enter();
         let inputs = Arc::new(inputs);
@@ -132,7 +132,7 @@ impl Coordinator {
             children: Roster::default(),
         });
         let (config, logs) = (&inputs.config, path.join("logs"));
-        let (reader, payer) = (Reader::of(config, &logs), Payer::of(config, &logs));
+        let (reader, payer) = (Reader::of(config, &logs), RewardProgram::of(config, &logs));
         let shared = Shared { run: handle.clone(), material: inputs.clone(), reader, payer, weights, run_id, epoch };
         let page = PrometheusBuilder::new().build_recorder().handle();
         let server = serve(sockets, &inputs.config.cluster, &shared, page).unwrap();

@@ -1,6 +1,6 @@
 //! A learner whose step is a hash of the batch; it publishes, makes checkpoints, and replays like a real one.
 
-use super::{SLAB, caller, digest, join, start_weights, train};
+use super::{PARAM_BYTES, caller, digest, join, start_weights, train};
 use quorum_proto::v1;
 use quorum_proto::v1::batch_part::Part;
 use quorum_proto::v1::cluster_client::ClusterClient;
@@ -60,7 +60,7 @@ impl Learner {
             version,
             checkpoints,
             wrong_from: None,
-            total: SLAB as u64,
+            total: PARAM_BYTES as u64,
             checkpoint_name: None,
             batches: Vec::new(),
         })

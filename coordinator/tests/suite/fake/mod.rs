@@ -7,7 +7,7 @@ pub mod worker;
 use quorum_proto::v1;
 
 /// Size of the fake model's parameters, in bytes.
-pub const SLAB: usize = 64;
+pub const PARAM_BYTES: usize = 64;
 /// Vocabulary size of the fake model: one token per byte.
 pub const VOCABULARY: usize = 256;
 /// Questions in the fake training and test sets.
@@ -16,7 +16,7 @@ pub const TEST: usize = 3;
 
 /// Start weights.
 pub fn start_weights() -> Vec<u8> {
-    vec![7; SLAB]
+    vec![7; PARAM_BYTES]
 }
 
 /// The weights after a step: a function of the weights before it and of every token, log-prob and reward of the batch in order.
@@ -32,7 +32,7 @@ pub fn train(weights: &[u8], items: &[v1::BatchItem]) -> Vec<u8> {
         }
         group.rewards.iter().for_each(|r| _ = h.update(&r.to_le_bytes()));
     }
-    let mut out = vec![0; SLAB];
+    let mut out = vec![0; PARAM_BYTES];
     h.finalize_xof().fill(&mut out);
     out
 }

@@ -1,17 +1,17 @@
 //! Fuzzes the messages of joined members, through the services' validation into the state machine and the ledger.
 
-use crate::fake::coordinator::material;
+use crate::fake::coordinator::inputs;
 use crate::fake::learner::Learner;
 use crate::fake::worker::Worker;
-use crate::fake::{SLAB, caller, digest, join};
-use crate::fuzz::ports::{PATIENCE, Served};
+use crate::fake::{PARAM_BYTES, caller, digest, join};
+use crate::fuzz::ports::{RESPONSE_TIMEOUT, Served};
 use crate::fuzz::survives;
 use crate::wire::rpcs;
 use bytes::{Buf, BufMut};
 use prost::Message;
 use quorum_coordinator::questions::check;
 use quorum_coordinator::state::Task;
-use quorum_core::Purpose;
+use quorum_core::TaskKind;
 use quorum_core::group::Group;
 use quorum_proto::v1;
 use std::cell::RefCell;
@@ -27,7 +27,7 @@ static CALLS: LazyLock<Vec<String>> = LazyLock::new(|| rpcs(&["Cluster", "Rollou
 const LIFE: u32 = 64;
 /// These calls may wait for as long as the message requests; all others must reply.
 const LONG_POLLS: [&str; 4] = ["Cluster/BroadcastWeights", "Rollout/Lease", "Learner/FormGroup", "Learner/NextBatch"];
-const TRAINED: [u8; SLAB] = [9; SLAB];
+const TRAINED: [u8; PARAM_BYTES] = [9; PARAM_BYTES];
 
 /// A codec that sends raw bytes and discards replies.
 struct Raw;
@@ -124,7 +124,7 @@ impl Member {
         };
         match LONG_POLLS.contains(&name) {
             true => tokio::time::timeout(Duration::from_millis(50), answered).await.unwrap_or(Ok(())),
-            false => tokio::time::timeout(PATIENCE, answered).await.expect(name),
+            false => tokio::time::timeout(RESPONSE_TIMEOUT, answered).await.expect(name),
         }
     }
 }
@@ -137,7 +137,7 @@ fn input(call: &str, message: &impl Message) -> Vec<u8> {
 fn publication() -> Vec<u8> {
     let chunk = v1::WeightChunk {
         version: 1,
-        total: SLAB as u64,
+        total: PARAM_BYTES as u64,
         data: TRAINED.to_vec().into(),
         chunk_digest: blake3::hash(&TRAINED).as_bytes().to_vec().into(),
         weights_digest: digest(&TRAINED),
@@ -230,8 +230,8 @@ fn calls_of_a_learner() {
 fn groups_are_checked_and_paid() {
     let dir = tempfile::tempdir().unwrap();
     let rewards = ["majority", "margin", "novelty", "expected", "confidence_weighted"];
-    let all_inputs = rewards.map(|reward| material(dir.path(), &[&format!("rollout.reward={reward}")]));
-    let task = Task { purpose: Purpose::Train, step: 0, slot: 0 };
+    let all_inputs = rewards.map(|reward| inputs(dir.path(), &[&format!("rollout.reward={reward}")]));
+    let task = Task { purpose: TaskKind::Train, step: 0, slot: 0 };
     let rewarded = |bytes: &[u8]| {
         let group = Group::try_from(v1::GroupMsg::decode(bytes).ok()?).ok()?;
         let answers = check::read(&all_inputs[0], task, 0, &group).ok()?;

@@ -1,6 +1,6 @@
 //! Seeded mutations of valid inputs, the same on every machine.
 
-use crate::fuzz::WORDS;
+use crate::fuzz::DICTIONARY;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use std::cell::Cell;
@@ -31,7 +31,7 @@ fn edit() -> impl Strategy<Value = Edit> {
     prop_oneof![
         4 => (at, 0u8..8).prop_map(|(at, bit)| Edit::Bit(at, bit)),
         4 => (at, any::<u8>()).prop_map(|(at, byte)| Edit::Byte(at, byte)),
-        6 => (at, 0..WORDS.len()).prop_map(|(at, word)| Edit::Word(at, word)),
+        6 => (at, 0..DICTIONARY.len()).prop_map(|(at, word)| Edit::Word(at, word)),
         1 => at.prop_map(Edit::Cut),
         3 => (at, length.clone()).prop_map(|(at, n)| Edit::Drop(at, n)),
         3 => (at, length).prop_map(|(at, n)| Edit::Twice(at, n)),
@@ -54,7 +54,7 @@ fn edited(whole: &[u8], edits: &[Edit]) -> Vec<u8> {
             }
             Edit::Word(at, word) => {
                 let at = offset(at);
-                bytes.splice(at..at, WORDS[*word].iter().copied());
+                bytes.splice(at..at, DICTIONARY[*word].iter().copied());
             }
             Edit::Cut(at) => bytes.truncate(offset(at)),
             Edit::Drop(at, n) => drop(bytes.drain(stretch(at, n))),

@@ -20,7 +20,7 @@ pub fn survives(target: &str, whole: &[Vec<u8>], read: impl Fn(&[u8])) {
         fs::create_dir_all(dir.join("corpus")).unwrap();
         fs::write(dir.join("test"), std::thread::current().name().unwrap()).unwrap();
         let quoted = |word: &[u8]| format!("\"{}\"\n", word.iter().map(|b| format!("\\x{b:02x}")).collect::<String>());
-        fs::write(dir.join("words"), crate::fuzz::WORDS.map(quoted).concat()).unwrap();
+        fs::write(dir.join("words"), crate::fuzz::DICTIONARY.map(quoted).concat()).unwrap();
         for (i, input) in whole.iter().cloned().chain(whole.iter().flat_map(|input| extremes(input))).enumerate() {
             fs::write(dir.join(format!("corpus/whole-{i}")), input).unwrap();
         }

@@ -21,7 +21,7 @@ use damage::survives;
 use guided::survives;
 
 /// The fuzzing dictionary: tokens most likely to break numbers, lengths and structure.
-const WORDS: [&[u8]; 19] = [
+const DICTIONARY: [&[u8]; 19] = [
     b"\0",
     b"-1",
     b"0",

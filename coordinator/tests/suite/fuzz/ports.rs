@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 /// Timeout for a response.
-pub const PATIENCE: Duration = Duration::from_secs(15);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The last panic of a server's task, which its runtime would swallow.
 static PANIC: Mutex<Option<String>> = Mutex::new(None);
@@ -65,7 +65,7 @@ impl Served {
     /// Sends `bytes` and returns the start of the response. Unless the request is `whole`, shuts down the write side to mark its end.
     fn call(&self, address: &str, bytes: &[u8], whole: bool) -> [u8; 12] {
         let mut stream = TcpStream::connect(address.trim_start_matches("http://")).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).unwrap();
         // The server may close the connection at any time.
         let _ = stream.write_all(bytes);
         if !whole {

@@ -47,7 +47,7 @@ pub(super) fn form(answer: &str, notation: Notation) -> Form {
         option::several(cased)
             .or_else(|| name::with_initials(cased))
             .or_else(|| option::single(cased))
-            .or_else(|| word::verdict(&lower))
+            .or_else(|| word::yes_or_no(&lower))
             .or_else(dated)
             .or_else(|| quantity::angle(&lower, notation))
             .or_else(|| quantity::scaled(&plain, notation))

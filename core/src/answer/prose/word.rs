@@ -11,7 +11,7 @@ const ACRONYMS: &str =
 const PRODUCTS: &str = "mgh mhg gmh ghm hmg hgm lwh lhw wlh whl hlw hwl lbh prt";
 
 /// Recognises yes/no or true/false, with or without a reason. `text` is in lower case.
-pub(super) fn verdict(text: &str) -> Option<Form> {
+pub(super) fn yes_or_no(text: &str) -> Option<Form> {
     if pattern!(r"^(?:(?:yes|no|true|false|是|否)(?:[,;.\n] ?(?:and |or )?|$)){2,}$").is_match(text) {
         return Some(Form::literal(text));
     }

@@ -54,7 +54,7 @@ struct Entry {
     /// Whether the entry is a value rather than text, a letter or an inequality. Between values, "or" means the same as "and".
     counts: bool,
     /// The unit or counted noun. It is part of the key only if the entries differ in it.
-    words: String,
+    unit: String,
 }
 
 /// Returns the key of a list. `ors` is the number of "or" separators in it.
@@ -82,13 +82,13 @@ fn entries(parts: &[&[Token]], ors: usize, r: Reading<'_>) -> Option<String> {
             return Some(tuple);
         }
     }
-    let counted: BTreeSet<&str> = entries.iter().map(|e| e.words.as_str()).filter(|unit| !unit.is_empty()).collect();
+    let counted: BTreeSet<&str> = entries.iter().map(|e| e.unit.as_str()).filter(|unit| !unit.is_empty()).collect();
     let units_differ = counted.len() > 1;
     let common = if distinct { None } else { names.first().filter(|n| matches!(n.as_str(), "y" | "z")).copied() };
     let keys = entries.iter().flat_map(|e| {
         e.keys.iter().map(move |k| match &e.name {
             Some(n) if distinct => format!("{n}={k}"),
-            _ if units_differ => format!("{k} {}", e.words),
+            _ if units_differ => format!("{k} {}", e.unit),
             _ => k.clone(),
         })
     });
@@ -108,11 +108,11 @@ fn entry(part: &[Token], r: Reading<'_>) -> Entry {
             // An inequality's key begins with a letter.
             let counts =
                 rel.name.is_some() || rel.keys.iter().all(|k| !k.starts_with(|c: char| c.is_ascii_alphabetic()));
-            Entry { name: rel.name.map(|n| unnumbered(&n)), keys: rel.keys, counts, words: String::new() }
+            Entry { name: rel.name.map(|n| unnumbered(&n)), keys: rel.keys, counts, unit: String::new() }
         }
         // A malformed relation is compared as text.
         Some(None) => {
-            Entry { name: None, keys: vec![super::text_key(&plain(part))], counts: false, words: String::new() }
+            Entry { name: None, keys: vec![super::text_key(&plain(part))], counts: false, unit: String::new() }
         }
         None => {
             let several = part.iter().any(|t| matches!(t.cmd(), Some("pm" | "mp")));
@@ -126,7 +126,7 @@ fn entry(part: &[Token], r: Reading<'_>) -> Entry {
             if unit.is_empty() && last.is_some_and(|t| matches!(t.cmd(), Some("circ" | "degree"))) {
                 "degree".clone_into(&mut unit);
             }
-            Entry { name: None, keys, counts, words: unit }
+            Entry { name: None, keys, counts, unit }
         }
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn measured(tokens: &[Token], wide: bool) -> Option<Measured<'_>> {
         let Some(w) = bearing(tokens, i).or(t.word()) else { continue };
         match class(w, t.text) {
             Class::Unit => {}
-            Class::Says => extra.push(w.to_lowercase()),
+            Class::Qualifier => extra.push(w.to_lowercase()),
             Class::Unknown => return None,
         }
     }
@@ -120,7 +120,7 @@ fn is_unit(tokens: &[Token], i: usize, wide: bool) -> bool {
     }
     // Long words and non-ASCII words are never products of letters.
     let known = super::parse::is_function(w) || matches!(w, "pi" | "sqrt" | "inf" | "infinity" | "and" | "or" | "to");
-    !known && (!w.is_ascii() || w.len() > 3 || (separated && matches!(class(w, false), Class::Says)))
+    !known && (!w.is_ascii() || w.len() > 3 || (separated && matches!(class(w, false), Class::Qualifier)))
 }
 
 /// Returns the compass direction for a letter after degrees: the N of `40^\circ N` is north, not newtons.

@@ -9,7 +9,7 @@ pub(super) enum Class {
     /// A unit or counted noun, which can be dropped.
     Unit,
     /// Changes the meaning, so it is part of the answer.
-    Says,
+    Qualifier,
     /// An unknown word: the whole answer is compared as text.
     Unknown,
 }
@@ -30,7 +30,7 @@ const COUNTED: &str = "people person children child men man women woman student 
 /// Letters that are units after a bare number and a space or slash.
 const LETTERS: &[&str] = &["m", "g", "s", "h", "l", "t", "L", "N", "V", "A", "W", "J", "K", "F", "C", "T", "H"];
 /// Words that change the meaning of a number.
-const SAYS: &str = "more fewer less increase increased decrease decreased rise fall drop growth decline reduction loss profit gain discount \
+const QUALIFIERS: &str = "more fewer less increase increased decrease decreased rise fall drop growth decline reduction loss profit gain discount \
     off surplus deficit north south east west northeast northwest southeast southwest northward southward eastward westward \
     up down upward upwards downward downwards left right forward forwards backward backwards above below over under even odd \
     prime before after ago later earlier ahead behind early late clockwise counterclockwise anticlockwise am pm bc ad bce ce \
@@ -47,12 +47,12 @@ enum List {
     Units,
     MoreUnits,
     Counted,
-    Says,
+    Qualifier,
 }
 
 /// The lists above, in the order of `List`.
 static LISTS: LazyLock<[HashSet<&str>; 4]> =
-    LazyLock::new(|| [UNITS, MORE_UNITS, COUNTED, SAYS].map(|list| list.split(' ').collect()));
+    LazyLock::new(|| [UNITS, MORE_UNITS, COUNTED, QUALIFIERS].map(|list| list.split(' ').collect()));
 
 /// True for a word of the list, or its plural.
 fn stem(list: List, w: &str) -> bool {
@@ -87,8 +87,8 @@ pub(super) fn class(w: &str, in_text: bool) -> Class {
     if lower == "second" || lower == "min" {
         return Class::Unit;
     }
-    if stem(List::Says, &lower) {
-        return Class::Says;
+    if stem(List::Qualifier, &lower) {
+        return Class::Qualifier;
     }
     let letter = is_letter_unit(w) || (in_text && w.chars().count() == 1);
     if is_unit_word(w) || letter || stem(List::Counted, &lower) || matches!(w, "Pa" | "rpm" | "ppm" | "Ω") {

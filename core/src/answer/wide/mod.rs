@@ -18,7 +18,7 @@ pub(super) fn tokens(answer: &str) -> Vec<Token> {
     }
     let mut tokens = lex(&text.replace("**", "^"));
     join_thousands(&mut tokens);
-    words(&mut tokens);
+    rewrite_math_words(&mut tokens);
     tokens
 }
 
@@ -136,7 +136,7 @@ fn magnitude(w: &str) -> Option<(&'static str, &str)> {
 }
 
 /// Rewrites magnitude words as powers of ten, `x` between numbers as a product, and `sqrt3` as a root.
-fn words(tokens: &mut Vec<Token>) {
+fn rewrite_math_words(tokens: &mut Vec<Token>) {
     let mut out: Vec<Token> = Vec::with_capacity(tokens.len() + 4);
     let part = |kind| Token { kind, space: false, text: false };
     let is_number = |t: Option<&Token>| matches!(t, Some(Token { kind: Kind::Num(_), .. }));

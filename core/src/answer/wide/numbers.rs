@@ -60,11 +60,13 @@ fn number(words: &[&str]) -> Option<(u64, usize)> {
                 Some(0)
             }
             ("and", Some(n))
-                if n % 100 == 0 && (n > 0 || total > 0) && words.get(i + 1).is_some_and(|w| place(w).is_some()) =>
+                if n % 100 == 0
+                    && (n > 0 || total > 0)
+                    && words.get(i + 1).is_some_and(|w| word_value(w).is_some()) =>
             {
                 Some(n)
             }
-            (w, c) => match (place(w), c) {
+            (w, c) => match (word_value(w), c) {
                 (Some(n), None | Some(0)) if c.is_none() || total > 0 => Some(n),
                 (Some(n @ 1..=9), Some(t)) if t % 10 == 0 && t % 100 >= 20 => Some(t + n),
                 (Some(n @ 1..=99), Some(t)) if t % 100 == 0 && t > 0 => Some(t + n),
@@ -78,7 +80,7 @@ fn number(words: &[&str]) -> Option<(u64, usize)> {
     current.map(|n| (total + n, used))
 }
 
-fn place(word: &str) -> Option<u64> {
+fn word_value(word: &str) -> Option<u64> {
     let one = ONES.iter().position(|x| *x == word).map(|i| i as u64);
     one.or_else(|| TENS.iter().position(|x| *x == word).map(|i| 20 + 10 * i as u64))
 }

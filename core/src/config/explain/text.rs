@@ -3,7 +3,7 @@
 use super::super::aliases::{ALIASES, alias};
 use super::super::{ConfigError, RunConfig, to_toml};
 use super::{Key, Section, sections};
-use crate::words::hanging;
+use crate::text::hanging;
 use std::fmt::Write;
 use strsim::levenshtein as distance;
 

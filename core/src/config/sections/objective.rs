@@ -33,7 +33,7 @@ impl ObjectiveKind {
     }
 
     /// Whether votes and rewards affect training. If not, they are only reported.
-    pub fn is_paid(self) -> bool {
+    pub fn uses_rewards(self) -> bool {
         match self {
             Self::Grpo | Self::Imitation | Self::Dpo => true,
             Self::Sft | Self::Distillation => false,

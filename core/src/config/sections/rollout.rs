@@ -88,7 +88,7 @@ impl Default for RolloutSection {
 /// image.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct ViewSection {
+pub struct AugmentationSection {
     /// Views per prompt; 1 = no augmentation. At most `rollout.group_size`, except with `objective.kind = "imitation"`, which
     /// cycles through them.
     pub count: u32,
@@ -104,7 +104,7 @@ pub struct ViewSection {
     pub ramp_steps: u64,
 }
 
-impl Default for ViewSection {
+impl Default for AugmentationSection {
     fn default() -> Self {
         Self { count: 1, shift: 0.04, rotate: 8.0, scale: 0.08, contrast: 0.1, ramp_steps: 0 }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// Fractional bits of a value, about 230 decimal digits.
-const PLACES: u64 = 768;
+const FRACTION_BITS: u64 = 768;
 
 /// A fixed-point number.
 pub type Fixed = BigInt;
@@ -74,12 +74,12 @@ impl Tree {
             Tree::Sine(a) => sine(&a.value(letters)?)?,
             Tree::Cosine(a) => sine(&(a.value(letters)? + (pi() >> 1u32)))?,
         };
-        (v.bits() < PLACES + 64).then_some(v)
+        (v.bits() < FRACTION_BITS + 64).then_some(v)
     }
 }
 
 pub fn whole(n: i64) -> Fixed {
-    BigInt::from(n) << PLACES
+    BigInt::from(n) << FRACTION_BITS
 }
 
 /// Whether two numbers agree to 200 digits: relative to the larger one, or absolutely below 1 to allow for cancellation.
@@ -93,19 +93,19 @@ fn magnitude(a: &Fixed) -> Fixed {
 }
 
 fn times(a: &Fixed, b: &Fixed) -> Fixed {
-    (a * b) >> PLACES
+    (a * b) >> FRACTION_BITS
 }
 
 /// `None` near a pole, where digits are lost.
 fn over(a: &Fixed, b: &Fixed) -> Option<Fixed> {
-    (b.bits() > PLACES - 40).then(|| (a << PLACES) / b)
+    (b.bits() > FRACTION_BITS - 40).then(|| (a << FRACTION_BITS) / b)
 }
 
 fn power(a: &Fixed, n: i32) -> Option<Fixed> {
     let mut out = whole(1);
     for _ in 0..n.unsigned_abs() {
         out = times(&out, a);
-        if out.bits() > PLACES + 64 {
+        if out.bits() > FRACTION_BITS + 64 {
             return None;
         }
     }
@@ -114,14 +114,14 @@ fn power(a: &Fixed, n: i32) -> Option<Fixed> {
 
 /// The real root; `None` near 0, where it loses digits.
 fn root(a: &Fixed, n: u32) -> Option<Fixed> {
-    if a.sign() == Sign::Minus && n.is_multiple_of(2) || (a.bits() < PLACES - 40 && a.sign() != Sign::NoSign) {
+    if a.sign() == Sign::Minus && n.is_multiple_of(2) || (a.bits() < FRACTION_BITS - 40 && a.sign() != Sign::NoSign) {
         return None;
     }
-    Some((a << (PLACES * u64::from(n - 1))).nth_root(n))
+    Some((a << (FRACTION_BITS * u64::from(n - 1))).nth_root(n))
 }
 
 fn exponential(x: &Fixed) -> Option<Fixed> {
-    if x.bits() > PLACES + 5 {
+    if x.bits() > FRACTION_BITS + 5 {
         return None;
     }
     // e^x = (e^(x/2^k))^(2^k).
@@ -138,16 +138,16 @@ fn exponential(x: &Fixed) -> Option<Fixed> {
     for _ in 0..halvings {
         sum = times(&sum, &sum);
     }
-    (sum.bits() > PLACES - 40).then_some(sum)
+    (sum.bits() > FRACTION_BITS - 40).then_some(sum)
 }
 
 /// By Newton's method on the exponential.
 fn logarithm(x: &Fixed) -> Option<Fixed> {
-    if x.sign() != Sign::Plus || x.bits() < PLACES - 40 || x.bits() > PLACES + 40 {
+    if x.sign() != Sign::Plus || x.bits() < FRACTION_BITS - 40 || x.bits() > FRACTION_BITS + 40 {
         return None;
     }
     // Factor out a power of two, whose logarithm is a multiple of ln 2.
-    let shift = x.bits() as i64 - PLACES as i64;
+    let shift = x.bits() as i64 - FRACTION_BITS as i64;
     let near = if shift >= 0 { x >> shift as u64 } else { x << (-shift) as u64 };
     Some(log_near_one(&near) + two() * shift)
 }
@@ -160,7 +160,7 @@ fn two() -> Fixed {
 
 /// Logarithm of a number between 1/2 and 1: 2 artanh((x−1)/(x+1)).
 fn log_near_one(x: &Fixed) -> Fixed {
-    let ratio = ((x - whole(1)) << PLACES) / (x + whole(1));
+    let ratio = ((x - whole(1)) << FRACTION_BITS) / (x + whole(1));
     artanh(&ratio) * 2
 }
 
@@ -194,7 +194,7 @@ fn pi() -> Fixed {
 }
 
 fn sine(x: &Fixed) -> Option<Fixed> {
-    if x.bits() > PLACES + 20 {
+    if x.bits() > FRACTION_BITS + 20 {
         return None;
     }
     let turn = pi() << 1u32;
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn the_judge_is_right() {
-        let digits = |v: Fixed| ((v * BigInt::from(10).pow(60)) >> PLACES).to_string();
+        let digits = |v: Fixed| ((v * BigInt::from(10).pow(60)) >> FRACTION_BITS).to_string();
         assert!(digits(pi()).starts_with("314159265358979323846264338327950288419716939937510582097494"));
         assert!(
             digits(logarithm(&whole(10)).unwrap())

@@ -90,7 +90,7 @@ fn a_score_stands_near_its_word_and_a_path_is_one_word() {
 
 #[test]
 fn views_differ_by_step_and_jobs_run_on_other_threads() {
-    assert_ne!(quorum_core::seed::views_of_step(1, 1), quorum_core::seed::views_of_step(1, 2));
+    assert_ne!(quorum_core::seed::augmentation_seed(1, 1), quorum_core::seed::augmentation_seed(1, 2));
     let own = std::thread::current().id();
     let at_home =
         |threads| quorum_core::parallel::parallel(threads, 2, drop, |_| Ok(std::thread::current().id() == own));

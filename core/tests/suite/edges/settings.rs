@@ -2,7 +2,7 @@
 
 use crate::edges::{config, loaded};
 use quorum_core::config::{self, Truncated, explain};
-use quorum_core::{ConfigError, Purpose};
+use quorum_core::{ConfigError, TaskKind};
 
 /// (other settings, keys, accepted values, rejected values).
 const BOUNDS: &[(&str, &str, &str, &str)] = &[
@@ -91,9 +91,9 @@ fn who_pays_judges_and_teaches_follows_from_objective_and_reward() {
     ] {
         let c = config(set);
         let facts = [
-            (c.pays_by_own_vote(), "own_vote"),
-            (c.judges(Purpose::Train), "judges"),
-            (c.judges(Purpose::Teach), "judges_teacher"),
+            (c.rewards_by_own_vote(), "own_vote"),
+            (c.judges(TaskKind::Train), "judges"),
+            (c.judges(TaskKind::Teach), "judges_teacher"),
             (c.objective.kind.needs_responses(), "responses"),
             (c.objective.keeps_reference(), "reference"),
             (c.objective.averages(), "average"),
@@ -125,11 +125,11 @@ fn each_purpose_has_its_samples_and_views() {
         "rollout.group_size=3 view.count=2 teacher.samples=4 teacher.views=3 teacher.view_strength=0.25 \
          view.shift=0.5 view.scale=0.25 view.contrast=0.125 rollout.truncated=mask",
     );
-    assert_eq!(Purpose::Train.samples(&c), [(0, 0), (1, 1), (2, 0)]);
-    assert_eq!(Purpose::Teach.samples(&c), [(0, 0), (1, 1), (2, 2), (3, 0)]);
-    let augmentation = Purpose::Teach.views(&c, 0);
+    assert_eq!(TaskKind::Train.samples(&c), [(0, 0), (1, 1), (2, 0)]);
+    assert_eq!(TaskKind::Teach.samples(&c), [(0, 0), (1, 1), (2, 2), (3, 0)]);
+    let augmentation = TaskKind::Teach.augmentation(&c, 0);
     assert_eq!([augmentation.shift, augmentation.scale, augmentation.contrast], [0.125, 0.0625, 0.03125]);
-    let both = [Purpose::Train, Purpose::EvalGreedy].map(|p| (p.trains(), p.grades(), p.truncated(&c)));
+    let both = [TaskKind::Train, TaskKind::EvalGreedy].map(|p| (p.trains(), p.grades(), p.truncated(&c)));
     assert_eq!(both, [(true, false, Truncated::Mask), (false, true, Truncated::AsVoted)]);
 }
 
@@ -150,7 +150,7 @@ fn what_is_told_of_keys_and_of_slips_of_the_pen_stays() {
         output += &format!("{}\n", loaded(&format!("{key}=1")).unwrap_err());
     }
     output += config::annotated(&config(""), 100).unwrap().split("\n\n").find(|s| s.contains("[sentinel]")).unwrap();
-    output += &format!("\n{}\n", config::said_of(config::BUNDLED));
+    output += &format!("\n{}\n", config::preset_message(config::BUNDLED));
     crate::snapshot::frozen("explanations", &output);
 }
 

@@ -1,8 +1,8 @@
 //! Tests the health rules at their exact thresholds, and rules that suppress one another.
 
 use crate::edges::config;
+use quorum_core::health::{Level, Point, Probe, assess, rollback::Rollbacks};
 use quorum_core::probe::{Sampled, forecast};
-use quorum_core::verdict::{Level, Point, Probe, rollback::Rollbacks, verdict};
 use quorum_core::vote::{VoteRule, vote};
 use serde_json::{Value, json};
 
@@ -61,18 +61,18 @@ const RUNS: &[(&str, &str)] = &[
 #[test]
 fn a_threshold_itself_is_on_the_mild_side_and_a_cause_is_told_once() {
     for (steps, expected) in RUNS {
-        let reasons = verdict(&steps.split('|').map(point).collect::<Vec<_>>(), &[], &config("")).reasons;
+        let reasons = assess(&steps.split('|').map(point).collect::<Vec<_>>(), &[], &config("")).reasons;
         let rules: Vec<String> = reasons.iter().map(|r| format!("{} {}", r.level.word(), r.rule)).collect();
         assert_eq!(rules.join(", "), *expected, "{steps}");
     }
-    let level = |groups| verdict(&[point(&format!("votes_used={groups}")); 10], &[], &config("")).level;
+    let level = |groups| assess(&[point(&format!("votes_used={groups}")); 10], &[], &config("")).level;
     assert_eq!([4, 5].map(level), [Level::Starting, Level::Healthy]);
 }
 
 #[test]
 fn of_two_equal_causes_one_key_is_named() {
     let c = config("rollout.group_size=8 vote.min_answered=0.5 vote.min_votes=4");
-    let key = |votes| verdict(&[point(&format!("groups_dropped=8000 {votes}"))], &[], &c).reasons[0].keys[0];
+    let key = |votes| assess(&[point(&format!("groups_dropped=8000 {votes}"))], &[], &c).reasons[0].keys[0];
     assert_eq!(key("votes_no_majority=8000"), "vote.min_votes");
     assert_eq!(key("votes_tie=4000 votes_below_threshold=4000"), "vote.band_low");
 }
@@ -81,7 +81,7 @@ fn of_two_equal_causes_one_key_is_named() {
 fn accuracy_must_fall_by_more_than_its_bound() {
     let health_of = |n, accuracies: &[f64]| {
         let probes: Vec<_> = accuracies.iter().map(|&greedy| Probe { version: 0, n, greedy, mean: 0.5 }).collect();
-        verdict(&[point(""); 10], &probes, &config(""))
+        assess(&[point(""); 10], &probes, &config(""))
     };
     assert_eq!(health_of(1e6, &[0.0]).line, "all metrics are in their usual range");
     // By one and two points, by one and two standard errors.

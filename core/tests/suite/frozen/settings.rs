@@ -1,4 +1,4 @@
-use super::told_once;
+use super::dedup_results;
 use crate::snapshot::frozen;
 use quorum_core::config::{RunConfig, load};
 use quorum_core::metric::{ALL, buckets};
@@ -51,9 +51,9 @@ fn what_is_said_of_odd_settings_stays() {
                 set.push(format!("{key}={value}"));
                 let result = match load(None, &set) {
                     Ok(c) => {
-                        let judged_kinds = quorum_core::Purpose::ALL.iter().filter(|p| c.judges(**p)).count();
+                        let judged_kinds = quorum_core::TaskKind::ALL.iter().filter(|p| c.judges(**p)).count();
                         let seconds = (c.lease_seconds(), c.step_seconds(), c.eval_tokens());
-                        let kinds = (c.pays_by_own_vote(), c.imitates(), c.objective.averages(), c.teacher.votes());
+                        let kinds = (c.rewards_by_own_vote(), c.imitates(), c.objective.averages(), c.teacher.votes());
                         format!("taken {seconds:?} {kinds:?} {judged_kinds}")
                     }
                     Err(error) => error.to_string().replace('\n', "\\n"),
@@ -62,7 +62,7 @@ fn what_is_said_of_odd_settings_stays() {
             }
         }
     }
-    frozen("settings", &told_once(&found));
+    frozen("settings", &dedup_results(&found));
 }
 
 #[test]

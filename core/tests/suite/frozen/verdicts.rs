@@ -1,16 +1,16 @@
-use super::told_once;
+use super::dedup_results;
 use crate::snapshot::frozen;
 use quorum_core::config::{RunConfig, load};
+use quorum_core::health::{Point, Probe, Sentinel, assess};
 use quorum_core::probe::{Sampled, forecast};
 use quorum_core::seed::Stream;
-use quorum_core::verdict::{Point, Probe, Sentinel, verdict};
 use quorum_core::vote::{VoteRecord, VoteRule, vote};
 use serde_json::{Value, json};
 use std::fmt::Write;
 
 /// The metrics of one step of a healthy run.
 fn start() -> Value {
-    serde_json::from_str(include_str!("../../../src/verdict/working.json")).unwrap()
+    serde_json::from_str(include_str!("../../../src/health/working.json")).unwrap()
 }
 
 /// `steps` steps in which `key` moves from its healthy value to `end`, with some noise.
@@ -48,7 +48,7 @@ fn verdicts_stay() {
             for end in [0.0, 0.02, 0.3, 0.55, 0.9, 1.0, 3.5, 12.0, 64.0, 128.0] {
                 for steps in [1, 6, 40] {
                     let points = run(steps, key, end, 0.1);
-                    let health = verdict(&points, &[], &config);
+                    let health = assess(&points, &[], &config);
                     let rules: Vec<String> = health
                         .reasons
                         .iter()
@@ -61,10 +61,10 @@ fn verdicts_stay() {
         }
     }
     // Most cases give the same result as the previous one.
-    let mut found = told_once(&found);
+    let mut found = dedup_results(&found);
     for (greedy, mean) in [(0.8, 0.8), (0.79, 0.79), (0.77, 0.8), (0.8, 0.74), (0.4, 0.4), (0.0, 0.0), (0.9, 0.9)] {
         let probe = |greedy, mean| Probe { version: 0, n: 2000.0, greedy, mean };
-        let health = verdict(&run(30, "kl", 0.01, 0.0), &[probe(0.8, 0.8), probe(greedy, mean)], &RunConfig::default());
+        let health = assess(&run(30, "kl", 0.01, 0.0), &[probe(0.8, 0.8), probe(greedy, mean)], &RunConfig::default());
         writeln!(found, "accuracy {greedy} {mean}: {} {:?}", health.line, health.reasons).unwrap();
     }
     frozen("verdicts", &found);

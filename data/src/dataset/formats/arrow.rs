@@ -6,7 +6,7 @@ use super::{Header, IMPLIED, Opened, Projection, Row, SAMPLED, Sink, Table, guar
 use crate::dataset::available::Available;
 use crate::dataset::cells::Cell;
 use crate::dataset::name::{head, quoted};
-use crate::dataset::stored::KEPT_IN_MEMORY;
+use crate::dataset::stored::MAX_INLINE_BYTES;
 use crate::error::DataError;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Date32Type, Float32Type, Float64Type};
@@ -196,7 +196,7 @@ impl Values<'_> {
 
     fn list(&mut self, items: &dyn Array) -> Option<Cell> {
         // It may be an image's bytes as numbers.
-        self.ranges.take_if(|_| items.len() > KEPT_IN_MEMORY);
+        self.ranges.take_if(|_| items.len() > MAX_INLINE_BYTES);
         let indices = (items.len() <= MAX_ITEMS).then_some(0..items.len())?;
         indices.map(|i| self.cell(items, i)).collect::<Option<_>>().map(Cell::List)
     }
@@ -212,7 +212,7 @@ impl Values<'_> {
     }
 
     fn locate(&mut self, value: &[u8]) {
-        if value.len() <= KEPT_IN_MEMORY {
+        if value.len() <= MAX_INLINE_BYTES {
             return;
         }
         self.ranges.take_if(|_| !self.body.as_ptr_range().contains(&value.as_ptr()));

@@ -3,7 +3,7 @@
 use super::encoding::{BOM, TextFile};
 use super::items::Items;
 use super::lines::Lines;
-use super::object::Wanted;
+use super::object::Keys;
 use super::{Header, Opened, Projection, Reread, Row, Sink, Table, nan, read_range, whole};
 use crate::dataset::OpenOptions;
 use crate::dataset::available::Available;
@@ -48,8 +48,8 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
         progress.tick();
         let Some(text) = object.map_err(io)?.text else { continue };
         // What cannot be held still has keys.
-        let keys = || parse(Wanted::Only(&[]), &text);
-        match if seen < SCHEMA_OBJECTS { parse(Wanted::All, &text).or_else(|_| keys()) } else { keys() } {
+        let keys = || parse(Keys::Only(&[]), &text);
+        match if seen < SCHEMA_OBJECTS { parse(Keys::All, &text).or_else(|_| keys()) } else { keys() } {
             Ok(row) => {
                 row.fields().iter().for_each(|(key, cell)| Available::add(&mut header.columns, key, cell));
                 seen += 1;
@@ -94,14 +94,13 @@ impl Table for Json {
             let Unparsed { number, line, offset, text } = object.map_err(io)?;
             let range = offset..offset + text.as_ref().map_or(0, Vec::len) as u64;
             let cells = text.ok_or_else(|| Fault::too_long(self.max)).and_then(|text| {
-                parse(Wanted::Only(&names), &text).map_err(|e| {
+                parse(Keys::Only(&names), &text).map_err(|e| {
                     let hint = if e.is_eof() { "; one line must hold the whole object" } else { "" };
                     Fault::new(Fault::BAD_SYNTAX, format!("not a JSON object ({e}{hint})"))
                 })
             });
             let (file, names) = (self.text.clone(), names.clone());
-            let reread: Reread =
-                Arc::new(move || Ok(parse(Wanted::Only(&names), &read_range(&*file.file()?, &range)?)?));
+            let reread: Reread = Arc::new(move || Ok(parse(Keys::Only(&names), &read_range(&*file.file()?, &range)?)?));
             if sink(Row { number, line: Some(line), cells, reread: Some(reread) }).is_break() {
                 break;
             }
@@ -120,6 +119,6 @@ fn is_list(start: &[u8]) -> bool {
     start.strip_prefix(b"[").is_some_and(|rest| matches!(rest.trim_ascii_start().first(), Some(b'{' | b']')))
 }
 
-fn parse(keys: Wanted, text: &[u8]) -> Result<Cell, serde_json::Error> {
+fn parse(keys: Keys, text: &[u8]) -> Result<Cell, serde_json::Error> {
     nan::read(keys, text).map(|object| Value::Object(object.0).into())
 }

@@ -1,6 +1,6 @@
 //! Python's non-standard `NaN` and `Infinity` in JSON. They become non-numeric text, so that unused columns may contain them.
 
-use super::object::{Object, Wanted};
+use super::object::{Keys, Object};
 
 /// What stands for [`crate::dataset::cells::NOT_A_NUMBER`] in JSON.
 const STAND_IN: &[u8] = b"\"\\u0000NaN\"";
@@ -9,7 +9,7 @@ const STAND_IN: &[u8] = b"\"\\u0000NaN\"";
 ///
 /// # Errors
 /// As [`Keys::read`].
-pub(super) fn read(keys: Wanted, text: &[u8]) -> Result<Object, serde_json::Error> {
+pub(super) fn read(keys: Keys, text: &[u8]) -> Result<Object, serde_json::Error> {
     keys.read(text).or_else(|first| match replaced(text) {
         Some(text) => keys.read(&text),
         None => Err(first),
@@ -44,12 +44,12 @@ mod tests {
     #[test]
     fn words_outside_of_strings_are_replaced() {
         let text = br#"{"a": NaN, "b": [-Infinity, Infinity], "c": "NaN \" NaN", "d": 1}"#;
-        let object = read(Wanted::All, text).map_err(|e| e.to_string()).unwrap_or_else(|e| panic!("{e}"));
+        let object = read(Keys::All, text).map_err(|e| e.to_string()).unwrap_or_else(|e| panic!("{e}"));
         assert_eq!(object.0["a"], crate::dataset::cells::NOT_A_NUMBER);
         assert_eq!((object.0["c"].as_str(), object.0["b"].as_array().map(Vec::len)), (Some("NaN \" NaN"), Some(2)));
-        assert!(read(Wanted::All, b"{\"a\": nope}").is_err() && replaced(b"{\"a\": \"NaN\"}").is_none());
+        assert!(read(Keys::All, b"{\"a\": nope}").is_err() && replaced(b"{\"a\": \"NaN\"}").is_none());
         let only = ["d".to_string()];
         let strange = r#"{"x": 1e999, "y": "\ud800", "d": 1, "x": 2}"#;
-        assert_eq!(read(Wanted::Only(&only), strange.as_bytes()).map(|o| o.0["d"].clone()).ok(), Some(1.into()));
+        assert_eq!(read(Keys::Only(&only), strange.as_bytes()).map(|o| o.0["d"].clone()).ok(), Some(1.into()));
     }
 }

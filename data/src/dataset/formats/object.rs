@@ -10,12 +10,12 @@ pub(super) struct Object(pub Map<String, Value>);
 
 /// Which keys are read; what the others hold is skipped unseen, and they become null.
 #[derive(Clone, Copy)]
-pub(super) enum Wanted<'a> {
+pub(super) enum Keys<'a> {
     All,
     Only(&'a [String]),
 }
 
-impl Wanted<'_> {
+impl Keys<'_> {
     fn has(self, key: &str) -> bool {
         match self {
             Self::All => true,
@@ -34,7 +34,7 @@ impl Wanted<'_> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Wanted<'_> {
+impl<'de> DeserializeSeed<'de> for Keys<'_> {
     type Value = Object;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Object, D::Error> {
@@ -42,7 +42,7 @@ impl<'de> DeserializeSeed<'de> for Wanted<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Wanted<'_> {
+impl<'de> Visitor<'de> for Keys<'_> {
     type Value = Object;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

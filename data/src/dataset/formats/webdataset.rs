@@ -1,6 +1,6 @@
 //! WebDataset shards: the members of a tar file that share a name up to its first dot are one row. Nothing is unpacked to disk.
 
-use super::object::Wanted;
+use super::object::Keys;
 use super::{Header, Opened, Projection, Row, Sink, Table, guarded, nan, read_range, reread_ranges};
 use crate::dataset::OpenOptions;
 use crate::dataset::available::Available;
@@ -124,7 +124,7 @@ impl Shard {
                 let bytes = read(self.options.max_record_bytes, "max_record_bytes", Fault::TOO_LONG)?;
                 let text = str::from_utf8(&bytes).map_err(|e| fault(Fault::BAD_SYNTAX, e.to_string()))?.trim();
                 if ending == "json" && !text.starts_with('[') {
-                    let object = nan::read(Wanted::All, text.as_bytes());
+                    let object = nan::read(Keys::All, text.as_bytes());
                     let object = object.map_err(|e| fault(Fault::BAD_SYNTAX, format!("not a JSON object ({e})")))?;
                     fields.extend(object.0.into_iter().map(|(key, value)| (key, value.into())));
                 } else {

@@ -4,7 +4,7 @@
 use super::encoding::TextFile;
 use super::items::Items;
 use super::nan;
-use super::object::Wanted;
+use super::object::Keys;
 use crate::dataset::chat::is_turn;
 use crate::error::DataError;
 use serde_json::Value;
@@ -25,7 +25,7 @@ pub(super) fn wraps_a_list(text: &TextFile, start: &[u8]) -> std::io::Result<boo
     }
     let mut items = Items::new(text.reader(0)?, FIRST);
     let Some((_, Some(first))) = items.next().transpose()? else { return Ok(false) };
-    if !nan::read(Wanted::All, &first).is_ok_and(|object| is_record(&Value::Object(object.0.into_iter().collect()))) {
+    if !nan::read(Keys::All, &first).is_ok_and(|object| is_record(&Value::Object(object.0.into_iter().collect()))) {
         return Ok(false);
     }
     for item in items.by_ref() {

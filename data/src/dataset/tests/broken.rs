@@ -133,9 +133,9 @@ fn reason_against(line: &[u8]) -> String {
     fs::write(&path, [good, &line[..], good].join(&b"\n"[..])).unwrap();
     let data = open(&path).unwrap();
     assert_eq!(data.records().iter().map(|r| r.row).collect::<Vec<_>>(), [0, 2], "{}", String::from_utf8_lossy(&line));
-    assert_eq!((data.set_aside()[0].row, data.set_aside_count()), (1, 1));
-    assert_eq!(data.set_aside()[0].file, path);
-    data.set_aside()[0].reason.clone()
+    assert_eq!((data.skipped_rows()[0].row, data.skipped_count()), (1, 1));
+    assert_eq!(data.skipped_rows()[0].file, path);
+    data.skipped_rows()[0].reason.clone()
 }
 
 #[test]
@@ -187,6 +187,6 @@ fn bytes_that_are_not_utf8_spoil_their_line_alone() {
     let good = r#"{"question": "5°", "image": "a.png"}"#.as_bytes();
     fs::write(&path, [good, b"{\"question\": \"\xc3\x28\", \"image\": \"a.png\"}", good].join(&b"\n"[..])).unwrap();
     let data = open(&path).unwrap();
-    assert_eq!((data.len(), data.set_aside()[0].row), (2, 1));
-    assert!(data.set_aside()[0].reason.contains("not a JSON object"));
+    assert_eq!((data.len(), data.skipped_rows()[0].row), (2, 1));
+    assert!(data.skipped_rows()[0].reason.contains("not a JSON object"));
 }

@@ -32,7 +32,7 @@ fn mathverse_is_read_by_file() {
     let data = of_preset("mathverse", &split(&case("mathverse"), "testmini"), &[]).unwrap();
     assert_eq!((data.len(), first(&data)), (2, ("<image>c", 1, Some("A"))));
     let plain = open(&split(&case("mathverse"), "testmini")).unwrap();
-    assert_eq!((plain.len(), plain.set_aside_count()), (1, 1), "the question of one is in its image");
+    assert_eq!((plain.len(), plain.skipped_count()), (1, 1), "the question of one is in its image");
     let text = of_preset("mathverse", &split(&case("mathverse"), "testmini_text_only"), &[]).unwrap();
     assert_eq!(first(&text).1, 0);
     for refused in
@@ -47,7 +47,7 @@ fn mathverse_is_read_by_file() {
 fn mathvision_has_its_images_decoded() {
     let path = split(&case("mathvision"), "testmini");
     let data = open(&path).unwrap();
-    assert_eq!((data.set_aside_count(), first(&data)), (0, ("How many? <image>", 1, Some("3"))));
+    assert_eq!((data.skipped_count(), first(&data)), (0, ("How many? <image>", 1, Some("3"))));
     let shown = of_preset("mathvision", &path, &[]).unwrap();
     // One image holds all that the question names; its choices are in it, too.
     assert_eq!(questions(&shown)[1].0, "<image>Which of <image1> <image2>?");
@@ -175,7 +175,7 @@ fn no_error_quotes_a_long_input_whole() {
     ] {
         let message = match file("x.jsonl", &line) {
             Err(message) => message,
-            Ok(data) => data.set_aside().first().map(ToString::to_string).unwrap_or_default(),
+            Ok(data) => data.skipped_rows().first().map(ToString::to_string).unwrap_or_default(),
         };
         assert!(message.len() < 1200 && !message.contains('\n'), "{} {}", message.len(), &message[..200]);
     }
@@ -189,7 +189,7 @@ fn columns_that_nobody_reads_hold_anything() {
     assert_eq!(first(&open(&case("strange.parquet")).unwrap()), ("<image>q", 1, None));
     let data = file("x.jsonl", "{\"question\": \"a\", \"image\": \"a.png\", \"score\": NaN, \"x\": 1e999, \"y\": [-Infinity]}\n{\"question\": \"b\", \"image\": \"a.png\", \"answer\": NaN}\n").unwrap();
     assert_eq!(questions(&data), [("<image>a", 1, None)]);
-    assert_eq!(data.set_aside()[0].reason, "column `answer` holds NaN instead of a number");
+    assert_eq!(data.skipped_rows()[0].reason, "column `answer` holds NaN instead of a number");
     let nan = case("nan2.jsonl");
     assert_eq!(open(&nan).unwrap().len(), 2);
 }
@@ -207,8 +207,8 @@ fn tables_of_spreadsheets() {
         let data = file("x.csv", format!("{bom}{text}")).unwrap();
         assert_eq!(questions(&data)[0], ("<image>Why, now?", 1, Some("3")), "{comma:?}");
         assert_eq!(questions(&data)[1].0, format!("<image>two{end}lines"));
-        assert_eq!((data.len(), data.set_aside()[0].line), (3, Some(5)), "{comma:?} {end:?}");
-        assert!(data.set_aside()[0].to_string().contains("x.csv, line 5: the row has 1 cells"));
+        assert_eq!((data.len(), data.skipped_rows()[0].line), (3, Some(5)), "{comma:?} {end:?}");
+        assert!(data.skipped_rows()[0].to_string().contains("x.csv, line 5: the row has 1 cells"));
     }
     assert_eq!(file("x.tsv", "question\timage\na, b, c\ta.png\n").unwrap().len(), 1);
     assert_eq!(file("x.csv", "sep=;\nquestion;image\nq;a.png\n").unwrap().len(), 1);
@@ -225,11 +225,11 @@ fn lists_and_lines_of_json() {
     for name in ["x.json", "x.jsonl"] {
         let data = file(name, list).unwrap();
         assert_eq!(data.records().iter().map(|r| r.row).collect::<Vec<_>>(), [0, 2]);
-        assert_eq!((data.set_aside()[0].row, data.set_aside()[0].line), (1, Some(3)));
+        assert_eq!((data.skipped_rows()[0].row, data.skipped_rows()[0].line), (1, Some(3)));
     }
     let lines = "{\"question\": \"a\", \"image\": \"a.png\"}\r\r{\"question\": \"\"}\r";
     let data = file("x.json", lines).unwrap();
-    assert_eq!((data.len(), data.set_aside()[0].to_string().contains("line 3: no question")), (1, true));
+    assert_eq!((data.len(), data.skipped_rows()[0].to_string().contains("line 3: no question")), (1, true));
     let held = file("x.json", "{\"info\": {},\n \"data\": [{\"question\": \"a\"}]}\n").unwrap_err();
     assert!(held.contains("jq -c '.[\"data\"][]' OLD.json > NEW.jsonl"), "{held}");
     let by_id = file("x.json", "{\"7\": {\"question\": \"a\"},\n \"8\": {\"question\": \"b\"}}\n").unwrap_err();

@@ -37,7 +37,7 @@ fn spreadsheets_in_every_dialect() {
     ];
     for (text, name) in texts.iter().flat_map(|text| [(text, "x.csv"), (text, "x.tsv")]) {
         let data = file(name, text).unwrap();
-        assert_eq!((questions(&data), data.set_aside_count()), (vec![("<image>cm²?", 1, Some("12.5"))], 0));
+        assert_eq!((questions(&data), data.skipped_count()), (vec![("<image>cm²?", 1, Some("12.5"))], 0));
     }
     let prompts = ["\"Left\" is?", "\"Long?", "Is it 3\" wide?", "\"Open", "Is it 3\""];
     let data = file("x.tsv", format!("question\tanswer\n{}\t1", prompts.join("\t1\n"))).unwrap();

@@ -32,7 +32,7 @@ fn lists_of_images_are_read_however_they_are_written() {
         let data = open(&layout(name)).unwrap();
         assert_eq!(questions(&data), expected, "{name}");
         assert_eq!(data.digest(), reference.digest(), "{name}");
-        assert_eq!(data.set_aside_count(), 0, "{name}");
+        assert_eq!(data.skipped_count(), 0, "{name}");
     }
 }
 
@@ -51,7 +51,7 @@ fn single_images_numbers_and_text_alone_are_read() {
 fn rows_with_empty_cells_are_set_aside_one_by_one() {
     let data = open(&layout("nulls.parquet")).unwrap();
     assert_eq!(questions(&data), [("<image>a", 1, Some("1.5"))]);
-    let reasons: Vec<&str> = data.set_aside().iter().map(|s| s.reason.as_str()).collect();
+    let reasons: Vec<&str> = data.skipped_rows().iter().map(|s| s.reason.as_str()).collect();
     let expected = ["no question", "no image", "neither bytes nor path", "neither bytes nor path", "no question"];
     assert_eq!(reasons.len(), expected.len(), "{reasons:?}");
     for (reason, part) in reasons.iter().zip(expected) {
@@ -59,9 +59,9 @@ fn rows_with_empty_cells_are_set_aside_one_by_one() {
     }
     let data = open(&layout("floats.parquet")).unwrap();
     assert_eq!(questions(&data), [("a", 0, Some("0.1"))]);
-    assert!(data.set_aside()[0].reason.contains("holds NaN instead of a number"));
+    assert!(data.skipped_rows()[0].reason.contains("holds NaN instead of a number"));
     assert_eq!(
-        open(&layout("bad_utf8.parquet")).unwrap().set_aside()[0].reason,
+        open(&layout("bad_utf8.parquet")).unwrap().skipped_rows()[0].reason,
         "column `question` is not valid UTF-8"
     );
 }
@@ -75,8 +75,8 @@ fn large_cells_are_refused_before_they_are_copied() {
     let data =
         Dataset::open(&layout("list_element.parquet"), &OpenOptions { limits, ..OpenOptions::default() }).unwrap();
     assert_eq!(questions(&data), [("none", 0, None)]);
-    assert_eq!(data.set_aside_by_kind().get(Fault::IMAGE_TOO_LARGE), Some(&2));
-    assert!(data.set_aside()[0].reason.contains("data.max_image_bytes = 60"), "{:?}", data.set_aside());
+    assert_eq!(data.skipped_by_kind().get(Fault::IMAGE_TOO_LARGE), Some(&2));
+    assert!(data.skipped_rows()[0].reason.contains("data.max_image_bytes = 60"), "{:?}", data.skipped_rows());
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn every_preset_loads_its_published_layout() {
     let at = |name: &str, split: &str| PathBuf::from(format!("{}#{split}", dir.join(name).display()));
     let open = |name: &str, split: &str| {
         let data = Dataset::open(&at(name, split), &OpenOptions::from(&preset(name, &[]).data)).unwrap();
-        assert_eq!((data.len(), data.set_aside_count()), (2, 0), "{name}");
+        assert_eq!((data.len(), data.skipped_count()), (2, 0), "{name}");
         data
     };
     assert_eq!(questions(&open("geometry3k", "train"))[0], ("<image>Find x.", 1, Some("3")));
@@ -148,7 +148,7 @@ fn columns_of_jsonl_and_csv_fill_a_template() {
     fs::write(&csv, "question,label,file_name\n\"Why, \"\"why\"\"?\",3,a.png\nshort row\n").unwrap();
     let data = template(&csv, "{question}").unwrap();
     assert_eq!(questions(&data), [("<image>Why, \"why\"?", 1, Some("3"))]);
-    assert!(data.set_aside()[0].reason.contains("1 cells, the first row names 3 columns"));
+    assert!(data.skipped_rows()[0].reason.contains("1 cells, the first row names 3 columns"));
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn paths_start_at_the_file_the_data_set_or_the_image_root() {
     assert_eq!(data.len(), 2);
     let options = OpenOptions { image_root: Some(dir.path().join("elsewhere")), ..OpenOptions::default() };
     let moved = Dataset::open(dir.path(), &options).unwrap();
-    assert_eq!((moved.len(), moved.set_aside()[0].kind), (1, Fault::IMAGE_PATH));
+    assert_eq!((moved.len(), moved.skipped_rows()[0].kind), (1, Fault::IMAGE_PATH));
     assert_ne!(moved.records()[0].images[0].hash(), data.records()[0].images[0].hash());
 }
 

@@ -1,8 +1,8 @@
 //! Cases: ids, positions, vision states, logits, log-probs, greedy tokens alone and in a batch.
 
 use super::{Fixture, Report, Result, ids, max_diff};
-use quorum_core::purpose::Purpose;
 use quorum_core::seed::SampleKey;
+use quorum_core::task::TaskKind;
 use quorum_core::types::Sampling;
 use quorum_engine::{GenRequest, PolicyDist};
 use quorum_model::{EncodedImage, EncodedPrompt};
@@ -94,7 +94,7 @@ fn logits(f: &Fixture, prompt: &EncodedPrompt, name: &str, report: &mut Report) 
 
 fn greedy(f: &Fixture, prompts: &[&EncodedPrompt], n: u32, stop: &[u32]) -> Result<Vec<Vec<u32>>> {
     let sampling = Sampling { temperature: 0.0, top_p: 1.0, top_k: 0, max_new_tokens: n };
-    let key = SampleKey { seed: 0, purpose: Purpose::EvalGreedy, step: 0, prompt: 0, sample: 0, view: 0 };
+    let key = SampleKey { seed: 0, purpose: TaskKind::EvalGreedy, step: 0, prompt: 0, sample: 0, view: 0 };
     let policy = PolicyDist { stop: stop.to_vec(), ..PolicyDist::unmasked() };
     let groups: Vec<GenRequest> = prompts
         .iter()

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 pub struct Fixture {
     pub checkpoint: Checkpoint,
-    pub slab: Vec<f32>,
+    pub params: Vec<f32>,
     pub expected: Value,
     tensors: Vec<u8>,
     pixels: Vec<u8>,
@@ -22,7 +22,7 @@ impl Fixture {
         let expected = serde_json::from_slice(&std::fs::read(dir.join("expected.json")).unwrap()).unwrap();
         let tensors = std::fs::read(dir.join("expected.safetensors")).unwrap();
         let pixels = std::fs::read(root.join("images_pixel_values_full.safetensors")).unwrap();
-        Self { checkpoint, slab: params, expected, tensors, pixels }
+        Self { checkpoint, params, expected, tensors, pixels }
     }
 
     pub fn case_names(&self) -> Vec<String> {

@@ -2,8 +2,8 @@
 #![allow(dead_code)]
 
 use quorum_core::config::{LoraSection, TrainSection};
-use quorum_core::purpose::Purpose;
 use quorum_core::seed::SampleKey;
+use quorum_core::task::TaskKind;
 use quorum_core::types::Sampling;
 use quorum_engine::{Device, Devices, Engine, EngineError, GenRequest, Loader, Pack, PackScores, PolicyDist, Sample};
 use quorum_model::{
@@ -83,7 +83,7 @@ impl Model {
     }
 
     /// The flat trainable parameters of `e`: the model's own tensors, and adapters whose B is not zero.
-    pub fn slab(&self, e: &Engine) -> Vec<f32> {
+    pub fn trainable_params(&self, e: &Engine) -> Vec<f32> {
         let mut params = adapters(e);
         for entry in e.layout().entries() {
             if let Some(own) = self.checkpoint.layout.get(&entry.name) {
@@ -101,7 +101,7 @@ impl Model {
 
     /// A group of `n` samples of prompt `i`.
     pub fn request(&self, i: usize, n: u32, max_new_tokens: u32) -> GenRequest<'_> {
-        let key = |sample| SampleKey { seed: 5, purpose: Purpose::Train, step: 3, prompt: i as u64, sample, view: 0 };
+        let key = |sample| SampleKey { seed: 5, purpose: TaskKind::Train, step: 3, prompt: i as u64, sample, view: 0 };
         let sampling = Sampling { temperature: 0.9, top_p: 1.0, top_k: 0, max_new_tokens };
         GenRequest { prompt: &self.prompts[i], samples: (0..n).map(key).collect(), sampling, policy: self.policy() }
     }

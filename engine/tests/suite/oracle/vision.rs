@@ -11,7 +11,7 @@ use quorum_model::{EncodedImage, VisionConfig};
 
 /// Where a patch lies. `frame` and `window` number the sets that attend to each other in full and in windowed blocks.
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct Place {
+struct PatchPosition {
     row: usize,
     column: usize,
     frame: usize,
@@ -19,7 +19,7 @@ struct Place {
 }
 
 /// Positions of all patches in the processor's order: frames, merge units in raster order, patches of a unit in raster order.
-fn places(grid: [usize; 3], config: &VisionConfig) -> Vec<Place> {
+fn patch_positions(grid: [usize; 3], config: &VisionConfig) -> Vec<PatchPosition> {
     let [frames, height, width] = grid;
     let merge = config.spatial_merge_size;
     let unit_columns = width / merge;
@@ -29,7 +29,7 @@ fn places(grid: [usize; 3], config: &VisionConfig) -> Vec<Place> {
         let (frame, inside) = (i / (height * width), i % (height * width));
         let (unit, patch) = (inside / (merge * merge), inside % (merge * merge));
         let (unit_row, unit_column) = (unit / unit_columns, unit % unit_columns);
-        Place {
+        PatchPosition {
             row: unit_row * merge + patch / merge,
             column: unit_column * merge + patch % merge,
             frame,
@@ -48,7 +48,7 @@ pub(super) fn encode(
     dtype: DType,
 ) -> Result<Tensor, CandleError> {
     check(config, image)?;
-    let coordinates = places(image.grid, config);
+    let coordinates = patch_positions(image.grid, config);
     let n = coordinates.len();
     let (hidden, head_dim) = (config.hidden_size, config.hidden_size / config.num_heads);
     let rope = rope(config, &coordinates, head_dim, device, dtype)?;
@@ -86,7 +86,7 @@ fn check(config: &VisionConfig, image: &EncodedImage) -> Result<(), CandleError>
 /// 2-D rope: the first quarter of a head's pairs turns with the row, the second with the column.
 fn rope(
     config: &VisionConfig,
-    coordinates: &[Place],
+    coordinates: &[PatchPosition],
     head_dim: usize,
     device: &Device,
     dtype: DType,

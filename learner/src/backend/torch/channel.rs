@@ -1,6 +1,6 @@
 //! Messages to and from Python over a socket pair: two little-endian u64 lengths, a JSON value and raw bytes.
 
-use crate::collective::{CollectiveError, Patience};
+use crate::collective::{CollectiveError, Timeout};
 use crate::error::LearnerError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -36,16 +36,16 @@ impl Failure {
 
 pub(super) struct Channel {
     socket: UnixStream,
-    patience: Patience,
+    timeout: Timeout,
 }
 
 impl Channel {
     /// With the child's end.
-    pub fn pair(timeout: Patience) -> io::Result<(Self, OwnedFd)> {
+    pub fn pair(timeout: Timeout) -> io::Result<(Self, OwnedFd)> {
         let (socket, other) = UnixStream::pair()?;
         socket.set_read_timeout(Some(GLANCE))?;
         socket.set_write_timeout(Some(GLANCE))?;
-        Ok((Self { socket, patience: timeout }, other.into()))
+        Ok((Self { socket, timeout }, other.into()))
     }
 
     pub fn send(&self, value: &impl Serialize, data: &[u8]) -> Result<(), Failure> {
@@ -80,7 +80,7 @@ impl Channel {
                 Ok(0) => return Err(io::Error::from(ErrorKind::UnexpectedEof).into()),
                 Ok(n) => done += n,
                 Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
-                    self.patience.check(WAITING, start, Vec::new)?
+                    self.timeout.check(WAITING, start, Vec::new)?
                 }
                 Err(e) => return Err(e.into()),
             }

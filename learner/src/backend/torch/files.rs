@@ -63,15 +63,15 @@ fn names(tensors: &[Entry]) -> Vec<&str> {
     tensors.iter().map(|entry| entry.name.as_str()).collect()
 }
 
-fn place(entry: &Entry, file: Option<&Path>, offset: usize, dtype: SaveDtype) -> (String, Value) {
+fn tensor_location(entry: &Entry, file: Option<&Path>, offset: usize, dtype: SaveDtype) -> (String, Value) {
     let file = file.map(Path::to_string_lossy);
     (entry.name.clone(), json!({"file": file, "offset": offset, "dtype": dtype.torch_name()}))
 }
 
 impl Torch {
     pub(super) fn read(&self, stored: &StoredWeights, layout: &Layout) -> Result<(), LearnerError> {
-        let found = |entry: &Entry| match stored.place_of(entry) {
-            Some((file, offset, dtype)) => Ok(place(entry, Some(file), offset, dtype)),
+        let found = |entry: &Entry| match stored.location_of(entry) {
+            Some((file, offset, dtype)) => Ok(tensor_location(entry, Some(file), offset, dtype)),
             None => Err(LearnerError::torch(format!("the model's files lack {}", entry.name))),
         };
         self.python.call("read", json!({"places": layout.entries().iter().map(found).collect::<Result<Value, _>>()?}))
@@ -84,7 +84,7 @@ impl Torch {
             return self.read(&cx.model.stored()?, layout);
         }
         let locations: Value =
-            layout.entries().iter().map(|e| place(e, None, 4 * e.range.start, SaveDtype::F32)).collect();
+            layout.entries().iter().map(|e| tensor_location(e, None, 4 * e.range.start, SaveDtype::F32)).collect();
         let adapters = f32_to_le(&cx.parts.fresh_adapters(cx.config.run.seed));
         self.python.exchange::<()>("read", &json!({"places": locations}), &adapters).map(drop)
     }
@@ -105,7 +105,7 @@ impl Torch {
             cx.group.gather(WHAT, own.map_err(|e| e.at(&draft).into()))?.into_iter().flatten().collect();
         let digest = combined(&by_file.into_values().collect::<Vec<_>>());
         let named = || {
-            let version_dir = Shards::place(cx.run_dir, cx.step, &digest);
+            let version_dir = Shards::version_dir(cx.run_dir, cx.step, &digest);
             // What an earlier learner left there may not have reached the disk.
             let _ = fs::remove_dir_all(&version_dir);
             let renamed = if durable {

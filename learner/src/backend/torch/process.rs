@@ -1,7 +1,7 @@
 //! The Python process of a rank. It holds no port and ends with the learner.
 
 use super::channel::{Channel, Failure};
-use crate::collective::{CollectiveError, Patience};
+use crate::collective::{CollectiveError, Timeout};
 use crate::error::LearnerError;
 use quorum_cluster::process::{Child, ask, dies_with_us, poll_for};
 use quorum_engine::{Device, Devices};
@@ -59,7 +59,7 @@ pub(crate) struct Python {
     requests: Channel,
     /// Gets one message for each checkpoint, when its files are durable.
     pub(super) checkpoints: Arc<Channel>,
-    timeout: Patience,
+    timeout: Timeout,
     /// How long the coordinator may take to notice that another rank is lost.
     notice: Duration,
     /// After an error it is out of step with the other ranks.
@@ -70,7 +70,7 @@ impl Python {
     pub(super) fn start(
         devices: &Devices,
         threads: usize,
-        timeout: Patience,
+        timeout: Timeout,
         notice: Duration,
     ) -> Result<Self, LearnerError> {
         check(&Device::Cpu.into())?;

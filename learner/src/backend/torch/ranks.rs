@@ -1,7 +1,7 @@
 //! The ranks of the torch backend. Their few messages go through PyTorch's process group, so the learner needs neither MPI nor NCCL.
 
 use super::process::Python;
-use crate::collective::{Collective, CollectiveError, Patience};
+use crate::collective::{Collective, CollectiveError, Timeout};
 use crate::connection::Connection;
 use crate::error::LearnerError;
 use crate::options::Options;
@@ -20,7 +20,7 @@ const NOTICE: f64 = 7.0;
 
 pub(crate) struct Ranks {
     pub python: Rc<Python>,
-    place: WorldRank,
+    world_rank: WorldRank,
     meeting: PathBuf,
 }
 
@@ -54,7 +54,7 @@ impl Ranks {
             super::files::sweep(run_dir, |left| left.starts_with(MEETING) && left != name);
         }
         let (threads, step_seconds, meeting) = (options.threads(config), config.step_seconds(), run_dir.join(&*name));
-        let timeout = Patience { deadline: seconds(step_seconds), interrupt: connection.interrupt() };
+        let timeout = Timeout { deadline: seconds(step_seconds), interrupt: connection.interrupt() };
         let notice = if world_rank.world > 1 { NOTICE * config.cluster.heartbeat_seconds } else { 0.0 };
         let python = Python::start(&options.device, threads, timeout, seconds(notice + 1.0))?;
         let group = json!({
@@ -67,7 +67,7 @@ impl Ranks {
             "threads": threads,
         });
         python.call::<()>("connect", group)?;
-        Ok(Self { python: python.into(), place: world_rank, meeting })
+        Ok(Self { python: python.into(), world_rank, meeting })
     }
 }
 
@@ -88,11 +88,11 @@ impl Collective for Ranks {
     }
 
     fn rank(&self) -> usize {
-        self.place.rank as usize
+        self.world_rank.rank as usize
     }
 
     fn world(&self) -> usize {
-        self.place.world as usize
+        self.world_rank.world as usize
     }
 
     fn reduce_scatter(&mut self, _: &[f32], _: &[Range<usize>], _: &mut [f32]) -> Result<(), CollectiveError> {

@@ -35,8 +35,8 @@ fn figures_are_means_over_gradient_batches_and_tokens() {
     let (mut record, losses) = (StepRecord::of(&batch(0), 0.1, true, 0), BatchLosses { mismatched: 1, ..losses });
     (0..3).for_each(|_| record.add(&losses, &StepStats { grad_norm: 1.0, clipped: false, finite: true }));
     let names = ["policy_loss", "kl_loss", "entropy", "tokens", "groups_mismatched", "mismatch_nats_mean"];
-    assert_eq!(names.map(|name| record.figures()[name]), [3.0, 0.5, 0.75, 4.0, 3.0, 0.5]);
-    let gated = |rollbacks| StepRecord::of(&batch(rollbacks), 0.1, true, 0).figures().get("groups_gated").copied();
+    assert_eq!(names.map(|name| record.metrics()[name]), [3.0, 0.5, 0.75, 4.0, 3.0, 0.5]);
+    let gated = |rollbacks| StepRecord::of(&batch(rollbacks), 0.1, true, 0).metrics().get("groups_gated").copied();
     assert_eq!([0, 1].map(gated), [None, Some(0.0)]);
 }
 

@@ -99,7 +99,7 @@ fn a_connection_waits_for_ranks_tells_of_a_full_disk_and_hears_a_signal() {
 #[test]
 fn flags_say_where_a_rank_computes_and_how_it_reaches_the_others() {
     let on_gpu = options("--device cuda:3 --group-seconds 7");
-    assert_eq!((on_gpu.device_index(), on_gpu.group_patience().as_secs()), (3, 7));
+    assert_eq!((on_gpu.device_index(), on_gpu.group_timeout().as_secs()), (3, 7));
     assert_eq!((Transport::Mpi.to_string(), Transport::Mpi.new_id().unwrap()), ("mpi".into(), Vec::new()));
     assert!(on_gpu.way().err().is_none_or(|e| e.to_string().contains("--features nccl")));
     assert_eq!((OneRank.transport(), OneRank.world()), ("one", 1));

@@ -47,7 +47,7 @@ impl Outcome {
     }
 
     /// A step's metrics as bit patterns, so that NaN (no value) compares equal to itself.
-    pub fn figures(&self, step: usize) -> std::collections::BTreeMap<&str, u64> {
+    pub fn metric_bits(&self, step: usize) -> std::collections::BTreeMap<&str, u64> {
         self.commits[step].metrics.iter().map(|(name, value)| (name.as_str(), value.to_bits())).collect()
     }
 

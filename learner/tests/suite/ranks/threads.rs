@@ -1,6 +1,6 @@
 //! Ranks as threads of one process, for tests: everybody puts a message on the table and takes everybody's.
 
-use quorum_learner::collective::{Collective, CollectiveError, Patience};
+use quorum_learner::collective::{Collective, CollectiveError, Timeout};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex};
@@ -21,14 +21,14 @@ pub struct Threads {
     world: usize,
     call: u64,
     table: Arc<Table>,
-    patience: Patience,
+    timeout: Timeout,
 }
 
 impl Threads {
     /// All ranks of a world.
     pub fn world(world: usize, deadline: Duration) -> Vec<Self> {
         let table = Arc::new(Table::default());
-        let rank = |rank| Self { rank, world, call: 0, table: table.clone(), patience: Patience::new(deadline) };
+        let rank = |rank| Self { rank, world, call: 0, table: table.clone(), timeout: Timeout::new(deadline) };
         (0..world).map(rank).collect()
     }
 
@@ -45,7 +45,7 @@ impl Threads {
                 return Ok(messages.iter().flatten().cloned().collect());
             }
             let late = || (0..self.world).filter(|r| messages[*r].is_none()).collect();
-            self.patience.check(operation, started, late)?;
+            self.timeout.check(operation, started, late)?;
             calls = self.table.bell.wait_timeout(calls, Duration::from_millis(5)).unwrap().0;
         }
     }

@@ -13,7 +13,7 @@ pub(super) fn refuse(c: &Object) -> Result<(), ModelError> {
     let method = match (named, key) {
         (Some(method), _) => method.to_owned(),
         (None, "quantization") => "MLX".to_owned(),
-        (None, _) if says(value, "load_in_4bit") || says(value, "load_in_8bit") => "bitsandbytes".to_owned(),
+        (None, _) if is_set(value, "load_in_4bit") || is_set(value, "load_in_8bit") => "bitsandbytes".to_owned(),
         (None, _) => "an unnamed method".to_owned(),
     };
     let way = match method.as_str() {
@@ -29,6 +29,6 @@ pub(super) fn refuse(c: &Object) -> Result<(), ModelError> {
     Err(c.error(key, format!("says that the weights are quantised ({method}), which is not supported; {way}")))
 }
 
-fn says(value: &Value, key: &str) -> bool {
+fn is_set(value: &Value, key: &str) -> bool {
     value.get(key).and_then(Value::as_bool) == Some(true)
 }

@@ -8,16 +8,16 @@ use serde_json::{Value, json};
 
 const MERGES: &str = "tokenizer.ggml.merges";
 /// GPT-2's pre-tokenizer pattern, as in llama.cpp's fallback.
-const GPT2_WORDS: &str = r"'s|'t|'re|'ve|'m|'ll|'d| ?\p{L}+| ?\p{N}+| ?[^\s\p{L}\p{N}]+|\s+(?!\S)";
+const GPT2_PATTERN: &str = r"'s|'t|'re|'ve|'m|'ll|'d| ?\p{L}+| ?\p{N}+| ?[^\s\p{L}\p{N}]+|\s+(?!\S)";
 /// Qwen2's pre-tokenizer pattern: digits one by one.
-const QWEN2_WORDS: &str =
+const QWEN2_PATTERN: &str =
     r"(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+";
 /// Llama 3's pre-tokenizer pattern: digits in threes.
-const LLAMA3_WORDS: &str = r"(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}{1,3}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+";
+const LLAMA3_PATTERN: &str = r"(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}{1,3}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+";
 
 /// How text is cut into words before merging; `tokenizer.ggml.pre` names it.
 #[derive(Clone, Copy)]
-enum Words {
+enum PreTokenizer {
     Gpt2,
     SmolLm,
     Qwen2,
@@ -26,7 +26,7 @@ enum Words {
     Default,
 }
 
-impl Words {
+impl PreTokenizer {
     fn parse(name: Option<&str>) -> Result<Self, GgufError> {
         Ok(match name {
             None | Some("default") => Self::Default,
@@ -50,11 +50,11 @@ impl Words {
         match self {
             Self::Gpt2 => bytes(true),
             Self::SmolLm => sequence(&[json!({"type": "Digits", "individual_digits": true}), bytes(true)]),
-            Self::Qwen2 => sequence(&[split(QWEN2_WORDS), bytes(false)]),
-            Self::Llama3 => sequence(&[split(LLAMA3_WORDS), bytes(false)]),
+            Self::Qwen2 => sequence(&[split(QWEN2_PATTERN), bytes(false)]),
+            Self::Llama3 => sequence(&[split(LLAMA3_PATTERN), bytes(false)]),
             Self::Default => sequence(&[
                 split(r"[\p{P}\$\+<=>\^~\|]+"),
-                split(GPT2_WORDS),
+                split(GPT2_PATTERN),
                 split(r"\p{N}+"),
                 split("[0-9][0-9][0-9]"),
                 bytes(false),
@@ -66,15 +66,15 @@ impl Words {
 /// # Errors
 /// The pre-tokenizer is not known, or a merge is not of two tokens that make a third.
 pub(super) fn parts(m: &Metadata, vocabulary: &Vocabulary) -> Result<Parts, GgufError> {
-    let splitter = Words::parse(m.text("tokenizer.ggml.pre")?)?;
+    let splitter = PreTokenizer::parse(m.text("tokenizer.ggml.pre")?)?;
     let merges = m.texts(MERGES)?.ok_or_else(|| GgufError::missing(MERGES))?;
     for (rank, merge) in merges.iter().enumerate() {
         check_merge(rank, merge, vocabulary)?;
     }
-    let llama3 = matches!(splitter, Words::Llama3);
+    let llama3 = matches!(splitter, PreTokenizer::Llama3);
     Ok(Parts {
         // As the families' own tokenizers; llama.cpp leaves this step out.
-        normalizer: if matches!(splitter, Words::Qwen2) { json!({"type": "NFC"}) } else { Value::Null },
+        normalizer: if matches!(splitter, PreTokenizer::Qwen2) { json!({"type": "NFC"}) } else { Value::Null },
         pre_tokenizer: splitter.pre_tokenizer(),
         decoder: json!({"type": "ByteLevel", "add_prefix_space": true, "trim_offsets": true, "use_regex": true}),
         model: json!({

@@ -1,6 +1,6 @@
 //! A vLLM server that shares its GPUs with the learner. It wakes when it is handed the weights of its next lease.
 
-use super::{PATIENCE, PAUSE, Served};
+use super::{PAUSE, RETRY_TIMEOUT, Served};
 use crate::sampler::dialect::Wrong;
 use crate::sampler::{SampleError, vllm};
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ impl Served {
                 Err(Wrong::Passing(_)) if self.program.as_ref().is_some_and(|p| p.is_starting()) => {
                     since = Instant::now()
                 }
-                Err(Wrong::Passing(reason)) if since.elapsed() < PATIENCE => {
+                Err(Wrong::Passing(reason)) if since.elapsed() < RETRY_TIMEOUT => {
                     tracing::warn!(engine = self.server.url(), reason, "asking it again to sleep")
                 }
                 Err(wrong) => return Err(self.useless(format!("it does not go to sleep: {}", wrong.reason()))),

@@ -6,7 +6,7 @@ use quorum_cluster::member::LinkOptions;
 use quorum_cluster::weights::{PolicyVersion, Sink, Stream};
 use quorum_core::footprint::LARGE_VERSION;
 use quorum_proto::v1::{self, relay_client::RelayClient};
-use quorum_rollout_worker::relay::{Relay, RelayOptions, Shelf, Tee};
+use quorum_rollout_worker::relay::{Relay, RelayCache, RelayOptions, Tee};
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Code, Status, Streaming};
@@ -22,7 +22,7 @@ fn weights(version: u64) -> Arc<PolicyVersion> {
     Arc::new(PolicyVersion { version, slab: vec![1.0], digest: "digest".into() })
 }
 
-fn arriving(cache: &Shelf, stream: Stream, total: usize) -> Tee {
+fn arriving(cache: &RelayCache, stream: Stream, total: usize) -> Tee {
     let mut tee = cache.tee(false);
     tee.begin(stream, total as u64, "digest").unwrap();
     tee
@@ -99,7 +99,7 @@ async fn the_frozen_weights_stay_with_two_small_versions_or_a_large_one() {
 
 #[tokio::test]
 async fn nothing_is_kept_for_nobody_nor_much_in_memory() {
-    assert!(!Shelf::new(None).keeps(Stream::Frozen, 1), "before its first session");
+    assert!(!RelayCache::new(None).keeps(Stream::Frozen, 1), "before its first session");
     let relay = relay(600.0).await;
     relay.shelf.tee(true).begin(Stream::Frozen, 1, "digest").unwrap();
     assert!(relay.shelf.get(Stream::Frozen).is_none());

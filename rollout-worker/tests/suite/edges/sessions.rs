@@ -8,7 +8,7 @@ use quorum_rollout_worker::engine_actor::{Batching, EngineHandle};
 use quorum_rollout_worker::engines::{EngineSource, Engines};
 use quorum_rollout_worker::generator::Generated;
 use quorum_rollout_worker::model::Model;
-use quorum_rollout_worker::relay::Shelf;
+use quorum_rollout_worker::relay::RelayCache;
 use quorum_rollout_worker::weights::WeightStore;
 use quorum_rollout_worker::worker::{Stop, run, run_on};
 use quorum_rollout_worker::{Options, WorkerError};
@@ -18,7 +18,7 @@ use std::time::Duration;
 struct Script(Vec<&'static str>, Vec<EngineHandle>);
 
 impl EngineSource for Script {
-    async fn engines(&mut self, session: &Session, _: &Options, _: &Shelf) -> Result<Engines, WorkerError> {
+    async fn engines(&mut self, session: &Session, _: &Options, _: &RelayCache) -> Result<Engines, WorkerError> {
         match if self.0.len() > 1 { self.0.remove(0) } else { self.0[0] } {
             "works" => Ok(Engines { handles: self.1.clone(), trainable: checkpoint().layout.total() }),
             "fenced" => Err(ClientError::Fenced { url: String::new(), reason: String::new() }.into()),
@@ -123,14 +123,14 @@ async fn a_model_serves_until_its_files_differ_and_sglang_takes_no_nccl() {
     fake.inside().frozen = vec![1];
     assert!(model.serves(&session) && !model.serves(&running.session().await));
     let sglang = options(&running.url, "--engine-url http://a:1 --engine sglang --engine-nccl cuda:0");
-    assert!(matches!(model.samplers(&session, &sglang, &Shelf::default()).await, Err(WorkerError::Unserved(_))));
+    assert!(matches!(model.samplers(&session, &sglang, &RelayCache::default()).await, Err(WorkerError::Unserved(_))));
 }
 
 #[tokio::test]
 async fn two_versions_are_held_and_one_in_use_is_not_fetched_again() {
     let (fake, running) = coordinator(|_| {}).await;
     fake.inside().weights = (0..5).map(|version| (version, vec![version as f32])).collect();
-    let (session, mut store) = (running.session().await, WeightStore::new(1, Shelf::default()));
+    let (session, mut store) = (running.session().await, WeightStore::new(1, RelayCache::default()));
     let _in_use = store.get(&session, 0).await.unwrap();
     for version in [1, 2, 3, 2, 0, 1] {
         assert_eq!(store.get(&session, version).await.unwrap().slab, [version as f32]);

@@ -75,7 +75,7 @@ fn is_of_the_policy(group: &v1::GroupMsg) {
     let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
     let bytes = image(IMAGE);
     let scene =
-        quorum_data::Scene::new([&bytes[..]], &config(), quorum_core::Purpose::Train, (11, group.step, group.prompt));
+        quorum_data::Scene::new([&bytes[..]], &config(), quorum_core::TaskKind::Train, (11, group.step, group.prompt));
     let scene = scene.unwrap();
     let text = prompt(group.prompt, &bytes).text;
     let policy = PolicyDist {
@@ -85,7 +85,7 @@ fn is_of_the_policy(group: &v1::GroupMsg) {
     };
     assert_eq!(group.completions.len(), 4);
     for c in &group.completions {
-        let encoded = model.processor.encode_prompt(&text, &scene.view(c.view)).unwrap();
+        let encoded = model.processor.encode_prompt(&text, &scene.augmented(c.view)).unwrap();
         let pack = Pack { prompt: &encoded, completions: vec![&c.tokens] };
         let version = c.spans.first().map_or(group.version, |span| span.version);
         let scores = engine.score(&weights(version), &[pack], &policy).unwrap().remove(0);

@@ -3,7 +3,7 @@
 use futures::stream::{self, BoxStream, StreamExt};
 use quorum_cluster::member::{JoinOptions, LinkOptions, Session};
 use quorum_core::config::{self, RunConfig};
-use quorum_core::digest::{f32_from_le, f32_to_le, sha256_hex, slab_digest};
+use quorum_core::digest::{f32_from_le, f32_to_le, params_digest, sha256_hex};
 use quorum_proto::v1;
 use quorum_proto::v1::cluster_server::{Cluster, ClusterServer};
 use quorum_proto::v1::learner_server::{Learner, LearnerServer};
@@ -370,7 +370,7 @@ impl Learner for Fake {
             assert!(chunk.data.len() < self.inside().config.cluster.max_message_bytes);
             (version, digest, total, teacher) = (chunk.version, chunk.weights_digest, chunk.total, message.teacher);
         }
-        assert_eq!((callers, slab_digest(&params), params.len() as u64 * 4), (1, digest, total));
+        assert_eq!((callers, params_digest(&params), params.len() as u64 * 4), (1, digest, total));
         let inside = &mut *self.inside();
         let versions = if teacher { &mut inside.teachers } else { &mut inside.weights };
         versions.insert(version, params);

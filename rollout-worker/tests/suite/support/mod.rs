@@ -3,8 +3,8 @@
 #![allow(dead_code, unused_imports)]
 
 mod fake;
-mod material;
+mod inputs;
 pub mod process;
 
 pub use fake::{Fake, Running};
-pub use material::{checkpoint, config, fixture, freeze, grant, image, prompt};
+pub use inputs::{checkpoint, config, fixture, freeze, grant, image, prompt};

@@ -4,7 +4,7 @@ mod endpoint;
 mod voters;
 
 use quorum_coordinator::ledger::{Browser, Ledger};
-use quorum_coordinator::questions::lesson::Lesson;
+use quorum_coordinator::questions::teacher_answer::TeacherAnswer;
 use quorum_core::vote::VoteRecord;
 use quorum_tests::{Cluster, coordinator, repository, stdout};
 use serde_json::{Value, json};
@@ -84,7 +84,7 @@ impl Desk {
     }
 
     /// Runs a command that must succeed, and returns its stderr and stdout.
-    fn said(&self, line: &str) -> String {
+    fn output_of(&self, line: &str) -> String {
         let out = self.command(line).output().unwrap();
         let text = String::from_utf8_lossy(&[out.stderr, out.stdout].concat()).into_owned();
         assert!(out.status.success(), "{line}: {text}");
@@ -99,14 +99,14 @@ impl Desk {
 }
 
 /// The ledger's teacher answers of this task kind, by row.
-fn lessons(run: &Path, kind: &str) -> BTreeMap<u64, Lesson> {
+fn teacher_answers(run: &Path, kind: &str) -> BTreeMap<u64, TeacherAnswer> {
     let evals = Ledger::inspect(&run.join("ledger.db")).map(|history| history.evals).unwrap_or_default();
     evals.iter().filter(|e| e.purpose == kind).map(|e| (e.row, serde_json::from_str(&e.outcome).unwrap())).collect()
 }
 
 /// Each row's pseudo-label, if it has one.
-fn taught(run: &Path) -> Vec<Option<String>> {
-    lessons(run, "pool").values().map(|l| l.answer().filter(|_| l.pays()).map(str::to_owned)).collect()
+fn pseudo_labels(run: &Path) -> Vec<Option<String>> {
+    teacher_answers(run, "pool").values().map(|l| l.answer().filter(|_| l.is_trained_on()).map(str::to_owned)).collect()
 }
 
 #[test]
@@ -119,13 +119,13 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
     }
     for kind in ["spell", "teach", "pool"] {
         let run = desk.start("killed", &format!("{ADAPT} --workers 2"));
-        run.wait_for(kind, LIMIT, |dir| (!lessons(dir, kind).is_empty()).then_some(()));
+        run.wait_for(kind, LIMIT, |dir| (!teacher_answers(dir, kind).is_empty()).then_some(()));
         run.kill();
     }
     assert_eq!(desk.train("killed", ADAPT), whole);
-    assert_eq!(lessons(&desk.at("killed"), "pool"), lessons(&desk.at("whole"), "pool"));
+    assert_eq!(teacher_answers(&desk.at("killed"), "pool"), teacher_answers(&desk.at("whole"), "pool"));
 
-    for teacher_answer in lessons(&desk.at("whole"), "pool").values() {
+    for teacher_answer in teacher_answers(&desk.at("whole"), "pool").values() {
         let (name, response) = (teacher_answer.answer().unwrap(), teacher_answer.response.as_ref().unwrap());
         assert!(
             ["red", "green", "blue"].contains(&name) && response.text.to_lowercase().contains(name),
@@ -148,9 +148,9 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
     let (whole, again) = (desk.train("whole", &adapt), format!("{adapt} --set teacher.run=whole"));
     assert_eq!(desk.train("again", &again), whole, "scores and features are taken over");
     let mut of_answer: BTreeMap<String, (usize, usize)> = BTreeMap::new();
-    for teacher_answer in lessons(&desk.at("whole"), "pool").values() {
+    for teacher_answer in teacher_answers(&desk.at("whole"), "pool").values() {
         let (all, selected) = of_answer.entry(teacher_answer.answer().unwrap().into()).or_default();
-        (*all, *selected) = (*all + 1, *selected + usize::from(teacher_answer.pays()));
+        (*all, *selected) = (*all + 1, *selected + usize::from(teacher_answer.is_trained_on()));
     }
     assert!(of_answer.values().all(|&(all, selected)| selected == (7 * all).div_ceil(10)), "{of_answer:?}");
     for (name, set) in [
@@ -160,13 +160,13 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
         ("neighbours", "pool.neighbours=1"),
     ] {
         assert_ne!(desk.train(name, &format!("{again} --set {set}")), whole, "{set}");
-        let (was, now) = (taught(&desk.at("whole")), taught(&desk.at(name)));
+        let (was, now) = (pseudo_labels(&desk.at("whole")), pseudo_labels(&desk.at(name)));
         let rescored = &desk.json(&format!("ledger whole rescore --json --set {set}"))["pseudo_labels"];
         assert_eq!(rescored["changed"], was.iter().zip(&now).filter(|(a, b)| a != b).count(), "{set}");
         assert_eq!(rescored["would"]["kept"], now.iter().flatten().count(), "{set}");
     }
     assert!(desk.read("rules.log").contains("the prior correction is off for 24 rows"));
-    assert_eq!(taught(&desk.at("rules")), taught(&desk.at("prior")));
+    assert_eq!(pseudo_labels(&desk.at("rules")), pseudo_labels(&desk.at("prior")));
 }
 
 #[test]
@@ -217,8 +217,9 @@ fn own_options_are_scored_and_the_pool_turns_itself_off_where_questions_do_not_r
     desk.train("run", "train --model model --data rows.jsonl --recipe adapt");
     let log = desk.read("run.log");
     assert!(log.contains("selection are off for 24 rows: fewer than 20 rows have their question"), "{log}");
-    let own = lessons(&desk.at("run"), "teach").into_values().map(|l| Some(l.scores.unwrap().answers.remove(0).0));
-    let labels = taught(&desk.at("run"));
+    let own =
+        teacher_answers(&desk.at("run"), "teach").into_values().map(|l| Some(l.scores.unwrap().answers.remove(0).0));
+    let labels = pseudo_labels(&desk.at("run"));
     assert_eq!(labels, Vec::from_iter(own));
     assert!(labels.iter().flatten().all(|letter| letter == "A" || letter == "B"), "{labels:?}");
 }
@@ -230,10 +231,10 @@ fn grpo_is_rewarded_by_pooled_votes() {
     let set = "run.steps=2 rollout.prompts_per_step=80 teacher.samples=4 pool.keep=0.5 pool.prior=1 pool.neighbours=2 \
                eval.enabled=false view.count=1 rollout.group_size=2 objective.beta=0 data.template=<image>Sum?";
     Cluster::fresh(&dir, 2, &Vec::from_iter(set.split_whitespace())).finish(LIMIT);
-    let pooled = lessons(&dir, "pool");
+    let pooled = teacher_answers(&dir, "pool");
     let selected = pooled
         .values()
-        .filter(|teacher_answer| teacher_answer.pays() && teacher_answer.pseudo_label().is_some())
+        .filter(|teacher_answer| teacher_answer.is_trained_on() && teacher_answer.pseudo_label().is_some())
         .count();
     assert!((40..100).contains(&selected), "{selected}");
     let ledger = |args: &[&str]| stdout(coordinator(&["ledger"]).arg(&dir).args(args));
@@ -244,7 +245,7 @@ fn grpo_is_rewarded_by_pooled_votes() {
         let vote: VoteRecord = serde_json::from_str(&group.vote).unwrap();
         let teacher_answer = &pooled[&group.prompt];
         let agrees = |answer: Option<&str>| f32::from(answer.is_some() && answer == teacher_answer.answer());
-        let want = Vec::from_iter(vote.answers().into_iter().filter(|_| teacher_answer.pays()).map(agrees));
+        let want = Vec::from_iter(vote.answers().into_iter().filter(|_| teacher_answer.is_trained_on()).map(agrees));
         assert_eq!(serde_json::from_str::<Vec<f32>>(&group.rewards).unwrap(), want, "{teacher_answer:?}");
     }
     assert!(ledger(&["rescore"]).contains("every reward matches"));

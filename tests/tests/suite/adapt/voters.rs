@@ -1,6 +1,6 @@
 //! `--voter` and `coordinator label` with local models, files and earlier runs.
 
-use super::{Desk, LIMIT, ROWS, lessons, taught};
+use super::{Desk, LIMIT, ROWS, pseudo_labels, teacher_answers};
 use quorum_coordinator::ledger::Browser;
 use quorum_core::vote::VoteRecord;
 use quorum_tests::{executable, stdout};
@@ -42,13 +42,14 @@ fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
         [("voters/voter-1", "greedy"), ("voters/voter-3", "greedy"), ("voters/voter-2", "greedy"), ("", "pool")]
     {
         let run = desk.start("killed", &format!("{train} --workers 2"));
-        let reached = |dir: &std::path::Path| !lessons(dir, "pool").is_empty() || answered(&dir.join(part), kind);
+        let reached =
+            |dir: &std::path::Path| !teacher_answers(dir, "pool").is_empty() || answered(&dir.join(part), kind);
         run.wait_for(part, LIMIT, |dir| reached(dir).then_some(()));
         run.kill();
     }
-    desk.said("resume killed");
+    desk.output_of("resume killed");
     assert_eq!(quorum_tests::report(&desk.at("killed"))["weights_sha256"], whole);
-    assert_eq!(lessons(&desk.at("killed"), "pool"), lessons(&desk.at("whole"), "pool"));
+    assert_eq!(teacher_answers(&desk.at("killed"), "pool"), teacher_answers(&desk.at("whole"), "pool"));
     assert!(!desk.at("killed/voters").exists());
     desk.refuses(&format!("{TRAIN} --voter siglip --continue --set run.dir=whole"), "teacher.voters");
 
@@ -58,17 +59,18 @@ fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
     assert!(!desk.read("again.log").contains(" votes"));
     let weighted = format!("{again} --voter-weight siglip=1 --set pool.prior=0 --set pool.neighbours=0");
     let by_siglip = desk.train("weight", &weighted);
-    let own = lessons(&desk.at("whole"), "teach").into_values().map(|l| l.ballots[1].answer().map(str::to_owned));
-    assert_eq!(taught(&desk.at("weight")), Vec::from_iter(own));
+    let own =
+        teacher_answers(&desk.at("whole"), "teach").into_values().map(|l| l.ballots[1].answer().map(str::to_owned));
+    assert_eq!(pseudo_labels(&desk.at("weight")), Vec::from_iter(own));
     for (name, set) in [("rank", "train.lora.projector_rank=0"), ("alpha", "train.lora.projector_alpha=7")] {
         assert_ne!(desk.train(name, &format!("{weighted} --set {set}")), by_siglip, "{set}");
     }
-    desk.said(&format!("{again} --set teacher.caption={{}}? --answers-only --set run.dir=caption"));
+    desk.output_of(&format!("{again} --set teacher.caption={{}}? --answers-only --set run.dir=caption"));
     let ballots = |run: &str, voter: usize| {
-        Vec::from_iter(lessons(&desk.at(run), "teach").into_values().map(|l| l.ballots[voter].clone()))
+        Vec::from_iter(teacher_answers(&desk.at(run), "teach").into_values().map(|l| l.ballots[voter].clone()))
     };
     assert!(ballots("caption", 1) != ballots("whole", 1) && ballots("caption", 2) == ballots("whole", 2));
-    assert!(desk.said("ledger whole rescore").contains("every reward matches"));
+    assert!(desk.output_of("ledger whole rescore").contains("every reward matches"));
 }
 
 fn answered(run: &std::path::Path, kind: &str) -> bool {
@@ -82,8 +84,8 @@ fn the_student_learns_a_trusted_files_labels_and_the_card_names_the_voters() {
     desk.truth();
     let train = format!("{TRAIN} --voter truth.csv --voter-weight truth=0.9");
     desk.train("run", &format!("{train} --set run.epochs=30 --set optim.learning_rate=2e-3"));
-    assert_eq!(Vec::from_iter(taught(&desk.at("run")).into_iter().flatten()), colours());
-    desk.said("export run --to trained --dtype f32");
+    assert_eq!(Vec::from_iter(pseudo_labels(&desk.at("run")).into_iter().flatten()), colours());
+    desk.output_of("export run --to trained --dtype f32");
     let card = desk.read("trained/README.md");
     for expected in
         ["model-labelled by model, truth.csv", "| 0.90 (by hand) |", "they differ on", "projector_rank = 64"]
@@ -94,17 +96,17 @@ fn the_student_learns_a_trusted_files_labels_and_the_card_names_the_voters() {
     // The run's own checkpoint answers through the vision tower's cache, and its export gives the same answers.
     let entries = || fs::read_dir(desk.at("cache/vision")).unwrap().count();
     let before = entries();
-    desk.said(&format!("answer run {DATA} --to run.jsonl"));
+    desk.output_of(&format!("answer run {DATA} --to run.jsonl"));
     assert_eq!(entries(), before);
-    desk.said(&format!("answer --model trained {DATA} --to trained.jsonl"));
+    desk.output_of(&format!("answer --model trained {DATA} --to trained.jsonl"));
     assert_eq!(desk.column("run.jsonl", "answer"), colours());
     for (a, b) in desk.column("run.jsonl", "probability").iter().zip(desk.column("trained.jsonl", "probability")) {
         assert!((a.as_f64().unwrap() - b.as_f64().unwrap()).abs() < 1e-3, "{a} against {b}");
     }
-    desk.said("report run --to report.html");
+    desk.output_of("report run --to report.html");
     assert!(desk.read("report.html").contains(r#""source":"model-labelled by model, truth.csv""#));
 
-    desk.said(&format!("label {DATA} --voter run --to of-run.jsonl"));
+    desk.output_of(&format!("label {DATA} --voter run --to of-run.jsonl"));
     assert_eq!(desk.column("of-run.jsonl", "label"), colours());
 
     desk.train(
@@ -119,7 +121,7 @@ fn the_student_learns_a_trusted_files_labels_and_the_card_names_the_voters() {
         let rewards: Vec<f32> = serde_json::from_str(&group.rewards).unwrap();
         assert_eq!(rewards, Vec::from_iter(vote.answers().into_iter().map(right)));
     }
-    assert_eq!(Vec::from_iter(taught(&desk.at("grpo")).into_iter().flatten()), colours());
+    assert_eq!(Vec::from_iter(pseudo_labels(&desk.at("grpo")).into_iter().flatten()), colours());
 }
 
 #[test]
@@ -128,7 +130,7 @@ fn label_writes_every_row_in_every_format_and_its_files_vote_again() {
     desk.truth();
     fs::write(desk.at("5.png"), "no image").unwrap();
     let label = format!("label {DATA} --voter clip --voter truth.csv --voter-weight truth=0.8");
-    let output = desk.said(&format!("{label} --to out.jsonl --workers 2"));
+    let output = desk.output_of(&format!("{label} --to out.jsonl --workers 2"));
     assert!(
         output.contains("wrote 24 rows to out.jsonl, model-labelled by clip, truth.csv")
             && output.contains("1 row got no label"),
@@ -147,8 +149,10 @@ fn label_writes_every_row_in_every_format_and_its_files_vote_again() {
     }
     assert!(rows[5]["label"].is_null() && rows[5]["error"].is_string() && !desk.at("out.jsonl.work").exists());
     for format in ["csv", "parquet"] {
-        desk.said(&format!("{label} --to out.{format}"));
-        desk.said(&format!("label {DATA} --voter out.{format} --voter out.{format}#voter1_clip --to {format}.jsonl"));
+        desk.output_of(&format!("{label} --to out.{format}"));
+        desk.output_of(&format!(
+            "label {DATA} --voter out.{format} --voter out.{format}#voter1_clip --to {format}.jsonl"
+        ));
         assert_eq!(
             desk.column(&format!("{format}.jsonl"), &format!("voter1_out_{format}")),
             desk.column("out.jsonl", "label")
@@ -161,7 +165,7 @@ fn label_writes_every_row_in_every_format_and_its_files_vote_again() {
         String::from_iter((0..ROWS).map(|i| format!("{}\n", json!({"row": i, "label": COLOURS[i / 2 % 3]})))),
     )
     .unwrap();
-    let output = desk.said(&format!("label {DATA} --voter truth.csv --voter shifted.jsonl --to two.jsonl"));
+    let output = desk.output_of(&format!("label {DATA} --voter truth.csv --voter shifted.jsonl --to two.jsonl"));
     assert!(output.contains("cannot tell which voter to trust"), "{output}");
 }
 
@@ -169,18 +173,19 @@ fn label_writes_every_row_in_every_format_and_its_files_vote_again() {
 fn without_a_list_a_contrastive_voter_chooses_among_what_the_others_propose() {
     let desk = Desk::new();
     desk.truth();
-    let output = desk.said("label --data rows.jsonl --voter siglip --voter truth.csv --to open.jsonl");
+    let output = desk.output_of("label --data rows.jsonl --voter siglip --voter truth.csv --to open.jsonl");
     assert!(output.contains("siglip chooses among the 3 answers that the others proposed"), "{output}");
     fs::write(desk.at("choices.txt"), "RED\nGREEN\nBLUE\n").unwrap();
-    desk.said(&format!("label {DATA} --voter siglip --to listed.jsonl"));
+    desk.output_of(&format!("label {DATA} --voter siglip --to listed.jsonl"));
     assert_eq!(desk.column("open.jsonl", "voter1_siglip"), desk.column("listed.jsonl", "voter1_siglip"));
     desk.train(
         "run",
         "train --model model --data rows.jsonl --voter truth.csv --voter-weight start=0 --set run.epochs=1",
     );
-    for (teacher_answer, colour) in lessons(&desk.at("run"), "pool").values().zip(colours()) {
+    for (teacher_answer, colour) in teacher_answers(&desk.at("run"), "pool").values().zip(colours()) {
         assert!(
-            teacher_answer.pays() && teacher_answer.response.as_ref().unwrap().text.to_lowercase().contains(colour),
+            teacher_answer.is_trained_on()
+                && teacher_answer.response.as_ref().unwrap().text.to_lowercase().contains(colour),
             "{teacher_answer:?}"
         );
     }
@@ -193,7 +198,7 @@ fn a_contrastive_voter_takes_each_rows_own_options_and_skips_a_row_with_one_that
     let row = |(i, options)| json!({"image": format!("{i}.png"), "question": "Which?", "choices": options});
     let rows = options.iter().enumerate().map(|one| format!("{}\n", row(one)));
     fs::write(desk.at("own.jsonl"), String::from_iter(rows)).unwrap();
-    let output = desk.said("label --data own.jsonl --voter siglip --to out.jsonl");
+    let output = desk.output_of("label --data own.jsonl --voter siglip --to out.jsonl");
     assert!(output.contains("answered 2 of 3 rows"), "{output}");
     assert_eq!(Vec::from_iter(desk.column("out.jsonl", "label").iter().map(Value::is_string)), [true, true, false]);
 }
@@ -249,6 +254,7 @@ fn mistakes_are_named_before_anything_runs() {
     desk.refuses(&format!("{TRAIN} --voter missing.csv --set run.dir=run"), "no such file or directory");
     assert!(!desk.at("run").exists());
     assert!(
-        desk.said(&format!("answer --model model {DATA} --voter clip --to out.csv")).contains("--voter has no effect")
+        desk.output_of(&format!("answer --model model {DATA} --voter clip --to out.csv"))
+            .contains("--voter has no effect")
     );
 }

@@ -1,6 +1,6 @@
 //! Flags, configuration, metrics and the protocol.
 
-use crate::compatibility::{assert_kept, leaves, released, snapshot};
+use crate::compatibility::{assert_preserved, leaves, released, snapshot};
 use clap::{Arg, Command, CommandFactory};
 use quorum_tests::{coordinator, repository, stdout};
 use serde_json::Value;
@@ -44,7 +44,7 @@ fn commands_and_flags_are_kept() {
         command.build();
         command_facts(name, &command, &mut facts);
     }
-    assert_kept(snapshot("flags.txt").lines(), &facts);
+    assert_preserved(snapshot("flags.txt").lines(), &facts);
 }
 
 #[test]
@@ -56,14 +56,14 @@ fn keys_and_defaults_are_kept() {
         let printed = stdout(coordinator(&["config", "--set=run.dir=run"]).args(arguments.split_whitespace()));
         let now = leaves(&toml::from_str(&printed.replace(&format!("{}/", repository().display()), "")).unwrap());
         let fact = |(key, value)| format!("config {arguments}: {key} = {value}");
-        assert_kept(expected.into_iter().map(fact), &now.into_iter().map(fact).collect::<Vec<_>>());
+        assert_preserved(expected.into_iter().map(fact), &now.into_iter().map(fact).collect::<Vec<_>>());
     }
 }
 
 #[test]
 fn metrics_are_kept() {
     let facts = quorum_core::metric::ALL.iter().map(|m| format!("{} {:?} {:?}", m.name, m.kind, m.labels));
-    assert_kept(snapshot("metrics.txt").lines(), &facts.collect::<Vec<_>>());
+    assert_preserved(snapshot("metrics.txt").lines(), &facts.collect::<Vec<_>>());
 }
 
 fn proto_facts(dir: &Path) -> Vec<String> {
@@ -88,5 +88,5 @@ fn proto_facts(dir: &Path) -> Vec<String> {
 
 #[test]
 fn rpcs_and_their_fields_are_kept() {
-    assert_kept(proto_facts(&released()), &proto_facts(&repository().join("proto/proto/quorum/v1")));
+    assert_preserved(proto_facts(&released()), &proto_facts(&repository().join("proto/proto/quorum/v1")));
 }

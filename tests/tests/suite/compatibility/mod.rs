@@ -15,7 +15,7 @@ fn snapshot(name: &str) -> String {
 
 /// Fails with every released fact that no longer holds. New facts are fine.
 #[track_caller]
-fn assert_kept(released: impl IntoIterator<Item = impl Into<String>>, now: &[String]) {
+fn assert_preserved(released: impl IntoIterator<Item = impl Into<String>>, now: &[String]) {
     let mut lost: Vec<String> = released.into_iter().map(Into::into).collect();
     assert!(!lost.is_empty(), "the snapshot is empty");
     lost.retain(|fact| !now.contains(fact));

@@ -1,7 +1,7 @@
 //! A run directory that the release wrote is served, viewed, resumed and exported.
 
-use crate::compatibility::{assert_kept, leaves, released, snapshot};
-use quorum_coordinator::questions::evaluate::{Figures, Gains};
+use crate::compatibility::{assert_preserved, leaves, released, snapshot};
+use quorum_coordinator::questions::evaluate::{EvalMetrics, Gains};
 use quorum_core::digest::sha256_hex;
 use quorum_tests::{Cluster, coordinator, copy_dir, repository, stdout};
 use serde_json::{Value, from_value};
@@ -40,7 +40,7 @@ fn assert_served(address: &str, line: &str) {
         let json: Value = serde_json::from_reader(response).expect("the body is JSON");
         found.extend(json.as_object().into_iter().flatten().map(|(field, _)| format!("{route} {field}")));
     }
-    assert_kept(expected.split(' ').map(|word| format!("{route} {word}")), &found);
+    assert_preserved(expected.split(' ').map(|word| format!("{route} {word}")), &found);
 }
 
 fn last_line(path: &Path) -> Value {
@@ -81,9 +81,9 @@ fn it_resumes_to_the_weights_and_fields_of_the_release() {
     let report = Cluster::resume(&dir, 1).finish(LIMIT);
     assert_eq!(report["weights_sha256"], expected["weights_sha256"].as_str().unwrap());
     let fields = |value: &Value| leaves(value).into_keys().collect::<Vec<_>>();
-    assert_kept(fields(&expected), &fields(&report));
+    assert_preserved(fields(&expected), &fields(&report));
     for file in ["metrics.jsonl", "eval-before.jsonl"] {
-        assert_kept(fields(&last_line(&released().join("run").join(file))), &fields(&last_line(&dir.join(file))));
+        assert_preserved(fields(&last_line(&released().join("run").join(file))), &fields(&last_line(&dir.join(file))));
     }
     assert_t03_aliases(&report["eval"], &expected["eval"]);
     let question = last_line(&dir.join("eval-after.jsonl"));
@@ -107,7 +107,7 @@ fn it_keeps_the_data_and_answer_rules_that_it_began_with() {
             leaves(&serde_json::from_str(json).unwrap()).iter().map(|(key, value)| format!("{key} = {value}")),
         )
     };
-    assert_kept(facts(&snapshot("options-rescore.json")), &facts(&rescored));
+    assert_preserved(facts(&snapshot("options-rescore.json")), &facts(&rescored));
 }
 
 /// `now` has both names of each field, and is read like an evaluation with only one of them.
@@ -117,11 +117,11 @@ fn assert_t03_aliases(now: &Value, cool: &Value) {
     let fact =
         |(field, value): (String, _)| if field.contains("interval") { field } else { format!("{field} = {value}") };
     let facts = |eval| leaves(eval).into_iter().map(fact).collect::<Vec<_>>();
-    let read = |eval: &Value| -> (Figures, Gains) {
+    let read = |eval: &Value| -> (EvalMetrics, Gains) {
         (from_value(eval["after"].clone()).expect("figures"), from_value(eval["gain"].clone()).expect("gains"))
     };
     for older in [cool, &t03] {
-        assert_kept(facts(older), &facts(now));
+        assert_preserved(facts(older), &facts(now));
         assert_eq!(read(older), read(cool));
     }
     assert_eq!(read(now).0.mean_cool, read(cool).0.mean_cool);

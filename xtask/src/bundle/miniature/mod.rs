@@ -8,8 +8,8 @@ use super::part::Item;
 use super::{DIGITS, write_labels, write_part};
 use anyhow::{Context, Result, ensure};
 use image::ImageFormat;
+use quorum_data::augmentation::{self, AugmentationConfig};
 use quorum_data::record::{ImageBytes, Record};
-use quorum_data::view::{self, ViewConfig};
 use quorum_data::{Dataset, IMAGE_PLACEHOLDER, OpenOptions};
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -55,7 +55,7 @@ const SETS: [Set; 9] = [
 ];
 
 /// Training examples per warm-up image.
-const LESSONS: usize = 24;
+const EXAMPLES_PER_IMAGE: usize = 24;
 
 /// A bundled image, and the digits that it shows.
 type Picture = (ImageBytes, [u8; 2]);
@@ -83,10 +83,10 @@ pub fn run(args: &Args) -> Result<()> {
     if args.warmup {
         let pictures = pictures(&args.from, "warmup")?;
         let example = |((image, digits), row): (&Picture, u64)| {
-            let (prompt, response) = skills::lesson(*digits, &mut Draw::new("miniature warmup", &[row]));
+            let (prompt, response) = skills::example(*digits, &mut Draw::new("miniature warmup", &[row]));
             Record { response: Some(response), ..record(row, &prompt, image.clone()) }
         };
-        write_part(&args.out, "warmup", pictures.iter().flat_map(|p| [p; LESSONS]).zip(0..).map(example))?;
+        write_part(&args.out, "warmup", pictures.iter().flat_map(|p| [p; EXAMPLES_PER_IMAGE]).zip(0..).map(example))?;
     }
     Ok(())
 }
@@ -111,8 +111,9 @@ impl Style {
         let mut changed = image::load_from_memory(&image.bytes)?.into_rgb8();
         match self {
             Self::Speckled(rotate_degrees) => {
-                let turn = ViewConfig { count: 2, shift: 0.0, rotate_degrees, scale: 0.0, contrast: 0.0, noise: 0.0 };
-                changed = view::apply(&changed, 1, &turn, draw.below(1 << 31) as u64);
+                let turn =
+                    AugmentationConfig { count: 2, shift: 0.0, rotate_degrees, scale: 0.0, contrast: 0.0, noise: 0.0 };
+                changed = augmentation::apply(&changed, 1, &turn, draw.below(1 << 31) as u64);
                 changed.pixels_mut().filter(|_| draw.uniform() < 0.12).for_each(|pixel| pixel.0 = [255; 3]);
             }
             Self::Ruled => {

@@ -7,7 +7,7 @@ use crate::bundle::draw::Draw;
 const CARELESS: f64 = 0.2;
 
 /// A prompt about an image of these digits, and its response.
-pub fn lesson(digits: [u8; 2], draw: &mut Draw) -> (String, String) {
+pub fn example(digits: [u8; 2], draw: &mut Draw) -> (String, String) {
     let seen = misread(digits, CARELESS, draw);
     let task = Task::draw(if draw.below(6) == 0 { Questions::HeldOut } else { Questions::Mixed }, draw);
     let (question, new) = (task.question(), another(task, draw));

@@ -18,7 +18,7 @@ pub enum Questions {
 #[derive(Clone, Copy)]
 pub struct Task {
     pub operation: Operation,
-    words: &'static str,
+    phrasing: &'static str,
     choice: bool,
 }
 
@@ -29,7 +29,7 @@ impl Task {
         let operation = fitting[draw.below(fitting.len())];
         let phrasing = draw.pick(operation.phrasings()).copied().unwrap_or_default();
         let choice = questions == Questions::Choice || (questions == Questions::Mixed && draw.below(2) == 0);
-        Self { operation, words: phrasing, choice }
+        Self { operation, phrasing, choice }
     }
 
     /// About the quartiles of the results, so that no letter is a good guess.
@@ -41,7 +41,7 @@ impl Task {
 
     pub fn question(self) -> String {
         let [a, b, c] = self.bounds();
-        if self.choice { format!("{} A <{a} B <{b} C <{c} D larger", self.words) } else { self.words.to_owned() }
+        if self.choice { format!("{} A <{a} B <{b} C <{c} D larger", self.phrasing) } else { self.phrasing.to_owned() }
     }
 
     pub fn answer(self, [a, b]: [u8; 2]) -> String {
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn the_letter_is_the_first_that_holds() {
-        let task = Task { operation: Operation::Sum, words: "Add.", choice: true };
+        let task = Task { operation: Operation::Sum, phrasing: "Add.", choice: true };
         assert_eq!(task.question(), "Add. A <7 B <10 C <13 D larger");
         assert_eq!([[3, 3], [3, 4], [6, 6], [6, 7]].map(|digits| task.answer(digits)), ["A", "B", "C", "D"]);
         assert_eq!(task.response([3, 7]), "The digits are 3 and 7. 3 + 7 = 10. \\boxed{C}");

@@ -33,7 +33,7 @@ pub struct Known<'a> {
 pub fn unusual(c: &RunConfig, known: &Known<'_>) -> Vec<String> {
     let mut found = Vec::new();
     if !c.objective.kind.needs_responses() {
-        found.extend(answer_form(c, known).filter(|_| c.objective.kind.is_paid()));
+        found.extend(answer_form(c, known).filter(|_| c.objective.kind.uses_rewards()));
         found.extend(response_limit(c, known));
         found.extend(learning_rate(c, known.parameters));
         found.extend(pictures::turned(c, known.train));
@@ -69,7 +69,7 @@ pub fn misplaced(preset: &str, c: &RunConfig) -> Option<String> {
 
 /// Warns of settings that have no effect given the others.
 pub fn without_effect(c: &RunConfig) -> Vec<String> {
-    let found = unpaid_program(c).into_iter().chain(idle(c)).chain(unread(c)).chain(undistilled(c));
+    let found = unused_reward_command(c).into_iter().chain(idle(c)).chain(unread(c)).chain(undistilled(c));
     found.chain(uncorrected(c)).chain(ungated(c)).collect()
 }
 
@@ -126,8 +126,8 @@ fn uncorrected(c: &RunConfig) -> Option<String> {
 /// The notes of the training and test data, each prefixed with its key. A note shared by both appears once.
 pub fn of_data(train: Option<&Dataset>, test: Option<&Dataset>) -> Vec<String> {
     let skipped = |data: &Dataset| {
-        let rows = quorum_core::words::count(data.set_aside_count(), "row");
-        Some(format!("{rows} skipped; the first: {}", data.set_aside().first()?))
+        let rows = quorum_core::text::count(data.skipped_count(), "row");
+        Some(format!("{rows} skipped; the first: {}", data.skipped_rows().first()?))
     };
     let notes =
         |data: Option<&Dataset>| Vec::from_iter(data.iter().flat_map(|d| d.notes().iter().cloned().chain(skipped(d))));
@@ -137,7 +137,7 @@ pub fn of_data(train: Option<&Dataset>, test: Option<&Dataset>) -> Vec<String> {
 }
 
 /// A reward command that is set but unused.
-fn unpaid_program(c: &RunConfig) -> Option<String> {
+fn unused_reward_command(c: &RunConfig) -> Option<String> {
     let (reward, command) = (c.rollout.reward, &c.rollout.reward_command);
     (reward != RewardSource::Command && !command.trim().is_empty()).then(|| {
         format!(
@@ -296,7 +296,7 @@ fn label_form(c: &RunConfig, test: &Dataset) -> Option<String> {
 /// Checks the learning rate against the model's size, or the usual range for adapters.
 fn learning_rate(c: &RunConfig, parameters: u64) -> Option<String> {
     let rate = c.optim.learning_rate;
-    let size = quorum_store::record::words::millions(parameters);
+    let size = quorum_store::record::text::millions(parameters);
     let (what, low, high, usual) = match parameters {
         _ if c.train.lora.rank > 0 => ("adapters".to_owned(), 5e-6, 1e-3, "1e-5 to 1e-4"),
         0..100_000_000 => (format!("a model of {size} parameters"), 5e-6, 1e-3, "1e-5 to 1e-4"),

@@ -24,7 +24,7 @@ fn usual() -> Case {
     }
 }
 
-fn said(case: &Case) -> Vec<String> {
+fn warnings(case: &Case) -> Vec<String> {
     let model = Checkpoint::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../assets/model")).unwrap();
     let tmp = tempfile::tempdir().unwrap();
     let open = |name: &str, rows: &[serde_json::Value]| {
@@ -41,14 +41,14 @@ fn said(case: &Case) -> Vec<String> {
 fn line(change: impl FnOnce(&mut Case)) -> String {
     let mut case = usual();
     change(&mut case);
-    let lines = said(&case);
+    let lines = warnings(&case);
     assert_eq!(lines.len(), 1, "{lines:?}");
     lines.into_iter().next().unwrap()
 }
 
 #[test]
 fn the_methods_defaults_are_usual_for_its_models() {
-    assert_eq!(said(&usual()), Vec::<String>::new());
+    assert_eq!(warnings(&usual()), Vec::<String>::new());
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn what_is_asked_for_must_be_what_is_read() {
     let mut read = usual();
     read.config.data.suffix.clear();
     read.config.vote.extract.last_number = true;
-    assert_eq!(said(&read), Vec::<String>::new());
+    assert_eq!(warnings(&read), Vec::<String>::new());
     let twice = line(|c| {
         for row in c.train.iter_mut().chain(&mut c.test) {
             let text = format!("{} Put the answer in \\boxed{{}}.", row["question"].as_str().unwrap());
@@ -106,7 +106,7 @@ fn a_system_turn_may_ask_for_the_answer_too() {
     let mut c = usual();
     c.config.data.suffix.clear();
     c.config.template.system = "Put your final answer within \\boxed{}.".into();
-    assert_eq!(said(&c), Vec::<String>::new());
+    assert_eq!(warnings(&c), Vec::<String>::new());
 }
 
 #[test]
@@ -128,9 +128,9 @@ fn the_response_limit_is_held_against_the_datas_own_responses() {
     assert!(worked(400, 300).contains("raise it"));
     let mut brief = usual();
     brief.train.iter_mut().for_each(|r| r["response"] = "side ".repeat(8).into());
-    assert_eq!(said(&brief), Vec::<String>::new(), "reasoning is longer than they are");
+    assert_eq!(warnings(&brief), Vec::<String>::new(), "reasoning is longer than they are");
     brief.config.data.suffix = " Put the answer in \\boxed{}.".into();
-    assert!(said(&brief)[0].contains("a lower limit"));
+    assert!(warnings(&brief)[0].contains("a lower limit"));
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn diagrams_are_not_to_be_turned() {
         let mut c = usual();
         (c.config.view.count, c.config.view.rotate) = (augmentations, rotate);
         c.train.iter_mut().chain(&mut c.test).for_each(|r| r["image"] = bytes.clone().into());
-        said(&c)
+        warnings(&c)
     };
     let turned = pictured(8, 8.0);
     assert!(turned.len() == 1 && turned[0].contains("view.rotate = 0") && turned[0].contains("16 of 16"), "{turned:?}");

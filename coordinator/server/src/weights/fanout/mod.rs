@@ -16,7 +16,7 @@ use tokio::time::Instant;
 /// Cooldown of a relay that timed out or disconnected. One that sent wrong bytes is not used again until it rejoins.
 const REST: Seconds = 60.0;
 /// Number of versions whose relay trees are retained.
-const KEPT: usize = 2;
+const TRACKED_VERSIONS: usize = 2;
 
 /// The weights being distributed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -151,7 +151,7 @@ impl Fanout {
             }
         }
         inside.items.insert(Item::Version(version), Spread { published: now, ..Spread::default() });
-        while inside.items.keys().filter(|i| **i != Item::Frozen).count() > KEPT {
+        while inside.items.keys().filter(|i| **i != Item::Frozen).count() > TRACKED_VERSIONS {
             let Some(oldest) = inside.items.keys().find(|i| **i != Item::Frozen).copied() else { break };
             inside.items.remove(&oldest);
         }

@@ -6,8 +6,8 @@ use super::pairs::Pair;
 use super::sample::Sample;
 use crate::commands::output::{Inputs, Output};
 use anyhow::{Context, bail};
-use quorum_cluster::logging::tell;
-use quorum_core::words::count;
+use quorum_cluster::logging::notify;
+use quorum_core::text::count;
 use quorum_store::record::escape::csv;
 use std::collections::{HashMap, HashSet};
 use std::fs;
@@ -33,7 +33,7 @@ impl Sheet {
     pub fn exchange(self, mut sample: Sample) -> anyhow::Result<Sample> {
         match self {
             Self::New(path, _) if sample.is_finished() => {
-                tell(&format!("nothing is left to judge, so {} is not written", path.display()))
+                notify(&format!("nothing is left to judge, so {} is not written", path.display()))
             }
             Self::New(path, output) => {
                 let rows = sample.open_pairs().map(|pair| row(pair, &sample.dir().join("images")));
@@ -42,7 +42,7 @@ impl Sheet {
                 // Without the byte order mark, Excel does not read UTF-8.
                 output
                     .write(format!("\u{feff}{}", csv(std::iter::once(COLUMNS.map(String::from).into()).chain(rows))))?;
-                tell(&format!(
+                notify(&format!(
                     "wrote {number} to {}; in the column `judgement`, say which answer is correct (left, right, both or neither), then repeat the command",
                     path.display()
                 ));
@@ -84,7 +84,7 @@ fn take(path: &Path, entries: &[read::Entry], sample: &mut Sample) -> anyhow::Re
     let open: HashSet<&str> = sample.open_pairs().map(|pair| pair.item.as_str()).collect();
     let blank: Vec<&read::Entry> = entries.iter().filter(|entry| open.contains(entry.item.as_str())).collect();
     if let Some(first) = blank.first() {
-        tell(&format!(
+        notify(&format!(
             "{path} has {} without a judgement, first on line {}",
             count(blank.len() as u64, "row"),
             first.line
@@ -92,7 +92,7 @@ fn take(path: &Path, entries: &[read::Entry], sample: &mut Sample) -> anyhow::Re
     }
     if open.len() > blank.len() {
         let rows = count((open.len() - blank.len()) as u64, "row");
-        tell(&format!("{path} lacks {rows} of the sample; give --csv a new file name to get all open rows"));
+        notify(&format!("{path} lacks {rows} of the sample; give --csv a new file name to get all open rows"));
     }
     Ok(())
 }

@@ -83,7 +83,7 @@ pub(super) fn about(record: &Record, text: &str) -> Record {
 
 /// The key for deduplicating questions: image hashes and normalised text.
 pub(super) fn identity(record: &Record, question: &str) -> (String, String) {
-    (record.images.iter().map(ImageBytes::hash).collect(), words(question))
+    (record.images.iter().map(ImageBytes::hash).collect(), normalised(question))
 }
 
 /// A question that the model wrote.
@@ -120,7 +120,7 @@ pub(super) fn new_questions(from: &[&Record], responses: &[Sampled]) -> Vec<Writ
     let mut new = Vec::new();
     for sampled in responses {
         let Some(record) = usize::try_from(sampled.row).ok().and_then(|row| from.get(row)) else { continue };
-        for question in sampled.said.iter().filter_map(|responses| read(&responses.text)) {
+        for question in sampled.responses.iter().filter_map(|responses| read(&responses.text)) {
             if known.insert(identity(record, &question)) {
                 let number = of_row.entry(record.row).or_default();
                 new.push(Written { row: record.row, number: *number, question, images: record.images.clone() });
@@ -132,7 +132,7 @@ pub(super) fn new_questions(from: &[&Record], responses: &[Sampled]) -> Vec<Writ
 }
 
 /// Normalises text to lower-case alphanumeric words separated by single spaces.
-fn words(text: &str) -> String {
+fn normalised(text: &str) -> String {
     let plain = text.replace(IMAGE_PLACEHOLDER, " ").to_lowercase();
     plain.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
@@ -156,7 +156,7 @@ pub(super) fn read(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sampled::Said;
+    use super::super::sampled::Response;
     use super::*;
     use quorum_core::vote::{VoteRule, vote};
 
@@ -186,7 +186,7 @@ mod tests {
             [record(3, "<image>How many cats are there?", Some(1)), record(8, "<image>Which is larger?", Some(2))];
         let sampled = |row, texts: &[&str]| Sampled {
             row,
-            said: texts.iter().map(|t| Said { text: (*t).to_owned(), sure: 1.0, cut: false }).collect(),
+            responses: texts.iter().map(|t| Response { text: (*t).to_owned(), sure: 1.0, cut: false }).collect(),
             vote: vote(&[], &VoteRule::default()),
         };
         let all = [

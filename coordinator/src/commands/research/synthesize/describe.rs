@@ -2,10 +2,10 @@
 
 use super::ask::about;
 use super::sampled::Asking;
-use super::{Made, Material, Summary};
-use crate::show::say;
+use super::{Made, Summary, SynthesisInputs};
+use crate::show::print;
 use anyhow::ensure;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_data::{IMAGE_PLACEHOLDER, Record};
 use serde_json::json;
 use std::collections::HashMap;
@@ -15,16 +15,16 @@ const ASK: &str = "Describe the image step by step: what it is, what it shows, a
 /// Maximum description length in tokens, which leaves space for the question.
 const LONGEST: u32 = 512;
 
-pub(super) fn make(inputs: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
-    let Material { asker, from, options } = inputs;
+pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
+    let SynthesisInputs { asker, from, options } = inputs;
     let prompts: Vec<Record> = from.iter().map(|r| about(r, options.ask.as_deref().unwrap_or(ASK))).collect();
-    say(&format!("describing the images of {} …", count(from.len() as u64, "record")));
+    print(&format!("describing the images of {} …", count(from.len() as u64, "record")));
     // The minimum group size is two. Use the first response that is not truncated.
     let asking = Asking { longest: Some(LONGEST), ..Asking::writing(2, options.temperature.unwrap_or(0.2)) };
     let responses = asker.ask("describe", &prompts, &asking)?;
     let texts: HashMap<u64, &str> = responses
         .iter()
-        .filter_map(|s| Some((s.row, s.said.iter().find(|s| !s.cut)?.text.trim())))
+        .filter_map(|s| Some((s.row, s.responses.iter().find(|s| !s.cut)?.text.trim())))
         .filter(|(_, t)| !t.is_empty())
         .collect();
     ensure!(

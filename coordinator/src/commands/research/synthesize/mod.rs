@@ -10,11 +10,11 @@ pub(super) mod summary;
 
 use crate::commands::options::RunOptions;
 use crate::commands::output::{Inputs, Output};
-use crate::show::say;
+use crate::show::print;
 use anyhow::{Context, ensure};
 use ask::Mode;
 use clap::Args;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_data::writer::write_parquet;
 use quorum_preflight::prepare::unusual::of_data;
@@ -73,7 +73,7 @@ fn band(text: &str) -> Result<Band, String> {
 }
 
 /// The inputs that all modes share.
-struct Material<'a> {
+struct SynthesisInputs<'a> {
     asker: Asker<'a>,
     /// The source records.
     from: Vec<&'a Record>,
@@ -100,7 +100,7 @@ pub fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Resu
         Output::new(&Summary::beside(&options.to), &inputs)?,
     ];
     let data = training_data(&config)?;
-    of_data(Some(&data), None).iter().for_each(|note| quorum_cluster::logging::tell(note));
+    of_data(Some(&data), None).iter().for_each(|note| quorum_cluster::logging::notify(note));
     let take = options.limit.map_or(data.len(), |n| (n as usize).min(data.len()));
     let from: Vec<&Record> = (0..take).filter_map(|i| data.get(i * data.len() / take.max(1))).collect();
     ensure!(
@@ -113,7 +113,7 @@ pub fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Resu
     let work = PathBuf::from(work);
     std::fs::create_dir_all(&work).with_context(|| format!("cannot make {}", work.display()))?;
     let asker = Asker { options: run, config: &config, work: work.clone(), seconds: Cell::default() };
-    let synthesis = Material { asker, from, options };
+    let synthesis = SynthesisInputs { asker, from, options };
     let (made, summary) = match options.mode {
         Mode::InContext | Mode::Direct => questions::make(&synthesis)?,
         Mode::Pairs => pairs::make(&synthesis)?,
@@ -122,11 +122,11 @@ pub fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Resu
     let (selected, to) = (count(made.len() as u64, "question"), options.to.display());
     let summary = Summary { kept: made.len(), seconds: synthesis.asker.seconds.get(), ..summary };
     let Summary { written, valid, new, answerable, .. } = summary;
-    say(&format!("{written} written, {valid} valid, {new} new, {answerable} answerable"));
+    print(&format!("{written} written, {valid} valid, {new} new, {answerable} answerable"));
     publish(&files, made, &summary)?;
     // What was sampled is no longer needed.
     std::fs::remove_dir_all(&work).with_context(|| work.display().to_string())?;
-    say(&format!("{selected} in {to}; train on them with --data {to}{}", options.mode.learned()));
+    print(&format!("{selected} in {to}; train on them with --data {to}{}", options.mode.learned()));
     Ok(())
 }
 

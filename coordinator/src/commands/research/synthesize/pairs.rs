@@ -2,11 +2,11 @@
 //! Pairs that it is confident of are kept. The prompts are our own.
 
 use super::ask::{self, about, identity};
-use super::sampled::{Asking, Said, Sampled, counted};
-use super::{Made, Material, Summary};
-use crate::show::say;
+use super::sampled::{Asking, Response, Sampled, counted};
+use super::{Made, Summary, SynthesisInputs};
+use crate::show::print;
 use anyhow::ensure;
-use quorum_core::words::count;
+use quorum_core::text::count;
 use quorum_data::{IMAGE_PLACEHOLDER, Record};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
@@ -29,12 +29,12 @@ struct Pair {
     answer: String,
 }
 
-pub(super) fn make(inputs: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
-    let Material { asker, from, options } = inputs;
+pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
+    let SynthesisInputs { asker, from, options } = inputs;
     let prompts: Vec<Record> = from.iter().map(|r| about(r, options.ask.as_deref().unwrap_or(ASK))).collect();
     let each = options.each.unwrap_or(16);
     let (pairs, images) = (count(each.into(), "question"), count(from.len() as u64, "record"));
-    say(&format!("asking for {pairs} with their answers about each of {images} …"));
+    print(&format!("asking for {pairs} with their answers about each of {images} …"));
     let asking = Asking::writing(each, options.temperature.unwrap_or(1.0));
     let written = asker.ask("ask", &prompts, &asking)?;
     let pairs = read_all(from, &written);
@@ -43,7 +43,7 @@ pub(super) fn make(inputs: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)
         "the model wrote no question with an answer: look at {}/ask (coordinator view), and try --ask",
         asker.work.display()
     );
-    say(&format!("{} can be read", count(pairs.len() as u64, "pair")));
+    print(&format!("{} can be read", count(pairs.len() as u64, "pair")));
     let summary = Summary { new: pairs.len(), ..counted(&written, |response| whole(response).is_some()) };
     let sure = if options.votes == 0 { None } else { Some(sureness(inputs, &pairs)?) };
     let keep = |(pair, row): (Pair, u64)| {
@@ -71,8 +71,8 @@ pub(super) fn make(inputs: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)
 }
 
 /// How sure the model is that the answer of each pair is right.
-fn sureness(inputs: &Material<'_>, pairs: &[Pair]) -> anyhow::Result<HashMap<u64, f64>> {
-    let Material { asker, from, options } = inputs;
+fn sureness(inputs: &SynthesisInputs<'_>, pairs: &[Pair]) -> anyhow::Result<HashMap<u64, f64>> {
+    let SynthesisInputs { asker, from, options } = inputs;
     let doubt = |p: &Pair| {
         let template = options.check.as_deref().unwrap_or(CHECK);
         let text = template.replace("{question}", &p.question).replace("{answer}", &p.answer);
@@ -92,7 +92,7 @@ fn read_all(records: &[&Record], groups: &[Sampled]) -> Vec<Pair> {
         let Some((from, record)) = usize::try_from(sampled.row).ok().and_then(|at| Some((at, records.get(at)?))) else {
             continue;
         };
-        for (question, answer) in sampled.said.iter().filter_map(whole) {
+        for (question, answer) in sampled.responses.iter().filter_map(whole) {
             if known.insert(identity(record, &question)) {
                 pairs.push(Pair { from, question, answer });
             }
@@ -102,7 +102,7 @@ fn read_all(records: &[&Record], groups: &[Sampled]) -> Vec<Pair> {
 }
 
 /// Extracts the pair unless the response was truncated, since a partial answer must not be trained on.
-fn whole(response: &Said) -> Option<(String, String)> {
+fn whole(response: &Response) -> Option<(String, String)> {
     read(&response.text).filter(|_| !response.cut)
 }
 
@@ -123,7 +123,7 @@ fn read(text: &str) -> Option<(String, String)> {
 /// The highest probability of "yes" among the responses that start with it; 0 if none does.
 fn yes(sampled: &Sampled) -> f64 {
     let first = |text: &str| text.split(|c: char| !c.is_alphabetic()).find(|w| !w.is_empty()).map(str::to_lowercase);
-    let affirmative = sampled.said.iter().filter(|s| first(&s.text).as_deref() == Some("yes"));
+    let affirmative = sampled.responses.iter().filter(|s| first(&s.text).as_deref() == Some("yes"));
     affirmative.map(|s| s.sure).fold(0.0, f64::max)
 }
 
@@ -145,10 +145,13 @@ mod tests {
         {
             assert_eq!(pair(wrong), None, "{wrong}");
         }
-        assert_eq!(whole(&Said { text: "How many cats?\nAnswer: 1".into(), sure: 1.0, cut: true }), None);
+        assert_eq!(whole(&Response { text: "How many cats?\nAnswer: 1".into(), sure: 1.0, cut: true }), None);
         let responses = |row, responses: &[(&str, f64)]| Sampled {
             row,
-            said: responses.iter().map(|(text, sure)| Said { text: (*text).into(), sure: *sure, cut: false }).collect(),
+            responses: responses
+                .iter()
+                .map(|(text, sure)| Response { text: (*text).into(), sure: *sure, cut: false })
+                .collect(),
             vote: vote(&[], &VoteRule::default()),
         };
         assert_eq!(yes(&responses(0, &[("No.", 0.9), (" Yes, it is", 0.2), ("yes", 0.8)])), 0.8);

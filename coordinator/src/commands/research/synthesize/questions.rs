@@ -2,12 +2,12 @@
 
 use super::ask::{self, Written};
 use super::sampled::{Asking, Sampled, counted};
-use super::{Band, Made, Material, Summary};
-use crate::show::say;
+use super::{Band, Made, Summary, SynthesisInputs};
+use crate::show::print;
 use anyhow::ensure;
 use quorum_core::RunConfig;
+use quorum_core::text::count;
 use quorum_core::vote::VoteRecord;
-use quorum_core::words::count;
 use quorum_data::Record;
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
@@ -15,13 +15,13 @@ use std::collections::{HashMap, HashSet};
 /// The agreement and the majority answer.
 type Majority = (f32, String);
 
-pub(super) fn make(inputs: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
-    let Material { asker, from, options } = inputs;
+pub(super) fn make(inputs: &SynthesisInputs<'_>) -> anyhow::Result<(Vec<Made>, Summary)> {
+    let SynthesisInputs { asker, from, options } = inputs;
     let work = asker.work.display();
     let prompts: Vec<Record> = from.iter().map(|r| ask::prompt(r, options.mode, options.ask.as_deref())).collect();
     let each = options.each.unwrap_or(4);
     let (questions, records) = (count(each.into(), "question"), count(from.len() as u64, "record"));
-    say(&format!("asking for {questions} about each of {records} …"));
+    print(&format!("asking for {questions} about each of {records} …"));
     let asking = Asking::writing(each, options.temperature.unwrap_or(1.0));
     let written = asker.ask("ask", &prompts, &asking)?;
     let new = ask::new_questions(from, &written);
@@ -42,7 +42,7 @@ pub(super) fn make(inputs: &Material<'_>) -> anyhow::Result<(Vec<Made>, Summary)
         return Ok((new.into_iter().map(|question| made(question, None)).collect(), summary));
     }
     let questions: Vec<Record> = new.iter().map(Written::record).collect();
-    say(&format!(
+    print(&format!(
         "answering {}, each {} …",
         count(new.len() as u64, "new question"),
         count(options.votes.into(), "time")
@@ -101,7 +101,7 @@ mod tests {
         let written = |text: &str| Written { row: 7, number: 0, question: text.into(), images: Vec::new() };
         let sampled = |row, answers: &[&str]| {
             let answers: Vec<_> = answers.iter().map(|a| Some((*a).to_owned())).collect();
-            Sampled { row, said: Vec::new(), vote: vote(&answers, &VoteRule::default()) }
+            Sampled { row, responses: Vec::new(), vote: vote(&answers, &VoteRule::default()) }
         };
         let answered = [
             sampled(2, &["1", "1", "1", "1"]),

@@ -27,13 +27,13 @@ const PROMPTS: usize = 64;
 pub(super) struct Sampled {
     /// Row in the sample-only run's data.
     pub row: u64,
-    pub said: Vec<Said>,
+    pub responses: Vec<Response>,
     pub vote: VoteRecord,
 }
 
 /// A response.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Said {
+pub(super) struct Response {
     pub text: String,
     /// Joint probability of the tokens through the first one with a letter, since the stars in `**Yes**` carry no meaning.
     pub sure: f64,
@@ -42,8 +42,8 @@ pub(super) struct Said {
 }
 
 /// How many responses there are, and how many of them are `valid`.
-pub(super) fn counted(sampled: &[Sampled], valid: impl Fn(&Said) -> bool) -> Summary {
-    let all = || sampled.iter().flat_map(|s| &s.said);
+pub(super) fn counted(sampled: &[Sampled], valid: impl Fn(&Response) -> bool) -> Summary {
+    let all = || sampled.iter().flat_map(|s| &s.responses);
     Summary { written: all().count(), valid: all().filter(|response| valid(response)).count(), ..Summary::default() }
 }
 
@@ -87,7 +87,7 @@ impl Asker<'_> {
         let seconds = Ledger::inspect(&dir.join(LEDGER))?.seconds;
         self.seconds.update(|before| before + seconds);
         let mut all = read(dir, &Checkpoint::open(Path::new(&self.config.model.path))?.processor)?;
-        all.iter_mut().for_each(|sampled| sampled.said.truncate(asking.samples as usize));
+        all.iter_mut().for_each(|sampled| sampled.responses.truncate(asking.samples as usize));
         Ok(all)
     }
 }
@@ -133,13 +133,13 @@ fn read(dir: &Path, processor: &Processor) -> anyhow::Result<Vec<Sampled>> {
         for row in groups {
             let body = row.body.with_context(|| format!("{} no longer holds its responses", dir.display()))?;
             let group = v1::GroupMsg::decode(&*body)?;
-            let responses = |c: v1::CompletionMsg| Said {
+            let responses = |c: v1::CompletionMsg| Response {
                 sure: opening(&c, |token| processor.decode(&[token], true).unwrap_or_default()),
                 cut: c.finish == v1::Finish::Length as i32,
                 text: c.text,
             };
             let responses = group.completions.into_iter().map(responses).collect();
-            all.push(Sampled { row: row.prompt, said: responses, vote: serde_json::from_str(&row.vote)? });
+            all.push(Sampled { row: row.prompt, responses, vote: serde_json::from_str(&row.vote)? });
         }
     }
     // The last step may repeat some rows.
@@ -180,7 +180,7 @@ mod tests {
         assert_eq!((c.rollout.max_new_tokens, c.template.thinking), (7, Thinking::Off));
         for answers in [["1", "1", "2"], ["1", "1", "1"], ["1", "2", "3"]] {
             let vote = vote(&answers.map(|a| Some(a.to_owned())), &c.vote);
-            assert!(!vote.outcome.pays() || vote.distinct == 1, "{vote:?}");
+            assert!(!vote.outcome.has_winner() || vote.distinct == 1, "{vote:?}");
         }
     }
 }

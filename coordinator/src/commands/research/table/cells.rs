@@ -1,6 +1,6 @@
 //! Aggregates cells: metrics over questions and seeds, the change from the start model, and the cost.
 
-use crate::commands::eval::figures::{Answered, FIGURES, Mean, mean_of};
+use crate::commands::eval::results::{Answered, BASE_METRICS, Mean, mean_of};
 use crate::commands::research::synthesize::summary::Summary;
 use crate::commands::scratch::read_json;
 use anyhow::{Context, ensure};
@@ -26,7 +26,7 @@ pub(super) struct Row {
     pub method: String,
     pub train: String,
     /// One entry per table column.
-    pub cells: Vec<Figures>,
+    pub cells: Vec<CellMetrics>,
     /// Number of finished cells.
     pub runs: usize,
     /// Mean cost of the finished cells.
@@ -50,14 +50,14 @@ impl Columns {
         each
     }
 
-    pub fn start_model(&self) -> anyhow::Result<Vec<Figures>> {
-        let each = self.start.iter().map(|answers| Figures::of(answers, None));
-        Ok(self.with_mean(each.collect::<anyhow::Result<_>>()?, Figures::mean))
+    pub fn start_model(&self) -> anyhow::Result<Vec<CellMetrics>> {
+        let each = self.start.iter().map(|answers| CellMetrics::of(answers, None));
+        Ok(self.with_mean(each.collect::<anyhow::Result<_>>()?, CellMetrics::mean))
     }
 
     pub fn row(&self, method: &str, train: &str, cells: &[&Finished]) -> anyhow::Result<Row> {
         let answers = |at: usize| cells.iter().filter_map(move |cell| cell.answers.get(at));
-        let each = self.start.iter().enumerate().map(|(at, start)| Figures::of(answers(at), start.as_deref()));
+        let each = self.start.iter().enumerate().map(|(at, start)| CellMetrics::of(answers(at), start.as_deref()));
         let made: Vec<Summary> = cells.iter().flat_map(|cell| &cell.made).copied().collect();
         let making = made.iter().map(|made| Cost { seconds: made.seconds, ..Cost::default() });
         let costs: Vec<Cost> = cells.iter().flat_map(|cell| &cell.runs).copied().chain(making).collect();
@@ -66,7 +66,7 @@ impl Columns {
         Ok(Row {
             method: method.into(),
             train: train.into(),
-            cells: self.with_mean(each.collect::<anyhow::Result<_>>()?, Figures::mean),
+            cells: self.with_mean(each.collect::<anyhow::Result<_>>()?, CellMetrics::mean),
             runs: cells.len(),
             cost: Cost { samples: mean(|c| c.samples), tokens: mean(|c| c.tokens), seconds: mean(|c| c.seconds) },
             made,
@@ -96,7 +96,7 @@ impl Cost {
 
 /// The metrics on one test set.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Figures {
+pub(super) struct CellMetrics {
     /// Number of finished evaluations, one per seed.
     pub seeds: usize,
     pub questions: usize,
@@ -108,7 +108,7 @@ pub(super) struct Figures {
     pub each: Vec<f64>,
 }
 
-impl Figures {
+impl CellMetrics {
     /// Unweighted mean over test sets. They are assumed independent, so their interval half-widths add in quadrature.
     fn mean(tests: &[Self]) -> Self {
         let n = tests.len() as f64;
@@ -120,7 +120,7 @@ impl Figures {
                     [0, 1].map(|end| all.iter().map(|m| (m.interval[end] - m.mean).powi(2)).sum::<f64>().sqrt() / n);
                 Some((name, Mean { mean, interval: [mean - below, mean + above] }))
             };
-            FIGURES.iter().filter_map(|(name, _)| one(name)).collect()
+            BASE_METRICS.iter().filter_map(|(name, _)| one(name)).collect()
         };
         let seeds = tests.iter().map(|test| test.seeds).min().unwrap_or(0);
         let each = (0..seeds).filter_map(|i| tests.iter().map(|test| Some(test.each.get(i)? / n)).sum::<Option<f64>>());
@@ -150,9 +150,9 @@ impl Figures {
             values.into_iter().zip(first.iter()).map(|(value, a)| value - base(a)).collect::<Vec<f64>>()
         };
         let metrics = |range, f: &dyn Fn(fn(&Answered) -> f64) -> Vec<f64>| {
-            FIGURES.iter().map(|(name, of)| (*name, mean_of(&f(*of), range))).collect::<BTreeMap<_, _>>()
+            BASE_METRICS.iter().map(|(name, of)| (*name, mean_of(&f(*of), range))).collect::<BTreeMap<_, _>>()
         };
-        let greedy = FIGURES[0].1;
+        let greedy = BASE_METRICS[0].1;
         let each = |seed: &&Vec<Answered>| average(&less(seed.iter().map(greedy).collect(), greedy));
         let compared = base.is_some();
         Ok(Self {
@@ -173,11 +173,11 @@ mod tests {
     fn test_sets_count_alike_and_their_errors_add_in_squares() {
         let test = |mean, half: f64, questions| {
             let change = BTreeMap::from([("greedy", Mean { mean, interval: [mean - half, mean + 2.0 * half] })]);
-            Figures { seeds: 1, questions, change, each: vec![mean], ..Figures::default() }
+            CellMetrics { seeds: 1, questions, change, each: vec![mean], ..CellMetrics::default() }
         };
-        let both = Figures::mean(&[test(10.0, 3.0, 100), test(20.0, 4.0, 900)]);
+        let both = CellMetrics::mean(&[test(10.0, 3.0, 100), test(20.0, 4.0, 900)]);
         assert_eq!(both.change["greedy"], Mean { mean: 15.0, interval: [12.5, 20.0] });
         assert_eq!((both.questions, both.each), (1000, vec![15.0]));
-        assert!(Figures::mean(&[test(10.0, 3.0, 100), Figures::default()]).change.is_empty());
+        assert!(CellMetrics::mean(&[test(10.0, 3.0, 100), CellMetrics::default()]).change.is_empty());
     }
 }

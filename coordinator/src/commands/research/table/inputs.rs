@@ -1,7 +1,7 @@
 //! Digests of a table's models and data, so that one replaced at the same path does not inherit the old results.
 
 use super::plan::{evaluation, settings, training};
-use super::wanted::{Data, Wanted};
+use super::spec::{Data, TableSpec};
 use crate::commands::output;
 use anyhow::Context;
 use quorum_hub::{self as hub, Part};
@@ -22,7 +22,7 @@ pub(super) struct Inputs {
 impl Inputs {
     /// Reads everything once, so that what cannot be read is named before anything is trained, and prints the notes on the data. Also returns
     /// the files that were read.
-    pub fn of(spec: &Wanted) -> anyhow::Result<(Self, output::Inputs)> {
+    pub fn of(spec: &TableSpec) -> anyhow::Result<(Self, output::Inputs)> {
         let (mut files, mut printed) = (output::Inputs::default(), BTreeSet::new());
         let (mut inputs, mut models) = (Self::default(), BTreeMap::<String, String>::new());
         let mut lines = |data: &Data, trains: bool| -> anyhow::Result<[String; 2]> {
@@ -36,7 +36,7 @@ impl Inputs {
                 // A file may be both trained and tested on.
                 let note = note.split_once(": ").map_or(&*note, |(_key, note)| note);
                 if printed.insert((questions.path().to_owned(), note.to_owned())) {
-                    quorum_cluster::logging::tell(&format!("{}: {note}", data.name));
+                    quorum_cluster::logging::notify(&format!("{}: {note}", data.name));
                 }
             }
             files = std::mem::take(&mut files).config(&config);

@@ -2,18 +2,18 @@
 //! ones are reused, so the same command resumes after any interruption.
 
 mod cells;
-mod figure;
+mod chart;
 mod inputs;
 mod plan;
 mod program;
+mod spec;
 mod text;
 mod tuning;
-mod wanted;
 
 use crate::commands::options::RunOptions;
 use crate::commands::output::Output;
 use crate::commands::subrun::Subruns;
-use crate::show::say;
+use crate::show::print;
 use anyhow::{Context, anyhow, bail, ensure};
 use cells::{Columns, Finished, Row};
 use clap::Args;
@@ -21,10 +21,10 @@ use inputs::Inputs;
 use plan::Cell;
 use program::Program;
 use quorum_core::parallel::parallel;
-use quorum_core::words::count;
+use quorum_core::text::count;
+use spec::{Data, TableSpec};
 use std::path::PathBuf;
 use tuning::Scores;
-use wanted::{Data, Wanted};
 
 #[derive(Debug, Clone, Args)]
 pub struct TableOptions {
@@ -43,14 +43,14 @@ pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
         run.preset.is_some() || run.recipe.is_some() || !run.set.is_empty() || paths.iter().any(|p| p.is_some());
     let has_settings = has_settings || run.short_answers || run.question.is_some();
     ensure!(!has_settings, "a table's settings belong in {}: model, config, set", file.display());
-    let spec = program::with_stored_rules(Wanted::read(file)?);
+    let spec = program::with_stored_rules(TableSpec::read(file)?);
     let subruns = Subruns::new(run, (run.workers == 0).then_some(spec.workers));
     let trials = tuning::trials(&spec);
     let wrong = |cell: &Cell<'_>| Some(format!("{}: {:#}", cell.name(), cell.check(&spec).err()?));
     let wrong: Vec<String> = cells(&spec, 1, |_| Some(0)).iter().chain(&trials).filter_map(wrong).collect();
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
     let (inputs, read) = Inputs::of(&spec)?;
-    let program = Program { wanted: &spec, inputs, subruns, only_read: options.only_read };
+    let program = Program { spec: &spec, inputs, subruns, only_read: options.only_read };
     std::fs::create_dir_all(&spec.out).with_context(|| format!("cannot make {}", spec.out.display()))?;
     let read = read.files([file]).files(&spec.config);
     let [markdown, csv, svg] =
@@ -59,7 +59,7 @@ pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
 
     let sets: Vec<&Data> = spec.evaluated().collect();
     let start = sets.iter().map(|set| {
-        say(&format!("the start model on {}", set.name));
+        print(&format!("the start model on {}", set.name));
         program.start_model(set)
     });
     let columns = Columns { start: start.collect::<anyhow::Result<_>>()?, tests: spec.test.len() };
@@ -74,7 +74,7 @@ pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
 }
 
 /// Lists the cells seed by seed, so that an interrupted table has every row. Methods that are not tuned yet are omitted.
-fn cells(spec: &Wanted, seeds: u64, candidate: impl Fn(&str) -> Option<usize>) -> Vec<Cell<'_>> {
+fn cells(spec: &TableSpec, seeds: u64, candidate: impl Fn(&str) -> Option<usize>) -> Vec<Cell<'_>> {
     let rows = || spec.train.iter().flat_map(|train| spec.method.iter().map(move |method| (method, train)));
     let all = (1..=seeds).flat_map(|seed| rows().map(move |row| (row, seed)));
     all.filter_map(|((method, train), seed)| Some(Cell { method, train, seed, candidate: candidate(&method.name)? }))
@@ -90,17 +90,17 @@ fn finished<'a>(
 ) -> anyhow::Result<Vec<(Cell<'a>, Finished)>> {
     let one = |at: usize| {
         let name = cells[at].name();
-        say(&format!("{} of {}: {name}", at + 1, cells.len()));
+        print(&format!("{} of {}: {name}", at + 1, cells.len()));
         let result = program.cell(cells[at], tests).map_err(|error| format!("{name}: {error:#}"));
-        Ok(result.inspect_err(|error| say(error)))
+        Ok(result.inspect_err(|error| print(error)))
     };
-    let results = parallel(program.wanted.jobs as usize, cells.len(), |panic| anyhow!(panic), one)?;
+    let results = parallel(program.spec.jobs as usize, cells.len(), |panic| anyhow!(panic), one)?;
     failed.extend(results.iter().filter_map(|result| result.as_ref().err().cloned()));
     Ok(cells.iter().zip(results).filter_map(|(cell, result)| Some((*cell, result.ok()??))).collect())
 }
 
 /// One row per method and training set, plus a combined row per method if there are several sets.
-fn rows(spec: &Wanted, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> anyhow::Result<Vec<Row>> {
+fn rows(spec: &TableSpec, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> anyhow::Result<Vec<Row>> {
     let mut rows = Vec::new();
     let together = (spec.train.len() > 1).then_some(None);
     for train in together.into_iter().chain(spec.train.iter().map(Some)) {
@@ -118,7 +118,7 @@ fn rows(spec: &Wanted, columns: &Columns, done: &[(Cell<'_>, Finished)]) -> anyh
 
 /// Writes the table in all its forms, and shows it.
 fn write(
-    spec: &Wanted,
+    spec: &TableSpec,
     columns: &Columns,
     done: &[(Cell<'_>, Finished)],
     scores: &Scores,
@@ -128,10 +128,10 @@ fn write(
     let (start, rows) = (columns.start_model()?, rows(spec, columns, done)?);
     let markdown = text::markdown(&names, &start, &rows) + &scores.markdown(spec) + &text::synthesized(&rows);
     let reported = &names[..names.len() - usize::from(spec.tuning.is_some())];
-    let contents = [&markdown, &text::csv(&names, &start, &rows), &figure::svg(reported, &rows)];
+    let contents = [&markdown, &text::csv(&names, &start, &rows), &chart::svg(reported, &rows)];
     files.iter().zip(contents).try_for_each(|(file, content)| file.write(content))?;
-    say("");
-    markdown.lines().for_each(say);
-    say(&format!("\n{}/table.md, table.csv and table.svg are written", spec.out.display()));
+    print("");
+    markdown.lines().for_each(print);
+    print(&format!("\n{}/table.md, table.csv and table.svg are written", spec.out.display()));
     Ok(())
 }

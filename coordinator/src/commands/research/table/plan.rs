@@ -1,6 +1,6 @@
 //! The command lines that a cell consists of, and where their results go. Nothing is run here.
 
-use super::wanted::{Data, Method, Wanted};
+use super::spec::{Data, Method, TableSpec};
 use crate::commands::research::synthesize::SynthesizeOptions;
 use clap::Args;
 use quorum_core::config::{self, ConfigError, RunConfig};
@@ -50,7 +50,7 @@ impl Cell<'_> {
     }
 
     /// Builds the stages, each using the latest model and data from earlier ones. Precedence: shared settings < data layout < method < tuning.
-    pub fn parts(&self, spec: &Wanted) -> Vec<Part> {
+    pub fn parts(&self, spec: &TableSpec) -> Vec<Part> {
         let dir = spec.out.join(self.name());
         let tuned = spec.tuning.iter().flat_map(|tuning| tuning.candidates.get(self.candidate)).flatten();
         let (mut model, mut made, mut parts) = (None::<PathBuf>, None::<PathBuf>, Vec::new());
@@ -80,7 +80,7 @@ impl Cell<'_> {
     }
 
     /// Validates settings and options before any run starts.
-    pub fn check(&self, spec: &Wanted) -> anyhow::Result<()> {
+    pub fn check(&self, spec: &TableSpec) -> anyhow::Result<()> {
         for part in self.parts(spec) {
             settings(spec, &part.arguments)?;
             if !part.synthesize.is_empty() {
@@ -93,22 +93,22 @@ impl Cell<'_> {
 }
 
 /// Resolves `arguments` into a configuration.
-pub(super) fn settings(spec: &Wanted, arguments: &[String]) -> Result<RunConfig, ConfigError> {
+pub(super) fn settings(spec: &TableSpec, arguments: &[String]) -> Result<RunConfig, ConfigError> {
     let sets = arguments.iter().filter_map(|a| Some(a.strip_prefix("--set=")?.to_owned()));
     config::load(spec.config.as_deref(), &sets.collect::<Vec<_>>())
 }
 
 /// Arguments for evaluating on `test`. They are the same for every model: a run contributes only its weights.
-pub(super) fn evaluation(spec: &Wanted, test: &Data) -> Vec<String> {
+pub(super) fn evaluation(spec: &TableSpec, test: &Data) -> Vec<String> {
     reading(spec, test, "data.test")
 }
 
 /// Arguments for reading training data, without any method's settings.
-pub(super) fn training(spec: &Wanted, train: &Data) -> Vec<String> {
+pub(super) fn training(spec: &TableSpec, train: &Data) -> Vec<String> {
     reading(spec, train, "data.train")
 }
 
-fn reading(spec: &Wanted, data: &Data, key: &str) -> Vec<String> {
+fn reading(spec: &TableSpec, data: &Data, key: &str) -> Vec<String> {
     shared(spec, "digits-grpo").into_iter().chain(sets(&data.set)).chain([set(key, &data.data)]).collect()
 }
 
@@ -118,7 +118,7 @@ pub(super) const FIRST_RULES: [&str; 2] = ["--set=data.rules=1", "--set=vote.rul
 pub(super) const FIRST_PRIOR: &str = "--set=pool.rules=1";
 
 /// Arguments shared by all stages. If the table names neither a model nor a config file, the bundled `preset` is used.
-fn shared(spec: &Wanted, preset: &str) -> Vec<String> {
+fn shared(spec: &TableSpec, preset: &str) -> Vec<String> {
     let mut arguments = Vec::new();
     match (&spec.model, &spec.config) {
         (None, None) => arguments.push(format!("--set=preset={preset}")),
@@ -175,13 +175,13 @@ mod tests {
         set = ["optim.learning_rate=0.5"]
         before = [{ recipe = "stic" }, { synthesize = ["--mode=describe"] }]"#;
 
-    fn cell(spec: &Wanted) -> Cell<'_> {
+    fn cell(spec: &TableSpec) -> Cell<'_> {
         Cell { method: &spec.method[0], train: &spec.train[0], seed: 2, candidate: 1 }
     }
 
     #[test]
     fn a_stage_has_the_model_and_the_data_of_those_before_it() {
-        let spec = Wanted::parse(STAGED).unwrap();
+        let spec = TableSpec::parse(STAGED).unwrap();
         cell(&spec).check(&spec).unwrap();
         let given = |part: &Part| {
             let c = settings(&spec, &part.arguments).unwrap();
@@ -205,7 +205,7 @@ mod tests {
         for (from, to, expected) in
             [("lmsi", "grpo", "data.train_labels"), ("stic", "stick", "stick"), ("--mode", "--mood", "--mood")]
         {
-            let spec = Wanted::parse(&STAGED.replace(from, to)).unwrap();
+            let spec = TableSpec::parse(&STAGED.replace(from, to)).unwrap();
             let error = format!("{:#}", cell(&spec).check(&spec).unwrap_err());
             assert!(error.contains(expected), "{error}");
         }

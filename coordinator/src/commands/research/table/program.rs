@@ -4,8 +4,8 @@
 use super::cells::{Cost, Finished};
 use super::inputs::Inputs;
 use super::plan::{Cell, FIRST_PRIOR, FIRST_RULES, Part, evaluation, model_of, set, settings, suffixed};
-use super::wanted::{Data, Wanted};
-use crate::commands::eval::figures::{self, Answered};
+use super::spec::{Data, TableSpec};
+use crate::commands::eval::results::{self, Answered};
 use crate::commands::output::Output;
 use crate::commands::research::synthesize::summary::Summary;
 use crate::commands::scratch::read_json;
@@ -16,7 +16,7 @@ use quorum_store::rundir::{CONFIG, REPORT};
 use std::path::{Path, PathBuf};
 
 pub(super) struct Program<'a> {
-    pub wanted: &'a Wanted,
+    pub spec: &'a TableSpec,
     pub inputs: Inputs,
     pub subruns: Subruns,
     /// Only read finished results; run nothing.
@@ -26,16 +26,16 @@ pub(super) struct Program<'a> {
 impl Program<'_> {
     /// The start model's answers to a test set; `None` with `only_read` if they are missing.
     pub fn start_model(&self, test: &Data) -> anyhow::Result<Option<Vec<Answered>>> {
-        self.answers(None, test, &self.wanted.out.join(format!("start-{}.jsonl", test.name)))
+        self.answers(None, test, &self.spec.out.join(format!("start-{}.jsonl", test.name)))
     }
 
     /// Starts or resumes a cell and evaluates its model on `tests`. Returns `None` with `only_read` if it is unfinished.
     pub fn cell(&self, cell: Cell<'_>, tests: &[&Data]) -> anyhow::Result<Option<Finished>> {
-        let dir = self.wanted.out.join(cell.name());
+        let dir = self.spec.out.join(cell.name());
         let file = |test: &Data| suffixed(&dir, &format!("-on-{}.jsonl", test.name));
         let (mut done, mut so_far) = (Finished::default(), self.inputs.train(cell.train));
-        for part in cell.parts(self.wanted) {
-            so_far.extend([resolved(self.wanted, &part.arguments)?, part.synthesize.clone()].concat());
+        for part in cell.parts(self.spec) {
+            so_far.extend([resolved(self.spec, &part.arguments)?, part.synthesize.clone()].concat());
             self.same(&part.result, &so_far)?;
             let trains = part.synthesize.is_empty();
             let finished = if trains { part.result.join(REPORT).exists() } else { part.result.exists() };
@@ -44,7 +44,7 @@ impl Program<'_> {
                     return Ok(None);
                 }
                 // If the run was deleted, its old export and evaluations are stale.
-                self.wanted.evaluated().map(file).chain([model_of(&part.result)]).try_for_each(|old| remove(&old))?;
+                self.spec.evaluated().map(file).chain([model_of(&part.result)]).try_for_each(|old| remove(&old))?;
                 self.make(&part)?;
             }
             if !trains {
@@ -68,7 +68,7 @@ impl Program<'_> {
 
     fn make(&self, part: &Part) -> anyhow::Result<()> {
         match part.synthesize.is_empty() {
-            true => run_quietly(&mut self.subruns.train(&settings(self.wanted, &part.arguments)?)?),
+            true => run_quietly(&mut self.subruns.train(&settings(self.spec, &part.arguments)?)?),
             false => run_quietly(self.subruns.command()?.args(&part.arguments).args(&part.synthesize)),
         }
     }
@@ -81,13 +81,13 @@ impl Program<'_> {
 
     /// Evaluates the model of `run`, or the start model, unless `to` already holds the answers.
     fn answers(&self, run: Option<&Path>, test: &Data, to: &Path) -> anyhow::Result<Option<Vec<Answered>>> {
-        let arguments = evaluation(self.wanted, test);
-        self.same(to, &[self.inputs.test(test), resolved(self.wanted, &arguments)?].concat())?;
+        let arguments = evaluation(self.spec, test);
+        self.same(to, &[self.inputs.test(test), resolved(self.spec, &arguments)?].concat())?;
         if !to.exists() && !self.only_read {
             let trained = run.map(|run| self.exported(run)).transpose()?.map(|model| set("model.path", &model));
             run_quietly(self.subruns.command()?.args(&arguments).args(trained).arg("eval").arg("--to").arg(to))?;
         }
-        if to.exists() { figures::read(to).map(Some) } else { Ok(None) }
+        if to.exists() { results::read(to).map(Some) } else { Ok(None) }
     }
 
     /// Saves a result's arguments next to it, or checks that they are unchanged if the result already exists.
@@ -109,7 +109,7 @@ impl Program<'_> {
 }
 
 /// The arguments without the implicit rule versions, plus the digest of the resolved configuration (including the `config` file).
-fn resolved(spec: &Wanted, arguments: &[String]) -> anyhow::Result<Vec<String>> {
+fn resolved(spec: &TableSpec, arguments: &[String]) -> anyhow::Result<Vec<String>> {
     let digest = config::digest(&settings(spec, arguments)?);
     let own = arguments.iter().filter(|argument| !(spec.first_rules && FIRST_RULES.contains(&argument.as_str())));
     let own = own.filter(|argument| !(spec.first_prior && *argument == FIRST_PRIOR));
@@ -124,10 +124,10 @@ fn has_first_prior(dir: &Path) -> bool {
 }
 
 /// Adopts the rule versions of existing results: the data and answer rules of the baseline evaluation, and the runs' prior correction.
-pub(super) fn with_stored_rules(mut spec: Wanted) -> Wanted {
+pub(super) fn with_stored_rules(mut spec: TableSpec) -> TableSpec {
     spec.first_prior =
         std::fs::read_dir(&spec.out).into_iter().flatten().flatten().any(|run| has_first_prior(&run.path()));
-    let first = Wanted { first_rules: true, ..spec.clone() };
+    let first = TableSpec { first_rules: true, ..spec.clone() };
     let begun = first.evaluated().any(|test| {
         let stored = std::fs::read_to_string(first.out.join(format!("start-{}.jsonl.args", test.name)));
         let lines = resolved(&first, &evaluation(&first, test));

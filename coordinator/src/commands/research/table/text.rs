@@ -1,7 +1,7 @@
 //! The table as Markdown and CSV.
 
-use super::cells::{Figures, Row};
-use crate::commands::eval::figures::{FIGURES, Mean};
+use super::cells::{CellMetrics, Row};
+use crate::commands::eval::results::{BASE_METRICS, Mean};
 use crate::commands::research::synthesize::summary::Summary;
 use quorum_store::record::escape;
 
@@ -29,13 +29,13 @@ pub(super) fn grid(
 }
 
 /// Greedy accuracy: the start model first, then one row per method and training set.
-pub(super) fn markdown(tests: &[&str], base: &[Figures], rows: &[Row]) -> String {
-    let shown = |cell: &Figures| match (cell.after.get("greedy"), cell.change.get("greedy")) {
+pub(super) fn markdown(tests: &[&str], base: &[CellMetrics], rows: &[Row]) -> String {
+    let shown = |cell: &CellMetrics| match (cell.after.get("greedy"), cell.change.get("greedy")) {
         (Some(after), Some(by)) => format!("{} ({})", points(after), change(by)),
         (Some(after), None) => points(after),
         _ => "–".to_owned(),
     };
-    let line = |names: [&str; 2], cells: &[Figures], cost: [String; 4]| {
+    let line = |names: [&str; 2], cells: &[CellMetrics], cost: [String; 4]| {
         names.map(str::to_owned).into_iter().chain(cells.iter().map(shown)).chain(cost).collect()
     };
     let trained = rows.iter().map(|row| {
@@ -67,12 +67,12 @@ pub(super) fn synthesized(rows: &[Row]) -> String {
 }
 
 /// One line per cell and metric, with every seed's greedy change.
-pub(super) fn csv(tests: &[&str], base: &[Figures], rows: &[Row]) -> String {
+pub(super) fn csv(tests: &[&str], base: &[CellMetrics], rows: &[Row]) -> String {
     let head =
         "method,trained_on,test,figure,seeds,questions,percent,low,high,change,change_low,change_high,change_by_seed";
     let mut out = vec![Vec::from_iter(head.split(',').map(str::to_owned))];
-    let mut line = |method: &str, train: &str, test: &str, cell: &Figures| {
-        for (name, _) in FIGURES {
+    let mut line = |method: &str, train: &str, test: &str, cell: &CellMetrics| {
+        for (name, _) in BASE_METRICS {
             let Some(after) = cell.after.get(name) else { continue };
             let numbers = |mean: Option<&Mean>| {
                 let values = mean.map(|m| [m.mean, m.interval[0], m.interval[1]].map(|v| format!("{:.3}", 100.0 * v)));
@@ -100,7 +100,7 @@ pub(super) fn csv(tests: &[&str], base: &[Figures], rows: &[Row]) -> String {
 mod tests {
     use super::super::cells::Cost;
     use super::*;
-    use crate::commands::eval::figures::Answered;
+    use crate::commands::eval::results::Answered;
 
     fn answered(row: u64, greedy: bool) -> Answered {
         serde_json::from_value(serde_json::json!({
@@ -109,8 +109,8 @@ mod tests {
         .unwrap()
     }
 
-    fn cell(seeds: &[Vec<Answered>], base: &[Answered]) -> Figures {
-        Figures::of(seeds, Some(base)).unwrap()
+    fn cell(seeds: &[Vec<Answered>], base: &[Answered]) -> CellMetrics {
+        CellMetrics::of(seeds, Some(base)).unwrap()
     }
 
     #[test]
@@ -121,12 +121,12 @@ mod tests {
         let row = Row {
             method: "lmsi".into(),
             train: "geo".into(),
-            cells: vec![cell(&seeds, &base), Figures::default()],
+            cells: vec![cell(&seeds, &base), CellMetrics::default()],
             runs: 2,
             cost: Cost { samples: 640.0, tokens: 7000.0, seconds: 90.0 },
             made: vec![Summary { written: 200, valid: 180, new: 100, answerable: 50, kept: 40, seconds: 0.0 }],
         };
-        let start = [Figures::of([&base], None).unwrap(), Figures::default()];
+        let start = [CellMetrics::of([&base], None).unwrap(), CellMetrics::default()];
         let text = markdown(&["a", "b"], &start, std::slice::from_ref(&row));
         assert!(text.contains("| start model |  | 25.0 | – |  |"), "{text}");
         assert!(
@@ -138,7 +138,7 @@ mod tests {
         );
         let lines = csv(&["a", "b"], &start, &[row]);
         assert!(lines.contains("start model,,a,greedy,1,4,25.000,") && lines.contains(",25.000 50.000\n"), "{lines}");
-        let other = Figures::of(&seeds, Some(&base[1..])).unwrap_err().to_string();
+        let other = CellMetrics::of(&seeds, Some(&base[1..])).unwrap_err().to_string();
         assert!(other.contains("different questions"), "{other}");
     }
 }

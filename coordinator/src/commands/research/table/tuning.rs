@@ -2,12 +2,12 @@
 
 use super::cells::Finished;
 use super::plan::Cell;
+use super::spec::TableSpec;
 use super::text::grid;
-use super::wanted::Wanted;
 use std::collections::HashMap;
 
 /// Every candidate for every method.
-pub(super) fn trials(spec: &Wanted) -> Vec<Cell<'_>> {
+pub(super) fn trials(spec: &TableSpec) -> Vec<Cell<'_>> {
     let Some(tuning) = &spec.tuning else { return Vec::new() };
     let train = spec.train.iter().filter(|train| train.name == tuning.train);
     let rows = train.flat_map(|train| spec.method.iter().map(move |method| (method, train)));
@@ -23,7 +23,7 @@ pub(super) struct Scores {
 }
 
 impl Scores {
-    pub fn of(spec: &Wanted, trials: &[(Cell<'_>, Finished)]) -> Self {
+    pub fn of(spec: &TableSpec, trials: &[(Cell<'_>, Finished)]) -> Self {
         let score = |(cell, finished): &(Cell<'_>, Finished)| {
             let answers = finished.answers.first()?;
             let right = answers.iter().filter(|answer| answer.greedy).count();
@@ -44,7 +44,7 @@ impl Scores {
     }
 
     /// The tuning scores as a Markdown table; empty without tuning.
-    pub fn markdown(&self, spec: &Wanted) -> String {
+    pub fn markdown(&self, spec: &TableSpec) -> String {
         let Some(tuning) = &spec.tuning else { return String::new() };
         let head = ["method".to_owned()].into_iter().chain(tuning.candidates.iter().map(|sets| sets.join(" ")));
         let rows = spec.method.iter().map(|method| {

@@ -32,17 +32,17 @@ pub(super) type Record = (Position, Result<Vec<Cell>, Fault>);
 /// Keeps what the parser has read.
 struct Tee {
     from: Chain<BufReader<At>, &'static [u8]>,
-    kept: Vec<u8>,
+    buffered: Vec<u8>,
     most: u64,
 }
 
 impl Read for Tee {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.kept.len() as u64 > self.most {
+        if self.buffered.len() as u64 > self.most {
             let reason = format!("a row is longer than {} MiB; is a quoted cell never closed?", self.most >> 20);
             return Err(io::Error::other(reason));
         }
-        self.from.read(buffer).inspect(|n| self.kept.extend_from_slice(&buffer[..*n]))
+        self.from.read(buffer).inspect(|n| self.buffered.extend_from_slice(&buffer[..*n]))
     }
 }
 
@@ -57,7 +57,8 @@ pub(super) struct Records<'a> {
 
 impl<'a> Records<'a> {
     pub fn new(text: &'a TextFile, dialect: Dialect, at: Position) -> io::Result<Self> {
-        let tee = Tee { from: text.reader(at.offset)?.chain(END), kept: Vec::new(), most: dialect.max.max(MOST_HELD) };
+        let tee =
+            Tee { from: text.reader(at.offset)?.chain(END), buffered: Vec::new(), most: dialect.max.max(MOST_HELD) };
         let reader =
             ReaderBuilder::new().has_headers(false).flexible(true).delimiter(dialect.delimiter).from_reader(tee);
         Ok(Self { text, length: text.file()?.metadata()?.len(), dialect, reader, at, after_return: false })
@@ -77,7 +78,7 @@ impl<'a> Records<'a> {
             return Ok(None);
         }
         let taken = (self.reader.position().byte() - before) as usize;
-        let buffered = &mut self.reader.get_mut().kept;
+        let buffered = &mut self.reader.get_mut().buffered;
         let rest = buffered.split_off(taken.min(buffered.len()));
         let raw = std::mem::replace(buffered, rest);
         let mark = if before == 0 && raw.starts_with(BOM) { BOM.len() } else { 0 };

@@ -10,8 +10,8 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
 use base64::Engine as _;
-use quorum_core::purpose::Purpose;
 use quorum_core::seed::SampleKey;
+use quorum_core::task::TaskKind;
 use quorum_core::types::{Finish, Sampling};
 use quorum_engine::{Engine, GenRequest, PolicyDist, Sample};
 use quorum_model::positions::rope_positions;
@@ -171,7 +171,7 @@ impl Stub {
         let number = |key: &str| s[key].as_f64();
         let n = s["n"].as_u64().unwrap_or(1);
         let seed = s["seed"].as_u64().unwrap_or(0);
-        let key = |i| SampleKey { seed: seed + i, purpose: Purpose::Train, step: 0, prompt: 0, sample: 0, view: 0 };
+        let key = |i| SampleKey { seed: seed + i, purpose: TaskKind::Train, step: 0, prompt: 0, sample: 0, view: 0 };
         let temperature = number("temperature").unwrap() as f32;
         let forbidden = s["logit_bias"].as_object().into_iter().flat_map(|map| map.keys());
         let policy = PolicyDist {
@@ -227,7 +227,7 @@ impl Stub {
     fn likeliest(&self, weights: &[f32], prompt: &EncodedPrompt, policy: &PolicyDist) -> Vec<f32> {
         let first = |policy: &PolicyDist| {
             let sampling = Sampling { temperature: 0.0, top_p: 1.0, top_k: 0, max_new_tokens: 1 };
-            let key = SampleKey { seed: 0, purpose: Purpose::Train, step: 0, prompt: 0, sample: 0, view: 0 };
+            let key = SampleKey { seed: 0, purpose: TaskKind::Train, step: 0, prompt: 0, sample: 0, view: 0 };
             let request = GenRequest { prompt, samples: vec![key], sampling, policy: policy.clone() };
             let sample = self.engine.generate(weights, &[request], &|| false).unwrap().remove(0).remove(0);
             (sample.tokens[0], sample.logprobs[0])

@@ -2,7 +2,7 @@
 
 use super::Stub;
 use base64::Engine as _;
-use quorum_fabric::collective::Patience;
+use quorum_fabric::collective::Timeout;
 use quorum_fabric::nccl::{Communicator, FLOAT, SUM, at};
 use serde_json::Value;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ pub fn receive(stub: &Stub, update: &Value) {
     let init = stub.inside().group.take();
     let id = base64::engine::general_purpose::STANDARD.decode(init["nccl_unique_id_b64"].as_str().unwrap()).unwrap();
     let [rank, world] = ["rank_offset", "world_size"].map(|key| init[key].as_u64().unwrap() as usize);
-    let timeout = Patience { deadline: Duration::from_secs(30), interrupt: Arc::new(|| None) };
+    let timeout = Timeout { deadline: Duration::from_secs(30), interrupt: Arc::new(|| None) };
     let (mut group, start) = (Communicator::form(&id, rank, world, 1, timeout).unwrap(), Instant::now());
     let address = at(group.prepare("room", start, 4 * stub.checkpoint.layout.total()).unwrap(), 0);
     // SAFETY: the buffer has room for the whole model.

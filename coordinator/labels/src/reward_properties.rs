@@ -1,6 +1,6 @@
 //! Property tests from response texts to rewards, for every reward source, gate and teacher.
 
-use super::pay::{Due, pay};
+use super::reward::{Due, group_rewards};
 use proptest::prelude::*;
 use quorum_core::RunConfig;
 use quorum_core::reward::{RewardSource, bounded};
@@ -63,12 +63,12 @@ fn voted(c: &RunConfig, responses: &[Completion]) -> VoteRecord {
 }
 
 /// Simulates a reward program that returns 1 per token.
-fn paid(c: &RunConfig, responses: &[Completion], teacher_vote: &VoteRecord) -> Vec<f32> {
+fn rewards_of(c: &RunConfig, responses: &[Completion], teacher_vote: &VoteRecord) -> Vec<f32> {
     let vote = voted(c, responses);
     if c.rollout.reward == RewardSource::Command {
         return bounded(&vote, responses.iter().map(|r| r.tokens.len() as f32).collect());
     }
-    pay(c, &Due { step: 3, row: 7, responses, vote: &vote, taught: Some(teacher_vote), label: Some("3") })
+    group_rewards(c, &Due { step: 3, row: 7, responses, vote: &vote, taught: Some(teacher_vote), label: Some("3") })
 }
 
 proptest! {
@@ -91,7 +91,7 @@ proptest! {
         prop_assert_eq!(voted(&c, &given).missing as usize, (0..group.len()).filter(missing).count());
         for &reward in RewardSource::ALL {
             c.rollout.reward = reward;
-            let (a, b) = (paid(&c, &given, &teacher_vote), paid(&c, &moved, &teacher_vote));
+            let (a, b) = (rewards_of(&c, &given, &teacher_vote), rewards_of(&c, &moved, &teacher_vote));
             let (none, some): (Vec<usize>, Vec<usize>) = (0..a.len()).partition(missing);
             let least = some.iter().map(|i| a[*i]).fold(0.0, f32::min);
             // Length shaping must not favour a short response without an answer.

@@ -1,6 +1,6 @@
 //! Access control over real TCP: kinds of certificate × tokens × every RPC of the wire contract, and the two HTTP servers.
 
-use crate::access;
+mod access;
 #[allow(dead_code)]
 use crate::fake;
 use crate::wire;
@@ -57,7 +57,7 @@ fn text(path: PathBuf) -> String {
 }
 
 /// A coordinator with TLS, client certificates and a token, and the CAs that sign its callers' certificates.
-struct Place {
+struct TlsFixture {
     _scratch: tempfile::TempDir,
     coordinator: Coordinator,
     certs: PathBuf,
@@ -65,7 +65,7 @@ struct Place {
     token: String,
 }
 
-impl Place {
+impl TlsFixture {
     fn new(listen: &str, http: &str) -> Self {
         Self::with(&[&format!("cluster.listen={listen}"), &format!("cluster.http={http}")])
     }
@@ -143,7 +143,7 @@ async fn call(channel: Channel, path: &str, token: Option<&str>) -> Fate {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_rpc_wants_the_right_certificate_and_the_token() {
-    let fixture = Place::new("127.0.0.1:0", "127.0.0.1:0");
+    let fixture = TlsFixture::new("127.0.0.1:0", "127.0.0.1:0");
     let foreign = certs(&fixture.certs.with_file_name("foreign"));
     let foreign = Some((text(foreign.join("member/cert.pem")), text(foreign.join("member/key.pem"))));
     let right = Some(fixture.pair("member"));
@@ -199,7 +199,7 @@ async fn without_client_certificates_the_token_still_guards() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_beyond_loopback_want_tls_and_the_token_except_for_probes() {
-    let fixture = Place::new("127.0.0.1:0", "0.0.0.0:0");
+    let fixture = TlsFixture::new("127.0.0.1:0", "0.0.0.0:0");
     let ca = text(fixture.certs.join("member/ca.pem"));
     let member = |file: &str| Some(fixture.certs.join("member").join(file));
     let link = LinkOptions {
@@ -212,7 +212,7 @@ async fn pages_beyond_loopback_want_tls_and_the_token_except_for_probes() {
     let options = PageOptions { listen: "0.0.0.0:0".into(), link, insecure: false };
     let announced = start_metrics(&options).await.unwrap();
     assert!(announced.starts_with("127.0.0.1:"), "{announced}");
-    let local = format!("127.0.0.1:{}", Place::port(&fixture.coordinator.http));
+    let local = format!("127.0.0.1:{}", TlsFixture::port(&fixture.coordinator.http));
     let bearer = format!("authorization: Bearer {}\r\n", fixture.token);
     for (address, name) in [(local.as_str(), "localhost"), (&announced, MEMBER_NAME)] {
         let ask = |path: &'static str, more: String| get(address, name, &ca, path, more);
@@ -236,9 +236,9 @@ async fn pages_beyond_loopback_want_tls_and_the_token_except_for_probes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_directory_leads_to_a_coordinator_with_tls() {
-    let fixture = Place::new("127.0.0.1:0", "0.0.0.0:0");
+    let fixture = TlsFixture::new("127.0.0.1:0", "0.0.0.0:0");
     let dir = fixture.certs.with_file_name("run");
-    let port = Place::port(&fixture.coordinator.url);
+    let port = TlsFixture::port(&fixture.coordinator.url);
     let endpoints = format!(r#"{{"http":"{}","url":"https://localhost:{port}"}}"#, fixture.coordinator.http);
     std::fs::write(dir.join("endpoints.json"), endpoints).unwrap();
     let status = |flags: &[&str]| {
@@ -276,7 +276,7 @@ async fn insecure_leaves_out_what_is_not_set_and_nothing_else() {
         Coordinator::start(scratch.path(), &["cluster.http=0.0.0.0:0", "cluster.insecure=true", &token_set]);
     let ask = async |path: &str, more: &str| {
         let mut stream =
-            TcpStream::connect(("127.0.0.1", Place::port(&coordinator.http).parse().unwrap())).await.unwrap();
+            TcpStream::connect(("127.0.0.1", TlsFixture::port(&coordinator.http).parse().unwrap())).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nhost: box.example\r\nconnection: close\r\n{more}\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut text = String::new();

@@ -48,9 +48,9 @@ impl Answered {
 }
 
 /// A metric's name and its value for one question.
-pub(in crate::commands) type Figure = (&'static str, fn(&Answered) -> f64);
+pub(in crate::commands) type NamedMetric = (&'static str, fn(&Answered) -> f64);
 
-pub(in crate::commands) const FIGURES: [Figure; 5] = [
+pub(in crate::commands) const BASE_METRICS: [NamedMetric; 5] = [
     ("greedy", |a| f64::from(u8::from(a.greedy))),
     ("mean", |a| f64::from(a.correct) / f64::from(a.samples.max(1))),
     ("mean_cool", |a| f64::from(a.correct_cool) / f64::from(a.samples.max(1))),
@@ -59,10 +59,10 @@ pub(in crate::commands) const FIGURES: [Figure; 5] = [
 ];
 
 /// The additional metric when a judge is used.
-const JUDGED: Figure = ("judged", |a| f64::from(u8::from(a.judged.unwrap_or(a.greedy))));
+const JUDGED: NamedMetric = ("judged", |a| f64::from(u8::from(a.judged.unwrap_or(a.greedy))));
 
 /// The additional metric for each `--metric`.
-const METRICS: [(Metric, Figure); 3] = [
+const METRICS: [(Metric, NamedMetric); 3] = [
     (Metric::Vqa, ("vqa", |a| a.score(Metric::Vqa))),
     (Metric::Anls, ("anls", |a| a.score(Metric::Anls))),
     (Metric::Relaxed, ("relaxed", |a| a.score(Metric::Relaxed))),
@@ -108,7 +108,7 @@ fn part(questions: &[&Answered], range: [f64; 2], value: impl Fn(&Answered, fn(&
     let mean = |of: fn(&Answered) -> f64| mean_of(&questions.iter().map(|a| value(a, of)).collect::<Vec<_>>(), range);
     let judged = questions.iter().all(|a| a.judge.is_some()).then_some(&JUDGED);
     let scored = METRICS.iter().filter(|(metric, _)| questions.iter().any(|a| a.metrics.contains_key(metric)));
-    let metrics = FIGURES.iter().chain(judged).chain(scored.map(|(_, named)| named));
+    let metrics = BASE_METRICS.iter().chain(judged).chain(scored.map(|(_, named)| named));
     Part { n: questions.len(), figures: metrics.map(|(name, of)| (*name, mean(*of))).collect() }
 }
 
@@ -202,7 +202,7 @@ mod tests {
             answered(5, true, 3, "b"),
         ];
         let all = seen(&answers);
-        let of = |part: &Part| FIGURES.map(|(name, _)| part.figures[name].mean);
+        let of = |part: &Part| BASE_METRICS.map(|(name, _)| part.figures[name].mean);
         assert_eq!(of(&all.all), [0.5, 0.5, 1.0, 0.5, 0.75]);
         assert_eq!(of(&all.categories["b"]), [0.5, 0.375, 1.0, 0.5, 0.5]);
         assert!(all.all.figures["greedy"].interval[0] < 0.5 && all.change.is_none());

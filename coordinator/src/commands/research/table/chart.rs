@@ -1,7 +1,7 @@
 //! Charts the changes in greedy accuracy: one panel per test set, and one bar with its interval per method and training set.
 
 use super::cells::Row;
-use crate::commands::eval::figures::Mean;
+use crate::commands::eval::results::Mean;
 
 const NAMES: f64 = 150.0;
 const PANEL: f64 = 160.0;

@@ -1,7 +1,7 @@
 //! Follows a run step by step to detect a lasting collapse and the last healthy step. It depends only on the steps, so a resumed run trips at
 //! the same step as an uninterrupted one. The coordinator decides how to react.
 
-use super::point::{Point, Probe, anchors_kept, groups, mean};
+use super::point::{Point, Probe, anchor_retention, groups, mean};
 use super::rollback::Rollbacks;
 use super::setup::ANOTHER_MODEL;
 use super::trend::{FAR, STANDING};
@@ -153,7 +153,8 @@ impl Sentinel {
         let signs = SIGNS.iter().zip(self.best).filter_map(|(sign, best)| held(&|steps| mean(steps, sign), best?.0));
         // Anchors count only when the reason is drift, since a healthy run also loses some.
         let drifts = self.reason.as_ref().is_some_and(|reason| reason.rule == "drift");
-        let anchors = if drifts { held(&anchors_kept, anchors_kept(head).unwrap_or(0.0).max(STANDING)) } else { None };
+        let anchors =
+            if drifts { held(&anchor_retention, anchor_retention(head).unwrap_or(0.0).max(STANDING)) } else { None };
         signs.chain(anchors).min().unwrap_or(u64::MAX)
     }
 }

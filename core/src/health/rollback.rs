@@ -70,7 +70,7 @@ impl Rollbacks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::{Level, Sentinel, verdict};
+    use crate::health::{Level, Sentinel, assess};
 
     #[test]
     fn what_was_given_up_is_not_held_against_the_run() {
@@ -84,7 +84,7 @@ mod tests {
 
         let probe = |version, greedy| Probe { version, n: 2000.0, greedy, mean: greedy };
         let (probes, config) = ([probe(0, 0.8), probe(20, 0.1)], RunConfig::default());
-        let level = |steps: usize| verdict(&points[..steps], &probes, &config).level;
+        let level = |steps: usize| assess(&points[..steps], &probes, &config).level;
         assert!(level(20) >= Level::Collapsing);
         assert_eq!([22, 23, 27].map(level), [Level::Starting, Level::Starting, Level::Healthy]);
         let mut sentinel = Sentinel::default();

@@ -1,14 +1,14 @@
 //! Light image augmentations, so that a group can vote across them. The same (image, index, config, seed) gives the same pixels on every machine, so libm is never called.
 
 use image::RgbImage;
-use quorum_core::config::ViewSection;
+use quorum_core::config::AugmentationSection;
 use quorum_core::seed::Stream;
 use serde::{Deserialize, Serialize};
 
 /// The strength of augmentations other than 0. Each value is a maximum: the amount is drawn uniformly in ±value.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct ViewConfig {
+pub struct AugmentationConfig {
     /// Augmentations per image, including the original: 1 means the original only.
     pub count: u32,
     /// Shift, as a share of the side.
@@ -23,14 +23,14 @@ pub struct ViewConfig {
     pub noise: f32,
 }
 
-impl Default for ViewConfig {
+impl Default for AugmentationConfig {
     fn default() -> Self {
         Self { count: 1, shift: 0.04, rotate_degrees: 8.0, scale: 0.08, contrast: 0.1, noise: 0.0 }
     }
 }
 
-impl From<&ViewSection> for ViewConfig {
-    fn from(section: &ViewSection) -> Self {
+impl From<&AugmentationSection> for AugmentationConfig {
+    fn from(section: &AugmentationSection) -> Self {
         Self {
             count: section.count,
             shift: section.shift,
@@ -48,7 +48,7 @@ pub fn seed_of(run_seed: u64, row: u64) -> u64 {
 }
 
 /// Returns an augmented `image` of the same size. Augmentation 0 is the original. The others apply an affine transform (bilinear, edges repeated), then contrast, brightness and noise.
-pub fn apply(image: &RgbImage, augmentation: u32, config: &ViewConfig, seed: u64) -> RgbImage {
+pub fn apply(image: &RgbImage, augmentation: u32, config: &AugmentationConfig, seed: u64) -> RgbImage {
     if augmentation == 0 {
         return image.clone();
     }
@@ -89,7 +89,7 @@ struct Affine {
 }
 
 impl Affine {
-    fn draw(stream: &mut Stream, config: &ViewConfig, width: u32, height: u32) -> Self {
+    fn draw(stream: &mut Stream, config: &AugmentationConfig, width: u32, height: u32) -> Self {
         let (width, height) = (f64::from(width), f64::from(height));
         let shift = f64::from(config.shift.clamp(0.0, 1.0));
         let shift = [around(stream, 0, shift) * width, around(stream, 1, shift) * height];
@@ -140,19 +140,19 @@ mod tests {
         RgbImage::from_fn(40, 24, |x, y| image::Rgb([(x * 6) as u8, (y * 10) as u8, ((x + y) * 3) as u8]))
     }
 
-    fn still() -> ViewConfig {
-        ViewConfig { count: 2, shift: 0.0, rotate_degrees: 0.0, scale: 0.0, contrast: 0.0, noise: 0.0 }
+    fn still() -> AugmentationConfig {
+        AugmentationConfig { count: 2, shift: 0.0, rotate_degrees: 0.0, scale: 0.0, contrast: 0.0, noise: 0.0 }
     }
 
     #[test]
     fn view_zero_and_a_view_that_changes_nothing_are_the_image() {
-        assert_eq!(apply(&picture(), 0, &ViewConfig::default(), 9), picture());
+        assert_eq!(apply(&picture(), 0, &AugmentationConfig::default(), 9), picture());
         assert_eq!(apply(&picture(), 3, &still(), 9), picture());
     }
 
     #[test]
     fn a_view_depends_on_its_number_and_seed_alone() {
-        let config = ViewConfig { count: 4, noise: 0.02, ..ViewConfig::default() };
+        let config = AugmentationConfig { count: 4, noise: 0.02, ..AugmentationConfig::default() };
         let first = apply(&picture(), 1, &config, seed_of(1, 5));
         assert_eq!(first, apply(&picture(), 1, &config, seed_of(1, 5)));
         assert_ne!(first, picture());
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn views_are_the_same_on_every_machine() {
-        let config = ViewConfig { count: 4, noise: 0.02, ..ViewConfig::default() };
+        let config = AugmentationConfig { count: 4, noise: 0.02, ..AugmentationConfig::default() };
         let bytes = apply(&picture(), 1, &config, 77).into_raw();
         assert_eq!(&blake3::hash(&bytes).to_hex()[..16], "1b50571f70b721b4");
     }
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn images_are_turned_as_far_as_the_configuration_allows() {
-        let config = ViewConfig { rotate_degrees: 180.0, ..still() };
+        let config = AugmentationConfig { rotate_degrees: 180.0, ..still() };
         for seed in 0..32 {
             let stream = || Stream::named("view", &[seed]);
             let (affine, angle) = (Affine::draw(&mut stream(), &config, 8, 8), around(&mut stream(), 2, 180.0));
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn any_setting_is_survived() {
-        let wild = ViewConfig {
+        let wild = AugmentationConfig {
             count: 2,
             shift: f32::MAX,
             rotate_degrees: 1e9,

@@ -5,8 +5,8 @@ use quorum_cluster::foreign::printable;
 use quorum_core::Task;
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
-use quorum_core::purpose::Purpose;
 use quorum_core::reward::{RewardSource, bounded};
+use quorum_core::task::TaskKind;
 use quorum_core::types::{Completion, Finish};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -17,9 +17,9 @@ const LOG: &str = "reward-command.log";
 
 /// Computes rewards with the user's program. Cheap to clone.
 #[derive(Clone)]
-pub struct Payer(Inquiry);
+pub struct RewardProgram(Inquiry);
 
-impl Payer {
+impl RewardProgram {
     /// `None` unless rewards come from a program.
     pub fn of(config: &RunConfig, logs: &Path) -> Option<Self> {
         let rollout = &config.rollout;
@@ -32,17 +32,17 @@ impl Payer {
     ///
     /// # Errors
     /// The program gave no valid rewards. This is fatal to the run, and the message gives the fix.
-    pub async fn pay(&self, group: &Group, question: &str) -> Result<Vec<f32>, String> {
-        let task = Task { purpose: Purpose::Train, step: group.step, slot: group.slot };
+    pub async fn rewards(&self, group: &Group, question: &str) -> Result<Vec<f32>, String> {
+        let task = Task { purpose: TaskKind::Train, step: group.step, slot: group.slot };
         let about = About { task, row: group.prompt };
-        let line = told(group, question).to_string();
+        let line = request_json(group, question).to_string();
         let rewards = self.0.ask(about, line, |answer| read(answer, group.completions.len())).await?;
         Ok(bounded(&group.vote, rewards))
     }
 }
 
 /// The JSON request for a group, which depends on nothing else. Steps are counted from 1.
-fn told(group: &Group, question: &str) -> Value {
+fn request_json(group: &Group, question: &str) -> Value {
     let response = |(c, answer): (&Completion, Option<&str>)| {
         json!({
             "text": c.text,
@@ -111,15 +111,15 @@ mod tests {
         }
     }
 
-    fn payer(dir: &Path, command: &str) -> Payer {
+    fn reward_program(dir: &Path, command: &str) -> RewardProgram {
         let command = format!("rollout.reward_command={command:?}");
         let set = ["preset=digits-grpo".to_owned(), "rollout.reward=command".to_owned(), command];
-        Payer::of(&quorum_core::config::load(None, &set).unwrap(), dir).unwrap()
+        RewardProgram::of(&quorum_core::config::load(None, &set).unwrap(), dir).unwrap()
     }
 
     #[test]
     fn a_program_is_told_texts_answers_and_votes() {
-        let request = told(&group(), "How much?");
+        let request = request_json(&group(), "How much?");
         assert_eq!(
             (&request["question"], &request["step"], &request["row"]),
             (&json!("How much?"), &json!(5), &json!(17))
@@ -135,13 +135,13 @@ mod tests {
     async fn a_group_is_paid_once_whoever_brings_it() {
         let dir = tempfile::tempdir().unwrap();
         let command = "while read -r line; do echo \"$line\" >&2; echo '{\"rewards\": [1, 5, 0.25, -1]}'; done";
-        let program = payer(dir.path(), command);
+        let program = reward_program(dir.path(), command);
         for _ in 0..2 {
-            assert_eq!(program.pay(&group(), "How much?").await.unwrap(), [1.0, -1.0, 0.25, -1.0]);
+            assert_eq!(program.rewards(&group(), "How much?").await.unwrap(), [1.0, -1.0, 0.25, -1.0]);
         }
         let log = std::fs::read_to_string(dir.path().join(LOG)).unwrap();
         let line: Value = serde_json::from_str(&log).unwrap();
-        assert_eq!(line, told(&group(), "How much?"), "it was asked once");
+        assert_eq!(line, request_json(&group(), "How much?"), "it was asked once");
     }
 
     #[tokio::test]
@@ -155,7 +155,7 @@ mod tests {
             ("echo 'no judge.py here' >&2; exit 1", "ends with `no judge.py here`"),
         ];
         for (command, what) in wrong {
-            let e = payer(dir.path(), command).pay(&group(), "How much?").await.unwrap_err();
+            let e = reward_program(dir.path(), command).rewards(&group(), "How much?").await.unwrap_err();
             let named = e.contains("rollout.reward_command") && e.contains("row 17") && e.contains("step 5");
             assert!(named && e.contains(what), "{what}: {e}");
         }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// `TABLE.toml`.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Wanted {
+pub(super) struct TableSpec {
     /// Checkpoint directory; without it the bundled model.
     #[serde(default)]
     pub model: Option<PathBuf>,
@@ -132,7 +132,7 @@ impl Stage {
     }
 }
 
-impl Wanted {
+impl TableSpec {
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
         Self::parse(&text).with_context(|| path.display().to_string())
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_method_is_a_recipe_and_what_is_set_on_it() {
-        let spec = Wanted::parse(WHOLE).unwrap();
+        let spec = TableSpec::parse(WHOLE).unwrap();
         assert_eq!((spec.seeds, spec.workers, spec.out.clone()), (1, 2, PathBuf::from("runs/table")));
         assert_eq!(spec.method[0].stages()[0].settings(), ["recipe=lmsi"]);
         assert_eq!(spec.method[1].stages()[0].settings(), ["recipe=ttrl", "rollout.group_size=128"]);
@@ -216,7 +216,7 @@ mod tests {
             ("recipe = ", "receipt = ", "receipt"),
             ("model = \"DIR\"", "seeds = 0", "at least 1"),
         ] {
-            let error = format!("{:#}", Wanted::parse(&WHOLE.replace(from, to)).unwrap_err());
+            let error = format!("{:#}", TableSpec::parse(&WHOLE.replace(from, to)).unwrap_err());
             assert!(error.contains(expected), "{expected}: {error}");
         }
     }

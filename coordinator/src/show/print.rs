@@ -1,15 +1,15 @@
 //! Line output on stdout, such as `--progress json` events and a run's final report.
 
 use quorum_cluster::outlet::Outlet;
-use quorum_core::words;
+use quorum_core::text;
 use quorum_store::record::Event;
-use quorum_store::record::words::json_line;
+use quorum_store::record::text::json_line;
 use std::sync::LazyLock;
 
 static STDOUT: LazyLock<Outlet> = LazyLock::new(|| Outlet::new(std::io::stdout(), missed));
 
 /// Prints a line on stdout, with control characters escaped.
-pub fn say(text: &str) {
+pub fn print(text: &str) {
     STDOUT.line(&quorum_cluster::foreign::inert(text));
 }
 
@@ -19,6 +19,6 @@ pub fn flush() {
 }
 
 fn missed(lines: u64) -> String {
-    let note = Event::Note(format!("{} dropped here: the output was not being read", words::count(lines, "line")));
+    let note = Event::Note(format!("{} dropped here: the output was not being read", text::count(lines, "line")));
     json_line(&note).unwrap_or_default().to_string()
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// The teacher's answer to one question.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Lesson {
+pub struct TeacherAnswer {
     #[serde(flatten)]
     pub vote: VoteRecord,
     /// The response to train on. Stored only in self-training.
@@ -55,7 +55,7 @@ pub struct Response {
     pub cut: bool,
 }
 
-impl Lesson {
+impl TeacherAnswer {
     /// A teacher answer with only a vote.
     pub fn of(vote: VoteRecord) -> Self {
         Self { vote, response: None, scores: None, features: None, ballots: Vec::new(), pool: None }
@@ -87,7 +87,7 @@ impl Lesson {
     pub fn reason(&self) -> Option<String> {
         let why = match self.pool.as_ref()? {
             Pooled::Label(PseudoLabel { rank: 0, .. }) => "the filters of [vote] drop it".to_owned(),
-            Pooled::Label(PseudoLabel { kept: true, .. }) if !self.pays() => {
+            Pooled::Label(PseudoLabel { kept: true, .. }) if !self.is_trained_on() => {
                 "no whole response gives this answer".to_owned()
             }
             Pooled::Label(PseudoLabel { rank, of, .. }) => {
@@ -100,7 +100,7 @@ impl Lesson {
             }
             Pooled::Skipped(Unpooled::RareAnswers) => "the teacher's own answer, as answers do not recur".to_owned(),
         };
-        Some(format!("{}: {why}", if self.pays() { "kept" } else { "not kept" }))
+        Some(format!("{}: {why}", if self.is_trained_on() { "kept" } else { "not kept" }))
     }
 
     /// Whether the pool chose an answer that the teacher found less likely than another.
@@ -110,8 +110,8 @@ impl Lesson {
     }
 
     /// Whether the policy trains on this answer. In self-training, the response must also be complete.
-    pub fn pays(&self) -> bool {
-        self.response.as_ref().map_or(self.vote.outcome.pays(), |response| response.paid)
+    pub fn is_trained_on(&self) -> bool {
+        self.response.as_ref().map_or(self.vote.outcome.has_winner(), |response| response.paid)
     }
 
     /// Pairs a vote with the response to train on: among the complete responses with the highest reward, the most frequent,
@@ -158,53 +158,53 @@ mod tests {
     use super::*;
     use quorum_core::vote::{VoteRule, vote};
 
-    fn said(text: &str, tokens: &[u32], logprob: f32, finish: Finish) -> Completion {
+    fn completion(text: &str, tokens: &[u32], logprob: f32, finish: Finish) -> Completion {
         let (text, tokens, logprobs) = (text.to_owned(), tokens.to_vec(), vec![logprob; tokens.len()]);
         Completion { tokens, logprobs, finish, text, ..Completion::blank(0) }
     }
 
     /// Uses each response's last character as its answer, and rewards the majority.
-    fn lesson(completions: &[Completion]) -> Lesson {
+    fn teacher_answer(completions: &[Completion]) -> TeacherAnswer {
         let numbered = |(i, c): (usize, &Completion)| Completion { sample: i as u32, ..c.clone() };
         let completions: Vec<Completion> = completions.iter().enumerate().map(numbered).collect();
         let answers: Vec<_> = completions.iter().map(|c| Some(c.text.chars().last()?.to_string())).collect();
         let vote = vote(&answers, &VoteRule::default());
         let rewarded = |c: &Completion| f32::from(vote.winner().is_some_and(|w| w.samples.contains(&c.sample)));
         let rewards: Vec<f32> = completions.iter().map(rewarded).collect();
-        Lesson::with_response(vote, &completions, &rewards, false)
+        TeacherAnswer::with_response(vote, &completions, &rewards, false)
     }
 
     #[test]
     fn the_response_given_most_often_stands_for_the_majority() {
         let all = [
-            said("a 2", &[9, 1], -0.01, Finish::Stop),
-            said("c 1", &[4, 1], -0.1, Finish::Stop),
-            said("b 1", &[3, 1], -0.9, Finish::Stop),
-            said("b 1", &[3, 1], -0.8, Finish::Stop),
-            said("cut 1", &[7, 7], -0.01, Finish::Length),
-            said("cut 1", &[7, 7], -0.01, Finish::Length),
-            said("cut 1", &[7, 7], -0.01, Finish::Length),
+            completion("a 2", &[9, 1], -0.01, Finish::Stop),
+            completion("c 1", &[4, 1], -0.1, Finish::Stop),
+            completion("b 1", &[3, 1], -0.9, Finish::Stop),
+            completion("b 1", &[3, 1], -0.8, Finish::Stop),
+            completion("cut 1", &[7, 7], -0.01, Finish::Length),
+            completion("cut 1", &[7, 7], -0.01, Finish::Length),
+            completion("cut 1", &[7, 7], -0.01, Finish::Length),
         ];
-        let text = |all: &[Completion]| lesson(all).response.map(|r| r.text);
+        let text = |all: &[Completion]| teacher_answer(all).response.map(|r| r.text);
         assert_eq!(text(&all).as_deref(), Some("b 1"));
         assert_eq!(text(&all[..3]).as_deref(), Some("c 1"), "of several the likeliest");
         let mut turned = all[..3].to_vec();
         turned.reverse();
         assert_eq!(text(&turned).as_deref(), Some("c 1"));
-        let cut = lesson(&all[4..]).response.unwrap();
+        let cut = teacher_answer(&all[4..]).response.unwrap();
         assert!(cut.cut && !cut.paid, "what was cut off is no example: {cut:?}");
         assert_eq!(text(&[]), None);
-        let tie = lesson(&all[..2]).response.unwrap();
-        assert!(!tie.paid && lesson(&all).response.unwrap().paid, "a tie pays nobody: {tie:?}");
+        let tie = teacher_answer(&all[..2]).response.unwrap();
+        assert!(!tie.paid && teacher_answer(&all).response.unwrap().paid, "a tie pays nobody: {tie:?}");
     }
 
     #[test]
     fn other_rewards_choose_other_responses() {
-        let all = [said("a 2", &[9], -0.1, Finish::Stop), said("b 1", &[3], -0.9, Finish::Stop)];
+        let all = [completion("a 2", &[9], -0.1, Finish::Stop), completion("b 1", &[3], -0.9, Finish::Stop)];
         let all: Vec<Completion> = (0..4).map(|i| Completion { sample: i, ..all[i as usize / 3].clone() }).collect();
         let vote = vote(&["2", "2", "2", "1"].map(|a| Some(a.to_owned())), &VoteRule::default());
         let chosen = |rewards: &[f32], any| {
-            let response = Lesson::with_response(vote.clone(), &all, rewards, any).response.unwrap();
+            let response = TeacherAnswer::with_response(vote.clone(), &all, rewards, any).response.unwrap();
             (response.sample, response.paid)
         };
         assert_eq!(chosen(&[0.5, 0.5, 0.5, 1.0], false), (3, true));
@@ -214,10 +214,13 @@ mod tests {
 
     #[test]
     fn a_vote_alone_is_read_as_a_lesson() {
-        let with = lesson(&[said("1", &[5, 1], -0.3, Finish::Stop), said("1", &[5, 1], -0.3, Finish::Stop)]);
+        let with = teacher_answer(&[
+            completion("1", &[5, 1], -0.3, Finish::Stop),
+            completion("1", &[5, 1], -0.3, Finish::Stop),
+        ]);
         let alone = serde_json::to_string(&with.vote).unwrap();
-        assert_eq!(serde_json::from_str::<Lesson>(&alone).unwrap(), Lesson::of(with.vote.clone()));
-        assert_eq!(serde_json::to_string(&Lesson::of(with.vote.clone())).unwrap(), alone);
-        assert_eq!(serde_json::from_str::<Lesson>(&serde_json::to_string(&with).unwrap()).unwrap(), with);
+        assert_eq!(serde_json::from_str::<TeacherAnswer>(&alone).unwrap(), TeacherAnswer::of(with.vote.clone()));
+        assert_eq!(serde_json::to_string(&TeacherAnswer::of(with.vote.clone())).unwrap(), alone);
+        assert_eq!(serde_json::from_str::<TeacherAnswer>(&serde_json::to_string(&with).unwrap()).unwrap(), with);
     }
 }

@@ -5,8 +5,8 @@ use super::*;
 use serde_json::{Value, json};
 
 /// Assesses a run with the default configuration.
-fn verdict(points: &[Point], probes: &[Probe]) -> Verdict {
-    super::verdict(points, probes, &RunConfig::default())
+fn assess_default(points: &[Point], probes: &[Probe]) -> Health {
+    super::assess(points, probes, &RunConfig::default())
 }
 
 /// `n` steps whose metrics change linearly from `a` to `b`.
@@ -69,7 +69,7 @@ struct Case(&'static str, usize, Value, Value, Level, Option<&'static str>, &'st
 impl Case {
     fn check(&self) {
         let Case(name, steps, a, b, level, rule, key) = self;
-        let v = verdict(&line(*steps, a, b), &[]);
+        let v = assess_default(&line(*steps, a, b), &[]);
         let first = v.reasons.first();
         assert_eq!((v.level, first.map(|r| r.rule)), (*level, *rule), "{name}: {:#?}", v.reasons);
         if let Some(first) = first {
@@ -90,11 +90,11 @@ fn a_teacher_is_told_of_as_one() {
     let imitating = crate::config::load(None, &set.map(str::to_owned)).unwrap();
     let unanimous = with(merged(outcomes("zero_variance", 127.0), json!({"agreement_mean": 0.99})));
     let points = line(40, &unanimous, &unanimous);
-    assert!(verdict(&points, &[]).reasons.iter().any(|r| r.rule == "unanimous"));
-    let health = super::verdict(&points, &[], &imitating);
+    assert!(assess_default(&points, &[]).reasons.iter().any(|r| r.rule == "unanimous"));
+    let health = super::assess(&points, &[], &imitating);
     assert!(health.level == Level::Healthy && health.line.contains("the teacher's agreement"), "{health:?}");
     let tie = with(outcomes("tie", 120.0));
-    let health = super::verdict(&line(40, &tie, &tie), &[], &imitating);
+    let health = super::assess(&line(40, &tie, &tie), &[], &imitating);
     assert!(health.line.contains("teacher.samples") && health.reasons[0].keys[0] == "teacher.samples", "{health:?}");
 }
 
@@ -107,7 +107,7 @@ fn a_policy_that_drifts_is_told_by_as_many_anchors_as_it_takes() {
         let steps = |retained: f64| {
             vec![Point::of(&with(json!({"anchor_groups": anchors, "anchor_kept_ratio": retained}))); 25]
         };
-        let health = super::verdict(&[steps(0.95), steps(to)].concat(), &[], &config);
+        let health = super::assess(&[steps(0.95), steps(to)].concat(), &[], &config);
         assert!(health.reasons.iter().all(|reason| reason.rule == "drift"), "{health:?}");
         health.level
     };
@@ -123,7 +123,7 @@ fn a_policy_that_drifts_is_told_by_as_many_anchors_as_it_takes() {
 fn fewer_answers_over_all_prompts_are_a_doubt() {
     let assess_with = |steps: usize, from: f64, to: f64| {
         let of = |majorities: f64| vec![Point::of(&with(json!({"distinct_majorities": majorities}))); steps];
-        verdict(&[of(from), of(to)].concat(), &[]).reasons.iter().map(|r| (r.rule, r.level)).collect::<Vec<_>>()
+        assess_default(&[of(from), of(to)].concat(), &[]).reasons.iter().map(|r| (r.rule, r.level)).collect::<Vec<_>>()
     };
     assert_eq!([assess_with(25, 20.0, 9.0), assess_with(25, 4.0, 1.0)], [[("variety", Level::Watch)]; 2]);
     assert_eq!([assess_with(25, 20.0, 10.0), assess_with(3, 4.0, 1.0)], [[]; 2]);
@@ -135,7 +135,7 @@ fn a_policy_that_stops_looking_is_told_by_as_many_blind_votes_as_it_takes() {
         let mut config = RunConfig::default();
         config.rollout.blind_share = share;
         let steps = |same: f64| vec![Point { blind: Some(same), ..Point::of(&start()) }; 25];
-        let health = super::verdict(&[steps(from), steps(to)].concat(), &[], &config);
+        let health = super::assess(&[steps(from), steps(to)].concat(), &[], &config);
         assert!(health.reasons.iter().all(|reason| reason.rule == "blind"), "{health:?}");
         health.level
     };
@@ -299,14 +299,14 @@ fn what_gets_worse_is_told_with_its_key() {
         Case(name, 20, a, b, level, rule, key).check();
     }
     let (then, now) = (line(10, &start(), &start()), with(outcomes("zero_variance", 128.0)));
-    let v = verdict(&[then, line(10, &now, &now)].concat(), &[]);
+    let v = assess_default(&[then, line(10, &now, &now)].concat(), &[]);
     assert_eq!((v.level, v.reasons[0].rule), (Watch, "unanimous"), "learned out");
 }
 
 #[test]
 fn what_learns_to_answer_is_forgiven() {
     let (a, b) = (with(json!({"answered_ratio": 0.3, "agreement_mean": 0.25})), start());
-    assert_eq!(verdict(&line(20, &a, &b)[..3], &[]).level, Level::Failing);
+    assert_eq!(assess_default(&line(20, &a, &b)[..3], &[]).level, Level::Failing);
     Case("learns the form", 20, a, b, Level::Healthy, None, "").check();
 }
 
@@ -322,7 +322,7 @@ fn entropy_that_never_was_does_not_fall() {
 
 #[test]
 fn the_first_steps_and_a_handful_of_groups_are_too_few_to_say() {
-    let at = |n: usize| verdict(&line(20, &start(), &start())[..n], &[]).level;
+    let at = |n: usize| assess_default(&line(20, &start(), &start())[..n], &[]).level;
     assert_eq!(
         [0, 1, 4, 5, 20].map(at),
         [Level::Starting, Level::Starting, Level::Starting, Level::Healthy, Level::Healthy]
@@ -334,22 +334,23 @@ fn the_first_steps_and_a_handful_of_groups_are_too_few_to_say() {
         )
     };
     // 80 → 62 % in two steps of 8 groups may be chance: it is not healthy yet.
-    let two = verdict(&line(2, &small(0.8), &small(0.62)), &[]);
+    let two = assess_default(&line(2, &small(0.8), &small(0.62)), &[]);
     assert_eq!(two.level, Level::Starting);
     assert!(two.line.contains("2 steps with 16 groups") && two.line.contains("80 % → 62 %"), "{}", two.line);
-    assert_eq!(verdict(&line(7, &small(0.8), &small(0.8)), &[]).level, Level::Starting);
-    assert_eq!(verdict(&line(8, &small(0.8), &small(0.8)), &[]).level, Level::Healthy);
+    assert_eq!(assess_default(&line(7, &small(0.8), &small(0.8)), &[]).level, Level::Starting);
+    assert_eq!(assess_default(&line(8, &small(0.8), &small(0.8)), &[]).level, Level::Healthy);
     // With 128 groups per step, the same fall is not chance.
-    let two = verdict(&line(2, &with(json!({"agreement_mean": 0.8})), &with(json!({"agreement_mean": 0.62}))), &[]);
+    let two =
+        assess_default(&line(2, &with(json!({"agreement_mean": 0.8})), &with(json!({"agreement_mean": 0.62}))), &[]);
     assert_eq!((two.level, two.reasons[0].rule), (Level::Watch, "falling_apart"));
     // With few groups, the run fails only if all of them do.
     let none = merged(
         small(0.0),
         json!({"answered_ratio": 0.0, "votes_used": 0.0, "votes_no_majority": 8.0, "groups_dropped": 8.0}),
     );
-    assert_eq!(verdict(&line(1, &none, &none), &[]).level, Level::Failing);
+    assert_eq!(assess_default(&line(1, &none, &none), &[]).level, Level::Failing);
     let some = merged(small(0.4), json!({"answered_ratio": 0.42}));
-    assert_eq!(verdict(&line(1, &some, &some), &[]).level, Level::Watch);
+    assert_eq!(assess_default(&line(1, &some, &some), &[]).level, Level::Watch);
 }
 
 #[test]
@@ -364,17 +365,17 @@ fn supervised_steps_have_no_votes() {
 fn accuracy_counts_only_beyond_its_error() {
     let probe = |n: f64, acc: f64| Probe { version: 0, n, greedy: acc, mean: acc };
     let steps = line(20, &start(), &start());
-    let level = |n, a, b| verdict(&steps, &[probe(n, a), probe(n, b)]).level;
+    let level = |n, a, b| assess_default(&steps, &[probe(n, a), probe(n, b)]).level;
     assert_eq!(level(2000.0, 0.8, 0.7), Level::Collapsing);
     assert_eq!(level(50.0, 0.8, 0.77), Level::Healthy, "3 points of 50 questions are noise");
     assert_eq!(level(2000.0, 0.8, 0.784), Level::Watch);
     assert_eq!(level(2000.0, 0.7, 0.8), Level::Healthy);
     assert_eq!(
-        verdict(&steps, &[probe(50.0, 0.8), probe(50.0, 0.77)]),
-        verdict(&steps, &[]),
+        assess_default(&steps, &[probe(50.0, 0.8), probe(50.0, 0.77)]),
+        assess_default(&steps, &[]),
         "healthy quotes no accuracy"
     );
-    let none = verdict(&steps[..1], &[probe(200.0, 0.0)]);
+    let none = assess_default(&steps[..1], &[probe(200.0, 0.0)]);
     assert_eq!((none.level, none.reasons[0].keys[0]), (Level::Watch, "vote.extract"));
 }
 
@@ -383,12 +384,12 @@ fn the_documented_runs_get_the_documented_verdicts() {
     for (name, points, [a, b, c, d], level) in documented() {
         let probes =
             [Probe { version: 0, n: 2000.0, greedy: a, mean: c }, Probe { version: 0, n: 2000.0, greedy: b, mean: d }];
-        let v = verdict(&points, &probes);
+        let v = assess_default(&points, &probes);
         assert_eq!(v.level, level, "{name}: {:#?}", v.reasons);
         // The votes give the same level without labels.
-        assert_eq!(verdict(&points, &[]).level, level, "{name}");
+        assert_eq!(assess_default(&points, &[]).level, level, "{name}");
         for n in 1..=points.len() {
-            let v = verdict(&points[..n], &probes[..1]);
+            let v = assess_default(&points[..n], &probes[..1]);
             assert!(v.level < Level::Failing, "{name} after {n} steps: {:#?}", v.reasons);
             assert!(level != Level::Healthy || v.level < Level::Collapsing, "{name} after {n} steps: {:#?}", v.reasons);
             if name == "default" {
@@ -424,7 +425,7 @@ fn a_line_of_metrics_is_read() {
 fn responses_that_end_at_once_are_told_from_those_without_a_box() {
     let reports_empty = |length: f64| {
         let step = with(merged(nothing_answered(), json!({ "response_length_mean": length })));
-        verdict(&line(6, &step, &json!({})), &[]).reasons.iter().any(|r| r.text.contains("they end after"))
+        assess_default(&line(6, &step, &json!({})), &[]).reasons.iter().any(|r| r.text.contains("they end after"))
     };
     assert!(reports_empty(2.0) && !reports_empty(2.5));
 }

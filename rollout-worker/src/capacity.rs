@@ -9,7 +9,7 @@ const WHOLE: u64 = 1 << 10;
 const PART: u32 = 8;
 
 /// The capacity of one engine.
-pub struct Room {
+pub struct Capacity {
     prompts: u32,
     taken: watch::Sender<u64>,
 }
@@ -20,7 +20,7 @@ pub struct Share {
     taken: watch::Sender<u64>,
 }
 
-impl Room {
+impl Capacity {
     /// Creates an unused capacity of `prompts` prompts.
     pub fn new(prompts: u32) -> Self {
         Self { prompts, taken: watch::Sender::new(0) }
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn parts_of_several_prompts_add_up_to_credit() {
-        let capacity = Room::new(16);
+        let capacity = Capacity::new(16);
         let mut shares: Vec<Share> = (0..16).map(|_| capacity.take()).collect();
         let mut waiting = Box::pin(capacity.credit());
         shares[..3].iter_mut().for_each(|share| share.shrink(50, 100));

@@ -142,7 +142,7 @@ pub(super) fn share(points: &[Point], get: impl Fn(&Point) -> Option<f64>) -> Op
 }
 
 /// Share of these steps' anchors whose majority is retained.
-pub(super) fn anchors_kept(points: &[Point]) -> Option<f64> {
+pub(super) fn anchor_retention(points: &[Point]) -> Option<f64> {
     let retained = sum(points, |p| Some(p.anchors? * p.anchor_kept?))?;
     sum(points, |p| p.anchors).filter(|n| *n > 0.0).map(|n| retained / n)
 }

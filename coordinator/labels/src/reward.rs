@@ -3,9 +3,9 @@
 
 use quorum_core::advantage::{AdvantageRule, advantages};
 use quorum_core::config::{ObjectiveKind, RolloutSection, RunConfig};
-use quorum_core::purpose::Purpose;
 use quorum_core::reward::{Pool, bounded, rewards};
 use quorum_core::seed::Stream;
+use quorum_core::task::TaskKind;
 use quorum_core::types::Completion;
 use quorum_core::vote::VoteRecord;
 
@@ -24,17 +24,17 @@ pub struct Due<'a> {
 }
 
 /// One reward per response. Empty, which drops the group, if the teacher's vote is required but missing or rejected.
-pub fn pay(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
+pub fn group_rewards(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
     match due.taught {
         _ if !config.teacher.votes() => amounts(config, due, due.vote),
-        Some(teacher_vote) if teacher_vote.outcome.pays() => amounts(config, due, teacher_vote),
+        Some(teacher_vote) if teacher_vote.outcome.has_winner() => amounts(config, due, teacher_vote),
         _ => Vec::new(),
     }
 }
 
 /// One reward per teacher response; the best is trained on. Empty if gates apply and reject the vote.
-pub fn pay_teacher(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
-    let dropped = config.gates() && !due.vote.outcome.pays();
+pub fn teacher_rewards(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
+    let dropped = config.gates() && !due.vote.outcome.has_winner();
     if dropped { Vec::new() } else { amounts(config, due, due.vote) }
 }
 
@@ -44,7 +44,7 @@ pub fn answers(vote: &VoteRecord) -> Vec<Option<String>> {
 }
 
 /// The first `n` responses of a task kind, without text. Enough for code that reads only answers and augmentations.
-pub fn blanks(config: &RunConfig, kind: Purpose, n: u32) -> Vec<Completion> {
+pub fn blanks(config: &RunConfig, kind: TaskKind, n: u32) -> Vec<Completion> {
     let samples = kind.samples(config);
     let augmentation = |i: u32| samples.get(i as usize).map_or(0, |(_, augmentation)| *augmentation);
     (0..n).map(|i| Completion { view: augmentation(i), ..Completion::blank(i) }).collect()
@@ -84,16 +84,16 @@ pub enum Use {
 }
 
 /// Whether a group is dropped: its vote or the teacher's was rejected, or its prompt was quarantined.
-pub fn pays_nobody(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> bool {
-    rewards.is_empty() || (config.pays_by_own_vote() && !vote.outcome.pays())
+pub fn is_dropped(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> bool {
+    rewards.is_empty() || (config.rewards_by_own_vote() && !vote.outcome.has_winner())
 }
 
 /// Predicts how the learner uses a group with this vote and these rewards. Counts masked truncated responses as trained.
 pub fn use_of(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> Use {
-    if pays_nobody(config, vote, rewards) {
+    if is_dropped(config, vote, rewards) {
         return Use::Dropped;
     }
-    if !config.objective.kind.is_paid() {
+    if !config.objective.kind.uses_rewards() {
         return Use::Teaches;
     }
     let trained = match config.rollout.train_size as usize {
@@ -125,17 +125,17 @@ mod tests {
     }
 
     /// The rewards and use of a group with these answers, given the teacher's answers if any.
-    fn paid(set: &[&str], answers: &[&str], teacher: Option<&[&str]>) -> (Vec<f32>, Use) {
+    fn rewards_and_use(set: &[&str], answers: &[&str], teacher: Option<&[&str]>) -> (Vec<f32>, Use) {
         let config = config(set);
         let votes = |answers: &[&str]| {
             let answers: Vec<_> = answers.iter().map(|a| (!a.is_empty()).then(|| (*a).to_owned())).collect();
             vote(&answers, &config.vote)
         };
-        let responses = blanks(&config, Purpose::Train, answers.len() as u32);
+        let responses = blanks(&config, TaskKind::Train, answers.len() as u32);
         let (vote, teacher) = (votes(answers), teacher.map(votes));
         let due =
             Due { step: 3, row: 7, responses: &responses, vote: &vote, taught: teacher.as_ref(), label: Some("5") };
-        let rewards = pay(&config, &due);
+        let rewards = group_rewards(&config, &due);
         let used = use_of(&config, &vote, &rewards);
         (rewards, used)
     }
@@ -143,19 +143,26 @@ mod tests {
     #[test]
     fn a_group_pays_itself_or_is_paid_by_its_teacher() {
         let own = ["data.train=d", "model.path=m"];
-        assert_eq!(paid(&own, &["4", "4", "5"], None), (vec![1.0, 1.0, 0.0], Use::Teaches));
-        assert_eq!(paid(&own, &["4", "4", "4"], None), (vec![1.0; 3], Use::Flat));
-        assert_eq!(paid(&own, &["4", "5", "6"], None), (vec![0.0; 3], Use::Dropped));
-        assert_eq!(paid(&own, &["4", "4", "5"], Some(&["5", "5"])).0, [1.0, 1.0, 0.0], "there is no teacher");
-        let with_teacher = [&own[..], &["teacher.samples=3"]].concat();
-        assert_eq!(paid(&with_teacher, &["4", "4", "5"], Some(&["5", "5", "4"])), (vec![0.0, 0.0, 1.0], Use::Teaches));
+        assert_eq!(rewards_and_use(&own, &["4", "4", "5"], None), (vec![1.0, 1.0, 0.0], Use::Teaches));
+        assert_eq!(rewards_and_use(&own, &["4", "4", "4"], None), (vec![1.0; 3], Use::Flat));
+        assert_eq!(rewards_and_use(&own, &["4", "5", "6"], None), (vec![0.0; 3], Use::Dropped));
         assert_eq!(
-            paid(&with_teacher, &["4", "5", "6"], Some(&["5", "5", "4"])).1,
+            rewards_and_use(&own, &["4", "4", "5"], Some(&["5", "5"])).0,
+            [1.0, 1.0, 0.0],
+            "there is no teacher"
+        );
+        let with_teacher = [&own[..], &["teacher.samples=3"]].concat();
+        assert_eq!(
+            rewards_and_use(&with_teacher, &["4", "4", "5"], Some(&["5", "5", "4"])),
+            (vec![0.0, 0.0, 1.0], Use::Teaches)
+        );
+        assert_eq!(
+            rewards_and_use(&with_teacher, &["4", "5", "6"], Some(&["5", "5", "4"])).1,
             Use::Teaches,
             "whatever the group votes"
         );
         for silent in [None, Some(&["4", "5", "6"][..])] {
-            assert_eq!(paid(&with_teacher, &["4", "4", "5"], silent), (Vec::new(), Use::Dropped));
+            assert_eq!(rewards_and_use(&with_teacher, &["4", "4", "5"], silent), (Vec::new(), Use::Dropped));
         }
     }
 
@@ -164,9 +171,9 @@ mod tests {
         let set =
             ["data.train=d", "model.path=m", "rollout.reward=ground_truth", "data.train_labels=l", "vote.band_low=0.7"];
         let gated = [&set[..], &["vote.gate_all=true"]].concat();
-        assert_eq!(paid(&set, &["4", "4", "5"], None).1, Use::Teaches);
-        assert_eq!(paid(&gated, &["4", "4", "5"], None).1, Use::Dropped);
-        assert_eq!(paid(&gated, &["4", "4", "4", "5"], None), (vec![0.0, 0.0, 0.0, 1.0], Use::Teaches));
+        assert_eq!(rewards_and_use(&set, &["4", "4", "5"], None).1, Use::Teaches);
+        assert_eq!(rewards_and_use(&gated, &["4", "4", "5"], None).1, Use::Dropped);
+        assert_eq!(rewards_and_use(&gated, &["4", "4", "4", "5"], None), (vec![0.0, 0.0, 0.0, 1.0], Use::Teaches));
     }
 
     #[test]
@@ -179,26 +186,30 @@ mod tests {
         let responses = [response(0, 10), response(1, 90), response(2, 100)];
         let vote = vote(&["4", "4", "5"].map(|a| Some(a.to_owned())), &config.vote);
         let due = Due { step: 3, row: 7, responses: &responses, vote: &vote, taught: None, label: None };
-        assert_eq!(pay(&config, &due), [1.0, 0.5, -1.0]);
+        assert_eq!(group_rewards(&config, &due), [1.0, 0.5, -1.0]);
     }
 
     #[test]
     fn preferences_are_between_responses_of_one_view() {
         let pairs = ["data.train=d", "model.path=m", "objective.kind=dpo", "view.count=2"];
-        assert_eq!(paid(&pairs, &["4", "5", "4", "5"], None).1, Use::Dropped, "a tie");
+        assert_eq!(rewards_and_use(&pairs, &["4", "5", "4", "5"], None).1, Use::Dropped, "a tie");
         let clear = [&pairs[..], &["rollout.reward=ground_truth", "data.train_labels=l"]].concat();
-        assert_eq!(paid(&clear, &["5", "4", "5", "4"], None).1, Use::Flat);
-        assert_eq!(paid(&clear, &["5", "4", "4", "4"], None).1, Use::Teaches);
+        assert_eq!(rewards_and_use(&clear, &["5", "4", "5", "4"], None).1, Use::Flat);
+        assert_eq!(rewards_and_use(&clear, &["5", "4", "4", "4"], None).1, Use::Teaches);
         let between = [&pairs[..3], &["view.count=4", "rollout.reward=clear_view"]].concat();
-        assert_eq!(paid(&between, &["4", "4", "5", "6"], None), (vec![1.0, 0.0, 0.0, 0.0], Use::Teaches));
+        assert_eq!(rewards_and_use(&between, &["4", "4", "5", "6"], None), (vec![1.0, 0.0, 0.0, 0.0], Use::Teaches));
     }
 
     #[test]
     fn only_trained_responses_can_teach() {
         let own = ["data.train=d", "model.path=m", "rollout.train_size=2"];
-        assert_eq!(paid(&own, &["4", "4", "5"], None).1, Use::Flat);
-        assert_eq!(paid(&own, &["4", "5", "4"], None).1, Use::Teaches);
+        assert_eq!(rewards_and_use(&own, &["4", "4", "5"], None).1, Use::Flat);
+        assert_eq!(rewards_and_use(&own, &["4", "5", "4"], None).1, Use::Teaches);
         let truth = ["data.train=d", "model.path=m", "rollout.reward=ground_truth", "data.train_labels=l"];
-        assert_eq!(paid(&truth, &["4", "6", "5"], None), (vec![0.0, 0.0, 1.0], Use::Teaches), "no vote plays a part");
+        assert_eq!(
+            rewards_and_use(&truth, &["4", "6", "5"], None),
+            (vec![0.0, 0.0, 1.0], Use::Teaches),
+            "no vote plays a part"
+        );
     }
 }

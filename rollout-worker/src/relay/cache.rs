@@ -1,6 +1,6 @@
 //! The relay's cache: at most the newest versions, their deltas and the frozen weights of one session.
 
-use super::stash::{IN_MEMORY, Stash};
+use super::stream::{CachedStream, IN_MEMORY};
 use bytes::Bytes;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::{ContentError, PolicyVersion, Shards, Sink, Stream};
@@ -13,22 +13,22 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// Maximum cached streams: two versions, their deltas and the frozen weights.
-const KEPT: usize = 5;
+const MAX_STREAMS: usize = 5;
 
 #[derive(Default)]
 struct Inside {
     run_id: String,
     fanout: usize,
-    patience: Duration,
+    timeout: Duration,
     precision: Precision,
     /// Versions behind the newest that are still sampled from.
     lag: u64,
-    stashes: BTreeMap<Stream, Arc<Stash>>,
+    streams: BTreeMap<Stream, Arc<CachedStream>>,
 }
 
 /// The streams available for relaying. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct Shelf {
+pub struct RelayCache {
     /// Directory for buffering large streams while they arrive.
     dir: Option<PathBuf>,
     /// Whether the relay listens. If not, nothing is cached.
@@ -37,7 +37,7 @@ pub struct Shelf {
     changed: Arc<watch::Sender<()>>,
 }
 
-impl Shelf {
+impl RelayCache {
     /// Creates the cache of a listening relay. Large streams are buffered in `dir`, if given, while they arrive.
     pub fn new(dir: Option<PathBuf>) -> Self {
         Self { dir, open: true, ..Self::default() }
@@ -54,13 +54,13 @@ impl Shelf {
             Inside {
                 run_id: session.reply.run_id.clone(),
                 fanout: session.config.cluster.relay_fanout as usize,
-                patience: session.relay_patience(),
+                timeout: session.relay_timeout(),
                 precision: session.config.train.precision,
                 lag: session.config.rollout.max_lag.into(),
-                stashes: BTreeMap::new(),
+                streams: BTreeMap::new(),
             },
         );
-        old.stashes.values().for_each(|cached| cached.fail());
+        old.streams.values().for_each(|cached| cached.fail());
     }
 
     pub fn run_id(&self) -> String {
@@ -78,12 +78,12 @@ impl Shelf {
     }
 
     /// How long a downstream worker waits for data or a keepalive.
-    pub fn patience(&self) -> Duration {
-        self.inside().patience
+    pub fn timeout(&self) -> Duration {
+        self.inside().timeout
     }
 
-    pub fn get(&self, stream: Stream) -> Option<Arc<Stash>> {
-        self.inside().stashes.get(&stream).cloned()
+    pub fn get(&self, stream: Stream) -> Option<Arc<CachedStream>> {
+        self.inside().streams.get(&stream).cloned()
     }
 
     /// Returns a receiver that is notified when a stream is added.
@@ -97,7 +97,7 @@ impl Shelf {
         self.open && self.inside().fanout > 0 && !(large && stream == Stream::Frozen)
     }
 
-    fn put(&self, cached: Stash) -> Arc<Stash> {
+    fn put(&self, cached: CachedStream) -> Arc<CachedStream> {
         let cached = Arc::new(cached);
         let mut inside = self.inside();
         if cached.stream != Stream::Frozen {
@@ -105,19 +105,19 @@ impl Shelf {
             let retained = if cached.total > LARGE_VERSION as u64 { 1 } else { VERSIONS as u64 } + inside.lag;
             let new = newest(cached.stream);
             let stays = |stream: &Stream| *stream == Stream::Frozen || newest(*stream).saturating_add(retained) > new;
-            inside.stashes.retain(|stream, _| stays(stream));
+            inside.streams.retain(|stream, _| stays(stream));
         }
-        if let Some(old) = inside.stashes.insert(cached.stream, cached.clone()) {
+        if let Some(old) = inside.streams.insert(cached.stream, cached.clone()) {
             old.fail();
         }
         // The frozen weights sort first and stay.
-        while inside.stashes.len() > KEPT {
+        while inside.streams.len() > MAX_STREAMS {
             let Some(oldest) =
-                inside.stashes.keys().filter(|s| **s != Stream::Frozen).min_by_key(|s| newest(**s)).copied()
+                inside.streams.keys().filter(|s| **s != Stream::Frozen).min_by_key(|s| newest(**s)).copied()
             else {
                 break;
             };
-            inside.stashes.remove(&oldest);
+            inside.streams.remove(&oldest);
         }
         drop(inside);
         self.changed.send_replace(());
@@ -127,7 +127,7 @@ impl Shelf {
     /// Makes these weights available to other workers, if relaying is enabled.
     pub fn hold(&self, weights: &Arc<PolicyVersion>) {
         let precision = self.inside().precision;
-        let cached = Stash::of(weights.clone(), precision);
+        let cached = CachedStream::of(weights.clone(), precision);
         if self.keeps(cached.stream, cached.total) {
             self.put(cached);
         }
@@ -135,7 +135,7 @@ impl Shelf {
 
     /// Returns a sink that caches a transfer for other workers.
     pub fn tee(&self, passive: bool) -> Tee {
-        Tee { shelf: self.clone(), passive, stash: None }
+        Tee { cache: self.clone(), passive, cached: None }
     }
 }
 
@@ -145,32 +145,32 @@ fn newest(stream: Stream) -> u64 {
 
 /// A sink that caches a stream. If it is dropped before the transfer finishes, its readers must switch to another source.
 pub struct Tee {
-    shelf: Shelf,
+    cache: RelayCache,
     passive: bool,
-    stash: Option<Arc<Stash>>,
+    cached: Option<Arc<CachedStream>>,
 }
 
 impl Tee {
     /// Finishes with a full version stored in `shards`, whether or not it was streamed through this sink.
     pub(crate) fn finish_in_files(mut self, weights: &PolicyVersion, shards: Shards) {
-        if self.stash.is_none() {
+        if self.cached.is_none() {
             // On failure, other workers fall back to the coordinator.
             let _ = self.begin(Stream::Whole(weights.version), shards.total(), &weights.digest);
         }
-        if let Some(cached) = self.stash.take() {
+        if let Some(cached) = self.cached.take() {
             cached.complete_in_files(shards);
         }
     }
 
     /// Marks the transfer as complete and verified. `weights` is the resulting version, or `None` for the frozen weights.
     pub fn finish(mut self, weights: Option<&Arc<PolicyVersion>>) {
-        let Some(cached) = self.stash.take() else { return };
-        let precision = self.shelf.inside().precision;
+        let Some(cached) = self.cached.take() else { return };
+        let precision = self.cache.inside().precision;
         match (cached.stream, weights) {
             (Stream::Whole(_), Some(weights)) => cached.complete(Some((weights.clone(), precision))),
             (Stream::Delta(..), Some(weights)) => {
                 cached.complete(None);
-                self.shelf.put(Stash::of(weights.clone(), precision));
+                self.cache.put(CachedStream::of(weights.clone(), precision));
             }
             _ => cached.complete(None),
         }
@@ -179,21 +179,21 @@ impl Tee {
 
 impl Sink for Tee {
     fn begin(&mut self, stream: Stream, total: u64, digest: &str) -> Result<(), ContentError> {
-        if let Some(old) = self.stash.take() {
+        if let Some(old) = self.cached.take() {
             old.fail();
         }
-        if self.passive || !self.shelf.keeps(stream, total) {
+        if self.passive || !self.cache.keeps(stream, total) {
             return Ok(());
         }
-        match Stash::arriving(stream, total, digest, self.shelf.dir.as_deref()) {
-            Ok(cached) => self.stash = Some(self.shelf.put(cached)),
-            Err(error) => tracing::warn!(%error, dir = ?self.shelf.dir, "nothing is handed on: no file for it"),
+        match CachedStream::arriving(stream, total, digest, self.cache.dir.as_deref()) {
+            Ok(cached) => self.cached = Some(self.cache.put(cached)),
+            Err(error) => tracing::warn!(%error, dir = ?self.cache.dir, "nothing is handed on: no file for it"),
         }
         Ok(())
     }
 
     fn add(&mut self, part: &Bytes) -> Result<(), ContentError> {
-        if let Some(cached) = &self.stash {
+        if let Some(cached) = &self.cached {
             cached.add(part);
         }
         Ok(())
@@ -206,7 +206,7 @@ impl Sink for Tee {
 
 impl Drop for Tee {
     fn drop(&mut self) {
-        if let Some(cached) = &self.stash {
+        if let Some(cached) = &self.cached {
             cached.fail();
         }
     }
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_version_that_came_as_a_difference_is_handed_on_whole_too() {
-        let cache = Shelf::new(None);
+        let cache = RelayCache::new(None);
         cache.inside().fanout = 1;
         assert!(cache.keeps(Stream::Frozen, IN_MEMORY) && !cache.keeps(Stream::Frozen, IN_MEMORY + 1));
         let mut tee = cache.tee(false);

@@ -3,12 +3,12 @@
 use super::error::PrepareError;
 use quorum_core::Task;
 use quorum_core::config;
-use quorum_core::purpose::Purpose;
+use quorum_core::task::TaskKind;
 use quorum_core::vote;
-use quorum_labels::lesson::{Lesson, Response};
-use quorum_labels::material::Material;
-use quorum_labels::pay::{Due, answers, blanks, pay_teacher};
-use quorum_labels::scores::{KEPT, Scores};
+use quorum_labels::inputs::RunInputs;
+use quorum_labels::reward::{Due, answers, blanks, teacher_rewards};
+use quorum_labels::scores::{MAX_STORED_CHOICES, Scores};
+use quorum_labels::teacher_answer::{Response, TeacherAnswer};
 use quorum_store::ledger::{History, Ledger, Write};
 use quorum_store::rundir::{LEDGER, RunDir};
 use std::collections::HashMap;
@@ -18,7 +18,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// There is no such run, or none of its answers can be used.
-pub(super) fn taken_over(inputs: &Material) -> Result<(Vec<Write>, Option<String>), PrepareError> {
+pub(super) fn taken_over(inputs: &RunInputs) -> Result<(Vec<Write>, Option<String>), PrepareError> {
     let config = &inputs.config;
     if config.teacher.run.is_empty() {
         return Ok((Vec::new(), None));
@@ -48,11 +48,11 @@ pub(super) fn taken_over(inputs: &Material) -> Result<(Vec<Write>, Option<String
         }
     }
     let answered = newest(&history).map_err(|e| unfit(format!("its answers cannot be read: {e}")))?;
-    let questions = inputs.lessons().get(&0).copied().unwrap_or(0);
+    let questions = inputs.questions_by_teacher().get(&0).copied().unwrap_or(0);
     let mut writes = Vec::new();
     let mut pseudo_labelled = 0;
     for index in 0..questions {
-        let task = Task { purpose: Purpose::Teach, step: 0, slot: index };
+        let task = Task { purpose: TaskKind::Teach, step: 0, slot: index };
         let row = inputs.record(task).map_err(|e| unfit(e.to_string()))?.row;
         let Some(teacher_answer) = answered.get(&row) else { continue };
         let features = teacher_answer.features.clone();
@@ -70,10 +70,10 @@ pub(super) fn taken_over(inputs: &Material) -> Result<(Vec<Write>, Option<String
                 unfit("it kept no responses to imitate; its own objective.kind must be \"imitation\", too".into())
             })?,
         };
-        let teacher_answer = Lesson { features, ..teacher_answer };
-        pseudo_labelled += u32::from(teacher_answer.pays());
+        let teacher_answer = TeacherAnswer { features, ..teacher_answer };
+        pseudo_labelled += u32::from(teacher_answer.is_trained_on());
         let outcome = serde_json::to_string(&teacher_answer).map_err(|e| unfit(e.to_string()))?;
-        writes.push(Write::Eval { version: 0, purpose: Purpose::Teach.name(), slot: index, row, outcome });
+        writes.push(Write::Eval { version: 0, purpose: TaskKind::Teach.name(), slot: index, row, outcome });
     }
     if writes.is_empty() {
         return Err(unfit("its teacher has answered none of the questions of this run (teacher.samples)".into()));
@@ -86,22 +86,22 @@ pub(super) fn taken_over(inputs: &Material) -> Result<(Vec<Write>, Option<String
 }
 
 /// Whether this run would score the row, and with these choices.
-fn is_scored_alike(inputs: &Material, row: u64, scores: &Scores) -> bool {
+fn is_scored_alike(inputs: &RunInputs, row: u64, scores: &Scores) -> bool {
     let lists = inputs.training_record(row).map(|record| inputs.choices(record).synonyms()).unwrap_or_default();
     let known = scores.answers.iter().all(|(name, _)| lists.iter().any(|names| names[0] == *name));
-    inputs.config.teacher.scores && known && scores.answers.len() == lists.len().min(KEPT)
+    inputs.config.teacher.scores && known && scores.answers.len() == lists.len().min(MAX_STORED_CHOICES)
 }
 
 /// A run's newest teacher answer for each row.
-fn newest(history: &History) -> Result<HashMap<u64, Lesson>, quorum_store::ledger::Contradiction> {
-    let teacher_rows = history.evals.iter().filter(|e| Purpose::named(&e.purpose) == Some(Purpose::Teach));
+fn newest(history: &History) -> Result<HashMap<u64, TeacherAnswer>, quorum_store::ledger::Contradiction> {
+    let teacher_rows = history.evals.iter().filter(|e| TaskKind::named(&e.purpose) == Some(TaskKind::Teach));
     let mut rows: Vec<_> = teacher_rows.collect();
     rows.sort_by_key(|e| e.version);
     rows.into_iter().map(|e| Ok((e.row, e.read()?))).collect()
 }
 
 /// Converts a teacher answer to this run's vote rules and tokenizer. `None` if a response is needed but missing.
-fn own(inputs: &Material, row: u64, teacher_answer: &Lesson) -> Option<Lesson> {
+fn own(inputs: &RunInputs, row: u64, teacher_answer: &TeacherAnswer) -> Option<TeacherAnswer> {
     let config = &inputs.config;
     let grader = inputs.grader(inputs.training_record(row));
     let mut vote = vote::vote_with(&answers(&teacher_answer.vote), &config.vote, &grader);
@@ -112,17 +112,18 @@ fn own(inputs: &Material, row: u64, teacher_answer: &Lesson) -> Option<Lesson> {
             .extend(teacher_answer.vote.clusters.iter().find(|c| c.key == cluster.key).map(|c| c.unit.as_str()));
     }
     if !config.imitates() {
-        return Some(Lesson::of(vote));
+        return Some(TeacherAnswer::of(vote));
     }
-    let Some(response) = &teacher_answer.response else { return (vote.pool() == 0).then(|| Lesson::of(vote)) };
+    let Some(response) = &teacher_answer.response else { return (vote.pool() == 0).then(|| TeacherAnswer::of(vote)) };
     let label = inputs.training_record(row).and_then(|record| Some(grader.resolve_label(record.answer.as_ref()?)));
     let label = label.as_deref();
-    let responses = blanks(config, Purpose::Teach, vote.pool());
-    let amounts = pay_teacher(config, &Due { step: 0, row, responses: &responses, vote: &vote, taught: None, label });
+    let responses = blanks(config, TaskKind::Teach, vote.pool());
+    let amounts =
+        teacher_rewards(config, &Due { step: 0, row, responses: &responses, vote: &vote, taught: None, label });
     let most = amounts.iter().copied().fold(0.0, f32::max);
     let best = most > 0.0 && amounts.get(response.sample as usize) == Some(&most);
     let tokens = inputs.own_tokens(response)?;
     let fits = tokens.len() <= config.rollout.max_new_tokens as usize;
     let response = Response { tokens, paid: best && fits && !response.cut, ..response.clone() };
-    Some(Lesson { response: Some(response), ..Lesson::of(vote) })
+    Some(TeacherAnswer { response: Some(response), ..TeacherAnswer::of(vote) })
 }

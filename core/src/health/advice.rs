@@ -77,7 +77,7 @@ pub(super) fn scattered(c: &RunConfig) -> Advice {
 }
 
 /// Advice for when no group had different rewards and the votes do not explain it.
-pub(super) fn unpaid(c: &RunConfig) -> Advice {
+pub(super) fn no_signal(c: &RunConfig) -> Advice {
     match c.rollout.reward {
         RewardSource::GroundTruth => (
             &["data.train_labels", "rollout.reward"],
@@ -124,7 +124,9 @@ mod tests {
     fn the_limit_that_holds_and_the_reward_that_is_paid_are_named() {
         assert!(too_few(&with(&[])).1.contains("vote.min_answered"));
         assert!(too_few(&with(&["vote.min_votes=6"])).1.contains("vote.min_votes"));
-        assert!(!unpaid(&with(&[])).1.contains("labels"));
-        assert!(unpaid(&with(&["rollout.reward=ground_truth", "data.train_labels=l"])).1.contains("data.train_labels"));
+        assert!(!no_signal(&with(&[])).1.contains("labels"));
+        assert!(
+            no_signal(&with(&["rollout.reward=ground_truth", "data.train_labels=l"])).1.contains("data.train_labels")
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! Callers with a valid certificate and token: roles, revocation, token rotation and limits.
 
-use super::{Fate, Place, call, fake, rpcs, text};
+use super::{Fate, TlsFixture, call, fake, rpcs, text};
 use quorum_cluster::certificate::Revoked;
 use quorum_cluster::member::{Link, LinkOptions};
 use quorum_proto::v1::{self, Role};
@@ -10,9 +10,9 @@ use tonic::{Code, Status};
 /// Long enough for a reload of the files, which happens twice a second.
 const READ_AGAIN: Duration = Duration::from_millis(1500);
 
-fn link(fixture: &Place, side: &str) -> Link {
+fn link(fixture: &TlsFixture, side: &str) -> Link {
     let file = |name: &str| Some(fixture.certs.join(side).join(name));
-    let url = format!("https://127.0.0.1:{}", Place::port(&fixture.coordinator.url));
+    let url = format!("https://127.0.0.1:{}", TlsFixture::port(&fixture.coordinator.url));
     let options = LinkOptions {
         url,
         token_file: file("token"),
@@ -29,7 +29,7 @@ async fn look(link: &Link) -> Result<(), Status> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_role_makes_its_own_calls_alone() {
-    let fixture = Place::with(&[]);
+    let fixture = TlsFixture::with(&[]);
     for (side, own) in
         [("worker", [".Cluster/", ".Rollout/"]), ("learner", [".Cluster/", ".Learner/"]), ("viewer", ["/Status"; 2])]
     {
@@ -43,7 +43,7 @@ async fn each_role_makes_its_own_calls_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_passes_for_another() {
-    let fixture = Place::with(&["cluster.heartbeat_seconds=30"]);
+    let fixture = TlsFixture::with(&["cluster.heartbeat_seconds=30"]);
     let (mut worker, mut learner) = (link(&fixture, "worker").cluster(), link(&fixture, "learner").cluster());
     let joined = learner.join(fake::join(Role::Learner, "l")).await.unwrap().into_inner();
     worker.join(fake::join(Role::RolloutWorker, "w")).await.unwrap();
@@ -73,7 +73,7 @@ async fn nobody_passes_for_another() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revoked_certificate_is_refused_on_the_connection_that_it_has() {
-    let fixture = Place::with(&[]);
+    let fixture = TlsFixture::with(&[]);
     let (a, b, list) =
         (link(&fixture, "worker-a"), link(&fixture, "worker-b"), fixture.certs.join("coordinator/revoked.pem"));
     look(&a).await.unwrap();
@@ -97,7 +97,7 @@ async fn a_revoked_certificate_is_refused_on_the_connection_that_it_has() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_token_changes_while_the_run_goes_on() {
-    let fixture = Place::with(&[]);
+    let fixture = TlsFixture::with(&[]);
     let (updated, left_out, new) =
         (link(&fixture, "worker-a"), link(&fixture, "worker-b"), "a-new-token-of-some-length");
     let write = |side: &str, text: &str| std::fs::write(fixture.certs.join(side).join("token"), text).unwrap();
@@ -113,7 +113,7 @@ async fn the_token_changes_while_the_run_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_of_calls_costs_neither_others_nor_heartbeats() {
-    let fixture = Place::with(&["cluster.calls_per_second=1", "cluster.heartbeat_seconds=30"]);
+    let fixture = TlsFixture::with(&["cluster.calls_per_second=1", "cluster.heartbeat_seconds=30"]);
     let flooding = link(&fixture, "worker-a");
     let joined = flooding.cluster().join(fake::join(Role::RolloutWorker, "a")).await.unwrap().into_inner();
     let answers = futures::future::join_all((0..50).map(|_| look(&flooding))).await;
@@ -125,7 +125,7 @@ async fn a_flood_of_calls_costs_neither_others_nor_heartbeats() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_are_no_larger_than_their_call_needs() {
-    let fixture = Place::with(&["cluster.max_message_bytes=4000000"]);
+    let fixture = TlsFixture::with(&["cluster.max_message_bytes=4000000"]);
     let worker = link(&fixture, "worker");
     let leave = v1::LeaveRequest { caller: None, reason: "x".repeat(2_000_000) };
     assert_eq!(worker.cluster().leave(leave).await.unwrap_err().code(), Code::OutOfRange);

@@ -1,11 +1,11 @@
 //! Relative rules: has the run got worse since its start? `setup` checks whether it could learn in the first place.
 
-use super::point::{Point, Probe, anchors_kept, groups, mean, sum};
+use super::point::{Point, Probe, anchor_retention, groups, mean, sum};
 use super::{Level, Reasons, SPREAD, level, percent};
 use crate::anchor::MOST;
 use crate::config::RunConfig;
 use crate::reward::RewardSource;
-use crate::words::count;
+use crate::text::count;
 
 /// The keys to change first when training is too aggressive.
 const SLOWER: &[&str] = &["optim.learning_rate", "objective.beta"];
@@ -106,8 +106,8 @@ pub(super) fn drift(head: &[Point], tail: &[Point], config: &RunConfig, found: &
     // A policy trained on an external signal may rightly overturn the start model's answers.
     let reward = config.rollout.reward;
     let outside = reward.rule().needs_labels || reward == RewardSource::Command || !config.teacher.run.is_empty();
-    let Some(b) = anchors_kept(tail).filter(|_| !outside) else { return };
-    let first = anchors_kept(head).filter(|a| *a >= STANDING);
+    let Some(b) = anchor_retention(tail).filter(|_| !outside) else { return };
+    let first = anchor_retention(head).filter(|a| *a >= STANDING);
     let a = first.unwrap_or(STANDING);
     // Resampling an anchor adds little information, so cap the sample size at the maximum number of anchors.
     let inverse = |steps| 1.0 / sum(steps, |p| p.anchors).unwrap_or(1.0).min(MOST.into());

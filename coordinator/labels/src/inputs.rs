@@ -7,8 +7,8 @@ use crate::vocabulary::Vocabulary;
 use quorum_core::Task;
 use quorum_core::anchor::Anchors;
 use quorum_core::config::RunConfig;
-use quorum_core::purpose::Purpose;
-use quorum_data::{DataError, Dataset, ImageBytes, Limits, Record, SetAside};
+use quorum_core::task::TaskKind;
+use quorum_data::{DataError, Dataset, ImageBytes, Limits, Record, SkippedRow};
 use quorum_model::{FrozenSource, Processor};
 use quorum_proto::v1;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Number of steps whose prompt order is cached, so that a lease does not reshuffle the data set.
-const ORDERS_KEPT: usize = 4;
+const CACHED_ORDERS: usize = 4;
 
 /// The parts of the model that the coordinator needs.
 #[derive(Default)]
@@ -43,7 +43,7 @@ pub struct Frozen {
 }
 
 /// The configuration, data and model files that workers and the learner request.
-pub struct Material {
+pub struct RunInputs {
     pub config: RunConfig,
     pub config_toml: String,
     pub config_digest: String,
@@ -59,7 +59,7 @@ pub struct Material {
     blobs: HashMap<String, ImageBytes>,
     orders: Mutex<Vec<(u64, Arc<[usize]>)>>,
     /// Training-data indices of the questions that the teacher answers, by teacher version.
-    lessons: BTreeMap<u64, Vec<usize>>,
+    questions_by_teacher: BTreeMap<u64, Vec<usize>>,
     /// The teacher's votes so far.
     pub teacher: Votes,
     pub anchors: Anchors,
@@ -92,7 +92,7 @@ fn further(config: &RunConfig, train: usize, step: u64) -> Vec<usize> {
 }
 
 /// The questions of each teacher generation: those of its steps, deduplicated and in training order, then refill prompts.
-fn lessons(config: &RunConfig, train: usize) -> BTreeMap<u64, Vec<usize>> {
+fn questions_by_teacher(config: &RunConfig, train: usize) -> BTreeMap<u64, Vec<usize>> {
     let rollout = &config.rollout;
     let of = |steps: Range<u64>| {
         let (version, per_step) = (steps.start, rollout.prompts_per_step as usize);
@@ -103,7 +103,7 @@ fn lessons(config: &RunConfig, train: usize) -> BTreeMap<u64, Vec<usize>> {
         rows.retain(|row| seen.insert(*row));
         (version, rows)
     };
-    config.lessons().into_iter().map(of).collect()
+    config.teacher_rounds().into_iter().map(of).collect()
 }
 
 /// The requested task does not exist, which is the caller's error.
@@ -117,7 +117,7 @@ impl NoSuchTask {
     }
 }
 
-impl Material {
+impl RunInputs {
     /// `train` must already have labels if the reward needs them.
     pub fn new(config: RunConfig, config_toml: String, train: Dataset, test: Option<Dataset>, model: Model) -> Self {
         let mut blobs = HashMap::new();
@@ -133,7 +133,7 @@ impl Material {
             model_files.push(v1::SideFile { name: name.clone(), hash, bytes: bytes.len() as u64 });
         }
         let config_digest = quorum_core::config::digest(&config);
-        let teacher_questions = lessons(&config, train.len());
+        let teacher_questions = questions_by_teacher(&config, train.len());
         let anchors = Anchors::of(&config, train.len());
         // Anchors are the rows that are trained on last, if at all.
         let anchor_indices = match anchors.all as usize {
@@ -154,7 +154,7 @@ impl Material {
             model_files,
             blobs,
             orders,
-            lessons: teacher_questions,
+            questions_by_teacher: teacher_questions,
             teacher,
             anchors,
             anchor_indices,
@@ -200,7 +200,7 @@ impl Material {
     }
 
     /// Size of a published version in bytes.
-    pub fn slab_bytes(&self) -> u64 {
+    pub fn weights_bytes(&self) -> u64 {
         self.model.slab_bytes
     }
 
@@ -234,25 +234,25 @@ impl Material {
     }
 
     /// The skipped rows, each with the name of its split.
-    pub fn set_aside(&self) -> impl Iterator<Item = (&'static str, &SetAside)> {
-        let train = self.train.set_aside().iter().map(|s| ("train", s));
-        train.chain(self.test.iter().flat_map(|t| t.set_aside()).map(|s| ("test", s)))
+    pub fn skipped_rows(&self) -> impl Iterator<Item = (&'static str, &SkippedRow)> {
+        let train = self.train.skipped_rows().iter().map(|s| ("train", s));
+        train.chain(self.test.iter().flat_map(|t| t.skipped_rows()).map(|s| ("test", s)))
     }
 
     /// Counts of skipped rows, as (split, kind of reason, count).
-    pub fn set_aside_by_kind(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
-        let of = |set, data: &Dataset| data.set_aside_by_kind().iter().map(move |(&kind, &n)| (set, kind, n)).collect();
+    pub fn skipped_by_kind(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
+        let of = |set, data: &Dataset| data.skipped_by_kind().iter().map(move |(&kind, &n)| (set, kind, n)).collect();
         let train: Vec<_> = of("train", &self.train);
         train.into_iter().chain(self.test.iter().flat_map(move |test| of("test", test)))
     }
 
     /// Numbers of skipped training and test rows.
-    pub fn set_aside_counts(&self) -> (u64, u64) {
-        (self.train.set_aside_count(), self.test.as_ref().map_or(0, Dataset::set_aside_count))
+    pub fn skipped_counts(&self) -> (u64, u64) {
+        (self.train.skipped_count(), self.test.as_ref().map_or(0, Dataset::skipped_count))
     }
 
     /// The data file that a task kind draws its questions from.
-    pub fn file_of(&self, kind: Purpose) -> &Path {
+    pub fn file_of(&self, kind: TaskKind) -> &Path {
         match &self.test {
             Some(test) if kind.grades() => test.path(),
             _ => self.train.path(),
@@ -260,8 +260,11 @@ impl Material {
     }
 
     /// Number of questions that the teacher answers, by teacher version.
-    pub fn lessons(&self) -> BTreeMap<u64, u32> {
-        self.lessons.iter().map(|(version, rows)| (*version, u32::try_from(rows.len()).unwrap_or(u32::MAX))).collect()
+    pub fn questions_by_teacher(&self) -> BTreeMap<u64, u32> {
+        self.questions_by_teacher
+            .iter()
+            .map(|(version, rows)| (*version, u32::try_from(rows.len()).unwrap_or(u32::MAX)))
+            .collect()
     }
 
     /// The questions sampled outside of training steps.
@@ -301,7 +304,7 @@ impl Material {
         let mut order = quorum_data::prompts_of_step(seed, step, per_step, self.train.len(), rollout.repeats);
         order.extend(further(&self.config, self.train.len(), step));
         let order: Arc<[usize]> = order.into();
-        if orders.len() >= ORDERS_KEPT {
+        if orders.len() >= CACHED_ORDERS {
             orders.remove(0);
         }
         orders.push((step, order.clone()));
@@ -315,14 +318,16 @@ impl Material {
     pub fn record(&self, task: Task) -> Result<&Record, NoSuchTask> {
         let index = task.slot as usize;
         let found = match task.purpose {
-            Purpose::Train | Purpose::Blind => self.order(task.step).get(index).and_then(|&i| self.train.get(i)),
-            Purpose::Anchor => {
-                let anchor = self.anchors.in_slot(task.step, task.slot);
+            TaskKind::Train | TaskKind::Blind => self.order(task.step).get(index).and_then(|&i| self.train.get(i)),
+            TaskKind::Anchor => {
+                let anchor = self.anchors.at_index(task.step, task.slot);
                 anchor.and_then(|anchor| self.train.get(*self.anchor_indices.get(anchor)?))
             }
-            Purpose::Teach => self.lessons.get(&task.step).and_then(|l| l.get(index)).and_then(|&i| self.train.get(i)),
-            Purpose::Spell => self.spelled_record(index),
-            Purpose::EvalGreedy | Purpose::EvalSampled | Purpose::EvalCool => {
+            TaskKind::Teach => {
+                self.questions_by_teacher.get(&task.step).and_then(|l| l.get(index)).and_then(|&i| self.train.get(i))
+            }
+            TaskKind::Spell => self.spelled_record(index),
+            TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
                 self.test.as_ref().filter(|_| task.slot < self.questions()).and_then(|t| t.get(index))
             }
         };
@@ -347,7 +352,7 @@ impl Material {
     pub fn prompt(&self, task: Task) -> Result<v1::PromptSpec, NoSuchTask> {
         let record = self.record(task)?;
         let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
-        let image = |image: &ImageBytes| if task.purpose == Purpose::Blind { self.grey(image) } else { image.hash() };
+        let image = |image: &ImageBytes| if task.purpose == TaskKind::Blind { self.grey(image) } else { image.hash() };
         Ok(v1::PromptSpec {
             row: record.row,
             text,

@@ -51,7 +51,7 @@ mod tests;
 mod trend;
 
 use crate::config::RunConfig;
-use crate::words::count;
+use crate::text::count;
 pub use point::{Point, Probe};
 use point::{groups, mean};
 pub use sentinel::{GRAVE, Sentinel};
@@ -113,7 +113,7 @@ impl Reason {
 
 /// A run's health, with the reasons sorted worst first.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct Verdict {
+pub struct Health {
     pub level: Level,
     /// A one-line summary for users.
     pub line: String,
@@ -184,7 +184,7 @@ fn percent(share: f64) -> String {
 
 /// Assesses a run's health from all its steps, in order, and its evaluations, in order of version. The advice depends on `config`.
 /// After a rollback, only the steps since then count.
-pub fn verdict(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict {
+pub fn assess(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health {
     let rollbacks = rollback::Rollbacks::of(points);
     let since = points.get(rollbacks.since() as usize..).unwrap_or_default();
     let mut health = of_stretch(since, &rollbacks.standing(probes), config);
@@ -195,9 +195,9 @@ pub fn verdict(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdic
 }
 
 /// Assesses a sequence of steps that contains no rollback.
-fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict {
+fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health {
     if points.is_empty() {
-        return Verdict { line: "no step is done yet".into(), ..Verdict::default() };
+        return Health { line: "no step is done yet".into(), ..Health::default() };
     }
     let w = window(points);
     let (head, tail) = ends(points, w).unwrap_or((points, points));
@@ -229,7 +229,7 @@ fn of_stretch(points: &[Point], probes: &[Probe], config: &RunConfig) -> Verdict
         None if is_early(points, head, tail) => (Level::Starting, early(points, good)),
         None => (Level::Healthy, good.unwrap_or_else(|| "all metrics are in their usual range".into())),
     };
-    Verdict { level, line, reasons }
+    Health { level, line, reasons }
 }
 
 fn is_early(points: &[Point], head: &[Point], tail: &[Point]) -> bool {

@@ -11,14 +11,14 @@ const MOST: f64 = 0.5;
 /// Share of groups that counts as all of them.
 const NEARLY_ALL: f64 = 0.95;
 /// Length in tokens up to which a response counts as empty: little more than the stop token.
-const NOTHING_SAID: f64 = 2.0;
+const EMPTY_RESPONSE_TOKENS: f64 = 2.0;
 /// A log-prob difference, in nats, that is too large to be a rounding error.
 pub const ANOTHER_MODEL: f64 = 10.0;
 
 /// Applies the absolute rules to `recent`, the newest of all steps in `points`, and adds those that fire to `found`.
 pub(super) fn judge(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     no_question(recent, found);
-    set_aside(recent, found);
+    skipped_prompts(recent, found);
     missing(recent, c, found);
     cut_off(recent, found);
     dropped(points, recent, c, found);
@@ -30,7 +30,7 @@ pub(super) fn judge(points: &[Point], recent: &[Point], c: &RunConfig, found: &m
 }
 
 /// Prefixes the advice with the observation `seen`.
-fn told(seen: &str, (keys, advice): Advice) -> Advice {
+fn with_observation(seen: &str, (keys, advice): Advice) -> Advice {
     (keys, format!("{seen}: {advice}"))
 }
 
@@ -50,7 +50,7 @@ fn no_question(recent: &[Point], found: &mut Reasons) {
     found.add("no_question", level(Level::Failing, blank >= MOST, false), keys, text);
 }
 
-fn set_aside(recent: &[Point], found: &mut Reasons) {
+fn skipped_prompts(recent: &[Point], found: &mut Reasons) {
     let Some(skipped) = sum(recent, |p| p.quarantined) else { return };
     let of = skipped / (skipped + groups(recent)).max(1.0);
     let text = format!(
@@ -74,13 +74,13 @@ fn missing(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
             &["rollout.max_new_tokens"],
             format!("{seen}: {} are truncated first; raise rollout.max_new_tokens", percent(cut)),
         ),
-        Some(length) if length <= NOTHING_SAID => (
+        Some(length) if length <= EMPTY_RESPONSE_TOKENS => (
             &["model.path", "template.system", "data.suffix"],
             format!(
                 "{seen}: they end after {length:.1} tokens; does the checkpoint at model.path chat, with this template and data.suffix? If it answers in a word, pass --short-answers"
             ),
         ),
-        _ => told(&seen, advice::unanswered(c)),
+        _ => with_observation(&seen, advice::unanswered(c)),
     };
     let level = most(recent, missing);
     if level.is_some() {
@@ -104,14 +104,14 @@ fn cut_off(recent: &[Point], found: &mut Reasons) {
 /// The rule for groups without a reward. Too few answers are reported as `missing`, and all-different answers as `scattered`. Groups above the
 /// band do not count, since they agree.
 fn dropped(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reasons) {
-    let (dropped, [few, tie, below]) = unpaid(recent);
+    let (dropped, [few, tie, below]) = dropped_shares(recent);
     if found.has("missing") && few >= dropped / 2.0 {
         return;
     }
     let seen = format!("{} of the groups are dropped without a reward", percent(dropped));
     let mut level = most(recent, dropped);
     let (keys, text): Advice = if few >= tie.max(below) {
-        told(&seen, advice::too_few(c))
+        with_observation(&seen, advice::too_few(c))
     } else if tie > below {
         (
             &["rollout.group_size", "vote.tie"],
@@ -135,11 +135,11 @@ fn leaves_enough(points: &[Point], recent: &[Point], dropped: f64) -> bool {
     let start = starts.find(|start| groups(start) >= ENOUGH).unwrap_or(points);
     // Being dropped is a Bernoulli variable, so its standard deviation is at most 0.5.
     let error = 0.5 * (1.0 / groups(start).max(1.0) + 1.0 / groups(recent).max(1.0)).sqrt();
-    dropped < 0.9 && dropped - unpaid(start).0 < 0.2f64.max(3.0 * error)
+    dropped < 0.9 && dropped - dropped_shares(start).0 < 0.2f64.max(3.0 * error)
 }
 
 /// Returns the share of groups without a reward, and the shares with too few answers, with a tie, and below the band.
-fn unpaid(steps: &[Point]) -> (f64, [f64; 3]) {
+fn dropped_shares(steps: &[Point]) -> (f64, [f64; 3]) {
     let of = |get: fn(&Point) -> Option<f64>| share(steps, get).unwrap_or(0.0);
     let causes = [of(|p| p.no_majority), of(|p| p.tie), of(|p| p.below_band)];
     // Rewards that ignore the vote drop no groups, so cap the share at what the learner actually dropped.
@@ -167,7 +167,7 @@ fn scattered(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
         percent(agreement),
         percent(1.0 / size)
     );
-    let (keys, text) = told(&seen, advice::scattered(c));
+    let (keys, text) = with_observation(&seen, advice::scattered(c));
     found.add("scattered", level, keys, text);
 }
 
@@ -215,7 +215,7 @@ fn nothing_learned(points: &[Point], recent: &[Point], c: &RunConfig, found: &mu
         n => format!("last {n} steps"),
     };
     let seen = format!("no group of the {last} had different rewards, so nothing was learned");
-    let (keys, text) = told(&seen, advice::unpaid(c));
+    let (keys, text) = with_observation(&seen, advice::no_signal(c));
     found.add("nothing_learned", level(Level::Failing, ever == 0.0, true), keys, text);
 }
 

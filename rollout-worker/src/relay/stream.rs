@@ -23,7 +23,7 @@ enum Store {
     File(File),
     /// Not buffered: readers wait for the finished weights.
     Nowhere,
-    Slab(Arc<PolicyVersion>, Precision),
+    Weights(Arc<PolicyVersion>, Precision),
     Shards(Shards),
 }
 
@@ -51,7 +51,7 @@ pub enum Read {
 }
 
 /// One stream, shared between the transfer that fills it and its readers.
-pub struct Stash {
+pub struct CachedStream {
     pub stream: Stream,
     pub total: u64,
     /// SHA-256 as the coordinator states it.
@@ -60,7 +60,7 @@ pub struct Stash {
     changed: watch::Sender<()>,
 }
 
-impl Stash {
+impl CachedStream {
     /// Creates an empty entry for an incoming stream.
     ///
     /// # Errors
@@ -78,7 +78,7 @@ impl Stash {
     pub fn of(weights: Arc<PolicyVersion>, precision: Precision) -> Self {
         let total = (weights.slab.len() * weight_size(precision)) as u64;
         let (stream, digest) = (Stream::Whole(weights.version), weights.digest.clone());
-        let inside = Inside { store: Store::Slab(weights, precision), have: total, state: State::Whole };
+        let inside = Inside { store: Store::Weights(weights, precision), have: total, state: State::Whole };
         Self::new(stream, total, &digest, inside)
     }
 
@@ -106,7 +106,7 @@ impl Stash {
                 Ok(())
             }
             Store::File(file) => file.write_all_at(part, at),
-            Store::Nowhere | Store::Slab(..) | Store::Shards(_) => Ok(()),
+            Store::Nowhere | Store::Weights(..) | Store::Shards(_) => Ok(()),
         };
         inside.have += part.len() as u64;
         if let Err(error) = written {
@@ -121,7 +121,7 @@ impl Stash {
     pub fn complete(&self, weights: Option<(Arc<PolicyVersion>, Precision)>) {
         let mut inside = self.inside();
         if let Some((weights, precision)) = weights {
-            inside.store = Store::Slab(weights, precision);
+            inside.store = Store::Weights(weights, precision);
             (inside.have, inside.state) = (self.total, State::Whole);
         } else if inside.state == State::Arriving {
             let buffered = !matches!(inside.store, Store::Nowhere);
@@ -180,7 +180,7 @@ fn read(store: &Store, from: u64, until: u64) -> Option<Bytes> {
         }
         Store::Nowhere => None,
         Store::Shards(shards) => shards.read(from, until).ok(),
-        Store::Slab(weights, precision) => {
+        Store::Weights(weights, precision) => {
             let size = weight_size(*precision) as u64;
             let values = usize::try_from(from / size).ok()?..usize::try_from(until.div_ceil(size)).ok()?;
             let bytes = Bytes::from(policy_to_le(weights.slab.get(values)?, *precision));
@@ -201,9 +201,9 @@ fn nameless(dir: &Path) -> std::io::Result<File> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorum_core::digest::{f32_to_le, slab_digest};
+    use quorum_core::digest::{f32_to_le, params_digest};
 
-    fn all(cached: &Stash) -> Vec<u8> {
+    fn all(cached: &CachedStream) -> Vec<u8> {
         let mut out = Vec::new();
         while let Read::Data(part) = cached.read(out.len() as u64) {
             out.extend_from_slice(&part);
@@ -218,11 +218,11 @@ mod tests {
         let chunks = |n: usize| bytes.chunks(n).map(Bytes::copy_from_slice).collect::<Vec<_>>();
         let file = |total| {
             let inside = Inside { store: Store::File(nameless(dir.path()).unwrap()), have: 0, state: State::Arriving };
-            Stash::new(Stream::Frozen, total, "", inside)
+            CachedStream::new(Stream::Frozen, total, "", inside)
         };
         for n in [1000, 1 << 20, 5 << 20] {
             let total = bytes.len() as u64;
-            for cached in [Stash::arriving(Stream::Frozen, total, "", None).unwrap(), file(total)] {
+            for cached in [CachedStream::arriving(Stream::Frozen, total, "", None).unwrap(), file(total)] {
                 assert_eq!(cached.read(0), Read::Wait(0));
                 chunks(n).iter().for_each(|part| cached.add(part));
                 assert!(all(&cached) == bytes[..bytes.len() - CHUNK as usize], "chunks of {n}");
@@ -231,7 +231,7 @@ mod tests {
                 cached.fail();
                 assert!(all(&cached) == bytes, "what is whole stays so");
             }
-            let failed = Stash::arriving(Stream::Frozen, total, "", None).unwrap();
+            let failed = CachedStream::arriving(Stream::Frozen, total, "", None).unwrap();
             failed.fail();
             assert_eq!(failed.read(0), Read::Gone);
         }
@@ -241,15 +241,15 @@ mod tests {
     #[test]
     fn large_versions_without_a_directory_wait_for_their_weights() {
         let params: Vec<f32> = (0..700_001).map(|i| i as f32).collect();
-        let weights = Arc::new(PolicyVersion { version: 2, digest: slab_digest(&params), slab: params });
+        let weights = Arc::new(PolicyVersion { version: 2, digest: params_digest(&params), slab: params });
         let total = weights.slab.len() as u64 * 4;
         let inside = Inside { store: Store::Nowhere, have: 0, state: State::Arriving };
-        let cached = Stash::new(Stream::Whole(2), total, "", inside);
+        let cached = CachedStream::new(Stream::Whole(2), total, "", inside);
         cached.add(&Bytes::from(vec![0; 2 << 20]));
         assert_eq!(cached.read(0), Read::Wait(2 << 20));
         cached.complete(Some((weights.clone(), Precision::F32)));
         assert!(all(&cached) == f32_to_le(&weights.slab));
-        let Read::Data(odd) = Stash::of(weights.clone(), Precision::F32).read(3) else { panic!("it is whole") };
+        let Read::Data(odd) = CachedStream::of(weights.clone(), Precision::F32).read(3) else { panic!("it is whole") };
         assert!(odd == f32_to_le(&weights.slab)[3..3 + CHUNK as usize]);
     }
 }

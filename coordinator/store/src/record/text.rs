@@ -35,7 +35,7 @@ pub fn json_line(event: &Event) -> Option<Value> {
 
 /// The phase's name, and its step (from 1) or version.
 pub fn phase_fields(phase: Phase) -> Value {
-    let (name, number) = phase.told();
+    let (name, number) = phase.name_and_number();
     let mut fields = json!({ "phase": name });
     if let Some((key, number)) = number {
         fields[key] = number.into();
@@ -86,7 +86,7 @@ pub fn grouped(n: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorum_core::words::duration;
+    use quorum_core::text::duration;
 
     #[test]
     fn json_lines_count_steps_as_the_bar_does() {

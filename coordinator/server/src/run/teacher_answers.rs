@@ -5,8 +5,8 @@ use super::error::RunError;
 use super::leases::group_row;
 use quorum_core::Task;
 use quorum_core::group::Group;
-use quorum_core::purpose::Purpose;
-use quorum_labels::lesson::Lesson;
+use quorum_core::task::TaskKind;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_proto::v1;
 use quorum_store::ledger::Write;
 
@@ -24,12 +24,14 @@ pub(super) fn imitated_row(group: &Group) -> Result<Write, RunError> {
 
 impl Actor {
     /// Applies a teacher, spelling, blind or anchor vote on a question, and returns the ledger write.
-    pub(super) fn lesson_write(&mut self, task: Task, answer: Lesson) -> Result<Write, RunError> {
-        let row = self.material.record(task)?.row;
+    pub(super) fn side_vote_write(&mut self, task: Task, answer: TeacherAnswer) -> Result<Write, RunError> {
+        let row = self.inputs.record(task)?.row;
         let json = serde_json::to_string(&answer)?;
         match (task.purpose, answer) {
-            (Purpose::Teach, answer) => self.material.teacher.add(task.step, row, answer),
-            (Purpose::Spell, Lesson { response: Some(response), .. }) => self.material.add_spelled(task.slot, response),
+            (TaskKind::Teach, answer) => self.inputs.teacher.add(task.step, row, answer),
+            (TaskKind::Spell, TeacherAnswer { response: Some(response), .. }) => {
+                self.inputs.add_spelled(task.slot, response)
+            }
             _ => {}
         }
         Ok(Write::Eval { version: task.step, purpose: task.purpose.name(), slot: task.slot, row, outcome: json })
@@ -37,16 +39,16 @@ impl Actor {
 
     /// Indices of the step's prompts on which the teacher's agreement is below `objective.negative_below`.
     pub(super) fn doubted(&self, step: u64, groups: &[v1::GroupMsg]) -> Vec<u32> {
-        let below = self.material.config.objective.negative_below;
-        let doubts = |row| self.material.teacher.of(step, row).is_some_and(|answer| answer.vote.agreement < below);
+        let below = self.inputs.config.objective.negative_below;
+        let doubts = |row| self.inputs.teacher.of(step, row).is_some_and(|answer| answer.vote.agreement < below);
         groups.iter().filter(|group| doubts(group.prompt)).map(|group| group.slot).collect()
     }
 
     /// Reports the teacher's agreement once it has answered all questions.
-    pub(super) fn announce_lesson(&mut self, version: u64) {
-        let Some((questions, labelled, agreement)) = self.material.teacher.summary(version) else { return };
-        self.observed.tally.pace.taught(self.epoch.now(), questions);
-        if self.material.config.pools() {
+    pub(super) fn announce_teacher(&mut self, version: u64) {
+        let Some((questions, labelled, agreement)) = self.inputs.teacher.summary(version) else { return };
+        self.observed.tally.pace.teacher_finished(self.epoch.now(), questions);
+        if self.inputs.config.pools() {
             return;
         }
         self.observed.note(format!(

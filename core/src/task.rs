@@ -1,6 +1,6 @@
 //! Tasks and their kinds. All kind-specific behaviour is defined here, so that callers need not match on the kind.
 
-use crate::config::{RunConfig, ViewSection};
+use crate::config::{AugmentationSection, RunConfig};
 use crate::types::Sampling;
 use crate::vote::Truncated;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The kind of a task. It is part of every random key, so that evaluation never replays training samples.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Purpose {
+pub enum TaskKind {
     /// A group of a training step.
     Train,
     /// Held-out evaluation, one deterministic answer per question.
@@ -30,14 +30,14 @@ pub enum Purpose {
 /// One unit of leased work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Task {
-    pub purpose: Purpose,
+    pub purpose: TaskKind,
     /// Training step, or the version under evaluation.
     pub step: u64,
     /// The index of the prompt in its step.
     pub slot: u32,
 }
 
-impl Purpose {
+impl TaskKind {
     /// Every kind, in the order of their keys.
     pub const ALL: [Self; 8] = [
         Self::Train,
@@ -116,13 +116,13 @@ impl Purpose {
     }
 
     /// The kind whose sampling settings apply. Self-training has no rollout settings, so it samples anchors with the teacher's.
-    fn asked_as(self, config: &RunConfig) -> Self {
+    fn settings_kind(self, config: &RunConfig) -> Self {
         if self == Self::Anchor && config.imitates() { Self::Teach } else { self }
     }
 
     /// (sample index, augmentation index) of every response to a prompt.
     pub fn samples(self, config: &RunConfig) -> Vec<(u32, u32)> {
-        match self.asked_as(config) {
+        match self.settings_kind(config) {
             Self::Train | Self::Blind | Self::Anchor => {
                 (0..config.rollout.group_size).map(|i| (i, i % config.view.count.max(1))).collect()
             }
@@ -136,7 +136,7 @@ impl Purpose {
     pub fn sampling(self, config: &RunConfig) -> Sampling {
         let (rollout, eval) = (&config.rollout, &config.eval);
         let plain = |temperature| Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: config.eval_tokens() };
-        match self.asked_as(config) {
+        match self.settings_kind(config) {
             Self::Train | Self::Blind | Self::Anchor => Sampling {
                 temperature: rollout.temperature,
                 top_p: rollout.top_p,
@@ -156,15 +156,15 @@ impl Purpose {
     }
 
     /// The augmentation settings for this kind at `step`, scaled by the ramp or the teacher's strength.
-    pub fn views(self, config: &RunConfig, step: u64) -> ViewSection {
-        let ViewSection { count, shift, rotate, scale, contrast, ramp_steps } = config.view;
-        let strength = match self.asked_as(config) {
+    pub fn augmentation(self, config: &RunConfig, step: u64) -> AugmentationSection {
+        let AugmentationSection { count, shift, rotate, scale, contrast, ramp_steps } = config.view;
+        let strength = match self.settings_kind(config) {
             Self::Teach => config.teacher.view_strength,
             Self::Train if step < ramp_steps => (step + 1) as f32 / ramp_steps as f32,
             Self::Train | Self::Blind | Self::Anchor | Self::Spell => 1.0,
             Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => 1.0,
         };
-        ViewSection {
+        AugmentationSection {
             count,
             shift: shift * strength,
             rotate: rotate * strength,
@@ -181,28 +181,28 @@ mod tests {
 
     #[test]
     fn keys_and_names_are_told_apart() {
-        for (at, kind) in Purpose::ALL.into_iter().enumerate() {
+        for (at, kind) in TaskKind::ALL.into_iter().enumerate() {
             assert_eq!(usize::from(kind.key()), at);
-            assert_eq!(Purpose::named(kind.name()), Some(kind));
+            assert_eq!(TaskKind::named(kind.name()), Some(kind));
         }
     }
 
     #[test]
     fn a_policy_that_imitates_answers_anchors_as_its_teacher() {
-        let settings = |preset: &str, kind: Purpose| {
+        let settings = |preset: &str, kind: TaskKind| {
             let config = crate::config::load(None, &[format!("preset={preset}")]).unwrap();
-            (kind.samples(&config), kind.sampling(&config), kind.views(&config, 9))
+            (kind.samples(&config), kind.sampling(&config), kind.augmentation(&config, 9))
         };
-        assert_eq!(settings("digits", Purpose::Anchor), settings("digits", Purpose::Teach));
-        assert_eq!(settings("digits-taught", Purpose::Anchor), settings("digits-taught", Purpose::Train));
+        assert_eq!(settings("digits", TaskKind::Anchor), settings("digits", TaskKind::Teach));
+        assert_eq!(settings("digits-taught", TaskKind::Anchor), settings("digits-taught", TaskKind::Train));
     }
 
     #[test]
     fn views_grow_over_their_ramp() {
         let mut config = RunConfig::default();
         (config.view.rotate, config.view.ramp_steps, config.teacher.view_strength) = (12.0, 4, 0.5);
-        let turned = |kind: Purpose, step| kind.views(&config, step).rotate;
-        assert_eq!([0, 1, 3, 4, 90].map(|step| turned(Purpose::Train, step)), [3.0, 6.0, 12.0, 12.0, 12.0]);
-        assert_eq!((turned(Purpose::Teach, 0), turned(Purpose::EvalGreedy, 0)), (6.0, 12.0));
+        let turned = |kind: TaskKind, step| kind.augmentation(&config, step).rotate;
+        assert_eq!([0, 1, 3, 4, 90].map(|step| turned(TaskKind::Train, step)), [3.0, 6.0, 12.0, 12.0, 12.0]);
+        assert_eq!((turned(TaskKind::Teach, 0), turned(TaskKind::EvalGreedy, 0)), (6.0, 12.0));
     }
 }
