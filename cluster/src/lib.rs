@@ -5,6 +5,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod certificate;
+mod deprecated;
 pub mod disk;
 pub mod foreign;
 pub mod host;

@@ -1,5 +1,6 @@
 //! Logging on stderr: text, or with `--log json` one JSON object a line that names its run, step and worker.
 
+pub use crate::deprecated::logging::*;
 use crate::foreign::inert;
 use crate::outlet::Outlet;
 use serde_json::{Map, Value};

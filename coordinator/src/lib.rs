@@ -4,6 +4,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod commands;
+mod deprecated;
 pub mod show;
 
 pub use quorum_hub as hub;

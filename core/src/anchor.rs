@@ -2,6 +2,7 @@
 //! abandons the start model's clear majorities is drifting rather than improving, however well its own votes agree. Pure.
 
 use crate::config::RunConfig;
+pub use crate::deprecated::anchor::*;
 use crate::vote::VoteRecord;
 
 /// Maximum number of anchors, enough to measure a share to about six percentage points.

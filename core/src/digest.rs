@@ -1,6 +1,7 @@
 //! SHA-256 of bytes and of flat parameters, and the little-endian encoding in which weights are sent and stored. Prompt blobs use BLAKE3 instead.
 
 use crate::config::Precision;
+pub use crate::deprecated::digest::*;
 use ring::digest::{Context, SHA256};
 
 /// An incremental SHA-256. Uses ring, which is also fast on processors without SHA instructions.

@@ -35,3 +35,5 @@ pub const LEARNER_IMAGES: usize = 512 << 20;
 pub fn versions(max_lag: u32) -> usize {
     VERSIONS.max(max_lag as usize + 1)
 }
+
+pub use crate::deprecated::footprint::*;

@@ -8,6 +8,7 @@ pub mod anchor;
 pub mod answer;
 pub mod config;
 mod correction;
+mod deprecated;
 pub mod digest;
 pub mod durable;
 pub mod footprint;
@@ -32,6 +33,7 @@ pub mod types;
 pub mod vote;
 
 pub use config::{ConfigError, RunConfig};
+pub use deprecated::{purpose, purpose::Purpose, verdict, words};
 pub use group::Group;
 pub use seed::SampleKey;
 pub use task::{Task, TaskKind};

@@ -7,6 +7,7 @@ pub mod augmentation;
 mod blank;
 pub mod dataset;
 pub mod decode;
+mod deprecated;
 pub mod error;
 pub mod fault;
 pub mod order;
@@ -22,6 +23,8 @@ pub use augmentation::AugmentationConfig;
 pub use blank::blank;
 pub use dataset::{Dataset, ImageCheck, OpenOptions, Skipped, read_choices};
 pub use decode::{DecodeError, Limits, decode};
+#[allow(deprecated)]
+pub use deprecated::{fault::*, view, view::ViewConfig};
 pub use error::DataError;
 pub use fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
 pub use order::{order, prompts_after_step, prompts_of_step, prompts_of_steps};

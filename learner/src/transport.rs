@@ -1,6 +1,7 @@
 //! Which way leads to the other ranks, and which rank this is: from the command line, else from what mpirun or srun put into the environment.
 
 use crate::collective::{Collective, Timeout};
+pub use crate::deprecated::transport::*;
 use crate::error::LearnerError;
 use clap::ValueEnum;
 use std::fmt;

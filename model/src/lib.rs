@@ -6,6 +6,7 @@
 pub mod adapter;
 pub mod checkpoint;
 pub mod config;
+mod deprecated;
 mod durable;
 pub mod error;
 pub mod families;
@@ -29,6 +30,7 @@ pub mod weights;
 pub use adapter::{merged, save_adapter};
 pub use checkpoint::{Checkpoint, SaveOptions};
 pub use config::{ModelConfig, RopeScaling, TextConfig, VisionConfig};
+pub use deprecated::weights::*;
 pub use error::ModelError;
 pub use families::{Activation, Arithmetic, Family, Tower, TowerMlp};
 pub use feature_cache::FeatureCache;

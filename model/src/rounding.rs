@@ -1,6 +1,7 @@
 //! How much of what a run learned is left after its weights are rounded to bf16.
 
 use crate::checkpoint::Checkpoint;
+pub use crate::deprecated::rounding::*;
 use crate::error::ModelError;
 use half::bf16;
 

@@ -1,5 +1,6 @@
 //! The wire contract `quorum.v1`, and what its messages mean. The code is generated: `QUORUM_REGENERATE=1 cargo test -p quorum-proto`.
 
+mod deprecated;
 pub mod wire;
 
 /// `quorum.v1`.

@@ -8,6 +8,7 @@ mod batching;
 pub mod capacity;
 mod certainty;
 mod contrastive;
+mod deprecated;
 pub mod engine_actor;
 pub mod engines;
 pub mod error;
@@ -28,6 +29,7 @@ pub mod submit;
 pub mod weights;
 pub mod worker;
 
+pub use deprecated::room;
 pub use error::WorkerError;
 pub use options::Options;
 pub use worker::run;

@@ -6,6 +6,7 @@ mod permits;
 #[cfg(test)]
 mod tests;
 
+pub use crate::deprecated::listen::*;
 pub use connection::{Connection, Incoming, welcome};
 pub use files::raise_file_limit;
 pub use permits::Guest;

@@ -2,6 +2,7 @@
 
 use super::aliases::with_aliases;
 use super::interval::{DIFFERENCE, SCORE, interval};
+pub use crate::deprecated::evaluate::*;
 use quorum_core::answer::{Grader, Notation};
 use quorum_core::group::Group;
 use quorum_core::health::Probe;

@@ -8,6 +8,7 @@ pub mod ballot;
 pub mod check;
 pub mod choices;
 pub mod comparison;
+mod deprecated;
 pub mod evaluate;
 pub mod fusion;
 mod grading;
@@ -29,3 +30,5 @@ mod supervised;
 pub mod teacher;
 pub mod teacher_answer;
 pub mod vocabulary;
+
+pub use deprecated::{lesson, material, pay, payer};

@@ -9,6 +9,7 @@ mod board;
 #[cfg(test)]
 mod cases;
 pub mod complaints;
+mod deprecated;
 #[cfg(test)]
 mod edges;
 #[cfg(test)]
@@ -40,6 +41,7 @@ mod waiting;
 #[cfg(test)]
 mod world;
 
+pub use deprecated::*;
 pub use grants::TopUp;
 pub use late::Waiting;
 pub use learner::{CommitOutcome, PublishOutcome};

@@ -8,6 +8,7 @@ mod progress;
 mod report;
 mod table;
 
+pub use crate::deprecated::show::*;
 pub(crate) use line::columns;
 pub(crate) use live::{news, screen, sentence};
 pub use print::{flush, print};

@@ -20,6 +20,7 @@ mod validate;
 mod validate_pool;
 mod younger;
 
+pub use crate::deprecated::config::*;
 pub use crate::vote::Truncated;
 pub use aliases::{ALIASES, Alias};
 pub use digest::digest;

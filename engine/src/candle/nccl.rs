@@ -56,7 +56,7 @@ impl Ring {
         let Some(id) = id.as_ref() else { return Ok(()) };
         let cut = self.cut.clone();
         let interrupt = Arc::new(move || cut.load(Ordering::Acquire).then(|| "another shard failed".to_owned()));
-        let timeout = Timeout { deadline: PATIENCE, interrupt };
+        let timeout = Timeout { deadline: TIMEOUT, interrupt };
         let (rank, world, device) = (peer.rank(), peer.world(), self.peers[peer.rank()].0);
         let formed = Communicator::form(id, rank, world, device, timeout);
         *self.held(rank) = Some(Held(formed.map_err(|e| EngineError::Device(e.to_string()))?));

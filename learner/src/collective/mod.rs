@@ -13,6 +13,7 @@ mod one;
 pub use self::mpi::Mpi;
 #[cfg(feature = "nccl")]
 pub use self::nccl::Nccl;
+pub use crate::deprecated::collective::*;
 pub use one::OneRank;
 pub use quorum_fabric::collective::{CollectiveError, Interrupt, Late, Timeout};
 

@@ -11,6 +11,7 @@ mod shards;
 mod stored;
 mod write;
 
+pub use crate::deprecated::weights::*;
 pub use init::random_weights;
 pub(crate) use listing::list_tensors;
 pub use raw::RawTensor;

@@ -4,6 +4,7 @@ mod cache;
 mod server;
 mod stream;
 
+pub use crate::deprecated::relay::*;
 pub use cache::{RelayCache, Tee};
 
 use crate::error::WorkerError;

@@ -16,6 +16,7 @@ mod trial;
 mod versions;
 mod vllm;
 
+pub use crate::deprecated::sampler::*;
 pub use copies::Copies;
 pub use dialect::ServerKind;
 pub(crate) use frozen::FrozenFiles;

@@ -5,6 +5,7 @@ use super::memory::Demand;
 use super::remedies::Remedy;
 use super::shapes::{Blocks, Shapes};
 use super::torch::{self, Turn};
+pub use crate::deprecated::gpus::*;
 use quorum_core::footprint;
 use quorum_server::launcher::Devices;
 use serde::Serialize;

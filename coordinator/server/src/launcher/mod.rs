@@ -10,6 +10,7 @@ mod probe;
 #[cfg(test)]
 mod tests;
 
+pub use crate::deprecated::launcher::*;
 pub use launch::{Launch, LaunchError};
 pub use plan::{Devices, LaunchSpec, check, plan};
 pub use plan::{check_run, check_workers, executable, plan_workers};

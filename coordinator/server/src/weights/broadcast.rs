@@ -1,6 +1,7 @@
 //! Broadcast rounds, in which workers receive a version from the learner over a GPU fabric. A round's members are the workers waiting for it;
 //! the others, and those on other fabrics, use the chunk stream. A failed round costs the time until its deadline.
 
+pub use crate::deprecated::broadcast::*;
 use quorum_proto::v1;
 use quorum_scheduler::Seconds;
 use std::collections::BTreeMap;

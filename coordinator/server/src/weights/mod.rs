@@ -7,6 +7,7 @@ pub mod fanout;
 mod published;
 pub mod stored;
 
+pub use crate::deprecated::weights::*;
 pub use published::{Body, Published};
 
 use crate::weights::broadcast::Broadcasts;

@@ -19,6 +19,7 @@ mod tests;
 #[cfg(feature = "s3")]
 mod upload;
 
+pub use crate::deprecated::mirror::*;
 #[cfg(feature = "s3")]
 pub use restore::restore;
 #[cfg(feature = "s3")]

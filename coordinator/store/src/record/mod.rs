@@ -11,5 +11,6 @@ pub mod tensorboard;
 pub mod text;
 pub mod voters;
 
+pub use crate::deprecated::record::*;
 pub use event::{Event, Observer};
 pub use quorum_core::text::one_line;

@@ -6,14 +6,13 @@
 mod calls;
 #[cfg(not(fuzzing))]
 mod damage;
-use crate::fake;
 mod files;
+#[allow(dead_code, reason = "the model's tests use the rest")]
 #[path = "../../../../model/tests/suite/gguf/builder.rs"]
 mod gguf;
 #[cfg(fuzzing)]
 mod guided;
 mod ports;
-use crate::wire;
 
 #[cfg(not(fuzzing))]
 use damage::survives;

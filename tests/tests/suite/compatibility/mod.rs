@@ -1,6 +1,7 @@
 //! What release 8061c0e offered and stored keeps working. Its snapshots are in `tests/fixtures/8061c0e`.
 
 mod interfaces;
+mod rust_paths;
 mod stored_run;
 
 use std::path::PathBuf;

@@ -1,0 +1,41 @@
+//! Released names that have since changed, as deprecated aliases. Each module here is re-exported at its released path.
+
+use crate::{Record, SkippedRow};
+use std::collections::BTreeMap;
+
+/// Renamed to [`crate::augmentation`].
+pub mod view {
+    pub use crate::augmentation::*;
+
+    #[deprecated = "renamed to `AugmentationConfig`"]
+    pub type ViewConfig = AugmentationConfig;
+}
+
+pub mod fault {
+    #[deprecated = "renamed to `SkippedRow`"]
+    pub type SetAside = crate::SkippedRow;
+    #[deprecated = "renamed to `MAX_SKIPPED_ROWS_STORED`"]
+    pub const SET_ASIDE_KEPT: usize = crate::MAX_SKIPPED_ROWS_STORED;
+}
+
+impl crate::Dataset {
+    quorum_core::renamed! {
+        fn set_aside(self: &Self) -> &[SkippedRow] = Self::skipped_rows;
+        fn set_aside_by_kind(self: &Self) -> &BTreeMap<&'static str, u64> = Self::skipped_by_kind;
+        fn set_aside_count(self: &Self) -> u64 = Self::skipped_count;
+        fn set_aside_where(self: &mut Self, unfit: impl FnMut(&Record) -> Option<String>) -> usize = Self::skip_where;
+        fn told(self: &Self, row: u64, reason: &str) -> String = Self::describe_row;
+    }
+}
+
+impl crate::Scene {
+    quorum_core::renamed! {
+        fn view(self: &Self, augmentation: u32) -> Vec<image::RgbImage> = Self::augmented;
+    }
+}
+
+impl crate::template::Template {
+    quorum_core::renamed! {
+        fn fixed_words(text: &str) -> String = Self::fixed_text;
+    }
+}

@@ -1,0 +1,29 @@
+//! Released names that have since changed, as deprecated aliases. Each module here is re-exported at its released path.
+
+use crate::{Entry, SaveDtype};
+use std::path::Path;
+
+pub mod rounding {
+    use crate::rounding::retained_in_bf16;
+    use crate::{Checkpoint, ModelError};
+
+    quorum_core::renamed! {
+        fn kept_in_bf16(base: &Checkpoint, trained: &[f32]) -> Result<f64, ModelError> = retained_in_bf16;
+    }
+}
+
+pub mod weights {
+    use crate::{Layout, ModelError, load_buffers, save_buffers};
+    use std::path::Path;
+
+    quorum_core::renamed! {
+        fn load_slabs(path: &Path, layout: &Layout, prefixes: &[&str]) -> Result<Vec<Vec<f32>>, ModelError> = load_buffers;
+        fn save_slabs(path: &Path, layout: &Layout, buffers: &[(&str, &[f32])]) -> Result<(), ModelError> = save_buffers;
+    }
+}
+
+impl crate::StoredWeights {
+    quorum_core::renamed! {
+        fn place_of(self: &Self, entry: &Entry) -> Option<(&Path, usize, SaveDtype)> = Self::location_of;
+    }
+}
