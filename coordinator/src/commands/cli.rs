@@ -8,6 +8,7 @@ use super::compare::CompareOptions;
 use super::data::DataCommand;
 use super::doctor::DoctorOptions;
 use super::eval::EvalOptions;
+use super::export::{Dtype, ExportOptions};
 use super::extend::ExtendOptions;
 use super::help::{self, Ignored};
 use super::label::LabelOptions;
@@ -16,7 +17,7 @@ use super::options::RunOptions;
 use super::plan::PlanOptions;
 use super::probe::ProbeOptions;
 use super::research::{ChaosOptions, PeersOptions, SynthesizeOptions, TableOptions};
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Parser, Subcommand};
 use quorum_labels::sample_only::SampleOnly;
 use std::path::PathBuf;
 
@@ -32,63 +33,6 @@ pub struct Cli {
     pub run: RunOptions,
     #[command(subcommand)]
     pub command: Option<Command>,
-}
-
-/// Number format of written weights.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub enum Dtype {
-    /// Half the size of f32.
-    #[default]
-    Bf16,
-    /// Exact.
-    F32,
-}
-
-impl From<Dtype> for quorum_model::SaveDtype {
-    fn from(dtype: Dtype) -> Self {
-        match dtype {
-            Dtype::Bf16 => Self::Bf16,
-            Dtype::F32 => Self::F32,
-        }
-    }
-}
-
-/// `5GB`, `500MB`, `1000000`: powers of 1000, as the Python ecosystem counts them.
-fn size(text: &str) -> Result<usize, String> {
-    let text = text.trim();
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let factor = match unit.trim().to_ascii_uppercase().as_str() {
-        "" | "B" => 1,
-        "KB" => 1_000,
-        "MB" => 1_000_000,
-        "GB" => 1_000_000_000,
-        _ => return Err("give bytes, or a number with KB, MB or GB".into()),
-    };
-    let bytes = number.parse::<usize>().ok().and_then(|n| n.checked_mul(factor)).filter(|n| *n > 0);
-    bytes.ok_or_else(|| "give a number above 0, e.g. 5GB".into())
-}
-
-#[derive(Debug, Clone, Args)]
-pub struct ExportOptions {
-    /// Run directory.
-    #[arg(value_name = "RUN_DIR")]
-    pub run_dir: PathBuf,
-    /// New directory for the model.
-    #[arg(long, value_name = "DIR")]
-    pub to: PathBuf,
-    /// Number format of the weights.
-    #[arg(long, value_enum, default_value_t)]
-    pub dtype: Dtype,
-    /// Step of the checkpoint. Default: the newest.
-    #[arg(long, value_name = "N")]
-    pub step: Option<u64>,
-    /// Write only the LoRA adapters, in PEFT format, instead of the merged model.
-    #[arg(long)]
-    pub adapter: bool,
-    /// Maximum size of a weights file, in bytes, KB, MB or GB.
-    #[arg(long, default_value = "5GB", value_parser = size, value_name = "SIZE")]
-    pub max_shard_size: usize,
 }
 
 #[derive(Debug, Subcommand)]
@@ -229,6 +173,7 @@ pub enum Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::export::size;
     use clap::CommandFactory;
 
     #[test]

@@ -1,9 +1,9 @@
 //! `coordinator export`: verifies a checkpoint against the ledger and writes it as a model directory with a model card.
 
-use super::cli::ExportOptions;
 use crate::show::card::{Facts, card, rounding};
 use crate::show::print;
 use anyhow::{Context, bail, ensure};
+use clap::{Args, ValueEnum};
 use quorum_core::config::RunConfig;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_core::text::count;
@@ -16,6 +16,63 @@ use quorum_store::record::skipped::{self, Skipped};
 use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
 use quorum_store::rundir::compared::Comparisons;
 use std::path::{Path, PathBuf};
+
+/// Number format of written weights.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Dtype {
+    /// Half the size of f32.
+    #[default]
+    Bf16,
+    /// Exact.
+    F32,
+}
+
+impl From<Dtype> for quorum_model::SaveDtype {
+    fn from(dtype: Dtype) -> Self {
+        match dtype {
+            Dtype::Bf16 => Self::Bf16,
+            Dtype::F32 => Self::F32,
+        }
+    }
+}
+
+/// `5GB`, `500MB`, `1000000`: powers of 1000, as the Python ecosystem counts them.
+pub(super) fn size(text: &str) -> Result<usize, String> {
+    let text = text.trim();
+    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(digits);
+    let factor = match unit.trim().to_ascii_uppercase().as_str() {
+        "" | "B" => 1,
+        "KB" => 1_000,
+        "MB" => 1_000_000,
+        "GB" => 1_000_000_000,
+        _ => return Err("give bytes, or a number with KB, MB or GB".into()),
+    };
+    let bytes = number.parse::<usize>().ok().and_then(|n| n.checked_mul(factor)).filter(|n| *n > 0);
+    bytes.ok_or_else(|| "give a number above 0, e.g. 5GB".into())
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct ExportOptions {
+    /// Run directory.
+    #[arg(value_name = "RUN_DIR")]
+    pub run_dir: PathBuf,
+    /// New directory for the model.
+    #[arg(long, value_name = "DIR")]
+    pub to: PathBuf,
+    /// Number format of the weights.
+    #[arg(long, value_enum, default_value_t)]
+    pub dtype: Dtype,
+    /// Step of the checkpoint. Default: the newest.
+    #[arg(long, value_name = "N")]
+    pub step: Option<u64>,
+    /// Write only the LoRA adapters, in PEFT format, instead of the merged model.
+    #[arg(long)]
+    pub adapter: bool,
+    /// Maximum size of a weights file, in bytes, KB, MB or GB.
+    #[arg(long, default_value = "5GB", value_parser = size, value_name = "SIZE")]
+    pub max_shard_size: usize,
+}
 
 pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
     print(&write(options, Audience::User)?);

@@ -1,6 +1,6 @@
 //! `coordinator import`: a GGUF file as a model directory.
 
-use super::cli::Dtype;
+use super::export::Dtype;
 use crate::show::print;
 use quorum_model::gguf;
 use std::path::Path;

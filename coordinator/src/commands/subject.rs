@@ -1,7 +1,6 @@
 //! The model that `eval`, `ask` and `answer` query: that of `--model`, or a checkpoint of a run with the run's settings.
 
-use super::cli::{Dtype, ExportOptions};
-use super::export::Audience;
+use super::export::{Audience, Dtype, ExportOptions};
 use super::options::RunOptions;
 use super::output::Inputs;
 use super::scratch::unless_stopped;

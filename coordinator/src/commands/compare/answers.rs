@@ -1,6 +1,6 @@
 //! A model's answers as a file in the format of `coordinator answer`: generated once, supplied by the user, or taken from the pseudo-labels.
 
-use super::{read_lines, write_lines};
+use super::files::{read_lines, write_lines};
 use crate::commands::answer::rows::Row;
 use anyhow::{Context, ensure};
 use quorum_core::vote::VoteRule;

@@ -1,7 +1,7 @@
 //! The rows sampled for one judge, and the judgements so far. A judgement is saved to disk before it counts.
 
+use super::files::{key, read_lines, write_lines};
 use super::pairs::{Comparison, Pair};
-use super::{key, read_lines, write_lines};
 use crate::commands::scratch::read_json;
 use anyhow::Context;
 use quorum_labels::comparison::{JUDGEMENTS, Judgement, draw};

@@ -1,7 +1,8 @@
 //! What is compared: the start model and a checkpoint on held-out rows, or the start model and the pseudo-labels on training rows.
 
+use super::files::key;
 use super::pairs::Comparison;
-use super::{CompareOptions, answers, key, overlap};
+use super::{CompareOptions, answers, overlap};
 use crate::commands::answer::{rows::Row, rows_of};
 use crate::commands::options::RunOptions;
 use crate::commands::output::Inputs;

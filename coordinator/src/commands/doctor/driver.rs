@@ -1,6 +1,6 @@
 //! The GPUs and their driver, as `nvidia-smi` reports them.
 
-use super::{Check, Deadline};
+use super::check::{Check, Deadline};
 use std::process::Command;
 
 const FIX: &str =

@@ -1,6 +1,6 @@
 //! Real training steps of the bundled model, on one device and on all together, against the same step on our CPU kernels.
 
-use super::{Check, Deadline, Finding, together};
+use super::check::{Check, Deadline, Finding, together};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;

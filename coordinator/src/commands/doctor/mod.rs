@@ -1,16 +1,17 @@
 //! `coordinator doctor`: checks that this machine has what a run needs, and suggests a fix for each failure.
 
+mod check;
 mod driver;
 mod gradient;
 
 use super::options::RunOptions;
 use super::scratch::Scratch;
 use crate::show::print;
+use check::{Check, Deadline, Finding, together};
 use clap::Args;
 use gradient::Trial;
-use quorum_cluster::process::ask;
 use quorum_core::text::count;
-use quorum_server::launcher::{CHECK, executable};
+use quorum_server::launcher::executable;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
@@ -22,58 +23,6 @@ pub struct DoctorOptions {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
-}
-
-/// A check's result: details on success, or the problem and its fix.
-type Finding = Result<String, String>;
-
-#[derive(serde::Serialize)]
-struct Check {
-    name: String,
-    /// "ok", "failed" or "skipped".
-    status: &'static str,
-    detail: String,
-}
-
-impl Check {
-    fn of(name: &str, finding: Finding) -> Self {
-        let status = if finding.is_ok() { "ok" } else { "failed" };
-        Self { name: name.to_owned(), status, detail: finding.unwrap_or_else(|wrong| wrong).trim().to_owned() }
-    }
-
-    fn skipped(name: &str, why: &str) -> Self {
-        Self { name: name.to_owned(), status: "skipped", detail: why.to_owned() }
-    }
-
-    fn failed(&self) -> bool {
-        self.status == "failed"
-    }
-}
-
-/// Runs programs until a common deadline.
-#[derive(Clone, Copy)]
-struct Deadline(Instant);
-
-impl Deadline {
-    fn ask(self, command: &mut Command) -> Finding {
-        let late = |output| {
-            if Instant::now() < self.0 {
-                output
-            } else {
-                "it did not finish in time; allow more with --seconds".to_owned()
-            }
-        };
-        ask(command, self.0.saturating_duration_since(Instant::now())).map_err(late)
-    }
-
-    /// Whether the learner can compute on `device`.
-    fn computes(self, backend: &str, device: &str) -> Finding {
-        self.ask(Command::new(executable("learner").map_err(|e| e.to_string())?).args(CHECK).args([
-            device,
-            "--backend",
-            backend,
-        ]))
-    }
 }
 
 pub(super) fn doctor(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<ExitCode> {
@@ -153,16 +102,5 @@ fn engines(run: &RunOptions, deadline: Deadline) -> Vec<Check> {
             deadline.ask(Command::new(worker).args(flags).args(launch).args(run.engine_flags()))
         });
         Check::of(&format!("engine {n}"), found)
-    })
-}
-
-/// Applies `one` to all items in parallel, one thread each.
-fn together<T: Sync, R: Send>(items: &[T], one: impl Fn(&T) -> R + Sync) -> Vec<R> {
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = items.iter().map(|item| scope.spawn(|| one(item))).collect();
-        threads
-            .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect()
     })
 }

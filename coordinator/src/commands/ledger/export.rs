@@ -1,6 +1,6 @@
 //! `coordinator ledger … export`: all responses as a table.
 
-use super::Books;
+use super::books::Books;
 use super::entry::Entry;
 use quorum_core::text::count;
 use quorum_core::types::{Completion, Finish};

@@ -1,10 +1,11 @@
 //! `coordinator ledger … find`: lists matching groups, one per line.
 
-use super::{Books, FindOptions};
+use super::books::Books;
 use anyhow::ensure;
+use clap::Args;
 use quorum_cluster::foreign::printable;
 use quorum_core::text::count;
-use quorum_core::vote::VoteRecord;
+use quorum_core::vote::{Outcome, VoteRecord};
 use quorum_server::web::search::Needle;
 use serde::Serialize;
 use std::fmt::Write;
@@ -12,6 +13,30 @@ use std::fmt::Write;
 /// Maximum length of an excerpt, in characters.
 const EXCERPT: usize = 80;
 const MORE: &str = "there are more: raise --limit, or choose a step with --step";
+
+#[derive(Debug, Clone, Args)]
+pub struct FindOptions {
+    /// Filter by text in the question or answers, by record id, by image name, or by `row N`.
+    #[arg(long, value_name = "TEXT")]
+    pub question: Option<String>,
+    /// Filter by outcome: used, zero_variance, no_majority, below_threshold, above_band or tie.
+    #[arg(long, value_name = "OUTCOME", value_parser = outcome)]
+    pub outcome: Option<Outcome>,
+    /// Filter by step.
+    #[arg(long, value_name = "N")]
+    pub step: Option<u64>,
+    /// Maximum number of groups.
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    pub limit: usize,
+    /// Print a JSON array.
+    #[arg(long)]
+    pub json: bool,
+}
+
+pub(super) fn outcome(text: &str) -> Result<Outcome, String> {
+    let labels = || Outcome::ALL.map(Outcome::label).join(", ");
+    Outcome::ALL.into_iter().find(|o| o.label() == text).ok_or_else(|| format!("there are {}", labels()))
+}
 
 #[derive(Serialize)]
 struct Found<'a> {

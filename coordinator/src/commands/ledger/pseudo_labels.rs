@@ -1,6 +1,6 @@
 //! `coordinator ledger … rescore` for the pool stage: the pseudo-labels that other settings would give, from the teacher's recorded answers.
 
-use super::Books;
+use super::books::Books;
 use super::tally::Right;
 use anyhow::{Context, ensure};
 use quorum_core::{RunConfig, TaskKind};

@@ -1,10 +1,11 @@
 //! `coordinator ledger … rescore`: recomputes the recorded groups' rewards under another rule, or verifies them under the run's own.
 
+use super::books::Books;
 use super::entry::Entry;
 use super::pseudo_labels::Relabelled;
 use super::tally::{Right, Tally, rewarded_answer};
-use super::{Books, RescoreOptions};
 use anyhow::{bail, ensure};
+use clap::Args;
 use quorum_core::RunConfig;
 use quorum_core::answer::Grader;
 use quorum_core::reward::RewardSource;
@@ -18,7 +19,33 @@ use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::fmt::Write;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Clone, Args)]
+pub struct RescoreOptions {
+    /// Reward to use (rollout.reward).
+    #[arg(long, value_name = "NAME")]
+    pub reward: Option<String>,
+    /// Measure pseudo-label accuracy against these JSON lines, each with `row` or `id`, and `answer`.
+    #[arg(long, value_name = "FILE")]
+    pub labels: Option<PathBuf>,
+    /// Inclusive range of steps, e.g. 10..20.
+    #[arg(long, value_name = "A..B", value_parser = steps)]
+    pub steps: Option<Range<u64>>,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Parses a one-based inclusive range (`10..20` or `7`) into the ledger's zero-based, half-open range.
+pub(super) fn steps(text: &str) -> Result<Range<u64>, String> {
+    let (from, to) = text.split_once("..").unwrap_or((text, text));
+    let number = |part: &str| part.trim_start_matches('=').trim().parse::<u64>().ok();
+    match (number(from), number(to)) {
+        (Some(from), Some(to)) if from >= 1 && from <= to => Ok(from - 1..to),
+        _ => Err("give the first and the last step, counted from 1, e.g. 10..20".into()),
+    }
+}
 
 /// The run's configuration with the requested reward, vote and pool settings applied.
 pub(super) fn rule(run_dir: &Path, set: &[String], options: &RescoreOptions) -> anyhow::Result<RunConfig> {

@@ -1,6 +1,6 @@
 //! `coordinator ledger … show`: prints one group as human-readable text.
 
-use super::Books;
+use super::books::Books;
 use super::entry::Entry;
 use super::find::excerpt;
 use anyhow::{Context, ensure};

@@ -2,7 +2,8 @@
 
 use super::ask::about;
 use super::sampled::Asking;
-use super::{Made, Summary, SynthesisInputs};
+use super::summary::Summary;
+use super::synthesis::{Made, SynthesisInputs};
 use crate::show::print;
 use anyhow::ensure;
 use quorum_core::text::count;

@@ -3,7 +3,8 @@
 
 use super::ask::{self, about, identity};
 use super::sampled::{Asking, Response, Sampled, counted};
-use super::{Made, Summary, SynthesisInputs};
+use super::summary::Summary;
+use super::synthesis::{Made, SynthesisInputs};
 use crate::show::print;
 use anyhow::ensure;
 use quorum_core::text::count;

@@ -2,7 +2,8 @@
 
 use super::ask::{self, Written};
 use super::sampled::{Asking, Sampled, counted};
-use super::{Band, Made, Summary, SynthesisInputs};
+use super::summary::Summary;
+use super::synthesis::{Band, Made, SynthesisInputs};
 use crate::show::print;
 use anyhow::ensure;
 use quorum_core::RunConfig;

@@ -1,0 +1,54 @@
+//! A run's ledger together with its questions, which every `coordinator ledger` command reads.
+
+use super::entry::Entry;
+use crate::commands::view::{Looked, look};
+use anyhow::{Context, ensure};
+use quorum_core::TaskKind;
+use quorum_labels::inputs::RunInputs;
+use quorum_store::ledger::{Browser, History};
+use quorum_store::record::images;
+use quorum_store::rundir::LEDGER;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+/// A run's ledger and inputs, opened for reading.
+pub(super) struct Books {
+    pub browser: Browser,
+    pub history: History,
+    pub inputs: Arc<RunInputs>,
+    /// Steps that may have groups: those committed, and the one under way.
+    pub steps: Range<u64>,
+}
+
+impl Books {
+    pub fn open(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -> anyhow::Result<Self> {
+        if let Some(labels) = labels {
+            std::fs::File::open(labels).with_context(|| format!("--labels {}", labels.display()))?;
+        }
+        let Looked { history, inputs, .. } = look(run_dir, data, labels)?;
+        ensure!(
+            !inputs.config.objective.kind.needs_responses(),
+            "run {} learned from worked responses (objective.kind = \"sft\"): it has no votes or rewards",
+            run_dir.display()
+        );
+        let steps = 0..history.committed() + u64::from(!history.open_groups.is_empty());
+        Ok(Self { browser: Browser::new(&run_dir.join(LEDGER)), history, inputs, steps })
+    }
+
+    /// A step's groups with their responses, by prompt index. Skipped prompts are omitted.
+    pub fn groups(&self, step: u64) -> anyhow::Result<Vec<Entry>> {
+        let entries = self.browser.whole_groups(step)?.into_iter().map(Entry::read);
+        entries.filter(|e| e.as_ref().map_or(true, |e| e.vote.pool() > 0)).collect()
+    }
+
+    /// The names of a question's images, if they have any.
+    pub fn images(&self, record: &quorum_data::Record) -> Option<String> {
+        images::joined(images::names(record, self.inputs.file_of(TaskKind::Train)).into_iter().flatten())
+    }
+
+    /// The reference answer of a question, where one is known.
+    pub fn label(&self, row: u64) -> Option<&str> {
+        self.inputs.training_record(row)?.answer.as_deref()
+    }
+}
