@@ -14,3 +14,8 @@ pub(super) fn opened(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
     let history = Ledger::inspect(&ledger)?;
     Ok((history, quorum_hub::bundled::located(quorum_core::config::load_resolved(&run_dir.join(CONFIG), &[])?)))
 }
+
+/// The digest of the run's training data. It is comparable only if the run skipped no rows, because those are not known here.
+pub(super) fn data_digest(history: &History) -> Option<&str> {
+    history.meta.get("set_aside").filter(|n| *n == "0").and(history.meta.get("data_shown")).map(String::as_str)
+}

@@ -1,13 +1,13 @@
 //! `coordinator label`: the voters' fused label for every row of a data set. Nothing is trained. The voters' runs stay beside the output until that is
 //! complete, so the same command resumes.
 
-use super::answer::claim;
 use super::answer::rows::{Row, input_columns, inputs, wide};
 use super::options::RunOptions;
 use super::output::Inputs;
 use super::output::table::{Column, TableFile};
 use super::scratch::{self, unless_stopped};
 use super::voters::{Panel, VotingSetup};
+use super::work_dir;
 use crate::show::print;
 use anyhow::{Context, ensure};
 use clap::Args;
@@ -61,17 +61,12 @@ pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<
     data.notes().iter().for_each(|note| notify(note));
     let run_inputs = RunInputs::new(config, String::new(), data, None, Model::default());
     let work = std::path::absolute(options.to.with_added_extension("work"))?;
-    let lock = claim(&work, "label")?;
+    let lock = work_dir::claim(&work, "label")?;
     let (run, setup) = (run.clone(), VotingSetup { work: work.clone(), within: work.clone(), trains: false, workers });
     let written = unless_stopped(move || labelled(&run_inputs, &panel, &run, &setup))
         .and_then(|(rows, fusion)| write(&output, &rows, &fusion).map(|()| (rows, fusion)));
-    drop(lock);
     let begun = std::fs::read_dir(&work).is_ok_and(|mut all| all.any(|entry| entry.is_ok_and(|e| e.path().is_dir())));
-    if written.is_err() && begun {
-        notify(&format!("the answers so far are kept in {}; the command that started them resumes", work.display()));
-    } else if let Err(error) = std::fs::remove_dir_all(&work) {
-        tracing::warn!("cannot remove {}: {error}", work.display());
-    }
+    work_dir::release(lock, &work, written.is_err() && begun);
     let (rows, fusion) = written?;
     voters::lines(&fusion).iter().for_each(|line| print(line));
     let missing = rows.iter().filter(|row| row.label().is_none()).count();

@@ -40,6 +40,7 @@ mod view;
 mod vote;
 mod voters;
 mod watch;
+mod work_dir;
 
 pub use cli::{Cli, Command};
 pub use help::parse_or_exit;

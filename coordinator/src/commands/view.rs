@@ -8,7 +8,7 @@ use quorum_preflight::prepare::looked_at;
 use quorum_server::web::{Caller, Plain, Source, local_names, router, welcoming};
 use quorum_store::ledger::{History, Recovery, recover, supervised_per_step};
 use quorum_store::rundir::LEDGER;
-use std::net::ToSocketAddrs;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -36,10 +36,7 @@ pub(super) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -
         config.data.train_labels = labels.display().to_string();
     }
     let mut recovery = recover(&history, supervised_per_step(&config))?;
-    // The digest is comparable only if the run skipped no rows, because those are not known here.
-    let whole = history.meta.get("set_aside").is_some_and(|n| n == "0");
-    let seen = history.meta.get("data_shown").filter(|_| whole);
-    let (inputs, gone) = looked_at(config, seen.map(String::as_str))?;
+    let (inputs, gone) = looked_at(config, super::at_rest::data_digest(&history))?;
     inputs.teacher.remember(std::mem::take(&mut recovery.taught));
     let note = gone.map(|e| {
         format!("questions and images are not shown, because the run's data was not found ({e}); give its new path with --data PATH")
@@ -65,13 +62,19 @@ pub(super) fn source_of(run_dir: &Path, looked: Looked) -> anyhow::Result<Arc<So
     Ok(Source::at_rest(&run_dir.join(LEDGER), inputs, &run_id, run_dir, evaluations, note, halted))
 }
 
-pub(super) fn view(run_dirs: &[PathBuf], http: &str, data: Option<&Path>) -> anyhow::Result<()> {
-    let address = http.to_socket_addrs().ok().and_then(|mut a| a.next());
-    let address = address.ok_or_else(|| anyhow!("--http {http} is no address; give HOST:PORT, e.g. 127.0.0.1:7071"))?;
+/// Parses `--http`, which must be a loopback address. `example` and `advice` complete the errors.
+pub(super) fn loopback(http: &str, example: &str, advice: &str) -> anyhow::Result<SocketAddr> {
+    let address = http.to_socket_addrs().ok().and_then(|mut all| all.next());
+    let address = address.ok_or_else(|| anyhow!("--http {http} is no address; give HOST:PORT, e.g. {example}"))?;
     ensure!(
         address.ip().is_loopback(),
-        "--http {http} is not a loopback address, and the dashboard has no token: use a loopback address, and an SSH tunnel from elsewhere"
+        "--http {http} is not a loopback address{advice}, and an SSH tunnel from elsewhere"
     );
+    Ok(address)
+}
+
+pub(super) fn view(run_dirs: &[PathBuf], http: &str, data: Option<&Path>) -> anyhow::Result<()> {
+    let address = loopback(http, "127.0.0.1:7071", ", and the dashboard has no token: use a loopback address")?;
     ensure!(run_dirs.len() <= MOST, "{} runs are too many to compare; give at most {MOST}", run_dirs.len());
     let mut sources = run_dirs.iter().map(|dir| source(dir, data)).collect::<anyhow::Result<Vec<_>>>()?.into_iter();
     let first = sources.next().ok_or_else(|| anyhow!("give the directory of a run"))?;

@@ -8,8 +8,9 @@ use super::output::table::TableFile;
 use super::scratch::without_steps;
 use super::subject::Subject;
 use super::subrun::{Subruns, run_forwarding_signals};
+use super::work_dir;
 use crate::show::print;
-use anyhow::{Context, bail, ensure};
+use anyhow::ensure;
 use clap::Args;
 use quorum_cluster::logging;
 use quorum_core::RunConfig;
@@ -17,7 +18,6 @@ use quorum_core::text::count;
 use quorum_labels::sample_only::SampleOnly;
 use quorum_store::rundir::LEDGER;
 use rows::Row;
-use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
 /// Name of the run directory inside the work directory.
@@ -55,20 +55,12 @@ pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Resul
     let output = TableFile::new(&options.to, &subject.inputs(&config).data(folder))?;
     let config = run.fetched(config, false)?;
     let work = options.to.with_added_extension("work");
-    let lock = claim(&work, "answer")?;
+    let lock = work_dir::claim(&work, "answer")?;
     let rows = subject
         .with_weights(config, &work)
         .and_then(|(_, config)| rows_of(&Subruns::new(run, options.workers), &config, options.samples, &work))
         .and_then(|rows| output.write(&rows, &rows::columns(&rows, options.samples > 0)).map(|()| rows));
-    drop(lock);
-    if rows.is_err() && work.join(RUN).join(LEDGER).exists() {
-        logging::notify(&format!(
-            "the answers so far are kept in {}; the command that started them resumes",
-            work.display()
-        ));
-    } else if let Err(error) = fs::remove_dir_all(&work) {
-        tracing::warn!("cannot remove {}: {error}", work.display());
-    }
+    work_dir::release(lock, &work, rows.is_err() && work.join(RUN).join(LEDGER).exists());
     summarize(&rows?, &options.to, run.short_answers)
 }
 
@@ -80,19 +72,6 @@ pub(super) fn rows_of(subruns: &Subruns, given: &RunConfig, samples: u32, work: 
     let kind = if samples == 0 { SampleOnly::Greedy } else { SampleOnly::Vote };
     run_forwarding_signals(&mut subruns.sample(&config, kind)?)?;
     rows::load(&dir)
-}
-
-/// Creates and locks the work directory of `command`. It is deleted afterwards, so it must not contain user files.
-pub(super) fn claim(work: &Path, command: &str) -> anyhow::Result<File> {
-    let mark = work.join(format!("{command}.lock"));
-    let foreign = !mark.exists() && fs::read_dir(work).is_ok_and(|mut entries| entries.next().is_some());
-    ensure!(!foreign, "{} is needed for unfinished work but holds other files; choose another --to", work.display());
-    let lock = fs::create_dir_all(work).and_then(|()| File::create(mark));
-    let lock = lock.with_context(|| format!("cannot write to {}", work.display()))?;
-    if let Err(TryLockError::WouldBlock) = lock.try_lock() {
-        bail!("another `coordinator {command}` is using {}; wait for it, or choose another --to", work.display());
-    }
-    Ok(lock)
 }
 
 fn summarize(rows: &[Row], to: &Path, short_answers: bool) -> anyhow::Result<()> {

@@ -14,14 +14,14 @@ mod sides;
 
 use super::eval::judge::Judge;
 use super::options::RunOptions;
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::{ArgGroup, Args, value_parser};
 use page::{Conclude, Page};
 use quorum_store::rundir::compared::{COMPARE, Comparisons};
 use sample::{Judged, Sample};
 use sheet::Sheet;
 use sides::Sides;
-use std::fs::{self, File, TryLockError};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -129,11 +129,9 @@ pub(super) fn compare(run: &RunOptions, options: &CompareOptions) -> anyhow::Res
 /// Creates and locks the run's comparisons folder.
 fn claim(run_dir: &Path) -> anyhow::Result<File> {
     let dir = run_dir.join(COMPARE);
-    let lock = fs::create_dir_all(&dir).and_then(|()| File::create(dir.join("lock")));
-    let lock =
-        lock.with_context(|| format!("cannot write to {}; compare a writable copy of the run", dir.display()))?;
-    if let Err(TryLockError::WouldBlock) = lock.try_lock() {
-        bail!("another `coordinator compare` is using {}; finish or stop it first", run_dir.display());
-    }
-    Ok(lock)
+    super::work_dir::lock(&dir, "lock")
+        .with_context(|| format!("cannot write to {}; compare a writable copy of the run", dir.display()))?
+        .with_context(|| {
+            format!("another `coordinator compare` is using {}; finish or stop it first", run_dir.display())
+        })
 }

@@ -2,7 +2,7 @@
 
 use super::pairs::Choice;
 use super::sample::Sample;
-use anyhow::{Context, anyhow, ensure};
+use anyhow::Context;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
@@ -16,7 +16,7 @@ use quorum_core::text::count;
 use quorum_server::web::{Caller, POLICY, Plain, local_names, welcoming};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::net::{TcpListener, ToSocketAddrs};
+use std::net::TcpListener;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -65,13 +65,7 @@ pub(super) struct Page(TcpListener);
 
 impl Page {
     pub fn bind(http: Option<&str>) -> anyhow::Result<Self> {
-        let given = http.unwrap_or(USUAL);
-        let address = given.to_socket_addrs().ok().and_then(|mut all| all.next());
-        let address = address.ok_or_else(|| anyhow!("--http {given} is no address; give HOST:PORT, e.g. {USUAL}"))?;
-        ensure!(
-            address.ip().is_loopback(),
-            "--http {given} is not a loopback address: use one, and an SSH tunnel from elsewhere"
-        );
+        let address = crate::commands::view::loopback(http.unwrap_or(USUAL), USUAL, ": use one")?;
         // The default port may be in use by another run's comparison.
         let listener = TcpListener::bind(address)
             .or_else(|e| if http.is_none() { TcpListener::bind((address.ip(), 0)) } else { Err(e) });

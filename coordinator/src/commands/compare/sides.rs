@@ -182,13 +182,8 @@ fn questions(config: &RunConfig, history: &History, candidate: &Candidate, by_la
     }
     let moved = "if the training data has moved, give --set data.train=PATH";
     let mut data = opened.context(moved)?;
-    // The digest is comparable only if the run skipped no rows, because those are not known here.
-    let whole = history.meta.get("set_aside").is_some_and(|n| n == "0");
-    ensure!(
-        !whole || history.meta.get("data_shown").is_none_or(|seen| *seen == data.shown_digest()),
-        "{} holds other questions or images than the run had; {moved}",
-        config.data.train
-    );
+    let same = at_rest::data_digest(history).is_none_or(|seen| seen == data.shown_digest());
+    ensure!(same, "{} holds other questions or images than the run had; {moved}", config.data.train);
     if by_labels && !config.data.train_labels.is_empty() {
         data.attach_labels(config.data.train_labels.as_ref()).context("data.train_labels")?;
     }

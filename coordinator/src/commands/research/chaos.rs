@@ -6,7 +6,8 @@ use crate::commands::subrun::{Subruns, run_quietly};
 use crate::show::print;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use quorum_cluster::os::{self, dies_with_us};
+use quorum_cluster::os;
+use quorum_cluster::process::{Child, dies_with_us};
 use quorum_core::RunConfig;
 use quorum_core::seed::Stream;
 use quorum_core::shell;
@@ -18,13 +19,11 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitCode};
+use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 /// Exit status if the two runs' results differ.
 const APART: u8 = 4;
-/// Interval between polls of the run.
-const GLANCE: Duration = Duration::from_millis(20);
 /// A child that dies more often than this within a minute fails the run, so beyond this count the coordinator is killed instead.
 const DEATHS: u32 = 3;
 /// Maximum pause, in heartbeats. A process counts as lost after five.
@@ -142,7 +141,7 @@ impl Test {
         let mut coordinator = self.start(dir)?;
         for _ in 0..self.kills {
             let pause = 2.0 * seconds / f64::from(self.kills) * self.uniform();
-            if let Some(end) = self.ended(&mut coordinator, dir, Some(Duration::from_secs_f64(pause)))? {
+            if let Some(end) = self.ended(&mut coordinator, dir, Duration::from_secs_f64(pause))? {
                 ensure!(end, "it is over, but has no report");
                 return Ok(done);
             }
@@ -160,8 +159,7 @@ impl Test {
                 slow(pid, time);
             } else if name == "coordinator" || *died > DEATHS {
                 "coordinator".clone_into(&mut name);
-                coordinator.kill().context("the coordinator cannot be killed")?;
-                coordinator.wait().context("the coordinator does not end")?;
+                coordinator.kill_and_wait();
                 deaths.clear();
                 coordinator = self.start(dir)?;
             } else {
@@ -169,7 +167,8 @@ impl Test {
             }
             *done.entry(format!("{name} {blow:?}").to_lowercase()).or_default() += 1;
         }
-        self.ended(&mut coordinator, dir, None)?;
+        // Waiting without a limit is safe, because every wait inside the run has a deadline.
+        self.ended(&mut coordinator, dir, Duration::MAX)?;
         Ok(done)
     }
 
@@ -180,22 +179,15 @@ impl Test {
         // SIGKILL ends the child even while it is paused.
         dies_with_us(&mut command, libc::SIGKILL);
         command.stdout(log.try_clone()?).stderr(log);
-        command.spawn().context("cannot start this program again")
+        Child::spawn(&mut command).context("cannot start this program again")
     }
 
     /// Waits for the run to exit and returns whether it wrote a report; `None` if it is still running after `within`.
-    fn ended(&self, run: &mut Child, dir: &Path, within: Option<Duration>) -> anyhow::Result<Option<bool>> {
-        let began = Instant::now();
-        // Waiting without a limit is safe, because every wait inside the run has a deadline.
-        while within.is_none_or(|limit| began.elapsed() < limit) {
-            if let Some(status) = run.try_wait()? {
-                let message = last_line(&self.dir.join("disturbed.log"));
-                ensure!(status.success(), "disturbed, the run ended with {status}: {message}");
-                return Ok(Some(dir.join(REPORT).exists()));
-            }
-            std::thread::sleep(GLANCE);
-        }
-        Ok(None)
+    fn ended(&self, run: &mut Child, dir: &Path, within: Duration) -> anyhow::Result<Option<bool>> {
+        let Some(status) = run.wait(within) else { return Ok(None) };
+        let message = last_line(&self.dir.join("disturbed.log"));
+        ensure!(status.success(), "disturbed, the run ended with {status}: {message}");
+        Ok(Some(dir.join(REPORT).exists()))
     }
 }
 

@@ -1,0 +1,32 @@
+//! Locks the directory in which a command keeps unfinished work, and removes it afterwards.
+
+use anyhow::{Context, ensure};
+use quorum_cluster::logging::notify;
+use std::fs::{self, File, TryLockError};
+use std::path::Path;
+
+/// Creates `dir` and locks the file `name` in it; `None` if another process holds the lock.
+pub(super) fn lock(dir: &Path, name: &str) -> std::io::Result<Option<File>> {
+    let file = fs::create_dir_all(dir).and_then(|()| File::create(dir.join(name)))?;
+    Ok((!matches!(file.try_lock(), Err(TryLockError::WouldBlock))).then_some(file))
+}
+
+/// Creates and locks the work directory of `command`. It is deleted afterwards, so it must not contain user files.
+pub(super) fn claim(work: &Path, command: &str) -> anyhow::Result<File> {
+    let (mark, shown) = (format!("{command}.lock"), work.display());
+    let foreign = !work.join(&mark).exists() && fs::read_dir(work).is_ok_and(|mut entries| entries.next().is_some());
+    ensure!(!foreign, "{shown} is needed for unfinished work but holds other files; choose another --to");
+    lock(work, &mark).with_context(|| format!("cannot write to {shown}"))?.with_context(|| {
+        format!("another `coordinator {command}` is using {shown}; wait for it, or choose another --to")
+    })
+}
+
+/// Unlocks a work directory, and removes it unless the command can resume from it.
+pub(super) fn release(lock: File, work: &Path, resumable: bool) {
+    drop(lock);
+    if resumable {
+        notify(&format!("the answers so far are kept in {}; the command that started them resumes", work.display()));
+    } else if let Err(error) = fs::remove_dir_all(work) {
+        tracing::warn!("cannot remove {}: {error}", work.display());
+    }
+}
