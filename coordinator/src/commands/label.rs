@@ -61,7 +61,7 @@ pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<
     data.notes().iter().for_each(|note| notify(note));
     let run_inputs = RunInputs::new(config, String::new(), data, None, Model::default());
     let work = std::path::absolute(options.to.with_added_extension("work"))?;
-    let lock = work_dir::claim(&work, "label")?;
+    let lock = work_dir::claim(&work, "label", |_| false)?;
     let (run, setup) = (run.clone(), VotingSetup { work: work.clone(), within: work.clone(), trains: false, workers });
     let written = unless_stopped(move || labelled(&run_inputs, &panel, &run, &setup))
         .and_then(|(rows, fusion)| write(&output, &rows, &fusion).map(|()| (rows, fusion)));

@@ -55,7 +55,7 @@ pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Resul
     let output = TableFile::new(&options.to, &subject.inputs(&config).data(folder))?;
     let config = run.fetched(config, false)?;
     let work = options.to.with_added_extension("work");
-    let lock = work_dir::claim(&work, "answer")?;
+    let lock = work_dir::claim(&work, "answer", |_| false)?;
     let rows = subject
         .with_weights(config, &work)
         .and_then(|(_, config)| rows_of(&Subruns::new(run, options.workers), &config, options.samples, &work))

@@ -13,6 +13,7 @@ pub use synthesis::SynthesizeOptions;
 
 use crate::commands::options::RunOptions;
 use crate::commands::output::{Inputs, Output};
+use crate::commands::work_dir;
 use crate::show::print;
 use anyhow::{Context, ensure};
 use ask::Mode;
@@ -23,7 +24,8 @@ use quorum_preflight::prepare::unusual::of_data;
 use quorum_preflight::prepare::{RunRequest, configuration, training_data};
 use sampled::Asker;
 use std::cell::Cell;
-use std::path::PathBuf;
+use std::fs::File;
+use std::path::Path;
 use summary::Summary;
 use synthesis::{Made, SynthesisInputs};
 
@@ -49,10 +51,8 @@ pub fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Resu
         "--mode {} asks about images, and some records have none",
         options.mode.name()
     );
-    let mut work = options.to.as_os_str().to_owned();
-    work.push(".work");
-    let work = PathBuf::from(work);
-    std::fs::create_dir_all(&work).with_context(|| format!("cannot make {}", work.display()))?;
+    let work = options.to.with_added_extension("work");
+    let lock = claim(&work)?;
     let asker = Asker { options: run, config: &config, work: work.clone(), seconds: Cell::default() };
     let synthesis = SynthesisInputs { asker, from, options };
     let (made, summary) = match options.mode {
@@ -65,10 +65,22 @@ pub fn synthesize(run: &RunOptions, options: &SynthesizeOptions) -> anyhow::Resu
     let Summary { written, valid, new, answerable, .. } = summary;
     print(&format!("{written} written, {valid} valid, {new} new, {answerable} answerable"));
     publish(&files, made, &summary)?;
+    drop(lock);
     // What was sampled is no longer needed.
     std::fs::remove_dir_all(&work).with_context(|| work.display().to_string())?;
     print(&format!("{selected} in {to}; train on them with --data {to}{}", options.mode.learned()));
     Ok(())
+}
+
+/// Claims the work directory. One from an earlier release has no lock file, and is recognised by holding nothing but rounds of prompts. A round
+/// writes `NAME.parquet`, then `NAME.toml`, then the run `NAME`.
+fn claim(work: &Path) -> anyhow::Result<File> {
+    work_dir::claim(work, "synthesize", |entry| {
+        let has = |extension| entry.with_extension(extension).is_file();
+        let named =
+            ["ask", "answer", "check", "describe"].iter().any(|round| entry.with_extension("").ends_with(round));
+        named && has("parquet") && entry.extension().map_or(has("toml"), |e| e == "parquet" || e == "toml")
+    })
 }
 
 /// Writes the data set, its summary and the sources file, which has one line per question.
@@ -79,4 +91,35 @@ fn publish([data, sources, totals]: &[Output; 3], made: Vec<Made>, summary: &Sum
     totals.write(serde_json::to_string_pretty(summary)? + "\n")?;
     // Write the data set last, because its presence marks completion.
     data.write_with(|draft| Ok(write_parquet(draft, &records)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_work_directory_of_synthesize_is_claimed() {
+        for (files, own) in [
+            ("", true),
+            ("ask.parquet", true),
+            ("describe.parquet describe.toml describe/ledger.db", true),
+            ("ask.parquet ask.toml ask/ledger.db check.parquet answer.parquet answer.toml", true),
+            ("synthesize.lock ask.parquet ask.toml ask/ledger.db", true),
+            ("notes.txt", false),
+            ("mine.parquet", false),
+            ("ask/notes.txt", false),
+            ("ask.parquet ask/notes.txt", false),
+            ("ask.parquet ask.toml ask.txt", false),
+            ("answer.lock run/ledger.db", false),
+        ] {
+            let work = tempfile::tempdir().unwrap();
+            for file in files.split_whitespace().map(|name| work.path().join(name)) {
+                std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+                File::create(file).unwrap();
+            }
+            let (first, second) = (claim(work.path()), claim(work.path()).unwrap_err().to_string());
+            assert_eq!((first.is_ok(), work.path().join("synthesize.lock").exists()), (own, own), "{files}");
+            assert!(second.contains(if own { "is using" } else { "holds other files" }), "{files}: {second}");
+        }
+    }
 }
