@@ -1,6 +1,6 @@
 //! How fast answers are compared, in processor time: pairs a second for plain ones and for LaTeX, and the slowest of long and nested ones.
 
-use crate::speed::cpu_seconds;
+use crate::measure::cpu_seconds;
 use anyhow::{Context, ensure};
 use quorum_core::answer::{Notation, canonical_in, equivalent};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! Provoked collapses beside healthy runs: how far accuracy falls without labels, when the sentinel would have stopped the run, and how good its
 //! chosen checkpoint is. Runs continue to their end, and the sentinel is replayed on their steps twice: without and with held-out answers.
 
-use crate::gain::{build, cargo, coordinator, finish};
+use crate::programs::{build, cargo, coordinator, finish};
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use quorum_coordinator::ledger::{History, Ledger, Recovery, recover, supervised_per_step};

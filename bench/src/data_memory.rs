@@ -1,6 +1,7 @@
 //! The coordinator's peak memory and time in a one-step run on many large images, beside `plan`'s estimate. Linux only.
 
-use crate::gain::coordinator;
+use crate::measure::peak_rss_kb;
+use crate::programs::coordinator;
 use anyhow::{Context, ensure};
 use parquet::basic::Compression;
 use parquet::data_type::{ByteArray, ByteArrayType};
@@ -115,9 +116,7 @@ fn peak_bytes(dir: &Path) -> anyhow::Result<f64> {
             child.kill()?;
         }
         let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default();
-        peak = peak.max(
-            status.lines().find_map(|l| l.strip_prefix("VmHWM:")?.trim_end_matches("kB").trim().parse::<u64>().ok()),
-        );
+        peak = peak.max(peak_rss_kb(&status));
         std::thread::sleep(Duration::from_millis(20));
     }
 }

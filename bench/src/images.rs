@@ -1,6 +1,7 @@
 //! Photographs to patches, as workers and learner prepare them: JPEG hashed, decoded, turned, resized and cut for Qwen2.5-VL. One thread, processor time.
 
-use crate::speed::{cpu_seconds, model_config};
+use crate::measure::cpu_seconds;
+use crate::speed::model_config;
 use anyhow::{Context, ensure};
 use image::codecs::jpeg::JpegEncoder;
 use image::{Rgb, RgbImage};

@@ -1,6 +1,8 @@
 //! Peak memory of a training step, and the time to load weights. Each `memory` measurement runs two whole steps (forward, backward,
 //! AdamW) of one batch in its own process. The weights are synthetic, with the shapes of Qwen2.5-0.5B, or read from a model directory.
 
+use crate::measure::{median, peak_rss_kb, timings};
+use crate::speed::model_config;
 use anyhow::{Context, ensure};
 use quorum_core::config::{LoraSection, Precision, TrainSection};
 use quorum_engine::{AdamW, Engine, Pack, PackScores, PolicyDist, Trainer, tune_allocator};
@@ -8,7 +10,7 @@ use quorum_model::{
     Checkpoint, EncodedPrompt, FrozenSource, Layout, ModelConfig, Partition, RawTensor, SaveDtype, StoredWeights,
 };
 use serde::Serialize;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
@@ -147,8 +149,7 @@ fn open(args: &Args, mode: Mode) -> anyhow::Result<(ModelConfig, Engine, Vec<f32
 }
 
 fn made_up(train: &TrainSection, threads: usize) -> anyhow::Result<(ModelConfig, Engine, Vec<f32>)> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("configs/Q05/config.json");
-    let config = ModelConfig::from_json(&std::fs::read(&path).with_context(|| path.display().to_string())?)?;
+    let config = model_config("Q05")?;
     let layout = Arc::new(Layout::of(&config));
     let parts = Partition::of(&config, &layout, train)?;
     let mut loader = Engine::loader(&config, parts.clone(), true, threads)?;
@@ -214,7 +215,9 @@ pub fn load(args: &LoadArgs) -> anyhow::Result<()> {
         .collect();
     let train = train(Mode::Lora, 8);
     let parts = Partition::of(&model.config, &model.layout, &train)?;
-    let read = median(args.repeats, || {
+    let seconds =
+        |work: &mut dyn FnMut() -> anyhow::Result<()>| timings(args.repeats, work).map(|[_, wall]| median(wall) / 1e3);
+    let read = seconds(&mut || {
         let mut n = 0;
         for f in &files {
             n += std::fs::read(f)?.len();
@@ -222,11 +225,11 @@ pub fn load(args: &LoadArgs) -> anyhow::Result<()> {
         ensure!(n > 0, "no *.safetensors in {}", args.model.display());
         Ok(())
     })?;
-    let flat_seconds = median(args.repeats, || {
+    let flat_seconds = seconds(&mut || {
         ensure!(!model.load_weights()?.is_empty(), "no weights");
         Ok(())
     })?;
-    let frozen = median(args.repeats, || {
+    let frozen = seconds(&mut || {
         let stored = StoredWeights::open(&args.model, &model.layout, model.config.tie_word_embeddings)?;
         let source = FrozenSource::new(stored, &parts);
         let mut loader = Engine::loader(&model.config, parts.clone(), source.bf16(), args.threads)?;
@@ -242,21 +245,7 @@ pub fn load(args: &LoadArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn median(n: usize, mut f: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result<f64> {
-    f()?;
-    let mut all = Vec::new();
-    for _ in 0..n.max(1) {
-        let start = Instant::now();
-        f()?;
-        all.push(start.elapsed().as_secs_f64());
-    }
-    all.sort_by(f64::total_cmp);
-    Ok(all[all.len() / 2])
-}
-
 fn peak_rss_mb() -> anyhow::Result<f64> {
     let status = std::fs::read_to_string("/proc/self/status").context("this benchmark needs Linux: it reads /proc")?;
-    let line = status.lines().find_map(|l| l.strip_prefix("VmHWM:")).context("VmHWM in /proc/self/status")?;
-    let kb: f64 = line.trim().trim_end_matches("kB").trim().parse()?;
-    Ok(kb / 1024.0)
+    Ok(peak_rss_kb(&status).context("VmHWM in /proc/self/status")? as f64 / 1024.0)
 }

@@ -1,7 +1,7 @@
 //! This processor's peak rates of in-register multiply-adds and memory reads, on one core and on all. They show how far a measured
 //! speed is from the hardware limit.
 
-use crate::speed::cpu_seconds;
+use crate::measure::cpu_seconds;
 use quorum_engine::instruction_set;
 use serde::Serialize;
 #[cfg(target_arch = "aarch64")]

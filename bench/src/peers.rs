@@ -1,6 +1,6 @@
 //! Speed beside PyTorch, vLLM or an earlier build: both sides in turn, each in a process of its own, so that a ratio is of one moment of the machine. Prints a table.
 
-use crate::fanout::median;
+use crate::measure::median;
 use crate::peak::cpu_model;
 use anyhow::{Context, ensure};
 use quorum_engine::instruction_set;

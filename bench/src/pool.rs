@@ -1,6 +1,6 @@
 //! Time and memory of the pool stage on synthetic rows that all have the same question.
 
-use crate::speed::{cpu_seconds, peak_rss_mb};
+use crate::measure::{cpu_seconds, peak_rss_mb};
 use anyhow::ensure;
 use quorum_core::config::PoolSection;
 use quorum_core::pool::{BLOCK, Features, Row, pseudo_labels};

@@ -1,7 +1,8 @@
 //! Whether `coordinator probe` orders data sets as training then does. Six are made of the bundled questions, and each is trained on by a short form of the
 //! bundled recipe.
 
-use crate::gain::{Gained, build, coordinator, finish};
+use crate::gain::Gained;
+use crate::programs::{build, coordinator, finish};
 use anyhow::Context;
 use image::{ImageFormat, RgbImage};
 use quorum_data::augmentation::{self, AugmentationConfig};

@@ -1,6 +1,7 @@
 //! Speed of the engine alone on random weights: one thread, process CPU time. The workloads are those of the PyTorch peers
 //! (`bench/peers/`), the configurations T (text), V (vision-language), L (larger text), S135 (SmolLM2-135M) and Q05 (Qwen2.5-0.5B).
 
+use crate::measure::{peak_rss_mb, timings};
 use anyhow::{Context, ensure};
 use quorum_core::config::Precision;
 use quorum_core::digest::params_digest;
@@ -101,7 +102,7 @@ pub fn train(args: &Args) -> anyhow::Result<()> {
     let weight = -1.0 / (shape.sequences * rest) as f32;
     let objective = |_: usize, s: &PackScores| s.logprobs.iter().map(|l| vec![weight; l.len()]).collect::<Vec<_>>();
     let policy = PolicyDist::unmasked();
-    let times = measure(args.repeats, || {
+    let times = timings(args.repeats, || {
         trainer.accumulate(&weights, &packs, &policy, &objective)?;
         trainer.step(&mut weights, 1e-6)?;
         Ok(())
@@ -133,7 +134,7 @@ pub fn decode(args: &Args) -> anyhow::Result<()> {
         })
         .collect();
     let mut groups = Vec::new();
-    let times = measure(args.repeats, || {
+    let times = timings(args.repeats, || {
         groups = engine.generate(&weights, &requests, &|| false)?;
         Ok(())
     })?;
@@ -245,39 +246,6 @@ pub(crate) fn prompt(config: &ModelConfig, text: usize, salt: usize) -> EncodedP
         positions: [line.clone(), line.clone(), line],
         images,
     }
-}
-
-/// Milliseconds of each repeat, sorted: of the processor, and on the clock.
-fn measure(repeats: usize, mut work: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result<[Vec<f64>; 2]> {
-    work()?;
-    let mut times = [Vec::new(), Vec::new()];
-    for _ in 0..repeats.max(1) {
-        let (start, clock) = (cpu_seconds(), std::time::Instant::now());
-        work()?;
-        times[0].push((cpu_seconds() - start) * 1e3);
-        times[1].push(clock.elapsed().as_secs_f64() * 1e3);
-    }
-    times.iter_mut().for_each(|times| times.sort_by(f64::total_cmp));
-    Ok(times)
-}
-
-/// Processor time of this process.
-pub(crate) fn cpu_seconds() -> f64 {
-    let mut t = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the pointer is valid for the call.
-    unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &mut t) };
-    t.tv_sec as f64 + t.tv_nsec as f64 * 1e-9
-}
-
-pub(crate) fn peak_rss_mb() -> f64 {
-    // SAFETY: an all-zero rusage is valid, and the pointer is valid for the call.
-    let usage = unsafe {
-        let mut usage: libc::rusage = std::mem::zeroed();
-        libc::getrusage(libc::RUSAGE_SELF, &mut usage);
-        usage
-    };
-    // macOS counts bytes, Linux KiB.
-    usage.ru_maxrss as f64 / if cfg!(target_os = "macos") { 1024.0 * 1024.0 } else { 1024.0 }
 }
 
 fn print(

@@ -1,6 +1,6 @@
 //! Single-thread CPU time of a frozen vision tower on one augmentation of an image, computed and read from the cache.
 
-use crate::speed::cpu_seconds;
+use crate::measure::cpu_seconds;
 use anyhow::{Context, ensure};
 use quorum_core::config::TrainSection;
 use quorum_data::{Limits, decode};

@@ -1,7 +1,8 @@
 //! The same lengths through the real engine with random weights: batch after batch, and with a new response for each that ends.
 
 use super::lengths;
-use crate::speed::{cpu_seconds, open, prompt};
+use crate::measure::cpu_seconds;
+use crate::speed::{open, prompt};
 use quorum_core::config::Precision;
 use quorum_core::task::TaskKind;
 use quorum_engine::{GenRequest, PolicyDist, Rollout, SampleKey, Sampling};

@@ -10,6 +10,7 @@ mod proxy;
 #[cfg(test)]
 mod tests;
 
+use crate::measure::median;
 use anyhow::ensure;
 use cluster::{Client, Cluster};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
@@ -143,10 +144,4 @@ fn moved(page: &PrometheusHandle, transport: &str) -> f64 {
     let text = page.render();
     let line = text.lines().find_map(|line| line.strip_prefix(&name)).unwrap_or_default();
     line.trim().parse().unwrap_or(0.0)
-}
-
-/// The middle one, the upper of two; NaN of none.
-pub(crate) fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }

@@ -1,6 +1,7 @@
 //! A run directory of made-up steps, written through the real ledger, and how long the page takes to show it.
 
 use super::{get, steps_path};
+use crate::programs::{Running, coordinator};
 use anyhow::{Context, ensure};
 use prost::Message;
 use quorum_coordinator::ledger::{Ledger, Write};
@@ -11,7 +12,7 @@ use quorum_proto::v1;
 use serde_json::{Map, Value, json};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 /// Arguments of `history`.
@@ -45,7 +46,7 @@ const ABSENT: [&str; 3] = ["groups_quarantined", "nonfinite", "all_reduce_second
 
 /// Makes the run directory if it is not there, and times the page over it.
 pub fn run(args: &Args) -> anyhow::Result<()> {
-    let program = std::env::current_exe()?.with_file_name("coordinator");
+    let program = coordinator()?;
     if !args.dir.exists() {
         let began = Instant::now();
         make(args, &program)?;
@@ -87,9 +88,7 @@ fn make(args: &Args, program: &Path) -> anyhow::Result<()> {
     ];
     let mut command = Command::new(program);
     command.arg("config");
-    for set in &sets {
-        command.args(["--set", set]);
-    }
+    command.args(sets.iter().flat_map(|set| ["--set", set]));
     let out = command.output().with_context(|| format!("{}: build it first", program.display()))?;
     ensure!(out.status.success(), "coordinator config: {}", String::from_utf8_lossy(&out.stderr));
     std::fs::write(args.dir.join("config.resolved.toml"), out.stdout)?;
@@ -181,17 +180,7 @@ fn body() -> Vec<u8> {
     v1::GroupMsg { completions: (0..SAMPLES).map(completion).collect(), ..v1::GroupMsg::default() }.encode_to_vec()
 }
 
-/// `coordinator view`, ended on drop.
-struct View(Child);
-
-impl Drop for View {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn start(args: &Args, program: &Path) -> anyhow::Result<(View, String)> {
+fn start(args: &Args, program: &Path) -> anyhow::Result<(Running, String)> {
     let mut child = Command::new(program)
         .arg("view")
         .arg(&args.dir)
@@ -201,7 +190,7 @@ fn start(args: &Args, program: &Path) -> anyhow::Result<(View, String)> {
         .spawn()
         .with_context(|| format!("{}: build it first", program.display()))?;
     let out = child.stdout.take().context("no output")?;
-    let view = View(child);
+    let view = Running(child);
     let mut line = String::new();
     BufReader::new(out).read_line(&mut line)?;
     let address = line.strip_prefix("http://").and_then(|l| l.split('/').next());

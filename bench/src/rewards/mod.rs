@@ -3,7 +3,8 @@
 mod table;
 
 use crate::collapse::trip_of;
-use crate::gain::{Gained, LABELS, build, coordinator, finish};
+use crate::gain::{Gained, LABELS};
+use crate::programs::{build, coordinator, finish};
 use anyhow::{Context, bail};
 use serde::Serialize;
 use serde_json::Value;

@@ -2,12 +2,13 @@
 //! with different sample counts, and then predict the step times of the other runs.
 
 use super::cost::{self, Job, Machines, Step};
+use crate::programs::{Running, coordinator};
 use crate::swarm::process::Coordinator;
 use anyhow::{Context, bail, ensure};
 use serde::Serialize;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -183,28 +184,14 @@ fn machines(args: &Args, shape: Shape, rates: &Rates) -> Machines {
 
 /// Bytes of a version, from `coordinator plan`.
 fn weight_bytes(args: &Args) -> anyhow::Result<f64> {
-    let mut command = Command::new(std::env::current_exe()?.with_file_name("coordinator"));
+    let mut command = Command::new(coordinator()?);
     command.args(["plan", "--json", "--preset", "digits-grpo"]);
-    for set in &args.sets {
-        command.args(["--set", set]);
-    }
+    command.args(args.sets.iter().flat_map(|set| ["--set", set]));
     let out = command.stderr(Stdio::inherit()).output().context("cannot start coordinator: build it first")?;
     ensure!(out.status.success(), "coordinator plan failed: {}", out.status);
     let plan: Value = serde_json::from_slice(&out.stdout)?;
     let trainable = plan.pointer("/model/trainable").and_then(Value::as_f64);
     Ok(4.0 * trainable.context("no /model/trainable in the plan")?)
-}
-
-/// Learner and workers; killed on drop.
-struct Children(Vec<Child>);
-
-impl Drop for Children {
-    fn drop(&mut self) {
-        for child in &mut self.0 {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
 }
 
 async fn whole_run(args: &Args, shape: Shape) -> anyhow::Result<Measured> {
@@ -225,14 +212,14 @@ async fn whole_run(args: &Args, shape: Shape) -> anyhow::Result<Measured> {
     sets.push(format!("cluster.prompts_per_lease={lease}"));
     let mut coordinator = Coordinator::start(None, &dir, &sets)?;
     let url = coordinator.url().await?;
-    let mut children = Children(Vec::new());
+    let mut children = Vec::new();
     let programs = std::iter::once(("learner", 0)).chain((0..workers).map(|w| ("rollout-worker", w)));
     for (program, index) in programs {
         let path = std::env::current_exe()?.with_file_name(program);
         let mut command = Command::new(&path);
         command.args(["--coordinator", &url, "--threads", &args.threads.to_string(), "--log", "warn"]);
         command.args(["--id", &format!("{program}-{index}")]).stdin(Stdio::null()).stdout(Stdio::null());
-        children.0.push(command.spawn().with_context(|| format!("{}: build it first", path.display()))?);
+        children.push(Running(command.spawn().with_context(|| format!("{}: build it first", path.display()))?));
     }
     coordinator.ended(Duration::from_secs_f64(args.limit)).await?;
     measured(&dir)

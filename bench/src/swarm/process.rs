@@ -1,5 +1,7 @@
 //! Starts, watches and kills a coordinator process, and reads the kernel's statistics for it and for this process.
 
+use crate::measure::peak_rss_kb;
+use crate::programs::coordinator;
 use anyhow::{Context, bail, ensure};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -23,7 +25,7 @@ impl Coordinator {
     /// The same with more arguments.
     pub fn with(program: Option<&Path>, dir: &Path, args: &[&str], sets: &[String]) -> anyhow::Result<Self> {
         ensure!(cfg!(target_os = "linux"), "this benchmark needs Linux: it reads /proc");
-        let own = std::env::current_exe()?.with_file_name("coordinator");
+        let own = coordinator()?;
         let program = program.unwrap_or(&own);
         ensure!(!dir.exists(), "{} exists; remove it, or give another --dir", dir.display());
         let log = dir.with_extension("log");
@@ -32,9 +34,7 @@ impl Coordinator {
         }
         let out = std::fs::File::create(&log).with_context(|| log.display().to_string())?;
         let mut command = Command::new(program);
-        for set in sets {
-            command.args(["--set", set]);
-        }
+        command.args(sets.iter().flat_map(|set| ["--set", set]));
         command
             .args(args)
             .args(["--progress", "plain", "--log", "warn"])
@@ -133,8 +133,7 @@ impl Coordinator {
     /// Peak resident memory.
     pub fn rss_mb(&self) -> f64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
-        let line = status.lines().find_map(|l| l.strip_prefix("VmHWM:"));
-        line.and_then(|l| l.split_whitespace().next()?.parse::<f64>().ok()).unwrap_or(0.0) / 1024.0
+        peak_rss_kb(&status).unwrap_or(0) as f64 / 1024.0
     }
 
     /// Ledger transactions so far, from its metrics page; 0 if it does not answer.
@@ -164,14 +163,6 @@ impl Drop for Coordinator {
         self.kill();
         let _ = std::fs::remove_file(&self.log);
     }
-}
-
-/// Processor seconds of this process.
-pub fn own_cpu_seconds() -> f64 {
-    let mut t = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the pointer is valid for the call.
-    unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &mut t) };
-    t.tv_sec as f64 + t.tv_nsec as f64 * 1e-9
 }
 
 /// Connections that the machine dropped because an accept queue was full, since it started.
