@@ -3,26 +3,11 @@
 
 use quorum_engine::Engine;
 use quorum_model::Checkpoint;
-use safetensors::tensor::{Dtype, View};
-use std::borrow::Cow;
+use safetensors::tensor::{Dtype, TensorView};
 use std::path::Path;
 
+/// Element type, shape and little-endian bytes.
 struct Tensor(Dtype, Vec<usize>, Vec<u8>);
-
-impl View for Tensor {
-    fn dtype(&self) -> Dtype {
-        self.0
-    }
-    fn shape(&self) -> &[usize] {
-        &self.1
-    }
-    fn data(&self) -> Cow<'_, [u8]> {
-        Cow::Borrowed(&self.2)
-    }
-    fn data_len(&self) -> usize {
-        self.2.len()
-    }
-}
 
 fn floats(shape: Vec<usize>, x: &[f32]) -> Tensor {
     Tensor(Dtype::F32, shape, x.iter().flat_map(|v| v.to_le_bytes()).collect())
@@ -56,7 +41,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let grid = prompt.images.iter().flat_map(|i| i.grid).map(|g| g as i32);
         tensors.push(("grid", integers(vec![prompt.images.len(), 3], grid)));
     }
-    safetensors::serialize_to_file(tensors, None, Path::new(out))?;
+    let views = tensors.iter().map(|(name, t)| TensorView::new(t.0, t.1.clone(), &t.2).map(|view| (*name, view)));
+    safetensors::serialize_to_file(views.collect::<Result<Vec<_>, _>>()?, None, Path::new(out))?;
     println!("{n} positions, {} images → {out}", prompt.images.len());
     Ok(())
 }
