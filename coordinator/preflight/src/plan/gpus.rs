@@ -1,8 +1,7 @@
 //! Estimates GPU memory per process and per device, with one term for each kind of buffer in `engine/src/candle`.
 //! Derived from the code, not measured.
 
-use super::memory::Demand;
-use super::remedies::Remedy;
+use super::estimate::{Demand, F32, Remedy, tower_rows};
 use super::shapes::{Blocks, Shapes};
 use super::torch::{self, Turn};
 pub use crate::deprecated::gpus::*;
@@ -17,8 +16,6 @@ const KV_BLOCK_TOKENS: u64 = footprint::GPU_TOKENS as u64;
 const STAGE: u64 = footprint::GPU_STRETCH as u64;
 /// Context of the driver, handles and workspaces of the libraries.
 pub(super) const DRIVER: u64 = 1 << 30;
-/// Bytes of an f32.
-const F32: u64 = 4;
 
 /// The GPUs of a hypothetical machine, such as `8xH100-80GB`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -219,9 +216,7 @@ pub(super) fn pass(s: &Shapes, d: &Demand, rows: u64, limit: u64, trained: bool)
     let n = rows.max(limit);
     let images = (limit / d.prompt.usual_tokens.max(1)).max(1) * d.prompt.usual_patches;
     let patches = d.prompt.longest_patches.max(images);
-    let vision = s
-        .vision
-        .map_or(0, |v| tower(&v.blocks, super::memory::tower_rows(s, d, patches), trained && d.vision_trained, d));
+    let vision = s.vision.map_or(0, |v| tower(&v.blocks, tower_rows(s, d, patches), trained && d.vision_trained, d));
     // Copies of the logits: the model's, scaled, exponentiated, without bias, and their gradient.
     let copies = if trained { 4 } else { 3 };
     let logits = LOGITS.min(n * s.vocab) * (d.panel_bytes + copies * F32);

@@ -2,12 +2,14 @@
 
 mod batch;
 mod disk;
+mod estimate;
 pub mod gpus;
 mod machine;
 pub mod memory;
 mod mistakes;
 mod prompts;
 mod remedies;
+mod report;
 mod shapes;
 #[cfg(test)]
 mod tests;
@@ -17,12 +19,13 @@ mod training;
 
 pub use batch::{Amounts, batch};
 pub use disk::{Disk, disk};
+pub use estimate::{Demand, Footprint, PromptSize, Remedy};
 use gpus::{GpuPlan, Placement, on_gpu};
 pub use machine::{Machine, machine};
-pub use memory::{Demand, Footprint, PromptSize};
+pub use memory::Processes;
 pub use prompts::{Prompts, Spread};
-pub use remedies::Remedy;
-pub use shapes::{Blocks, Parts, Shapes, Vision};
+pub use report::{DiskPlan, MemoryPlan, ModelPlan, Plan};
+pub use shapes::{Blocks, Model, Parts, Shapes, Vision};
 pub use text::{in_short, text};
 
 use crate::prepare::RunRequest;
@@ -33,11 +36,9 @@ use quorum_cluster::disk::free;
 use quorum_core::config::{ObjectiveKind, OnTrip, RunConfig, TrainSection};
 use quorum_core::reward::RewardSource;
 use quorum_data::Dataset;
-use quorum_model::{Layout, ModelConfig, Processor};
+use quorum_model::Processor;
 use quorum_server::launcher::{Devices, LaunchError};
-use serde::Serialize;
 use std::path::Path;
-use std::sync::Arc;
 use training::training;
 
 /// Prompt length assumed where no prompt can be measured.
@@ -57,80 +58,6 @@ pub struct Setting<'a> {
     pub room: Option<u64>,
     /// Inference servers sample instead of the workers.
     pub served: bool,
-}
-
-/// The model's parameter counts.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct ModelPlan {
-    pub path: String,
-    pub family: &'static str,
-    /// Total number of parameters.
-    pub parameters: u64,
-    pub parts: Parts,
-    pub trainable: u64,
-    pub frozen: u64,
-}
-
-/// Memory of all processes, compared with the machine's.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct MemoryPlan {
-    pub coordinator: Footprint,
-    /// The footprint of one worker.
-    pub worker: Footprint,
-    pub workers: u64,
-    pub learner: Footprint,
-    /// Bytes of all processes together.
-    pub total: u64,
-    pub machine: Machine,
-    pub fits: bool,
-    /// Changes that would help, cheapest first, each with the total it leads to.
-    pub remedies: Vec<Remedy>,
-    /// The inputs to the estimate.
-    pub demand: Demand,
-}
-
-/// Required and free disk space.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct DiskPlan {
-    pub need: Disk,
-    /// Bytes of the run directory at most.
-    pub run_directory: u64,
-    pub free: Option<u64>,
-    pub fits: bool,
-}
-
-/// The output of `plan`.
-#[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct Plan {
-    /// Errors that would stop the run from starting, one line each.
-    pub mistakes: Vec<String>,
-    /// Non-fatal notes.
-    pub notes: Vec<String>,
-    pub model: Option<ModelPlan>,
-    pub prompts: Option<Prompts>,
-    /// Held-out questions of an evaluation.
-    pub test_questions: u64,
-    pub batch: Option<Amounts>,
-    pub memory: Option<MemoryPlan>,
-    pub gpus: Option<GpuPlan>,
-    pub disk: Option<DiskPlan>,
-}
-
-/// A model's shapes.
-pub struct Model {
-    pub config: ModelConfig,
-    pub layout: Arc<Layout>,
-    pub shapes: Shapes,
-    /// Whether the weight files are bf16.
-    pub stored_bf16: bool,
-}
-
-impl Model {
-    pub fn new(config: ModelConfig, stored_bf16: bool) -> Self {
-        let layout = Arc::new(Layout::of(&config));
-        let shapes = Shapes::of(&config, &layout);
-        Self { config, layout, shapes, stored_bf16 }
-    }
 }
 
 /// The parts of a run's model and data that could be loaded.
@@ -264,30 +191,6 @@ fn memory_plan(model: &Model, train: &TrainSection, demand: &Demand, workers: u6
         fits,
         remedies: if fits { Vec::new() } else { remedies::remedies(model, train, demand, workers, machine.available) },
         demand: demand.clone(),
-    }
-}
-
-/// Footprints of one process of each kind.
-#[derive(Debug, Clone, Copy)]
-pub struct Processes {
-    pub coordinator: Footprint,
-    pub worker: Footprint,
-    pub learner: Footprint,
-}
-
-impl Processes {
-    /// Estimates the footprints with the memory model.
-    pub fn of(shapes: &Shapes, demand: &Demand) -> Self {
-        Self {
-            coordinator: memory::coordinator(shapes, demand),
-            worker: memory::worker(shapes, demand),
-            learner: memory::learner(shapes, demand),
-        }
-    }
-
-    /// Total bytes for a coordinator, `ranks` learner ranks and `workers` workers on one machine.
-    pub fn total(&self, ranks: u64, workers: u64) -> u64 {
-        self.coordinator.total() + ranks.max(1) * self.learner.total() + workers * self.worker.total()
     }
 }
 

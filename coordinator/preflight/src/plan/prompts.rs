@@ -1,6 +1,6 @@
 //! Tokens and image tokens of the real prompts, over all training records or an even sample of them.
 
-use super::memory::PromptSize;
+use super::estimate::PromptSize;
 use crate::prepare::lengths::{Followed, Length, Ruler};
 use quorum_core::config::RunConfig;
 use quorum_data::Dataset;

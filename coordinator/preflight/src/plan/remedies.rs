@@ -1,26 +1,16 @@
 //! Suggests changes for a run that does not fit in memory, and estimates each one's effect with the memory model.
 
+use super::estimate::{Demand, Remedy};
 use super::gpus::{GpuPlan, Placement};
-use super::memory::Demand;
+use super::memory::Processes;
+use super::shapes::Model;
 use super::training::training;
-use super::{Model, Processes};
 use quorum_core::config::{LoraSection, Precision, TrainSection};
 use quorum_server::launcher::Devices;
-use serde::Serialize;
 use std::collections::BTreeSet;
 
 /// Rank of the adapters that are suggested.
 const RANK: u32 = 16;
-
-/// A change of settings and its effect.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Remedy {
-    /// Settings, as they are written after `--set`.
-    pub change: String,
-    /// Total bytes of all processes after the change.
-    pub total: u64,
-    pub fits: bool,
-}
 
 /// Tries single changes of `demand` and `train`, then all together.
 pub(super) fn remedies(

@@ -4,6 +4,7 @@ use quorum_core::footprint::PANEL;
 use quorum_model::spec::{Attention, ImageLayout, Layer, Mixer, ModelSpec, Step};
 use quorum_model::{Entry, Layout, ModelConfig};
 use serde::Serialize;
+use std::sync::Arc;
 
 /// `n` rounded up to whole panels.
 pub(super) fn padded(n: u64) -> u64 {
@@ -169,4 +170,21 @@ pub(super) fn panel_elements(spec: &ModelSpec, entry: &Entry) -> Option<u64> {
     }
     let n_out = entry.shape.first().copied().unwrap_or(1).max(1) as u64;
     Some(padded(n_out) * (entry.range.len() as u64 / n_out))
+}
+
+/// A model's shapes.
+pub struct Model {
+    pub config: ModelConfig,
+    pub layout: Arc<Layout>,
+    pub shapes: Shapes,
+    /// Whether the weight files are bf16.
+    pub stored_bf16: bool,
+}
+
+impl Model {
+    pub fn new(config: ModelConfig, stored_bf16: bool) -> Self {
+        let layout = Arc::new(Layout::of(&config));
+        let shapes = Shapes::of(&config, &layout);
+        Self { config, layout, shapes, stored_bf16 }
+    }
 }

@@ -1,12 +1,11 @@
 //! Memory of the torch backend and of the vLLM servers beside it, by phase. From what FSDP2 and vLLM allocate, not from measurements.
 
+use super::estimate::{Demand, F32, Footprint};
 use super::gpus::{DRIVER, OnGpu, pass};
-use super::memory::{Demand, Footprint};
 use super::shapes::Shapes;
 use quorum_core::footprint;
 use serde::Serialize;
 
-const F32: u64 = 4;
 /// Python with torch and transformers loaded, on the CPU and with CUDA's libraries.
 const PYTHON: [u64; 2] = [1 << 30, 4 << 30];
 /// What a rank keeps on its GPU throughout: CUDA's context and NCCL's buffers.

@@ -1,6 +1,6 @@
 //! Applies `[train]` to one model: counts its trainable and frozen parameters and their memory.
 
-use super::memory::Demand;
+use super::estimate::Demand;
 use super::shapes::panel_elements;
 use quorum_core::config::{Precision, TrainSection};
 use quorum_model::{Layout, ModelConfig, Partition};
