@@ -20,47 +20,22 @@ pub(super) fn remedies(
     workers: u64,
     available: u64,
 ) -> Vec<Remedy> {
+    let estimate = |change: String, train: &TrainSection, demand: &Demand, workers: u64| {
+        let demand = trained(model, train, demand)?;
+        let total = Processes::of(&model.shapes, &demand).total(demand.ranks, workers);
+        Some(Remedy { change, total, fits: total <= available })
+    };
     let mut out = Vec::new();
-    let mut try_it = |change: &str, d: Option<Demand>, workers: u64| {
-        let Some(d) = d else { return };
-        let total = Processes::of(&model.shapes, &d).total(d.ranks, workers);
-        out.push(Remedy { change: change.to_owned(), total, fits: total <= available });
-    };
-    let trained = |d: &Demand, t: &TrainSection| {
-        training(t, &model.config, &model.layout, model.stored_bf16).ok().map(|t| t.apply(d))
-    };
     let alone = Demand { worker_threads: demand.worker_threads * workers.max(1), ..demand.clone() };
     if workers > 1 {
-        try_it("--workers 1", Some(alone.clone()), 1);
+        out.extend(estimate("--workers 1".to_owned(), train, &alone, 1));
     }
-    if demand.prompts_per_lease > 1 {
-        try_it("cluster.prompts_per_lease=1", Some(Demand { prompts_per_lease: 1, ..demand.clone() }), workers);
-    }
-    if !train.checkpointing {
-        let t = TrainSection { checkpointing: true, ..train.clone() };
-        try_it("train.checkpointing=true", trained(demand, &t), workers);
-    }
-    if demand.branch_rows() > demand.max_new_tokens {
-        let change = format!("train.micro_batch_tokens={}", demand.max_new_tokens);
-        try_it(&change, Some(Demand { micro_batch_tokens: demand.max_new_tokens, ..demand.clone() }), workers);
-    }
-    if demand.lanes > 1 && !demand.torch {
-        try_it("learner.lanes=1", Some(Demand { lanes: 1, ..demand.clone() }), workers);
-    }
-    if train.precision == Precision::F32 {
-        let t = TrainSection { precision: Precision::Bf16, ..train.clone() };
-        try_it("train.precision=bf16", trained(demand, &t), workers);
+    let s = &Setup::new(train, demand, &Placement::default());
+    let single = [leased(s, 1), checkpointed(s), one_response(s), one_lane(s), narrow(s), frozen(s, model), adapted(s)];
+    for s in single.into_iter().flatten() {
+        out.extend(estimate(s.flags().replace("--set ", ""), &s.train, &s.demand, workers));
     }
     let lora = LoraSection { rank: train.lora.rank.max(RANK), ..train.lora.clone() };
-    if train.lora.rank == 0 {
-        if train.freeze.is_empty() {
-            let parts = if model.config.sees() { &["vision", "embeddings"][..] } else { &["embeddings"] };
-            let t = TrainSection { freeze: parts.iter().map(|p| (*p).to_owned()).collect(), ..train.clone() };
-            try_it(&format!("train.freeze={parts:?}"), trained(demand, &t), workers);
-        }
-        let t = TrainSection { freeze: Vec::new(), lora: lora.clone(), ..train.clone() };
-        try_it(&format!("train.lora.rank={RANK}"), trained(demand, &t), workers);
-    }
     let least =
         TrainSection { freeze: Vec::new(), precision: Precision::Bf16, checkpointing: true, lora, ..train.clone() };
     let small = Demand { lanes: 1, prompts_per_lease: 1, micro_batch_tokens: demand.max_new_tokens, ..alone };
@@ -68,8 +43,13 @@ pub(super) fn remedies(
         "--workers 1, train.lora.rank={} train.precision=bf16 train.checkpointing=true learner.lanes=1 cluster.prompts_per_lease=1 train.micro_batch_tokens={}",
         least.lora.rank, small.micro_batch_tokens
     );
-    try_it(&all, trained(&small, &least), workers.min(1));
+    out.extend(estimate(all, &least, &small, workers.min(1)));
     out
+}
+
+/// `demand` with the sizes that `train` gives. `None` if the model cannot be trained so.
+fn trained(model: &Model, train: &TrainSection, demand: &Demand) -> Option<Demand> {
+    Some(training(train, &model.config, &model.layout, model.stored_bf16).ok()?.apply(demand))
 }
 
 /// A candidate setup and the changes that led to it.
@@ -84,12 +64,8 @@ struct Setup {
 
 /// Applies changes, cheapest first, until the run fits on the GPUs or no further change helps.
 pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, placement: &Placement) -> Option<Remedy> {
-    let plan = |setup: &Setup| {
-        let demand = training(&setup.train, &model.config, &model.layout, model.stored_bf16).ok()?.apply(&setup.demand);
-        GpuPlan::of(&model.shapes, &demand, &setup.placement)
-    };
-    let (train, demand, placement) = (train.clone(), demand.clone(), placement.clone());
-    let mut setup = Setup { changes: Vec::new(), train, demand, placement };
+    let plan = |s: &Setup| GpuPlan::of(&model.shapes, &trained(model, &s.train, &s.demand)?, &s.placement);
+    let mut setup = Setup::new(train, demand, placement);
     let mut found = plan(&setup)?;
     // After each improvement, start again from the cheapest change.
     let changes = [apart, checkpointed, one_response, half_the_lease, narrow, adapted];
@@ -100,11 +76,18 @@ pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, plac
     while let Some(next) = better(&setup, &found) {
         (setup, found) = next;
     }
-    let change: Vec<String> = setup.changes.iter().map(|(key, value)| format!("{key}{value}")).collect();
-    (!change.is_empty()).then(|| Remedy { change: change.join(" "), total: found.fullest(), fits: found.fits() })
+    (!setup.changes.is_empty()).then(|| Remedy { change: setup.flags(), total: found.fullest(), fits: found.fits() })
 }
 
 impl Setup {
+    fn new(train: &TrainSection, demand: &Demand, placement: &Placement) -> Self {
+        Self { changes: Vec::new(), train: train.clone(), demand: demand.clone(), placement: placement.clone() }
+    }
+
+    fn flags(&self) -> String {
+        self.changes.iter().map(|(key, value)| format!("{key}{value}")).collect::<Vec<_>>().join(" ")
+    }
+
     fn with(mut self, key: &'static str, value: impl ToString) -> Self {
         self.changes.retain(|(old, _)| *old != key);
         self.changes.push((key, value.to_string()));
@@ -142,10 +125,26 @@ fn one_response(s: &Setup) -> Option<Setup> {
         .then(|| Setup { demand, ..s.clone() }.with("--set train.micro_batch_tokens=", tokens))
 }
 
-fn half_the_lease(s: &Setup) -> Option<Setup> {
-    let prompts = s.demand.prompts_per_lease / 2;
+fn leased(s: &Setup, prompts: u64) -> Option<Setup> {
     let demand = Demand { prompts_per_lease: prompts, ..s.demand.clone() };
-    (prompts > 0).then(|| Setup { demand, ..s.clone() }.with("--set cluster.prompts_per_lease=", prompts))
+    let fewer = (1..s.demand.prompts_per_lease).contains(&prompts);
+    fewer.then(|| Setup { demand, ..s.clone() }.with("--set cluster.prompts_per_lease=", prompts))
+}
+
+fn half_the_lease(s: &Setup) -> Option<Setup> {
+    leased(s, s.demand.prompts_per_lease / 2)
+}
+
+fn one_lane(s: &Setup) -> Option<Setup> {
+    let demand = Demand { lanes: 1, ..s.demand.clone() };
+    (s.demand.lanes > 1 && !s.demand.torch).then(|| Setup { demand, ..s.clone() }.with("--set learner.lanes=", 1))
+}
+
+fn frozen(s: &Setup, model: &Model) -> Option<Setup> {
+    let parts = if model.config.sees() { &["vision", "embeddings"][..] } else { &["embeddings"] };
+    let train = TrainSection { freeze: parts.iter().map(|p| (*p).to_owned()).collect(), ..s.train.clone() };
+    (s.train.lora.rank == 0 && s.train.freeze.is_empty())
+        .then(|| Setup { train, ..s.clone() }.with("--set train.freeze=", format!("{parts:?}")))
 }
 
 fn narrow(s: &Setup) -> Option<Setup> {
