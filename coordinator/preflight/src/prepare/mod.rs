@@ -7,6 +7,7 @@ pub mod fit;
 pub mod lengths;
 mod model;
 pub mod resume;
+mod sample;
 mod teacher_run;
 mod thought;
 pub(crate) mod tiles;

@@ -1,6 +1,6 @@
 //! Accounts for image tiling: warns of its cost, and extends deadlines to leave time for the vision tower.
 
-use super::unusual::some;
+use super::sample::some;
 use quorum_core::config::RunConfig;
 use quorum_data::{Dataset, Limits, Record};
 use quorum_model::Processor;

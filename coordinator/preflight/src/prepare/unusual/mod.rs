@@ -5,10 +5,11 @@ mod pictures;
 #[cfg(test)]
 mod tests;
 
+use super::sample::some;
 use quorum_core::config::{self, AnswerForm, ObjectiveKind, RunConfig};
 use quorum_core::objective::Correction;
 use quorum_core::reward::RewardSource;
-use quorum_data::{Dataset, Record};
+use quorum_data::Dataset;
 use quorum_model::Processor;
 use std::path::Path;
 
@@ -214,12 +215,6 @@ fn seen_clearly(c: &RunConfig, known: &Known<'_>) -> Option<String> {
          too"
             .into()
     })
-}
-
-/// At most `n` records, evenly spaced.
-pub(super) fn some(data: &Dataset, n: usize) -> impl Iterator<Item = &Record> {
-    let (all, take) = (data.len(), n.min(data.len()));
-    (0..take).filter_map(move |i| data.get(i * all / take))
 }
 
 /// Checks that the prompts request the answer format that is extracted.

@@ -1,6 +1,6 @@
 //! Checks that the test questions resemble the training questions without duplicating them.
 
-use super::some;
+use crate::prepare::sample::some;
 use quorum_data::{Dataset, IMAGE_PLACEHOLDER, ImageBytes, Record};
 use std::collections::HashSet;
 

@@ -1,6 +1,6 @@
 //! Checks whether augmentations rotate images that must stay upright.
 
-use super::some;
+use crate::prepare::sample::some;
 use quorum_core::config::RunConfig;
 use quorum_data::{Dataset, Limits, decode};
 
