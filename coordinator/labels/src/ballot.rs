@@ -1,32 +1,16 @@
-//! One voter's answers to one row, for any kind of voter, and the answers proposed for questions without choices. Pure.
+//! Builds the ballots of any kind of voter, and proposes answers for questions without choices. Pure.
 
 use super::evaluate::Graded;
 use super::inputs::RunInputs;
+pub use super::teacher_answer::Ballot;
 use quorum_core::answer::Grader;
 use quorum_data::Record;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 
 /// Maximum number of proposed answers for a contrastive voter. Each costs a third as much as encoding an image.
 const PROPOSED: usize = 256;
 /// An answer that no voter ranks first is proposed if its probabilities over all rows sum to at least this.
 const SUPPORT: f32 = 0.25;
-
-/// One voter's answers to one row.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Ballot {
-    /// Answers with their probabilities, the likeliest first. Empty if the voter gave none.
-    pub answers: Vec<(String, f32)>,
-    /// The image's features as base64 of bf16.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub features: Option<String>,
-    /// The full response, if the student is trained on reasoning.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub response: Option<String>,
-    /// Why there is no answer.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
-}
 
 impl Ballot {
     pub fn abstention(why: impl Into<String>) -> Self {

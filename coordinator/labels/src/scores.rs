@@ -1,6 +1,5 @@
 //! The probabilities of a question's choices, and the answers and vote derived from them. Pure.
 
-use super::speller::Candidates;
 use quorum_core::answer::Grader;
 use quorum_core::vote::{Outcome, VoteRecord, VoteRule, vote_with};
 use serde::{Deserialize, Serialize};
@@ -11,6 +10,17 @@ pub const MAX_STORED_CHOICES: usize = 64;
 /// A ballot omits choices below this probability and keeps at most `ON_BALLOT`, since a run holds one per voter and row.
 const NEGLIGIBLE: f32 = 1e-4;
 const ON_BALLOT: usize = 16;
+
+/// The token sequences that workers score for a question's choices.
+#[derive(Debug, Default)]
+pub struct Candidates {
+    /// The name of each choice.
+    pub names: Vec<String>,
+    /// The distinguishing tokens of each spelling, and its choice.
+    pub prefixes: Vec<(Vec<u32>, usize)>,
+    /// True for a contrastive model's captions, where each choice takes its best one. Otherwise spellings are summed.
+    pub captions: bool,
+}
 
 /// The scored choices of one question.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

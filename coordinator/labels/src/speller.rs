@@ -1,5 +1,6 @@
 //! How the start model spells answers, found from a few of its free responses, and the tokens of choices in that spelling.
 
+pub use super::scores::Candidates;
 use super::teacher_answer::Response;
 use quorum_core::spelling::{Spelling, distinguishing, mode};
 use quorum_model::{ModelError, Processor};
@@ -12,17 +13,6 @@ pub struct Speller {
     spelling: Spelling,
     /// The token that ends most responses.
     stop: Option<u32>,
-}
-
-/// The token sequences that workers score for a question's choices.
-#[derive(Debug, Default)]
-pub struct Candidates {
-    /// The name of each choice.
-    pub names: Vec<String>,
-    /// The distinguishing tokens of each spelling, and its choice.
-    pub prefixes: Vec<(Vec<u32>, usize)>,
-    /// True for a contrastive model's captions, where each choice takes its best one. Otherwise spellings are summed.
-    pub captions: bool,
 }
 
 /// The tokens of the caption that `template` (`teacher.caption`) gives an answer.

@@ -1,6 +1,5 @@
-//! The stored form of a teacher's answers to a question: their vote and a representative response. Pure.
+//! The stored form of a teacher's answers to a question: their vote, the voters' ballots and a representative response. Pure.
 
-use super::ballot::Ballot;
 use super::scores::Scores;
 use quorum_core::pool::{PseudoLabel, Unpooled};
 use quorum_core::types::{Completion, Finish};
@@ -28,6 +27,22 @@ pub struct TeacherAnswer {
     /// Set by the pool stage, after which the vote's majority is the pseudo-label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<Pooled>,
+}
+
+/// One voter's answers to one row.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Ballot {
+    /// Answers with their probabilities, the likeliest first. Empty if the voter gave none.
+    pub answers: Vec<(String, f32)>,
+    /// The image's features as base64 of bf16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub features: Option<String>,
+    /// The full response, if the student is trained on reasoning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub response: Option<String>,
+    /// Why there is no answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 /// The pool stage's result for a teacher answer.
