@@ -1,6 +1,6 @@
 //! The three calls of the hub's HTTP API that a download needs: a revision's commit, its list of files, and a file.
 
-use super::Name;
+use super::name::Name;
 use quorum_core::text::one_line;
 use reqwest::header::{LINK, RANGE};
 use reqwest::{Response, StatusCode, Url};

@@ -1,9 +1,10 @@
 //! Chooses the files of a repository and downloads them into the hub's cache, with progress and a timeout.
 
 use super::client::{Failure, Repository};
+use super::name::Name;
 use super::progress::{Bar, Progress, Seen};
 use super::snapshot::Snapshot;
-use super::{Name, Part};
+use super::support::Part;
 use quorum_cluster::logging;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -9,6 +9,7 @@ pub mod bundled;
 mod client;
 #[cfg(feature = "hub")]
 mod fetch;
+mod name;
 #[cfg(feature = "hub")]
 mod progress;
 #[cfg(feature = "hub")]
@@ -17,23 +18,11 @@ mod support;
 #[cfg(all(test, feature = "hub"))]
 mod tests;
 
-pub use support::Backends;
-pub use support::ONLY_VOTES;
+pub use support::{Backends, ONLY_VOTES, Part};
 
+use name::{Name, SCHEME, parse};
 use quorum_core::config::RunConfig;
 use std::path::{Path, PathBuf};
-
-const SCHEME: &str = "hf://";
-
-/// Which files of a model to download.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
-    Whole,
-    /// All but the weights: enough for a plan.
-    Shapes,
-    /// Everything, if these backends can run the model. Otherwise the model is refused, even a local one.
-    For(Backends),
-}
 
 /// Why a model or data set could not be fetched.
 #[derive(Debug, thiserror::Error)]
@@ -42,18 +31,6 @@ pub struct HubError {
     key: &'static str,
     location: String,
     reason: String,
-}
-
-/// A repository of the hub.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Name {
-    data: bool,
-    /// Empty for the hub's oldest models.
-    owner: String,
-    name: String,
-    revision: Option<String>,
-    subset: Option<String>,
-    split: Option<String>,
 }
 
 /// Whether a path names something on the hub.
@@ -134,39 +111,6 @@ pub fn keep(config: &mut RunConfig, mut then: RunConfig) {
     }
 }
 
-/// Parses a hub name, with or without the scheme.
-fn parse(path: &str, data: bool) -> Result<Name, String> {
-    let rest = path.strip_prefix(SCHEME).unwrap_or(path);
-    let (rest, split) = match rest.split_once('#') {
-        Some((rest, split)) if data => (rest, Some(split.to_owned())),
-        _ => (rest, None),
-    };
-    let rest = if data { rest.strip_prefix("datasets/").unwrap_or(rest) } else { rest };
-    let (id, revision) = match rest.split_once('@') {
-        Some((id, revision)) => (id, Some(revision.to_owned())),
-        None => (rest, None),
-    };
-    let (owner, name) = id.split_once('/').unwrap_or(("", id));
-    let (name, subset) = match name.split_once('/') {
-        Some((name, subset)) if data => (name, Some(subset.to_owned())),
-        _ => (name, None),
-    };
-    let inside = subset.iter().flat_map(|subset| subset.split('/')).all(|part| part.contains(|c: char| c != '.'));
-    let plain = |part: &str| {
-        part.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) && part.contains(|c: char| c != '.')
-    };
-    let sound = inside && plain(name) && (plain(owner) || !id.contains('/')) && revision.as_deref() != Some("");
-    if !sound {
-        let form = if data {
-            "hf://ORGANISATION/NAME[/SUBSET][@REVISION][#SPLIT]"
-        } else {
-            "hf://ORGANISATION/NAME[@REVISION]"
-        };
-        return Err(format!("this is not a hub name; give {form}"));
-    }
-    Ok(Name { data, owner: owner.to_owned(), name: name.to_owned(), revision, subset, split })
-}
-
 #[cfg(feature = "hub")]
 fn directory(name: &Name, part: Part) -> Result<PathBuf, String> {
     fetch::Hub::of_environment(|name| std::env::var(name).ok()).snapshot(name, part)
@@ -179,20 +123,6 @@ fn directory(name: &Name, _: Part) -> Result<PathBuf, String> {
     Err(format!(
         "this coordinator was built without the hub: build it with `cargo build --release --features quorum-coordinator/hub`, or `hf download {id} {kind}--local-dir DIR` and give DIR"
     ))
-}
-
-impl Name {
-    /// `/SUBSET#SPLIT`, as far as they are given.
-    fn selection(&self) -> String {
-        let marked =
-            |mark, part: &Option<String>| part.as_ref().map(|part| format!("{mark}{part}")).unwrap_or_default();
-        marked('/', &self.subset) + &marked('#', &self.split)
-    }
-
-    /// `ORGANISATION/NAME`.
-    fn id(&self) -> String {
-        if self.owner.is_empty() { self.name.clone() } else { format!("{}/{}", self.owner, self.name) }
-    }
 }
 
 /// The name of the repository that a directory of the hub's cache holds, with the subset and split of a data set.

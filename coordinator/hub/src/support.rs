@@ -1,10 +1,21 @@
 //! Whether a command's learner and sampler can run a model. This needs only config.json, so it is known before weights are downloaded.
 
+use super::name::SCHEME;
 use quorum_model::{Arithmetic, ModelConfig};
 use std::path::Path;
 
 /// The error for a contrastive model that is given in place of a VLM.
 pub const ONLY_VOTES: &str = "this is a contrastive model, which writes no answers; give it as --voter to `coordinator label` or `coordinator train`";
+
+/// Which files of a model to download.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    Whole,
+    /// All but the weights: enough for a plan.
+    Shapes,
+    /// Everything, if these backends can run the model. Otherwise the model is refused, even a local one.
+    For(Backends),
+}
 
 /// What the learner and the sampler each require of a model family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +52,7 @@ impl Backends {
             }
         }
         words.extend(torch.then(|| "--set learner.backend=torch".to_owned()));
-        let launch = quoted(&format!("vllm serve {}", quoted(name.trim_start_matches(super::SCHEME))));
+        let launch = quoted(&format!("vllm serve {}", quoted(name.trim_start_matches(SCHEME))));
         words
             .extend(server.then(|| format!("--workers 1 --engine-url http://127.0.0.1:8000 --engine-launch {launch}")));
         let limit = if family.arithmetic == Arithmetic::Cpu { " on GPUs" } else { "" };
