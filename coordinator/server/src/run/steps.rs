@@ -210,7 +210,7 @@ impl Actor {
         let step = request.step;
         let (groups, unseen) = self.complete(step).await?.ok_or(RunError::Corrupt { step })?;
         let groups = groups.into_iter().map(Group::try_from).collect::<Result<Vec<_>, _>>()?;
-        let beside = (&unseen, self.anchor_retention(step).await?);
+        let beside = (unseen.share(), self.anchor_retention(step).await?);
         let record = self.observed.tally.record(&self.epoch, &self.inputs, &groups, beside, request);
         let checkpoint = checkpoint_of(request);
         let mut writes = self.writes(request, &record);

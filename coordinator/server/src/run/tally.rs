@@ -3,7 +3,6 @@
 use super::command::Committing;
 use super::epoch::Epoch;
 use super::pace::{OpenStep, Pace, Took};
-use super::unseen::Unseen;
 use quorum_core::anchor::Retention;
 use quorum_core::group::Group;
 use quorum_labels::inputs::RunInputs;
@@ -45,7 +44,7 @@ impl Tally {
         epoch: &Epoch,
         inputs: &RunInputs,
         groups: &[Group],
-        (unseen, anchors): (&Unseen, Retention),
+        (blind_agreement, anchors): (Option<f64>, Retention),
         request: &Committing,
     ) -> StepRecord {
         if inputs.supervised() {
@@ -65,7 +64,7 @@ impl Tally {
             let own = inputs.config.rollout.prompts_per_step as usize;
             values.insert("groups_refilled".into(), groups.len().saturating_sub(own) as f64);
         }
-        values.extend(unseen.share().map(|same| ("blind_agreement_ratio".into(), same)));
+        values.extend(blind_agreement.map(|same| ("blind_agreement_ratio".into(), same)));
         if let Some(ratio) = anchors.share() {
             values.extend([("anchor_kept_ratio".into(), ratio), ("anchor_groups".into(), anchors.clear.into())]);
         }
