@@ -15,7 +15,7 @@ use quorum_proto::v1::{self, SubmitOutcome, SubmitReply};
 use quorum_scheduler::{Admission, Grant, Phase, Refusal, Task, TopUp};
 use quorum_store::ledger::Write;
 
-pub(super) fn reply_of(outcome: SubmitOutcome, reason: impl Into<String>) -> SubmitReply {
+pub(crate) fn reply_of(outcome: SubmitOutcome, reason: impl Into<String>) -> SubmitReply {
     SubmitReply { outcome: outcome.into(), reason: reason.into() }
 }
 

@@ -34,5 +34,5 @@ mod unusable;
 pub use actor::state_of;
 pub use actor::{Parts, start, terms_of};
 pub use command::{Batch, Committing, Delivery, Handle, Head, Joined, RunEnd, status_of};
-pub(crate) use leases::group_row;
+pub(crate) use leases::{group_row, reply_of};
 pub use members::SERVED;

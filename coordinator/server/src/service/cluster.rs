@@ -1,13 +1,12 @@
 //! The Cluster service: membership, and the downloads that every process uses.
 
-use super::auth::not_its_role;
+use super::auth::{counted, not_its_role};
 use super::look::Look;
 use super::names::Names;
 use super::{Parts, Shared, entry};
 use crate::run::{RunEnd, status_of};
 use bytes::Bytes;
 use quorum_cluster::certificate::Holder;
-use quorum_core::metric;
 use quorum_proto::PROTOCOL_VERSION;
 use quorum_proto::v1::cluster_server::Cluster;
 use quorum_proto::v1::{self, Role};
@@ -49,10 +48,7 @@ impl ClusterService {
     }
 
     fn admit(&self, request: v1::JoinRequest) -> Result<(Role, v1::JoinRequest), Status> {
-        let refuse = |reason: String| {
-            metric::COORDINATOR_RPC_REJECTED.with(["forbidden"]).increment(1);
-            Err(Status::permission_denied(reason))
-        };
+        let refuse = |reason: String| Err(counted("forbidden", Status::permission_denied(reason)));
         let request = match entry::join(request) {
             Ok(request) => request,
             Err(reason) => return refuse(reason),

@@ -3,7 +3,7 @@
 use super::names::Names;
 use super::poll::Wait;
 use super::{Shared, entry};
-use crate::run::{Delivery, RunEnd, group_row, status_of};
+use crate::run::{Delivery, RunEnd, group_row, reply_of, status_of};
 use futures::future::join_all;
 use quorum_core::{Group, TaskKind};
 use quorum_labels::check::{self, Checked};
@@ -134,9 +134,8 @@ impl RolloutService {
     async fn take(&self, mut r: v1::SubmitRequest) -> Result<v1::SubmitReply, Status> {
         let caller = entry::caller(r.caller.take());
         let (lease, fence) = (r.lease_id, r.fence);
-        let reply = |outcome: SubmitOutcome, reason: String| v1::SubmitReply { outcome: outcome.into(), reason };
         let Some(task) = self.shared.run.task_of(&caller, lease).await? else {
-            return Ok(reply(SubmitOutcome::StaleFence, format!("lease {lease} is not known (any more)")));
+            return Ok(reply_of(SubmitOutcome::StaleFence, format!("lease {lease} is not known (any more)")));
         };
         let answer = match r.failure.is_empty() {
             false => Ok(Delivery::Failure(entry::reason(&r.failure))),
@@ -153,7 +152,7 @@ impl RolloutService {
             Err(Unfit::Group(reason)) => {
                 let reason = entry::reason(&reason);
                 self.shared.run.invalid(caller, lease, fence, reason.clone()).await?;
-                reply(SubmitOutcome::Invalid, reason)
+                reply_of(SubmitOutcome::Invalid, reason)
             }
         };
         Ok(answered)
