@@ -1,7 +1,7 @@
 //! Authentication, authorisation and rate limiting. Decided from a call's headers, before its message is read.
 
 use super::error::ServeError;
-use super::observe::Method;
+use super::methods::{Method, may_call};
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use quorum_cluster::certificate::{Holder, Revoked, Roles};
 use quorum_cluster::listen::{Guest, welcome};
@@ -84,17 +84,6 @@ impl Interceptor for Guard {
         }
         welcome(&mut request);
         Ok(request)
-    }
-}
-
-/// Methods not listed here require the learner role, which is the most trusted.
-fn may_call(roles: Roles, method: &str) -> bool {
-    match method {
-        "Status" => true,
-        "Join" | "Heartbeat" | "Leave" | "FetchBlob" | "FetchWeights" | "FetchFrozen" => roles.take_part(),
-        "LocateWeights" | "ReportWeights" | "BroadcastWeights" => roles.take_part(),
-        "Lease" | "Submit" | "SubmitBatch" => roles.worker,
-        _ => roles.learner,
     }
 }
 

@@ -8,6 +8,7 @@ mod http;
 mod learner;
 mod listen;
 mod look;
+mod methods;
 mod names;
 mod observe;
 mod page;

@@ -1,5 +1,6 @@
 //! Counts and times every gRPC call, whatever its outcome.
 
+use super::methods::{Method, name_of};
 use quorum_core::metric;
 use std::convert::Infallible;
 use std::future::Future;
@@ -18,10 +19,6 @@ pub(super) struct Observed<S>(pub(super) S);
 impl<S: NamedService> NamedService for Observed<S> {
     const NAME: &'static str = S::NAME;
 }
-
-/// The name of the called method, for interceptors, which cannot see the path.
-#[derive(Clone)]
-pub(super) struct Method(pub &'static str);
 
 type Answering<R> = Pin<Box<dyn Future<Output = Result<Response<R>, Infallible>> + Send>>;
 
@@ -56,32 +53,6 @@ where
             Ok(answer)
         })
     }
-}
-
-/// Maps a path to a known method name, so that callers cannot create metric labels.
-fn name_of(path: &str) -> &'static str {
-    const METHODS: [&str; 18] = [
-        "Join",
-        "Heartbeat",
-        "Leave",
-        "FetchBlob",
-        "FetchWeights",
-        "FetchFrozen",
-        "LocateWeights",
-        "ReportWeights",
-        "BroadcastWeights",
-        "Status",
-        "Lease",
-        "Submit",
-        "SubmitBatch",
-        "FormGroup",
-        "NextBatch",
-        "Publish",
-        "Commit",
-        "Refuse",
-    ];
-    let last = path.rsplit('/').next().unwrap_or_default();
-    METHODS.into_iter().find(|m| *m == last).unwrap_or("other")
 }
 
 /// Classifies the rejections that tonic makes before a handler runs. Missing tokens and untrusted callers are counted where they are rejected.
