@@ -2,8 +2,7 @@
 
 use crate::batch::{Batch, Usage};
 use crate::collective::CollectiveError;
-use crate::error::CheckpointError;
-use crate::error::LearnerError;
+use crate::error::{CheckpointError, LearnerError};
 use crate::losses::BatchLosses;
 use crate::mismatch;
 use quorum_cluster::member::{PageOptions, start_metrics};

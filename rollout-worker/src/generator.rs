@@ -17,8 +17,7 @@ use quorum_core::vote;
 use quorum_data::Scene;
 use quorum_engine::{EngineError, GenRequest, PolicyDist, Sample};
 use quorum_model::{Checkpoint, EncodedPrompt};
-use quorum_proto::v1;
-use quorum_proto::wire;
+use quorum_proto::{v1, wire};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -3,10 +3,9 @@
 use super::inputs::{NoSuchTask, RunInputs};
 use super::speller::{Candidates, SPELLED, Speller};
 use super::teacher_answer::Response;
-use quorum_core::RunConfig;
-use quorum_core::Task;
 use quorum_core::answer::Choices;
 use quorum_core::task::TaskKind;
+use quorum_core::{RunConfig, Task};
 use quorum_data::{Dataset, Record};
 use quorum_model::{ModelError, Processor};
 use std::collections::{BTreeMap, BTreeSet};

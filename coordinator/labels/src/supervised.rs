@@ -2,10 +2,9 @@
 
 use super::inputs::{NoSuchTask, RunInputs};
 use super::teacher_answer::{Response, TeacherAnswer};
-use quorum_core::Task;
 use quorum_core::group::Group;
 use quorum_core::types::{Completion, Finish};
-use quorum_core::vote;
+use quorum_core::{Task, vote};
 use quorum_model::{ModelError, Processor};
 
 /// The tokens of `text`, followed by the stop token.

@@ -1,8 +1,7 @@
 //! The phases of a run. The next phase is a function of the committed steps and the finished evaluations.
 
-use quorum_core::Task;
 use quorum_core::anchor::Anchors;
-use quorum_core::{TaskKind, footprint};
+use quorum_core::{Task, TaskKind, footprint};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// The settings that the state machine needs.

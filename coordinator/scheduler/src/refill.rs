@@ -4,8 +4,7 @@
 use super::Seconds;
 use super::phase::Phase;
 use super::run::RunState;
-use quorum_core::Task;
-use quorum_core::TaskKind;
+use quorum_core::{Task, TaskKind};
 
 impl RunState {
     /// Marks the task's group as having no reward signal. Call before `recorded`.

@@ -2,8 +2,7 @@
 
 use super::phase::{Phase, Recovered, Terms};
 use super::run::RunState;
-use quorum_core::Task;
-use quorum_core::TaskKind;
+use quorum_core::{Task, TaskKind};
 
 impl RunState {
     /// The initial state of a sample-only run, which has one task per question and given task kind, plus the groups of all steps.

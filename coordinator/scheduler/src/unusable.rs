@@ -6,8 +6,7 @@ use super::lease::{Admission, Unusable};
 use super::members::Refusal;
 use super::phase::Phase;
 use super::run::RunState;
-use quorum_core::Task;
-use quorum_core::TaskKind;
+use quorum_core::{Task, TaskKind};
 use quorum_proto::v1::Role;
 
 /// Number of invalid groups for one prompt after which their senders are barred, if no other worker is available.

@@ -3,8 +3,7 @@
 use super::line::{bar, columns, wrapped};
 use super::print::print;
 use quorum_cluster::logging::{flush, foot, is_json, line};
-use quorum_core::text::count;
-use quorum_core::text::duration;
+use quorum_core::text::{count, duration};
 use quorum_labels::evaluate::EvalMetrics;
 use quorum_scheduler::{Phase, Waiting};
 use quorum_store::record::text::{json_line, lost, thousands};

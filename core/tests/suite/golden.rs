@@ -1,7 +1,6 @@
 //! Random numbers of samples and named streams against a table made in Python (`tests/golden/make_golden.py`): every part of a key counts.
 
-use quorum_core::seed::SampleKey;
-use quorum_core::seed::Stream;
+use quorum_core::seed::{SampleKey, Stream};
 use quorum_core::task::TaskKind;
 use serde_json::Value;
 

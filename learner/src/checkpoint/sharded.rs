@@ -4,8 +4,7 @@
 use super::draft::Draft;
 use super::{Contents, Entry, Written, damaged, measure};
 use crate::collective::shares;
-use crate::error::CheckpointError;
-use crate::error::LearnerError;
+use crate::error::{CheckpointError, LearnerError};
 use crate::group::Group;
 use quorum_core::parallel::parallel;
 use quorum_engine::OptimState;

@@ -1,10 +1,8 @@
 //! `teacher.run`: imports another run's teacher answers, so that a model of another seed, size or family can teach.
 
 use super::error::PrepareError;
-use quorum_core::Task;
-use quorum_core::config;
 use quorum_core::task::TaskKind;
-use quorum_core::vote;
+use quorum_core::{Task, config, vote};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::reward::{Due, answers, blanks, teacher_rewards};
 use quorum_labels::scores::{MAX_STORED_CHOICES, Scores};

@@ -2,8 +2,7 @@
 
 use super::seen::Seen;
 use quorum_core::probe::Outlook;
-use quorum_core::text::duration;
-use quorum_core::text::{count, hanging};
+use quorum_core::text::{count, duration, hanging};
 use std::fmt::Write;
 
 /// Widest bar of the histogram.

@@ -2,8 +2,7 @@
 
 use super::{Panel, VotingSetup};
 use crate::commands::options::RunOptions;
-use quorum_core::Task;
-use quorum_core::TaskKind;
+use quorum_core::{Task, TaskKind};
 use quorum_preflight::prepare::Prepared;
 use quorum_store::ledger::Write;
 use std::time::Instant;

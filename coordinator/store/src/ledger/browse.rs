@@ -1,8 +1,7 @@
 //! A small pool of read-only connections for the dashboard and reports. They never block the writer.
 
 use super::read::{STEP, StepRow, step_row, uint};
-use super::seal::int;
-use super::seal::{BODY, GROUP, GROUPS, check_group};
+use super::seal::{BODY, GROUP, GROUPS, check_group, int};
 use super::{LedgerError, open, schema};
 use rusqlite::{Connection, Row, params};
 use std::path::{Path, PathBuf};

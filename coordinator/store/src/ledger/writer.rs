@@ -3,8 +3,7 @@
 use super::read::{EncodedGroups, EvalRow};
 use super::write::{self, Write};
 use super::{LedgerError, read, schema};
-use quorum_core::TaskKind;
-use quorum_core::metric;
+use quorum_core::{TaskKind, metric};
 use rusqlite::{Connection, TransactionBehavior};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,8 +1,7 @@
 //! Verifies checkpoints on disk against their manifest and the ledger. The learner loads them.
 
 use crate::ledger::CheckpointRow;
-use quorum_core::digest::sha256_hex;
-use quorum_core::digest::sha256_of;
+use quorum_core::digest::{sha256_hex, sha256_of};
 use serde_json::Value;
 use std::fs::File;
 use std::path::Path;

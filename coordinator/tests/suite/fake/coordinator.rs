@@ -3,8 +3,7 @@
 use super::{PARAM_BYTES, TEST, TRAIN, VOCABULARY};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use quorum_coordinator::launcher::Roster;
-use quorum_coordinator::ledger::recover;
-use quorum_coordinator::ledger::{History, Ledger};
+use quorum_coordinator::ledger::{History, Ledger, recover};
 use quorum_coordinator::questions::inputs::{Model, RunInputs};
 use quorum_coordinator::questions::reader::Reader;
 use quorum_coordinator::questions::reward_program::RewardProgram;

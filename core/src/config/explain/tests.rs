@@ -1,8 +1,7 @@
 //! Checks that every key is documented, and documented correctly.
 
-use super::super::ALIASES;
 use super::super::merge::flatten;
-use super::super::{from_toml, load};
+use super::super::{ALIASES, from_toml, load};
 use super::*;
 
 #[test]
