@@ -2,7 +2,8 @@
 
 use super::name::Name;
 use quorum_core::text::one_line;
-use reqwest::header::{LINK, RANGE};
+use reqwest::header::{LINK, LOCATION, RANGE};
+use reqwest::redirect::Policy;
 use reqwest::{Response, StatusCode, Url};
 use serde::Deserialize;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use std::time::Duration;
 /// Retries after a transient failure, with pauses that double from `FIRST_PAUSE`.
 const RETRIES: u32 = 5;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const MAX_REDIRECTS: u32 = 10;
 
 /// Why a download failed.
 #[derive(Debug, thiserror::Error)]
@@ -84,8 +86,7 @@ impl Repository {
     pub fn new(endpoint: &str, token: Option<String>, name: &Name) -> Result<Self, Failure> {
         let invalid = || Failure::Other(format!("HF_ENDPOINT={endpoint} is not a URL; give https://HOST"));
         let endpoint = Url::parse(endpoint).ok().filter(Url::has_host).ok_or_else(invalid)?;
-        // The client drops the token when a redirect leads to another host.
-        let client = quorum_cluster::http::client().build()?;
+        let client = quorum_cluster::http::client().redirect(Policy::none()).build()?;
         Ok(Self { client, endpoint, token, is_dataset: name.data, id: name.id() })
     }
 
@@ -137,16 +138,23 @@ impl Repository {
         url
     }
 
-    async fn get(&self, url: Url, offset: u64) -> Result<Response, Failure> {
-        let path = url.path().to_owned();
-        let mut request = self.client.get(url);
-        if let Some(token) = &self.token {
-            request = request.bearer_auth(token);
-        }
-        if offset > 0 {
-            request = request.header(RANGE, format!("bytes={offset}-"));
-        }
-        let response = request.send().await?;
+    /// Follows redirects itself, because the client would pass the token on from the second one on.
+    async fn get(&self, mut url: Url, offset: u64) -> Result<Response, Failure> {
+        let (path, mut redirects) = (url.path().to_owned(), 0..MAX_REDIRECTS);
+        let response = loop {
+            let mut request = self.client.get(url.clone());
+            if let Some(token) = self.token.as_ref().filter(|_| url.origin() == self.endpoint.origin()) {
+                request = request.bearer_auth(token);
+            }
+            if offset > 0 {
+                request = request.header(RANGE, format!("bytes={offset}-"));
+            }
+            let response = request.send().await?;
+            match response.headers().get(LOCATION).and_then(|to| url.join(to.to_str().ok()?).ok()) {
+                Some(next) if response.status().is_redirection() && redirects.next().is_some() => url = next,
+                _ => break response,
+            }
+        };
         if response.status().is_success() {
             return Ok(response);
         }

@@ -9,7 +9,8 @@ use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Write};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
@@ -104,7 +105,7 @@ impl<'a> Snapshot<'a> {
         let _lock = self.lock(id, name, &partial).await?;
         if !blob.is_file() {
             create_parent(&blob)?;
-            with_retries(|| self.download(repository, name, file.size, &partial)).await?;
+            while !with_retries(|| self.download(repository, name, file.size, &partial)).await? {}
             if let Some(fault) = fault(&partial, file.size, id)? {
                 fs::remove_file(&partial)?;
                 return Err(Failure::Other(format!("{name} arrived with {fault}; try again")));
@@ -138,26 +139,27 @@ impl<'a> Snapshot<'a> {
         Ok(lock)
     }
 
-    /// Appends the rest of the file to `partial`.
-    async fn download(&self, repository: &Repository, name: &str, size: u64, partial: &Path) -> Result<(), Failure> {
-        let mut out = File::options().create(true).append(true).open(partial)?;
-        let mut bytes = out.metadata()?.len();
-        if bytes >= size {
-            return Ok(());
+    /// Continues the file `partial`. Returns `false` if the connection broke after making progress, which does not count as a failed attempt.
+    async fn download(&self, repository: &Repository, name: &str, size: u64, partial: &Path) -> Result<bool, Failure> {
+        let out = File::options().create(true).write(true).truncate(false).open(partial)?;
+        let before = out.metadata()?.len();
+        if before >= size {
+            return Ok(true);
         }
-        let mut response = repository.file(&self.commit, name, bytes).await?;
-        if response.status() != StatusCode::PARTIAL_CONTENT {
-            out.set_len(0)?;
-            bytes = 0;
+        let mut response = repository.file(&self.commit, name, before).await?;
+        let mut offset = if response.status() == StatusCode::PARTIAL_CONTENT { before } else { 0 };
+        while offset <= size {
+            let chunk = match response.chunk().await {
+                Err(_) if offset > before => return Ok(false),
+                chunk => chunk?,
+            };
+            let Some(chunk) = chunk else { break };
+            // By offset, so that two processes on a file system without locks write the same bytes.
+            out.write_all_at(&chunk, offset)?;
+            offset += chunk.len() as u64;
+            self.progress.seen().advance(name, offset);
         }
-        while bytes <= size
-            && let Some(chunk) = response.chunk().await?
-        {
-            out.write_all(&chunk)?;
-            bytes += chunk.len() as u64;
-            self.progress.seen().advance(name, bytes);
-        }
-        Ok(())
+        Ok(true)
     }
 
     /// Points the revision at this commit, now that its files are there.

@@ -55,6 +55,14 @@ fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Opt
     let header = |name: &str| headers.iter().find_map(|line| line.strip_prefix(name));
     seen.lock().unwrap().push(request.clone());
     let (method, path) = request.strip_suffix(" HTTP/1.1")?.split_once(' ')?;
+    // Two hops to another origin, where a token is refused.
+    if path.contains("/moved/resolve/") && !path.starts_with("/cdn/2") {
+        let next = if path.starts_with("/cdn/1") { path.replace("/cdn/1", "/cdn/2") } else { format!("/cdn/1{path}") };
+        let port = stream.local_addr().ok()?.port();
+        let head =
+            format!("HTTP/1.1 302 Found\r\nLocation: http://localhost:{port}{next}\r\nConnection: close\r\n\r\n");
+        return stream.write_all(head.as_bytes()).ok();
+    }
     let files = if path.contains("/datasets/") { &DATA[..] } else { &FILES };
     let tree: Vec<_> = files
         .iter()
@@ -74,6 +82,7 @@ fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Opt
         _ if path.contains("/private") && header("authorization: ") != Some("Bearer secret") => {
             ("401 Unauthorized", "{}".to_owned())
         }
+        _ if path.starts_with("/cdn/") && header("authorization: ").is_some() => ("400 Bad Request", String::new()),
         Some((_, "refused")) if method == "GET" => {
             std::thread::sleep(Duration::from_secs(1));
             ("403 Forbidden", "the link has expired".to_owned())
@@ -95,7 +104,8 @@ fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Opt
         blake3::hash(body.as_bytes()).to_hex()
     );
     stream.write_all(head.as_bytes()).ok()?;
-    if method == "HEAD" { Some(()) } else { stream.write_all(body.as_bytes()).ok() }
+    let sent = if path.contains("/flaky/resolve/") { 1 } else { body.len() };
+    stream.write_all(&body.as_bytes()[..sent]).ok()
 }
 
 fn at(endpoint: &str, cache: &Path) -> Hub {
@@ -251,4 +261,14 @@ fn the_environment_names_the_cache_and_the_token() {
     assert_eq!(with(&[("HF_HOME", home), ("HF_HUB_DISABLE_IMPLICIT_TOKEN", "1")]).token, None);
     let logged_in = with(&[("HF_HOME", home), ("HF_ENDPOINT", &endpoint)]);
     assert!(logged_in.snapshot(&name("a/private", false), Part::Whole).unwrap().starts_with(tmp.path().join("hub")));
+}
+
+#[test]
+fn downloads_follow_redirects_without_the_token_and_outlast_broken_connections() {
+    let tmp = tempfile::tempdir().unwrap();
+    let hub = Hub { token: Some("secret".into()), ..at(&hub(false).0, tmp.path()) };
+    for model in ["a/moved", "a/flaky"] {
+        let dir = hub.snapshot(&name(model, false), Part::Whole).unwrap();
+        assert_eq!(std::fs::read_to_string(dir.join("config.json")).unwrap(), FILES[0].1);
+    }
 }
