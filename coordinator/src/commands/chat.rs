@@ -7,6 +7,7 @@ use reqwest::redirect::Policy;
 use serde_json::{Value, json};
 use std::hash::{BuildHasher, RandomState};
 use std::io::Read;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
@@ -20,7 +21,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
 /// One model at one endpoint.
 pub(super) struct Chat {
-    client: reqwest::Result<Client>,
+    /// Built on first use, since a blocking client must not be built inside an async task.
+    client: LazyLock<reqwest::Result<Client>>,
     pub url: String,
     model: String,
     key: Option<String>,
@@ -83,10 +85,11 @@ fn retry_after(header: &str, now: SystemTime) -> Option<Duration> {
 impl Chat {
     /// `url` may end in `/chat/completions`. Redirects are not followed: what is sent goes to this host alone.
     pub fn new(url: &str, model: &str, key: Option<String>) -> Self {
-        let client = ClientBuilder::from(quorum_cluster::http::client().timeout(CALL).redirect(Policy::none()));
+        let client =
+            || ClientBuilder::from(quorum_cluster::http::client()).timeout(CALL).redirect(Policy::none()).build();
         let url = format!("{}/chat/completions", url.trim_end_matches('/').trim_end_matches("/chat/completions"));
         let key = key.map(|key| key.trim().to_owned()).filter(|key| !key.is_empty());
-        Self { client: client.timeout(CALL).build(), url, model: model.to_owned(), key, greedy: true.into() }
+        Self { client: LazyLock::new(client), url, model: model.to_owned(), key, greedy: true.into() }
     }
 
     /// Sends a request with these `fields`, retrying transient failures up to `retries` times. Returns the last reply.
@@ -122,7 +125,10 @@ impl Chat {
         }
         let mut answer = request.body(body.to_string()).send().map_err(|e| Unanswered::silent(&e.without_url()))?;
         let mut bytes = Vec::new();
-        answer.by_ref().take(LARGEST).read_to_end(&mut bytes).map_err(|e| Unanswered::silent(&e))?;
+        answer.by_ref().take(LARGEST + 1).read_to_end(&mut bytes).map_err(|e| Unanswered::silent(&e))?;
+        if bytes.len() as u64 > LARGEST {
+            return Err(Unanswered::Silent(format!("the reply exceeds {LARGEST} bytes")));
+        }
         let (status, mut body) = (answer.status().as_u16(), String::from_utf8_lossy(&bytes).into_owned());
         if greedy && matches!(status, 400 | 422) && body.to_lowercase().contains("temperature") {
             if self.greedy.swap(false, Ordering::Relaxed) {
