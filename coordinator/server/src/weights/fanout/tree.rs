@@ -69,6 +69,8 @@ impl Tree {
 
     /// Records that `id` holds the version, which frees capacity at its source.
     pub fn holds(&mut self, id: &str, source: Option<&str>, form: Form) {
+        // The worker reports its source, and a cycle would make every walk up the tree endless.
+        let source = source.filter(|source| *source != id && !self.descends(source, id));
         let order = self.next;
         self.next += 1;
         let fresh = Node { parent: None, form, holds: true, order, passive: false };
@@ -178,6 +180,15 @@ mod tests {
 
     fn all(hosts: usize) -> World {
         World { hosts, quiet: BTreeSet::new() }
+    }
+
+    #[test]
+    fn a_reported_source_never_closes_a_cycle() {
+        let mut tree = Tree::default();
+        for (id, source) in [("w0", "w1"), ("w1", "w0"), ("w2", "w2")] {
+            tree.holds(id, Some(source), Form::Whole);
+        }
+        assert_eq!(["w0", "w1", "w2"].map(|id| tree.depth(id)), [2, 1, 1]);
     }
 
     fn grown(n: usize, fanout: usize, world: &World) -> Tree {
