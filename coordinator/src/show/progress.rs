@@ -160,7 +160,8 @@ impl Progress {
     /// As [`Self::start`], for a sample-only run, whose progress is shown in questions of `tasks` tasks each.
     pub(crate) fn start_sampling(&self, start: &Start<'_>, tasks: usize) {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        (shown.unit, shown.url) = (tasks.max(1), format!("http://{}", start.grpc));
+        (shown.unit, shown.url) =
+            (tasks.max(1), format!("{}://{}", if start.tls { "https" } else { "http" }, start.grpc));
         let questions = count(start.train + start.questions, "question");
         self.print(&match start.train_aside + start.questions_aside {
             0 => questions,
