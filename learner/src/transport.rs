@@ -36,7 +36,7 @@ impl WorldRank {
 
 /// `--transport`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub enum TransportChoice /*@Wanted>TransportChoice@*/ {
+pub enum TransportChoice {
     /// MPI under mpirun or srun, else NCCL.
     #[default]
     Auto,

@@ -57,7 +57,7 @@ impl Mpi {
             (comm, (rank as usize, size as usize))
         };
         let universe = ManuallyDrop::new(universe);
-        let mut mpi = Self { universe, comm, rank, world, patience: timeout, calls: 0, broken: found != (rank, world) };
+        let mut mpi = Self { universe, comm, rank, world, timeout, calls: 0, broken: found != (rank, world) };
         if mpi.broken {
             let (is, of) = found;
             let reason = format!("MPI counts this process as rank {is} of {of}, not {rank} of {world}");

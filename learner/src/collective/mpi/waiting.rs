@@ -72,7 +72,7 @@ impl Mpi {
             }
             if looked.elapsed() >= LOOK {
                 looked = Instant::now();
-                self.patience.check(operation, started, &late)?;
+                self.timeout.check(operation, started, &late)?;
             }
         }
     }
