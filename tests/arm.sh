@@ -70,7 +70,7 @@ with_qemu() {
 # Only the engine is optimised, and gemm-f16, whose inline assembly does not build otherwise.
 cross() {
     local profile=(debug=false debug-assertions=false package.{quorum-engine,gemm-f16}.opt-level=3)
-    env "${settings[@]}" cargo "$1" --locked --ignore-rust-version "${profile[@]/#/--config=profile.dev.}" "${@:2}"
+    env "${settings[@]}" cargo "$1" --profile dev --locked --ignore-rust-version "${profile[@]/#/--config=profile.dev.}" "${@:2}"
 }
 
 # Trains in run directory $1 with the coordinator command that follows, and prints the digest of the weights.

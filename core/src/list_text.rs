@@ -57,7 +57,11 @@ impl Parser<'_> {
         }
         if self.eat('{') {
             let field = |parser: &mut Self| {
-                let (Literal::Text(key) | Literal::Number(key)) = parser.value(depth)? else { return None };
+                let key = match parser.value(depth)? {
+                    Literal::Text(key) => key,
+                    Literal::Number(key) if !matches!(&*key, "inf" | "-inf") => key,
+                    _ => return None,
+                };
                 parser.eat(':').then_some(())?;
                 Some((key, parser.value(depth)?))
             };

@@ -53,16 +53,21 @@ pub fn executables() -> &'static Path {
     DIR.get_or_init(|| {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut build = Command::new(cargo);
+        let under_test =
+            std::env::current_exe().is_ok_and(|own| own.ancestors().nth(2).is_some_and(|dir| dir.ends_with("debug")));
+        let (profile, folder) = if under_test { ("test", "debug") } else { ("release", "release") };
         // The tests enable this feature, so with it `cargo test --workspace` has already built the executables.
-        build.args(["build", "--release", "--quiet", "--features", "quorum-engine/candle"]).current_dir(repository());
+        build
+            .args(["build", "--quiet", "--profile", profile, "--features", "quorum-engine/candle"])
+            .current_dir(repository());
         let of_package = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
         std::env::vars_os()
             .filter(|(name, _)| name.to_str().is_some_and(of_package))
             .for_each(|(name, _)| _ = build.env_remove(name));
         let status = build.status();
-        assert!(status.is_ok_and(|s| s.success()), "cargo build --release failed");
+        assert!(status.is_ok_and(|s| s.success()), "cargo build --profile {profile} failed");
         let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| repository().join("target"), PathBuf::from);
-        target.join("release")
+        target.join(folder)
     })
 }
 
