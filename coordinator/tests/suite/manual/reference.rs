@@ -3,7 +3,7 @@
 use super::{Cli, commands, example, repository};
 use clap::{Arg, CommandFactory};
 
-const REGENERATE: &str = "FREEZE=1 cargo test --release --workspace --test suite manual::";
+const REGENERATE: &str = "FREEZE=1 cargo test --workspace --test suite manual::";
 const INTRODUCTION: &str = "\
 The [shared options](#shared-options) can come before or after a command. `--help` shows those that a command uses, and one without effect gets a \
 warning. `train` and `resume` start a learner and one rollout worker, which uses all cores or all the given devices. Without a command, \
