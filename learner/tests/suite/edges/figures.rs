@@ -1,7 +1,8 @@
 //! A step's metrics, checked against values worked out in advance.
 
 use crate::edges::{batches::read, config, item, options};
-use crate::learning::support::{checkpoint, process::Page};
+use crate::learning::support::checkpoint;
+use crate::learning::support::process::{Page, is_isolated};
 use quorum_core::objective::Stats;
 use quorum_engine::StepStats;
 use quorum_learner::LearnerError;
@@ -49,9 +50,12 @@ fn a_teacher_slows_down_along_half_a_cosine() {
     assert_eq!(([0, 2, 3, 6].map(|step| rate(0.25, step)), rate(0.0, 6)), ([0.75, 0.625, 0.5, 0.25], 0.75));
 }
 
-/// The recorder is one for the whole process: no other test here may count these.
 #[tokio::test]
 async fn mishaps_are_counted_by_their_reasons() {
+    // A process has one metrics recorder, which other tests would install and count on.
+    if !is_isolated("edges::figures::mishaps_are_counted_by_their_reasons") {
+        return;
+    }
     let address = metrics::start(&options("").member.page()).await.unwrap();
     let late = CollectiveError::Late { operation: "sum".into(), seconds: 1.0, late: Late(vec![1]) };
     metrics::group_ended(&LearnerError::Group { what: "step", source: late });
