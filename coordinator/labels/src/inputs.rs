@@ -167,7 +167,7 @@ impl RunInputs {
         self.blobs.get(hash).is_some_and(|blob| blob.stored.is_some())
     }
 
-    /// Like [`Material::read_blob`], but logs an error and returns `None`.
+    /// Like [`RunInputs::read_blob`], but logs an error and returns `None`.
     pub fn blob(&self, hash: &str) -> Option<Arc<[u8]>> {
         self.read_blob(hash).inspect_err(|error| tracing::warn!("{error}")).ok()?
     }
