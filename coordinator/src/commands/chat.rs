@@ -28,6 +28,8 @@ pub(super) struct Chat {
     key: Option<String>,
     /// Whether it accepts `temperature: 0`. Reasoning models do not.
     greedy: AtomicBool,
+    /// For a whole request, up to the last byte of the reply.
+    timeout: Duration,
 }
 
 /// An HTTP response.
@@ -85,11 +87,10 @@ fn retry_after(header: &str, now: SystemTime) -> Option<Duration> {
 impl Chat {
     /// `url` may end in `/chat/completions`. Redirects are not followed: what is sent goes to this host alone.
     pub fn new(url: &str, model: &str, key: Option<String>) -> Self {
-        let client =
-            || ClientBuilder::from(quorum_cluster::http::client()).timeout(CALL).redirect(Policy::none()).build();
+        let client = || ClientBuilder::from(quorum_cluster::http::client()).redirect(Policy::none()).build();
         let url = format!("{}/chat/completions", url.trim_end_matches('/').trim_end_matches("/chat/completions"));
         let key = key.map(|key| key.trim().to_owned()).filter(|key| !key.is_empty());
-        Self { client: LazyLock::new(client), url, model: model.to_owned(), key, greedy: true.into() }
+        Self { client: LazyLock::new(client), url, model: model.to_owned(), key, greedy: true.into(), timeout: CALL }
     }
 
     /// Sends a request with these `fields`, retrying transient failures up to `retries` times. Returns the last reply.
@@ -114,7 +115,7 @@ impl Chat {
 
     fn post(&self, fields: &Value) -> Result<Reply, Unanswered> {
         let client = self.client.as_ref().map_err(|e| Unanswered::silent(e))?;
-        let mut request = client.post(&self.url).header("content-type", "application/json");
+        let mut request = client.post(&self.url).timeout(self.timeout).header("content-type", "application/json");
         if let Some(key) = &self.key {
             request = request.bearer_auth(key);
         }
@@ -149,6 +150,23 @@ impl Chat {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reply_that_trickles_in_times_out() {
+        use std::io::Write;
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            let mut stream = listener.accept().unwrap().0;
+            let _ = stream.read(&mut [0; 4096]);
+            let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 200\r\n\r\n");
+            while stream.write_all(b" ").is_ok() {
+                std::thread::sleep(Duration::from_millis(50));
+            }
+        });
+        let chat = Chat { timeout: Duration::from_millis(500), ..Chat::new(&url, "model", None) };
+        assert!(matches!(chat.ask(&json!({}), 0), Err(Unanswered::Silent(_))));
+    }
 
     #[test]
     fn retry_after_is_seconds_or_a_date() {
