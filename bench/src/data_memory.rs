@@ -7,6 +7,7 @@ use parquet::basic::Compression;
 use parquet::data_type::{ByteArray, ByteArrayType};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
+use quorum_cluster::process::{Child, poll_for};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::Path;
@@ -105,18 +106,12 @@ fn planned_bytes(dir: &Path) -> anyhow::Result<f64> {
 }
 
 fn peak_bytes(dir: &Path) -> anyhow::Result<f64> {
-    let (log, start, mut peak) = (dir.join("log"), Instant::now(), None);
-    let mut child = command("train", dir)?.stdout(Stdio::null()).stderr(File::create(&log)?).spawn()?;
-    loop {
-        if let Some(status) = child.try_wait()? {
-            ensure!(status.success(), "the run failed: {}", fs::read_to_string(&log)?);
-            return Ok(peak.context("no VmHWM in /proc")? as f64 * 1024.0);
-        }
-        if start.elapsed() > DEADLINE {
-            child.kill()?;
-        }
-        let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default();
-        peak = peak.max(peak_rss_kb(&status));
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let (log, mut peak) = (dir.join("log"), None);
+    let mut child = Child::spawn(command("train", dir)?.stdout(Stdio::null()).stderr(File::create(&log)?))?;
+    let status = poll_for(DEADLINE, || {
+        peak = peak.max(peak_rss_kb(&fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default()));
+        child.status()
+    });
+    ensure!(status.is_some_and(|status| status.success()), "the run failed: {}", fs::read_to_string(&log)?);
+    Ok(peak.context("no VmHWM in /proc")? as f64 * 1024.0)
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// The cargo that runs this, if one does.
 pub fn cargo() -> Command {
@@ -67,14 +67,4 @@ fn same_as_before(dir: &Path, settings: &str) -> anyhow::Result<()> {
     }
     std::fs::create_dir_all(dir.parent().unwrap_or(dir))?;
     std::fs::write(&note, settings).with_context(|| format!("cannot write {}", note.display()))
-}
-
-/// A child process that is killed on drop.
-pub struct Running(pub Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }

@@ -1,9 +1,10 @@
 //! A run directory of made-up steps, written through the real ledger, and how long the page takes to show it.
 
 use super::{get, steps_path};
-use crate::programs::{Running, coordinator};
+use crate::programs::coordinator;
 use anyhow::{Context, ensure};
 use prost::Message;
+use quorum_cluster::process::Child;
 use quorum_coordinator::ledger::{Ledger, Write};
 use quorum_coordinator::record::step_metrics::{METRICS, TIMINGS};
 use quorum_core::seed::Stream;
@@ -180,17 +181,11 @@ fn body() -> Vec<u8> {
     v1::GroupMsg { completions: (0..SAMPLES).map(completion).collect(), ..v1::GroupMsg::default() }.encode_to_vec()
 }
 
-fn start(args: &Args, program: &Path) -> anyhow::Result<(Running, String)> {
-    let mut child = Command::new(program)
-        .arg("view")
-        .arg(&args.dir)
-        .args(["--http", "127.0.0.1:0"])
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("{}: build it first", program.display()))?;
-    let out = child.stdout.take().context("no output")?;
-    let view = Running(child);
+fn start(args: &Args, program: &Path) -> anyhow::Result<(Child, String)> {
+    let mut command = Command::new(program);
+    command.arg("view").arg(&args.dir).args(["--http", "127.0.0.1:0"]).stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut view = Child::spawn(&mut command).with_context(|| format!("{}: build it first", program.display()))?;
+    let out = view.stdout.take().context("no output")?;
     let mut line = String::new();
     BufReader::new(out).read_line(&mut line)?;
     let address = line.strip_prefix("http://").and_then(|l| l.split('/').next());

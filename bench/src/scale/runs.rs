@@ -2,9 +2,10 @@
 //! with different sample counts, and then predict the step times of the other runs.
 
 use super::cost::{self, Job, Machines, Step};
-use crate::programs::{Running, coordinator};
+use crate::programs::coordinator;
 use crate::swarm::process::Coordinator;
 use anyhow::{Context, bail, ensure};
+use quorum_cluster::process::Child;
 use serde::Serialize;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -219,7 +220,7 @@ async fn whole_run(args: &Args, shape: Shape) -> anyhow::Result<Measured> {
         let mut command = Command::new(&path);
         command.args(["--coordinator", &url, "--threads", &args.threads.to_string(), "--log", "warn"]);
         command.args(["--id", &format!("{program}-{index}")]).stdin(Stdio::null()).stdout(Stdio::null());
-        children.push(Running(command.spawn().with_context(|| format!("{}: build it first", path.display()))?));
+        children.push(Child::spawn(&mut command).with_context(|| format!("{}: build it first", path.display()))?);
     }
     coordinator.ended(Duration::from_secs_f64(args.limit)).await?;
     measured(&dir)

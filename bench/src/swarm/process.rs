@@ -3,8 +3,9 @@
 use crate::measure::peak_rss_kb;
 use crate::programs::coordinator;
 use anyhow::{Context, bail, ensure};
+use quorum_cluster::process::{Child, poll_for};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 const START: Duration = Duration::from_secs(60);
@@ -41,7 +42,7 @@ impl Coordinator {
             .stdin(Stdio::null())
             .stdout(out.try_clone()?)
             .stderr(out);
-        let child = command.spawn().with_context(|| format!("{}: build it first", program.display()))?;
+        let child = Child::spawn(&mut command).with_context(|| format!("{}: build it first", program.display()))?;
         Ok(Self { child, dir: dir.to_owned(), log })
     }
 
@@ -59,7 +60,7 @@ impl Coordinator {
             if let Some(address) = found.as_ref().and_then(|v| v.get(key)?.as_str()) {
                 return Ok(address.to_owned());
             }
-            if let Some(status) = self.child.try_wait()? {
+            if let Some(status) = self.child.status() {
                 bail!("the coordinator ended with {status}:\n{}", self.log_text());
             }
             ensure!(start.elapsed() < START, "the coordinator does not listen after {START:?}:\n{}", self.log_text());
@@ -75,7 +76,7 @@ impl Coordinator {
     pub async fn ended(&mut self, limit: Duration) -> anyhow::Result<()> {
         let start = Instant::now();
         loop {
-            match self.child.try_wait()? {
+            match self.child.status() {
                 Some(status) if status.success() => return Ok(()),
                 Some(status) => bail!("the coordinator ended with {status}:\n{}", self.log_text()),
                 None => {
@@ -92,22 +93,18 @@ impl Coordinator {
 
     /// Waits for a clean end of the run, at most `limit`; processor seconds of the coordinator, and of it with all its children.
     pub fn cost(&mut self, limit: Duration) -> anyhow::Result<(f64, f64)> {
-        let start = Instant::now();
-        // Dead and not yet waited for, a process still has its times to read.
-        while !self.stat().starts_with(" Z") {
-            ensure!(start.elapsed() < limit, "the run did not end within {limit:?}:\n{}", self.log_text());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        // Until it is reaped, a process still has its times to read.
+        poll_for(limit, || self.child.has_exited().then_some(()))
+            .with_context(|| format!("the run did not end within {limit:?}:\n{}", self.log_text()))?;
         let [own, children] = [self.cpu_seconds(), self.ticks(13)];
-        let status = self.child.wait()?;
+        let status = self.child.status().context("the coordinator has no exit status")?;
         ensure!(status.success(), "the coordinator ended with {status}:\n{}", self.log_text());
         Ok((own, own + children))
     }
 
     /// SIGKILL.
     pub fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.child.kill_and_wait();
     }
 
     /// Processor seconds in user and kernel mode so far.
