@@ -22,7 +22,7 @@ const SHA256_DIGITS: usize = 64;
 
 #[derive(Serialize, Deserialize)]
 struct Listed {
-    /// Git's id of the content.
+    /// Git's id of the content. Earlier releases that share the cache read it.
     oid: String,
     size: u64,
     /// The name in `blobs/`. Missing in a listing of an earlier release, or if a gated repository hid it.
@@ -106,7 +106,9 @@ impl<'a> Snapshot<'a> {
         if !blob.is_file() {
             create_parent(&blob)?;
             while !with_retries(|| self.download(repository, name, file.size, &partial)).await? {}
-            if let Some(fault) = fault(&partial, file.size, id)? {
+            let (path, size, id) = (partial.clone(), file.size, id.clone());
+            let checked = tokio::task::spawn_blocking(move || fault(&path, size, &id));
+            if let Some(fault) = checked.await.map_err(io::Error::other)?? {
                 fs::remove_file(&partial)?;
                 return Err(Failure::Other(format!("{name} arrived with {fault}; try again")));
             }

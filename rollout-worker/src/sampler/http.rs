@@ -34,7 +34,7 @@ pub struct Http {
 impl Http {
     /// `base` is `http://HOST:PORT`; `key` is sent as a bearer token.
     pub fn new(base: &str, key: Option<&str>) -> Self {
-        let client = quorum_cluster::http::client().no_proxy().redirect(Policy::none());
+        let client = quorum_cluster::http::plain_client().no_proxy().redirect(Policy::none());
         let client = client.connect_timeout(CONNECT).build();
         Self { client, base: base.trim_end_matches('/').into(), key: key.map(str::to_owned) }
     }
