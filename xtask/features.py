@@ -12,6 +12,7 @@ import sys
 BUILDS = {
     "the executables": ["build"],
     "all tests": ["test", "--workspace"],
+    "the executables that tests start": ["build", "--features", "quorum-engine/candle"],
     "the tools": ["build", "-p", "xtask"],
     "the benchmarks": ["build", "-p", "quorum-bench"],
 }
