@@ -46,7 +46,6 @@ def check_turns(tmp_path, run, kills=()):
     assert not events(tmp_path, "violation")
 
 
-@pytest.mark.quick
 def test_they_take_turns_and_the_server_reads_the_learners_own_files(tmp_path):
     run = colocated(tmp_path, "learner.ranks=2", "train.precision=bf16").finish()
     run.check_steps(4)

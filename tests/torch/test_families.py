@@ -84,7 +84,6 @@ def test_experts_with_vllm_are_refused_on_a_cpu(tmp_path):
     assert "mixture of experts" in run.output.read_text() and not run.metrics(), run.logs()
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("family", ["qwen3_5", "internvl"])
 def test_native_exports(tmp_path, family):
     assert not any(train(tmp_path, ROOT / "tests/fixtures" / family))
@@ -117,7 +116,6 @@ def test_the_projector_is_trained_and_exported(tmp_path, family):
         assert torch.allclose(new, old + 4 * b @ (a @ old), atol=1e-6), name
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("family", FAMILIES)
 def test_a_refusal_names_the_command_that_works(tmp_path, family):
     write_model(family, model := tmp_path / "model")

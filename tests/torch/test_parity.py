@@ -67,7 +67,7 @@ def test_smolvlm(tmp_path, adapters):
 
 @pytest.mark.parametrize(
     "family",
-    ["qwen2_vl", pytest.param("qwen3_vl", marks=pytest.mark.quick), "qwen2_5_vl", "smolvlm", "qwen3_5", "internvl"],
+    ["qwen2_vl", "qwen3_vl", "qwen2_5_vl", "smolvlm", "qwen3_5", "internvl"],
 )
 def test_ranks_without_images_or_packs_stay_in_step(tmp_path, family):
     uneven = ["optim.gradient_batches=3", "train.micro_batch_tokens=24", "train.checkpointing=true"]
@@ -83,7 +83,6 @@ def test_text_models(tmp_path, family):
     compare(tmp_path, [f"model.path=tests/fixtures/{family}", *RANDOM, *questions(tmp_path, [0] * 4)], ranks=[1])
 
 
-@pytest.mark.quick
 def test_optimiser_settings_and_frozen_parts(tmp_path):
     # With so large an epsilon, the size of a step depends on the clipping.
     optimiser = ["beta1=0.5", "beta2=0.6", "epsilon=1e-3", "weight_decay=1", "grad_clip=0.2", "learning_rate=1e-3"]

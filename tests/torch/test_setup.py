@@ -48,7 +48,6 @@ def test_unsupported_settings(tmp_path, flag, named):
     assert named in refusal(tmp_path, flag)
 
 
-@pytest.mark.quick
 def test_launched_ranks_get_the_group_deadline(tmp_path):
     run = Run(tmp_path / "run", TORCH, "learner.ranks=2", flags=["--group-seconds=1234"])
     run.wait("both ranks", lambda: len(run.processes("--group-seconds 1234")) == 2, seconds=60)
