@@ -102,6 +102,9 @@ impl Checkpoint {
             let remedy = hints::without_config(dir);
             return Err(ModelError::MissingFile { place: location, file: CONFIG.to_owned(), remedy });
         }
+        if let Some(what) = hints::broken_link(dir, |name| name == "tokenizer.json") {
+            return Err(refused(std::io::ErrorKind::NotFound, what));
+        }
         let family = ModelConfig::from_json(&files[CONFIG]).map_err(|e| e.in_dir(&location))?.family;
         if family.arithmetic == Arithmetic::Library {
             files.extend(
@@ -117,6 +120,9 @@ impl Checkpoint {
                  transformers 5 (version 4 drops lm_head.weight)"
             ));
         }
+        let adapter = hints::inner_adapters(dir).pop();
+        this.notes
+            .extend(adapter.map(|inner| format!("{location}: the adapter in {} is not applied", inner.display())));
         this.dir = Some(dir.to_path_buf());
         Ok(this)
     }
@@ -176,8 +182,13 @@ impl Checkpoint {
     /// The same checkpoint with the choices of a run: those for the chat template, and the sizes of images.
     ///
     /// # Errors
-    /// Bounds of image sizes that do not fit together.
+    /// Bounds of image sizes that do not fit together, or an adapter in a sub-folder. Runs of earlier `data.rules` go on without it.
     pub fn configured(self, config: &RunConfig) -> Result<Self, ModelError> {
+        if let Some(dir) = self.dir.as_deref().filter(|_| config.data.rules >= 3)
+            && let Some(inner) = hints::inner_adapters(dir).iter().find(|inner| !hints::is_checkpoint(inner))
+        {
+            return Err(ModelError::io(dir, "open the model", std::io::Error::other(hints::unapplied(inner))));
+        }
         let mut this = self.with_template_options((&config.template).into());
         this.processor = this.processor.with_bounds(&config.data)?;
         Ok(this)

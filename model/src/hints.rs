@@ -1,6 +1,6 @@
 //! What a path that is no model directory probably is, and what to do about it. Only names are looked at; the messages end in a remedy.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorum_core::shell;
 
@@ -48,16 +48,58 @@ fn hub_name(path: &Path) -> Option<String> {
     (!above.exists() && plain(name) && plain(organisation)).then(|| format!("{organisation}/{name}"))
 }
 
+/// The remedy if a file that is `needed` is a link that leads nowhere.
+pub(crate) fn broken_link(dir: &Path, needed: impl Fn(&str) -> bool) -> Option<String> {
+    let name = names(dir).into_iter().find(|name| needed(name) && !dir.join(name).exists())?;
+    let target = std::fs::read_link(dir.join(&name)).ok()?;
+    Some(format!(
+        "{name} is a link to {}, which leads nowhere; copy the model with its links followed (cp -rL), or download it again",
+        target.display()
+    ))
+}
+
+/// The snapshot that `refs/main` names in a folder of the hub's cache, or else the newest.
+fn current_snapshot(dir: &Path) -> Option<PathBuf> {
+    let (snapshots, main) = (dir.join("snapshots"), std::fs::read_to_string(dir.join("refs/main")).unwrap_or_default());
+    let rank = |name: &String| (name == main.trim(), snapshots.join(name).metadata().and_then(|m| m.modified()).ok());
+    names(&snapshots).into_iter().max_by_key(rank).map(|name| snapshots.join(name))
+}
+
+/// The PEFT adapters up to two folders below a model, by their relative paths.
+pub(crate) fn inner_adapters(dir: &Path) -> Vec<PathBuf> {
+    let below = |above: &Path| {
+        let visible = names(&dir.join(above)).into_iter().filter(|name| !name.starts_with('.'));
+        Vec::from_iter(visible.map(|name| above.join(name)))
+    };
+    let near = below(Path::new(""));
+    let all = near.iter().cloned().chain(near.iter().flat_map(|above| below(above)));
+    all.filter(|inner| dir.join(inner).join("adapter_config.json").is_file()).collect()
+}
+
+/// Whether a sub-folder is one of the checkpoints that a trainer leaves beside its final model.
+pub(crate) fn is_checkpoint(inner: &Path) -> bool {
+    inner.to_string_lossy().starts_with("checkpoint-")
+}
+
+/// What to do about an adapter in a model's sub-folder.
+pub(crate) fn unapplied(inner: &Path) -> String {
+    format!(
+        "it holds an adapter in {}, which would not be applied; merge it in Python with PeftModel.from_pretrained(MODEL, ADAPTER)\
+         .merge_and_unload().save_pretrained(NEW_DIR), or move it elsewhere to use the model without it",
+        inner.display()
+    )
+}
+
 /// The remedy for a directory without config.json.
 pub(crate) fn without_config(dir: &Path) -> String {
     let names = names(dir);
     let has = |name: &str| names.iter().any(|n| n == name);
     let ends = |end: &str| names.iter().find(|n| n.ends_with(end));
-    if let Some(snapshot) = self::names(&dir.join("snapshots")).first() {
-        return format!(
-            "it is a cache of the Hugging Face hub; give {}",
-            dir.join("snapshots").join(snapshot).display()
-        );
+    if let Some(remedy) = broken_link(dir, |name| name == "config.json") {
+        return remedy;
+    }
+    if let Some(snapshot) = current_snapshot(dir) {
+        return format!("it is a cache of the Hugging Face hub; give {}", snapshot.display());
     }
     if has("config.resolved.toml") {
         return format!(
@@ -78,7 +120,9 @@ pub(crate) fn without_config(dir: &Path) -> String {
     if names.iter().any(|n| n.starts_with("model_world_size_") || n.starts_with("global_step")) {
         return "it holds a trainer's sharded checkpoint; merge it into Hugging Face's layout first (for verl: python -m verl.model_merger merge)".to_owned();
     }
-    match names.iter().find(|n| dir.join(n).join("config.json").is_file()) {
+    // Of a trainer's checkpoints, the last.
+    let step = |name: &&String| name.rsplit(|c: char| !c.is_ascii_digit()).next()?.parse::<u64>().ok();
+    match names.iter().rev().filter(|n| dir.join(n).join("config.json").is_file()).max_by_key(step) {
         Some(inner) => format!("give the directory inside it that has one: {}", dir.join(inner).display()),
         None => "give a model directory in Hugging Face's layout".to_owned(),
     }
@@ -88,6 +132,9 @@ pub(crate) fn without_config(dir: &Path) -> String {
 pub(crate) fn without_weights(dir: &Path) -> String {
     let names = names(dir);
     let any = |test: &dyn Fn(&str) -> bool| names.iter().find(|n| test(n)).cloned();
+    if let Some(remedy) = broken_link(dir, |name| name.contains(".safetensors")) {
+        return remedy;
+    }
     if let Some(shard) = any(&|n| n.ends_with(".safetensors") && n.contains("-of-")) {
         return format!("it holds {shard}, but no model.safetensors.index.json; copy the index and all shards");
     }

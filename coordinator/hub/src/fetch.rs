@@ -154,9 +154,10 @@ impl Hub {
 /// Fetches the side files and one set of weights: the single file, or else the shards that the index names.
 async fn model(snapshot: Snapshot<'_>, part: Part) -> Result<PathBuf, Failure> {
     let dir = snapshot.dir();
-    // Sub-folders hold the same weights in other formats.
+    // Sub-folders hold the same weights in other formats, or an adapter, which opening the model must see.
     let is_side = |file: &str| {
         !file.contains('/') && !file.ends_with(".index.json") && SIDE_FILES.iter().any(|end| file.ends_with(end))
+            || file.ends_with("/adapter_config.json")
     };
     let mut whole = part != Part::Shapes;
     if let Part::For(backends) = part {

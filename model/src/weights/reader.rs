@@ -156,12 +156,27 @@ impl Reader {
                 parts.push(format!("{} {what} ({}{more})", names.len(), shown.join(", ")));
             }
         }
-        Err(ModelError::weights(
-            &stored.location,
-            format!("tensors {}; weights and config.json belong to different models", parts.join(" and ")),
-        ))
+        let wrapped = WRAPPERS.iter().find(|(mark, _)| {
+            !missing.is_empty()
+                && unexpected.iter().any(|name| name.starts_with(mark) || name.contains(&format!(".{mark}")))
+        });
+        let cause = wrapped.map_or_else(
+            || "weights and config.json belong to different models".to_owned(),
+            |(mark, remedy)| format!("their names have `{mark}` from {remedy}"),
+        );
+        Err(ModelError::weights(&stored.location, format!("tensors {}; {cause}", parts.join(" and "))))
     }
 }
+
+/// What a wrapper adds to the names of a model's tensors, and how to save the model without it.
+const WRAPPERS: [(&str, &str); 6] = [
+    ("base_model.model.", "PEFT; save model.merge_and_unload() instead"),
+    ("base_layer.", "PEFT; save model.merge_and_unload() instead"),
+    ("_orig_mod.", "torch.compile; save model._orig_mod instead, or remove that part of the names"),
+    ("_fsdp_wrapped_module.", "FSDP; save the unwrapped model instead, or remove that part of the names"),
+    ("_checkpoint_wrapped_module.", "activation checkpointing; remove that part of the names"),
+    ("module.", "DistributedDataParallel; save model.module instead, or remove that part of the names"),
+];
 
 /// `tensor a`, or `3 tensors (a, b, …)`.
 fn list(names: &[&String]) -> String {

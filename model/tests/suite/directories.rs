@@ -48,7 +48,7 @@ fn assert_mentions(error: &str, expected: &[&str]) {
 #[test]
 fn what_is_no_model_directory_is_known_by_its_files() {
     type Case<'a> = (&'a [(&'a str, &'a str)], &'a [&'a str]);
-    let cases: [Case<'_>; 8] = [
+    let cases: [Case<'_>; 10] = [
         (
             &[("adapter_config.json", r#"{"base_model_name_or_path": "Qwen/Qwen2.5-VL-7B-Instruct"}"#)],
             &["adapter of Qwen/Qwen2.5-VL-7B-Instruct", "merge_and_unload"],
@@ -60,6 +60,14 @@ fn what_is_no_model_directory_is_known_by_its_files() {
         (&[("model-q4.gguf", "")], &["coordinator import", "model-q4.gguf"]),
         (&[("config.resolved.toml", "")], &["coordinator export"]),
         (&[("checkpoint-80/config.json", "{}")], &["checkpoint-80"]),
+        (
+            &[("step-80/config.json", "{}"), ("step-900/config.json", "{}"), ("step-1200/config.json", "{}")],
+            &["step-1200"],
+        ),
+        (
+            &[("snapshots/a/x", ""), ("snapshots/b/x", ""), ("snapshots/c/x", ""), ("refs/main", "b\n")],
+            &["snapshots/b"],
+        ),
         (&[("consolidated.00.pth", ""), ("params.json", "{}")], &["maker's own format"]),
         (&[("model_world_size_8_rank_0.pt", "")], &["merge it into Hugging Face's layout"]),
         (&[("README.md", "")], &["no config.json", "Hugging Face"]),
@@ -106,6 +114,40 @@ fn directories_without_readable_weights_say_which_and_what_to_do() {
     let dir = copy("qwen2_text");
     std::fs::write(dir.path().join("adapter_config.json"), "{}").unwrap();
     assert_mentions(&refusal(dir.path()), &["is an adapter", "remove adapter_config.json"]);
+}
+
+#[test]
+fn broken_links_and_wrapped_names_are_named_as_the_cause() {
+    for name in ["config.json", "tokenizer.json", "model.safetensors"] {
+        let dir = copy("qwen2_text");
+        std::fs::remove_file(dir.path().join(name)).unwrap();
+        std::os::unix::fs::symlink("../../blobs/0a", dir.path().join(name)).unwrap();
+        assert_mentions(&refusal(dir.path()), &[name, "leads nowhere", "cp -rL"]);
+    }
+    for (prefix, cause) in [("module.", "DistributedDataParallel"), ("base_model.model.", "merge_and_unload")] {
+        let dir = copy("qwen2_text");
+        let file = dir.path().join("model.safetensors");
+        let bytes = std::fs::read(&file).unwrap();
+        let tensors = safetensors::SafeTensors::deserialize(&bytes).unwrap().tensors();
+        let renamed = tensors.into_iter().map(|(name, view)| (format!("{prefix}{name}"), view));
+        std::fs::write(&file, safetensors::serialize(renamed, None).unwrap()).unwrap();
+        assert_mentions(&refusal(dir.path()), &[prefix, cause]);
+    }
+}
+
+#[test]
+fn an_adapter_in_a_sub_folder_is_never_ignored() {
+    let with = |inner: &str, rules| {
+        let (dir, mut config) = (copy("qwen2_text"), quorum_core::RunConfig::default());
+        config.data.rules = rules;
+        std::fs::create_dir_all(dir.path().join(inner)).unwrap();
+        std::fs::write(dir.path().join(inner).join("adapter_config.json"), "{}").unwrap();
+        let model = Checkpoint::open(dir.path()).unwrap().configured(&config);
+        model.map(|model| model.notes().join("|")).map_err(|error| error.to_string())
+    };
+    assert_mentions(&with("peft/default", 3).unwrap_err(), &["peft/default", "merge_and_unload"]);
+    assert_mentions(&with("peft", 2).unwrap(), &["adapter in peft is not applied"]);
+    assert_mentions(&with("checkpoint-40", 3).unwrap(), &["adapter in checkpoint-40 is not applied"]);
 }
 
 #[test]
