@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Stands for the kernels in every key: the digest of the fixtures' outputs, which a test keeps current. Entries of a release that rounds differently
 /// are thus never read.
-const ARITHMETIC: &str = "8c23a3fc064d46b4";
+const ARITHMETIC: &str = "1c14226b5d081e1e";
 /// Elements of a tensor hashed at once.
 const PIECE: usize = 1 << 14;
 
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn keys_change_with_the_arithmetic() {
         let mut hasher = blake3::Hasher::new();
-        for family in ["qwen2_vl", "qwen2_5_vl", "qwen3_vl", "smolvlm"] {
+        for family in ["qwen2_vl", "qwen2_5_vl", "qwen3_vl", "smolvlm", "internvl", "qwen3_5"] {
             let model = Checkpoint::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(family))
                 .unwrap();
             let image = image::RgbImage::from_fn(300, 280, |x, y| [x as u8, y as u8, (x * y) as u8].into());
