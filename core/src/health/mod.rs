@@ -13,7 +13,7 @@
 //! | `scattered` | a group's largest cluster has at most 1.3 votes on average: every response gives a different answer | at most 1.6 |
 //! | `no_question` | half of the prompts or more hold no question | |
 //! | `set_aside` | half of the prompts or more could not be answered | |
-//! | `one_answer` | 95 in 100 groups vote for the same answer, at the start and now | 8 in 10 |
+//! | `one_answer` | 95 in 100 groups vote for the same answer, at the start and now, unless pooled pseudo-labels do | 8 in 10 |
 //! | `unanimous` | 95 in 100 groups are unanimous, at the start and now | now |
 //! | `nothing_learned` | no group of all steps had different rewards | none of the newest steps |
 //! | `noise` | the policy's token entropy is above 5 nats: its text is random | above 3 nats |

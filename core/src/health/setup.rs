@@ -23,7 +23,7 @@ pub(super) fn judge(points: &[Point], recent: &[Point], c: &RunConfig, found: &m
     cut_off(recent, found);
     dropped(points, recent, c, found);
     scattered(recent, c, found);
-    same_answers(points, recent, found);
+    same_answers(points, recent, c, found);
     nothing_learned(points, recent, c, found);
     noise(recent, found);
     mismatch(recent, found);
@@ -172,14 +172,15 @@ fn scattered(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
 }
 
 /// The rules for votes that are identical from the first step on, across groups or within them.
-fn same_answers(points: &[Point], recent: &[Point], found: &mut Reasons) {
+fn same_answers(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     // Use equally long windows at the start and at the end.
     let start = points.get(..recent.len()).unwrap_or(points);
     let enough = groups(recent) >= ENOUGH;
     if let Some((then, now)) = mean(start, |p| p.common_answer).zip(mean(recent, |p| p.common_answer)) {
-        let always = then >= 0.8 && now >= NEARLY_ALL;
+        // Pseudo-labels that are all made before training follow the data, in which one class may be nearly all.
+        let always = then >= 0.8 && now >= NEARLY_ALL && !(c.pools() && c.teacher.every == 0);
         let text = format!(
-            "{} of the groups vote for the same answer{}: it is rewarded whatever the question; are images and questions those you meant (data.question_column, data.image_column)?",
+            "{} of the groups vote for the same answer{}: it is rewarded whatever the question. Unless that class really is so common, are images and questions those you meant (data.question_column, data.image_column)?",
             percent(now),
             if then >= 0.8 { " since the start" } else { "" }
         );

@@ -85,6 +85,14 @@ fn always(name: &'static str, metrics: Value, level: Level, rule: &'static str, 
 }
 
 #[test]
+fn pooled_pseudo_labels_of_one_common_class_are_not_failing() {
+    let (step, mut pooled) = (with(json!({"common_answer_ratio": 0.99})), RunConfig::default());
+    pooled.pool.keep = 0.7;
+    let levels = [RunConfig::default(), pooled].map(|config| assess(&line(20, &step, &step), &[], &config).level);
+    assert_eq!(levels, [Level::Failing, Level::Watch]);
+}
+
+#[test]
 fn a_teacher_is_told_of_as_one() {
     let set = ["model.path=m", "data.train=d", "objective.kind=imitation", "objective.beta=0", "teacher.samples=16"];
     let imitating = crate::config::load(None, &set.map(str::to_owned)).unwrap();
