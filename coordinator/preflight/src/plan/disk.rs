@@ -1,6 +1,8 @@
 //! Estimates a run's disk use: checkpoints, ledger and export. Pure.
 
 use super::batch::Amounts;
+use quorum_core::RunConfig;
+use quorum_labels::scores::MAX_STORED_CHOICES;
 use serde::Serialize;
 
 /// Bytes of a group's ledger row, excluding tokens: vote, rewards and indices.
@@ -11,6 +13,12 @@ const SAMPLE: u64 = 60;
 const TOKEN: u64 = 12;
 /// Bytes of an answered evaluation question.
 const ANSWER: u64 = 300;
+/// Bytes of a pseudo-label with its evidence, and of the group that trains on it.
+const PSEUDO_LABEL: u64 = 6000;
+/// Bytes of a stored score, excluding its name.
+const SCORE: u64 = 20;
+/// SQLite's page. A large row may leave most of its last one empty.
+const PAGE: u64 = 4096;
 
 /// Disk use by category, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -59,5 +67,35 @@ pub fn disk(
             + (batch.evaluation_leases + batch.teacher_leases + batch.anchor_leases) * ANSWER
             + teacher_responses,
         export: elements * 2,
+    }
+}
+
+/// Bytes that scores, image features of `width` values and pseudo-labels add to the ledger.
+pub(super) fn pool_stage(c: &RunConfig, batch: &Amounts, width: u64) -> u64 {
+    let name = c.data.choices.iter().flatten().map(|name| name.len() as u64).max().unwrap_or(1);
+    let listed = if c.data.choices.is_empty() { 26 } else { c.data.choices.len().min(MAX_STORED_CHOICES) as u64 };
+    // Two bytes a value, in base64.
+    let features = if c.pool.neighbours > 0 { width * 8 / 3 } else { 0 };
+    let answer = (1 + c.teacher.voters.len() as u64) * (listed * (SCORE + name) + features);
+    let trained = if c.imitates() { batch.steps * batch.prompts_per_step * (GROUP + 2 * SAMPLE) } else { 0 };
+    trained + u64::from(c.pools()) * batch.teacher_leases * (answer + PSEUDO_LABEL + PAGE / 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::batch::batch;
+    use super::*;
+
+    #[test]
+    fn scores_and_features_count_towards_the_ledger() {
+        let bytes = |choices: usize, width| {
+            let set = ["recipe=adapt", "model.path=m", "data.train=d", "run.steps=67"].map(String::from);
+            let mut c = quorum_core::config::load(None, &set).unwrap();
+            c.data.choices = (0..choices).map(|i| vec![format!("answer {i:03}")]).collect();
+            pool_stage(&c, &batch(&c, 400, 0), width)
+        };
+        // The sizes of real ledgers of 400 rows.
+        assert!(bytes(10, 128) > 2_750_000 && bytes(100, 128) > 4_200_000);
+        assert_eq!(bytes(10, 3000) - bytes(10, 0), 400 * 8000);
     }
 }

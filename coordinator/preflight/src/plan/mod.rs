@@ -169,8 +169,10 @@ fn resources(plan: &mut Plan, found: &Found, model: &Model, setting: Setting) {
         let keep = u64::from(settings.keep) + lasting + guarded;
         let tokens = u64::from(c.rollout.max_new_tokens);
         let copies = 3 + u64::from(c.objective.averages() || c.teacher.averages());
-        let need =
+        let mut need =
             disk(shapes.elements, (training.trainable, copies), demand.spilled_bytes(), keep, every, batch, tokens);
+        need.ledger +=
+            disk::pool_stage(c, batch, shapes.vision.as_ref().map_or(0, |vision| vision.out.max(vision.blocks.width)));
         let free = free(Path::new(&c.run.dir));
         let run_directory = need.run_directory();
         plan.disk = Some(DiskPlan { need, run_directory, free, fits: free.is_none_or(|f| f >= run_directory) });
