@@ -83,6 +83,18 @@ pub enum DataError {
         "data set {path}: several columns hold images; set data.image_column to one of them, to \"{columns}\" for all, or to \"none\" for text only"
     )]
     SeveralImageColumns { path: PathBuf, columns: String },
+    #[error(
+        "data set {path}: --question (data.template) asks about images, but no row has one; set data.image_column to the column with their names, and data.image_root to their folder"
+    )]
+    NoImages { path: PathBuf },
+    #[error("data set {path}: both {first} and {second} hold images that it names; set data.image_root to one of them")]
+    SeveralImageFolders { path: PathBuf, first: String, second: String },
+    #[error(
+        "data set {path}: holds COCO annotations, not questions; give the folder of its images, and --question \"…\""
+    )]
+    Coco { path: PathBuf },
+    #[error("data set {path}: {reason}")]
+    Classes { path: PathBuf, reason: String },
 }
 
 /// The candidate with the smallest edit distance to `requested`, if it is near enough to be a likely misspelling.

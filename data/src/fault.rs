@@ -66,7 +66,7 @@ pub struct SkippedRow {
     pub line: Option<u64>,
     /// As [`crate::Record::row`].
     pub row: u64,
-    /// Row of the file, counted from 0; JSON lines count blank ones.
+    /// Row of the file, counted from 0.
     pub row_in_file: u64,
     /// As [`Fault::kind`].
     pub kind: &'static str,

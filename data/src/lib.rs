@@ -21,7 +21,7 @@ pub mod writer;
 
 pub use augmentation::AugmentationConfig;
 pub use blank::blank;
-pub use dataset::{Dataset, ImageCheck, OpenOptions, Skipped, read_choices};
+pub use dataset::{ChoiceList, Dataset, ImageCheck, OpenOptions, Skipped, read_choices};
 pub use decode::{DecodeError, Limits, decode};
 #[allow(deprecated)]
 pub use deprecated::{fault::*, view, view::ViewConfig};

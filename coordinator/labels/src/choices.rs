@@ -4,12 +4,18 @@ use super::inputs::{NoSuchTask, RunInputs};
 use super::speller::{Candidates, SPELLED, Speller};
 use super::teacher_answer::Response;
 use quorum_core::answer::Choices;
+use quorum_core::config::DataSection;
+use quorum_core::spelling::Fit;
+use quorum_core::spelling::names::natural;
 use quorum_core::task::TaskKind;
 use quorum_core::{RunConfig, Task};
 use quorum_data::{Dataset, Record};
 use quorum_model::{ModelError, Processor};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+/// How the reason ends if a run fails in a way that resuming cannot mend.
+pub const START_AGAIN: &str = "and start again";
 
 /// A run's state for scoring choices.
 pub(super) struct Scoring {
@@ -26,30 +32,60 @@ pub(super) struct Scoring {
 }
 
 /// The options of the row itself, from a column or from the question's text.
-fn own(record: &Record) -> Choices {
-    if record.choices.is_empty() { Choices::in_question(&record.question) } else { Choices::lettered(&record.choices) }
+fn own(record: &Record, data: &DataSection) -> Choices {
+    match &record.choices[..] {
+        [] => Choices::in_question(&record.question),
+        all if data.speaks_choices() => Choices::lettered(all),
+        all => Choices::lettered(&all[..all.len().min(26)]),
+    }
+}
+
+/// The captions of these choices for a contrastive model, or their spellings. `lettered`: each begins with an option's letter.
+fn candidates(
+    config: &RunConfig,
+    (lists, lettered): (&[Vec<String>], bool),
+    speller: Option<&Speller>,
+    model: &Processor,
+) -> Result<Candidates, ModelError> {
+    let spoken = config.data.spoken(lists);
+    let made = match speller {
+        Some(speller) => speller.candidates(&spoken, model)?,
+        None => {
+            let is_caption = |name: &String| !config.data.speaks_choices() || natural(name) == *name;
+            let captions = spoken.into_iter().map(|names| names.into_iter().filter(is_caption).collect());
+            Candidates::of_captions(&Vec::from_iter(captions), lettered, &config.teacher.caption, model)?
+        }
+    };
+    Ok(Candidates { names: lists.iter().map(|names| names[0].clone()).collect(), ..made })
 }
 
 /// The tokens of all captions that a contrastive model needs for `data`. Skips rows with an option that is too long.
 pub fn caption_tokens(config: &RunConfig, data: &mut Dataset, model: &Processor) -> Result<BTreeSet<u32>, ModelError> {
     let mut tokens = BTreeSet::new();
     let mut add = |lists: &[Vec<String>], lettered| {
-        let captions = Candidates::of_captions(lists, lettered, &config.teacher.caption, model)?;
+        let captions = candidates(config, (lists, lettered), None, model)?;
         tokens.extend(captions.prefixes.into_iter().flat_map(|(ids, _)| ids));
         Ok::<_, ModelError>(())
     };
     add(&config.data.choices, false)?;
-    data.skip_where(|record| add(&own(record).synonyms(), true).err().map(|error| error.to_string()));
+    data.skip_where(|record| add(&own(record, &config.data).synonyms(), true).err().map(|error| error.to_string()));
     Ok(tokens)
 }
 
 impl Scoring {
     pub(super) fn new(config: &RunConfig, train: &Dataset, test: Option<&Dataset>, model: Option<&Processor>) -> Self {
-        let listed = Choices::of_synonyms(&config.data.choices);
+        let mut lists = config.data.choices.clone();
+        for (names, mut spoken) in lists.iter_mut().zip(config.data.spoken(&config.data.choices)) {
+            spoken.retain(|name| !names.contains(name));
+            names.extend(spoken);
+        }
+        let listed = Choices::of_synonyms(&lists);
         let scored = |held_out: bool, data: Option<&Dataset>| {
             let records = data.map_or(&[][..], Dataset::records).iter().enumerate();
             Vec::from_iter(
-                records.filter(|(_, r)| !listed.is_empty() || !own(r).is_empty()).map(|(i, _)| (held_out, i)),
+                records
+                    .filter(|(_, r)| !listed.is_empty() || !own(r, &config.data).is_empty())
+                    .map(|(i, _)| (held_out, i)),
             )
         };
         let mut all = scored(false, Some(train).filter(|_| config.teacher.scores));
@@ -70,7 +106,9 @@ impl Scoring {
 impl RunInputs {
     /// The possible answers to a question. The single source of choices for votes and labels.
     pub fn choices(&self, record: &Record) -> Choices {
-        Some(own(record)).filter(|own| !own.is_empty()).unwrap_or_else(|| self.scoring.listed.clone())
+        Some(own(record, &self.config.data))
+            .filter(|own| !own.is_empty())
+            .unwrap_or_else(|| self.scoring.listed.clone())
     }
 
     /// Number of questions that the start model answers freely, to infer its spelling before scoring begins.
@@ -95,6 +133,23 @@ impl RunInputs {
         Some(self.speller().ok()?.0.text(self.choices(record).synonyms().first()?.first()?))
     }
 
+    /// Whether the question has no options of its own, so that `data.choices` applies.
+    pub fn uses_list(&self, record: &Record) -> bool {
+        !self.scoring.listed.is_empty() && own(record, &self.config.data).is_empty()
+    }
+
+    /// Checks the choices against the model's free responses, once the spelling phase has finished. Returns a warning if they fit badly.
+    ///
+    /// # Errors
+    /// Many responses deny a listed name. Scores would count them for that name.
+    pub fn check_choices(&self) -> Result<Option<String>, String> {
+        let scores = self.config.eval.scores || self.config.teacher.scores && !self.config.teacher.has_voters();
+        if !scores || self.spelled() == 0 || !self.config.data.speaks_choices() {
+            return Ok(None);
+        }
+        self.speller().map_or(Ok(None), |(speller, _)| verdict(&speller.fit, !self.scoring.listed.is_empty()))
+    }
+
     /// Must not be called before the spelling phase has finished.
     fn speller(&self) -> Result<(&Speller, &Processor), NoSuchTask> {
         let processor = self.processor().ok_or_else(|| NoSuchTask::new("there is no tokenizer to spell choices"))?;
@@ -102,9 +157,9 @@ impl RunInputs {
             let responses = self.scoring.responses.lock().unwrap_or_else(PoisonError::into_inner);
             let named = responses.iter().filter_map(|(&index, response)| {
                 let record = self.record(Task { purpose: TaskKind::Spell, step: 0, slot: index }).ok()?;
-                Some((response, self.choices(record).synonyms().concat()))
+                Some((response, self.config.data.spoken(&self.choices(record).synonyms()).concat()))
             });
-            Speller::of(&Vec::from_iter(named), processor)
+            Speller::by(&self.config.data, &Vec::from_iter(named), processor)
         };
         Ok((self.scoring.speller.get_or_init(find), processor))
     }
@@ -117,13 +172,11 @@ impl RunInputs {
         if !self.config.scores(task.purpose) {
             return Ok(None);
         }
-        let own = own(self.record(task)?);
+        let own = own(self.record(task)?, &self.config.data);
         let of = |lists: &[Vec<String>]| {
             let (speller, processor) = self.speller()?;
-            let made = match processor.is_contrastive() {
-                true => Candidates::of_captions(lists, !own.is_empty(), &self.config.teacher.caption, processor),
-                false => speller.candidates(lists, processor),
-            };
+            let speller = Some(speller).filter(|_| !processor.is_contrastive());
+            let made = candidates(&self.config, (lists, !own.is_empty()), speller, processor);
             made.map(Arc::new).map_err(NoSuchTask::new)
         };
         match self.scoring.candidates.get() {
@@ -143,5 +196,59 @@ impl RunInputs {
     pub fn spelled_response(&self, name: &str) -> Result<Response, NoSuchTask> {
         let (speller, processor) = self.speller()?;
         speller.response(name, processor).map_err(NoSuchTask::new)
+    }
+}
+
+/// A row's own options cannot be given synonyms, so only a run with a list is stopped.
+fn verdict(fit: &Fit, has_list: bool) -> Result<Option<String>, String> {
+    let Fit { responses, listed, negated, .. } = *fit;
+    let denial = fit.usual_negated.as_ref().map(|usual| {
+        format!(
+            "{negated} of {responses} free responses deny a listed answer, such as {usual:?}, and would be scored as that answer: add \
+             those words to the line of the answer that they mean, as a synonym"
+        )
+    });
+    let unlisted = fit.usual_unlisted.as_ref().filter(|_| 2 * listed < responses).map(|usual| {
+        format!(
+            "only {listed} of {responses} free responses give a listed answer, so the scores may say little; the model also says \
+             {usual:?}: add its words as answers or synonyms, or ask for the name only"
+        )
+    });
+    match denial {
+        Some(denial) if has_list && 4 * negated >= responses => Err(format!("{denial}, {START_AGAIN}")),
+        denial => Ok(denial.or(unlisted).map(|text| format!("warning: {text}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn denials_stop_a_run_and_unlisted_responses_warn() {
+        let fit = |listed, negated| Fit {
+            responses: 16,
+            listed,
+            negated,
+            usual_negated: (negated > 0).then(|| "No rust.".into()),
+            usual_unlisted: Some("Pear.".into()),
+        };
+        assert_eq!(verdict(&fit(8, 0), true), Ok(None));
+        assert!(verdict(&fit(7, 0), true).unwrap().unwrap().contains("only 7 of 16"));
+        assert!(verdict(&fit(12, 3), true).unwrap().unwrap().contains("\"No rust.\""));
+        assert!(verdict(&fit(12, 4), true).unwrap_err().contains("as a synonym"));
+        assert!(verdict(&fit(12, 4), false).is_ok());
+    }
+
+    #[test]
+    fn options_after_z_are_choices_unless_a_stored_run_lacked_them() {
+        let record = Record { choices: (0..30).map(|i| format!("tree {}x", i + 1)).collect(), ..Record::default() };
+        let of = |rules| own(&record, &DataSection { rules, ..DataSection::default() });
+        assert_eq!([of(2).synonyms().len(), of(3).synonyms().len()], [26, 30]);
+        let grader = RunConfig::default().vote.grader().with_choices(of(3));
+        for answer in ["28", "(28)", "(28) tree 28x", "tree 28x"] {
+            assert!(grader.label("28").unwrap().accepts_answer(&grader.read(answer).unwrap()), "{answer}");
+            assert_eq!(grader.choice(answer).as_deref(), Some("28"));
+        }
     }
 }

@@ -11,6 +11,22 @@ pub const MAX_STORED_CHOICES: usize = 64;
 const NEGLIGIBLE: f32 = 1e-4;
 const ON_BALLOT: usize = 16;
 
+/// Below this mean coverage, choice scores are a poor guide to what the model would answer.
+const LOW_COVERAGE: f32 = 0.2;
+
+/// A warning if the model gives the choices little of its probability, on average over these rows.
+pub fn low_coverage(rows: impl IntoIterator<Item = f32>) -> Option<String> {
+    let covered = Vec::from_iter(rows);
+    let coverage = covered.iter().sum::<f32>() / covered.len() as f32;
+    (coverage < LOW_COVERAGE).then(|| {
+        format!(
+            "the model gives the choices only {:.0} % of its probability, so their scores may say little: see its own words with `coordinator \
+             answer` without --choices, then add them as synonyms or ask for the name only",
+            100.0 * coverage
+        )
+    })
+}
+
 /// The token sequences that workers score for a question's choices.
 #[derive(Debug, Default)]
 pub struct Candidates {

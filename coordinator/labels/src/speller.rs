@@ -2,7 +2,9 @@
 
 pub use super::scores::Candidates;
 use super::teacher_answer::Response;
-use quorum_core::spelling::{Spelling, distinguishing, mode};
+use quorum_core::config::DataSection;
+use quorum_core::spelling::names::natural;
+use quorum_core::spelling::{Fit, Spelling, distinguishing, mode};
 use quorum_model::{ModelError, Processor};
 
 /// Number of questions that the start model answers freely.
@@ -13,6 +15,10 @@ pub struct Speller {
     spelling: Spelling,
     /// The token that ends most responses.
     stop: Option<u32>,
+    /// Whether names are given in natural words.
+    natural: bool,
+    /// How the free responses relate to the choices.
+    pub fit: Fit,
 }
 
 /// The tokens of the caption that `template` (`teacher.caption`) gives an answer.
@@ -48,15 +54,22 @@ impl Candidates {
 impl Speller {
     /// Infers the spelling from free responses, each paired with all names of its question's choices.
     pub fn of(responses: &[(&Response, Vec<String>)], processor: &Processor) -> Self {
+        Self::by(&DataSection::default(), responses, processor)
+    }
+
+    /// As [`Self::of`], by a run's `data.rules`.
+    pub fn by(data: &DataSection, responses: &[(&Response, Vec<String>)], processor: &Processor) -> Self {
         let texts: Vec<_> = responses.iter().map(|(response, names)| (response.text.as_str(), names.clone())).collect();
         let ends = responses.iter().filter(|(response, _)| !response.cut).filter_map(|(r, _)| r.tokens.last().copied());
         let stop = mode(ends).map(|(token, _)| token).or(processor.stop_tokens().first().copied());
-        Self { spelling: Spelling::infer(&texts), stop }
+        let natural = data.speaks_choices();
+        let spelling = if natural { Spelling::infer(&texts) } else { Spelling::infer_any_frame(&texts) };
+        Self { spelling, stop, natural, fit: Fit::of(&texts) }
     }
 
     /// The text of the response that gives this name.
     pub fn text(&self, name: &str) -> String {
-        self.spelling.spell(name)
+        if self.natural { self.spelling.spell(&natural(name)) } else { self.spelling.spell(name) }
     }
 
     /// The full response that gives this name, with its tokens.

@@ -14,7 +14,7 @@ use quorum_hub::{self as hub, Part};
 use quorum_model::{Checkpoint, Processor};
 use quorum_preflight::prepare::fit::fit_positions;
 use quorum_preflight::prepare::lengths::{Followed, Ruler};
-use quorum_preflight::prepare::unusual::of_data;
+use quorum_preflight::prepare::unusual::{of_choices, of_data};
 use quorum_preflight::prepare::{test_data, training_data};
 use quorum_store::record::images;
 use serde::Serialize;
@@ -86,6 +86,7 @@ pub(super) fn data(run: &RunOptions, DataCommand::Show(options): &DataCommand) -
         notes.extend(summary(data, limit));
     }
     notes.extend(of_data(train.as_ref(), test.as_ref()));
+    notes.extend(of_choices(&config.data));
     match options.json {
         true => notify(&notes.join("\n")),
         false => show(&(notes.join("\n") + "\n"))?,

@@ -9,7 +9,7 @@ use quorum_core::health::rollback::Rollbacks;
 use quorum_core::text::count;
 use quorum_model::rounding::retained_in_bf16;
 use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions, StoredWeights};
-use quorum_preflight::prepare::hash_model;
+use quorum_preflight::prepare::{MODEL_AS_GIVEN, hash_model};
 use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step};
 use quorum_store::record::skipped::{self, Skipped};
 use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
@@ -111,7 +111,9 @@ pub(super) fn write(options: &ExportOptions, audience: Audience) -> anyhow::Resu
         let processor = files.iter().filter(|(name, _)| *name != "config.json");
         let texts = processor.map(|(name, bytes)| (name.as_str(), String::from_utf8_lossy(bytes).into_owned()));
         let extra: Vec<_> = texts.chain([("README.md", card(&config, &facts))]).collect();
-        quorum_model::save_adapter(&to, &checkpoint, &parts, &weights, &config.model.path, &extra)?;
+        let base = quorum_hub::named(&config.model.path).or_else(|| history.meta.get(MODEL_AS_GIVEN).cloned());
+        let base = base.as_ref().unwrap_or(&config.model.path);
+        quorum_model::save_adapter(&to, &checkpoint, &parts, &weights, base, &extra)?;
     } else {
         let (checkpoint, whole) = match audience {
             Audience::OwnEngine => quorum_model::adapter::merged_but_projector(checkpoint, &parts, &weights)?,

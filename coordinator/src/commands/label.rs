@@ -13,12 +13,13 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
-use quorum_core::config::ClusterSection;
+use quorum_core::config::{ClusterSection, DataSection};
 use quorum_core::text::count;
 use quorum_labels::fusion::Fusion;
 use quorum_labels::inputs::{Model, RunInputs};
 use quorum_labels::pool::{Labelled, pooled_and_fused};
 use quorum_labels::teacher_answer::TeacherAnswer;
+use quorum_preflight::prepare::unusual::{of_choices, of_data};
 use quorum_preflight::prepare::{configuration, file_of, unlabelled_data};
 use quorum_store::record::voters;
 use std::path::PathBuf;
@@ -58,13 +59,14 @@ pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<
     let config = RunOptions { workers, ..run.clone() }.fetched(config, false)?;
     let panel = Panel::of(&config, run)?;
     let data = unlabelled_data(&config)?;
-    data.notes().iter().for_each(|note| notify(note));
+    of_data(Some(&data), None).iter().chain(&of_choices(&config.data)).for_each(|note| notify(note));
+    let listed = config.data.clone();
     let run_inputs = RunInputs::new(config, String::new(), data, None, Model::default());
     let work = std::path::absolute(options.to.with_added_extension("work"))?;
     let lock = work_dir::claim(&work, "label", |_| false)?;
     let (run, setup) = (run.clone(), VotingSetup { work: work.clone(), within: work.clone(), trains: false, workers });
     let written = unless_stopped(move || labelled(&run_inputs, &panel, &run, &setup))
-        .and_then(|(rows, fusion)| write(&output, &rows, &fusion).map(|()| (rows, fusion)));
+        .and_then(|(rows, fusion)| write(&output, &rows, &fusion, &listed).map(|()| (rows, fusion)));
     let begun = std::fs::read_dir(&work).is_ok_and(|mut all| all.any(|entry| entry.is_ok_and(|e| e.path().is_dir())));
     work_dir::release(lock, &work, written.is_err() && begun);
     let (rows, fusion) = written?;
@@ -116,7 +118,7 @@ fn labelled(
     Ok((inputs(run_inputs.train()).into_iter().map(row).collect(), fusion.context("there are no voters")?))
 }
 
-fn write(output: &TableFile, rows: &[Labelling], fusion: &Fusion) -> anyhow::Result<()> {
+fn write(output: &TableFile, rows: &[Labelling], fusion: &Fusion, listed: &DataSection) -> anyhow::Result<()> {
     // Parquet needs plain column names; the number keeps them unique.
     let plain = |(v, name): (usize, &String)| {
         format!("voter{}_{}", v + 1, name.replace(|c: char| !c.is_ascii_alphanumeric(), "_"))
@@ -124,6 +126,9 @@ fn write(output: &TableFile, rows: &[Labelling], fusion: &Fusion) -> anyhow::Res
     let (names, credit) = (Vec::from_iter(fusion.voters.iter().enumerate().map(plain)), fusion.credit());
     let mut columns = input_columns();
     columns.push(("label", Column::text(|row: &Labelling| row.label().map(str::to_owned))));
+    if !listed.choice_ids.is_empty() {
+        columns.push(("label_id", Column::text(|row: &Labelling| listed.choice_id(row.label()?).cloned())));
+    }
     columns.push(("confidence", Column::Real(|row| row.label().and(wide(row.1.as_ref()?.confidence())))));
     for (v, name) in names.iter().enumerate() {
         columns

@@ -4,12 +4,14 @@ use crate::show::Style;
 use anyhow::{bail, ensure};
 use clap::Args;
 use quorum_cluster::logging::LogSpec;
-use quorum_core::config::{RunConfig, SHORT_ANSWERS};
+use quorum_core::config::{RunConfig, SHORT_ANSWERS, load_resolved};
 use quorum_core::text::count;
+use quorum_data::ChoiceList;
 use quorum_data::template::Template;
 use quorum_hub::{self as hub, Backends, HubError, Part};
 use quorum_preflight::prepare::RunRequest;
 use quorum_server::launcher::Devices;
+use quorum_store::rundir::CONFIG;
 use std::path::PathBuf;
 
 /// What a run takes.
@@ -31,8 +33,8 @@ pub struct RunOptions {
     /// text.
     #[arg(long)]
     pub short_answers: bool,
-    /// Text file of the possible answers, one a line, with synonyms after commas (data.choices). They are scored instead of
-    /// sampled: by the teacher in training, and as the only answers of ask, answer and eval. Implies --short-answers.
+    /// The possible answers (data.choices): a text file with one a line and synonyms after commas, a CSV, JSON or YAML list, or a
+    /// folder of class sub-folders. They are scored instead of sampled: by the teacher in training, and as the only answers of ask, answer and eval. Implies --short-answers.
     #[arg(long, value_name = "FILE", value_parser = ChoiceFile::read)]
     pub choices: Option<ChoiceFile>,
     /// Let another model vote on the labels: a contrastive model or VLM (hub name or folder), an OpenAI-compatible endpoint as
@@ -133,12 +135,25 @@ pub struct RunOptions {
 #[derive(Debug, Clone)]
 pub struct ChoiceFile {
     pub path: PathBuf,
-    lists: Vec<Vec<String>>,
+    list: ChoiceList,
 }
 
 impl ChoiceFile {
     fn read(path: &str) -> Result<Self, String> {
-        Ok(Self { lists: quorum_data::read_choices(path.as_ref())?, path: path.into() })
+        Ok(Self { list: ChoiceList::read(path.as_ref())?, path: path.into() })
+    }
+
+    fn settings(list: ChoiceList) -> [String; 2] {
+        let (answers, ids) = (toml::Value::from(list.answers), toml::Value::from(list.ids));
+        [format!("data.choices={answers}"), format!("data.choice_ids={ids}")]
+    }
+
+    /// Lets a resumed run keep the list that earlier `data.rules` read from this file.
+    pub(super) fn keep_for(&self, request: &mut RunRequest) {
+        let stored = request.resume.as_ref().and_then(|dir| load_resolved(&dir.join(CONFIG), &[]).ok());
+        let Some(then) = stored.map(|config| config.data).filter(|data| !data.speaks_choices()) else { return };
+        let same = ChoiceList::read_literally(&self.path).ok().filter(|list| list.answers == then.choices);
+        request.set.extend(same.into_iter().flat_map(Self::settings));
     }
 }
 
@@ -259,7 +274,7 @@ impl RunOptions {
         }
         set.extend(self.question.iter().map(|question| text("data.template", &Template::literal(question))));
         if let Some(choices) = &self.choices {
-            set.extend([format!("data.choices={}", toml::Value::from(choices.lists.clone())), format!("{key}=true")]);
+            set.extend(ChoiceFile::settings(choices.list.clone()).into_iter().chain([format!("{key}=true")]));
         }
         for (key, values) in [("teacher.voters", &self.voter), ("teacher.weights", &self.voter_weight)] {
             set.extend((!values.is_empty()).then(|| format!("{key}={}", toml::Value::from(values.clone()))));

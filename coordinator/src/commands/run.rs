@@ -10,6 +10,7 @@ use quorum_cluster::member::StopSignals;
 use quorum_cluster::watchdog::Watchdog;
 use quorum_core::config::RunConfig;
 use quorum_core::{shell, text};
+use quorum_labels::choices::START_AGAIN;
 use quorum_labels::inputs::RunInputs;
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::{Prepared, RunRequest, configuration, prepare};
@@ -61,6 +62,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         request.resume = begun(&request)?;
     }
     from_mirror(options, &mut request).await?;
+    options.choices.iter().for_each(|file| file.keep_for(&mut request));
     // Install the handler early, because SIGUSR1 terminates the process by default.
     let mut give_back = signal(SignalKind::user_defined1())?;
     let config = configuration(&request)?;
@@ -184,7 +186,7 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
     match end {
         RunEnd::Complete => Ok(ExitCode::SUCCESS),
         RunEnd::Halted(_) => Ok(ExitCode::from(HALTED)),
-        RunEnd::Failed(reason) if !dir.ledger().exists() => Err(anyhow!("{reason}")),
+        RunEnd::Failed(reason) if !dir.ledger().exists() || reason.ends_with(START_AGAIN) => Err(anyhow!("{reason}")),
         RunEnd::Failed(reason) => Err(anyhow!("{reason}; resume with: {again}")),
         RunEnd::Preempted => {
             logging::notify(&format!("preempted; resume with: {again}"));

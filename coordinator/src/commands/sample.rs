@@ -70,17 +70,18 @@ async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
     progress.close();
     match end {
         RunEnd::Complete => Ok(()),
-        RunEnd::Failed(reason) | RunEnd::Halted(reason) => bail!("{reason}{}", last_log_lines(&dir.logs())),
+        RunEnd::Failed(reason) | RunEnd::Halted(reason) => bail!("{reason}{}", last_log_lines(&dir.logs(), &reason)),
         RunEnd::Stopped | RunEnd::Preempted => bail!("stopped before all questions were answered"),
     }
 }
 
-/// The last line of each log, for the error message, because the logs are deleted with their directory.
-fn last_log_lines(logs: &Path) -> String {
+/// The last line of each log, for the error message, because the logs are deleted with their directory. Lines that repeat the
+/// `reason` are left out.
+fn last_log_lines(logs: &Path, reason: &str) -> String {
     let mut files: Vec<PathBuf> = std::fs::read_dir(logs).into_iter().flatten().flatten().map(|e| e.path()).collect();
     files.sort();
     let last = |path: &PathBuf| {
-        let line = Some(last_line(path)).filter(|line| !line.is_empty())?;
+        let line = Some(last_line(path)).filter(|line| !line.is_empty() && !line.contains(reason))?;
         Some(format!(
             "; {}: {}",
             path.file_name()?.to_string_lossy(),

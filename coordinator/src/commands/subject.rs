@@ -42,7 +42,12 @@ impl Subject {
     /// The settings. The command's own `defaults` (`key=value`) apply unless a run, a file or a preset is named.
     pub fn configuration(&self, defaults: &[&str]) -> anyhow::Result<RunConfig> {
         if let Some(run_dir) = &self.run_dir {
-            return of_run(run_dir, &self.request);
+            let mut config = of_run(run_dir, &self.request)?;
+            // A list that is given now is read, and put to the model, by today's rules.
+            if self.choices.is_some() && config.data.rules == 2 && !self.sets("data.rules=") {
+                config.data.rules = DataSection::default().rules;
+            }
+            return Ok(config);
         }
         let mut request = self.request.clone();
         if request.config.is_none() && !self.sets("preset=") {

@@ -1,5 +1,7 @@
 //! The possible answers to one question, as a table that maps each spelling to the name of its choice.
 
+use super::options::letter;
+use super::pattern::{group, pattern};
 use super::prose::{option, tidy};
 use super::{Answer, Grader, MAX_BYTES};
 use std::sync::{Arc, OnceLock};
@@ -28,6 +30,12 @@ fn visible(text: &str) -> String {
     tidy::plain(&tidy::unwrapped(text))
 }
 
+/// The number that an answer begins with, as in `27` or `(27) pea`, and the text after it.
+fn numbered(text: &str) -> Option<(&str, &str)> {
+    let found = pattern!(r"^\(?(?<l>\d{2,})(?:\)?$|[.):]\s+(?<t>.+))").captures(text)?;
+    Some((found.name("l")?.as_str(), group(&found, "t")))
+}
+
 impl Choices {
     /// From (spelling, name) pairs, such as `("cantaloupe", "melon")`.
     pub fn new(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
@@ -50,11 +58,12 @@ impl Choices {
         self.spellings.chunk_by(|a, b| a.name == b.name).map(list).collect()
     }
 
-    /// The options A, B, C and so on. If every option's text begins with its own letter, that prefix is stripped.
+    /// The options A to Z, then 27, 28 and so on. If every option's text begins with its own letter, that prefix is stripped.
     pub fn lettered(options: &[String]) -> Self {
-        let letters = || ('A'..='Z').map(String::from);
+        let letters = || (0..).map(letter);
         let content = |(text, own): (&String, String)| {
             option::lettered(text)
+                .or_else(|| numbered(text))
                 .filter(|(letter, rest)| *letter == own && !rest.is_empty())
                 .map(|(_, rest)| rest.to_owned())
         };
@@ -87,8 +96,8 @@ impl Choices {
             return None;
         }
         let text = visible(answer);
-        let marked =
-            option::lettered(&text).filter(|(letter, _)| self.has_letter(letter) && option::several(&text).is_none());
+        let marked = option::lettered(&text).or_else(|| numbered(&text));
+        let marked = marked.filter(|(letter, _)| self.has_letter(letter) && option::several(&text).is_none());
         let by_value = || {
             let read = grader.read_alone(answer).0?;
             let fits = |s: &Spelling| {

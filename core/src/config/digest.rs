@@ -18,6 +18,8 @@ pub fn digest(config: &RunConfig) -> String {
     c.data.image_root = String::new();
     // Covered by the content hash of the data.
     c.data.answer_lists = false;
+    // Stored tables and comparisons stay valid under version 3. A resumed run keeps its own version.
+    c.data.rules = c.data.rules.min(2);
     // The other run's pseudo-labels are stored in the ledger.
     c.teacher.run = String::new();
     c.teacher.requests = TeacherSection::default().requests;

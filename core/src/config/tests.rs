@@ -11,6 +11,13 @@ fn set(items: &[&str]) -> Result<RunConfig, ConfigError> {
 }
 
 #[test]
+fn a_list_full_of_mistakes_gives_a_few_short_errors() {
+    let list = toml::Value::from(vec![vec!["oak ".repeat(200)]; 500]);
+    let message = load(None, &[format!("data.choices={list}")]).unwrap_err().to_string();
+    assert!(message.len() < 1500 && message.contains("and 496 more"), "{message}");
+}
+
+#[test]
 fn overrides_reach_their_keys() {
     let c = set(&["run.steps=3", "run.seed=77", "run.dir=some/where", "optim.learning_rate=1", "eval.enabled=false"])
         .unwrap();

@@ -85,7 +85,7 @@ fn rollout_and_vote(c: &RunConfig, need: &mut Need) {
         c.vote.min_votes <= c.rollout.group_size || !c.objective.kind.samples(),
         "vote.min_votes must not exceed rollout.group_size: no group could ever be rewarded",
     );
-    need(matches!(c.data.rules, 1 | 2), "data.rules must be 1 or 2");
+    need((1..=3).contains(&c.data.rules), "data.rules must be 1, 2 or 3");
     need((1..=crate::answer::RULES).contains(&c.vote.rules), "vote.rules must be 1 or 2");
     need(
         (0.0..=1.0).contains(&c.vote.min_answered),

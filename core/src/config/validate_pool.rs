@@ -8,6 +8,9 @@ use std::collections::HashMap;
 
 /// More neighbours than this would average over most of a small pool, and enlarge every row of the ledger.
 const MOST_NEIGHBOURS: u32 = 64;
+/// How many mistakes in a list of answers are reported, and how much of a name they quote.
+const SHOWN_MISTAKES: usize = 3;
+const SHOWN_CHARS: usize = 60;
 
 pub(super) fn pool(c: &RunConfig, need: &mut Need) {
     let pool = &c.pool;
@@ -56,23 +59,36 @@ pub(super) fn choices(c: &RunConfig, need: &mut Need) {
     let lists = &c.data.choices;
     need(lists.len() != 1, "data.choices (--choices) has one answer, but needs two or more: write one answer a line");
     need(lists.is_empty() || c.vote.rules >= 2, "data.choices (--choices) needs vote.rules = 2");
-    let (grader, mut seen) = (c.vote.grader(), HashMap::new());
+    need(
+        c.data.choice_ids.is_empty() || c.data.choice_ids.len() == lists.len(),
+        "data.choice_ids needs one id for each answer of data.choices, or none",
+    );
+    let (grader, mut seen, mut wrong) = (c.vote.grader(), HashMap::new(), Vec::new());
+    let short =
+        |name: &str| if name.chars().count() > SHOWN_CHARS { format!("{name:.SHOWN_CHARS$}…") } else { name.into() };
     for (at, names) in lists.iter().enumerate() {
-        need(!names.is_empty(), &format!("data.choices: answer {} has no name", at + 1));
+        wrong.extend(names.is_empty().then(|| format!("data.choices: answer {} has no name", at + 1)));
         for name in names {
             let Some(read) = grader.read(name) else {
-                need(false, &format!("data.choices (--choices): `{name}` is no answer under vote.notation; remove it"));
+                wrong.push(format!(
+                    "data.choices (--choices): `{}` is no answer under vote.notation; remove it",
+                    short(name)
+                ));
                 continue;
             };
             let (first, other) = *seen.entry((read.key, read.unit)).or_insert((at, name));
-            need(
-                first == at,
-                &format!(
-                    "data.choices (--choices): `{other}` of answer {} and `{name}` of answer {} count as the same: remove one, or put both on one line",
+            wrong.extend((first != at).then(|| {
+                format!(
+                    "data.choices (--choices): `{}` of answer {} and `{}` of answer {} count as the same: remove one, or put both on one line",
+                    short(other),
                     first + 1,
+                    short(name),
                     at + 1
-                ),
-            );
+                )
+            }));
         }
     }
+    wrong.iter().take(SHOWN_MISTAKES).for_each(|mistake| need(false, mistake));
+    let more = wrong.len().saturating_sub(SHOWN_MISTAKES);
+    need(more == 0, &format!("data.choices (--choices): and {more} more"));
 }

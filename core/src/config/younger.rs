@@ -96,6 +96,7 @@ const YOUNGER: &[&[Younger]] = &[
         ("teacher.requests", "4"),
     ],
     &[("pool.rules", "1")],
+    &[("data.choice_ids", "[]")],
 ];
 
 /// Parses a legacy value.

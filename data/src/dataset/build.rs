@@ -237,6 +237,9 @@ impl Builder<'_> {
                 cells.truncate(own.max(cells.len().saturating_sub(conversation.later_images)));
             }
         }
+        if chosen.needs_images(self.loader.options) {
+            found = found.filter(|cells| !cells.is_empty());
+        }
         if let (None, Some(column)) = (&found, chosen.images.first()) {
             if !self.rules.prompts || chosen.template.is_fixed() || conversation.question.contains("<image") {
                 return Err(Fault::new(Fault::MISSING_FIELD, format!("no image in column `{column}`")));

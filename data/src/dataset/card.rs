@@ -41,7 +41,7 @@ impl Card {
 }
 
 /// Whether it has neither aliases nor deep nesting, with which a short text can exhaust memory or the stack.
-fn is_plain(yaml: &str) -> bool {
+pub(super) fn is_plain(yaml: &str) -> bool {
     let mut depth = 0i32;
     Scanner::new(yaml.chars()).all(|token| {
         match token.1 {

@@ -94,6 +94,11 @@ impl Chosen {
         likely.map(|a| Missing::of("image", spec, Some(a.name.clone())))
     }
 
+    /// Whether all rows get the same question, which is then about their images.
+    pub fn needs_images(&self, options: &OpenOptions) -> bool {
+        options.rules().rows && self.template.is_fixed() && options.columns.image.trim() != "none"
+    }
+
     /// Refuses to read a file as text while such a column lies unused.
     pub fn check_text_only(
         &self,

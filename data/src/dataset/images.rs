@@ -1,4 +1,4 @@
-//! Images of records: loading and checking each once, without leaving the data directory.
+//! Images of records: loading and checking each once. A name leaves the data directory only through a link inside it.
 
 use super::formats::Reread;
 use super::name::quoted;
@@ -8,9 +8,9 @@ use super::{ImageCheck, OpenOptions};
 use crate::decode::{DecodeError, decode_noting, dimensions};
 use crate::fault::Fault;
 use crate::record::ImageBytes;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Tried in this order where a name leaves its extension out.
@@ -29,11 +29,20 @@ pub(super) struct Loader<'a> {
     pub options: &'a OpenOptions,
     /// Many rows may name one image.
     known: Mutex<HashMap<String, Checked>>,
+    /// A folder below `base` in which paths are tried last.
+    pub folder: Option<PathBuf>,
+    /// The real paths of the files that were opened.
+    opened: Mutex<HashSet<PathBuf>>,
 }
 
 impl<'a> Loader<'a> {
     pub fn new(file: &'a Path, root: &'a Path, options: &'a OpenOptions) -> Self {
-        Self { file: file.into(), base: file.parent().unwrap_or(Path::new("")), root, options, known: Mutex::default() }
+        let (base, (known, folder, opened)) = (file.parent().unwrap_or(Path::new("")), Default::default());
+        Self { file: file.into(), base, root, options, known, folder, opened }
+    }
+
+    pub fn take_opened(&mut self) -> HashSet<PathBuf> {
+        std::mem::take(self.opened.get_mut().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// The file of this name, if it exists and may be read.
@@ -65,6 +74,7 @@ impl<'a> Loader<'a> {
     pub fn load_file(&self, path: &str, name: &str) -> Result<Checked, Fault> {
         let fault = |kind, reason: String| Fault::new(kind, format!("image {}: {reason}", quoted(name)));
         let (path, max) = (resolve(path, self)?, self.options.limits.max_bytes);
+        self.opened.lock().unwrap_or_else(PoisonError::into_inner).insert(path.clone());
         let bytes = read_file(&path, max).map_err(|e| fault(Fault::IMAGE_PATH, e.to_string()))?;
         if bytes.len() as u64 > max {
             return Err(fault(Fault::IMAGE_TOO_LARGE, format!("more than data.max_image_bytes = {max} bytes")));
@@ -104,7 +114,8 @@ fn resolve(name: &str, loader: &Loader) -> Result<PathBuf, Fault> {
     let options = loader.options;
     let fault = |reason: String| Fault::new(Fault::IMAGE_PATH, format!("image {}: {reason}", quoted(name)));
     let root = options.image_root.as_deref().unwrap_or(loader.root);
-    let starts = if options.image_root.is_some() { vec![root] } else { vec![loader.base, root] };
+    let mut starts = if options.image_root.is_some() { vec![root] } else { vec![loader.base, root] };
+    starts.extend(loader.folder.as_deref());
     // Files from Windows have their own separator.
     let slashed = name.replace('\\', "/");
     let find = |name: &str| starts.iter().map(|start| start.join(name)).find(|path| path.exists());
@@ -115,6 +126,9 @@ fn resolve(name: &str, loader: &Loader) -> Result<PathBuf, Fault> {
         return Err(fault(format!("{tried} does not exist; paths start at the data file, or at data.image_root")));
     };
     let real = path.canonicalize().map_err(|e| fault(e.to_string()))?;
+    if options.rules().folders && is_written_inside(&path, root) {
+        return Ok(real);
+    }
     let home = as_directory(root).canonicalize().map_err(|e| fault(format!("{}: {e}", root.display())))?;
     // A data file that was found through a link to a directory has its images there.
     let linked = options.image_root.is_none() && loader.base.starts_with(root);
@@ -123,6 +137,14 @@ fn resolve(name: &str, loader: &Loader) -> Result<PathBuf, Fault> {
         return Ok(real);
     }
     Err(fault(format!("leads out of {}; set data.image_root to a directory that holds all images", home.display())))
+}
+
+/// Whether `path` is below `root` as it is written, so that only a link in the user's own folder can lead elsewhere.
+fn is_written_inside(path: &Path, root: &Path) -> bool {
+    let (Ok(path), Ok(root)) = (std::path::absolute(path), std::path::absolute(as_directory(root))) else {
+        return false;
+    };
+    path.strip_prefix(root).is_ok_and(|inside| inside.components().all(|part| part != Component::ParentDir))
 }
 
 /// `""`, the parent of a bare file name, is the working directory.

@@ -27,6 +27,9 @@ const DESCRIPTIONS: [&str; 6] =
     ["dataset_info.json", "dataset_infos.json", "dataset_dict.json", "state.json", "config.json", "croissant.json"];
 
 const UNSUPPORTED_IMAGES: &[&str] = &["tiff", "tif", "heic", "heif", "avif", "svg", "pdf", "ico", "ppm", "jxl"];
+/// Camera and scanner formats. A table or an archive may hold one beside the image that is read, so there they are not images.
+const RAW_IMAGES: &[&str] =
+    &["dng", "cr2", "cr3", "nef", "arw", "raf", "orf", "rw2", "jp2", "psd", "dcm", "pgm", "tga"];
 
 const VIDEOS: &[&str] = &["mp4", "avi", "mov", "mkv", "webm", "m4v", "mpg", "mpeg", "wmv", "flv"];
 
@@ -68,12 +71,12 @@ pub(super) fn is_description(path: &Path) -> bool {
 
 /// Whether a file is an image in a format that is not read.
 pub(super) fn is_unsupported_image(path: &Path) -> bool {
-    ending(path).is_some_and(|ending| UNSUPPORTED_IMAGES.contains(&ending.as_str()))
+    ending(path).is_some_and(|ending| UNSUPPORTED_IMAGES.iter().chain(RAW_IMAGES).any(|known| *known == ending))
 }
 
 /// Whether a file is an image in any format.
 pub(super) fn is_image(path: &Path) -> bool {
-    kind_of(path) == Some(Kind::Image) || is_unsupported_image(path) && ending(path).is_some_and(|e| e != "pdf")
+    kind_of(path) == Some(Kind::Image) || ending(path).is_some_and(|e| e != "pdf" && UNSUPPORTED_IMAGES.contains(&&*e))
 }
 
 pub(super) fn is_video(path: &Path) -> bool {

@@ -30,7 +30,7 @@ impl Dataset {
             Some((at, labels.clone()))
         });
         let (labelled, mut notes) = (labelled.collect(), Notes::default());
-        letters::assign(&mut self.records, labelled, self.options.answer_form, &mut notes);
+        letters::assign(&mut self.records, labelled, &self.options, &mut notes);
         self.notes.extend(notes.lines());
         self.digests.take();
         Ok(self.records.iter().filter(|r| r.answer.is_some()).count())

@@ -1,5 +1,6 @@
 //! Labels of multiple-choice rows as letters. A label may be an option's letter, text or position. Where it could be two of these, the other rows decide.
 
+use super::OpenOptions;
 use super::answers::Labels;
 use super::notes::{Note, Notes};
 use crate::record::Record;
@@ -65,8 +66,9 @@ impl Evidence {
     }
 }
 
-/// Sets the answers of records, which are given by their indices.
-pub(super) fn assign(records: &mut [Record], labelled: Vec<(usize, Labels)>, form: AnswerForm, notes: &mut Notes) {
+/// Sets the answers of records, which are given by their indices. The id of a listed answer becomes its name.
+pub(super) fn assign(records: &mut [Record], labelled: Vec<(usize, Labels)>, read: &OpenOptions, notes: &mut Notes) {
+    let (form, listed) = (read.answer_form, read.choices.names_by_id());
     let mut evidence = Evidence::default();
     for (at, labels) in labelled.iter().filter(|(at, _)| !records[*at].choices.is_empty()) {
         labels.texts.iter().for_each(|label| evidence.add(label, &records[*at].choices));
@@ -83,6 +85,10 @@ pub(super) fn assign(records: &mut [Record], labelled: Vec<(usize, Labels)>, for
                     None if label.len() > 1 && label.chars().all(|c| c.is_ascii_uppercase() || ", ".contains(c)) => {}
                     None => noted.push(Note::NoOption),
                 }
+            }
+        } else {
+            for label in &mut texts {
+                listed.get(label.trim()).into_iter().for_each(|name| (*name).clone_into(label));
             }
         }
         records[at].answer = Label::join(&texts);

@@ -2,6 +2,7 @@
 //!
 //! `source` finds the files, `formats` turns each into rows of cells, `columns` gives the columns their roles, and `build` makes a record of a row.
 
+mod account;
 mod answers;
 mod available;
 mod build;
@@ -10,6 +11,7 @@ mod cells;
 mod chat;
 mod choice_list;
 mod choices;
+mod classes;
 mod columns;
 mod digest;
 mod fields;
@@ -34,10 +36,13 @@ mod select;
 mod skipped;
 mod sniff;
 mod source;
+mod split_folders;
 mod splits;
 mod stored;
+mod walk;
 
-pub use choice_list::read_choices;
+pub use account::{FileCounts, LeftOut};
+pub use choice_list::{ChoiceList, read_choices};
 pub use fields::{Field, Fields, read_fields};
 pub(crate) use implied::SHOWN_CHOICES;
 pub use options::{ImageCheck, OpenOptions};
@@ -47,6 +52,7 @@ pub use stored::StoredImage;
 
 use crate::fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
 use crate::record::{ColumnUse, Record};
+use quorum_core::text::count;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -64,6 +70,9 @@ pub struct Dataset {
     columns: Vec<ColumnUse>,
     options: Box<OpenOptions>,
     buffer_bytes: u64,
+    file_counts: Option<FileCounts>,
+    /// Whether each record is an image file, with its path in the folder as its id.
+    is_image_folder: bool,
     /// Cleared whenever the records change.
     digests: OnceLock<[String; 2]>,
 }
@@ -92,6 +101,8 @@ impl Dataset {
             columns: Vec::new(),
             options: Box::default(),
             buffer_bytes: 0,
+            file_counts: None,
+            is_image_folder: false,
             digests: OnceLock::new(),
         }
     }
@@ -150,6 +161,20 @@ impl Dataset {
     /// What a user should know of it before a run.
     pub fn notes(&self) -> &[String] {
         &self.notes
+    }
+
+    /// What became of the files in its folder; `None` if it was given as one file.
+    pub fn file_counts(&self) -> Option<&FileCounts> {
+        self.file_counts.as_ref()
+    }
+
+    /// One line on the files of a folder, and one on the rows if any is skipped.
+    pub fn account(&self) -> Vec<String> {
+        let rows = self.skipped_rows.first().map(|first| {
+            let all = count(self.len() as u64 + self.skipped_count(), "row");
+            format!("{all}, {} used, {} skipped; the first: {first}", self.len(), count(self.skipped_count(), "row"))
+        });
+        self.file_counts.iter().map(FileCounts::to_string).chain(rows).collect()
     }
 
     /// The columns of its files, used or ignored.

@@ -1,9 +1,9 @@
 //! Opens a data set: reads its files in order and gathers their records and notes.
 
+use super::account::FileCounts;
 use super::answers::Labels;
 use super::build::Built;
 use super::images::Loader;
-use super::kinds::Kind;
 use super::notes::{Note, Notes};
 use super::reading::{FileReader, Outcome, batch_rows, failed};
 use super::source::{self, Input, Source};
@@ -14,9 +14,11 @@ use crate::progress::Progress;
 use crate::prompt::{ImagePlacement, place_images};
 use crate::record::Record;
 use crate::template::Template;
+use quorum_core::answer::options::after_letter;
 use quorum_core::parallel::each;
 use quorum_core::text::count;
-use std::path::Path;
+use std::collections::HashSet;
+use std::path::{Path, PathBuf};
 
 /// A data set while it is read.
 struct Gathered {
@@ -26,6 +28,8 @@ struct Gathered {
     labels: Vec<(usize, Labels)>,
     notes: Notes,
     progress: Progress,
+    /// The real paths of the image files that rows named.
+    named: HashSet<PathBuf>,
 }
 
 impl Dataset {
@@ -37,20 +41,23 @@ impl Dataset {
     pub fn open(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
         Template::check(&options.template).map_err(|e| DataError::Template { reason: e.to_string() })?;
         let (progress, source) = (Progress::new("reading", path), source::find(path, options)?);
-        let data = Self { options: Box::new(options.clone()), ..Self::absent(path) };
-        let mut all = Gathered { data, rows: 0, labels: Vec::new(), notes: Notes::default(), progress };
-        match source.files.iter().all(|f| f.kind == Kind::Image) {
+        let is_image_folder = source::is_images(&source.files);
+        let data = Self { options: Box::new(options.clone()), is_image_folder, ..Self::absent(path) };
+        let mut all =
+            Gathered { data, rows: 0, labels: Vec::new(), notes: Notes::default(), progress, named: HashSet::new() };
+        match is_image_folder {
             true => all.read_images(&source, options)?,
             false => all.read_tables(&source, options)?,
         }
-        let Gathered { mut data, rows, labels, mut notes, .. } = all;
+        let Gathered { mut data, rows, labels, mut notes, named, .. } = all;
+        data.file_counts = source.rest.map(|rest| FileCounts::of(&source.root, source.files.len(), &rest, &named));
         if data.records.is_empty() {
             let first = data.skipped_rows.first().map_or_else(|| "it is empty".to_string(), SkippedRow::to_string);
             let first = data.notes.iter().fold(first, |text, note| format!("{text}; {note}"));
             return Err(DataError::NoRecords { path: path.to_path_buf(), rows, first });
         }
-        letters::assign(&mut data.records, labels, options.answer_form, &mut notes);
-        data.notes.extend(source.notes.into_iter().chain(notes.lines()));
+        letters::assign(&mut data.records, labels, options, &mut notes);
+        data.notes.extend(notes.lines().chain(data.split_named_class()));
         let repeats = repeats::count(&data.records);
         if repeats > 0 {
             let all = count(data.len() as u64, "question");
@@ -66,6 +73,7 @@ impl Gathered {
         for file in &source.files {
             let mut reader = FileReader::open(file, &source.root, options)?;
             let outcomes = reader.read(&self.progress)?;
+            self.named.extend(reader.take_opened());
             let data = &mut self.data;
             if let Some(chosen) = &reader.chosen {
                 let (stem, columns) = (splits::stem(file), chosen.summary());
@@ -117,7 +125,7 @@ impl Gathered {
         for Outcome { number, built, .. } in outcomes {
             let row = first + number;
             self.rows = row + 1;
-            match built {
+            match built.and_then(|built| past_z(built, &self.data.options)) {
                 Ok(Built { record, labels, notes, .. }) => {
                     self.labels.extend((!labels.texts.is_empty()).then_some((self.data.len(), labels)));
                     self.data.records.push(Record { row, ..record });
@@ -127,6 +135,27 @@ impl Gathered {
             }
         }
     }
+}
+
+/// Adds the options that a question lists after Z, as 27, 28 and so on. Refuses a row whose options cannot be told apart by their marks.
+fn past_z(mut built: Built, options: &OpenOptions) -> Result<Built, Fault> {
+    let Record { question, choices, .. } = &mut built.record;
+    if !options.rules().rows || choices.len() < 26 {
+        return Ok(built);
+    }
+    if choices.len() == 26 {
+        let after_z = question.lines().map(str::trim).skip_while(|line| after_letter(line, 25).is_none()).skip(1);
+        choices.extend(after_z.zip(26..).map_while(|(line, at)| after_letter(line, at)).map(str::to_owned));
+    }
+    let is_other_mark = |(at, text): (usize, &String)| {
+        text.trim().parse().is_ok_and(|mark: usize| (27..=choices.len()).contains(&mark) && mark != at + 1)
+    };
+    let has_double_letters = choices.len() == 26 && ["(AA)", "AA.", "AA)"].iter().any(|mark| question.contains(mark));
+    if has_double_letters || choices.iter().enumerate().any(is_other_mark) {
+        let reason = "options after Z must be numbered from 27, and no option may be such a number; give the answers with --choices";
+        return Err(Fault::new(Fault::BAD_VALUE, reason).about(Skipped::of(&built.record)));
+    }
+    Ok(built)
 }
 
 fn add_new<T: PartialEq>(to: &mut Vec<T>, mut items: Vec<T>) {

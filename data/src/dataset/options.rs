@@ -1,5 +1,6 @@
 //! How a data set is read: the settings of `[data]` as this crate needs them.
 
+use super::ChoiceList;
 use super::rules::Rules;
 use crate::decode::Limits;
 use crate::record::Columns;
@@ -38,6 +39,8 @@ pub struct OpenOptions {
     pub rules: u32,
     /// Leave images on disk until [`crate::ImageBytes::load`] asks for them.
     pub lazy: bool,
+    /// As `data.choices` and `data.choice_ids`.
+    pub choices: ChoiceList,
 }
 
 impl OpenOptions {
@@ -91,6 +94,7 @@ impl From<&DataSection> for OpenOptions {
             check: ImageCheck::Full,
             rules: section.rules,
             lazy: false,
+            choices: ChoiceList { answers: section.choices.clone(), ids: section.choice_ids.clone() },
         }
     }
 }

@@ -1,25 +1,31 @@
 //! Reads one data file in batches of rows, which all cores check. Only a batch's images are in memory at once.
 
+use super::OpenOptions;
 use super::build::{Builder, Built};
 use super::cells::Cell;
 use super::columns::Chosen;
 use super::formats::{self, Header, Row, Table};
 use super::images::Loader;
+use super::kinds::Kind;
 use super::name::quoted;
+use super::sniff::{self, Found};
 use super::source::Input;
-use super::{OpenOptions, sniff};
+use super::splits::{split_word, usual};
+use super::walk::sub_folders;
 use crate::error::DataError;
 use crate::fault::Fault;
 use crate::progress::Progress;
 use crate::record::ImageBytes;
 use quorum_core::parallel::each;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A batch ends at so many rows or bytes for each core.
 const BATCH_ROWS: usize = 32;
 const BATCH_BYTES: usize = 2 << 20;
+/// Folders beside a table in which its images are looked for.
+const SEARCHED_FOLDERS: usize = 100;
 
 pub(super) struct Outcome {
     /// As [`Row::number`].
@@ -55,6 +61,9 @@ pub(super) fn failed() -> Result<Built, Fault> {
 impl<'a> FileReader<'a> {
     pub fn open(file: &'a Input, root: &'a Path, options: &'a OpenOptions) -> Result<Self, DataError> {
         let (table, header) = formats::open(&file.path, file.kind, options)?;
+        if options.rules().folders && file.kind == Kind::Json && is_coco(&*table, &header)? {
+            return Err(DataError::Coco { path: file.path.clone() });
+        }
         let chosen = (!header.columns.is_empty()).then(|| Chosen::of_file(&file.path, options, &header.columns));
         let chosen = chosen.transpose().map_err(|error| table.explain().unwrap_or(error))?;
         Ok(Self { path: &file.path, loader: Loader::new(&file.path, root, options), table, header, chosen })
@@ -64,19 +73,34 @@ impl<'a> FileReader<'a> {
         self.chosen.as_ref().is_some_and(|chosen| !chosen.images.is_empty())
     }
 
+    /// The real paths of the image files that its rows named.
+    pub fn take_opened(&mut self) -> HashSet<PathBuf> {
+        self.loader.take_opened()
+    }
+
+    /// The columns and nested fields that have no role, if one of them may be taken for the images.
+    fn unread(&self) -> Vec<String> {
+        let (options, Some(chosen)) = (self.loader.options, &self.chosen) else { return Vec::new() };
+        let is_read = |name: &str| chosen.names().iter().any(|(n, role)| *n == name && *role != "id");
+        let columns = self.header.columns.iter();
+        let unread = columns.filter(|a| !is_read(&a.name) && !chosen.implied.unsupported.contains(&a.name));
+        let names = unread.flat_map(|a| std::iter::once(&a.name).chain(&a.fields)).filter(|name| !is_read(name));
+        names.filter(|_| options.rules().columns && options.columns.image.ends_with("|none")).cloned().collect()
+    }
+
+    fn sniff(&self, names: &[String]) -> Result<Found, DataError> {
+        if names.is_empty() {
+            return Ok(Found::default());
+        }
+        sniff::image_columns(self.path, &*self.table, &Vec::from_iter(names.iter().map(String::as_str)), &self.loader)
+    }
+
     /// Looks for images in the unread columns, and chooses those that have them. Returns whether any has.
     pub fn find_images(&mut self) -> Result<bool, DataError> {
-        let (options, columns) = (self.loader.options, &self.header.columns);
+        let found = self.sniff(&self.unread())?.columns;
         let Some(chosen) = &mut self.chosen else { return Ok(false) };
-        let is_read = |name: &str| chosen.names().iter().any(|(n, role)| *n == name && *role != "id");
-        let unread = columns.iter().filter(|a| !is_read(&a.name) && !chosen.implied.unsupported.contains(&a.name));
-        let names = unread.flat_map(|a| std::iter::once(&a.name).chain(&a.fields)).map(String::as_str);
-        let names = Vec::from_iter(names.filter(|name| !is_read(name)));
-        let may_look = options.rules().columns && options.columns.image.ends_with("|none") && !names.is_empty();
-        let found =
-            if may_look { sniff::image_columns(self.path, &*self.table, &names, &self.loader)? } else { Vec::new() };
         if found.is_empty() {
-            return chosen.check_text_only(self.path, options, columns).map(|()| false);
+            return chosen.check_text_only(self.path, self.loader.options, &self.header.columns).map(|()| false);
         }
         self.header.notes.push(format!(
             "images are read from column `{}`; data.image_column names another",
@@ -86,15 +110,81 @@ impl<'a> FileReader<'a> {
         Ok(true)
     }
 
+    /// If no file that these columns name is beside the table, looks for the one folder there that has them. Returns whether it found it.
+    fn find_folder(&mut self, columns: &[String]) -> Result<bool, DataError> {
+        let options = self.loader.options;
+        if !options.rules().folders || options.image_root.is_some() || self.sniff(columns)?.existing > 0 {
+            return Ok(false);
+        }
+        let (base, mut holders) = (self.path.parent().unwrap_or(Path::new("")), Vec::new());
+        let below = |dir: &Path| Vec::from_iter(sub_folders(dir).into_iter().map(|name| dir.join(name)));
+        let near = below(base);
+        for folder in near.iter().cloned().chain(near.iter().flat_map(|dir| below(dir))).take(SEARCHED_FOLDERS) {
+            self.loader.folder = Some(folder.clone());
+            holders.extend(Some((self.sniff(columns)?.existing, folder)).filter(|(existing, _)| *existing > 0));
+        }
+        self.loader.folder = None;
+        // `train.csv` goes with `train/` even if `test/` has files of the same names.
+        let split = |path: &Path| split_word(&path.strip_prefix(base).unwrap_or(path).to_string_lossy()).map(usual);
+        let own = split(self.path);
+        holders.retain(|(_, folder)| own.is_none() || split(folder).is_none_or(|split| Some(split) == own));
+        let shown = |folder: &Path| quoted(&folder.to_string_lossy());
+        match &holders[..] {
+            [] => return Ok(false),
+            [(_, folder)] => {
+                self.header.notes.push(format!("images are found in {}; data.image_root names another", shown(folder)));
+                self.loader.folder = Some(folder.clone());
+            }
+            [(_, first), (_, second), ..] => {
+                let (path, first, second) = (self.path.to_owned(), shown(first), shown(second));
+                return Err(DataError::SeveralImageFolders { path, first, second });
+            }
+        }
+        Ok(true)
+    }
+
     /// Every row, in order.
     pub fn read(&mut self, progress: &Progress) -> Result<Vec<Outcome>, DataError> {
-        let outcomes = self.rows(progress)?;
+        let mut outcomes = self.rows(progress)?;
         let has_images = outcomes.iter().any(|o| o.built.as_ref().is_ok_and(|built| !built.record.images.is_empty()));
-        if !has_images && self.find_images()? {
+        if !has_images && self.look_again(&outcomes)? {
             progress.take_back(outcomes.len());
-            return self.rows(progress);
+            outcomes = self.rows(progress)?;
         }
         Ok(outcomes)
+    }
+
+    /// Looks for the images of a table in which no row had one. Returns whether its rows should be read again.
+    fn look_again(&mut self, outcomes: &[Outcome]) -> Result<bool, DataError> {
+        let (options, Some(chosen)) = (self.loader.options, &self.chosen) else { return Ok(false) };
+        if !options.rules().rows {
+            return self.find_images();
+        }
+        let (named, needs_images) = (chosen.images.clone(), chosen.needs_images(options));
+        let is_broken = |o: &Outcome| o.built.as_ref().is_err_and(|fault| fault.kind != Fault::MISSING_FIELD);
+        if !named.is_empty() && outcomes.iter().any(is_broken) {
+            if self.find_folder(&named)? {
+                return Ok(true);
+            }
+            let other = self.sniff(&self.unread()).ok().filter(|found| found.existing > 0);
+            self.header.notes.extend(other.map(|found| {
+                let (named, other) = (quoted(&named.join("+")), quoted(&found.columns.join("+")));
+                format!(
+                    "no image of column `{named}` can be read; to use column `{other}` instead, set data.image_column"
+                )
+            }));
+            return Ok(false);
+        }
+        let unread = self.unread();
+        let hinted = self.header.columns.iter().any(|column| column.looks_like_images);
+        if needs_images || hinted || !self.sniff(&unread)?.columns.is_empty() {
+            self.find_folder(&unread)?;
+        }
+        let found = self.find_images()?;
+        if needs_images && !found && named.is_empty() {
+            return Err(DataError::NoImages { path: self.path.to_owned() });
+        }
+        Ok(found)
     }
 
     fn rows(&self, progress: &Progress) -> Result<Vec<Outcome>, DataError> {
@@ -139,6 +229,21 @@ impl<'a> FileReader<'a> {
         };
         rows.iter().zip(all).map(outcome).collect()
     }
+}
+
+/// Whether a JSON file is one object that lists all images of a data set, with their annotations.
+fn is_coco(table: &dyn Table, header: &Header) -> Result<bool, DataError> {
+    let has = |name: &str| header.columns.iter().any(|column| column.name == name);
+    if !has("images") || !["annotations", "categories", "licenses"].into_iter().any(has) {
+        return Ok(false);
+    }
+    let mut listings = Vec::new();
+    table.scan(&[("images", formats::IMPLIED)], &mut |row| {
+        let lists = |cells: Cell| cells.column("images").items().first().is_none_or(|one| one.get("id").is_some());
+        listings.push(row.cells.is_ok_and(lists));
+        if listings.len() > 1 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    Ok(listings == [true])
 }
 
 /// The `index` of the row that holds this row's image, if its image cell may be one. That row may come later.

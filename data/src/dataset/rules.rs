@@ -1,5 +1,5 @@
-//! Every difference between the versions of `data.rules`. All of these are off in version 1.
-//! A file that version 1 refuses as a whole needs no entry, because no run can have begun with it.
+//! Every difference between the versions of `data.rules` in how files are read. All of these are off in version 1, and the last two in version 2.
+//! A file that earlier versions refuse as a whole needs no entry, because no run can have begun with it.
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rules {
@@ -13,11 +13,23 @@ pub(super) struct Rules {
     pub prompts: bool,
     /// Labels: class names, lists, tags, decimal commas and option letters.
     pub labels: bool,
+    /// Folders and archives: classes named like splits, thumbnails, links, COCO files, dotted names, and images in a folder beside their table.
+    pub folders: bool,
+    /// Rows: a broken image column is not replaced, a fixed question needs an image, blank lines and stray spaces do not count, and options go on past Z.
+    pub rows: bool,
 }
 
 impl Rules {
     pub fn of(version: u32) -> Self {
         let on = version >= 2;
-        Self { layouts: on, dialects: on, columns: on, prompts: on, labels: on }
+        Self {
+            layouts: on,
+            dialects: on,
+            columns: on,
+            prompts: on,
+            labels: on,
+            folders: version >= 3,
+            rows: version >= 3,
+        }
     }
 }

@@ -46,13 +46,21 @@ fn sign(cell: &Cell, loader: &Loader) -> Option<(Sign, blake3::Hash)> {
     }
 }
 
-/// Those of `candidates` that hold the images: none, one, or a numbered series.
+/// The columns that hold the images: none, one, or a numbered series.
+#[derive(Default)]
+pub(super) struct Found {
+    pub columns: Vec<String>,
+    /// How many of their sampled values are images that exist.
+    pub existing: usize,
+}
+
+/// Looks for images among the `candidates`.
 pub(super) fn image_columns(
     path: &Path,
     table: &dyn Table,
     candidates: &[&str],
     loader: &Loader,
-) -> Result<Vec<String>, DataError> {
+) -> Result<Found, DataError> {
     let mut samples = Vec::from_iter(candidates.iter().map(|name| (*name, 0, Vec::new())));
     table.scan(&Vec::from_iter(candidates.iter().map(|name| (*name, SAMPLED))), &mut |row| {
         let row = row.cells.unwrap_or_default();
@@ -78,5 +86,6 @@ pub(super) fn image_columns(
         return Err(DataError::SeveralImageColumns { path: path.to_path_buf(), columns: quoted(&names.join("+")) });
     }
     names.sort_by_key(|name| (name.len(), name.clone()));
-    Ok(names)
+    let existing = samples.iter().flat_map(|(.., signs)| signs).filter(|(sign, _)| *sign > Sign::Name).count();
+    Ok(Found { columns: names, existing })
 }

@@ -1,11 +1,13 @@
 //! Which files a path stands for: a file, a directory of data files or images, one split of a directory (`DIR#SPLIT`).
 
+use super::account::{FileCounts, LeftOut};
 use super::card::{CARD, Card};
 use super::kinds::{Kind, kind_of, not_found, nothing_in, unknown};
 use super::select::select;
+use super::walk::Walk;
 use super::{OpenOptions, folder};
 use crate::error::DataError;
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -21,14 +23,9 @@ pub(super) struct Input {
 pub(super) struct Source {
     pub root: PathBuf,
     pub files: Vec<Input>,
-    /// What was skipped in a folder of images.
-    pub notes: Vec<String>,
+    /// Of a directory: every other file below it.
+    pub rest: Option<Vec<(PathBuf, LeftOut)>>,
 }
-
-/// Directories below the given one that are searched.
-const DEPTH: usize = 4;
-/// Files that are not read, of which a message may speak.
-const OTHERS: usize = 1000;
 
 /// The files of `path`.
 pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataError> {
@@ -50,23 +47,49 @@ pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataErr
             return Err(not_found(path));
         }
         let root = location.parent().unwrap_or(Path::new("")).to_path_buf();
-        return Ok(Source { root, files: vec![Input { path: location, kind }], notes: Vec::new() });
+        return Ok(Source { root, files: vec![Input { path: location, kind }], rest: None });
     }
-    let mut found = Walk::default();
-    found.walk(&location, DEPTH)?;
-    found.files.retain(|f| options.rules().layouts || !matches!(f.kind, Kind::Arrow | Kind::Tar | Kind::Sheet));
-    let has_images = found.files.iter().any(|f| f.kind == Kind::Image);
-    let (stray, files): (Vec<_>, Vec<_>) =
-        found.files.into_iter().partition(|f| has_images && folder::is_stray(f, &location, options));
-    let files = select(&location, files, &card, (subset.as_deref(), requested_split), options.rules())?;
+    let Walk { files, mut rest, .. } = Walk::of(&location, options.rules())?;
+    let has_images = files.iter().any(|f| f.kind == Kind::Image);
+    let mut readable = Vec::new();
+    for file in files {
+        if !options.rules().layouts && matches!(file.kind, Kind::Arrow | Kind::Tar | Kind::Sheet) {
+            rest.push((file.path, LeftOut::OtherData));
+        } else if has_images && folder::is_stray(&file, &location, options) {
+            rest.push((file.path, LeftOut::Unrelated));
+        } else {
+            readable.push(file);
+        }
+    }
+    let files = select(&location, readable.clone(), &card, (subset.as_deref(), requested_split), options.rules())?;
+    let (selected, tables) = (HashSet::<_>::from_iter(files.iter().map(|f| &f.path)), !is_images(&files));
+    let image = if tables { LeftOut::Unnamed } else { LeftOut::OtherSplit };
+    let unselected = readable.into_iter().filter(|file| !selected.contains(&file.path));
+    rest.extend(unselected.map(|file| (file.path, if file.kind == Kind::Image { image } else { LeftOut::OtherData })));
     if files.is_empty() {
-        return Err(nothing_in(&location, &found.others));
+        return Err(nothing_read(&location, rest));
     }
-    if files.iter().any(|f| f.kind != Kind::Image) {
-        found.others.clear();
-        found.too_deep.clear();
+    Ok(Source { root: location, files, rest: Some(rest) })
+}
+
+pub(super) fn is_images(files: &[Input]) -> bool {
+    files.iter().all(|file| file.kind == Kind::Image)
+}
+
+fn nothing_read(dir: &Path, rest: Vec<(PathBuf, LeftOut)>) -> DataError {
+    let hint = |(_, reason): &(PathBuf, LeftOut)| match reason {
+        LeftOut::BrokenLink => Some("mount or copy the files that the links lead to"),
+        LeftOut::TooDeep => Some("give a folder further down"),
+        LeftOut::Unreadable => Some("check the permissions"),
+        LeftOut::UnsupportedImage => Some("convert the images to PNG or JPEG, or give them their ending"),
+        _ => None,
+    };
+    if let Some(hint) = rest.iter().find_map(hint) {
+        let what = FileCounts::of(dir, 0, &rest, &HashSet::new()).to_string();
+        return DataError::UnknownKind { path: dir.to_owned(), what, hint: hint.to_owned() };
     }
-    Ok(Source { root: location, files, notes: folder::skipped(&stray, &found.others, &found.too_deep) })
+    let visible = rest.into_iter().filter(|(_, reason)| !matches!(reason, LeftOut::Hidden | LeftOut::System));
+    nothing_in(dir, &Vec::from_iter(visible.map(|(path, _)| path)))
 }
 
 /// Returns the data set's directory and card, and the subset if `location` is `DIR/SUBSET` according to the card in `DIR`.
@@ -85,50 +108,6 @@ fn described(location: PathBuf) -> (PathBuf, Card, Option<String>) {
     }
     let own = card(&location);
     (location, own, None)
-}
-
-/// Files below a directory.
-#[derive(Default)]
-struct Walk {
-    files: Vec<Input>,
-    /// Some of those that are not read.
-    others: Vec<PathBuf>,
-    /// Directories below [`DEPTH`].
-    too_deep: Vec<PathBuf>,
-    /// Where links have led: each directory is entered once, so that no circle is walked.
-    seen: BTreeSet<PathBuf>,
-}
-
-impl Walk {
-    fn walk(&mut self, dir: &Path, depth: usize) -> Result<(), DataError> {
-        let io = |e| DataError::io(dir, e);
-        if !self.seen.insert(dir.canonicalize().map_err(io)?) {
-            return Ok(());
-        }
-        let mut entries = fs::read_dir(dir).map_err(io)?.collect::<Result<Vec<_>, _>>().map_err(io)?;
-        // A directory comes before links to it, so that its files have their own names.
-        entries.sort_by_key(|e| (e.file_type().is_ok_and(|t| t.is_symlink()), e.file_name()));
-        for entry in entries {
-            let path = entry.path();
-            if entry.file_name().as_encoded_bytes().starts_with(b".") {
-                continue;
-            }
-            if path.is_dir() {
-                if depth > 0 {
-                    self.walk(&path, depth - 1)?;
-                } else {
-                    self.too_deep.push(path);
-                }
-                continue;
-            }
-            let kind = kind_of(&path).filter(|_| path.is_file());
-            if kind.is_none_or(|k| k == Kind::Json) && self.others.len() < OTHERS {
-                self.others.push(path.clone());
-            }
-            self.files.extend(kind.map(|kind| Input { path, kind }));
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

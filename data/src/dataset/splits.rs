@@ -3,6 +3,7 @@
 use super::kinds::Kind;
 use super::rules::Rules;
 use super::source::Input;
+use super::split_folders::split_of_each;
 use crate::error::DataError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -34,19 +35,27 @@ pub(super) fn one_split(
     requested: Option<&str>,
     rules: Rules,
 ) -> Result<Vec<Input>, DataError> {
-    let mut splits = by_split(dir, files, rules);
+    let mut splits = by_split(dir, &files, rules);
     // Files of no split have only their own names.
     let mut named: Vec<String> = splits.keys().filter(|s| !s.is_empty()).cloned().collect();
     let example = named.first().cloned().unwrap_or_default();
     let unsplit = splits.get("");
-    named.extend(unsplit.into_iter().flatten().take(NAMED).map(|f| stem(f).to_string()));
+    let own_name = |f: &Input| match parents(dir, f).first().filter(|_| f.kind == Kind::Image) {
+        Some(folder) => (*folder).to_owned(),
+        None => stem(f).to_owned(),
+    };
+    named.extend(unsplit.into_iter().flatten().map(own_name).collect::<BTreeSet<_>>().into_iter().take(NAMED));
     let rest = if unsplit.is_some() { "; files of no split go by their names" } else { "" };
     let (available, path) = (named.join(", "), dir.to_path_buf());
     let found: Vec<Input> = match requested {
         Some(split) => match meant(split, splits.keys()).and_then(|name| splits.remove(&name)) {
             Some(files) => files,
             None => {
-                let is_named = |f: &Input| stem(f) == split || rules.layouts && parents(dir, f).last() == Some(&split);
+                let is_in = |f: &Input| match rules.folders && f.kind == Kind::Image {
+                    true => parents(dir, f).contains(&split),
+                    false => rules.layouts && parents(dir, f).last() == Some(&split),
+                };
+                let is_named = |f: &Input| stem(f) == split || is_in(f);
                 splits.into_values().flatten().filter(is_named).collect()
             }
         },
@@ -71,17 +80,22 @@ pub(super) fn meant<'a>(requested: &str, names: impl Iterator<Item = &'a String>
 }
 
 /// `a_train.csv` and `b_train.csv` are parts of `train`, but beside `test.csv`, `test_hard.csv` is a split of its own.
-fn by_split(dir: &Path, files: Vec<Input>, rules: Rules) -> BTreeMap<String, Vec<Input>> {
-    let names: BTreeSet<String> = files.iter().map(|file| name_of(dir, file, rules).0.to_lowercase()).collect();
+fn by_split(dir: &Path, files: &[Input], rules: Rules) -> BTreeMap<String, Vec<Input>> {
+    let by_siblings = |file: &Input| rules.folders && file.kind == Kind::Image;
+    let folders = split_of_each(&files.iter().filter(|f| by_siblings(f)).map(|file| parents(dir, file)).collect());
+    let named = Vec::from_iter(files.iter().map(|file| match by_siblings(file) {
+        true => (folders.get(&parents(dir, file)).copied().unwrap_or_default(), false),
+        false => name_of(dir, file, rules),
+    }));
+    let names: BTreeSet<String> = named.iter().map(|(name, _)| name.to_lowercase()).collect();
     let mut splits: BTreeMap<String, Vec<Input>> = BTreeMap::new();
-    for file in files {
-        let (name, exact) = name_of(dir, &file, rules);
+    for (file, (name, exact)) in files.iter().zip(named) {
         let split = match split_word(name) {
             Some(word) if !rules.layouts => usual(word),
             Some(word) if !exact && !names.contains(word) => word,
             _ => name,
         };
-        splits.entry(split.to_owned()).or_default().push(file);
+        splits.entry(split.to_owned()).or_default().push(file.clone());
     }
     splits
 }
@@ -164,12 +178,12 @@ pub(super) fn whole(dir: &Path, files: &[Input]) -> Result<(), DataError> {
 }
 
 /// The first word in `name` that identifies a split.
-fn split_word(name: &str) -> Option<&'static str> {
+pub(super) fn split_word(name: &str) -> Option<&'static str> {
     let mut words = name.split(|c: char| !c.is_ascii_alphanumeric());
     words.find_map(|w| SPLIT_WORDS.iter().find(|(word, _)| w.eq_ignore_ascii_case(word)).map(|(word, _)| *word))
 }
 
 /// The usual name of a split, which may be any.
-fn usual(split: &str) -> &str {
+pub(super) fn usual(split: &str) -> &str {
     SPLIT_WORDS.iter().find(|(word, _)| split.eq_ignore_ascii_case(word)).map_or(split, |(_, usual)| usual)
 }

@@ -2,4 +2,5 @@
 #![allow(clippy::unwrap_used)]
 
 mod bundled;
+mod folders;
 mod photos;

@@ -5,13 +5,13 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
 use quorum_core::answer::Label;
 use quorum_data::template::Template;
-use quorum_data::{Dataset, OpenOptions};
+use quorum_data::{Columns, Dataset, OpenOptions};
 use std::path::Path;
 use tempfile::TempDir;
 
-const PNG: &[u8] = include_bytes!("../../../tests/fixtures/data_images/rgb.png");
+pub const PNG: &[u8] = include_bytes!("../../../tests/fixtures/data_images/rgb.png");
 
-fn folder(files: &[(&str, &[u8])]) -> TempDir {
+pub fn folder(files: &[(&str, &[u8])]) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     for (name, bytes) in files {
         let path = dir.path().join(name);
@@ -21,11 +21,11 @@ fn folder(files: &[(&str, &[u8])]) -> TempDir {
     dir
 }
 
-fn open_with_question(path: &Path, question: &str) -> Dataset {
+pub fn open_with_question(path: &Path, question: &str) -> Dataset {
     Dataset::open(path, &OpenOptions { template: Template::literal(question), ..OpenOptions::default() }).unwrap()
 }
 
-fn answers(data: &Dataset) -> Vec<Option<String>> {
+pub fn answers(data: &Dataset) -> Vec<Option<String>> {
     data.records().iter().map(|r| r.answer.clone()).collect()
 }
 
@@ -51,7 +51,7 @@ fn a_folder_is_its_images_whatever_else_is_in_it() {
     let ids: Vec<_> = data.records().iter().map(|r| r.id.as_deref().unwrap()).collect();
     assert_eq!((ids, data.skipped_count()), (vec!["A.PNG", "may/b.png"], 0));
     assert_eq!(data.records()[1].question, format!("<image>{question}"));
-    let notes = data.notes().join("\n");
+    let notes = data.account().join("\n");
     assert!(["2 data files", "d.HEIC", "4/5"].iter().all(|part| notes.contains(part)), "{notes}");
 }
 
@@ -113,7 +113,10 @@ fn parquet_labels_may_be_lists() {
     column.close().unwrap();
     group.close().unwrap();
     writer.close().unwrap();
-    assert_eq!(answers(&open_with_question(file.path(), "What?")), [melons(), Some("plum".into()), None]);
+    let columns = Columns { image: "none".into(), ..Columns::default() };
+    let data =
+        Dataset::open(file.path(), &OpenOptions { template: "What?".into(), ..OpenOptions::from(&columns) }).unwrap();
+    assert_eq!(answers(&data), [melons(), Some("plum".into()), None]);
 }
 
 #[test]

@@ -142,6 +142,7 @@ fn data(found: &mut Found, plan: &mut Plan) {
         }
     }
     plan.notes.extend(of_data(found.train.as_ref(), found.test.as_ref()));
+    plan.notes.extend(prepare::unusual::of_choices(&found.config.data));
 }
 
 /// Checks addresses, secrets, executables and the run directory.

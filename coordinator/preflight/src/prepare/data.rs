@@ -129,7 +129,8 @@ pub fn test_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
     let key = "data.test";
     // Held-out questions need no reference responses.
     let questions = DataSection { response_column: "none".to_owned(), ..config.data.clone() };
-    let test = open(&config.data.test, &questions).map_err(|e| PrepareError::data(key, e))?;
+    let mut test = open(&config.data.test, &questions).map_err(|e| PrepareError::data(key, e))?;
+    test.label_by_folders().map_err(|e| PrepareError::data(key, e))?;
     match test.records().iter().find(|r| r.answer.is_none()) {
         Some(r) => Err(PrepareError::Unfit(format!(
             "data.test {}; name the column that has them with data.answer_column, or set eval.enabled=false",

@@ -183,7 +183,8 @@ pub async fn prepare_as(
             let (teacher_writes, teacher_note) = teacher_run::taken_over(&inputs)?;
             notes.extend(teacher_note);
             let system = row_system.map(|value| Write::Meta { key: "row_system", value });
-            let rows = first_rows(&id, &inputs, hashes).into_iter().chain(system).chain(teacher_writes);
+            let model = model_as_given(request, &inputs.config).map(|value| Write::Meta { key: MODEL_AS_GIVEN, value });
+            let rows = first_rows(&id, &inputs, hashes).into_iter().chain(system).chain(model).chain(teacher_writes);
             Ledger::create(&dir.ledger(), &rows.collect::<Vec<_>>())?;
             id
         }
@@ -204,6 +205,16 @@ pub async fn prepare_as(
     dir.remove_unnamed_checkpoints(&recovery.checkpoints);
     let epoch = history.epoch;
     Ok(Prepared { material: Arc::new(inputs), ledger, dir, recovery, history, run_id, epoch, notes })
+}
+
+/// The ledger's key for a model folder's relative path, as the user wrote it.
+pub const MODEL_AS_GIVEN: &str = "model_as_given";
+
+fn model_as_given(request: &RunRequest, config: &RunConfig) -> Option<String> {
+    let given =
+        config::load(request.config.as_deref(), &request.set).ok().filter(|_| config.train.lora.rank > 0)?.model.path;
+    let is_it = std::path::absolute(&given).is_ok_and(|path| path == Path::new(&config.model.path));
+    (is_it && given != config.model.path).then_some(given)
 }
 
 /// The metadata rows that identify a run and begin its ledger.
@@ -291,6 +302,9 @@ fn open_inputs(config: RunConfig, begun: bool, sample_only: Option<SampleOnly>) 
         // These read a file that their command wrote, and it has printed the notes on the user's data.
         Some(SampleOnly::Probe | SampleOnly::Rollouts | SampleOnly::Ballots | SampleOnly::SampledBallots) => Vec::new(),
     });
+    if sample_only.is_none_or(|kind| config.eval.scores && !kind.votes()) {
+        fitted.extend(unusual::of_choices(&config.data));
+    }
     let row_system = test.iter().chain([&train]).flat_map(Dataset::records).find_map(|record| record.system.clone());
     let (parameters, processor) = (checkpoint.layout.total() as u64, &checkpoint.processor);
     let known = Known { parameters, processor, train: &train, test: test.as_ref() };

@@ -2,7 +2,7 @@
 
 use super::error::PrepareError;
 use quorum_core::task::TaskKind;
-use quorum_core::{Task, config, vote};
+use quorum_core::{RunConfig, Task, config, vote};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::reward::{Due, answers, blanks, teacher_rewards};
 use quorum_labels::scores::{MAX_STORED_CHOICES, Scores};
@@ -35,6 +35,8 @@ pub(super) fn taken_over(inputs: &RunInputs) -> Result<(Vec<Write>, Option<Strin
         ));
     }
     let then = history.meta.get("config").and_then(|text| config::from_toml(text, "its ledger").ok());
+    let listed = |c: &RunConfig| (c.data.choices.clone(), c.data.taught_names());
+    let same_list = then.as_ref().is_none_or(|then| listed(then) == listed(config));
     match (then.is_some_and(|then| then.teacher.has_voters()), config.teacher.has_voters()) {
         // Ballots are imported later, when each voter runs.
         (true, true) => return Ok((Vec::new(), None)),
@@ -55,7 +57,7 @@ pub(super) fn taken_over(inputs: &RunInputs) -> Result<(Vec<Write>, Option<Strin
         let Some(teacher_answer) = answered.get(&row) else { continue };
         let features = teacher_answer.features.clone();
         let teacher_answer = match &teacher_answer.scores {
-            Some(scores) if !is_scored_alike(inputs, row, scores) => {
+            Some(scores) if !same_list || !is_scored_alike(inputs, row, scores) => {
                 return Err(unfit("it scored other choices than this run does; give both the same --choices".into()));
             }
             Some(_) => teacher_answer.clone(),

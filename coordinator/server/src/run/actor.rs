@@ -308,6 +308,12 @@ impl Actor {
             return;
         }
         let before = self.announced.replace(phase);
+        if phase != Phase::Spell && matches!(before, None | Some(Phase::Spell)) {
+            match self.inputs.check_choices() {
+                Ok(warning) => warning.into_iter().for_each(|warning| self.observed.note(warning)),
+                Err(reason) => return self.fail(reason).await,
+            }
+        }
         if let Some(example) = (before == Some(Phase::Spell)).then(|| self.inputs.spelled_example()).flatten() {
             self.observed.note(format!("choices are scored as the model spells them, such as {example:?}"));
         }

@@ -6,13 +6,11 @@ use quorum_core::pool::{Alone, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_core::text::count;
 use quorum_labels::inputs::NoSuchTask;
 use quorum_labels::pool::{Labelled, pooled_and_fused};
+use quorum_labels::scores::low_coverage;
 use quorum_labels::teacher_answer::{Pooled, TeacherAnswer};
 use quorum_scheduler::Phase;
 use quorum_store::ledger::{FUSION, POOLED, Write};
 use quorum_store::record::voters;
-
-/// Below this mean coverage, choice scores are a poor guide to what the model would answer.
-const LOW_COVERAGE: f32 = 0.2;
 
 impl Actor {
     /// Pools every complete teacher generation that has no stored pseudo-labels. No lease or batch is handed out meanwhile.
@@ -84,14 +82,6 @@ fn notes(version: u64, answers: &[(u64, TeacherAnswer)]) -> Vec<String> {
     ];
     let off = off.into_iter().filter(|(rows, ..)| *rows > 0);
     notes.extend(off.map(|(rows, steps, why)| format!("{steps} off for {}: {why}", count(rows, "row"))));
-    let covered: Vec<f32> = answers.iter().filter_map(|(_, answer)| Some(answer.scores.as_ref()?.coverage)).collect();
-    let coverage = covered.iter().sum::<f32>() / covered.len() as f32;
-    if coverage < LOW_COVERAGE {
-        notes.push(format!(
-            "the model gives the choices only {:.0} % of its probability, so their scores may say little: see its own words with `coordinator \
-             answer`, then add them as synonyms or ask for the name only",
-            100.0 * coverage
-        ));
-    }
+    notes.extend(low_coverage(answers.iter().filter_map(|(_, answer)| Some(answer.scores.as_ref()?.coverage))));
     notes
 }

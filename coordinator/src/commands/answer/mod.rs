@@ -13,9 +13,10 @@ use crate::show::print;
 use anyhow::ensure;
 use clap::Args;
 use quorum_cluster::logging;
-use quorum_core::RunConfig;
 use quorum_core::text::count;
+use quorum_core::{RunConfig, TaskKind};
 use quorum_labels::sample_only::SampleOnly;
+use quorum_store::ledger::{History, Ledger};
 use quorum_store::rundir::LEDGER;
 use rows::Row;
 use std::path::{Path, PathBuf};
@@ -60,8 +61,16 @@ pub(super) fn answer(run: &RunOptions, options: &AnswerOptions) -> anyhow::Resul
         .with_weights(config, &work)
         .and_then(|(_, config)| rows_of(&Subruns::new(run, options.workers), &config, options.samples, &work))
         .and_then(|rows| output.write(&rows, &rows::columns(&rows, options.samples > 0)).map(|()| rows));
-    work_dir::release(lock, &work, rows.is_err() && work.join(RUN).join(LEDGER).exists());
+    work_dir::release(lock, &work, rows.is_err() && is_worth_resuming(&work.join(RUN).join(LEDGER)));
     summarize(&rows?, &options.to, run.short_answers)
+}
+
+/// A run that only checked its choices would stand in the way of a corrected list.
+fn is_worth_resuming(ledger: &Path) -> bool {
+    let only_spelled = |history: History| {
+        !history.evals.is_empty() && history.evals.iter().all(|answer| answer.purpose == TaskKind::Spell.name())
+    };
+    ledger.exists() && !Ledger::inspect(ledger).is_ok_and(only_spelled)
 }
 
 /// Answers the questions of `data.train` in a run below `work`, with a vote of `samples` responses unless that is 0.

@@ -3,11 +3,14 @@
 use crate::commands::output::table::Column;
 use crate::commands::scratch::read_json;
 use anyhow::Context;
+use quorum_cluster::logging::notify;
 use quorum_core::TaskKind;
+use quorum_core::spelling::names::natural;
 use quorum_core::vote::vote_with;
 use quorum_data::{Dataset, IMAGE_PLACEHOLDER};
 use quorum_labels::evaluate::Graded;
 use quorum_labels::inputs::RunInputs;
+use quorum_labels::scores::low_coverage;
 use quorum_store::ledger::History;
 use quorum_store::record::images::{joined, relative};
 use quorum_store::record::skipped;
@@ -18,7 +21,7 @@ use std::path::Path;
 
 const FILE: &str = "answers.json";
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Row {
     /// Zero-based index in the input.
     pub row: u64,
@@ -30,6 +33,9 @@ pub(crate) struct Row {
     pub response: Option<String>,
     pub answer: Option<String>,
     pub finish_reason: Option<String>,
+    /// The answer's id in `data.choice_ids`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answer_id: Option<String>,
     /// The most frequent sampled answer, unless there is a tie, and its share of all samples.
     pub vote: Option<String>,
     pub agreement: Option<f64>,
@@ -61,6 +67,9 @@ pub(super) fn columns(rows: &[Row], votes: bool) -> Vec<(&'static str, Column<'s
     let text = |of: fn(&Row) -> &Option<String>| Column::text(move |row| of(row).clone());
     let mut columns = input_columns();
     columns.extend([("response", text(|r| &r.response)), ("answer", text(|r| &r.answer))]);
+    if rows.iter().any(|row| row.answer_id.is_some()) {
+        columns.push(("answer_id", text(|r| &r.answer_id)));
+    }
     if rows.iter().any(|row| row.probability.is_some()) {
         columns.push(("probability", Column::Real(|r| r.probability)));
         columns.push(("probabilities", Column::Json(|r| r.probabilities.clone())));
@@ -79,7 +88,7 @@ pub(crate) fn wide(p: f32) -> Option<f64> {
 
 /// Writes the rows of a complete run.
 pub(crate) fn save(run_inputs: &RunInputs, history: &History, dir: &RunDir) -> anyhow::Result<()> {
-    let mut rows = run_inputs.test().map(inputs).unwrap_or_default();
+    let (mut rows, mut coverage) = (run_inputs.test().map(inputs).unwrap_or_default(), Vec::new());
     for failed in &history.quarantine {
         rows.entry(failed.row).and_modify(|row| row.error = Some(skipped::quarantined(run_inputs, failed).reason));
     }
@@ -93,16 +102,32 @@ pub(crate) fn save(run_inputs: &RunInputs, history: &History, dir: &RunDir) -> a
         if answered.purpose == TaskKind::EvalGreedy.name() {
             row.finish_reason = Some(if graded.truncated > 0 { "length" } else { "stop" }.into());
             row.response = graded.tail.map(|text| text.trim().to_owned());
+            coverage.extend(graded.scores.as_ref().map(|scores| scores.coverage));
             row.probability = graded.scores.as_ref().and_then(|scores| wide(scores.answers.first()?.1));
             row.probabilities = graded.scores.map(|s| s.answers.into_iter().map(|(name, p)| (name, wide(p))).collect());
             row.answer = graded.answers.into_iter().next().flatten();
+            name_as_listed(run_inputs, row);
         } else {
             let grader = run_inputs.grader(run_inputs.test().and_then(|data| data.by_row(answered.row)));
             let most = vote_with(&graded.answers, &run_inputs.config.vote, &grader).votes(0);
             (row.vote, row.agreement) = (graded.vote, Some(f64::from(most) / graded.answers.len() as f64));
         }
     }
+    low_coverage(coverage).into_iter().for_each(|warning| notify(&format!("warning: {warning}")));
     Ok(dir.write(FILE, &serde_json::to_string(&Vec::from_iter(rows.into_values()))?)?)
+}
+
+/// Gives a listed answer its id and, if the model says it in other words than `red_apple`, the user's name.
+fn name_as_listed(run_inputs: &RunInputs, row: &mut Row) {
+    let data = &run_inputs.config.data;
+    let record = run_inputs.test().and_then(|test| test.by_row(row.row)).filter(|record| run_inputs.uses_list(record));
+    let name =
+        record.zip(row.answer.as_ref()).and_then(|(record, answer)| run_inputs.grader(Some(record)).choice(answer));
+    let Some(name) = name.filter(|_| data.speaks_choices()) else { return };
+    row.answer_id = data.choice_id(&name).cloned();
+    if natural(&name) != name {
+        row.answer = Some(name);
+    }
 }
 
 /// What [`save`] wrote, in input order.

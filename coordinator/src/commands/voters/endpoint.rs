@@ -10,6 +10,7 @@ use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::fusion::voter::{endpoint, host};
 use quorum_core::parallel::parallel;
+use quorum_core::spelling::names::natural;
 use quorum_core::text::count;
 use quorum_data::{IMAGE_PLACEHOLDER, ImageBytes, Limits, Record};
 use quorum_labels::ballot::{Ballot, Ballots};
@@ -179,8 +180,10 @@ fn request(
 ) -> anyhow::Result<Value> {
     let config = &inputs.config;
     let mut text = quorum_data::prompt(&record.question, &config.data.suffix);
-    if !config.data.choices.is_empty() && inputs.choices(record).synonyms() == config.data.choices {
-        let names = Vec::from_iter(config.data.choices.iter().map(|names| names.join(" / "))).join("\n");
+    if inputs.uses_list(record) {
+        let word = |name: &String| if config.data.speaks_choices() { natural(name) } else { name.clone() };
+        let line = |names: &Vec<String>| Vec::from_iter(names.iter().map(word)).join(" / ");
+        let names = Vec::from_iter(config.data.choices.iter().map(line)).join("\n");
         text += &format!("\nThe answer is one of these names:\n{names}");
     }
     let (mut parts, mut images) = (Vec::new(), record.images.iter());

@@ -74,6 +74,7 @@ impl Local {
             (
                 digest(&self.config(config, Path::new(""))),
                 config.teacher.samples,
+                config.data.taught_names(),
                 config.imitates() && !config.vote.extract.whole,
             )
         };

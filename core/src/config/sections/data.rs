@@ -1,5 +1,6 @@
 //! `[data]`: questions, images, answers, and how a question is shown to the model.
 
+use crate::spelling::names;
 use serde::{Deserialize, Serialize};
 
 /// Where image placeholders stand in a question.
@@ -74,6 +75,8 @@ pub struct DataSection {
     /// The possible answers (`--choices`), each a list of synonyms, e.g. [["apple"], ["eggplant", "aubergine"]]. Synonyms count as
     /// the first name in votes and grading. A row's own options take precedence.
     pub choices: Vec<Vec<String>>,
+    /// The ids of `data.choices`, in its order, if the list has any. A label may be an id, and outputs get a column with it.
+    pub choice_ids: Vec<String>,
     /// Which part of the answer column is the label.
     pub answer_form: AnswerForm,
     /// Treat a list in the answer column as accepted answers, any of which is correct. false = skip records that list several.
@@ -92,8 +95,34 @@ pub struct DataSection {
     pub max_image_bytes: u64,
     /// Records with more bytes of text are refused.
     pub max_record_bytes: u64,
-    /// Version of the rules by which files are read, 1 or 2. A run keeps the version that it began with.
+    /// Version of the rules by which files and choices are read, from 1 to 3. A run keeps the version that it began with.
     pub rules: u32,
+}
+
+impl DataSection {
+    /// Whether choices are put to the model in natural words, and checked against its own responses.
+    pub fn speaks_choices(&self) -> bool {
+        self.rules >= 3
+    }
+
+    /// For each of these choices, the names that are scored. The first is the one that is taught.
+    pub fn spoken(&self, choices: &[Vec<String>]) -> Vec<Vec<String>> {
+        if self.speaks_choices() {
+            choices.iter().map(|listed| names::spoken(listed)).collect()
+        } else {
+            choices.to_vec()
+        }
+    }
+
+    /// The name under which each of `choices` is taught.
+    pub fn taught_names(&self) -> Vec<String> {
+        self.spoken(&self.choices).into_iter().filter_map(|names| names.into_iter().next()).collect()
+    }
+
+    /// The id of the listed answer with this name.
+    pub fn choice_id(&self, name: &str) -> Option<&String> {
+        self.choice_ids.get(self.choices.iter().position(|names| names.first().is_some_and(|first| first == name))?)
+    }
 }
 
 impl Default for DataSection {
@@ -114,6 +143,7 @@ impl Default for DataSection {
             suffix: "method".into(),
             paraphrases: Vec::new(),
             choices: Vec::new(),
+            choice_ids: Vec::new(),
             answer_form: AnswerForm::AsWritten,
             answer_lists: true,
             image_root: String::new(),
@@ -123,7 +153,7 @@ impl Default for DataSection {
             max_image_pixels: 64 << 20,
             max_image_bytes: 32 << 20,
             max_record_bytes: 4 << 20,
-            rules: 2,
+            rules: 3,
         }
     }
 }

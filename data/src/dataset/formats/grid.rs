@@ -30,6 +30,17 @@ pub(super) fn header<'a>(rows: impl Iterator<Item = &'a Vec<Cell>>, options: &Op
     ranked.min_by_key(|(_, rank)| std::cmp::Reverse(*rank)).map(|(at, (known, _))| (at, known))
 }
 
+/// Removes stray spaces around each text and replaces no-break ones, since both would change the prompt.
+pub(super) fn trim(cells: &mut [Cell]) {
+    for cell in cells {
+        if let Cell::Text(text) = cell
+            && (text.starts_with([' ', '\t']) || text.ends_with([' ', '\t']) || text.contains('\u{a0}'))
+        {
+            *text = text.replace('\u{a0}', " ").trim_matches([' ', '\t']).to_owned();
+        }
+    }
+}
+
 /// The column names.
 #[derive(Default)]
 pub(super) struct Names(pub Vec<String>);

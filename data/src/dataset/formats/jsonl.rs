@@ -21,11 +21,13 @@ const SCHEMA_OBJECTS: usize = 100;
 struct Json {
     text: Arc<TextFile>,
     is_list: bool,
+    /// Whether blank lines have row numbers.
+    numbers_blanks: bool,
     /// Longest object, bytes.
     max: u64,
 }
 
-/// An object before it is parsed. In JSON lines its number is that of its line, counted from 0.
+/// An object before it is parsed.
 struct Unparsed {
     number: u64,
     line: u64,
@@ -40,7 +42,7 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let mut reader = text.reader(0).map_err(io)?;
     let start = reader.fill_buf().map_err(io)?;
     let is_list = is_list(start) || whole::wraps_a_list(&text, start).map_err(io)?;
-    let json = Json { text, is_list, max: options.max_row_bytes() };
+    let json = Json { text, is_list, numbers_blanks: !options.rules().rows, max: options.max_row_bytes() };
     let mut header = Header { notes: Vec::from_iter(json.text.note.clone()), ..Header::default() };
     let (mut seen, mut cut) = (0, false);
     let progress = crate::progress::Progress::new("looking for columns in", path);
@@ -80,9 +82,12 @@ impl Json {
         let all = (0..).map_while(move |number| {
             Some(lines.next()?.map(|text| Unparsed { number, line: number + 1, offset: lines.start, text }))
         });
-        Ok(Box::new(
-            all.filter(|l| !matches!(l, Ok(Unparsed { text: Some(text), .. }) if text.trim_ascii().is_empty())),
-        ))
+        let filled =
+            all.filter(|l| !matches!(l, Ok(Unparsed { text: Some(text), .. }) if text.trim_ascii().is_empty()));
+        if self.numbers_blanks {
+            return Ok(Box::new(filled));
+        }
+        Ok(Box::new(filled.zip(0..).map(|(line, number)| Ok(Unparsed { number, ..line? }))))
     }
 }
 

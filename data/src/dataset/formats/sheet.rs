@@ -34,7 +34,8 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let above = grid::header(rows.values(), options).map_or(0, |(at, _)| at);
     let mut rows = rows.into_iter().skip(above);
     let names = Names::of(&rows.next().unwrap_or_default().1);
-    let rows: Vec<_> = rows.filter(|(_, cells)| !names.is_repeated_by(cells)).collect();
+    let mut rows: Vec<_> = rows.filter(|(_, cells)| !names.is_repeated_by(cells)).collect();
+    rows.iter_mut().filter(|_| options.rules().rows).for_each(|(_, cells)| grid::trim(cells));
     let columns = names.columns(rows.first().map_or(&[], |(_, cells)| cells));
     Ok((Box::new(Sheet { path: path.to_path_buf(), names, rows }), Header { columns, notes, decimal_comma: false }))
 }

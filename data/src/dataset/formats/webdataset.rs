@@ -1,4 +1,5 @@
-//! WebDataset shards: the members of a tar file that share a name up to its first dot are one row. Nothing is unpacked to disk.
+//! Tar files. As in WebDataset, members that share a name up to its first dot are one row, unless they are only images with dots in their names.
+//! Nothing is unpacked to disk.
 
 use super::object::Keys;
 use super::{Header, Opened, Projection, Row, Sink, Table, guarded, nan, read_range, reread_ranges};
@@ -7,9 +8,12 @@ use crate::dataset::available::Available;
 use crate::dataset::cells::Cell;
 use crate::dataset::kinds::{is_image, is_video};
 use crate::dataset::name::quoted;
+use crate::dataset::rules::Rules;
+use crate::dataset::walk::is_system_folder;
 use crate::error::DataError;
 use crate::fault::Fault;
-use std::collections::HashMap;
+use quorum_core::text::count;
+use std::collections::{HashMap, HashSet};
 use std::error::Error;
 use std::fs::File;
 use std::ops::Range;
@@ -42,13 +46,14 @@ struct Shard {
 
 pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let file = File::open(path).map_err(|e| DataError::io(path, e))?;
-    let samples = guarded(path, "a WebDataset shard", || check(&file).and_then(|()| index(path)))?;
+    let (samples, notes) =
+        guarded(path, "a WebDataset shard", || check(&file).and_then(|()| index(path, options.rules())))?;
     let shard = Shard { path: path.into(), file, samples, options: options.clone() };
     let mut columns = Vec::new();
     for row in shard.samples.iter().filter_map(|sample| shard.row(sample, false).ok()) {
         row.fields().iter().for_each(|(name, cell)| Available::add(&mut columns, name, cell));
     }
-    Ok((Box::new(shard), Header { columns, ..Header::default() }))
+    Ok((Box::new(shard), Header { columns, notes, ..Header::default() }))
 }
 
 /// Checks the raw headers, because the library reads a long name whole whatever its size.
@@ -70,31 +75,90 @@ fn check(file: &File) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn index(path: &Path) -> Result<Vec<Sample>, Box<dyn Error>> {
-    let (mut samples, mut by_key, mut ranges) = (Vec::new(), HashMap::new(), HashMap::new());
+/// The samples of an archive, and notes on the files that are left out or joined.
+fn index(path: &Path, rules: Rules) -> Result<(Vec<Sample>, Vec<String>), Box<dyn Error>> {
+    let (mut files, mut ranges, mut left_out) = (Vec::new(), HashMap::new(), Vec::new());
     for entry in tar::Archive::new(File::open(path)?).entries_with_seek()? {
         let entry = entry?;
-        let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        let base = name.rsplit('/').next().unwrap_or_default();
-        let Some((_, suffix)) = base.split_once('.').filter(|(stem, _)| !stem.is_empty()) else { continue };
         if entry.header().entry_type().is_dir() {
             continue;
         }
+        let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+        let base = name.rsplit('/').next().unwrap_or_default();
+        let is_hidden = |part: &str| is_system_folder(part) || part.starts_with('.') && !matches!(part, "." | "..");
+        let suffix = base.split_once('.').filter(|(stem, _)| !stem.is_empty()).map(|(_, suffix)| suffix.to_owned());
+        let Some(suffix) = suffix.filter(|_| !rules.folders || !name.split('/').any(is_hidden)) else {
+            left_out.push(name);
+            continue;
+        };
         // `tar` stores a file that it has met before as a link. Any other link is an empty file.
         let linked = entry.link_name_bytes().and_then(|to| ranges.get(&*String::from_utf8_lossy(&to)).cloned());
         let own = if entry.header().entry_type().is_file() { entry.size() } else { 0 };
         let range = linked.unwrap_or(entry.raw_file_position()..entry.raw_file_position().saturating_add(own));
         let key = name[..name.len() - suffix.len() - 1].trim_start_matches("./").to_owned();
-        let at = *by_key.entry(key.clone()).or_insert_with(|| {
-            samples.push(Sample { key, members: Vec::new() });
-            samples.len() - 1
-        });
-        samples[at].members.push(Member { suffix: suffix.to_owned(), range: range.clone() });
+        files.push((key, Member { suffix, range: range.clone() }));
         if ranges.insert(name.clone(), range).is_some() {
             return Err(format!("it holds {} twice; give each sample its own key", quoted(&name)).into());
         }
     }
-    Ok(samples)
+    let mut samples = grouped(files);
+    if rules.folders && samples.iter().any(|sample| sample.images().count() > 1 && sample.has_dotted_names()) {
+        samples = samples.into_iter().flat_map(Sample::by_whole_names).collect();
+    }
+    let is_joined = |sample: &&Sample| sample.images().count() > 1 && sample.images().count() == sample.members.len();
+    let joined = Vec::from_iter(samples.iter().filter(is_joined).map(|sample| format!("{}.*", sample.key)));
+    let note = |names: &[String], noun: &str, what: &str| {
+        Some(format!("{} {what}, such as {}", count(names.len() as u64, noun), quoted(names.first()?)))
+    };
+    let notes = [
+        note(&left_out, "file", "in the archive left out as hidden or without an ending"),
+        note(&joined, "row", "with several images whose names begin alike"),
+    ];
+    Ok((samples, notes.into_iter().flatten().collect()))
+}
+
+/// One sample for each key, in the order of their first files.
+fn grouped(files: impl IntoIterator<Item = (String, Member)>) -> Vec<Sample> {
+    let (mut samples, mut by_key) = (Vec::new(), HashMap::new());
+    for (key, member) in files {
+        let at = *by_key.entry(key.clone()).or_insert_with(|| {
+            samples.push(Sample { key, members: Vec::new() });
+            samples.len() - 1
+        });
+        samples[at].members.push(member);
+    }
+    samples
+}
+
+impl Member {
+    /// What stands between the key and the ending, such as `0` in `cat.0.png`.
+    fn middle(&self) -> &str {
+        self.suffix.rsplit_once('.').map_or("", |(middle, _)| middle)
+    }
+}
+
+impl Sample {
+    fn images(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| is_image(Path::new(&format!("key.{}", member.suffix))))
+    }
+
+    /// Whether its images only have dots in their names: no file is about all of them, and they have no roles such as `left` and `right`.
+    fn has_dotted_names(&self) -> bool {
+        let middles: HashSet<&str> = self.images().map(Member::middle).collect();
+        self.members.iter().all(|member| middles.contains(member.middle()))
+            && middles.iter().any(|middle| !middle.chars().all(|c| c.is_alphabetic() || c == '_'))
+    }
+
+    /// Splits a sample with dotted names into one for each name without its ending.
+    fn by_whole_names(self) -> Vec<Self> {
+        if !self.has_dotted_names() {
+            return vec![self];
+        }
+        grouped(self.members.into_iter().map(|member| match member.suffix.rsplit_once('.') {
+            Some((middle, ending)) => (format!("{}.{middle}", self.key), Member { suffix: ending.into(), ..member }),
+            None => (self.key.clone(), member),
+        }))
+    }
 }
 
 impl Shard {

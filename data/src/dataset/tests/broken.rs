@@ -125,9 +125,10 @@ fn reason_against(line: &[u8]) -> String {
     }
     fs::create_dir_all(dir.path().join("folder.png")).unwrap();
     let outside = tempfile::tempdir().unwrap();
+    fs::create_dir(outside.path().join("inner")).unwrap();
     fs::write(outside.path().join("a.png"), image("grey.png")).unwrap();
     #[cfg(unix)]
-    std::os::unix::fs::symlink(outside.path(), dir.path().join("link")).unwrap();
+    std::os::unix::fs::symlink(outside.path().join("inner"), dir.path().join("link")).unwrap();
     let line = String::from_utf8_lossy(line).replace("OUTSIDE", &outside.path().display().to_string()).into_bytes();
     let good = br#"{"question": "good", "image": "a.png", "answer": 1}"#;
     fs::write(&path, [good, &line[..], good].join(&b"\n"[..])).unwrap();
@@ -145,7 +146,7 @@ fn broken_records_are_set_aside_with_their_reason() {
     let cases: Vec<(Vec<u8>, &str)> = vec![
         (with_image("../a.png"), "does not exist"),
         (with_image("OUTSIDE/a.png"), "leads out of"),
-        (with_image("link/a.png"), "leads out of"),
+        (with_image("link/../a.png"), "leads out of"),
         (with_image("/etc/hostname"), "leads out of"),
         (with_image("folder.png"), "is not a file"),
         (with_image("nowhere.png"), "does not exist"),

@@ -1,6 +1,7 @@
 //! Scored choices, the pool stage and `--recipe adapt`, in whole runs of the tiny SmolVLM fixture and of the bundled model.
 
 mod endpoint;
+mod lists;
 mod voters;
 
 use quorum_coordinator::ledger::{Browser, Ledger};
@@ -121,6 +122,7 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
         let run = desk.start("killed", &format!("{ADAPT} --workers 2"));
         run.wait_for(kind, LIMIT, |dir| (!teacher_answers(dir, kind).is_empty()).then_some(()));
         run.kill();
+        assert!(!desk.at("killed/report.json").exists(), "the run had ended before it was killed in `{kind}`");
     }
     assert_eq!(desk.train("killed", ADAPT), whole);
     assert_eq!(teacher_answers(&desk.at("killed"), "pool"), teacher_answers(&desk.at("whole"), "pool"));
@@ -135,9 +137,11 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
     let shown = stdout(&mut desk.command("ledger whole show 1 0"));
     assert!(shown.contains("pseudo-label: ") && shown.contains("neighbour: row "), "{shown}");
     assert!(stdout(&mut desk.command("ledger whole rescore")).contains("every reward matches"));
-    fs::write(desk.at("choices.txt"), "red\ngreen\n").unwrap();
-    desk.refuses(&format!("{ADAPT} --continue --set run.dir=whole"), "data.choices");
-    desk.refuses(&format!("{ADAPT} --set teacher.run=whole --set run.dir=changed"), "other choices");
+    for list in ["red\ngreen\n", "red, crimson\ngreen\nblue\n"] {
+        fs::write(desk.at("choices.txt"), list).unwrap();
+        desk.refuses(&format!("{ADAPT} --continue --set run.dir=whole"), "data.choices");
+        desk.refuses(&format!("{ADAPT} --set teacher.run=whole --set run.dir=changed"), "other choices");
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ mod pictures;
 mod tests;
 
 use super::sample::some;
-use quorum_core::config::{self, AnswerForm, ObjectiveKind, RunConfig};
+use quorum_core::config::{self, AnswerForm, DataSection, ObjectiveKind, RunConfig};
 use quorum_core::objective::Correction;
 use quorum_core::reward::RewardSource;
 use quorum_data::Dataset;
@@ -19,6 +19,9 @@ const SAMPLE: usize = 64;
 const REASONING: u32 = 256;
 /// Warn if the response limit exceeds the length of the data's responses by this factor.
 const GENEROUS: usize = 8;
+/// Answers of a list that are shown, and the number above which it counts as long.
+const SHOWN_CHOICES: usize = 12;
+const LONG_LIST: usize = 2000;
 
 /// The model and data that the checks inspect.
 #[derive(Clone, Copy)]
@@ -124,17 +127,31 @@ fn uncorrected(c: &RunConfig) -> Option<String> {
     })
 }
 
-/// The notes of the training and test data, each prefixed with its key. A note shared by both appears once.
+/// The account and notes of the training and test data, each prefixed with its key. A note shared by both appears once.
 pub fn of_data(train: Option<&Dataset>, test: Option<&Dataset>) -> Vec<String> {
-    let skipped = |data: &Dataset| {
-        let rows = quorum_core::text::count(data.skipped_count(), "row");
-        Some(format!("{rows} skipped; the first: {}", data.skipped_rows().first()?))
-    };
-    let notes =
-        |data: Option<&Dataset>| Vec::from_iter(data.iter().flat_map(|d| d.notes().iter().cloned().chain(skipped(d))));
+    let notes = |data: Option<&Dataset>| data.map(|d| [&d.account(), d.notes()].concat()).unwrap_or_default();
     let (train, test) = (notes(train), notes(test));
     let own = test.iter().filter(|note| !train.contains(note)).map(|note| format!("data.test: {note}"));
     train.iter().map(|note| format!("data.train: {note}")).chain(own).collect()
+}
+
+/// The list of answers as it was read, and a warning if it is long.
+pub fn of_choices(data: &DataSection) -> Vec<String> {
+    let shown = |(at, (names, taught)): (usize, (&Vec<String>, String))| {
+        let id = data.choice_ids.get(at).map(|id| format!("id {id:.40}"));
+        let asked = (taught != names[0]).then(|| format!("asked as \"{taught:.60}\""));
+        let more = if names.len() > 2 { ", …" } else { "" };
+        let synonyms = names.get(1).map(|synonym| format!("also {synonym:.60}{more}"));
+        let details = id.into_iter().chain(asked).chain(synonyms).reduce(|all, detail| all + "; " + &detail);
+        format!("{:.60}{}", names[0], details.map(|details| format!(" ({details})")).unwrap_or_default())
+    };
+    let (all, first) = (data.choices.len(), data.choices.iter().zip(data.taught_names()).take(SHOWN_CHOICES));
+    let Some(first) = first.enumerate().map(shown).reduce(|all, one| all + ", " + &one) else { return Vec::new() };
+    let more = if all > SHOWN_CHOICES { format!(", and {} more", all - SHOWN_CHOICES) } else { String::new() };
+    let long =
+        "every answer is scored for every row, so a list this long is slow; list only the answers that may occur";
+    let notes = [format!("{all} answers: {first}{more}")].into_iter().chain((all > LONG_LIST).then(|| long.to_owned()));
+    notes.map(|note| format!("data.choices: {note}")).collect()
 }
 
 /// A reward command that is set but unused.

@@ -20,6 +20,8 @@ struct Csv {
     dialect: Dialect,
     /// Empty rows and repeated headers are not rows.
     tidy: bool,
+    /// Spaces around a cell are not part of it.
+    trims: bool,
     /// Where the header begins.
     start: Position,
     names: Names,
@@ -42,7 +44,8 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     for delimiter in delimiters {
         let dialect = Dialect { delimiter, max: options.max_row_bytes(), stray_quotes: tidy };
         let start = Position { offset: offset as u64, line: 1 };
-        let mut csv = Csv { text: text.clone(), dialect, tidy, start, names: Names::default() };
+        let mut csv =
+            Csv { text: text.clone(), dialect, tidy, trims: options.rules().rows, start, names: Names::default() };
         tried.push((csv.find_header(options).map_err(io)?, csv));
     }
     tried.sort_by_key(|(known, csv)| Reverse((*known, csv.names.0.len())));
@@ -79,7 +82,7 @@ impl Csv {
         Ok(known)
     }
 
-    fn row(&self, cells: Vec<Cell>, projection: &Projection) -> Result<Cell, Fault> {
+    fn row(&self, mut cells: Vec<Cell>, projection: &Projection) -> Result<Cell, Fault> {
         let (found, named) = (cells.len(), self.names.0.len());
         let too_few = self.names.0.iter().skip(found).any(|name| !self.tidy || !name.is_empty());
         if too_few || cells.iter().skip(named).any(|cell| *cell != Cell::Null) {
@@ -89,6 +92,9 @@ impl Csv {
             };
             let reason = format!("the row has {found} cells, the first row names {named} columns (divided by {by})");
             return Err(Fault::new(Fault::BAD_SYNTAX, reason));
+        }
+        if self.trims {
+            grid::trim(&mut cells);
         }
         Ok(self.names.row(cells, projection))
     }

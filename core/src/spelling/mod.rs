@@ -1,5 +1,10 @@
 //! Infers how a model formats a short answer, such as `" Apple."`, and finds the token prefixes that distinguish given answers. Pure.
 
+mod frame;
+pub mod names;
+
+pub use frame::Fit;
+
 use std::collections::BTreeMap;
 
 /// The case of a name's first letter.
@@ -28,11 +33,22 @@ struct Parts<'a> {
 }
 
 impl Spelling {
-    /// Infers the spelling from free responses, each with its question's choice names. Text before the answer is kept if most responses share it.
+    /// Infers the spelling from free responses, each with its question's choice names. Text before the answer is kept if most responses share it,
+    /// and it fits every choice.
     pub fn infer(responses: &[(&str, Vec<String>)]) -> Self {
+        Self::with_frame(responses, frame::fits_every_choice)
+    }
+
+    /// As [`Self::infer`], but keeps any shared text, as `data.rules` 1 and 2 do.
+    pub fn infer_any_frame(responses: &[(&str, Vec<String>)]) -> Self {
+        Self::with_frame(responses, |_, _| true)
+    }
+
+    fn with_frame(responses: &[(&str, Vec<String>)], counts: fn(&str, &[Parts]) -> bool) -> Self {
         let mut all: Vec<Parts> = responses.iter().map(|(text, names)| parts(text, names)).collect();
         let margin = |(text, _): &(&'_ str, _)| text[..text.len() - text.trim_start().len()].to_owned();
-        let usual = mode(all.iter().map(|p| p.before.to_owned())).filter(|(_, count)| 2 * count > all.len());
+        let usual = mode(all.iter().map(|p| p.before.to_owned()));
+        let usual = usual.filter(|(before, count)| 2 * count > all.len() && counts(before, &all));
         if usual.is_none() {
             // The name will open the response, so it takes the case of the response's first word.
             all.iter_mut().zip(responses).for_each(|(p, (text, _))| p.answer = text.trim_start());
@@ -172,6 +188,17 @@ mod tests {
         assert_eq!(spelled(&["这是猫。", "这是狗。"], "猫,狗", "猫"), "这是猫。");
         assert_eq!(spelled(&["", "…"], fruit, "pear"), "pear");
         assert_eq!(spelled(&[], fruit, "pear"), "pear");
+    }
+
+    #[test]
+    fn words_that_change_the_answer_are_no_frame() {
+        assert_eq!(spelled(&[" No rust.", " No rust.", " Rust."], "clean,rust", "clean"), " Clean.");
+        assert_eq!(spelled(&["It is not wet", "It is not cold"], "wet,cold", "wet"), "Wet");
+        assert_eq!(spelled(&[" Ripe plum.", " Ripe plum."], "plum,fig", "fig"), " Fig.");
+        assert_eq!(spelled(&[" Looks like a plum.", " Looks like a fig."], "plum,fig", "fig"), " Looks like a fig.");
+        assert_eq!(spelled(&["The answer is plum", "The answer is plum"], "plum,fig", "fig"), "The answer is fig");
+        let stored = Spelling::infer_any_frame(&[(" No rust.", vec!["clean".into(), "rust".into()])]);
+        assert_eq!(stored.spell("clean"), " No clean.");
     }
 
     #[test]

@@ -1,0 +1,112 @@
+//! What `--choices` names: a text file with one answer a line, a table, JSON or YAML, or a folder of class sub-folders.
+
+pub(super) mod ids;
+mod lines;
+mod structured;
+#[cfg(test)]
+mod tests;
+
+use super::classes::class_folders;
+use super::formats::TextFile;
+use super::rules::Rules;
+use crate::error::DataError;
+use std::collections::{HashMap, HashSet};
+use std::io::Read;
+use std::path::Path;
+
+/// A larger file is not a list of answers.
+const MOST_BYTES: u64 = 1 << 20;
+const FORMAT: &str = "give a text file with one answer a line, and synonyms after commas";
+
+/// The possible answers to a question.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ChoiceList {
+    /// Each answer's name, then its synonyms.
+    pub answers: Vec<Vec<String>>,
+    /// Each answer's id, or none at all.
+    pub ids: Vec<String>,
+}
+
+/// The answers of [`ChoiceList::read`].
+///
+/// # Errors
+/// Why the file is no such list, without its path.
+pub fn read_choices(path: &Path) -> Result<Vec<Vec<String>>, String> {
+    ChoiceList::read(path).map(|list| list.answers)
+}
+
+impl ChoiceList {
+    /// Reads a file, a folder or `FOLDER#SPLIT`.
+    ///
+    /// # Errors
+    /// Why it is no such list, without its path.
+    pub fn read(path: &Path) -> Result<Self, String> {
+        let split = path.to_str().and_then(|path| path.rsplit_once('#')).filter(|_| !path.exists());
+        let folder = split.map_or(path, |(folder, _)| folder.as_ref());
+        if folder.is_dir() {
+            let list = Self::of_names(Vec::from_iter(class_folders(folder, split.map(|(_, split)| split))));
+            let few = || format!("the folder has fewer than two class sub-folders; {FORMAT}");
+            return Some(list).filter(|list| list.answers.len() > 1).ok_or_else(few);
+        }
+        let (text, ending) = (text(path)?, path.extension().unwrap_or_default().to_string_lossy().to_lowercase());
+        let list = structured::read(&text, &ending).unwrap_or_else(|| lines::read(&text, &ending))?;
+        if list.answers.len() < 2 { Err(format!("it lists fewer than two answers; {FORMAT}")) } else { Ok(list) }
+    }
+
+    /// Reads a file as `data.rules` 1 and 2 do: every line is an answer, whatever it holds.
+    ///
+    /// # Errors
+    /// It is not text, or a quote is not closed.
+    pub fn read_literally(path: &Path) -> Result<Self, String> {
+        Ok(Self { answers: lines::cells(&text(path)?)?.into_iter().map(lines::filled).collect(), ids: Vec::new() })
+    }
+
+    fn of_names(names: Vec<String>) -> Self {
+        Self { answers: names.into_iter().map(|name| vec![name]).collect(), ids: Vec::new() }.with_ids_taken_out()
+    }
+
+    /// Takes out ids that are written into every name, as in `0 banana`. Ids that the list already has are kept.
+    fn with_ids_taken_out(mut self) -> Self {
+        let first = Vec::from_iter(self.answers.iter().map(|names| names[0].clone()));
+        let Some((ids, names)) = ids::before_names(&first).or_else(|| ids::after_names(&first)) else { return self };
+        self.answers.iter_mut().zip(names).for_each(|(all, name)| all[0] = name);
+        if self.ids.is_empty() {
+            self.ids = ids;
+        }
+        self.with_ids_taken_out()
+    }
+
+    /// The name for each id that is not itself a name.
+    pub(super) fn names_by_id(&self) -> HashMap<&str, &String> {
+        let names: HashSet<&String> = self.answers.iter().flatten().collect();
+        let pairs = self.ids.iter().zip(&self.answers).filter(|(id, _)| !names.contains(id));
+        pairs.filter_map(|(id, names)| Some((id.as_str(), names.first()?))).collect()
+    }
+}
+
+fn text(path: &Path) -> Result<String, String> {
+    let why = |error| match error {
+        DataError::Io { source, .. } => source.to_string(),
+        DataError::Format { reason, .. } => reason,
+        other => other.to_string(),
+    };
+    let size = std::fs::metadata(path).map_err(|e| format!("{e}; {FORMAT}"))?.len();
+    if !path.is_file() {
+        return Err(format!("it is not a regular file; {FORMAT}"));
+    }
+    if size > MOST_BYTES {
+        return Err(format!("it has {size} bytes, and a list may have 1 MiB; {FORMAT}"));
+    }
+    let (file, mut text) = (TextFile::open(path, Rules::of(2)).map_err(why)?, String::new());
+    let read = file.reader(0).and_then(|mut reader| reader.read_to_string(&mut text));
+    let text = text.trim_start_matches('\u{feff}');
+    if read.is_err() || text.contains(|c: char| c.is_control() && !c.is_whitespace()) {
+        return Err(format!("it is not text; {FORMAT}"));
+    }
+    Ok(text.to_owned())
+}
+
+/// With a no-break or double space, scoring and pseudo-labels would use other tokens than the model generates.
+fn tidy(name: &str) -> String {
+    Vec::from_iter(name.split_whitespace()).join(" ")
+}
