@@ -1,13 +1,16 @@
 //! A model's answers as a file in the format of `coordinator answer`: generated once, supplied by the user, or taken from the pseudo-labels.
 
-use super::files::{read_lines, write_lines};
+use super::files::{entries, read_lines, write_lines};
+use super::pairs::content;
 use crate::commands::answer::rows::Row;
+use crate::commands::scratch::read_json;
 use anyhow::{Context, ensure};
 use quorum_core::vote::VoteRule;
 use quorum_data::{IMAGE_PLACEHOLDER, Record};
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_store::ledger::History;
 use quorum_store::record::images::{joined, names};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::path::Path;
@@ -46,6 +49,42 @@ pub(super) fn cached(file: &Path, answer: impl FnOnce(&Path) -> anyhow::Result<V
         tracing::warn!("cannot remove {}: {error}", work.display());
     }
     Ok(rows)
+}
+
+/// What the answers in a folder are answers to.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Asked {
+    /// A digest of the start model and the settings.
+    settings: String,
+    /// The [`content`] of each row.
+    rows: BTreeMap<u64, String>,
+}
+
+impl Asked {
+    const FILE: &str = "rows.json";
+
+    pub fn new(settings: String, records: &[Record]) -> Self {
+        Self { settings, rows: records.iter().map(|record| (record.row, content(record))).collect() }
+    }
+
+    pub fn save(&self, dir: &Path) -> anyhow::Result<()> {
+        write_lines(&dir.join(Self::FILE), [serde_json::json!(self)])
+    }
+
+    /// The responses to these rows that the folders in `root` have in their file `name`, by row. What cannot be read is answered again.
+    pub fn answered_before(&self, root: &Path, name: &Path) -> HashMap<u64, Row> {
+        let mut known = HashMap::new();
+        for dir in entries(root) {
+            let then = read_json::<Self>(&dir.join(Self::FILE)).ok().filter(|then| then.settings == self.settings);
+            let Some(then) = then else { continue };
+            let rows = read_lines::<Row>(&dir.join(name), FORMAT).unwrap_or_default().into_iter();
+            known.extend(
+                rows.filter(|row| row.response.is_some())
+                    .filter_map(|row| Some((then.rows.get(&row.row)?.clone(), row))),
+            );
+        }
+        self.rows.iter().filter_map(|(row, content)| Some((*row, known.get(content)?.clone()))).collect()
+    }
 }
 
 pub(super) fn write(file: &Path, rows: &[Row]) -> anyhow::Result<()> {

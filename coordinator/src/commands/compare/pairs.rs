@@ -1,5 +1,6 @@
 //! The rows on which two sets of answers differ, and how each is presented for blind judging.
 
+use super::files::key;
 use crate::commands::answer::rows::Row;
 use anyhow::{Context, ensure};
 use base64::Engine as _;
@@ -11,6 +12,7 @@ use quorum_labels::comparison::{Judgement, differ};
 use quorum_labels::inputs::RunInputs;
 use quorum_store::rundir::compared::Weights;
 use serde::Deserialize;
+use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,6 +23,12 @@ pub(super) type TypedImage = (&'static str, Arc<[u8]>);
 /// The alphabet of item ids, chosen so that no spreadsheet parses an id as a number or a date.
 const LETTERS: &[u8; 16] = b"bcdfghkmnpqrstvz";
 const ITEM_LETTERS: usize = 12;
+
+/// A digest of all that a model sees of a row.
+pub(super) fn content(record: &Record) -> String {
+    let images = Vec::from_iter(record.images.iter().map(|image| image.hash()));
+    key(&json!([record.question, record.system, record.choices, images]))
+}
 
 /// Which of the shown answers are right.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -35,7 +43,7 @@ pub(super) enum Choice {
 /// A row with two different answers.
 #[derive(Debug, Clone)]
 pub(super) struct Pair {
-    /// Id of this row with these answers, specific to this comparison.
+    /// Id of this image and question with these answers, the same in every comparison.
     pub item: String,
     pub record: Record,
     /// The start model's, then the candidate's.
@@ -46,8 +54,18 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    pub fn new(folder: &str, record: Record, answers: [Option<String>; 2], labelled: Option<Judgement>) -> Self {
-        let hash = blake3::hash(serde_json::json!([folder, record.row, answers]).to_string().as_bytes());
+    pub fn new(record: Record, answers: [Option<String>; 2], labelled: Option<Judgement>) -> Self {
+        Self::named(&json!([content(&record), answers]), record, answers, labelled)
+    }
+
+    /// The same pair under the id, and with the sides, that earlier releases gave it in the comparison in `folder`.
+    pub fn by_position(&self, folder: &str) -> Self {
+        let Self { record, answers, labelled, .. } = self.clone();
+        Self::named(&json!([folder, record.row, answers]), record, answers, labelled)
+    }
+
+    fn named(by: &Value, record: Record, answers: [Option<String>; 2], labelled: Option<Judgement>) -> Self {
+        let hash = blake3::hash(by.to_string().as_bytes());
         let [side, rest @ ..] = hash.as_bytes();
         let item = rest.iter().take(ITEM_LETTERS).map(|byte| char::from(LETTERS[usize::from(byte % 16)])).collect();
         Self { item, record, answers, labelled, start_is_left: side.is_multiple_of(2) }
@@ -110,6 +128,8 @@ pub(super) struct Comparison {
     pub trained_on: usize,
     /// Number of rows for which either side has no response.
     pub skipped: usize,
+    /// Number of rows that are left out because they repeat an earlier one.
+    pub repeated: usize,
     /// Label-based judgements of the rows that have a label.
     pub labelled: Vec<Judgement>,
     /// The rows that differ, in order.
@@ -127,9 +147,13 @@ impl Comparison {
     ) -> anyhow::Result<Self> {
         let responded = answers.map(|rows| rows.iter().filter(|row| row.response.is_some()));
         let by_row = responded.map(|rows| rows.map(|row| (row.row, &row.answer)).collect::<HashMap<_, _>>());
-        let mut unanswered = 0;
+        let (mut unanswered, mut seen) = (0, HashSet::new());
         for record in records {
             let [Some(start), Some(candidate)] = by_row.each_ref().map(|rows| rows.get(&record.row)) else { continue };
+            if !seen.insert(content(&record)) {
+                self.repeated += 1;
+                continue;
+            }
             let (grader, answers) = (inputs.grader(Some(&record)), [(*start).clone(), (*candidate).clone()]);
             let labelled = by_label(&grader, &record, &answers);
             self.rows += 1;
@@ -137,11 +161,11 @@ impl Comparison {
             self.labelled.extend(labelled);
             unanswered += usize::from(answers.contains(&None));
             if differ(&grader, start.as_deref(), candidate.as_deref()) {
-                self.pairs.push(Pair::new(&self.folder, record, answers, labelled));
+                self.pairs.push(Pair::new(record, answers, labelled));
             }
         }
         ensure!(self.rows > 0, "no row was answered by both; see `error` in {}", self.files[0].display());
-        self.skipped = answers[1].len().saturating_sub(self.rows);
+        self.skipped = answers[1].len().saturating_sub(self.rows + self.repeated);
         if self.skipped > 0 {
             let rows = count(self.skipped as u64, "row");
             notify(&format!(
@@ -172,13 +196,14 @@ fn by_label(grader: &Grader, record: &Record, answers: &[Option<String>; 2]) -> 
 mod tests {
     use super::*;
 
-    fn pair(folder: &str, row: u64, start: Option<&str>) -> Pair {
-        Pair::new(folder, Record { row, ..Record::default() }, [start.map(String::from), Some("new".into())], None)
+    fn pair(question: &str, row: u64, start: Option<&str>) -> Pair {
+        let record = Record { row, question: question.into(), ..Record::default() };
+        Pair::new(record, [start.map(String::from), Some("new".into())], None)
     }
 
     #[test]
     fn sides_are_random_and_a_choice_goes_to_the_model_behind_it() {
-        let pairs = Vec::from_iter((0..400).map(|row| pair("a", row, Some(" old."))));
+        let pairs = Vec::from_iter((0..400).map(|row| pair(&row.to_string(), row, Some(" old."))));
         let left = pairs.iter().filter(|pair| pair.shown() == ["old", "new"]).count();
         assert!((160..240).contains(&left), "{left}");
         for pair in &pairs {
@@ -190,8 +215,14 @@ mod tests {
 
     #[test]
     fn an_item_belongs_to_one_comparison_row_and_answer() {
+        let item = |(folder, row, a)| pair("q", row, Some(a)).by_position(folder).item;
+        assert_eq!(HashSet::from([("a", 0, "x"), ("b", 0, "x"), ("a", 1, "x"), ("a", 0, "y")].map(item)).len(), 4);
+    }
+
+    #[test]
+    fn a_new_item_depends_on_the_question_and_answers_but_not_on_the_row() {
         let items =
-            [("a", 0, "x"), ("b", 0, "x"), ("a", 1, "x"), ("a", 0, "y")].map(|(f, row, a)| pair(f, row, Some(a)).item);
-        assert_eq!(HashSet::from(items).len(), 4);
+            [("a", 0, "x"), ("a", 1, "x"), ("b", 0, "x"), ("a", 0, "y")].map(|(q, row, a)| pair(q, row, Some(a)).item);
+        assert!(items[0] == items[1] && HashSet::from(items).len() == 3);
     }
 }

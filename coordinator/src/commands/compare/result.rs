@@ -40,6 +40,7 @@ pub(super) struct Found {
     data: String,
     trained_on: usize,
     skipped: usize,
+    repeated: usize,
     /// With `--by-labels`, over all rows.
     start_accuracy: Option<Mean>,
     candidate_accuracy: Option<Mean>,
@@ -84,6 +85,7 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
         data: of.data.clone(),
         trained_on: of.trained_on,
         skipped: of.skipped,
+        repeated: of.repeated,
         start_accuracy: accuracy(|judgement| judgement.start_right),
         candidate_accuracy: accuracy(|judgement| judgement.candidate_right),
         start_answers,
@@ -96,16 +98,17 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
 fn record(run_dir: &Path, of: &Comparison, sample: &Sample, mut tally: Tally) -> anyhow::Result<u32> {
     let mut all = Comparisons::read(run_dir)?;
     let (judge, mut seed) = (sample.judged.name(), sample.seed);
-    let alike = |one: &Compared| one.folder == of.folder && one.judge == judge;
+    // The folder ends with the name of the models, so other rows or settings are a further look at them.
+    let alike = |one: &Compared| one.folder.rsplit('/').next() == of.folder.rsplit('/').next() && one.judge == judge;
+    let relabelled = |one: &Compared| sample.judged == Judged::Labels && one.folder == of.folder;
     if sample.judged == Judged::Labels {
         if tally.judged < tally.differing {
             notify("note: this is the result of a sample; the run's own outcome counts all labels");
         }
         (tally, seed) = (Tally::of(of.rows, of.pairs.len(), of.pairs.iter().filter_map(|pair| pair.labelled)), 0);
-        all.0.retain(|one| !alike(one));
     }
-    let same =
-        |one: &Compared| alike(one) && one.tally == tally && (one.seed == seed || tally.judged == tally.differing);
+    let repeated = |one: &Compared| one.tally == tally && (one.seed == seed || tally.judged == tally.differing);
+    let same = |one: &Compared| alike(one) && (repeated(one) || relabelled(one));
     let look = match all.0.iter().position(same) {
         Some(at) => all.0.remove(at).look,
         None => 1 + all.0.iter().filter(|one| alike(one)).map(|one| one.look).max().unwrap_or(0),
@@ -160,7 +163,9 @@ fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome
         differing => format!("answers differ on {differing}, {} judged {by}: {wins}, {losses}", tally.judged),
     });
     parts.extend((of.trained_on > 0).then(|| format!("the training data holds {} of the questions", of.trained_on)));
-    parts.extend((look > 1).then(|| format!("the interval is widened, because this is look {look} at these answers")));
+    let repeated = count(of.repeated as u64, "repeated row");
+    parts.extend((of.repeated > 0).then(|| format!("identical rows count once, which leaves out {repeated}")));
+    parts.extend((look > 1).then(|| format!("the interval is widened, because this is look {look} at these models")));
     let level = Level::of(gain);
     parts.extend((level == Level::CannotTell).then(|| tally.advice(look)));
     Outcome { level, line: parts.join("; ") }

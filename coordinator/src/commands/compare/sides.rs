@@ -1,9 +1,10 @@
 //! What is compared: the start model and a checkpoint on held-out rows, or the start model and the pseudo-labels on training rows.
 
+use super::answers::Asked;
 use super::files::key;
 use super::pairs::Comparison;
 use super::{CompareOptions, answers, overlap};
-use crate::commands::answer::{rows::Row, rows_of};
+use crate::commands::answer::{rows::Row, rows::inputs, rows_of};
 use crate::commands::options::RunOptions;
 use crate::commands::output::Inputs;
 use crate::commands::scratch::{without_steps, written};
@@ -13,15 +14,18 @@ use crate::commands::{at_rest, export};
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
+use quorum_core::config::EvalSection;
 use quorum_core::text::count;
 use quorum_data::{Dataset, Record};
 use quorum_labels::inputs::{Model, RunInputs};
 use quorum_model::Checkpoint;
 use quorum_preflight::prepare::training_data;
+use quorum_preflight::prepare::unusual::of_data;
 use quorum_store::ledger::History;
 use quorum_store::rundir::compared::{COMPARE, Weights};
 use serde_json::json;
-use std::collections::{BTreeMap, HashSet};
+use std::cell::Cell;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 enum Candidate {
@@ -45,6 +49,8 @@ pub(super) struct Sides {
     candidate: Candidate,
     /// The file of `--start-answers`, and its rows.
     given: Option<(PathBuf, Vec<Row>)>,
+    /// Whether a model's run has printed the notes on the data.
+    announced: Cell<bool>,
 }
 
 impl Sides {
@@ -59,6 +65,9 @@ impl Sides {
         let run = RunOptions { data: run.data.clone().filter(|_| step.is_some()), choices: None, ..run.clone() };
         let subject = Subject::new(&run, Some(run_dir), step)?;
         let mut config = subject.configuration(&[])?;
+        // Greedy answers do not depend on these, so neither does their cache.
+        let EvalSection { max_new_tokens, scores, .. } = config.eval;
+        config.eval = EvalSection { max_new_tokens, scores, ..trained.eval.clone() };
         let test = std::mem::take(&mut config.data.test);
         if step.is_some() && run.data.is_none() {
             ensure!(!test.is_empty(), "give questions that the run did not train on: --data FILE, or --data FOLDER");
@@ -76,7 +85,19 @@ impl Sides {
             |file: &PathBuf| answers::given(file, &records, data.path(), &config.vote).map(|rows| (file.clone(), rows));
         let given = options.start_answers.as_ref().map(read).transpose().context("--start-answers")?;
         let (run_dir, subruns) = (run_dir.clone(), Subruns::new(&run, options.workers));
-        Ok(Self { run_dir, history, subject, subruns, config, data, records, trained_on, candidate, given })
+        Ok(Self {
+            run_dir,
+            history,
+            subject,
+            subruns,
+            config,
+            data,
+            records,
+            trained_on,
+            candidate,
+            given,
+            announced: false.into(),
+        })
     }
 
     pub fn inputs(&self) -> Inputs {
@@ -96,9 +117,9 @@ impl Sides {
     pub fn answered(mut self) -> anyhow::Result<Comparison> {
         let eval_config = without_steps(&self.config, Path::new(""));
         let rows = Vec::from_iter(self.records.iter().map(|record| record.row));
-        let start_model = self.history.meta.get("model_files");
-        let questions =
-            key(&json!([start_model, quorum_core::config::digest(&eval_config), self.data.shown_digest(), rows]));
+        let (start_model, settings) = (self.history.meta.get("model_files"), quorum_core::config::digest(&eval_config));
+        let questions = key(&json!([start_model, settings, self.data.shown_digest(), rows]));
+        let asked = Asked::new(key(&json!([start_model, settings])), &self.records);
         let (name, file) = match &self.candidate {
             Candidate::Checkpoint(w) => (format!("step-{:06}-{:.16}", w.step, w.weights_sha256), "trained.jsonl"),
             Candidate::PseudoLabels(labels) => {
@@ -109,11 +130,17 @@ impl Sides {
         let dir = root.join(&folder);
         let start_file =
             if self.given.is_some() { dir.join("start-given.jsonl") } else { dir.with_file_name("start.jsonl") };
+        asked.save(&root.join(&questions))?;
+        let known = |file: &Path| asked.answered_before(&root, file);
         let start = match self.given.take() {
             Some((_, rows)) => answers::write(&start_file, &rows).map(|()| rows)?,
-            None => answers::cached(&start_file, |work| self.start_answers(work))?,
+            None => answers::cached(&start_file, |work| self.start_answers(known("start.jsonl".as_ref()), work))?,
         };
-        let candidate = answers::cached(&dir.join(file), |work| self.candidate_answers(work))?;
+        let candidate = |work: &Path| self.candidate_answers(known(&Path::new(&name).join(file)), work);
+        let candidate = answers::cached(&dir.join(file), candidate)?;
+        if !self.announced.get() {
+            of_data(Some(&self.data), None).iter().for_each(|note| notify(note));
+        }
         let comparison = Comparison {
             data: self.config.data.train,
             files: [start_file, dir.join(file)],
@@ -126,30 +153,51 @@ impl Sides {
         comparison.paired(&inputs, self.records, [&start, &candidate], &self.trained_on)
     }
 
-    fn start_answers(&self, work: &Path) -> anyhow::Result<Vec<Row>> {
-        let path = &self.config.model.path;
-        let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
-        export::check_base(&self.run_dir, &self.history, path, &model, "compare")?;
-        notify("the start model answers");
-        if self.records.len() == self.data.len() {
-            return rows_of(&self.subruns, &self.config, 0, work);
-        }
-        let (file, mut config) = (work.join("questions.parquet"), self.config.clone());
-        quorum_data::writer::write_parquet(&file, &self.records)?;
-        config.data = written(&config.data, &file, self.records.iter().any(|record| !record.images.is_empty()));
-        let renumbered = |answered: Row| {
-            let record = self.records.get(usize::try_from(answered.row).ok()?)?;
-            let Row { response, answer, finish_reason, error, .. } = answered;
-            Some(Row { response, answer, finish_reason, error, ..answers::unanswered(record, self.data.path()) })
-        };
-        Ok(rows_of(&self.subruns, &config, 0, work)?.into_iter().filter_map(renumbered).collect())
+    fn start_answers(&self, known: HashMap<u64, Row>, work: &Path) -> anyhow::Result<Vec<Row>> {
+        self.answers(known, work, || {
+            let path = &self.config.model.path;
+            let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
+            export::check_base(&self.run_dir, &self.history, path, &model, "compare")?;
+            notify("the start model answers");
+            Ok(self.config.clone())
+        })
     }
 
-    fn candidate_answers(&self, work: &Path) -> anyhow::Result<Vec<Row>> {
+    /// Adds the answers that are not `known`. `model` gives the configuration that answers, and is called only if one is missing.
+    fn answers(
+        &self,
+        mut known: HashMap<u64, Row>,
+        work: &Path,
+        model: impl FnOnce() -> anyhow::Result<RunConfig>,
+    ) -> anyhow::Result<Vec<Row>> {
+        let open = Vec::from_iter(self.records.iter().filter(|record| !known.contains_key(&record.row)).cloned());
+        if open.len() == self.data.len() {
+            self.announced.set(true);
+            return rows_of(&self.subruns, &model()?, 0, work);
+        }
+        if !open.is_empty() {
+            let (file, mut config) = (work.join("questions.parquet"), model()?);
+            quorum_data::writer::write_parquet(&file, &open)?;
+            config.data = written(&config.data, &file, open.iter().any(|record| !record.images.is_empty()));
+            let renumbered = |answered: Row| Some((open.get(usize::try_from(answered.row).ok()?)?.row, answered));
+            known.extend(rows_of(&self.subruns, &config, 0, work)?.into_iter().filter_map(renumbered));
+        }
+        let is_whole = matches!(self.candidate, Candidate::Checkpoint(_));
+        let row = |input: Row| match known.remove(&input.row) {
+            Some(answered) => {
+                Some(Row { row: input.row, id: input.id, image: input.image, question: input.question, ..answered })
+            }
+            None => is_whole.then_some(input),
+        };
+        Ok(inputs(&self.data).into_values().filter_map(row).collect())
+    }
+
+    fn candidate_answers(&self, known: HashMap<u64, Row>, work: &Path) -> anyhow::Result<Vec<Row>> {
         let Candidate::PseudoLabels(labels) = &self.candidate else {
-            notify("the trained model answers");
-            let (_, config) = self.subject.with_weights(self.config.clone(), work)?;
-            return rows_of(&self.subruns, &config, 0, work);
+            return self.answers(known, work, || {
+                notify("the trained model answers");
+                Ok(self.subject.with_weights(self.config.clone(), work)?.1)
+            });
         };
         let row = |record: &Record| {
             let label = labels.get(&record.row).cloned();
@@ -178,7 +226,11 @@ fn candidate(options: &CompareOptions, history: &History, pools: bool) -> anyhow
 fn questions(config: &RunConfig, history: &History, candidate: &Candidate, by_labels: bool) -> anyhow::Result<Dataset> {
     let opened = training_data(&without_steps(config, Path::new("")));
     if let Candidate::Checkpoint(_) = candidate {
-        return opened.context("the held-out questions (--data)");
+        let mut data = opened.context("the held-out questions (--data)")?;
+        if by_labels {
+            data.label_by_folders().context("--by-labels")?;
+        }
+        return Ok(data);
     }
     let moved = "if the training data has moved, give --set data.train=PATH";
     let mut data = opened.context(moved)?;
@@ -186,6 +238,8 @@ fn questions(config: &RunConfig, history: &History, candidate: &Candidate, by_la
     ensure!(same, "{} holds other questions or images than the run had; {moved}", config.data.train);
     if by_labels && !config.data.train_labels.is_empty() {
         data.attach_labels(config.data.train_labels.as_ref()).context("data.train_labels")?;
+    } else if by_labels {
+        data.label_by_folders().context("--by-labels")?;
     }
     Ok(data)
 }

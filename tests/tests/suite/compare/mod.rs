@@ -132,7 +132,7 @@ fn labels_give_the_exact_change_and_it_becomes_the_runs_outcome() {
 }
 
 #[test]
-fn other_data_is_answered_anew_unless_the_start_answers_are_given() {
+fn start_answers_may_be_given_if_they_are_of_the_same_rows() {
     let scene = Scene::new();
     assert!(refused(&mut scene.compare("questions.jsonl", &["--by-labels"])).contains("no label"));
     let (mut rows, given) = (lines(scene.path("labelled.jsonl")), scene.path("given.jsonl"));
@@ -142,11 +142,62 @@ fn other_data_is_answered_anew_unless_the_start_answers_are_given() {
     let options = ["--by-labels", "--start-answers", given.to_str().unwrap()];
     write(&scene.path("few.jsonl"), &rows[..4]);
     let (few, stderr) = found(&mut scene.compare("few.jsonl", &options));
-    assert!(stderr.contains("the trained model answers") && !stderr.contains("the start model answers"), "{stderr}");
+    assert!(!stderr.contains("model answers"), "the trained model has answered these rows before: {stderr}");
     assert_eq!([&few["rows"], &few["start_accuracy"]["mean"]], [&json!(4), &json!(0.75)]);
     rows.swap(1, 2);
     write(&scene.path("few.jsonl"), &rows[..4]);
     assert!(refused(&mut scene.compare("few.jsonl", &options)).contains("has no row 1"));
+}
+
+#[test]
+fn identical_rows_count_once() {
+    let scene = Scene::new();
+    let rows = lines(scene.path("labelled.jsonl"));
+    write(&scene.path("often.jsonl"), &[&rows[..3]; 20].concat());
+    write(&scene.path("once.jsonl"), &rows[..3]);
+    let [once, often] = ["once.jsonl", "often.jsonl"].map(|data| found(&mut scene.compare(data, &["--by-labels"])).0);
+    assert_eq!([&often["gain"], &often["rows"], &often["repeated"]], [&once["gain"], &json!(3), &json!(57)]);
+    assert!(
+        often["outcome"]["level"] == "cannot_tell" && often["outcome"].to_string().contains("57 repeated rows"),
+        "{often}"
+    );
+}
+
+#[test]
+fn more_rows_keep_answers_and_judgements_and_are_a_further_look() {
+    let scene = Scene::new();
+    let sheet =
+        |data: &str, name: &str, more: &[&str]| found(scene.compare(data, more).arg("--csv").arg(scene.path(name)));
+    let fill = |name: &str| {
+        fs::write(scene.path(name), fs::read_to_string(scene.path(name)).unwrap().replace(",\n", ",both\n"))
+    };
+    fill("first.csv").unwrap();
+    let (first, _) = sheet("questions.jsonl", "first.csv", &[]);
+    let (same, stderr) = sheet("questions.jsonl", "unneeded.csv", &["--set=eval.temperature=0.5"]);
+    assert!(first["look"] == 1 && same == first && !stderr.contains("model answers"), "{same} {stderr}");
+
+    let mut rows = lines(scene.path("questions.jsonl"));
+    rows.insert(0, json!({"image": rows[0]["image"], "question": "What is the sum of the two digits? Be brief."}));
+    write(&scene.path("more.jsonl"), &rows);
+    let (more, stderr) = sheet("more.jsonl", "second.csv", &[]);
+    assert!(
+        more["judged"] == first["judged"] && more["rows"] == ROWS + 1 && stderr.contains("1 question\n"),
+        "{more} {stderr}"
+    );
+    let answers = |of: &Value| {
+        Vec::from_iter(lines(of["start_answers"].as_str().unwrap()).iter().map(|row| row["response"].clone()))
+    };
+    assert_eq!(answers(&more)[1..], answers(&first));
+    // There is no second sheet if the models agree on the new row.
+    let _ = scene.path("second.csv").exists().then(|| fill("second.csv"));
+    assert_eq!(sheet("more.jsonl", "second.csv", &[]).0["look"], 2);
+
+    fs::write(
+        scene.path("first.csv"),
+        fs::read_to_string(scene.path("first.csv")).unwrap().replacen(",both\n", ",\n", 2),
+    )
+    .unwrap();
+    assert!(sheet("more.jsonl", "first.csv", &[]).1.contains("is empty in 2 rows judged earlier"));
 }
 
 #[test]

@@ -69,11 +69,15 @@ fn row(pair: &Pair, images: &Path) -> anyhow::Result<Vec<String>> {
 /// Saves all of the file's judgements, or none.
 fn take(path: &Path, entries: &[read::Entry], sample: &mut Sample) -> anyhow::Result<()> {
     let (differing, path) = (sample.differing().to_vec(), path.display());
-    let by_item: HashMap<&str, &Pair> = differing.iter().map(|pair| (pair.item.as_str(), pair)).collect();
-    let mut judged = Vec::new();
+    // For each item of a sheet: the pair as that sheet shows it, and as it is saved.
+    let shown =
+        |pair| [Pair::clone(pair), pair.by_position(&sample.folder)].map(|shown| (shown.item.clone(), (shown, pair)));
+    let by_item: HashMap<String, (Pair, &Pair)> = differing.iter().flat_map(shown).collect();
+    let (mut judged, mut cleared) = (Vec::new(), Vec::new());
     for read::Entry { line, item, choice } in entries {
         match (by_item.get(item.as_str()), choice) {
-            (Some(pair), Some(choice)) => judged.push((*pair, pair.judgement(*choice))),
+            (Some((shown, pair)), Some(choice)) => judged.push((*pair, shown.judgement(*choice))),
+            (Some((_, pair)), None) if sample.is_judged(pair) => cleared.push(line),
             (None, Some(_)) => bail!(
                 "--csv {path}, line {line}: item {item:?} is not of this comparison; restore the cell, or give the checkpoint, data and settings that the file was written for"
             ),
@@ -81,8 +85,15 @@ fn take(path: &Path, entries: &[read::Entry], sample: &mut Sample) -> anyhow::Re
         }
     }
     sample.record(judged)?;
+    if let Some(first) = cleared.first() {
+        notify(&format!(
+            "{path} is empty in {} judged earlier, first on line {first}; those judgements stay, until you enter others",
+            count(cleared.len() as u64, "row")
+        ));
+    }
     let open: HashSet<&str> = sample.open_pairs().map(|pair| pair.item.as_str()).collect();
-    let blank: Vec<&read::Entry> = entries.iter().filter(|entry| open.contains(entry.item.as_str())).collect();
+    let is_open = |entry: &&read::Entry| by_item.get(&entry.item).is_some_and(|(_, pair)| open.contains(&*pair.item));
+    let blank: Vec<&read::Entry> = entries.iter().filter(is_open).collect();
     if let Some(first) = blank.first() {
         notify(&format!(
             "{path} has {} without a judgement, first on line {}",
