@@ -4,7 +4,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 use quorum_cluster::{listen, logging};
-use quorum_coordinator::commands::{dispatch, init_logging, parse_or_exit, values_of};
+use quorum_coordinator::commands::{Cli, dispatch, init_logging, parse_or_exit, values_of};
 use quorum_coordinator::record::one_line;
 use std::process::ExitCode;
 
@@ -17,7 +17,7 @@ fn main() -> ExitCode {
         console::set_colors_enabled(false);
         console::set_colors_enabled_stderr(false);
     }
-    let mut cli = parse_or_exit();
+    let mut cli: Cli = parse_or_exit();
     let all = |flag| values_of(flag, std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
     [cli.run.set, cli.run.voter, cli.run.voter_weight] = ["--set", "--voter", "--voter-weight"].map(all);
     init_logging(&cli.run.log);

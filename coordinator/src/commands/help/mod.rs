@@ -3,7 +3,6 @@
 
 mod table;
 
-use super::Cli;
 use super::options::RunOptions;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -22,7 +21,7 @@ Example:
 const RESEARCH: [&str; 4] = ["table", "synthesize", "peers", "chaos"];
 
 /// Parses the command line like [`Parser::parse`], and adds to the help the second heading of commands that clap lacks.
-pub fn parse_or_exit() -> Cli {
+pub fn parse_or_exit<Cli: Parser>() -> Cli {
     Cli::try_parse().unwrap_or_else(|error| {
         let help =
             if console::colors_enabled() { error.render().ansi().to_string() } else { error.render().to_string() };
