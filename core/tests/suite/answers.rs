@@ -25,15 +25,20 @@ fn differences(notation: Notation) -> (usize, Vec<Value>) {
     (n, agreed.into_iter().filter(|p| p["mathruler"] != graded_equal(p, notation)).collect())
 }
 
-/// The lines between `<!-- name -->` and `<!-- end -->` of `docs/answers.md`.
+/// The lines between `<!-- name -->` and `<!-- end -->` of `tests/fixtures/grading/README.md`.
 fn documented(name: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(root("docs/answers.md")).unwrap();
+    let text = std::fs::read_to_string(root("tests/fixtures/grading/README.md")).unwrap();
     let block = text.split_once(&format!("<!-- {name} -->\n")).unwrap_or_else(|| panic!("no block {name}")).1;
     block.split_once("<!-- end -->").unwrap().0.lines().map(str::to_owned).filter(|l| !l.is_empty()).collect()
 }
 
 fn assert_documented(name: &str, actual: &[String]) {
-    assert_eq!(documented(name), actual, "block {name} of docs/answers.md should be:\n{}\n", actual.join("\n"));
+    assert_eq!(
+        documented(name),
+        actual,
+        "block {name} of tests/fixtures/grading/README.md should be:\n{}\n",
+        actual.join("\n")
+    );
 }
 
 fn row(p: &Value, notation: Notation) -> String {
