@@ -1,19 +1,22 @@
 #!/usr/bin/env bash
-# The judging page of `coordinator compare` in a real browser. Needs target/release executables, Node.js with npm, and Debian's chromium.
+# The pages of `coordinator compare` and `review` in a real browser. Needs the executables (QUORUM_BIN, or target/release), Node.js with npm, and Debian's chromium.
 # tests/compare-page.sh [SHOTS_DIR]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-for tool in node npm "${CHROMIUM:-/usr/bin/chromium}" target/release/coordinator; do
+bin=${QUORUM_BIN:-target/release}
+for tool in node npm "${CHROMIUM:-/usr/bin/chromium}" "$bin/coordinator"; do
   command -v "$tool" >/dev/null || { echo "tests/compare-page.sh needs $tool"; exit 1; }
 done
 
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 mkdir -p target/page
-cp tests/page/package.json tests/page/compare.mjs target/page/
+cp tests/page/{package.json,browser.mjs,compare.mjs,review.mjs} target/page/
 (cd target/page && npm install --no-audit --no-fund --silent)
 
 # One step at this rate changes most answers.
-target/release/coordinator train --config tests/configs/small.toml --set run.dir="$dir/run" --set run.steps=1 \
+"$bin/coordinator" train --config tests/configs/small.toml --set run.dir="$dir/run" --set run.steps=1 \
   --set optim.learning_rate=0.003 --set optim.warmup_steps=0 --set eval.enabled=false >"$dir/out" 2>&1 || { cat "$dir/out"; exit 1; }
 timeout 600 node target/page/compare.mjs "$dir" "${1:-}"
+mkdir "$dir/review"
+timeout 600 node target/page/review.mjs "$dir/review" "${1:-}"

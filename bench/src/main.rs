@@ -19,6 +19,7 @@ mod peers;
 mod pool;
 mod probe;
 mod programs;
+mod review;
 mod rewards;
 mod scale;
 mod speed;
@@ -45,6 +46,10 @@ enum Command {
     Adapt(adapt::Args),
     /// Time and memory of the pool stage on synthetic rows. One JSON line a size.
     Pool(pool::Args),
+    /// A simulated reviewer on a run's pseudo-labels: their accuracy beside random choice, and how often the estimate is right. CSV.
+    Review(review::Args),
+    /// Write a large run of `label` on synthetic rows, for timing the review page.
+    ReviewPool(review::PoolArgs),
     /// Rewards, gates and teachers over seeds: what they gain on held-out questions, and how often the answers that taught were right. One JSON line a run.
     Rewards(rewards::Args),
     /// Provoked collapses over seeds: how far they fall, when the sentinel trips, and what it keeps; healthy runs beside them. One JSON line a run.
@@ -99,6 +104,8 @@ fn main() -> anyhow::Result<()> {
         Command::Gain(args) => gain::run(&args),
         Command::Adapt(args) => adapt::run(&args),
         Command::Pool(args) => pool::run(&args),
+        Command::Review(args) => review::run(&args),
+        Command::ReviewPool(args) => review::pool(&args),
         Command::Rewards(args) => rewards::run(&args),
         Command::Collapse(args) => collapse::run(&args),
         Command::Probe(args) => probe::run(&args),

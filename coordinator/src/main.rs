@@ -19,7 +19,8 @@ fn main() -> ExitCode {
     }
     let mut cli: Cli = parse_or_exit();
     let all = |flag| values_of(flag, std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
-    [cli.run.set, cli.run.voter, cli.run.voter_weight] = ["--set", "--voter", "--voter-weight"].map(all);
+    [cli.run.set, cli.run.voter, cli.run.voter_weight, cli.run.known_labels] =
+        ["--set", "--voter", "--voter-weight", "--known-labels"].map(all);
     init_logging(&cli.run.log);
     listen::raise_file_limit();
     let code = dispatch(cli).unwrap_or_else(|error| {

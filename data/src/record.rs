@@ -71,6 +71,13 @@ pub struct Record {
 }
 
 impl Record {
+    /// A short digest of all that a model sees of it. Stored judgements and labels name their rows by it.
+    pub fn content(&self) -> String {
+        let images = Vec::from_iter(self.images.iter().map(ImageBytes::hash));
+        let seen = serde_json::json!([self.question, self.system, self.choices, images]);
+        format!("{:.16}", blake3::hash(seen.to_string().as_bytes()).to_hex())
+    }
+
     /// Whether it is no more than its images.
     pub fn asks_nothing(&self) -> bool {
         without_images(&self.question).is_empty()

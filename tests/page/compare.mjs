@@ -1,13 +1,11 @@
 // Judges a comparison in headless Chromium, as a user would. From the repository's root, with a finished run in DIR/run:
 // node compare.mjs DIR [SHOTS_DIR]
-import { chromium } from 'playwright-core';
-import { execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { COORDINATOR, check, inBrowser, serve } from './browser.mjs';
 
 const [dir, shots] = process.argv.slice(2);
-const COORDINATOR = 'target/release/coordinator', SIZE = 12, MARKUP = '<img src=x onerror=alert(1)>';
-const check = (ok, text) => { console.log((ok ? 'ok  ' : 'FAILED: ') + text); if (!ok) process.exitCode = 1; };
+const SIZE = 12, MARKUP = '<img src=x onerror=alert(1)>';
 const read = (file) => readFileSync(file, 'utf8').trim().split('\n').map((line) => JSON.parse(line));
 const write = (file, rows) => writeFileSync(file, rows.map((row) => JSON.stringify(row) + '\n').join(''));
 
@@ -18,43 +16,24 @@ write(`${dir}/questions.jsonl`, rows);
 execFileSync(COORDINATOR, ['answer', '--config=tests/configs/small.toml', `--data=${dir}/questions.jsonl`, `--to=${dir}/start.jsonl`], { stdio: 'pipe' });
 write(`${dir}/start.jsonl`, read(`${dir}/start.jsonl`).map((row) => ({ ...row, answer: MARKUP })));
 
-const commands = [];
-async function serve() {
-  const child = spawn(COORDINATOR, ['compare', `${dir}/run`, `--data=${dir}/questions.jsonl`, `--start-answers=${dir}/start.jsonl`,
-    `--judgements=${SIZE}`, '--http=127.0.0.1:0', '--json']);
-  commands.push(child);
-  let said = '', printed = '';
-  child.stdout.on('data', (text) => { printed += text; });
-  const url = await new Promise((resolve, reject) => {
-    child.stderr.on('data', (text) => { said += text; const found = /(http:\S+#\w+)\n/.exec(said); if (found) resolve(found[1]); });
-    child.on('close', () => reject(new Error(said)));
-  });
-  return { child, url, result: once(child, 'close').then(() => JSON.parse(printed)) };
-}
+const compare = () => serve('compare', `${dir}/run`, `--data=${dir}/questions.jsonl`, `--start-answers=${dir}/start.jsonl`, `--judgements=${SIZE}`, '--json');
 
-const flags = ['--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
-const browser = await chromium.launch({ executablePath: process.env.CHROMIUM || '/usr/bin/chromium', args: flags });
-const page = await browser.newPage({ viewport: { width: 1100, height: 800 }, colorScheme: 'light' });
-let complaints = [];
-page.on('console', (m) => { if (['error', 'warning'].includes(m.type())) complaints.push(m.text()); });
-page.on('pageerror', (e) => complaints.push(e.message));
-const judged = (n) => page.getByText(`${n} of ${SIZE} judged`, { exact: true }).waitFor();
-const press = async (key, n) => { await page.keyboard.press(key); await judged(n); };
-const startIsLeft = async () => (await page.locator('#left span').textContent()) === MARKUP;
-const shot = async (name) => { if (shots) { mkdirSync(shots, { recursive: true }); await page.screenshot({ path: `${shots}/compare-${name}.png` }); } };
+await inBrowser(shots, async (page, complaints, shot) => {
+  const judged = (n) => page.getByText(`${n} of ${SIZE} judged`, { exact: true }).waitFor();
+  const press = async (key, n) => { await page.keyboard.press(key); await judged(n); };
+  const startIsLeft = async () => (await page.locator('#left span').textContent()) === MARKUP;
 
-try {
-  const first = await serve();
+  const first = await compare();
   await page.goto(first.url.split('#')[0]);
   await page.getByText('no valid token').waitFor();
   check(await page.locator('#row').isHidden(), 'without the token, no row is shown');
-  complaints = [];
+  complaints.length = 0;
   await page.goto(first.url);
   await judged(0);
   const question = await page.locator('#question').textContent();
   check(question.startsWith('<b>') && await page.locator('#question *, .answer span *').count() === 0, 'markup stays text');
   check(await page.locator('#images img').evaluate((img) => img.naturalWidth > 0 && img.clientHeight > 200), 'the image is large');
-  await shot('light');
+  await shot('compare-light');
   await press('ArrowUp', 1);
   await press('u', 0);
   check((await page.locator('#question').textContent()) === question, 'undo returns to the row');
@@ -65,31 +44,28 @@ try {
   check(complaints.length === 0, 'the console is silent ' + complaints.join(' | '));
 
   first.child.kill('SIGKILL');
-  await first.result.catch(() => {});
+  await first.printed;
   await page.keyboard.press('l');
   await page.getByText('Earlier judgements are saved').waitFor();
-  complaints = [];
-  const second = await serve();
+  complaints.length = 0;
+  const second = await compare();
   await page.goto(second.url);
   await judged(3);
   check(await page.locator('#error').isHidden(), 'a killed command goes on where it was');
   await page.emulateMedia({ colorScheme: 'dark' });
   await page.setViewportSize({ width: 390, height: 844 });
   check(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), 'nothing is wider than a phone');
-  await shot('phone');
+  await shot('compare-phone');
   await page.emulateMedia({ colorScheme: 'light' });
   await page.setViewportSize({ width: 1100, height: 800 });
   for (let n = 4; n <= SIZE; n++) await press((await startIsLeft() ? ['ArrowLeft', 'l'] : ['ArrowRight', 'r'])[n % 2], n);
   check(await page.locator('#result').isHidden() && await page.locator('#undo').isVisible(), 'the last judgement can still be undone');
-  await shot('done');
+  await shot('compare-done');
   await page.keyboard.press('Enter');
   await page.locator('#outcome.worse').waitFor();
-  const result = await second.result;
+  const result = JSON.parse(await second.printed);
   check(result.wins === 0 && result.losses >= SIZE - 3 && result.losses <= SIZE - 2, `the keys chose the start model: ${result.losses} losses`);
   check((await page.locator('#outcome span').textContent()) === result.outcome.line, 'page and terminal agree: ' + result.outcome.line);
-  await shot('result');
+  await shot('compare-result');
   check(complaints.length === 0, 'the console is silent ' + complaints.join(' | '));
-} finally {
-  commands.forEach((child) => child.kill());
-  await browser.close();
-}
+});

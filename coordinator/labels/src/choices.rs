@@ -92,8 +92,8 @@ impl Scoring {
         if all.is_empty() {
             all = scored(true, test.filter(|_| config.eval.scores));
         }
-        if config.teacher.has_voters() && config.imitates() {
-            // Any of the voters' answers may have to be spelled.
+        if config.imitates() && (config.teacher.has_voters() || config.teacher.has_known_labels() && all.is_empty()) {
+            // Any answer of a voter or a person may have to be spelled.
             all = (0..train.len()).map(|i| (false, i)).collect();
         }
         let count = if model.is_some_and(Processor::is_contrastive) { 0 } else { SPELLED.min(all.len()) };
@@ -144,7 +144,8 @@ impl RunInputs {
     /// Many responses deny a listed name. Scores would count them for that name.
     pub fn check_choices(&self) -> Result<Option<String>, String> {
         let scores = self.config.eval.scores || self.config.teacher.scores && !self.config.teacher.has_voters();
-        if !scores || self.spelled() == 0 || !self.config.data.speaks_choices() {
+        let has_choices = |index| self.spelled_record(index).is_some_and(|record| !self.choices(record).is_empty());
+        if !scores || !(0..self.scoring.spelled.len()).any(has_choices) || !self.config.data.speaks_choices() {
             return Ok(None);
         }
         self.speller().map_or(Ok(None), |(speller, _)| verdict(&speller.fit, !self.scoring.listed.is_empty()))

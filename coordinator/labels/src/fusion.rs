@@ -27,6 +27,9 @@ pub struct Fusion {
     pub by_hand: Vec<bool>,
     /// The weights for each question, most frequent question first.
     pub questions: Vec<Weighed>,
+    /// Number of rows that a person labelled.
+    #[serde(default)]
+    pub known_labels: usize,
 }
 
 /// Voter weights for the rows of one question, or for all rows whose questions do not recur.
@@ -38,6 +41,9 @@ pub struct Weighed {
     pub weighing: Weighing,
     /// The first rows on which the voters disagree, with each voter's answer.
     pub examples: Vec<(u64, Vec<Option<String>>)>,
+    /// The weights that count if there are known labels. Those of `weighing` use no label.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known_weights: Option<Vec<f32>>,
 }
 
 /// Returns one fused teacher answer for each entry of `answered`, which must be in row order.
@@ -51,19 +57,15 @@ pub(super) fn fused(
     threads: usize,
 ) -> Result<(Vec<(u64, TeacherAnswer)>, Fusion), NoSuchTask> {
     let voters = Voter::all(config).map_err(NoSuchTask::new)?;
-    let (mut questions, mut members, mut rows) = (HashMap::new(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    let mut rows = Vec::new();
     for (row, teacher_answer) in answered {
         let (record, ballots) = (training_record(inputs, *row)?, &teacher_answer.borrow().ballots[..]);
         if ballots.len() != voters.len() {
             return Err(NoSuchTask::new(format!("row {row} was answered by other voters than teacher.voters names")));
         }
-        members.entry(number(&mut questions, question(record))).or_default().push(rows.len());
         rows.push((record, ballots));
     }
-    let (mut pools, rare): (Vec<_>, Vec<_>) = members.into_values().partition(|rows| rows.len() >= MIN_ROWS);
-    pools.sort_by_key(|rows| std::cmp::Reverse(rows.len()));
-    let recurring = pools.len();
-    pools.extend((!rare.is_empty()).then(|| rare.concat()));
+    let (pools, recurring) = pools(rows.iter().map(|(record, _)| *record));
     let (mut teacher_answers, mut questions) = (Vec::new(), Vec::new());
     for (i, pool) in pools.iter().enumerate() {
         let rows = Vec::from_iter(pool.iter().map(|&at| rows[at]));
@@ -71,7 +73,30 @@ pub(super) fn fused(
     }
     teacher_answers.sort_by_key(|(row, _)| *row);
     let by_hand = voters.iter().map(|voter| voter.weight.is_some()).collect();
-    Ok((teacher_answers, Fusion { voters: voters.into_iter().map(|voter| voter.name).collect(), by_hand, questions }))
+    Ok((
+        teacher_answers,
+        Fusion { voters: voters.into_iter().map(|voter| voter.name).collect(), by_hand, questions, known_labels: 0 },
+    ))
+}
+
+/// The indices of the records of each recurring question, most frequent first, then those of all others. Also returns how many recur.
+pub(super) fn pools<'a>(records: impl Iterator<Item = &'a Record>) -> (Vec<Vec<usize>>, usize) {
+    let (mut questions, mut members) = (HashMap::new(), BTreeMap::<_, Vec<_>>::new());
+    for (at, record) in records.enumerate() {
+        members.entry(number(&mut questions, question(record))).or_default().push(at);
+    }
+    let (mut pools, rare): (Vec<_>, Vec<_>) = members.into_values().partition(|rows| rows.len() >= MIN_ROWS);
+    pools.sort_by_key(|rows| std::cmp::Reverse(rows.len()));
+    let recurring = pools.len();
+    pools.extend((!rare.is_empty()).then(|| rare.concat()));
+    (pools, recurring)
+}
+
+/// The most trusted voter that has image features. Only features of one kind can be compared.
+pub(super) fn seeing(weights: &[f32], has_features: impl Fn(usize) -> bool) -> Option<usize> {
+    let mut trusted = Vec::from_iter(0..weights.len());
+    trusted.sort_by(|&a, &b| weights[b].total_cmp(&weights[a]));
+    trusted.into_iter().find(|&v| has_features(v))
 }
 
 /// Weighs the voters on one pool of rows and appends the fused teacher answers.
@@ -86,10 +111,7 @@ fn of_pool(
     let (numbered, names) = numbered(inputs, rows);
     let fixed = Vec::from_iter(voters.iter().map(|voter| voter.weight));
     let weighing = fusion::weigh(&Vec::from_iter(numbered.iter().map(Vec::as_slice)), &fixed, one_question, threads);
-    let mut trusted = Vec::from_iter(0..voters.len());
-    trusted.sort_by(|&a, &b| weighing.weights[b].total_cmp(&weighing.weights[a]));
-    // The pool compares features of one kind only.
-    let seeing = trusted.iter().copied().find(|&v| rows.iter().any(|(_, ballots)| ballots[v].features.is_some()));
+    let seeing = seeing(&weighing.weights, |v| rows.iter().any(|(_, ballots)| ballots[v].features.is_some()));
     let mut examples = Vec::new();
     for ((record, ballots), numbered) in rows.iter().zip(numbered) {
         let named = |(answer, p): (usize, f32)| (names[answer].to_owned(), p);
@@ -112,7 +134,7 @@ fn of_pool(
         teacher_answers.push((record.row, teacher_answer));
     }
     let question = one_question.then(|| without_images(&rows[0].0.question));
-    Weighed { question, rows: rows.len(), weighing, examples }
+    Weighed { question, rows: rows.len(), weighing, examples, known_weights: None }
 }
 
 /// Returns the ballots with answers replaced by ids, and the best-supported spelling of each id.
@@ -139,7 +161,9 @@ fn numbered<'a>(inputs: &RunInputs, rows: &[(&Record, &'a [Ballot])]) -> (Vec<Ve
 impl Fusion {
     /// The attribution for outputs that contain these labels.
     pub fn credit(&self) -> String {
-        format!("model-labelled by {}", self.voters.join(", "))
+        let known = Some(self.known_labels as u64).filter(|rows| *rows > 0);
+        let known = known.map(|rows| format!(", guided by a person's labels of {}", count(rows, "row")));
+        format!("model-labelled by {}{}", self.voters.join(", "), known.unwrap_or_default())
     }
 
     /// The header and rows of the voter table for one question.
@@ -147,10 +171,11 @@ impl Fusion {
         let (w, voters) = (&weighed.weighing, 0..self.voters.len());
         let head = ["voter", "weight", "consistency", "answered"].map(str::to_owned);
         let head = head.into_iter().chain(voters.clone().map(|v| format!("agrees with {}", v + 1)));
+        let weights = weighed.known_weights.as_ref().unwrap_or(&w.weights);
         let row = |v: usize| {
             let own = [
                 format!("{} {}", v + 1, self.voters[v]),
-                format!("{:.2}{}", w.weights[v], if self.by_hand[v] { " (by hand)" } else { "" }),
+                format!("{:.2}{}", weights[v], if self.by_hand[v] { " (by hand)" } else { "" }),
                 w.consistency.as_ref().map_or("–".into(), |all| format!("{:.2}", all[v])),
                 w.answered[v].to_string(),
             ];
@@ -178,7 +203,7 @@ impl Fusion {
             Doubt::OwnFeatures => format!("{leader} is the most consistent only by its own image features"),
         };
         Some(format!(
-            "cannot tell which voter to trust: {why}. Look at rows where they differ, and set --voter-weight NAME=SHARE"
+            "cannot tell which voter to trust: {why}. Label some rows with `coordinator review`, or set --voter-weight NAME=SHARE"
         ))
     }
 }
@@ -189,6 +214,8 @@ impl Weighed {
         let rows = count(self.rows as u64, "row");
         let of = self.question.as_ref().map_or("whose questions do not recur".into(), |q| format!("that ask “{q}”"));
         let by = match self.weighing.evidence {
+            Evidence::None if self.known_weights.is_some() => ", weighed by the known labels",
+            _ if self.known_weights.is_some() => ", weighed by their answers and the known labels",
             Evidence::Consistency => ", weighed by their consistency on similar images",
             Evidence::Agreement => ", weighed by their agreement",
             Evidence::None => "",

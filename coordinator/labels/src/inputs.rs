@@ -1,6 +1,7 @@
 //! A run's inputs: questions, images, labels and the model's side files. Maps tasks to rows as a pure function of configuration and data.
 
 use crate::choices::Scoring;
+use crate::known::KnownLabel;
 use crate::sample_only::SampleOnly;
 use crate::teacher::Votes;
 use crate::vocabulary::Vocabulary;
@@ -62,6 +63,8 @@ pub struct RunInputs {
     questions_by_teacher: BTreeMap<u64, Vec<usize>>,
     /// The teacher's votes so far.
     pub teacher: Votes,
+    /// A person's labels, oldest first.
+    pub known_labels: Vec<KnownLabel>,
     pub anchors: Anchors,
     /// Training-data indices of the anchors.
     anchor_indices: Vec<usize>,
@@ -156,6 +159,7 @@ impl RunInputs {
             orders,
             questions_by_teacher: teacher_questions,
             teacher,
+            known_labels: Vec::new(),
             anchors,
             anchor_indices,
             greys,

@@ -15,6 +15,7 @@ mod grading;
 pub mod inputs;
 pub(crate) mod inquiry;
 pub mod interval;
+pub mod known;
 pub mod outcome;
 pub mod pool;
 pub mod program;

@@ -3,6 +3,7 @@
 use super::ballot::{Ballot, question};
 use super::fusion::{Fusion, fused};
 use super::inputs::{NoSuchTask, RunInputs};
+use super::known::{self, Summary};
 use super::teacher_answer::{Pooled, Response, TeacherAnswer};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorum_core::RunConfig;
@@ -38,12 +39,12 @@ pub(super) fn number<K: Hash + Eq>(numbers: &mut HashMap<K, usize>, key: K) -> u
 
 /// One distinct answer to a question, across all rows with that question.
 #[derive(Default)]
-struct Answer<'a> {
-    name: &'a str,
+pub(super) struct Answer<'a> {
+    pub name: &'a str,
     /// The first cluster that gave this answer.
-    cluster: Option<&'a Cluster>,
+    pub cluster: Option<&'a Cluster>,
     /// The sampled responses that give it.
-    responses: Vec<&'a Response>,
+    pub responses: Vec<&'a Response>,
 }
 
 /// Pseudo-labels one teacher generation under `config`. `answered` must be in row order, which is preserved.
@@ -63,6 +64,8 @@ pub struct Labelled {
     pub lessons: Vec<(u64, TeacherAnswer)>,
     /// In a run with voters.
     pub fusion: Option<Fusion>,
+    /// In a run with known labels.
+    pub known: Option<Summary>,
 }
 
 /// Like [`pooled`], but also returns the voter weights.
@@ -75,11 +78,15 @@ pub fn pooled_and_fused(
     answered: &[(u64, impl Borrow<TeacherAnswer>)],
 ) -> Result<Labelled, NoSuchTask> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    if !config.teacher.has_voters() {
-        return Ok(Labelled { lessons: of_pool(inputs, config, answered, threads)?, fusion: None });
-    }
-    let (teacher_answers, fusion) = fused(inputs, config, answered, threads)?;
-    Ok(Labelled { lessons: of_pool(inputs, config, &teacher_answers, threads)?, fusion: Some(fusion) })
+    let (lessons, fusion) = match config.teacher.has_voters() {
+        false => (of_pool(inputs, config, answered, threads)?, None),
+        true => {
+            let (teacher_answers, fusion) = fused(inputs, config, answered, threads)?;
+            (of_pool(inputs, config, &teacher_answers, threads)?, Some(fusion))
+        }
+    };
+    let labelled = Labelled { lessons, fusion, known: None };
+    if inputs.known_labels.is_empty() { Ok(labelled) } else { known::applied(inputs, config, answered, labelled) }
 }
 
 fn of_pool(
@@ -160,7 +167,7 @@ impl Answer<'_> {
 }
 
 /// Rewrites a teacher answer to vote for the pool's `chosen` answer, if any. It is trained on only if the pool selected it.
-fn with_pseudo_label(
+pub(super) fn with_pseudo_label(
     inputs: &RunInputs,
     config: &RunConfig,
     (record, teacher_answer): (&Record, &TeacherAnswer),

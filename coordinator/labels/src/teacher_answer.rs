@@ -27,6 +27,19 @@ pub struct TeacherAnswer {
     /// Set by the pool stage, after which the vote's majority is the pseudo-label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<Pooled>,
+    /// In a run with known labels, the row's final label. `pool` then holds what the label would be without them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known: Option<FinalLabel>,
+}
+
+/// A row's label, given the known labels.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FinalLabel {
+    /// `None` if no answer fits.
+    pub answer: Option<String>,
+    pub confidence: f32,
+    /// Whether a person labelled this very row.
+    pub by_person: bool,
 }
 
 /// One voter's answers to one row.
@@ -73,7 +86,7 @@ pub struct Response {
 impl TeacherAnswer {
     /// A teacher answer with only a vote.
     pub fn of(vote: VoteRecord) -> Self {
-        Self { vote, response: None, scores: None, features: None, ballots: Vec::new(), pool: None }
+        Self { vote, response: None, scores: None, features: None, ballots: Vec::new(), pool: None, known: None }
     }
 
     /// The pseudo-label with its evidence, if the pool stage chose one.
@@ -83,13 +96,38 @@ impl TeacherAnswer {
 
     /// Confidence in the pseudo-label, from 0 to 1.
     pub fn confidence(&self) -> f32 {
+        if let Some(label) = &self.known {
+            return label.confidence;
+        }
         self.pseudo_label().and_then(|label| label.candidates.first()).map_or(self.vote.agreement, |c| c.confidence)
     }
 
     /// The pseudo-label's answer, whether or not the row is selected for training.
     pub fn answer(&self) -> Option<&str> {
+        if let Some(label) = &self.known {
+            return label.answer.as_deref();
+        }
         let chosen = self.pseudo_label().and_then(|label| label.candidates.first()).map(|c| c.answer.as_str());
         chosen.or(self.vote.winner().or(self.vote.clusters.first()).map(|cluster| cluster.example.as_str()))
+    }
+
+    /// Whether a person labelled this row.
+    pub fn is_by_person(&self) -> bool {
+        self.known.as_ref().is_some_and(|label| label.by_person)
+    }
+
+    /// The likeliest answers and their confidence, without any known label.
+    pub fn label_free(&self) -> Vec<(&str, f32)> {
+        let share = |samples: usize| samples as f32 / self.vote.pool() as f32;
+        match (self.pseudo_label(), &self.scores) {
+            (Some(label), _) => label.candidates.iter().map(|c| (c.answer.as_str(), c.confidence)).collect(),
+            (None, Some(scores)) => scores.answers.iter().map(|(name, p)| (name.as_str(), *p)).collect(),
+            _ if self.pool == Some(Pooled::Skipped(Unpooled::NoAnswer)) => Vec::new(),
+            (None, None) => {
+                let voted = self.vote.clusters.iter().filter(|cluster| !cluster.samples.is_empty());
+                voted.map(|cluster| (cluster.example.as_str(), share(cluster.samples.len()))).collect()
+            }
+        }
     }
 
     /// The answer that the teacher found likeliest, whatever the pool chose.
@@ -100,7 +138,12 @@ impl TeacherAnswer {
 
     /// Why the row is or is not trained on. `None` before the pool stage.
     pub fn reason(&self) -> Option<String> {
+        let moved = self.known.is_some() && self.answer() != self.label_free().first().map(|(answer, _)| *answer);
         let why = match self.pool.as_ref()? {
+            _ if self.is_by_person() && self.answer().is_none() => "a person found that no answer fits".to_owned(),
+            _ if self.is_by_person() && !self.is_trained_on() => "no whole response gives a person's label".to_owned(),
+            _ if self.is_by_person() => "a person's label".to_owned(),
+            _ if moved => "the known labels changed its answer".to_owned(),
             Pooled::Label(PseudoLabel { rank: 0, .. }) => "the filters of [vote] drop it".to_owned(),
             Pooled::Label(PseudoLabel { kept: true, .. }) if !self.is_trained_on() => {
                 "no whole response gives this answer".to_owned()

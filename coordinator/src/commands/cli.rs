@@ -17,6 +17,7 @@ use super::options::RunOptions;
 use super::plan::PlanOptions;
 use super::probe::ProbeOptions;
 use super::research::{ChaosOptions, PeersOptions, SynthesizeOptions, TableOptions};
+use super::review::ReviewOptions;
 use clap::{Parser, Subcommand};
 use quorum_labels::sample_only::SampleOnly;
 use std::path::PathBuf;
@@ -61,6 +62,8 @@ pub enum Command {
     Answer(AnswerOptions),
     /// Label a data set by the weighted vote of models, without training.
     Label(LabelOptions),
+    /// Check and correct the most doubtful pseudo-labels of a run, in a browser or a spreadsheet.
+    Review(ReviewOptions),
     /// The child process of commands that sample without training.
     #[command(hide = true)]
     SampleOnly {

@@ -249,6 +249,7 @@ fn facts(
         gain,
         compared: Comparisons::shown(run).of_weights(promised(history, row)),
         fusion: history.fusion(),
+        known_labels: history.known_summary(),
         adapter: false,
         update_kept: None,
         row_system: meta("row_system"),

@@ -1,5 +1,5 @@
 //! `coordinator label`: the voters' fused label for every row of a data set. Nothing is trained. The voters' runs stay beside the output until that is
-//! complete, so the same command resumes.
+//! complete, so the same command resumes. Their answers are then kept as a run without steps, for `coordinator review`.
 
 use super::answer::rows::{Row, input_columns, inputs, wide};
 use super::options::RunOptions;
@@ -12,21 +12,27 @@ use crate::show::print;
 use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_cluster::logging::notify;
-use quorum_core::RunConfig;
-use quorum_core::config::{ClusterSection, DataSection};
+use quorum_core::config::{ClusterSection, DataSection, to_toml};
 use quorum_core::text::count;
+use quorum_core::{RunConfig, shell};
 use quorum_labels::fusion::Fusion;
 use quorum_labels::inputs::{Model, RunInputs};
+use quorum_labels::known::Summary;
 use quorum_labels::pool::{Labelled, pooled_and_fused};
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_preflight::prepare::unusual::{of_choices, of_data};
-use quorum_preflight::prepare::{configuration, file_of, unlabelled_data};
+use quorum_preflight::prepare::{configuration, file_of, known, labelled_run, unlabelled_data};
 use quorum_store::record::voters;
-use std::path::PathBuf;
+use quorum_store::rundir::{LEDGER, reviewed};
+use std::path::{Path, PathBuf};
+
+/// Marks a run directory as this command's, which it may replace.
+const MARK: &str = "label.lock";
 
 #[derive(Debug, Clone, Args)]
 pub struct LabelOptions {
-    /// New .jsonl, .csv or .parquet file. If interrupted, the same command resumes from FILE.work.
+    /// New .jsonl, .csv or .parquet file. If interrupted, the same command resumes from FILE.work. The voters' answers
+    /// are kept in FILE.run, for `review`.
     #[arg(long, value_name = "FILE")]
     pub to: PathBuf,
     /// Rollout workers to start on this machine. With 0, it waits at cluster.listen for workers that you start yourself.
@@ -51,7 +57,8 @@ impl Labelling {
 
 pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()> {
     let workers = options.workers;
-    let config = settings(run, workers)?;
+    let (mut config, run_dir) = (settings(run, workers)?, std::path::absolute(run_of(&options.to))?);
+    continue_in(&run_dir, &mut config)?;
     let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
     let read = Inputs::of(&config).files(&run.config).files(run.choices.as_ref().map(|file| &file.path));
     let output =
@@ -61,20 +68,48 @@ pub(super) fn label(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<
     let data = unlabelled_data(&config)?;
     of_data(Some(&data), None).iter().chain(&of_choices(&config.data)).for_each(|note| notify(note));
     let listed = config.data.clone();
-    let run_inputs = RunInputs::new(config, String::new(), data, None, Model::default());
+    let toml = to_toml(&config)?;
+    let mut run_inputs = RunInputs::new(config, toml, data, None, Model::default());
+    let (labels, notes) = known::read(&run_inputs)?;
+    notes.iter().chain(&known::unused(&run_inputs)).for_each(|note| notify(note));
+    run_inputs.known_labels = labels;
     let work = std::path::absolute(options.to.with_added_extension("work"))?;
     let lock = work_dir::claim(&work, "label", |_| false)?;
     let (run, setup) = (run.clone(), VotingSetup { work: work.clone(), within: work.clone(), trains: false, workers });
     let written = unless_stopped(move || labelled(&run_inputs, &panel, &run, &setup))
-        .and_then(|(rows, fusion)| write(&output, &rows, &fusion, &listed).map(|()| (rows, fusion)));
+        .and_then(|(rows, fusion, known)| write(&output, &rows, &fusion, &listed).map(|()| (rows, fusion, known)));
     let begun = std::fs::read_dir(&work).is_ok_and(|mut all| all.any(|entry| entry.is_ok_and(|e| e.path().is_dir())));
     work_dir::release(lock, &work, written.is_err() && begun);
-    let (rows, fusion) = written?;
-    voters::lines(&fusion).iter().for_each(|line| print(line));
+    let (rows, fusion, known) = written?;
+    voters::lines(&fusion).into_iter().chain(known.iter().flat_map(Summary::lines)).for_each(|line| print(&line));
     let missing = rows.iter().filter(|row| row.label().is_none()).count();
     print(&format!("wrote {} to {}, {}", count(rows.len() as u64, "row"), options.to.display(), fusion.credit()));
     if missing > 0 {
         notify(&format!("{} got no label (see the column `error`)", count(missing as u64, "row")));
+    }
+    print(&format!("to check and correct them: coordinator review {}", shell::path(&run_of(&options.to))));
+    Ok(())
+}
+
+/// The run directory beside an output.
+pub(super) fn run_of(output: &Path) -> PathBuf {
+    output.with_added_extension("run")
+}
+
+/// Puts the run in `dir`. If an earlier one there has been reviewed, or labels are given now, takes up its answers and decisions.
+fn continue_in(dir: &Path, config: &mut RunConfig) -> anyhow::Result<()> {
+    config.run.dir = dir.display().to_string();
+    let (teacher, own) = (&mut config.teacher, &config.run.dir);
+    let is_own = dir.join(MARK).exists();
+    ensure!(
+        is_own || !dir.exists() || std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none()),
+        "{own} is needed for the voters' answers but holds other files; choose another --to"
+    );
+    if reviewed::decisions(dir)?.iter().any(|label| !label.skipped) && !teacher.known_labels.contains(own) {
+        teacher.known_labels.push(own.clone());
+    }
+    if teacher.has_known_labels() && teacher.run.is_empty() && dir.join(LEDGER).is_file() {
+        teacher.run.clone_from(own);
     }
     Ok(())
 }
@@ -105,17 +140,21 @@ fn labelled(
     panel: &Panel,
     run: &RunOptions,
     setup: &VotingSetup,
-) -> anyhow::Result<(Vec<Labelling>, Fusion)> {
+) -> anyhow::Result<(Vec<Labelling>, Fusion, Option<Summary>)> {
     let records = Vec::from_iter(run_inputs.train().records());
     let teacher_answers = panel.consult(run_inputs, &records, run, setup)?;
     let answered = Vec::from_iter(records.iter().map(|record| record.row).zip(teacher_answers));
-    let Labelled { lessons: teacher_answers, fusion } = pooled_and_fused(run_inputs, &run_inputs.config, &answered)?;
+    let labelled = pooled_and_fused(run_inputs, &run_inputs.config, &answered)?;
+    let dir = Path::new(&run_inputs.config.run.dir);
+    work_dir::lock(dir, MARK).with_context(|| format!("cannot write to {}", dir.display()))?;
+    labelled_run::save(run_inputs, &answered, &labelled)?;
     drop(answered);
+    let Labelled { lessons: teacher_answers, fusion, known } = labelled;
     let mut teacher_answers = teacher_answers.into_iter().peekable();
     let row = |(number, row)| {
         Labelling(row, teacher_answers.next_if(|(of, _)| *of == number).map(|(_, teacher_answer)| teacher_answer))
     };
-    Ok((inputs(run_inputs.train()).into_iter().map(row).collect(), fusion.context("there are no voters")?))
+    Ok((inputs(run_inputs.train()).into_iter().map(row).collect(), fusion.context("there are no voters")?, known))
 }
 
 fn write(output: &TableFile, rows: &[Labelling], fusion: &Fusion, listed: &DataSection) -> anyhow::Result<()> {
@@ -134,11 +173,18 @@ fn write(output: &TableFile, rows: &[Labelling], fusion: &Fusion, listed: &DataS
         columns
             .push((name, Column::text(move |row: &Labelling| Some(row.1.as_ref()?.ballots[v].answer()?.to_owned()))));
     }
-    columns.push(("source", Column::text(|row: &Labelling| row.label().map(|_| credit.clone()))));
+    let source = |row: &Labelling| match row.1.as_ref()?.is_by_person() {
+        true => Some("a person".to_owned()),
+        false => row.label().map(|_| credit.clone()),
+    };
+    columns.push(("source", Column::text(source)));
     let why = |row: &Labelling| {
         let ballots = row.1.iter().flat_map(|teacher_answer| teacher_answer.ballots.iter().zip(&fusion.voters));
         let errors = ballots.filter_map(|(ballot, name)| Some(format!("{name}: {}", ballot.error.as_ref()?)));
-        row.0.error.clone().into_iter().chain(errors).reduce(|all, error| all + "; " + &error)
+        let is_known = row.1.as_ref().and_then(|answer| answer.known.as_ref());
+        let unfit =
+            is_known.filter(|label| label.answer.is_none() && label.confidence > 0.0).map(|_| "no answer fits".into());
+        row.0.error.clone().into_iter().chain(unfit).chain(errors).reduce(|all, error| all + "; " + &error)
     };
     columns.push(("error", Column::text(why)));
     output.write(rows, &columns)

@@ -23,16 +23,19 @@ mod lines;
 mod logs;
 mod options;
 mod output;
+mod page;
 mod plan;
 mod print;
 mod probe;
 mod report;
 mod research;
+mod review;
 pub mod rewind;
 mod run;
 mod running;
 mod sample;
 mod scratch;
+mod sheet;
 mod status;
 mod subject;
 mod subrun;
@@ -68,7 +71,7 @@ fn vote_rule(options: &options::RunOptions) -> anyhow::Result<quorum_core::vote:
 pub fn dispatch(mut cli: Cli) -> anyhow::Result<std::process::ExitCode> {
     if cli.ignored.has("voter") {
         // Voters would imply a recipe.
-        (cli.run.voter, cli.run.voter_weight) = Default::default();
+        (cli.run.voter, cli.run.voter_weight, cli.run.known_labels) = Default::default();
     }
     cli.ignored.warnings().iter().for_each(|warning| quorum_cluster::logging::notify(&format!("warning: {warning}")));
     execute(cli).or_else(|error| error.downcast().map(|subrun::Reported(status)| status.into()))
@@ -119,6 +122,7 @@ fn execute(cli: Cli) -> anyhow::Result<std::process::ExitCode> {
         Some(Command::Answer(options)) => answer::answer(&cli.run, &options).map(done),
         Some(Command::SampleOnly { kind, within }) => sample::sample(&cli.run, kind, within).map(done),
         Some(Command::Label(options)) => label::label(&cli.run, &options).map(done),
+        Some(Command::Review(options)) => review::review(&cli.run, &options).map(done),
         Some(Command::Eval(options)) => eval::eval(&cli.run, &options).map(done),
         Some(Command::Compare(options)) => compare::compare(&cli.run, &options).map(done),
         Some(Command::Synthesize(options)) => research::synthesize(&cli.run, &options).map(done),

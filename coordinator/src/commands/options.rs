@@ -11,8 +11,8 @@ use quorum_data::template::Template;
 use quorum_hub::{self as hub, Backends, HubError, Part};
 use quorum_preflight::prepare::RunRequest;
 use quorum_server::launcher::Devices;
-use quorum_store::rundir::CONFIG;
-use std::path::PathBuf;
+use quorum_store::rundir::{CONFIG, LEDGER};
+use std::path::{Path, PathBuf};
 
 /// What a run takes.
 #[derive(Debug, Clone, Args)]
@@ -46,6 +46,11 @@ pub struct RunOptions {
     /// name. Repeatable (teacher.weights).
     #[arg(long, value_name = "NAME=SHARE")]
     pub voter_weight: Vec<String>,
+    /// A person's labels for some rows, which are kept, spread to similar images and weigh the voters: a run that you reviewed (its
+    /// models' answers are reused), FILE or FILE#COLUMN with `id` or `image` and `answer`, a partly filled column of --data, or a
+    /// folder with some images in class sub-folders. Repeatable (teacher.known_labels).
+    #[arg(long, value_name = "SOURCE")]
+    pub known_labels: Vec<String>,
     /// Bundled model, data and settings, e.g. digits, the default when no model, data or file is given. Not tuned for other
     /// models.
     #[arg(long, value_name = "NAME")]
@@ -276,7 +281,14 @@ impl RunOptions {
         if let Some(choices) = &self.choices {
             set.extend(ChoiceFile::settings(choices.list.clone()).into_iter().chain([format!("{key}=true")]));
         }
-        for (key, values) in [("teacher.voters", &self.voter), ("teacher.weights", &self.voter_weight)] {
+        let reviewed = self.known_labels.iter().rfind(|source| Path::new(source).join(LEDGER).is_file());
+        set.extend(reviewed.map(|run| text("teacher.run", run)));
+        let lists = [
+            ("teacher.voters", &self.voter),
+            ("teacher.weights", &self.voter_weight),
+            ("teacher.known_labels", &self.known_labels),
+        ];
+        for (key, values) in lists {
             set.extend((!values.is_empty()).then(|| format!("{key}={}", toml::Value::from(values.clone()))));
         }
         set.extend(self.set.iter().cloned());

@@ -194,7 +194,7 @@ fn cut_short(end: RunEnd, signal: u8, dir: &RunDir, again: &str) -> anyhow::Resu
         }
         RunEnd::Stopped if signal == ANSWERED => {
             print(&format!(
-                "the pseudo-labels are ready; check them with `coordinator compare {0}`, and train on them with --set teacher.run={0}",
+                "the pseudo-labels are ready; check them with `coordinator compare {0}` or correct them with `coordinator review {0}`, and train on them with --set teacher.run={0}",
                 shell::path(dir.path())
             ));
             Ok(ExitCode::SUCCESS)

@@ -36,7 +36,8 @@ pub(super) fn look(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -
         config.data.train_labels = labels.display().to_string();
     }
     let mut recovery = recover(&history, supervised_per_step(&config))?;
-    let (inputs, gone) = looked_at(config, super::at_rest::data_digest(&history))?;
+    let (mut inputs, gone) = looked_at(config, super::at_rest::data_digest(&history))?;
+    inputs.known_labels = quorum_store::rundir::reviewed::initial(run_dir, &history)?;
     inputs.teacher.remember(std::mem::take(&mut recovery.taught));
     let note = gone.map(|e| {
         format!("questions and images are not shown, because the run's data was not found ({e}); give its new path with --data PATH")

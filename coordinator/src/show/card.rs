@@ -11,6 +11,7 @@ use quorum_core::health::rollback::Rollback;
 use quorum_core::text::count;
 use quorum_labels::evaluate::{EvalMetrics, Gains};
 use quorum_labels::fusion::Fusion;
+use quorum_labels::known::Summary;
 use quorum_labels::outcome::{Level, Outcome};
 use quorum_store::record::escape::{fenced, markdown};
 use std::fmt::Write;
@@ -45,6 +46,8 @@ pub struct Facts {
     pub compared: Vec<Outcome>,
     /// How the voters were weighed, in a run that had any.
     pub fusion: Option<Fusion>,
+    /// What a person's labels did, in a run that had any.
+    pub known_labels: Option<Summary>,
     /// Whether the model takes images.
     pub images: bool,
     /// The directory holds low-rank adapters instead of a whole model.
@@ -90,6 +93,7 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     usage(&mut out, config, facts);
     data(&mut out, config, facts);
     facts.fusion.iter().for_each(|fusion| voters::section(&mut out, fusion));
+    facts.known_labels.iter().for_each(|known| voters::known_labels(&mut out, known));
     results(&mut out, config, facts);
     recipe(&mut out, config, facts);
     provenance(&mut out, config, facts);
@@ -131,7 +135,8 @@ fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts)
         ObjectiveKind::Grpo => &["grpo", "label-free"],
     };
     // Rewards that are not based on a vote may have used labels.
-    let tags = tags.iter().filter(|tag| **tag != "label-free" || reward.by_vote || !kind.uses_rewards());
+    let is_label_free = (reward.by_vote || !kind.uses_rewards()) && !config.teacher.has_known_labels();
+    let tags = tags.iter().filter(|tag| **tag != "label-free" || is_label_free);
     tags.for_each(|tag| out.push_str(&format!("- {tag}\n")));
     let _ = writeln!(out, "---\n");
 }
@@ -236,6 +241,7 @@ fn recipe(out: &mut String, config: &RunConfig, facts: &Facts) {
         *path = last(path);
     }
     shown.teacher.voters.iter_mut().for_each(|voter| *voter = quorum_core::fusion::voter::name(voter));
+    shown.teacher.known_labels.iter_mut().for_each(|source| *source = last(source));
     let mut table = quorum_core::config::to_table(&shown).unwrap_or_default();
     table.remove("cluster");
     let text = toml::to_string_pretty(&table).unwrap_or_default();

@@ -3,6 +3,7 @@
 use quorum_core::config::{self, RunConfig};
 use quorum_core::health::{Level, Point, Probe, assess};
 use quorum_labels::evaluate::{EvalMetrics, Gains};
+use quorum_labels::known::Summary;
 use quorum_labels::outcome::Outcome;
 use quorum_store::ledger::{Contradiction, History, recover};
 use quorum_store::record::skipped::SkippedReport;
@@ -64,6 +65,9 @@ pub struct Report {
     /// Largest difference between rollout and learner log-probs of any step, nats; 0 on CPU. Null where nothing was compared.
     #[serde(default)]
     pub mismatch_nats_max: Option<f64>,
+    /// Which rows a person labelled, and what that changed. Absent in a run without known labels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known_labels: Option<Summary>,
 }
 
 /// Makes the report of a run with `questions` evaluation questions.
@@ -107,6 +111,7 @@ pub fn report(
         workers: history.workers.clone(),
         groups_used: history.steps.iter().filter_map(|s| number(&s.metrics, "groups_used")).reduce(|a, b| a + b),
         mismatch_nats_max: history.steps.iter().filter_map(|s| number(&s.metrics, "mismatch_nats")).reduce(f64::max),
+        known_labels: history.known_summary(),
     })
 }
 

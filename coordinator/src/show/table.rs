@@ -42,6 +42,9 @@ pub fn table(report: &Report) -> String {
         }
         let _ = writeln!(out);
     }
+    if let Some(known) = &report.known_labels {
+        wrapped(&known.line(), WIDTH).iter().for_each(|line| _ = writeln!(out, "{line}"));
+    }
     if !report.verdict.is_empty() {
         wrapped(&format!("training stability: {}", report.verdict), WIDTH)
             .iter()
@@ -125,6 +128,7 @@ mod tests {
             truncated: 0.0,
         };
         let report = Report {
+            known_labels: None,
             eval: EvalReport { before: Some(metrics(0.7)), after: Some(metrics(0.8)), gain: None },
             verdict: "watch: responses shrank".into(),
             outcome: Default::default(),

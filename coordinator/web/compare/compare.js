@@ -1,19 +1,11 @@
 // The judging page of `coordinator compare`. The server decides which row is due; users' text is only ever set as text.
 (() => {
   'use strict';
-  const $ = (id) => document.getElementById(id);
+  const { $, image, alone } = Page, request = Page.client('api/sample', 'judgements');
   const WORDS = { improved: 'Improved', worse: 'Worse', cannot_tell: 'Cannot tell' };
   const KEYS = { arrowleft: 'left', l: 'left', arrowright: 'right', r: 'right', arrowup: 'both', b: 'both', arrowdown: 'neither', n: 'neither',
     u: 'undo', backspace: 'undo', enter: 'finish' };
-  const PATIENCE_MS = 30000, SMALL_PIXELS = 128;
-  let state = null, busy = false;
-
-  async function image(url) {
-    const img = Object.assign(new Image(), { src: url, alt: 'The image that the question is about' });
-    await img.decode().catch(() => { img.alt = 'This browser cannot show the image'; });
-    img.classList.toggle('small', img.naturalHeight < SMALL_PIXELS);
-    return img;
-  }
+  let state = null;
 
   async function show(next) {
     const { row, outcome, judged, size } = next;
@@ -38,23 +30,7 @@
     }
   }
 
-  // One request at a time: a key that is pressed meanwhile would judge a row that nobody has seen.
-  async function send(action) {
-    if (busy) return;
-    busy = true;
-    let error = '';
-    try {
-      const headers = { authorization: 'Bearer ' + encodeURIComponent(location.hash.slice(1)), 'content-type': 'application/json' };
-      const post = action ? { method: 'POST', body: JSON.stringify(action) } : {};
-      const reply = await fetch('api/sample', { headers, signal: AbortSignal.timeout(PATIENCE_MS), ...post });
-      if (reply.ok) await show(await reply.json()); else error = await reply.text();
-    } catch {
-      error = 'The command does not answer. Earlier judgements are saved: repeat the command, and open the address that it prints.';
-    }
-    $('error').hidden = !error;
-    $('error').textContent = error;
-    busy = false;
-  }
+  const send = (action) => alone(async () => show(await request(action)));
 
   function act(name) {
     if (!state || state.outcome) return;

@@ -22,6 +22,8 @@ pub fn digest(config: &RunConfig) -> String {
     c.data.rules = c.data.rules.min(2);
     // The other run's pseudo-labels are stored in the ledger.
     c.teacher.run = String::new();
+    // So are the known labels.
+    c.teacher.known_labels = Vec::from_iter(c.teacher.has_known_labels().then(String::new));
     c.teacher.requests = TeacherSection::default().requests;
     // These timeouts are pinned so that existing digests stay valid.
     c.cluster = ClusterSection { lease_seconds: 120.0, step_seconds: 1800.0, ..ClusterSection::default() };

@@ -140,7 +140,7 @@ impl RunConfig {
 
     /// Whether the teacher's answers go through the pool stage before they are trained on.
     pub fn pools(&self) -> bool {
-        self.teacher.scores || self.teacher.has_voters() || self.pool.is_on()
+        self.teacher.scores || self.teacher.has_voters() || self.teacher.has_known_labels() || self.pool.is_on()
     }
 
     /// Whether responses of this task kind may continue with weights newer than their lease's, up to the version that their step trains.

@@ -23,8 +23,13 @@ pub(super) fn pool(c: &RunConfig, need: &mut Need) {
         "pool.prior, pool.neighbours and pool.keep work on a teacher's answers: give --choices, or set teacher.samples, e.g. to 16",
     );
     need(
+        !c.teacher.has_known_labels() || c.teacher.votes(),
+        "teacher.known_labels (--known-labels) corrects a teacher's pseudo-labels, and this run has none: give --voter, --choices or \
+         --recipe adapt",
+    );
+    need(
         !c.pools() || c.rollout.reward == RewardSource::Majority,
-        "scored choices, voters and [pool] yield one pseudo-label a question, which only rollout.reward = \"majority\" uses: choose that \
+        "scored choices, voters, known labels and [pool] yield one pseudo-label a question, which only rollout.reward = \"majority\" uses: choose that \
          reward, or set teacher.scores=false, pool.prior=0, pool.neighbours=0 and pool.keep=1",
     );
     need(

@@ -97,6 +97,7 @@ const YOUNGER: &[&[Younger]] = &[
     ],
     &[("pool.rules", "1")],
     &[("data.choice_ids", "[]")],
+    &[("teacher.known_labels", "[]")],
 ];
 
 /// Parses a legacy value.

@@ -6,7 +6,7 @@ mod prior;
 #[cfg(test)]
 mod tests;
 
-pub use neighbours::{BLOCK, Features};
+pub use neighbours::{BLOCK, Features, Similarity};
 pub(crate) use neighbours::{Nearest, nearest};
 
 use crate::config::PoolSection;
@@ -192,7 +192,13 @@ fn similar(rows: &[&Row], leads: &BTreeMap<usize, f64>, k: usize, threads: usize
     (nearest, Some(Alone::NoFeatures))
 }
 
-/// Selects the most confident share `keep` of each answer's rows, rounded up. Ties go to the earlier row.
+/// The share `keep` of a number of rows, rounded up.
+pub fn selected(keep: f32, of: u32) -> u32 {
+    // Shrink slightly, so that f32 rounding of `keep` cannot add a row.
+    (f64::from(keep) * f64::from(of) * (1.0 - 1e-7)).ceil() as u32
+}
+
+/// Selects the most confident share `keep` of each answer's rows. Ties go to the earlier row.
 fn select(labels: &mut [PseudoLabel], rows: &[&Row], keep: f32) {
     let mut by_answer: BTreeMap<usize, Vec<&mut PseudoLabel>> = BTreeMap::new();
     for (label, _) in labels.iter_mut().zip(rows).filter(|(_, row)| row.eligible) {
@@ -201,8 +207,7 @@ fn select(labels: &mut [PseudoLabel], rows: &[&Row], keep: f32) {
     for mut labels in by_answer.into_values() {
         labels.sort_by(|a, b| b.candidates[0].confidence.total_cmp(&a.candidates[0].confidence));
         let of = labels.len() as u32;
-        // Shrink slightly, so that f32 rounding of `keep` cannot add a row.
-        let selected = (f64::from(keep) * f64::from(of) * (1.0 - 1e-7)).ceil() as u32;
+        let selected = selected(keep, of);
         for (rank, label) in (1..).zip(labels) {
             (label.rank, label.of, label.kept) = (rank, of, rank <= selected);
         }

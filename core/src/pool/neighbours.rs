@@ -42,15 +42,54 @@ impl Features {
 /// Rows and their cosines, the nearest first.
 pub(crate) type Nearest = Vec<(usize, f32)>;
 
-/// Returns up to `k` neighbours per row; ties go to the earlier row. Rows without features, or with another width than the first, are excluded.
-pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) -> Vec<Nearest> {
-    let mut found = vec![Vec::new(); features.len()];
-    let Some(width) = features.iter().flatten().next().map(|first| first.0.len()) else { return found };
+/// Compares any two images of a pool.
+#[derive(Debug, Default)]
+pub struct Similarity {
+    /// Empty for a row without usable features.
+    units: Vec<Vec<i16>>,
+}
+
+impl Similarity {
+    pub fn of(features: &[Option<&Features>]) -> Self {
+        let ((indices, usable, mean), mut units) = (with_mean(features), vec![Vec::new(); features.len()]);
+        indices.into_iter().zip(usable).for_each(|(i, row)| units[i] = unit(row, &mean));
+        Self { units }
+    }
+
+    /// Whether the row has usable features.
+    pub fn sees(&self, row: usize) -> bool {
+        self.units.get(row).is_some_and(|unit| !unit.is_empty())
+    }
+
+    /// `None` unless both rows have features.
+    pub fn cosine(&self, a: usize, b: usize) -> Option<f32> {
+        (self.sees(a) && self.sees(b)).then(|| cosine(dot(&self.units[a], &self.units[b])))
+    }
+}
+
+/// The indices and features of the rows that have features as wide as the first, and their mean.
+fn with_mean<'a>(features: &[Option<&'a Features>]) -> (Vec<usize>, Vec<&'a Features>, Vec<f64>) {
+    let width = features.iter().flatten().next().map_or(0, |first| first.0.len());
     let usable = features.iter().enumerate().filter_map(|(i, f)| Some((i, f.filter(|f| f.0.len() == width)?)));
     let (indices, features): (Vec<usize>, Vec<&Features>) = usable.unzip();
     let mut mean = vec![0.0; width];
     for row in &features {
         mean.iter_mut().zip(row.values()).for_each(|(mean, x)| *mean += x / features.len() as f64);
+    }
+    (indices, features, mean)
+}
+
+fn cosine(dot: i32) -> f32 {
+    (f64::from(dot) / (UNIT * UNIT)) as f32
+}
+
+/// Returns up to `k` neighbours per row; ties go to the earlier row. Rows without features, or with another width than the first, are excluded.
+pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) -> Vec<Nearest> {
+    let mut found = vec![Vec::new(); features.len()];
+    let (indices, features, mean) = with_mean(features);
+    let width = mean.len();
+    if features.is_empty() {
+        return found;
     }
     let size = features.len().div_ceil(features.len().div_ceil(BLOCK));
     for (indices, block) in indices.chunks(size).zip(features.chunks(size)) {
@@ -61,8 +100,7 @@ pub(crate) fn nearest(features: &[Option<&Features>], k: usize, threads: usize) 
         for (&row, best) in
             indices.iter().zip(tiles.unwrap_or_else(|message| panic!("{message}")).into_iter().flatten())
         {
-            found[row] =
-                best.into_iter().map(|(j, dot)| (indices[j], (f64::from(dot) / (UNIT * UNIT)) as f32)).collect();
+            found[row] = best.into_iter().map(|(j, dot)| (indices[j], cosine(dot))).collect();
         }
     }
     found

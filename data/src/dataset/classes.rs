@@ -15,6 +15,9 @@ use std::path::Path;
 
 /// Folders that say what kind of file they hold, not what it shows.
 const NO_CLASSES: [&str; 8] = ["images", "imgs", "jpegimages", "labels", "masks", "annotations", "thumbnails", "data"];
+/// Folders for the images that nobody has sorted yet.
+const UNSORTED: [&str; 12] =
+    ["unlabelled", "unlabeled", "unsorted", "unknown", "todo", "rest", "new", "pool", "misc", "all", "raw", "inbox"];
 /// Classes that a note names.
 const SHOWN: usize = 6;
 /// Levels of folders through which the classes of `--choices` are looked for.
@@ -57,6 +60,19 @@ impl Dataset {
         Some(format!("folder `{class}` is read as a class, not as a split; add #{class} to the path to read it alone"))
     }
 
+    /// For a folder in which only some images are sorted: each image's innermost class folder, if it is in one. With a list of answers,
+    /// only listed folders are classes.
+    pub fn sorted_into(&self) -> Vec<Option<&str>> {
+        let listed = names_and_ids(&self.options.choices);
+        let is_sorted = |dir: &&str| match listed.is_empty() {
+            true => is_class(dir) && !is_named_like_a_split(dir),
+            false => listed.contains(&folded(dir)),
+        };
+        let is_unsorted = |dir: &&str| !listed.contains(&folded(dir)) && UNSORTED.contains(&folded(dir).as_str());
+        let decisive = |dirs: Vec<_>| dirs.into_iter().rfind(|dir| is_unsorted(dir) || is_sorted(dir));
+        self.folders().into_iter().map(|dirs| decisive(dirs).filter(|dir| !is_unsorted(dir))).collect()
+    }
+
     /// Labels each image of a folder with the name of its class sub-folder. A table keeps its own labels.
     ///
     /// # Errors
@@ -96,9 +112,13 @@ impl Dataset {
     }
 }
 
+fn names_and_ids(list: &ChoiceList) -> HashSet<String> {
+    list.answers.iter().flatten().chain(&list.ids).map(|name| folded(name)).collect()
+}
+
 /// Each image's innermost folder that is a listed answer, if all have one.
 fn listed_classes<'a>(folders: &[Vec<&'a str>], list: &ChoiceList) -> Option<Vec<Option<&'a str>>> {
-    let known: HashSet<String> = list.answers.iter().flatten().chain(&list.ids).map(|name| folded(name)).collect();
+    let known = names_and_ids(list);
     // A folder that all images share may be a split with a class's name.
     let shared = shared_levels(folders).min(folders.iter().map(Vec::len).min()?.saturating_sub(1));
     let class =

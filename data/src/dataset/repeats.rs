@@ -3,18 +3,9 @@
 use crate::record::Record;
 use std::collections::HashSet;
 
-/// Counts the records that repeat an earlier record's question, system message and images.
+/// Counts the records that repeat an earlier one.
 pub(super) fn count(records: &[Record]) -> usize {
-    let mut seen = HashSet::with_capacity(records.len());
-    let shown = |record: &Record| {
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(record.question.as_bytes()).update(record.system.as_deref().unwrap_or_default().as_bytes());
-        for image in &record.images {
-            hasher.update(image.hash().as_bytes());
-        }
-        *hasher.finalize().as_bytes()
-    };
-    records.iter().filter(|record| !seen.insert(shown(record))).count()
+    records.len() - HashSet::<_>::from_iter(records.iter().map(Record::content)).len()
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 /// Opens a data set and leaves its images on disk.
-fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
+pub(super) fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
     quorum_data::progress::report_to(quorum_cluster::logging::notify);
     Dataset::open(Path::new(path), &OpenOptions::from(section).lazy())
 }

@@ -4,7 +4,10 @@ mod choices;
 mod data;
 mod error;
 pub mod fit;
+pub mod known;
+pub mod labelled_run;
 pub mod lengths;
+pub mod matching;
 mod model;
 pub mod resume;
 mod sample;
@@ -33,7 +36,9 @@ use quorum_labels::inputs::{Model, RunInputs};
 use quorum_labels::sample_only::SampleOnly;
 use quorum_labels::vocabulary::Vocabulary;
 use quorum_model::Checkpoint;
-use quorum_store::ledger::{History, Ledger, Recovery, SAMPLE_ONLY, Write, mended, recover, supervised_per_step};
+use quorum_store::ledger::{
+    History, KNOWN_LABELS, Ledger, Recovery, SAMPLE_ONLY, Write, mended, recover, supervised_per_step,
+};
 use quorum_store::record::skipped;
 use quorum_store::rundir::{CONFIG, RunDir};
 use std::path::{Path, PathBuf};
@@ -128,7 +133,9 @@ pub fn with_resolved_paths(config: RunConfig, request: &RunRequest) -> RunConfig
     let model = Some(&mut config.model.path).filter(|path| !hub::is_model_name(path));
     let is_here = |voter: &&mut String| endpoint(voter).is_none() && !hub::is_model_name(file_of(voter));
     let voters = config.teacher.voters.iter_mut().filter(is_here);
-    for path in paths.into_iter().chain(model).chain([&mut config.teacher.run]).chain(voters) {
+    // The others name columns.
+    let known = config.teacher.known_labels.iter_mut().filter(|source| Path::new(file_of(source)).exists());
+    for path in paths.into_iter().chain(model).chain([&mut config.teacher.run]).chain(voters).chain(known) {
         if !path.is_empty() && !hub::is_name(path) {
             *path = std::path::absolute(&*path).map_or_else(|_| path.clone(), |p| p.display().to_string());
         }
@@ -160,12 +167,18 @@ pub async fn prepare_as(
         Some(stored) => (resume::same_configuration(stored, config)?, true),
         None => (config, false),
     };
-    let Opened { open_inputs: inputs, hashes, fitted, unusual, row_system } = open_inputs(config, begun, sample_only)?;
+    let Opened { open_inputs: mut inputs, hashes, fitted, unusual, row_system } =
+        open_inputs(config, begun, sample_only)?;
     let mut notes = match sample_only {
         _ if begun => Vec::new(),
         None | Some(SampleOnly::Probe) => notes(request, &inputs.config, fitted, unusual),
         Some(_) => fitted,
     };
+    if !begun && sample_only.is_none() {
+        let (labels, read) = known::read(&inputs)?;
+        notes.extend(read.into_iter().chain(known::unused(&inputs)));
+        inputs.known_labels = labels;
+    }
     let path = Path::new(&inputs.config.run.dir);
     let dir = match request.resume {
         None => RunDir::create(path)?,
@@ -184,7 +197,7 @@ pub async fn prepare_as(
             notes.extend(teacher_note);
             let system = row_system.map(|value| Write::Meta { key: "row_system", value });
             let model = model_as_given(request, &inputs.config).map(|value| Write::Meta { key: MODEL_AS_GIVEN, value });
-            let rows = first_rows(&id, &inputs, hashes).into_iter().chain(system).chain(model).chain(teacher_writes);
+            let rows = first_rows(&id, &inputs, hashes)?.into_iter().chain(system).chain(model).chain(teacher_writes);
             Ledger::create(&dir.ledger(), &rows.collect::<Vec<_>>())?;
             id
         }
@@ -194,6 +207,11 @@ pub async fn prepare_as(
         ledger.commit(vec![Write::Meta { key: SAMPLE_ONLY, value: true.to_string() }]).await?;
     }
     notes.extend(mended(&history));
+    if begun && sample_only.is_none() {
+        let (labels, changes) = known::resumed(&inputs, dir.path(), &history)?;
+        notes.extend(changes);
+        inputs.known_labels = labels;
+    }
     let per_step = supervised_per_step(&inputs.config);
     let recovery = recover(&history, per_step)?;
     dir.rewrite_metrics(&history.steps)?;
@@ -218,7 +236,7 @@ fn model_as_given(request: &RunRequest, config: &RunConfig) -> Option<String> {
 }
 
 /// The metadata rows that identify a run and begin its ledger.
-fn first_rows(run_id: &str, inputs: &RunInputs, hashes: Hashes) -> Vec<Write> {
+fn first_rows(run_id: &str, inputs: &RunInputs, hashes: Hashes) -> Result<Vec<Write>, PrepareError> {
     let (skipped_train, skipped_test) = inputs.skipped_counts();
     let own = [
         ("run_id", run_id.to_owned()),
@@ -231,7 +249,9 @@ fn first_rows(run_id: &str, inputs: &RunInputs, hashes: Hashes) -> Vec<Write> {
         ("data_shown", inputs.shown_digest()),
         ("quorum_version", env!("CARGO_PKG_VERSION").to_owned()),
     ];
-    own.into_iter().chain(hashes).map(|(key, value)| Write::Meta { key, value }).collect()
+    let known = serde_json::to_string(&inputs.known_labels).map_err(|e| PrepareError::Unfit(e.to_string()))?;
+    let known = (!inputs.known_labels.is_empty()).then_some((KNOWN_LABELS, known));
+    Ok(own.into_iter().chain(hashes).chain(known).map(|(key, value)| Write::Meta { key, value }).collect())
 }
 
 /// Notes on settings of a new run that may surprise the user.

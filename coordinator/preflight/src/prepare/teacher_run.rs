@@ -17,6 +17,14 @@ use std::path::Path;
 /// # Errors
 /// There is no such run, or none of its answers can be used.
 pub(super) fn taken_over(inputs: &RunInputs) -> Result<(Vec<Write>, Option<String>), PrepareError> {
+    imported(inputs).or_else(|error| {
+        let note = super::known::answers_again(&inputs.config, &error.to_string()).ok_or(error)?;
+        // Voters say so themselves.
+        Ok((Vec::new(), Some(note).filter(|_| !inputs.config.teacher.has_voters())))
+    })
+}
+
+fn imported(inputs: &RunInputs) -> Result<(Vec<Write>, Option<String>), PrepareError> {
     let config = &inputs.config;
     if config.teacher.run.is_empty() {
         return Ok((Vec::new(), None));

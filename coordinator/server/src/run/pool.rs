@@ -5,11 +5,12 @@ use super::error::RunError;
 use quorum_core::pool::{Alone, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_core::text::count;
 use quorum_labels::inputs::NoSuchTask;
+use quorum_labels::known::Summary;
 use quorum_labels::pool::{Labelled, pooled_and_fused};
 use quorum_labels::scores::low_coverage;
 use quorum_labels::teacher_answer::{Pooled, TeacherAnswer};
 use quorum_scheduler::Phase;
-use quorum_store::ledger::{FUSION, POOLED, Write};
+use quorum_store::ledger::pool_writes;
 use quorum_store::record::voters;
 
 impl Actor {
@@ -26,23 +27,13 @@ impl Actor {
             }
             let inputs = self.inputs.clone();
             let answers = tokio::task::spawn_blocking(move || pooled_and_fused(&inputs, &inputs.config, &answered));
-            let Labelled { lessons: answers, fusion } =
+            let labelled =
                 answers.await.map_err(|e| NoSuchTask::new(format!("the pool stage ended abnormally: {e}")))??;
-            let write = |(index, (row, answer)): (u32, &(u64, TeacherAnswer))| {
-                Ok(Write::Eval {
-                    version,
-                    purpose: POOLED,
-                    slot: index,
-                    row: *row,
-                    outcome: serde_json::to_string(answer)?,
-                })
-            };
-            let weighed =
-                fusion.iter().map(|fusion| Ok(Write::Meta { key: FUSION, value: serde_json::to_string(fusion)? }));
-            self.ledger.commit((0..).zip(&answers).map(write).chain(weighed).collect::<Result<_, RunError>>()?).await?;
+            self.ledger.commit(pool_writes(version, &labelled)?).await?;
+            let Labelled { lessons: answers, fusion, known } = labelled;
             self.forgive_stall();
             let messages = fusion.iter().flat_map(voters::lines).chain(notes(version, &answers));
-            messages.for_each(|note| self.observed.note(note));
+            messages.chain(known.iter().flat_map(Summary::lines)).for_each(|note| self.observed.note(note));
             answers.into_iter().for_each(|(row, answer)| self.inputs.teacher.add(version, row, answer));
         }
         Ok(())

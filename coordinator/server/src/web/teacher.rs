@@ -15,9 +15,9 @@ pub(super) fn teacher_json(source: &Source, step: u64, row: u64, teacher_answer:
             "image": inputs.training_record(row).and_then(|record| Some(record.images.first()?.hash())),
         })
     };
-    let answer = match label {
-        Some(_) => teacher_answer.answer().and_then(|answer| inputs.grader(inputs.training_record(row)).read(answer)),
-        None => teacher_answer.vote.clusters.first().map(|cluster| cluster.answer()),
+    let answer = match label.is_some() || teacher_answer.known.is_some() {
+        true => teacher_answer.answer().and_then(|answer| inputs.grader(inputs.training_record(row)).read(answer)),
+        false => teacher_answer.vote.clusters.first().map(|cluster| cluster.answer()),
     };
     json!({
         "answer": teacher_answer.answer(),

@@ -1,7 +1,6 @@
 //! A model's answers as a file in the format of `coordinator answer`: generated once, supplied by the user, or taken from the pseudo-labels.
 
-use super::files::{entries, read_lines, write_lines};
-use super::pairs::content;
+use super::files::entries;
 use crate::commands::answer::rows::Row;
 use crate::commands::scratch::read_json;
 use anyhow::{Context, ensure};
@@ -10,6 +9,7 @@ use quorum_data::{IMAGE_PLACEHOLDER, Record};
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_store::ledger::History;
 use quorum_store::record::images::{joined, names};
+use quorum_store::rundir::journal::{read_lines, write_lines};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
@@ -64,11 +64,11 @@ impl Asked {
     const FILE: &str = "rows.json";
 
     pub fn new(settings: String, records: &[Record]) -> Self {
-        Self { settings, rows: records.iter().map(|record| (record.row, content(record))).collect() }
+        Self { settings, rows: records.iter().map(|record| (record.row, record.content())).collect() }
     }
 
     pub fn save(&self, dir: &Path) -> anyhow::Result<()> {
-        write_lines(&dir.join(Self::FILE), [serde_json::json!(self)])
+        Ok(write_lines(&dir.join(Self::FILE), [self])?)
     }
 
     /// The responses to these rows that the folders in `root` have in their file `name`, by row. What cannot be read is answered again.
@@ -93,7 +93,7 @@ pub(super) fn write(file: &Path, rows: &[Row]) -> anyhow::Result<()> {
         line.as_object_mut().into_iter().for_each(|line| line.retain(|key, _| !OPTIONAL.contains(&key.as_str())));
         line
     };
-    write_lines(file, rows.iter().map(line))
+    Ok(write_lines(file, rows.iter().map(line))?)
 }
 
 /// The columns that describe a record of the data at `root`.

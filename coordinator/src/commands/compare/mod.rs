@@ -14,9 +14,10 @@ mod sides;
 
 use super::eval::judge::Judge;
 use super::options::RunOptions;
+use super::page::Page;
 use anyhow::Context;
 use clap::{ArgGroup, Args, value_parser};
-use page::{Conclude, Page};
+use page::Conclude;
 use quorum_store::rundir::compared::{COMPARE, Comparisons};
 use sample::{Judged, Sample};
 use sheet::Sheet;
@@ -105,7 +106,7 @@ impl Source {
         match self {
             Self::Sheet(sheet) => sheet.exchange(sample),
             _ if sample.is_finished() => Ok(sample),
-            Self::Page(page) => page.serve(sample, conclude),
+            Self::Page(page) => page::judge(page, sample, conclude),
             Self::Model(judge) => model::judge(judge, sample),
             Self::Labels => Ok(sample),
         }

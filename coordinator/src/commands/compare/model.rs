@@ -24,7 +24,7 @@ fn content(pair: &Pair, answer: &str) -> anyhow::Result<Value> {
     if let Some(label) = &pair.record.answer {
         return Ok(prompt(&pair.question(), label, answer).into());
     }
-    let (text, urls) = (unlabelled(&pair.question(), answer), pair.image_urls()?);
+    let (text, urls) = (unlabelled(&pair.question(), answer), crate::commands::page::image_urls(&pair.record)?);
     if urls.is_empty() {
         return Ok(text.into());
     }

@@ -1,9 +1,8 @@
 //! The rows on which two sets of answers differ, and how each is presented for blind judging.
 
-use super::files::key;
 use crate::commands::answer::rows::Row;
-use anyhow::{Context, ensure};
-use base64::Engine as _;
+use crate::commands::sheet::LETTERS;
+use anyhow::ensure;
 use quorum_cluster::logging::notify;
 use quorum_core::answer::Grader;
 use quorum_core::text::count;
@@ -15,20 +14,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
-use std::sync::Arc;
 
-/// A media type and bytes.
-pub(super) type TypedImage = (&'static str, Arc<[u8]>);
-
-/// The alphabet of item ids, chosen so that no spreadsheet parses an id as a number or a date.
-const LETTERS: &[u8; 16] = b"bcdfghkmnpqrstvz";
 const ITEM_LETTERS: usize = 12;
-
-/// A digest of all that a model sees of a row.
-pub(super) fn content(record: &Record) -> String {
-    let images = Vec::from_iter(record.images.iter().map(|image| image.hash()));
-    key(&json!([record.question, record.system, record.choices, images]))
-}
 
 /// Which of the shown answers are right.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -55,7 +42,7 @@ pub(super) struct Pair {
 
 impl Pair {
     pub fn new(record: Record, answers: [Option<String>; 2], labelled: Option<Judgement>) -> Self {
-        Self::named(&json!([content(&record), answers]), record, answers, labelled)
+        Self::named(&json!([record.content(), answers]), record, answers, labelled)
     }
 
     /// The same pair under the id, and with the sides, that earlier releases gave it in the comparison in `folder`.
@@ -95,20 +82,6 @@ impl Pair {
             start_right: start && self.answers[0].is_some(),
             candidate_right: candidate && self.answers[1].is_some(),
         }
-    }
-
-    /// The row's images.
-    pub fn images(&self) -> anyhow::Result<Vec<TypedImage>> {
-        let typed =
-            |bytes: Arc<[u8]>| (quorum_server::web::image_type(&bytes).unwrap_or("application/octet-stream"), bytes);
-        let images: Result<_, _> = self.record.images.iter().map(|image| image.load().map(typed)).collect();
-        images.with_context(|| format!("cannot show row {}", self.record.row))
-    }
-
-    /// The images as `data:` URLs.
-    pub fn image_urls(&self) -> anyhow::Result<Vec<String>> {
-        let base64 = base64::engine::general_purpose::STANDARD;
-        Ok(self.images()?.iter().map(|(kind, bytes)| format!("data:{kind};base64,{}", base64.encode(bytes))).collect())
     }
 }
 
@@ -150,7 +123,7 @@ impl Comparison {
         let (mut unanswered, mut seen) = (0, HashSet::new());
         for record in records {
             let [Some(start), Some(candidate)] = by_row.each_ref().map(|rows| rows.get(&record.row)) else { continue };
-            if !seen.insert(content(&record)) {
+            if !seen.insert(record.content()) {
                 self.repeated += 1;
                 continue;
             }

@@ -1,12 +1,13 @@
 //! The rows sampled for one judge, and the judgements so far. A judgement is saved to disk before it counts, and then counts in all of the run's
 //! comparisons.
 
-use super::files::{entries, key, read_lines, write_lines};
+use super::files::{entries, key};
 use super::pairs::{Comparison, Pair};
 use crate::commands::scratch::read_json;
 use anyhow::Context;
 use quorum_core::seed::Stream;
 use quorum_labels::comparison::{JUDGEMENTS, Judgement, draw};
+use quorum_store::rundir::journal::{read_lines, write_lines};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::{BTreeMap, HashMap};

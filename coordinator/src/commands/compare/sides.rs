@@ -57,6 +57,11 @@ impl Sides {
     pub fn open(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<Self> {
         let run_dir = &options.run_dir;
         let (history, trained) = at_rest::opened(run_dir)?;
+        let run_path = quorum_core::shell::path(run_dir);
+        ensure!(
+            !trained.model.path.is_empty(),
+            "run {run_path} has no start model to compare with; check its labels with `coordinator review {run_path}`"
+        );
         let candidate = candidate(options, &history, trained.pools())?;
         let step = if let Candidate::Checkpoint(weights) = &candidate { Some(weights.step) } else { None };
         if step.is_none() && run.data.is_some() {

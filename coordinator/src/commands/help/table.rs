@@ -1,7 +1,7 @@
 //! Which shared options each sub-command uses, and its example. Lists are long option names separated by spaces.
 
 const INPUTS: &str = "model data test question short-answers choices";
-const VOTERS: &str = "voter voter-weight";
+const VOTERS: &str = "voter voter-weight known-labels";
 const SETTINGS: &str = "recipe preset config set";
 const SAMPLING: &str = "workers device";
 const LEARNER: &str = "learner-device ranks group-seconds colocate";
@@ -95,6 +95,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
         &["test"],
         "label --voter google/siglip2-base-patch16-224 --data photos --choices choices.txt --to labels.csv",
     ),
+    ("review", &["data"], &[], "review labels.csv.run"),
     (
         "eval",
         &["model test question short-answers choices progress", SETTINGS, SAMPLING, SERVERS],

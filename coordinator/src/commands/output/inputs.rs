@@ -4,7 +4,9 @@ use super::{identity, resolved};
 use anyhow::{bail, ensure};
 use quorum_core::RunConfig;
 use quorum_data::{Limits, decode};
+use quorum_preflight::prepare::file_of;
 use quorum_store::record::skipped;
+use quorum_store::rundir::reviewed::REVIEW;
 use quorum_store::rundir::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT};
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -35,7 +37,12 @@ impl Inputs {
 
     pub fn config(self, config: &RunConfig) -> Self {
         let model = entries(config.model.path.as_ref()).filter(|file| file.is_file() && has_extension(file, MODEL));
-        self.files(model).data(&config.data.train).data(&config.data.test).data(&config.data.train_labels)
+        let known = config.teacher.known_labels.iter().map(|source| Path::new(file_of(source)));
+        self.files(model)
+            .files(known.filter(|path| path.is_file()))
+            .data(&config.data.train)
+            .data(&config.data.test)
+            .data(&config.data.train_labels)
     }
 
     /// Adds a run's own files, and the model and data it was trained from.
@@ -122,7 +129,7 @@ fn is_image(file: &Path) -> bool {
 fn is_of_a_run(path: &Path) -> bool {
     const FILES: &[&str] =
         &[CONFIG, REPORT, ENDPOINTS, LOCK, skipped::FILE, "owner.json", "metrics.jsonl", "timing.jsonl", "trace.json"];
-    const FOLDERS: &[&str] = &["checkpoints", "logs", "tensorboard", "weights"];
+    const FOLDERS: &[&str] = &["checkpoints", "logs", "tensorboard", "weights", REVIEW];
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let evaluated = name.strip_prefix("eval-").and_then(|rest| rest.strip_suffix(".jsonl"));
     let own = FILES.iter().chain(FOLDERS).any(|own| name == *own)

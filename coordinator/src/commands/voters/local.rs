@@ -1,7 +1,6 @@
 //! A voter on Quorum's own workers: a sample-only run of its own, whose ledger holds the ballots.
 
 use super::VotingSetup;
-use super::recorded::Earlier;
 use crate::commands::options::RunOptions;
 use crate::commands::scratch::without_steps;
 use crate::commands::subrun::{Subruns, run_visibly};
@@ -68,8 +67,8 @@ impl Local {
         self.contrastive
     }
 
-    /// Returns this voter's ballots from an earlier run, if that run used the same settings.
-    pub fn reused(&self, inputs: &RunInputs, earlier: &mut Earlier) -> Ballots {
+    /// Keeps this voter's `ballots` of an earlier run, if that run used the same settings. `as_before`: so far, the others have answered as they did there.
+    pub fn reused(&self, inputs: &RunInputs, earlier: &RunConfig, mut ballots: Ballots, as_before: bool) -> Ballots {
         let settings = |config: &RunConfig| {
             (
                 digest(&self.config(config, Path::new(""))),
@@ -78,15 +77,14 @@ impl Local {
                 config.imitates() && !config.vote.extract.whole,
             )
         };
-        let mut ballots = earlier.take(&self.voter.source);
-        if !ballots.is_empty() && settings(&earlier.config) != settings(&inputs.config) {
+        if !ballots.is_empty() && settings(earlier) != settings(&inputs.config) {
             notify(&format!("{} answers again, as teacher.run asked it with other settings", self.voter.name));
             return Ballots::new();
         }
         // Without choices, a contrastive model's answer depends on what the others propose.
         let is_listed =
             |row: &u64| inputs.training_record(*row).is_some_and(|record| !inputs.choices(record).is_empty());
-        ballots.retain(|row, _| !self.is_contrastive() || is_listed(row));
+        ballots.retain(|row, _| !self.is_contrastive() || as_before || is_listed(row));
         ballots
     }
 

@@ -93,15 +93,27 @@ impl Panel {
         );
         let mut all = vec![Ballots::new(); self.voters.len()];
         let mut earlier = recorded::Earlier::of(inputs).context("teacher.run")?;
+        // Whether the voters so far have answered as they did in the earlier run.
+        let mut as_before = earlier.as_ref().is_some_and(|earlier| earlier.voters() == self.voters.len());
         for &v in &turns {
             let ((voter, kind), began) = (&self.voters[v], Instant::now());
             let followed = setup.trains || turns.last() != Some(&v);
+            let before = earlier.as_mut().map(|earlier| earlier.take(&voter.source)).unwrap_or_default();
+            let answers = |ballots: &Ballots| {
+                Vec::from_iter(
+                    records.iter().map(|r| ballots.get(&r.row).map(|b| b.answers.clone()).unwrap_or_default()),
+                )
+            };
+            let answers_before = answers(&before);
             let ballots = match kind {
                 Kind::File => recorded::of_file(&voter.source, inputs),
                 Kind::Run => recorded::of_run(Path::new(&voter.source), inputs),
                 Kind::Endpoint(endpoint) => endpoint.ballots(inputs, records, &setup.work),
                 Kind::Local(model) => {
-                    let known = earlier.as_mut().map(|earlier| model.reused(inputs, earlier)).unwrap_or_default();
+                    let known = earlier
+                        .as_ref()
+                        .map(|earlier| model.reused(inputs, &earlier.config, before, as_before))
+                        .unwrap_or_default();
                     let rest =
                         Vec::from_iter(records.iter().copied().filter(|record| !known.contains_key(&record.row)));
                     let new =
@@ -110,6 +122,7 @@ impl Panel {
                 }
             };
             all[v] = ballots.with_context(|| format!("voter {}", voter.name))?;
+            as_before &= answers(&all[v]) == answers_before;
             notify(&format!(
                 "{} {}",
                 voter.name,

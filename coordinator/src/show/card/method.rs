@@ -65,6 +65,11 @@ fn pseudo_labelled(config: &RunConfig) -> String {
     let pooled =
         if steps.is_empty() { steps } else { format!(" Where questions and answers recur, they were {steps}.") };
     let how = if config.imitates() { "fine-tuned on" } else { "rewarded for giving" };
+    if config.teacher.has_known_labels() {
+        return format!(
+            "The model was {how} **a person's labels** where the data had any, and otherwise pseudo-labels from {source}.{pooled}"
+        );
+    }
     if config.teacher.has_voters() {
         return format!(
             "The model was {how} pseudo-labels from {source}, so its training data is **model-labelled**.{pooled}"

@@ -23,7 +23,7 @@ pub use mend::mended;
 pub use read::halted_after;
 pub use read::{CheckpointRow, EvalRow, History, QuarantineRow, StepRow};
 pub use recover::{Contradiction, Recovery, recover, supervised_per_step};
-pub use recover::{FUSION, POOLED, SAMPLE_ONLY, SAMPLING_SECONDS, since};
+pub use recover::{FUSION, KNOWN_LABELS, POOLED, SAMPLE_ONLY, SAMPLING_SECONDS, pool_writes, since};
 pub use seal::Damaged;
 pub use thread::Ledger;
 pub use write::Write;

@@ -1,11 +1,13 @@
 //! Rebuilds the coordinator's start-up state from the ledger.
 
-use crate::ledger::{CheckpointRow, EvalRow, History};
+use crate::ledger::{CheckpointRow, EvalRow, History, Write};
 use quorum_core::config::{MOST_LAG, RunConfig};
 use quorum_core::health::Point;
 use quorum_core::task::TaskKind;
 use quorum_labels::evaluate::{Evaluation, Graded};
 use quorum_labels::fusion::Fusion;
+use quorum_labels::known::Summary;
+use quorum_labels::pool::Labelled;
 use quorum_labels::teacher_answer::{Response, TeacherAnswer};
 use quorum_scheduler::{Recovered, Task};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +23,28 @@ pub const POOLED: &str = "pool";
 /// Meta key of the voter weights, written in the same transaction.
 pub const FUSION: &str = "fusion";
 
+/// Meta key of the known labels that the run began with.
+pub const KNOWN_LABELS: &str = "known_labels";
+/// Meta key of what they did to the newest pseudo-labels.
+const KNOWN_SUMMARY: &str = "known_summary";
+
+/// The writes that store the pool stage's result for the teacher of `version`.
+pub fn pool_writes(version: u64, labelled: &Labelled) -> serde_json::Result<Vec<Write>> {
+    let write = |(slot, (row, answer)): (u32, &(u64, TeacherAnswer))| {
+        Ok(Write::Eval { version, purpose: POOLED, slot, row: *row, outcome: serde_json::to_string(answer)? })
+    };
+    let fusion = labelled.fusion.iter().map(|fusion| (FUSION, serde_json::to_string(fusion)));
+    let known = labelled.known.iter().map(|summary| (KNOWN_SUMMARY, serde_json::to_string(summary)));
+    let meta = fusion.chain(known).map(|(key, value)| Ok(Write::Meta { key, value: value? }));
+    (0..).zip(&labelled.lessons).map(write).chain(meta).collect()
+}
+
 impl History {
+    /// What the known labels did, once the pseudo-labels are computed.
+    pub fn known_summary(&self) -> Option<Summary> {
+        serde_json::from_str(self.meta.get(KNOWN_SUMMARY)?).ok()
+    }
+
     /// The voter weights, once computed.
     pub fn fusion(&self) -> Option<Fusion> {
         serde_json::from_str(self.meta.get(FUSION)?).ok()

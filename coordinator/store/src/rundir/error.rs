@@ -21,6 +21,8 @@ pub enum RunDirError {
     Ledger(#[from] LedgerError),
     #[error("{path}: cannot {action}: {source}", path = .path.display())]
     Io { path: PathBuf, action: &'static str, source: io::Error },
+    #[error("{path}, line {line}: this is not {what}", path = .path.display())]
+    Line { path: PathBuf, line: usize, what: String, source: serde_json::Error },
 }
 
 impl RunDirError {

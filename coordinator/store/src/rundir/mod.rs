@@ -4,8 +4,10 @@ pub mod checkpoints;
 pub mod compared;
 mod error;
 mod files;
+pub mod journal;
 mod owner;
 mod retention;
+pub mod reviewed;
 
 pub use error::RunDirError;
 pub use files::LOCK;

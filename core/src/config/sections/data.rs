@@ -44,7 +44,7 @@ pub struct DataSection {
     /// Training questions (`--data`): a .parquet, .jsonl, .csv, .xlsx or .tar file, a directory, or `DIR#SPLIT`. No labels are needed. On
     /// resume the path may change, but not the content.
     pub train: String,
-    /// Labels of the training questions, used only with `rollout.reward = "ground_truth"`.
+    /// Labels of the training questions, for audits. Training sees them only with `rollout.reward = "ground_truth"`.
     pub train_labels: String,
     /// Labelled questions for evaluation (`--test`). Empty = no evaluation.
     pub test: String,

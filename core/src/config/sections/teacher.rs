@@ -21,6 +21,9 @@ pub struct TeacherSection {
     /// Shares of the vote that are set by hand, as "NAME=SHARE" (`--voter-weight`). NAME is `start` or a part of a voter's name. The
     /// other voters divide the rest as the evidence says.
     pub weights: Vec<String>,
+    /// A person's labels for some rows (`--known-labels`): reviewed runs, files, columns of the data or folders of class sub-folders
+    /// (docs/review.md). A run keeps the labels that it began with.
+    pub known_labels: Vec<String>,
     /// What a contrastive voter compares an image with; {} stands for each answer.
     pub caption: String,
     /// Requests that an endpoint among the voters gets at once.
@@ -47,6 +50,7 @@ impl Default for TeacherSection {
             run: String::new(),
             voters: Vec::new(),
             weights: Vec::new(),
+            known_labels: Vec::new(),
             caption: "a photo of a {}.".into(),
             requests: 4,
             every: 0,
@@ -68,6 +72,11 @@ impl TeacherSection {
     /// Whether other models vote.
     pub fn has_voters(&self) -> bool {
         !self.voters.is_empty()
+    }
+
+    /// Whether a person's labels take part.
+    pub fn has_known_labels(&self) -> bool {
+        !self.known_labels.is_empty()
     }
 
     /// Whether the teacher has its own weights, a moving average of the policy's.

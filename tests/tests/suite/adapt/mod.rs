@@ -2,6 +2,7 @@
 
 mod endpoint;
 mod lists;
+mod review;
 mod voters;
 
 use quorum_coordinator::ledger::{Browser, Ledger};

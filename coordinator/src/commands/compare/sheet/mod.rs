@@ -1,19 +1,18 @@
-//! Judging in a spreadsheet: the unjudged rows are written to a CSV file, filled in and read back. The file is never overwritten.
+//! Judging in a spreadsheet: the unjudged rows are written to a CSV file, filled in and read back.
 
 mod read;
 
 use super::pairs::Pair;
 use super::sample::Sample;
 use crate::commands::output::{Inputs, Output};
+use crate::commands::sheet;
 use anyhow::{Context, bail};
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
-use quorum_store::record::escape::csv;
 use std::collections::{HashMap, HashSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 
-const COLUMNS: [&str; 6] = [read::ITEM, "image", "question", "left", "right", read::JUDGEMENT];
+const COLUMNS: [&str; 6] = [sheet::ITEM, "image", "question", "left", "right", read::JUDGEMENT];
 
 pub(super) enum Sheet {
     New(PathBuf, Output),
@@ -22,11 +21,13 @@ pub(super) enum Sheet {
 
 impl Sheet {
     pub fn new(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
-        if !fs::metadata(path).is_ok_and(|found| found.is_file() && found.len() > 0) {
-            return Ok(Self::New(path.to_owned(), Output::fresh(path, inputs).context("--csv")?));
-        }
-        let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        Ok(Self::Filled(path.to_owned(), read::entries(&bytes).with_context(|| format!("--csv {}", path.display()))?))
+        Ok(match sheet::File::open(path, inputs)? {
+            sheet::File::New(output) => Self::New(path.to_owned(), output),
+            sheet::File::Filled(bytes) => Self::Filled(
+                path.to_owned(),
+                read::entries(&bytes).with_context(|| format!("--csv {}", path.display()))?,
+            ),
+        })
     }
 
     /// Writes the sample's unjudged rows to a new file, or imports the judgements from a filled-in one.
@@ -39,9 +40,7 @@ impl Sheet {
                 let rows = sample.open_pairs().map(|pair| row(pair, &sample.dir().join("images")));
                 let rows = rows.collect::<anyhow::Result<Vec<_>>>()?;
                 let number = count(rows.len() as u64, "row");
-                // Without the byte order mark, Excel does not read UTF-8.
-                output
-                    .write(format!("\u{feff}{}", csv(std::iter::once(COLUMNS.map(String::from).into()).chain(rows))))?;
+                sheet::write(&output, &COLUMNS, rows)?;
                 notify(&format!(
                     "wrote {number} to {}; in the column `judgement`, say which answer is correct (left, right, both or neither), then repeat the command",
                     path.display()
@@ -53,17 +52,10 @@ impl Sheet {
     }
 }
 
-/// Builds a pair's CSV row. Its images are copied to `images`, because they may be embedded in the data file.
 fn row(pair: &Pair, images: &Path) -> anyhow::Result<Vec<String>> {
-    let mut files = Vec::new();
-    for (at, (kind, bytes)) in pair.images()?.into_iter().enumerate() {
-        let file = images.join(format!("{}-{}.{}", pair.item, at + 1, kind.strip_prefix("image/").unwrap_or("bin")));
-        let written = fs::create_dir_all(images).and_then(|()| fs::write(&file, bytes));
-        written.with_context(|| format!("cannot write {}", file.display()))?;
-        files.push(file.display().to_string());
-    }
+    let images = sheet::images(&pair.record, &pair.item, images)?;
     let [left, right] = pair.shown().map(String::from);
-    Ok(vec![pair.item.clone(), files.join("; "), pair.question(), left, right, String::new()])
+    Ok(vec![pair.item.clone(), images, pair.question(), left, right, String::new()])
 }
 
 /// Saves all of the file's judgements, or none.

@@ -1,11 +1,11 @@
-//! Reads a filled-in CSV file, however a spreadsheet saved it. Only two columns matter, and both are ASCII.
+//! Reads the judgements of a filled-in CSV file. Only two columns matter, and both are ASCII.
 
 use crate::commands::compare::pairs::Choice;
+use crate::commands::sheet::{self, ITEM};
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::foreign::printable;
 use std::collections::HashMap;
 
-pub(super) const ITEM: &str = "item";
 pub(super) const JUDGEMENT: &str = "judgement";
 
 /// A row of the file.
@@ -18,20 +18,11 @@ pub(in crate::commands::compare) struct Entry {
     pub choice: Option<Choice>,
 }
 
-/// A row's line number and its cells, trimmed and in lower case.
-type Cells = (usize, Vec<String>);
-
 pub(super) fn entries(bytes: &[u8]) -> anyhow::Result<Vec<Entry>> {
-    ensure!(!bytes.starts_with(b"PK\x03\x04"), "this is a workbook; save it as CSV");
-    let text = decoded(bytes).replace("\r\n", "\n").replace('\r', "\n");
-    let table = b",;\t|".iter().find_map(|delimiter| below_header(rows(&text, *delimiter)));
-    let ([item, judgement], rows) = table.with_context(|| {
-        format!("no line names the columns `{ITEM}` and `{JUDGEMENT}`; restore the header, or name a file that does not exist to get a new one")
-    })?;
     let (mut entries, mut seen) = (Vec::new(), HashMap::new());
-    for (line, cells) in rows {
-        let [item, said] = [item, judgement].map(|at| cells.get(at).map_or("", String::as_str));
-        if (item.is_empty() && said.is_empty()) || item == ITEM {
+    for (line, cells) in sheet::read(bytes, [&[ITEM], &[JUDGEMENT, "judgment"]])? {
+        let [item, said] = &cells.map(|cell| sheet::plain(&cell));
+        if item.is_empty() && said.is_empty() {
             continue;
         }
         let choice = choice(said).with_context(|| format!("line {line}"))?;
@@ -53,45 +44,6 @@ fn choice(text: &str) -> anyhow::Result<Option<Choice>> {
         "neither" | "none" | "n" => Choice::Neither,
         _ => bail!("`{}` is no judgement; write left, right, both or neither", printable(text, 40)),
     }))
-}
-
-/// Decodes UTF-16 (Excel's "Unicode Text") or, lossily, any ASCII-compatible encoding.
-fn decoded(bytes: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&Vec::from_iter(bytes.as_chunks().0.iter().map(|pair| unit(*pair))))
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
-    };
-    text.replace('\u{feff}', "")
-}
-
-fn rows(text: &str, delimiter: u8) -> Vec<Cells> {
-    let reader =
-        csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text.as_bytes());
-    let cell = |cell: &str| {
-        cell.trim_matches(|c: char| !c.is_ascii_graphic() && !c.is_alphanumeric() || "'\".".contains(c)).to_lowercase()
-    };
-    let row = |record: csv::StringRecord| {
-        // A record's position is before the empty lines that precede it.
-        let (line, byte) = record.position().map_or((0, 0), |at| (at.line() as usize, at.byte() as usize));
-        let empty = text.bytes().skip(byte).take_while(|byte| *byte == b'\n').count();
-        (line + empty, record.iter().map(cell).collect())
-    };
-    // Flexible reading of valid UTF-8 from memory cannot fail.
-    reader.into_records().flatten().map(row).collect()
-}
-
-/// Returns the indices of the item and judgement columns, and the rows below the header.
-fn below_header(mut rows: Vec<Cells>) -> Option<([usize; 2], Vec<Cells>)> {
-    let indices = |(at, (_, cells)): (usize, &Cells)| {
-        let index_of = |names: &[&str]| cells.iter().position(|cell| names.contains(&cell.as_str()));
-        Some((at, [index_of(&[ITEM])?, index_of(&[JUDGEMENT, "judgment"])?]))
-    };
-    let (at, indices) = rows.iter().enumerate().find_map(indices)?;
-    Some((indices, rows.split_off(at + 1)))
 }
 
 #[cfg(test)]

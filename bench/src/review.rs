@@ -1,0 +1,194 @@
+//! What a review gains, with a simulated reviewer who is always right, and a large run for timing its page.
+
+use anyhow::Context;
+use quorum_core::config::{self, load_resolved, to_toml};
+use quorum_core::seed::Stream;
+use quorum_core::vote::vote;
+use quorum_data::{ImageBytes, Record};
+use quorum_labels::inputs::{Model, RunInputs};
+use quorum_labels::interval::{SCORE, interval};
+use quorum_labels::known::{KnownLabel, Review};
+use quorum_labels::pool::{encoded, pooled_and_fused};
+use quorum_labels::teacher_answer::{Ballot, TeacherAnswer};
+use quorum_preflight::prepare::labelled_run::{save, under_review};
+use quorum_preflight::prepare::unlabelled_data;
+use quorum_store::ledger::Ledger;
+use quorum_store::rundir::journal::write_lines;
+use quorum_store::rundir::{CONFIG, LEDGER};
+use std::collections::HashMap;
+use std::io::Cursor;
+use std::path::PathBuf;
+
+const LABELS: [usize; 4] = [0, 20, 50, 100];
+/// The share of random rows: the command's default, and random choice alone.
+const CHOICES: [(&str, f64); 2] = [("review", 0.25), ("random", 1.0)];
+/// An impatient reviewer stops as soon as the estimate is at most this share of the rows.
+const GOOD_ENOUGH: f64 = 0.05;
+
+/// Arguments of `review`.
+#[derive(clap::Args)]
+pub struct Args {
+    /// A run with pseudo-labels.
+    run: PathBuf,
+    /// The true answers, as for data.train_labels.
+    #[arg(long)]
+    truth: PathBuf,
+    /// The first cell of each line.
+    #[arg(long)]
+    name: String,
+    /// Draws over which the accuracy is averaged.
+    #[arg(long, default_value_t = 20)]
+    draws: usize,
+    /// Draws over which the interval's coverage is counted.
+    #[arg(long, default_value_t = 500)]
+    coverage_draws: usize,
+    /// Write the first 50 labels of the first review here, for --known-labels.
+    #[arg(long)]
+    labels_to: Option<PathBuf>,
+}
+
+/// The state of one review.
+struct Moment {
+    errors: usize,
+    interval: Option<[usize; 2]>,
+}
+
+struct Reviewer {
+    inputs: RunInputs,
+    review: Review,
+    /// Each row's true answer, as the list names it.
+    truth: HashMap<u64, String>,
+}
+
+impl Reviewer {
+    fn moment(&self) -> Moment {
+        let errors = self.review.guesses().filter(|guess| guess.answer != Some(&self.truth[&guess.row])).count();
+        Moment { errors, interval: self.review.estimate().map(|estimate| estimate.interval) }
+    }
+
+    /// The moments of `LABELS`, then that at which the impatient reviewer stops. Also returns the labels.
+    fn session(&mut self, seed: u64, random: f64) -> anyhow::Result<(Vec<Moment>, Vec<KnownLabel>)> {
+        let (mut labels, mut moments, mut stopped) = (Vec::new(), Vec::new(), None);
+        self.review.shuffle(seed);
+        loop {
+            self.review.decide(&labels);
+            moments.extend(LABELS.contains(&labels.len()).then(|| self.moment()));
+            let is_last = moments.len() == LABELS.len();
+            let is_good =
+                || self.review.estimate().is_some_and(|e| e.errors as f64 <= GOOD_ENOUGH * self.truth.len() as f64);
+            stopped = stopped.or_else(|| (is_last || is_good()).then(|| self.moment()));
+            if is_last {
+                moments.extend(stopped);
+                return Ok((moments, labels));
+            }
+            let (row, origin) = self.review.next(random).context("the run has too few rows")?;
+            let record = self.inputs.training_record(row).context("the data lacks a row")?;
+            labels.push(KnownLabel::new(record, Some(self.truth[&row].clone()), origin));
+        }
+    }
+}
+
+/// Prints one line for each way of choosing and number of labels. Accuracy counts the labelled rows; its interval is that of one such pool.
+pub fn run(args: &Args) -> anyhow::Result<()> {
+    let mut config = load_resolved(&args.run.join(CONFIG), &[])?;
+    config.data.train_labels = args.truth.display().to_string();
+    let (inputs, review) = under_review(&args.run, &Ledger::inspect(&args.run.join(LEDGER))?, config)?;
+    let true_answer = |row: u64| {
+        let record = inputs.training_record(row)?;
+        let names = inputs.choices(record).synonyms().into_iter().map(|mut names| names.swap_remove(0));
+        let (label, grader) = (inputs.training_label(row)?, inputs.grader(Some(record)));
+        Some((row, names.into_iter().find(|name| grader.read(name).is_some_and(|read| label.accepts_answer(&read)))?))
+    };
+    let truth = review.guesses().map(|guess| true_answer(guess.row)).collect::<Option<HashMap<_, _>>>();
+    let truth = truth.context("--truth must give every row a listed answer")?;
+    let (rows, mut reviewer) = (truth.len(), Reviewer { inputs, review, truth });
+    if let Some(file) = &args.labels_to {
+        write_lines(file, &reviewer.session(0, CHOICES[0].1)?.1[..50])?;
+    }
+    println!("set,choice,labels,n,draws,errors,most_errors,accuracy,low,high,intervals,coverage,width");
+    for (choice, random) in CHOICES {
+        let draws = if random < 1.0 { args.draws.max(args.coverage_draws) } else { args.draws };
+        let sessions =
+            (0..draws as u64).map(|seed| Ok(reviewer.session(seed, random)?.0)).collect::<anyhow::Result<Vec<_>>>()?;
+        for (at, labels) in LABELS.map(|labels| labels.to_string()).into_iter().chain(["stopped".into()]).enumerate() {
+            let errors = || sessions[..args.draws].iter().map(|moments| moments[at].errors);
+            let (mean, most) = (errors().sum::<usize>() as f64 / args.draws as f64, errors().max().unwrap_or(0));
+            let [low, high] = interval(&Vec::from_iter((0..rows).map(|i| f64::from(i as f64 >= mean.round()))), SCORE)
+                .map(|end| 100.0 * end);
+            let intervals =
+                Vec::from_iter(sessions.iter().filter_map(|moments| Some((moments[at].interval?, moments[at].errors))));
+            let over = |of: fn(&([usize; 2], usize)) -> usize| {
+                intervals.iter().map(of).sum::<usize>() as f64 / intervals.len() as f64
+            };
+            let (coverage, width) = (
+                over(|([low, high], errors)| usize::from(low <= errors && errors <= high)),
+                over(|([low, high], _)| high - low),
+            );
+            let estimate =
+                if intervals.is_empty() { ",".into() } else { format!("{:.1},{width:.0}", 100.0 * coverage) };
+            let (name, draws, accuracy) = (&args.name, args.draws, 100.0 * (1.0 - mean / rows as f64));
+            println!(
+                "{name},{choice},{labels},{rows},{draws},{mean:.1},{most},{accuracy:.1},{low:.1},{high:.1},{},{estimate}",
+                intervals.len()
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Arguments of `review-pool`.
+#[derive(clap::Args)]
+pub struct PoolArgs {
+    /// A new folder for the data and the run.
+    dir: PathBuf,
+    #[arg(long, default_value_t = 100_000)]
+    rows: usize,
+}
+
+const CLASSES: usize = 34;
+/// SigLIP 2's.
+const WIDTH: usize = 768;
+
+/// Writes DIR/run, with images of 32 pixels and two voters. Both spread their vote over eight answers, and the second has features.
+pub fn pool(args: &PoolArgs) -> anyhow::Result<()> {
+    let (data, run) = (args.dir.join("rows.parquet"), args.dir.join("run"));
+    let noise = |name, i: usize, n: usize| {
+        let mut stream = Stream::named(name, &[i as u64]);
+        Vec::from_iter((0..n).map(|j| stream.uniform(j as u64) as f32))
+    };
+    let record = |i: usize| {
+        let (mut png, [a, b, c, ..]) = (Cursor::new(Vec::new()), i.to_le_bytes());
+        image::RgbImage::from_pixel(32, 32, image::Rgb([a, b, c])).write_to(&mut png, image::ImageFormat::Png)?;
+        Ok(Record {
+            question: "<image>Which?".into(),
+            images: vec![ImageBytes::new(png.into_inner(), None)],
+            ..Record::default()
+        })
+    };
+    std::fs::create_dir_all(&run)?;
+    quorum_data::writer::write_parquet(&data, &(0..args.rows).map(record).collect::<anyhow::Result<Vec<_>>>()?)?;
+    let name = |class: usize| format!("kind{}x", class % CLASSES);
+    let mut config = config::load(None, &["data.train=rows".into(), "teacher.voters=['first', 'second']".into()])?;
+    (config.data.train, config.run.dir) = (data.display().to_string(), run.display().to_string());
+    config.data.choices = (0..CLASSES).map(|class| vec![name(class)]).collect();
+    let (toml, data) = (to_toml(&config)?, unlabelled_data(&config)?);
+    let inputs = RunInputs::new(config, toml, data, None, Model::default());
+    let centres = Vec::from_iter((0..CLASSES).map(|class| noise("centre", class, WIDTH)));
+    let answer = |i: usize| {
+        let ballot = |voter, lead: f32| {
+            let scores = Vec::from_iter(
+                noise(voter, i, 8).into_iter().enumerate().map(|(k, x)| x * if k == 0 { lead } else { 1.0 }),
+            );
+            let mut answers =
+                Vec::from_iter(scores.iter().enumerate().map(|(k, x)| (name(i + k), x / scores.iter().sum::<f32>())));
+            answers.sort_by(|a, b| b.1.total_cmp(&a.1));
+            Ballot { answers, ..Ballot::default() }
+        };
+        let features =
+            Vec::from_iter(noise("row", i, WIDTH).iter().zip(&centres[i % CLASSES]).map(|(x, centre)| x + centre));
+        let ballots = vec![ballot("first", 2.0), Ballot { features: encoded(&features), ..ballot("second", 10.0) }];
+        (i as u64, TeacherAnswer { ballots, ..TeacherAnswer::of(vote(&[], &inputs.config.vote)) })
+    };
+    let answered = Vec::from_iter((0..args.rows).map(answer));
+    Ok(save(&inputs, &answered, &pooled_and_fused(&inputs, &inputs.config, &answered)?)?)
+}

@@ -1,0 +1,217 @@
+//! Known labels on synthetic pools, in which row i shows class i % 4.
+
+use super::*;
+use crate::inputs::Model;
+use crate::pool::{Labelled, encoded, pooled_and_fused};
+use crate::teacher_answer::{Ballot, TeacherAnswer};
+use quorum_core::seed::Stream;
+use quorum_core::{config, vote};
+use quorum_data::{Dataset, OpenOptions};
+
+const NAMES: [&str; 4] = ["apple", "pear", "plum", "kiwi"];
+
+struct Pool {
+    inputs: RunInputs,
+    answered: Vec<(u64, TeacherAnswer)>,
+}
+
+/// Two equal voters that give a row's class this lead, plus noise.
+fn noisy(lead: f32) -> impl Fn(usize, usize) -> [f32; 4] {
+    move |row, _| {
+        let mut noise = Stream::named("scores", &[row as u64]);
+        std::array::from_fn(|class| {
+            (3.0 * noise.uniform(class as u64) as f32 + lead * f32::from(class == row % 4)).exp()
+        })
+    }
+}
+
+impl Pool {
+    /// `scores` gives a row's and voter's. `apart` is how far the classes' images lie apart, with noise of 1.
+    fn new(rows: usize, apart: f32, set: &[&str], scores: impl Fn(usize, usize) -> [f32; 4]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let lines = (0..rows).map(|row| {
+            let pixel = image::RgbImage::from_pixel(1, 1, image::Rgb([row as u8, 0, 0]));
+            pixel.save(dir.path().join(format!("{row}.png"))).unwrap();
+            format!("{{\"question\": \"Which?\", \"image\": \"{row}.png\"}}\n")
+        });
+        std::fs::write(dir.path().join("rows.jsonl"), String::from_iter(lines)).unwrap();
+        let set = [&["data.train=d", "teacher.voters=['a', 'b']", "pool.prior=0"], set].concat();
+        let mut config = config::load(None, &Vec::from_iter(set.into_iter().map(String::from))).unwrap();
+        config.data.choices = NAMES.iter().map(|name| vec![name.to_string()]).collect();
+        config.data.choices[1].push("nashi".into());
+        config.data.choice_ids = ["10", "11", "12", "13"].map(String::from).into();
+        let data = Dataset::open(&dir.path().join("rows.jsonl"), &OpenOptions::default()).unwrap();
+        let answer = |row: usize| {
+            let mut noise = Stream::named("features", &[row as u64]);
+            let features =
+                Vec::from_iter((0..8).map(|j| noise.uniform(j) as f32 + apart * f32::from(j as usize == row % 4)));
+            let ballot = |voter| {
+                let scores = scores(row, voter);
+                let mut answers =
+                    Vec::from_iter((0..4).map(|c| (NAMES[c].to_owned(), scores[c] / scores.iter().sum::<f32>())));
+                answers.sort_by(|a, b| b.1.total_cmp(&a.1));
+                Ballot { answers, features: encoded(&features), ..Ballot::default() }
+            };
+            (
+                row as u64,
+                TeacherAnswer {
+                    ballots: vec![ballot(0), ballot(1)],
+                    ..TeacherAnswer::of(vote::vote(&[], &config.vote))
+                },
+            )
+        };
+        let answered = (0..rows).map(answer).collect();
+        Self { inputs: RunInputs::new(config, String::new(), data, None, Model::default()), answered }
+    }
+
+    fn label(&self, row: usize, answer: &str, origin: Origin) -> KnownLabel {
+        self.inputs.known_label(&self.inputs.train().records()[row], answer, origin).unwrap().unwrap()
+    }
+
+    fn with(&mut self, labels: impl IntoIterator<Item = (usize, &'static str)>) -> Labelled {
+        self.inputs.known_labels =
+            labels.into_iter().map(|(row, answer)| self.label(row, answer, Origin::Given)).collect();
+        pooled_and_fused(&self.inputs, &self.inputs.config, &self.answered).unwrap()
+    }
+
+    fn review(&self, of: &Labelled) -> Review {
+        Review::new(&self.inputs, &self.inputs.config, &self.answered, &of.lessons, of.fusion.as_ref()).unwrap()
+    }
+
+    /// Has a reviewer who is always right label the next `rows`.
+    fn go_on(&self, review: &mut Review, labels: &mut Vec<KnownLabel>, rows: usize, random: f64) {
+        review.decide(labels);
+        for _ in 0..rows {
+            let (row, origin) = review.next(random).unwrap();
+            labels.push(self.label(row as usize, NAMES[row as usize % 4], origin));
+            review.decide(labels);
+        }
+    }
+}
+
+fn wrong(labelled: &Labelled) -> usize {
+    labelled.lessons.iter().filter(|(row, label)| label.answer() != Some(NAMES[*row as usize % 4])).count()
+}
+
+fn errors(review: &Review) -> usize {
+    review.guesses().filter(|guess| guess.answer != Some(NAMES[guess.row as usize % 4])).count()
+}
+
+#[test]
+fn a_correction_a_new_answer_and_none_of_these_spread_to_similar_images() {
+    // The voters take plums and kiwis for apples.
+    let scores = |row: usize, _| if row % 4 == 1 { [1.0, 7.0, 1.0, 1.0] } else { [7.0, 1.0, 1.0, 1.0] };
+    let mut pool = Pool::new(80, 3.0, &[], scores);
+    assert_eq!(wrong(&pool.with([])), 40);
+    for (said, expected) in [("PLUM", Some("plum")), ("damson", Some("damson")), ("None of these", None)] {
+        let labelled = pool.with([(2, said)]);
+        for (row, label) in &labelled.lessons {
+            let expected = [Some("apple"), Some("pear"), expected, Some("apple")][*row as usize % 4];
+            assert_eq!((label.answer(), label.is_by_person()), (expected, *row == 2), "row {row}");
+            assert_eq!(label.vote.winner().map(|winner| &*winner.example), expected, "the reward of row {row}");
+        }
+        let Summary { by_person, corrected, changed, dropped, .. } = labelled.known.unwrap();
+        assert_eq!((by_person, corrected, changed, dropped), (vec![2], 1, 19, usize::from(expected.is_none())));
+    }
+    assert_eq!(wrong(&Pool::new(80, 3.0, &["pool.neighbours=0"], scores).with([(2, "plum")])), 39);
+}
+
+#[test]
+fn known_labels_overrule_a_consistent_voter_that_is_wrong_but_not_a_share_set_by_hand() {
+    // The first voter always says apple or pear, and the images tell nothing.
+    let scores = |row: usize, voter| {
+        std::array::from_fn(|c| if c == [1 - row % 2, row % 4][voter] { [90.0, 9.0][voter] } else { 1.0 })
+    };
+    let labels = || (0..12).map(|row| (row, NAMES[row % 4]));
+    let mut pool = Pool::new(80, 0.0, &[], scores);
+    assert!(wrong(&pool.with([])) > 60);
+    let labelled = pool.with(labels());
+    let weighed = &labelled.fusion.as_ref().unwrap().questions[0];
+    assert!(wrong(&labelled) == 0 && weighed.known_weights.as_ref().unwrap()[1] > 0.6, "{weighed:?}");
+    assert_eq!(weighed.weighing.doubt, None);
+    let by_hand = Pool::new(80, 0.0, &["teacher.weights=['a=0.9']"], scores).with(labels());
+    assert!(wrong(&by_hand) > 40 && by_hand.fusion.unwrap().questions[0].known_weights.is_none());
+}
+
+#[test]
+fn a_persons_rows_are_kept_whatever_the_filters_say() {
+    let mut pool = Pool::new(40, 3.0, &["pool.keep=0.2", "vote.band_low=0.5"], noisy(2.0));
+    let dropped = Vec::from_iter(
+        pool.with([]).lessons.iter().filter(|(_, l)| !l.is_trained_on()).map(|(row, _)| *row as usize).take(9),
+    );
+    pool.answered[dropped[0]].1.ballots = vec![Ballot::abstention("no"); 2];
+    let labelled = pool.with(dropped.iter().map(|&row| (row, NAMES[row % 4])));
+    assert!(dropped.iter().all(|&row| labelled.lessons[row].1.reason().unwrap() == "kept: a person's label"));
+    let others = labelled.lessons.iter().filter(|(_, label)| label.is_trained_on() && !label.is_by_person()).count();
+    assert!((4..=8).contains(&others), "{others}");
+}
+
+#[test]
+fn what_a_person_writes_is_read_as_the_list_names_it() {
+    let pool = Pool::new(1, 0.0, &[], noisy(0.0));
+    let read = |record: &Record, text| {
+        pool.inputs.known_label(record, text, Origin::Given).map(|label| label.map(|l| l.answer))
+    };
+    let listed = &pool.inputs.train().records()[0];
+    for text in ["pear", " Pears.", "nashi", "11", "11.0"] {
+        assert_eq!(read(listed, text), Ok(Some(Some("pear".into()))), "{text}");
+    }
+    assert_eq!(["", "NaN", "?"].map(|text| read(listed, text)), [Ok(None), Ok(None), Ok(None)]);
+    let own = Record { choices: vec!["cat".into(), "dog".into()], ..Record::default() };
+    assert_eq!(read(&own, "dog"), Ok(Some(Some("B".into()))));
+    assert!(read(&own, "pear").unwrap_err().contains("none of the question's options"));
+}
+
+#[test]
+fn a_review_shows_what_a_run_then_uses_and_an_undo_leaves_no_trace() {
+    let mut pool = Pool::new(60, 1.0, &[], noisy(1.0));
+    let (before, mut labels) = (pool.with([]), Vec::new());
+    let mut review = pool.review(&before);
+    assert!(before.lessons.iter().all(|(row, label)| review.guess(*row).unwrap().answer == label.answer()));
+    pool.go_on(&mut review, &mut labels, 30, 0.25);
+    labels.truncate(24);
+    review.decide(&labels);
+    assert_eq!(labels.iter().filter(|label| label.origin == Origin::Random).count(), 6);
+    pool.inputs.known_labels = labels.clone();
+    let after = pooled_and_fused(&pool.inputs, &pool.inputs.config, &pool.answered).unwrap();
+    let mut again = pool.review(&after);
+    again.decide(&labels);
+    for (row, label) in &after.lessons {
+        let guess = review.guess(*row).unwrap();
+        assert_eq!(
+            (guess.answer, guess.confidence, again.guess(*row)),
+            (label.answer(), label.confidence(), Some(guess))
+        );
+    }
+    assert_eq!((after.known.unwrap().estimate, again.next(0.25)), (review.estimate(), review.next(0.25)));
+}
+
+#[test]
+fn doubtful_rows_leave_fewer_errors_than_random_ones_and_the_interval_covers_them() {
+    const DRAWS: u64 = 60;
+    for (apart, lead) in [(0.0, 1.0), (0.5, 2.0)] {
+        let mut pool = Pool::new(120, apart, &[], noisy(lead));
+        let before = pool.with([]);
+        let (mut review, mut covered, mut left) = (pool.review(&before), 0, 0);
+        for seed in 0..DRAWS {
+            let mut labels = Vec::new();
+            review.shuffle(seed);
+            pool.go_on(&mut review, &mut labels, 32, 0.25);
+            left += errors(&review);
+            if seed % 2 == 0 {
+                // The person also picks half the errors from the grid, which must not mislead the estimate.
+                let wrong =
+                    review.guesses().filter(|g| g.answer != Some(NAMES[g.row as usize % 4])).map(|g| g.row as usize);
+                labels.extend(Vec::from_iter(
+                    wrong.step_by(2).map(|row| pool.label(row, NAMES[row % 4], Origin::Picked)),
+                ));
+                review.decide(&labels);
+            }
+            let is_covered = |[low, high]: [usize; 2]| (low..=high).contains(&errors(&review));
+            covered += u64::from(review.estimate().is_none_or(|estimate| is_covered(estimate.interval)));
+        }
+        assert!(covered as f64 >= 0.93 * DRAWS as f64, "{covered} of {DRAWS}");
+        // Random choice mends the share of the errors that it labels.
+        assert!((left as f64 / DRAWS as f64) < wrong(&before) as f64 * 88.0 / 120.0, "{left} {}", wrong(&before));
+    }
+}

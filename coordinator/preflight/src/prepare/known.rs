@@ -1,0 +1,303 @@
+//! Reads `teacher.known_labels`, and says which labels a run leaves unused.
+
+use super::data::open;
+use super::error::PrepareError;
+use super::file_of;
+use super::matching::{KEYS, matched};
+use quorum_cluster::foreign::printable;
+use quorum_core::answer::Label;
+use quorum_core::config::{DataSection, RunConfig};
+use quorum_core::shell;
+use quorum_core::text::{count, one_line};
+use quorum_data::dataset::read_fields;
+use quorum_data::{ImageBytes, Record};
+use quorum_labels::inputs::RunInputs;
+use quorum_labels::known::{KnownLabel, Origin};
+use quorum_store::ledger::{History, Ledger};
+use quorum_store::rundir::{LEDGER, reviewed};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::path::Path;
+
+/// Answers that a note names.
+const SHOWN: usize = 8;
+
+/// The labels of one source, and the names of its entries that are about no row of the data.
+#[derive(Default)]
+struct Found {
+    labels: Vec<KnownLabel>,
+    strays: Vec<String>,
+}
+
+/// The labels of all sources in order, and notes on what was read.
+///
+/// # Errors
+/// A source cannot be read, or labels no row.
+pub fn read(inputs: &RunInputs) -> Result<(Vec<KnownLabel>, Vec<String>), PrepareError> {
+    let (mut labels, mut notes) = (Vec::new(), Vec::new());
+    for source in &inputs.config.teacher.known_labels {
+        let name = format!("--known-labels {}", shell::word(source));
+        let found = of_source(inputs, source).map_err(|why| PrepareError::Unfit(format!("{name}: {why}")))?;
+        notes.extend(described(inputs, &found).into_iter().map(|note| format!("{name}: {note}")));
+        labels.extend(found.labels);
+    }
+    Ok((labels, notes))
+}
+
+fn of_source(inputs: &RunInputs, source: &str) -> Result<Found, String> {
+    let (file, data) = (file_of(source), &inputs.config.data);
+    let (path, column) = (Path::new(file), source.strip_prefix(file).and_then(|rest| rest.strip_prefix('#')));
+    let is_the_data =
+        path.canonicalize().is_ok_and(|path| Path::new(&data.train).canonicalize().is_ok_and(|data| data == path));
+    let found = match column {
+        _ if path.join(LEDGER).is_file() => return of_run(inputs, path),
+        Some(column) if is_the_data => of_column(inputs, column)?,
+        None if is_the_data && path.is_file() => of_column(inputs, "answer|label")?,
+        _ if path.is_file() => of_file(inputs, path, column)?,
+        _ if path.is_dir() => of_folder(inputs, source)?,
+        _ if inputs.train().columns().iter().any(|column| column.name.eq_ignore_ascii_case(source)) => {
+            of_column(inputs, source)?
+        }
+        _ => {
+            let columns = Vec::from_iter(inputs.train().columns().iter().map(|column| printable(&column.name, 40)));
+            let columns = if columns.is_empty() {
+                String::new()
+            } else {
+                format!("; the data's columns are {}", columns.join(", "))
+            };
+            return Err(format!("there is no such file, folder, run or column{columns}"));
+        }
+    };
+    let answers = HashSet::<_>::from_iter(
+        found.labels.iter().filter_map(|label| Some((is_new(inputs, label), label.answer.as_ref()?))),
+    );
+    match found.labels.first() {
+        None => Err("it labels no row of the data; fill in an answer, or leave the option out".into()),
+        Some(first) if answers.len() > 1 && answers.iter().all(|(is_new, _)| *is_new) => Err(format!(
+            "none of its answers, such as `{}`, is in --choices; write them as the list does, or add them to it",
+            printable(first.answer.as_deref().unwrap_or_default(), 60)
+        )),
+        Some(_) => Ok(found),
+    }
+}
+
+fn of_run(inputs: &RunInputs, dir: &Path) -> Result<Found, String> {
+    let history = Ledger::inspect(&dir.join(LEDGER)).map_err(|e| e.to_string())?;
+    let all = reviewed::initial(dir, &history).and_then(|initial| Ok([initial, reviewed::decisions(dir)?].concat()));
+    let all = all.map_err(|e| one_line(&e))?;
+    if all.iter().all(|label| label.skipped) {
+        return Err(format!(
+            "nobody has labelled a row of this run; do so with `coordinator review {}`",
+            shell::path(dir)
+        ));
+    }
+    let by_content: HashMap<_, _> =
+        inputs.train().records().iter().rev().map(|record| (record.content(), record)).collect();
+    let mut found = Found::default();
+    for label in all {
+        let Some(record) = by_content.get(&label.item) else {
+            found.strays.extend((!label.skipped).then(|| label.id.unwrap_or_else(|| format!("row {}", label.row))));
+            continue;
+        };
+        // The list may have gained the answer, or a synonym for it.
+        let answer = label.answer.map(|answer| inputs.grader(Some(record)).choice(&answer).unwrap_or(answer));
+        found.labels.push(KnownLabel { row: record.row, answer, ..label });
+    }
+    match found.labels.is_empty() {
+        false => Ok(found),
+        true => Err(format!(
+            "it had other images or another question; to match its labels by id or row, give {}",
+            shell::path(&dir.join(reviewed::JOURNAL))
+        )),
+    }
+}
+
+fn of_column(inputs: &RunInputs, column: &str) -> Result<Found, String> {
+    let section =
+        DataSection { answer_column: column.into(), response_column: "none".into(), ..inputs.config.data.clone() };
+    let data = open(&section.train, &section).map_err(|e| e.to_string())?;
+    let first = |label: &String| Label::references(label, inputs.config.vote.notation).into_iter().next();
+    let cell = |record: &'_ Record| Some((inputs.training_record(record.row)?, first(record.answer.as_ref()?)?));
+    Ok(Found { labels: given(inputs, data.records().iter().filter_map(cell))?, strays: Vec::new() })
+}
+
+fn of_file(inputs: &RunInputs, path: &Path, named: Option<&str>) -> Result<Found, String> {
+    let answer = named.as_ref().map_or(&["answer", "label"][..], std::slice::from_ref);
+    let table = read_fields(path, [KEYS[0], KEYS[1], KEYS[2], KEYS[3], answer]).map_err(|e| e.to_string())?;
+    let [.., Some(column)] = &table.found else {
+        let (wanted, has) = (answer.join(" or "), printable(&table.columns.join(", "), 200));
+        return Err(format!("it has no column {wanted}, only {has}; name the one with the labels as FILE#COLUMN"));
+    };
+    let has = |name: &str| table.columns.iter().any(|column| column == name);
+    if named.is_none() && (column == "label" && has("confidence") && has("source") || has("finish_reason")) {
+        return Err(format!(
+            "its column `{column}` was written by a model. Put your own labels in a new column and name it as FILE#COLUMN, or give the \
+             run that you reviewed"
+        ));
+    }
+    let lines = Vec::from_iter(table.rows.into_iter().filter(|[.., answer]| answer.text.is_some()));
+    if lines.is_empty() {
+        return Ok(Found::default());
+    }
+    let (_, matches) = matched(&lines, inputs.train())?;
+    let keys = |line: &[quorum_data::dataset::Field; 5]| {
+        Vec::from_iter(line[..KEYS.len()].iter().filter_map(|key| key.text.clone()))
+    };
+    let used = HashSet::<_>::from_iter(matches.iter().map(|(_, line)| keys(line)));
+    let strays = lines
+        .iter()
+        .map(keys)
+        .filter(|keys| !used.contains(keys))
+        .map(|keys| keys.into_iter().next().unwrap_or_default());
+    let labels =
+        given(inputs, matches.iter().filter_map(|(record, [.., answer])| Some((*record, answer.text.clone()?))))?;
+    Ok(Found { labels, strays: strays.collect() })
+}
+
+/// Images in class sub-folders label the rows that have the same image.
+fn of_folder(inputs: &RunInputs, dir: &str) -> Result<Found, String> {
+    let DataSection { choices, choice_ids, max_image_pixels, max_image_bytes, .. } = inputs.config.data.clone();
+    let section = DataSection {
+        template: "?".into(),
+        choices,
+        choice_ids,
+        max_image_pixels,
+        max_image_bytes,
+        ..DataSection::default()
+    };
+    let folder = open(dir, &section).map_err(|e| e.to_string())?;
+    let images = |record: &Record| Vec::from_iter(record.images.iter().map(ImageBytes::hash));
+    let mut by_image = HashMap::<_, Vec<&Record>>::new();
+    inputs.train().records().iter().for_each(|record| by_image.entry(images(record)).or_default().push(record));
+    let (mut cells, mut strays) = (Vec::new(), Vec::new());
+    for (sorted, class) in folder.records().iter().zip(folder.sorted_into()).filter_map(|(r, class)| Some((r, class?)))
+    {
+        let name = sorted.id.clone().unwrap_or_default();
+        match by_image.get(&images(sorted)) {
+            None => strays.push(name),
+            Some(rows) if rows.iter().any(|row| row.question != rows[0].question) => {
+                return Err(format!(
+                    "several questions are asked about {name}; give a file with the columns `id` and `answer`"
+                ));
+            }
+            Some(rows) => cells.push((rows[0], class.to_owned())),
+        }
+    }
+    match (cells.is_empty(), strays.is_empty()) {
+        (false, _) => Ok(Found { labels: given(inputs, cells)?, strays }),
+        (true, false) => Err("none of its images is in the data; put the folder inside --data".into()),
+        (true, true) => Err("it has no image in a sub-folder that is named after an answer".into()),
+    }
+}
+
+fn given<'a>(
+    inputs: &RunInputs,
+    cells: impl IntoIterator<Item = (&'a Record, String)>,
+) -> Result<Vec<KnownLabel>, String> {
+    let (mut labels, mut seen) = (Vec::new(), HashMap::new());
+    for (record, text) in cells {
+        let at = |why: &str| inputs.train().describe_row(record.row, why);
+        let Some(label) = inputs.known_label(record, &text, Origin::Given).map_err(|why| at(&why))? else { continue };
+        let earlier = seen.entry(label.item.clone()).or_insert_with(|| text.clone());
+        if *earlier != text && !inputs.grader(Some(record)).same(earlier, &text) {
+            let [a, b] = [&*earlier, &text].map(|text| printable(text, 60));
+            return Err(at(&format!("the same image and question is labelled both `{a}` and `{b}`; remove one")));
+        }
+        labels.push(label);
+    }
+    Ok(labels)
+}
+
+/// Whether the label adds an answer to the list.
+fn is_new(inputs: &RunInputs, label: &KnownLabel) -> bool {
+    let record = inputs.training_record(label.row).filter(|record| inputs.uses_list(record));
+    record
+        .zip(label.answer.as_ref())
+        .is_some_and(|(record, answer)| inputs.grader(Some(record)).choice(answer).is_none())
+}
+
+/// The commonest answers with their numbers of rows.
+fn tally<'a>(labels: impl Iterator<Item = &'a KnownLabel>) -> Option<String> {
+    let mut rows = BTreeMap::<&str, usize>::new();
+    labels.for_each(|label| *rows.entry(label.answer.as_deref().unwrap_or("no answer fits")).or_default() += 1);
+    let mut rows = Vec::from_iter(rows);
+    rows.sort_by_key(|(_, rows)| std::cmp::Reverse(*rows));
+    let named = rows.iter().take(SHOWN).map(|(answer, rows)| format!("{} ({rows})", printable(answer, 40)));
+    named.chain((rows.len() > SHOWN).then(|| "…".into())).reduce(|all, one| all + ", " + &one)
+}
+
+/// The newest label of each row.
+fn newest(labels: &[KnownLabel]) -> Vec<&KnownLabel> {
+    BTreeMap::from_iter(labels.iter().filter(|label| !label.skipped).map(|label| (&label.item, label)))
+        .into_values()
+        .collect()
+}
+
+/// A warning if the labels have answers that the list lacks, as they may be misspelt.
+pub fn new_answers(inputs: &RunInputs, labels: &[KnownLabel]) -> Option<String> {
+    let new = tally(newest(labels).into_iter().filter(|label| is_new(inputs, label)))?;
+    Some(format!("these are not in --choices, so they are new answers; check their spelling: {new}"))
+}
+
+fn described(inputs: &RunInputs, found: &Found) -> Vec<String> {
+    let labels = newest(&found.labels);
+    let all = tally(labels.iter().copied()).map(|tally| format!("{}: {tally}", count(labels.len() as u64, "label")));
+    let strays = found.strays.first().map(|first| {
+        let strays = count(found.strays.len() as u64, "label");
+        format!("warning: no usable row of the data fits {strays}, such as that of `{}`", printable(first, 80))
+    });
+    all.into_iter().chain(new_answers(inputs, &found.labels)).chain(strays).collect()
+}
+
+/// A note if `teacher.run` was only implied by `--known-labels`, so that a run need not fail for `why` its answers cannot be reused.
+pub fn answers_again(config: &RunConfig, why: &str) -> Option<String> {
+    let run = &config.teacher.run;
+    let is_implied =
+        config.teacher.known_labels.contains(run) || config.teacher.has_known_labels() && *run == config.run.dir;
+    is_implied.then(|| format!("the models answer again, because the earlier answers cannot be reused ({why})"))
+}
+
+/// Notes on the labels that a new run is given, but does not learn from.
+pub fn unused(inputs: &RunInputs) -> Vec<String> {
+    let (c, data) = (&inputs.config, inputs.train());
+    if c.rollout.reward.rule().needs_labels || c.objective.kind.needs_responses() {
+        return Vec::new();
+    }
+    let is_known =
+        |source: &str| c.teacher.known_labels.iter().any(|known| file_of(known) == source || known == source);
+    let audit = (!c.data.train_labels.is_empty() && !is_known(&c.data.train_labels)).then(|| {
+        let file = shell::word(&c.data.train_labels);
+        format!("data.train_labels is only for audits, and no pseudo-label is taken from it; to use its labels, give --known-labels {file}")
+    });
+    // A column that is filled in throughout is most likely a benchmark's.
+    let filled = data.records().iter().filter(|record| record.answer.is_some()).count();
+    let column = data.columns().iter().find(|column| column.role == Some("answer"));
+    let column = column
+        .filter(|column| filled > 0 && filled < data.len() && !is_known(&column.name) && !is_known(&c.data.train));
+    let column = column.map(|column| {
+        let (rows, name) = (count(filled as u64, "row"), shell::word(&column.name));
+        format!("the column {name} has an answer in {rows}, which training does not see; to use them, give --known-labels {name}")
+    });
+    let run = Some(&c.teacher.run).filter(|run| !run.is_empty() && !is_known(run));
+    audit.into_iter().chain(column).chain(run.and_then(|run| unused_review(Path::new(run), "give"))).collect()
+}
+
+fn unused_review(dir: &Path, how: &str) -> Option<String> {
+    let labels = newest(&reviewed::decisions(dir).ok()?).len() as u64;
+    let (dir, labels) = (shell::path(dir), count(Some(labels).filter(|labels| *labels > 0)?, "label"));
+    Some(format!(
+        "warning: this run does not use the review of {dir} ({labels}); to use it, {how} --known-labels {dir}"
+    ))
+}
+
+/// The labels that a resumed run began with, and notes on those that came since.
+pub(super) fn resumed(
+    inputs: &RunInputs,
+    dir: &Path,
+    history: &History,
+) -> Result<(Vec<KnownLabel>, Vec<String>), PrepareError> {
+    let labels = reviewed::initial(dir, history)?;
+    let changed = read(inputs).is_ok_and(|(now, _)| now != labels).then(|| {
+        "warning: the known labels have changed, and this run keeps those that it began with; start a new run to use the others".to_owned()
+    });
+    Ok((labels, changed.into_iter().chain(unused_review(dir, "start a new run with")).collect()))
+}

@@ -1,0 +1,199 @@
+//! The review page's requests: the row that is due, the decisions, and each answer's images.
+
+use super::desk::Desk;
+use crate::commands::page::{Session, image_urls};
+use anyhow::Context;
+use quorum_core::text::one_line;
+use quorum_data::{Record, without_images};
+use quorum_labels::known::{Guess, KnownLabel, Origin};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// The answers on number keys: all of a list of at most `KEYS`, or else the `LIKELIEST`.
+const KEYS: usize = 9;
+const LIKELIEST: usize = 6;
+/// Images on a page of the grid.
+const TILES: usize = 24;
+/// The most answers that the grid and the type-ahead offer beside the list.
+const MOST_ANSWERS: usize = 2000;
+
+/// The rows of one pool that have one answer.
+type Group = (usize, Option<usize>);
+
+#[derive(Deserialize)]
+#[serde(tag = "action", rename_all = "snake_case")]
+pub(super) enum Action {
+    /// Without an answer, none fits. `picked`: the row comes from the grid.
+    Label {
+        item: String,
+        answer: Option<String>,
+        #[serde(default)]
+        picked: bool,
+    },
+    Skip {
+        item: String,
+    },
+    Undo,
+    Finish,
+    /// The rest change nothing.
+    Row {
+        item: String,
+    },
+    Answers {
+        item: String,
+    },
+    Grid {
+        group: Option<Group>,
+        page: usize,
+    },
+}
+
+impl Session for Desk {
+    type Action = Action;
+    const COMMAND: &str = "review";
+    const DECISION: &str = "decision";
+    const API: &str = "/api/review";
+    const FILES: &[(&str, &str)] = &[
+        ("/", include_str!("../../../web/review/index.html")),
+        ("/review.js", include_str!("../../../web/review/review.js")),
+        ("/review.css", include_str!("../../../web/review/review.css")),
+    ];
+
+    fn is_over(&self) -> bool {
+        self.is_finished
+    }
+
+    fn act(&mut self, action: Option<Action>) -> anyhow::Result<Value> {
+        let record = |item: &str| self.record_of(item).context("this run has no such row; reload the page");
+        // A stale action from a second tab or a repeated request is ignored.
+        let if_due = |item: &str| self.due().filter(|(due, _)| due.content() == item);
+        let decision = match action.filter(|_| !self.is_finished) {
+            Some(Action::Label { item, answer, picked }) => {
+                let target = if picked { Some((record(&item)?, Origin::Picked)) } else { if_due(&item) };
+                target.map(|(record, origin)| self.decision(record, answer, origin)).transpose()?
+            }
+            Some(Action::Skip { item }) => if_due(&item)
+                .map(|(record, origin)| KnownLabel { skipped: true, ..KnownLabel::new(record, None, origin) }),
+            Some(Action::Undo) => self.undo().map(|()| None)?,
+            Some(Action::Finish) => {
+                self.is_finished = true;
+                None
+            }
+            Some(Action::Row { item }) => return Ok(self.row(record(&item)?)),
+            Some(Action::Answers { item }) => return Ok(self.answers(record(&item)?)),
+            Some(Action::Grid { group, page }) => return Ok(self.grid(group, page)),
+            None => None,
+        };
+        decision.map_or(Ok(()), |decision| self.record(vec![decision]))?;
+        let estimate = self.review.estimate();
+        Ok(json!({
+            "decisions": self.decisions.len(),
+            "progress": self.progress(),
+            "estimate": estimate,
+            "accuracy": estimate.map(|estimate| estimate.accuracy()),
+            "latest": self.latest(),
+            "random": self.random,
+            "row": self.due().filter(|_| !self.is_finished).map(|(record, _)| self.row(record)),
+            "next_step": self.is_finished.then_some(&self.next_step),
+        }))
+    }
+}
+
+impl Desk {
+    fn decision(&self, record: &Record, answer: Option<String>, origin: Origin) -> anyhow::Result<KnownLabel> {
+        let label = match answer {
+            // An answer that the page offered is taken as it is.
+            Some(text) if !self.review.likeliest(record.row).iter().any(|(offered, _)| *offered == text) => {
+                let label = self.inputs.known_label(record, &text, origin).map_err(anyhow::Error::msg)?;
+                label.with_context(|| format!("`{text}` stands for a missing label; skip the row instead"))?
+            }
+            answer => KnownLabel::new(record, answer, origin),
+        };
+        Ok(KnownLabel { shown: self.answer(record), ..label })
+    }
+
+    fn row(&self, record: &Record) -> Value {
+        let (listed, mut options) = (self.inputs.choices(record).synonyms(), self.review.likeliest(record.row));
+        let is_short = !listed.is_empty() && listed.len() <= KEYS;
+        for names in listed.iter().filter(|_| is_short) {
+            let grader = self.inputs.grader(Some(record));
+            options
+                .extend(options.iter().all(|(answer, _)| !grader.same(answer, &names[0])).then_some((&*names[0], 0.0)));
+        }
+        let option = |&(answer, confidence): &(&str, f32)| json!({"answer": answer, "text": self.spelled_out(record, answer), "confidence": confidence});
+        let (images, guess) = (image_urls(record), self.review.guess(record.row));
+        json!({
+            "item": record.content(),
+            "name": record.id.clone().unwrap_or_else(|| format!("row {}", record.row)),
+            "question": without_images(&record.question),
+            // One image that has gone must not block the review.
+            "error": images.as_ref().err().map(|error| one_line(error.as_ref())),
+            "images": images.unwrap_or_default(),
+            "options": Vec::from_iter(options.iter().take(if is_short { KEYS } else { LIKELIEST }).map(option)),
+            "label": guess.filter(|guess| guess.by_person).map(|guess| guess.answer.unwrap_or("none of these")),
+            // Rows with the same value share their type-ahead. A row with options of its own has none.
+            "answers_of": (self.inputs.uses_list(record) || listed.is_empty()).then(|| guess.map(|guess| guess.pool)),
+        })
+    }
+
+    /// Each group's number of rows and one of them, the largest group first.
+    fn groups(&self) -> Vec<(Group, (usize, Guess<'_>))> {
+        let mut groups = BTreeMap::new();
+        self.review
+            .guesses()
+            .for_each(|guess| groups.entry((guess.pool, guess.answer_id)).or_insert((0, guess)).0 += 1);
+        let mut groups = Vec::from_iter(groups);
+        groups.sort_by_key(|((pool, _), (rows, _))| (*pool, std::cmp::Reverse(*rows)));
+        groups
+    }
+
+    /// For the type-ahead: the row's choices with their synonyms, then the other answers that its pool has.
+    fn answers(&self, record: &Record) -> Value {
+        let (mut all, grader) = (self.inputs.choices(record).synonyms(), self.inputs.grader(Some(record)));
+        if all.is_empty() || self.inputs.uses_list(record) {
+            let pool = self.review.guess(record.row).map(|guess| guess.pool);
+            let given = self
+                .groups()
+                .into_iter()
+                .filter(|((of, _), _)| Some(*of) == pool)
+                .filter_map(|(_, (_, guess))| guess.answer);
+            all.extend(
+                given
+                    .take(MOST_ANSWERS)
+                    .filter(|answer| grader.choice(answer).is_none())
+                    .map(|answer| vec![answer.to_owned()]),
+            );
+        }
+        json!(all)
+    }
+
+    /// A page of one group's rows, the least sure first.
+    fn grid(&self, wanted: Option<Group>, page: usize) -> Value {
+        let groups = self.groups();
+        let group = wanted
+            .filter(|wanted| groups.iter().any(|(group, _)| group == wanted))
+            .or(groups.first().map(|(group, _)| *group));
+        let mut rows =
+            Vec::from_iter(self.review.guesses().filter(|guess| Some((guess.pool, guess.answer_id)) == group));
+        rows.sort_by(|a, b| a.by_person.cmp(&b.by_person).then(a.confidence.total_cmp(&b.confidence)));
+        let (pages, several) = (rows.len().div_ceil(TILES), groups.iter().any(|((pool, _), _)| *pool > 0));
+        let page = page.min(pages.saturating_sub(1));
+        let named = |(group, (rows, guess)): &(Group, (usize, Guess))| {
+            let question =
+                self.inputs.training_record(guess.row).filter(|_| several).map(|r| without_images(&r.question));
+            json!({"group": group, "answer": guess.answer, "rows": rows, "question": question})
+        };
+        let tile = |guess: &Guess| {
+            let item = self.inputs.training_record(guess.row).map(Record::content);
+            json!({"item": item, "confidence": guess.confidence, "by_person": guess.by_person})
+        };
+        json!({
+            "groups": Vec::from_iter(groups.iter().take(MOST_ANSWERS).map(named)),
+            "group": group,
+            "page": page,
+            "pages": pages,
+            "tiles": Vec::from_iter(rows.iter().skip(page * TILES).take(TILES).map(tile)),
+        })
+    }
+}

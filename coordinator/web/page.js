@@ -1,0 +1,37 @@
+// What the pages of `compare` and `review` share: requests with the token, and images.
+'use strict';
+const Page = (() => {
+  const $ = (id) => document.getElementById(id);
+  const PATIENCE_MS = 30000, SMALL_PIXELS = 128;
+  let busy = false;
+
+  async function image(url) {
+    const img = Object.assign(new Image(), { src: url, alt: 'The image that the question is about' });
+    await img.decode().catch(() => { img.alt = 'This browser cannot show the image'; });
+    img.classList.toggle('small', img.naturalHeight < SMALL_PIXELS);
+    return img;
+  }
+
+  // Returns a function that posts an action, or without one gets the state. `saved` names what a person has decided.
+  const client = (api, saved) => async (action) => {
+    const headers = { authorization: 'Bearer ' + encodeURIComponent(location.hash.slice(1)), 'content-type': 'application/json' };
+    const post = action ? { method: 'POST', body: JSON.stringify(action) } : {};
+    const reply = await fetch(api, { headers, signal: AbortSignal.timeout(PATIENCE_MS), ...post }).catch(() => {
+      throw new Error(`The command does not answer. Earlier ${saved} are saved: repeat the command, and open the address that it prints.`);
+    });
+    if (!reply.ok) throw new Error(await reply.text());
+    return reply.json();
+  };
+
+  // Does one step at a time, and shows its error: a key that is pressed meanwhile would decide a row that nobody has seen.
+  async function alone(step) {
+    if (busy) return;
+    busy = true;
+    const error = await step().then(() => '', (failure) => failure.message);
+    $('error').hidden = !error;
+    $('error').textContent = error;
+    busy = false;
+  }
+
+  return { $, image, client, alone };
+})();
