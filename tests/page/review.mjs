@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { COORDINATOR, check, inBrowser, serve } from './browser.mjs';
 
 const [dir, shots] = process.argv.slice(2);
-const MARKUP = '<img src=x onerror=alert(1)>', ROWS = 60, NAMES = ['zero', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine', MARKUP];
+const MARKUP = '<img src=x onerror=alert(1)>', ROWS = 240, NAMES = ['zero', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine', MARKUP];
 const read = (file) => readFileSync(file, 'utf8').trim().split('\n').filter(Boolean).map((line) => JSON.parse(line));
 const write = (file, rows) => writeFileSync(file, rows.map((row) => JSON.stringify(row) + '\n').join(''));
 const journal = () => read(`${dir}/labels.jsonl.run/review/labels.jsonl`);
@@ -13,7 +13,7 @@ const journal = () => read(`${dir}/labels.jsonl.run/review/labels.jsonl`);
 const digits = read('tests/fixtures/answers/options.jsonl').map((row) => Buffer.from(row.image.replace(/^data:.*?,/, ''), 'base64'));
 const rows = Array.from({ length: ROWS }, (_, at) => {
   writeFileSync(`${dir}/${at}.png`, Buffer.concat([digits[at % 5], Buffer.from([at])]));
-  return { id: `<i>${at}</i>`, image: `${at}.png`, question: '<b>Which digit?</b>', label: NAMES[at % 3], probabilities: { [NAMES[at % 3]]: 0.51 + at / 200, [MARKUP]: 0.49 - at / 200 } };
+  return { id: `<i>${at}</i>`, image: `${at}.png`, question: '<b>Which digit?</b>', label: NAMES[at % 3], probabilities: { [NAMES[at % 3]]: 0.51 + at / 800, [MARKUP]: 0.49 - at / 800 } };
 });
 write(`${dir}/rows.jsonl`, rows);
 writeFileSync(`${dir}/choices.json`, JSON.stringify(NAMES));

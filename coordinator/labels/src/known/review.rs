@@ -87,7 +87,9 @@ pub struct Review {
     voters: Vec<usize>,
     answers: Answers,
     /// The newest decision on each item.
-    decided: Vec<Option<Decision>>,
+    decided: Vec<Option<Box<Decision>>>,
+    /// The undecided item whose likeliest answer has the smallest lead. Ties follow the draw backwards, so that they leave its start alone.
+    most_doubtful: Option<usize>,
     /// Numbers of decisions on rows that were drawn at random, and on doubtful ones.
     shown: [usize; 2],
     /// Number of places in the draw that have been reached.
@@ -109,10 +111,21 @@ impl Review {
         let records = answered.iter().map(|(row, _)| training_record(inputs, *row)).collect::<Result<Vec<_>, _>>()?;
         let (by_spelling, by_key) = (HashMap::new(), HashMap::from([(None, NO_ANSWER)]));
         let answers = Answers { grader: inputs.grader(None), by_spelling, by_key, names: vec![None] };
-        let (items, by_row, by_content, draw, decided, shown, drawn) = Default::default();
+        let (items, by_row, by_content, draw, decided, most_doubtful, shown, drawn) = Default::default();
         let voters = fusion.map(free_voters).unwrap_or_default();
-        let mut this =
-            Self { items, by_row, by_content, draw, pools: Vec::new(), voters, answers, decided, shown, drawn };
+        let mut this = Self {
+            items,
+            by_row,
+            by_content,
+            draw,
+            pools: Vec::new(),
+            voters,
+            answers,
+            decided,
+            most_doubtful,
+            shown,
+            drawn,
+        };
         for (pool, members) in pools(records.iter().copied()).0.into_iter().enumerate() {
             let ballots = |i: usize| &answered[i].1.borrow().ballots;
             let has_features =
@@ -175,7 +188,7 @@ impl Review {
             self.drawn = self.drawn.max(if label.origin == Origin::Random { self.items[i].place + 1 } else { 0 });
             if !label.skipped || self.decided[i].is_none() {
                 self.decided[i] =
-                    Some(Decision { answer: self.answers.id(label.answer.as_deref()), label: label.clone() });
+                    Some(Box::new(Decision { answer: self.answers.id(label.answer.as_deref()), label: label.clone() }));
             }
         }
         let mut known = vec![(BTreeMap::new(), BTreeSet::new()); self.pools.len()];
@@ -187,11 +200,14 @@ impl Review {
             spreading.extend((spreading.len() < BLOCK && self.pools[*pool].sees(*at)).then_some(*at));
         }
         self.pools.iter_mut().zip(known).for_each(|(pool, (answers, spreading))| pool.update(&answers, spreading));
+        let open = (0..self.items.len()).filter(|&i| self.decided[i].is_none());
+        let doubts = open.map(|i| (self.predicted(i).margin, self.items[i].place, i));
+        self.most_doubtful = doubts.min_by(|a, b| a.0.total_cmp(&b.0).then(b.1.cmp(&a.1))).map(|(.., i)| i);
         foreign.len()
     }
 
     fn label(&self, item: usize) -> Option<&Decision> {
-        self.decided[item].as_ref().filter(|decision| !decision.label.skipped)
+        self.decided[item].as_deref().filter(|decision| !decision.label.skipped)
     }
 
     /// What the item's label would be without a decision on it.
@@ -199,18 +215,12 @@ impl Review {
         self.pools[self.items[item].pool].best[self.items[item].at]
     }
 
-    /// The undecided item whose likeliest answer has the smallest lead. Ties follow the draw backwards, so that they leave its start alone.
-    fn most_doubtful(&self) -> Option<usize> {
-        let open = self.draw.iter().rev().copied().filter(|&i| self.decided[i].is_none());
-        open.min_by(|&a, &b| self.predicted(a).margin.total_cmp(&self.predicted(b).margin))
-    }
-
     /// The row to show next, of which the share `random` is drawn at random.
     pub fn next(&self, random: f64) -> Option<(u64, Origin)> {
         let [drawn, doubtful] = self.shown;
         let (item, origin) = match (drawn + 1) as f64 <= random * (drawn + doubtful + 1) as f64 {
             true => (self.draw.iter().copied().find(|&i| self.decided[i].is_none())?, Origin::Random),
-            false => (self.most_doubtful()?, Origin::Doubtful),
+            false => (self.most_doubtful?, Origin::Doubtful),
         };
         Some((self.items[item].row, origin))
     }
@@ -220,7 +230,7 @@ impl Review {
     /// The population is every row that is no more doubtful than the next one to be shown, whether or not it has a label. As a row's own label
     /// plays no part in that, the drawn rows among them are a random sample, however the others came to be labelled.
     pub fn estimate(&self) -> Option<Estimate> {
-        let least = self.most_doubtful().map_or(f32::INFINITY, |item| self.predicted(item).margin);
+        let least = self.most_doubtful.map_or(f32::INFINITY, |item| self.predicted(item).margin);
         let mut c = Counts::default();
         for (i, item) in self.items.iter().enumerate() {
             let predicted = self.predicted(i);

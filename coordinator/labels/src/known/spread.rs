@@ -56,27 +56,41 @@ pub(super) struct Spread {
     pub best: Vec<Best>,
 }
 
-/// Sums terms by answer, in time that does not depend on the number of answers.
+/// Sums terms by answer, in time that does not depend on the number of answers. It never branches on whether an answer is new, which is slow.
 #[derive(Default)]
 struct Sums {
+    /// The answers in the order of their terms.
     terms: Distribution,
-    /// By answer: its index in `terms`, which may be stale.
-    at: Vec<usize>,
+    by_answer: Vec<f64>,
 }
 
 impl Sums {
+    #[inline]
     fn add(&mut self, answer: usize, term: f64) {
-        if answer >= self.at.len() {
-            self.at.resize(answer + 1, 0);
+        if answer >= self.by_answer.len() {
+            self.by_answer.resize(answer + 1, 0.0);
         }
-        match self.terms.get_mut(self.at[answer]).filter(|(there, _)| *there == answer) {
+        self.by_answer[answer] += term;
+        self.terms.push((answer, 0.0));
+    }
+
+    /// The sums, each at its answer's first term; later terms are 0. Clear `terms` before adding more.
+    fn finish(&mut self) -> &[(usize, f64)] {
+        self.terms.iter_mut().for_each(|(answer, sum)| *sum = std::mem::take(&mut self.by_answer[*answer]));
+        &self.terms
+    }
+}
+
+/// One term for each answer.
+fn merged(terms: impl IntoIterator<Item = (usize, f64)>) -> Distribution {
+    let mut all = Distribution::new();
+    for (answer, term) in terms {
+        match all.iter_mut().find(|(there, _)| *there == answer) {
             Some((_, sum)) => *sum += term,
-            None => {
-                self.at[answer] = self.terms.len();
-                self.terms.push((answer, term));
-            }
+            None => all.push((answer, term)),
         }
     }
+    all
 }
 
 /// Runs `job` on consecutive ranges of `0..rows` on all cores, and joins the results in order.
@@ -109,7 +123,7 @@ impl Spread {
         // Half a neighbour's effect is its label, and half is the error that the sources made on it, which they probably repeat.
         for &row in &self.spreading {
             let own = self.mixed(row).map(|(answer, p)| (answer, -0.5 * p));
-            self.pulls[row] = std::iter::once((known[&row], 1.0)).chain(own).collect();
+            self.pulls[row] = merged(std::iter::once((known[&row], 1.0)).chain(own));
         }
         self.strength = self.fitted_strength(known);
         self.best = by_chunks(self.entries.len(), |rows| {
@@ -120,7 +134,7 @@ impl Spread {
 
     /// A row's answers, the likeliest first.
     pub fn ranked(&self, row: usize) -> Distribution {
-        let mut all = self.sum(row, 1.0, self.strength, &mut Sums::default()).to_vec();
+        let mut all = merged(self.sum(row, 1.0, self.strength, &mut Sums::default()).to_vec());
         all.sort_by(|a, b| b.1.total_cmp(&a.1));
         all
     }
@@ -201,7 +215,7 @@ impl Spread {
         for &(weight, other) in &self.nearest[row] {
             self.pulls[other].iter().for_each(|&(answer, pull)| sums.add(answer, scale * weight * pull));
         }
-        &sums.terms
+        sums.finish()
     }
 }
 
