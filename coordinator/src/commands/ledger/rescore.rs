@@ -53,10 +53,10 @@ pub(super) fn rule(run_dir: &Path, set: &[String], options: &RescoreOptions) -> 
         let key = item.split('=').next().unwrap_or_default().trim();
         let affects_rewards = key.starts_with("vote.")
             || key.starts_with("pool.")
-            || ["rollout.reward", "rollout.truncated"].contains(&key);
+            || ["teacher.weights", "rollout.reward", "rollout.truncated"].contains(&key);
         ensure!(
             affects_rewards,
-            "--set {item}: only vote.…, pool.…, rollout.reward and rollout.truncated affect the rewards of recorded groups"
+            "--set {item}: only vote.…, pool.…, teacher.weights, rollout.reward and rollout.truncated affect the rewards of recorded groups"
         );
     }
     let text = |key: &str, value: &str| format!("{key}={}", toml::Value::from(value));
@@ -130,7 +130,8 @@ pub(super) fn rescore(books: &Books, requested: &RunConfig, options: &RescoreOpt
     let reads_anew = answerable(own, requested)?;
     let reward = requested.rollout.reward.rule();
     let needs_texts = reads_anew || reward.reads_responses || requested.rollout.overlong_buffer > 0;
-    let same = (&requested.vote, &requested.rollout, &requested.pool) == (&own.vote, &own.rollout, &own.pool);
+    let same = (&requested.vote, &requested.rollout, &requested.pool) == (&own.vote, &own.rollout, &own.pool)
+        && requested.teacher == own.teacher;
     let relabelled = (own.pools() || requested.pools()).then(|| Relabelled::of(books, requested, same)).transpose()?;
     let all = &books.steps;
     let steps = options.steps.as_ref().map_or(all.clone(), |s| s.start.min(all.end)..s.end.min(all.end));

@@ -85,6 +85,12 @@ fn the_student_learns_a_trusted_files_labels_and_the_card_names_the_voters() {
     let train = format!("{TRAIN} --voter truth.csv --voter-weight truth=0.9");
     desk.train("run", &format!("{train} --set run.epochs=30 --set optim.learning_rate=2e-3"));
     assert_eq!(Vec::from_iter(pseudo_labels(&desk.at("run")).into_iter().flatten()), colours());
+    let changed = |share: &str| {
+        !desk
+            .output_of(&format!("ledger run rescore --set teacher.weights=['truth={share}']"))
+            .contains("\n0 rows would")
+    };
+    assert!(changed("0") && !changed("1"));
     desk.output_of("export run --to trained --dtype f32");
     let card = desk.read("trained/README.md");
     for expected in
