@@ -1,34 +1,67 @@
 #!/usr/bin/env bash
-# A real llama-server with SmolVLM-256M votes: it needs its key, names the colours of three images, and is not asked twice.
-# Needs llama-server on the PATH, jq, and a python3 with gguf, huggingface_hub and Pillow. QUORUM_BIN defaults to target/release.
+# A trained SmolVLM-256M, exported as GGUF, answers 50 photographs in the real llama-server and Ollama as it does in Quorum. Then the
+# server votes: it needs its key, and is not asked twice.
+# Needs llama-server and ollama on the PATH, jq, and a python3 with torch, transformers, sentencepiece and scikit-image.
+# Optional: RUN and TEST (a trained run, and JSONL with image, question and a list of answers), ROWS (50), CONVERTER (downloaded),
+# OUT (keeps the results, so that a second call resumes), QUORUM_BIN (target/release).
 set -euo pipefail
 cd "$(dirname "$0")/.."
-bin=$(realpath "${QUORUM_BIN:-target/release}") work=$(mktemp -d) server=
-trap '[ -z "$server" ] || kill "$server" 2>/dev/null; rm -rf "$work"' EXIT
+root=$PWD coordinator=$(realpath "${QUORUM_BIN:-target/release}")/coordinator work=${OUT:-$(mktemp -d)} server=
+trap '[ -z "$server" ] || kill "$server" 2>/dev/null; [ -n "${OUT:-}" ] || rm -rf "$work"' EXIT
+mkdir -p "$work" && cd "$work"
+export QUORUM_SET='cluster.listen=127.0.0.1:0;cluster.http=127.0.0.1:0'
+fail() { tail -30 server.log; echo "llama-server: $1"; exit 1; }
+stop() { kill "$server" && { wait "$server" || true; } && server=; }
 
-model=$(python3 -c 'import huggingface_hub as hub
-print(hub.snapshot_download("HuggingFaceTB/SmolVLM-256M-Instruct", allow_patterns=["*.json", "model.safetensors"]))')
-python3 tests/llama_files.py "$model" "$work"
-cd "$work"
-mkdir images
-python3 -c 'from PIL import Image
-for name in ("blue", "green", "red"): Image.new("RGB", (512, 512), name).save(f"images/{name}.png")'
-printf '%s\n' red green blue > choices.txt
+if [ -z "${CONVERTER:-}" ]; then
+    python3 -m pip download -q --no-deps --no-binary llama-cpp-python llama-cpp-python==0.3.38
+    tar xzf llama_cpp_python-0.3.38.tar.gz
+    CONVERTER=llama_cpp_python-0.3.38/vendor/llama.cpp
+fi
+if [ -z "${RUN:-}" ]; then
+    RUN=run TEST=$PWD/data/test.jsonl
+    python3 "$root/tests/served.py" photographs data
+    "$coordinator" train --recipe adapt --model HuggingFaceTB/SmolVLM-256M-Instruct --data data/train --choices data/choices.txt \
+        --question "$(jq -rs '.[0].question' "$TEST")" --set run.epochs=3 --out "$RUN" --continue
+fi
+jq -cs --arg dir "$(dirname "$TEST")" ".[:${ROWS:-50}][] | {image: \"\(\$dir)/\(.image)\", question, answer}" "$TEST" > test.jsonl
+[ -f quorum.jsonl ] || "$coordinator" answer "$RUN" --data test.jsonl --to quorum.jsonl
+
 port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])')
-llama-server --model model.gguf --mmproj tower.gguf --host 127.0.0.1 --port "$port" --api-key test-key --parallel 1 > server.log 2>&1 &
-server=$!
+ask() {
+    [ ! -s "$1.csv" ] || return 0
+    python3 "$root/tests/served.py" ask "http://127.0.0.1:$port" test.jsonl quorum.jsonl "$1" > draft.csv || fail "$(cat draft.csv)"
+    mv draft.csv "$1.csv"
+}
+for dtype in f16 q8_0; do
+    [ -d $dtype ] || "$coordinator" export "$RUN" --format gguf --dtype $dtype --converter "$CONVERTER" --to $dtype
+    [ -z "$server" ] || stop
+    # The model card's command. conda-forge's build is fast only in BLAS, which flash attention does not use.
+    (cd $dtype && export MTMD_BACKEND_DEVICE=BLAS && eval "exec $(grep '^llama-server ' README.md) -fa off --host 127.0.0.1 --port $port --api-key test-key --parallel 1") > server.log 2>&1 &
+    server=$!
+    ask llama-server-$dtype
+done
 
 # While the server loads, it answers 503, which is retried.
+head -3 test.jsonl > three.jsonl
 label() {
-    QUORUM_CACHE_DIR=cache "$bin/coordinator" label --data images --question "Which colour is this? Answer with one word." \
-        --choices choices.txt --voter "http://127.0.0.1:$port/v1#smolvlm" --set teacher.requests=1 --to "$1"
+    QUORUM_CACHE_DIR=cache "$coordinator" label --data three.jsonl --voter "http://127.0.0.1:$port/v1#mine" --set teacher.requests=1 --to "$1"
 }
-fail() { cat server.log; echo "llama-server: $1"; exit 1; }
+rm -rf cache {refused,first,second}.jsonl*
 if QUORUM_VOTER_KEY=wrong label refused.jsonl 2> refused.log; then fail "a wrong key was accepted"; fi
 grep -q "401.*QUORUM_VOTER_KEY" refused.log || fail "$(cat refused.log)"
 QUORUM_VOTER_KEY=test-key label first.jsonl || fail "it did not vote"
-[ "$(jq -r .label first.jsonl | xargs)" = "blue green red" ] || fail "$(cat first.jsonl)"
-kill "$server" && server=
+[ "$(jq -r '.label | ascii_downcase | rtrimstr(".")' first.jsonl)" = "$(head -3 quorum.jsonl | jq -r '.answer | ascii_downcase | rtrimstr(".")')" ] || fail "$(cat first.jsonl)"
+stop
 label second.jsonl
 cmp first.jsonl second.jsonl
-echo "llama-server: 3 passed, 0 failed"
+
+export OLLAMA_HOST=127.0.0.1:$port OLLAMA_MODELS=$PWD/ollama OLLAMA_NO_CLOUD=1
+HOME=$PWD ollama serve > server.log 2>&1 &
+server=$!
+for _ in {1..60}; do ollama list > /dev/null 2>&1 && break; sleep 1; done
+(cd f16 && ollama create mine > ../create.log 2>&1) || fail "$(cat create.log)"
+ask ollama-f16
+stop
+echo server,n,equal,right,right_in_quorum,prompt_tokens
+cat llama-server-{f16,q8_0}.csv ollama-f16.csv

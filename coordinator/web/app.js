@@ -40,13 +40,14 @@
     const step = last('step_seconds'), left = run.steps - run.committed;
     const bar = h('progress', { max: run.steps, value: run.committed });
     const list = [tile(run.committed + ' of ' + run.steps, run.live ? s.phase || 'steps' : 'steps', bar)];
-    if (last('reward_mean') !== null) list.push(tile(Q.number(last('reward_mean')), 'reward'));
-    if (last('agreement_mean') !== null) list.push(tile(Q.percent(last('agreement_mean')), 'vote agreement'));
+    if (Q.samples && last('reward_mean') !== null) list.push(tile(Q.number(last('reward_mean')), 'reward'));
+    if (Q.samples && last('agreement_mean') !== null) list.push(tile(Q.percent(last('agreement_mean')), 'vote agreement'));
     else if (last('loss') !== null) list.push(tile(Q.number(last('loss')), 'loss'));
-    if (newest) list.push(tile(Q.percent(newest.greedy), interval(newest, 'greedy') + ' held-out greedy at version ' + versions.at(-1)));
-    if (last('tokens_per_second') !== null) list.push(tile(Q.number(last('tokens_per_second')), 'tokens per second'));
+    if (newest) list.push(tile(Q.percent(newest.greedy), interval(newest, 'greedy') + ' held-out greedy ' + (versions.at(-1) ? 'at step ' + versions.at(-1) : 'at the start')));
+    if (!Q.samples && step) list.push(tile(Q.number((60 * last('samples')) / step), 'rows per minute'));
+    else if (last('tokens_per_second') !== null) list.push(tile(Q.number(last('tokens_per_second')), 'tokens per second'));
     const parts = [['sampling', 'sample'], ['waiting', 'wait'], ['training', 'train']].map(([name, key]) => [name, last(key + '_seconds')]);
-    if (step !== null && parts.every(([, v]) => v !== null)) list.push(tile(Q.number(step) + ' s', 'per step = ' + parts.map(([name, v]) => name + ' ' + Q.number(v)).join(' + ')));
+    if (Q.samples && step !== null && parts.every(([, v]) => v !== null)) list.push(tile(Q.number(step) + ' s', 'per step = ' + parts.map(([name, v]) => name + ' ' + Q.number(v)).join(' + ')));
     if (run.live) {
       list.push(tile(String(workers), workers === 1 ? 'rollout worker' : 'rollout workers'));
       list.push(tile(left > 0 && step !== null ? time(left * step) : time(s.seconds), left > 0 && step !== null ? 'training time left' : 'so far'));
@@ -56,10 +57,10 @@
 
   function verdict() {
     for (const id of ['outcome', 'verdict']) {
-      const { level, line } = run[id], box = $(id);
+      const { level, line, finding, evidence, next } = run[id], box = $(id);
       box.className = level;
       box.children[0].textContent = WORDS[level] || level;
-      box.children[1].textContent = line;
+      box.children[1].replaceChildren(finding || line, ...(finding ? [h('small', null, 'Evidence: ' + evidence), h('small', null, 'Next: ' + next)] : []));
     }
     const v = run.verdict, headline = ['starting', 'healthy'].includes(v.level) ? run.outcome : v;
     $('reasons').replaceChildren(...v.reasons.slice(1).map((r) => h('li', null, r.text)));
@@ -93,7 +94,7 @@
     $('table-section').hidden = !versions.length;
     const cell = (f, key) => h('td', { class: 'n' }, Q.percent(f[key]) + ' ' + interval(f, key));
     $('table').replaceChildren(
-      h('thead', null, h('tr', null, h('th', null, 'Version'), ...['Questions', 'Greedy', 'Mean of samples', 'Mean at low temperature', 'Vote'].map((t) => h('th', { class: 'n' }, t)))),
+      h('thead', null, h('tr', null, h('th', null, 'Step'), ...['Questions', 'Greedy', 'Mean of samples', 'Mean at low temperature', 'Vote'].map((t) => h('th', { class: 'n' }, t)))),
       h('tbody', null, ...versions.map((v) => { const f = run.evaluations[v]; return h('tr', null, h('td', null, v === 0 ? '0 (start)' : String(v)), h('td', { class: 'n' }, String(f.n)), cell(f, 'greedy'), cell(f, 'mean'), cell(f, 'mean_cool'), cell(f, 'vote')); })));
   }
 
@@ -154,11 +155,12 @@
       other.evaluations = about.evaluations || {};
       Q.add(steps, other);
       Q.runs.push(other);
+      Q.samples ||= other.columns.entropy_sampled?.some((v) => v !== null);
     }
     if (names.length < 2) return;
     Q.runs[0].name = name(names[0], 0);
     $('runs').hidden = $('pick').hidden = false;
-    $('runs').replaceChildren(...Q.runs.map((r, i) => h('i', { style: { '--k': 'var(--c' + (i + 1) + ')' } }, r.name)), 'Each chart compares its first metric. The verdict and summary above are for ' + Q.runs[0].name + '.');
+    $('runs').replaceChildren(...Q.runs.map((r, i) => h('i', { style: { '--k': 'var(--c' + (i + 1) + ')' } }, r.name)), 'Each chart compares its first metric. The outcome and summary above are for ' + Q.runs[0].name + '.');
     $('filters').elements.run.replaceChildren(...Q.runs.map((r, i) => h('option', { value: i }, r.name)));
   }
 
@@ -176,6 +178,11 @@
     const [first, steps] = await Promise.all([Q.api('run'), history]);
     if (embedded) { first.live = false; $('filters').hidden = true; }
     $('config').textContent = first.config_toml || '';
+    // Self-training and supervised runs sample nothing in their steps, so they have no rewards or votes to show.
+    Q.samples = !/^kind = "(imitation|sft)"$/m.test(first.config_toml);
+    Q.regularised = !/^beta = 0(\.0)?$/m.test(first.config_toml) || /^kind = "distillation"$/m.test(first.config_toml);
+    $('filters').elements.preset.parentElement.hidden = !Q.samples;
+    $('browsing').textContent = Q.samples ? 'Groups' : 'What was trained on';
     Q.add(steps);
     Q.runs[0].evaluations = first.evaluations || {};
     news(first);

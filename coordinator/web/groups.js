@@ -14,15 +14,19 @@
   const pool = (g) => g.answered + g.missing;
   const bar = (g) => h('div', { class: 'bar' }, ...g.clusters.map((c, i) => h('i', { style: { width: (100 * c.votes) / pool(g) + '%', background: colour(i) }, title: c.answer + ': ' + c.votes })));
   const plain = (text) => (text === null ? '(question not found)' : text.replaceAll('<image>', ' ').trim());
+  const model = (version) => (version ? 'the model of step ' + version : 'the start model');
   const form = $('filters');
   // Step and slot of the group that is open.
   let open = null;
   const path = () => (Q.runs[Number(form.elements.run.value) || 0] || Q.runs[0]).path;
 
   const item = (g) => h('button', { class: 'group', type: 'button', 'data-at': g.step + '/' + g.slot, onclick: () => Q.open(g.step, g.slot) },
-    h('div', { class: 'top' }, h('span', null, 'step ' + g.step), chip(g.outcome), h('span', null, Math.round(100 * g.agreement) + ' % agree'), g.majority === null ? null : judged(g.right),
+    ...(Q.samples ? voted(g) : labelled(g)));
+  const labelled = (g) => [h('div', { class: 'top' }, h('span', null, 'step ' + g.step), h('span', null, g.name || 'row ' + g.row), judged(g.right)),
+    h('div', { class: 'q' }, h('strong', null, g.majority === null ? 'not trained on' : g.majority), ' ', h('span', { class: 'quiet' }, plain(g.question)))];
+  const voted = (g) => [h('div', { class: 'top' }, h('span', null, 'step ' + g.step), chip(g.outcome), h('span', null, Math.round(100 * g.agreement) + ' % agree'), g.majority === null ? null : judged(g.right),
       g.missing ? h('span', null, g.missing + ' missing') : null, g.change !== null ? h('span', null, Math.round(100 * g.change) + ' % moved') : null),
-    h('div', { class: 'q' }, plain(g.question)), bar(g));
+    h('div', { class: 'q' }, plain(g.question)), bar(g)];
 
   // The address names run, filters and group; what is at its default is left out.
   function address() {
@@ -47,7 +51,7 @@
     try {
       const answer = await Q.api(path() + 'groups' + (query.size ? '?' + query : ''));
       const range = answer.from >= answer.to ? 'step ' + answer.to : 'steps ' + answer.from + '–' + answer.to;
-      found.textContent = answer.matching + ' of ' + answer.searched + ' groups in ' + range + (answer.groups.length < answer.matching ? ', the first ' + answer.groups.length + ' shown' : '')
+      found.textContent = answer.matching + ' of ' + answer.searched + (Q.samples ? ' groups in ' : ' rows in ') + range + (answer.groups.length < answer.matching ? ', the first ' + answer.groups.length + ' shown' : '')
         + (query.has('text') && !answer.whole ? '; older steps were not searched: enter a step to see them' : '');
       $('list').replaceChildren(...answer.groups.map(item));
       mark();
@@ -90,7 +94,7 @@
     h('td', { class: 'text' }, r.text === null ? '' : r.text, r.finish === 'length' ? h('span', { class: 'chip', title: 'stopped at rollout.max_new_tokens' }, 'truncated') : null));
 
   const visit = (v) => h('button', { type: 'button', 'aria-current': v.step + '/' + v.slot === open, title: OUTCOMES[v.outcome] ? OUTCOMES[v.outcome][0] : v.outcome, onclick: () => Q.open(v.step, v.slot) },
-    'version ' + v.version, bar(v), h('span', { class: 'quiet' }, (v.majority === null ? '–' : v.majority) + ' '), v.majority === null ? null : judged(v.right));
+    'step ' + v.step, bar(v), h('span', { class: 'quiet' }, (v.majority === null ? '–' : v.majority) + ' '), v.majority === null ? null : judged(v.right));
 
   const notice = (text) => h('p', { class: 'notice' }, text);
   const picture = (hash) => {
@@ -111,7 +115,7 @@
       const kept = g.responses.some((r) => r.text !== null);
       const images = g.images.map((hash, i) => h('figure', null, picture(hash), g.image_names[i] ? h('figcaption', { class: 'quiet' }, g.image_names[i]) : null));
       pane.replaceChildren(...[
-        h('div', { class: 'top quiet' }, 'step ' + g.step + ' · slot ' + g.slot + ' · row ' + g.row + (g.id ? ' · id ' + g.id : '') + ' · sampled by version ' + g.version + (g.worker ? ' · ' + g.worker : '') + ' ', chip(g.outcome)),
+        h('div', { class: 'top quiet' }, 'step ' + g.step + ' · prompt ' + g.slot + ' · row ' + g.row + (g.id ? ' · id ' + g.id : '') + (Q.samples ? ' · sampled by ' + model(g.version) : '') + (g.worker ? ' · ' + g.worker : '') + ' ', Q.samples ? chip(g.outcome) : null),
         g.system ? h('p', { class: 'question quiet' }, 'System: ' + g.system) : null,
         g.note ? notice(g.note) : h('p', { class: 'question' }, plain(g.question)),
         images.length ? h('div', { class: 'images' }, ...images) : null,
@@ -119,11 +123,12 @@
         ...(g.teacher && g.teacher.scores && g.teacher.imitated ? [] : [h('h3', null, 'Vote'), votes(g)]),
         g.teacher && !g.teacher.reason ? taught(g.teacher) : null,
         g.label === null || g.label === undefined ? null : h('p', { class: 'quiet' }, 'Label: ' + g.label + ' (not seen by training unless rollout.reward says so)'),
-        h('h3', null, 'Responses'),
+        h('h3', null, Q.samples ? 'Responses' : 'Response'),
+        Q.samples ? null : h('p', { class: 'question' }, g.responses.find((r) => r.text !== null)?.text ?? ''),
         kept ? null : h('p', { class: 'quiet' }, 'The texts of this step are no longer in the ledger; answers and rewards are.'),
-        h('div', { class: 'scroll' }, h('table', null, h('thead', null, h('tr', null, ...['#', 'Answer', 'Reward', 'Tokens', 'Log-prob', 'Text'].map((t, i) => h('th', { class: i === 0 || (i > 1 && i < 5) ? 'n' : null }, t)))),
+        Q.samples && h('div', { class: 'scroll' }, h('table', null, h('thead', null, h('tr', null, ...['#', 'Answer', 'Reward', 'Tokens', 'Log-prob', 'Text'].map((t, i) => h('th', { class: i === 0 || (i > 1 && i < 5) ? 'n' : null }, t)))),
           h('tbody', null, ...g.responses.map(response)))),
-        ...(g.visits.length > 1 ? [h('h3', null, 'This question under other versions'), h('div', { class: 'visits' }, ...g.visits.map(visit))] : [])].filter(Boolean));
+        ...(Q.samples && g.visits.length > 1 ? [h('h3', null, 'This question in other steps'), h('div', { class: 'visits' }, ...g.visits.map(visit))] : [])].filter(Boolean));
       if (!quietly && matchMedia('(max-width: 760px)').matches) pane.scrollIntoView({ behavior: 'smooth' });
     } catch (error) { pane.replaceChildren(h('p', { class: 'quiet' }, String(error.message || error))); }
   };

@@ -53,6 +53,20 @@ pub fn duration(seconds: f64) -> String {
     }
 }
 
+/// How many rows a second, a minute or an hour.
+pub fn row_rate(rows: f64, seconds: f64) -> String {
+    let each = rows / seconds.max(1e-9);
+    let (rate, unit) =
+        [(each, "s"), (60.0 * each, "min")].into_iter().find(|(rate, _)| *rate >= 1.0).unwrap_or((3600.0 * each, "h"));
+    format!("{rate:.0$} rows/{unit}", usize::from(rate < 10.0))
+}
+
+/// How far a job of `all` rows is after `seconds`, the time left and the rate.
+pub fn progress(done: u64, all: u64, seconds: f64) -> String {
+    let left = duration(seconds * all.saturating_sub(done) as f64 / done.max(1) as f64);
+    format!("{done} of {all}, {left} left, {}", row_rate(done as f64, seconds))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,5 +1,6 @@
 //! Progress of reading, for data that takes more than a second.
 
+use quorum_core::text::{count, progress, row_rate};
 use std::cell::Cell;
 use std::path::Path;
 use std::sync::OnceLock;
@@ -18,12 +19,21 @@ pub fn report_to(report: fn(&str)) {
 pub(crate) struct Progress {
     what: String,
     rows: Cell<u64>,
+    /// The number of rows, if it is known beforehand.
+    all: Option<u64>,
+    began: Instant,
     due: Cell<Instant>,
 }
 
 impl Progress {
     pub fn new(verb: &str, path: &Path) -> Self {
-        Self { what: format!("{verb} {}", path.display()), rows: Cell::new(0), due: Cell::new(Instant::now() + FIRST) }
+        let (what, began) = (format!("{verb} {}", path.display()), Instant::now());
+        Self { what, rows: Cell::new(0), all: None, began, due: Cell::new(began + FIRST) }
+    }
+
+    /// Lets it tell the time left.
+    pub fn of(self, all: Option<usize>) -> Self {
+        Self { all: all.map(|all| all as u64), ..self }
     }
 
     /// Counts a row.
@@ -42,7 +52,9 @@ impl Progress {
         self.rows.update(|rows| rows + 1);
         (now >= self.due.get()).then(|| {
             self.due.set(now + INTERVAL);
-            format!("{}: {} so far", self.what, quorum_core::text::count(self.rows.get(), "row"))
+            let (rows, seconds) = (self.rows.get(), (now - self.began).as_secs_f64());
+            let streamed = || format!("{} so far, {}", count(rows, "row"), row_rate(rows as f64, seconds));
+            format!("{}: {}", self.what, self.all.map_or_else(streamed, |all| progress(rows, all, seconds)))
         })
     }
 }
@@ -56,6 +68,11 @@ mod tests {
         let progress = Progress::new("reading", Path::new("a.csv"));
         let start = progress.due.get() - FIRST;
         let lines = [0, 1, 2, 6].map(|seconds| progress.line(start + Duration::from_secs(seconds)).unwrap_or_default());
-        assert_eq!(lines, ["", "reading a.csv: 2 rows so far", "", "reading a.csv: 4 rows so far"]);
+        assert_eq!(
+            lines,
+            ["", "reading a.csv: 2 rows so far, 2.0 rows/s", "", "reading a.csv: 4 rows so far, 40 rows/min"]
+        );
+        let known = progress.of(Some(15)).line(start + Duration::from_secs(20));
+        assert_eq!(known.unwrap(), "reading a.csv: 5 of 15, 40 s left, 15 rows/min");
     }
 }

@@ -22,6 +22,7 @@ mod response;
 mod sampling;
 mod schedule;
 mod trainer;
+pub mod trial;
 mod types;
 
 pub use alloc::tune_allocator;

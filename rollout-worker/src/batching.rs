@@ -13,10 +13,16 @@ use quorum_engine::{Decoder, Engine, GenRequest, Rollout};
 use quorum_proto::wire;
 use std::cell::RefCell;
 use std::sync::Arc;
+use std::time::Instant;
 use tokio::sync::mpsc::Receiver;
 
 /// Responses up to this many tokens end at about the same time, so the extra calls and commits of continuous batching outweigh its gain.
 const SHORT: u32 = 64;
+
+/// With responses of up to this many tokens, a CPU spends its time on the images and prompts, which gain nothing from a large batch.
+const FEW_WORDS: u32 = 16;
+/// Such a batch is answered in parts of about this many seconds, so that the run can show its progress.
+const PART_SECONDS: f64 = 4.0;
 
 /// A lease being decoded by the built-in engine. Its images are dropped, because the KV cache has all that decoding needs.
 struct Decoding {
@@ -62,11 +68,14 @@ impl Generator {
     /// Processes jobs until the channel closes.
     pub(crate) fn serve(&self, mut inbox: Receiver<Job>) {
         std::thread::scope(|scope| {
-            let (mut next, mut batch) = (None, Vec::new());
+            let (mut next, mut batch, mut part) = (None, Vec::new(), 0);
             while let Some(job) = next.take().or_else(|| inbox.blocking_recv()) {
                 let mut grants = job.tasks.iter().map(|task| &task.leased.grant);
                 let annotated = grants.any(|grant| grant.features || !grant.candidates.is_empty());
                 match (if annotated { Batching::Whole } else { self.batching() }, &self.sampler) {
+                    (Batching::Whole, Sampler::Own(engine)) if self.answers_in_parts(engine, &job) => {
+                        self.in_parts(job, &mut part)
+                    }
                     (Batching::Whole, _) => self.whole(&job.weights, job.tasks),
                     (_, Sampler::Own(engine)) => next = self.decode(engine, job, &mut batch, &mut inbox),
                     // The server does the batching. The worker's lease capacity bounds the number of these threads.
@@ -74,6 +83,26 @@ impl Generator {
                 }
             }
         });
+    }
+
+    fn answers_in_parts(&self, engine: &Engine, job: &Job) -> bool {
+        let is_short = self.config.rollout.max_new_tokens.max(self.config.eval_tokens()) <= FEW_WORDS;
+        is_short && engine.batches_continuously() && job.tasks.iter().all(|task| !task.leased.images.is_empty())
+    }
+
+    /// `size` is the number of tasks that fit in a part, going by the last one. No result depends on it.
+    fn in_parts(&self, Job { weights, mut tasks }: Job, size: &mut usize) {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        while !tasks.is_empty() {
+            // Each core gets a question, and the tasks of one question stay together, as they share its prompt.
+            let mut end = 0;
+            for (questions, same) in tasks.chunk_by(|a, b| a.leased.grant.prompt == b.leased.grant.prompt).enumerate() {
+                end += if questions < cores || end < *size { same.len() } else { 0 };
+            }
+            let began = Instant::now();
+            self.whole(&weights, tasks.drain(..end).collect());
+            *size = (PART_SECONDS * end as f64 / began.elapsed().as_secs_f64()) as usize;
+        }
     }
 
     /// Runs one batch to completion. It isolates a prompt that breaks the batch, so it is also the fallback after an error.

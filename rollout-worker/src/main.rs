@@ -11,6 +11,7 @@ use quorum_rollout_worker::worker::{Stop, run};
 use quorum_rollout_worker::{Options, WorkerError};
 use std::io::Write;
 use std::process::ExitCode;
+use std::time::Instant;
 
 fn main() -> ExitCode {
     let options = Options::parse();
@@ -32,6 +33,16 @@ fn main() -> ExitCode {
     }
 }
 
+/// Floating-point operations a second. The first product, which starts the threads, is not timed.
+fn speed([rows, inner, columns, milliseconds]: [u16; 4], threads: usize) -> f64 {
+    let (shape, mut began, mut products, mut seconds) = ([rows, inner, columns].map(usize::from), None, -1.0, 0.0);
+    quorum_engine::trial::multiply(shape, threads, || {
+        (products, seconds) = (products + 1.0, began.get_or_insert_with(Instant::now).elapsed().as_secs_f64());
+        products == 0.0 || 1000.0 * seconds < f64::from(milliseconds)
+    });
+    2.0 * shape.iter().product::<usize>() as f64 * products / seconds
+}
+
 fn start(options: Options) -> anyhow::Result<()> {
     logging::init(&options.log, "rollout-worker", "info");
     listen::raise_file_limit();
@@ -39,6 +50,10 @@ fn start(options: Options) -> anyhow::Result<()> {
     options.member.check_fabric(options.first_device())?;
     if options.check_device {
         return Ok(());
+    }
+    if !options.time_products.is_empty() {
+        let mut trials = options.time_products.as_chunks().0.iter();
+        return Ok(trials.try_for_each(|trial| writeln!(std::io::stdout(), "{}", speed(*trial, options.threads())))?);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     if options.check_engine {

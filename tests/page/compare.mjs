@@ -65,7 +65,7 @@ await inBrowser(shots, async (page, complaints, shot) => {
   await page.locator('#outcome.worse').waitFor();
   const result = JSON.parse(await second.printed);
   check(result.wins === 0 && result.losses >= SIZE - 3 && result.losses <= SIZE - 2, `the keys chose the start model: ${result.losses} losses`);
-  check((await page.locator('#outcome span').textContent()) === result.outcome.line, 'page and terminal agree: ' + result.outcome.line);
+  check((await page.locator('#outcome span').textContent()).startsWith(`${result.outcome.finding}Evidence: ${result.outcome.evidence}`), 'page and terminal agree: ' + result.outcome.finding);
   await shot('compare-result');
   check(complaints.length === 0, 'the console is silent ' + complaints.join(' | '));
 });

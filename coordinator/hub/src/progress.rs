@@ -1,6 +1,7 @@
 //! The progress of a download: what has arrived, and the line that shows it.
 
 use quorum_cluster::logging;
+use quorum_core::text::duration;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -48,10 +49,13 @@ impl Seen {
     }
 
     /// `None` while there is nothing to download.
-    fn line(&self, name: &str) -> Option<String> {
+    fn line(&self, name: &str, seconds: f64) -> Option<String> {
         let filled = self.bytes().saturating_mul(WIDTH).checked_div(self.total?)?;
         let bar: String = (0..WIDTH).map(|i| if i < filled { '#' } else { '-' }).collect();
-        Some(format!("downloading [{bar}] {} {name}", self.amount()))
+        let (rate, left) = (self.bytes() as f64 / seconds, self.total?.saturating_sub(self.bytes()) as f64);
+        let pace =
+            (seconds >= 1.0 && rate > 0.0).then(|| format!(", {:.1} MB/s, {} left", rate / 1e6, duration(left / rate)));
+        Some(format!("downloading [{bar}] {}{}: {name}", self.amount(), pace.unwrap_or_default()))
     }
 }
 
@@ -64,13 +68,15 @@ impl Progress {
 /// A bar on a terminal, which is removed on drop; elsewhere an occasional line.
 #[derive(Default)]
 pub(super) struct Bar {
+    began: Option<Instant>,
     drawn: bool,
     last_line: Option<Instant>,
 }
 
 impl Bar {
     pub fn show(&mut self, name: &str, seen: &Seen) {
-        let Some(line) = seen.line(name) else { return };
+        let seconds = self.began.get_or_insert_with(Instant::now).elapsed().as_secs_f64();
+        let Some(line) = seen.line(name, seconds) else { return };
         let terminal = console::Term::stderr();
         if terminal.is_term() && !logging::is_json() {
             logging::foot(&console::truncate_str(&line, usize::from(terminal.size().1).saturating_sub(1), ""));
@@ -97,8 +103,11 @@ mod tests {
 
     #[test]
     fn the_bar_shows_the_share_that_has_arrived() {
-        let line = |total| Seen { total, finished: 125_000_000, ..Seen::default() }.line("a/b");
-        assert_eq!(line(Some(500_000_000)).unwrap(), "downloading [#####---------------] 125 of 500 MB a/b");
+        let line = |total| Seen { total, finished: 125_000_000, ..Seen::default() }.line("a/b", 10.0);
+        assert_eq!(
+            line(Some(500_000_000)).unwrap(),
+            "downloading [#####---------------] 125 of 500 MB, 12.5 MB/s, 30 s left: a/b"
+        );
         assert_eq!((line(None), line(Some(0))), (None, None));
     }
 }

@@ -31,9 +31,9 @@ impl fmt::Display for About {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Task { purpose: kind, step, .. } = self.task;
         if kind.grades() {
-            write!(f, "evaluation of version {step}, row {} of data.test", self.row)
+            write!(f, "evaluation at step {step}, row {} of data.test", self.row)
         } else if kind == TaskKind::Teach {
-            write!(f, "the teacher's answers, version {step}, row {}", self.row)
+            write!(f, "labelling at step {step}, row {}", self.row)
         } else {
             write!(f, "step {}, row {}", step + 1, self.row)
         }

@@ -5,6 +5,7 @@ use quorum_core::text::count;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
+use std::path::Path;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -26,17 +27,31 @@ impl Level {
     }
 }
 
-/// Whether the model improved, with the evidence or a next step.
+/// Whether the model improved. `finding`, `evidence` and `next` are for people, and empty in what older releases stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
     pub level: Level,
+    /// All figures in one line.
     pub line: String,
+    #[serde(default)]
+    pub finding: String,
+    #[serde(default)]
+    pub evidence: String,
+    /// What to do now. `RUN_DIR` stands for the run until [`Outcome::in_run`] names it.
+    #[serde(default)]
+    pub next: String,
 }
 
 impl Default for Outcome {
     fn default() -> Self {
         let line = "`coordinator compare RUN_DIR --data HELD_OUT` needs no labels; a run with --test is measured after its last step";
-        Self { level: Level::NotMeasured, line: line.into() }
+        Self {
+            level: Level::NotMeasured,
+            line: line.into(),
+            finding: "nothing shows yet whether the model got better".into(),
+            evidence: "that takes questions that it has not trained on, but no labels".into(),
+            next: "measure it with coordinator compare RUN_DIR --data HELD_OUT".into(),
+        }
     }
 }
 
@@ -45,11 +60,61 @@ impl Outcome {
     pub fn of(steps: u64, gains: Option<Gains>, n: Option<u64>) -> Self {
         let Some((Gains { greedy, .. }, n)) = gains.zip(n) else { return Self::default() };
         let (steps, questions) = (count(steps, "step"), count(n, "held-out question"));
-        let line = format!("greedy accuracy changed by {greedy} points in {steps}, on {questions}");
-        match Level::of(greedy) {
-            Level::CannotTell => Self { level: Level::CannotTell, line: format!("{line}; {}", more_labels(greedy, n)) },
-            level => Self { level, line },
+        let mut outcome =
+            Self::measured(greedy, &questions, &format!("{:.0} more labelled questions", shortfall(greedy, n).0));
+        outcome.line = format!("greedy accuracy changed by {greedy} points in {steps}, on {questions}");
+        if outcome.level == Level::CannotTell {
+            outcome.line += &format!("; {}", more_labels(greedy, n));
         }
+        outcome
+    }
+
+    /// A trained model's `gain` on these `questions`, without a line. `more` is the data that would settle an unclear result.
+    pub fn measured(gain: Gain, questions: &str, more: &str) -> Self {
+        let (level, [change, low, high]) =
+            (Level::of(gain), [gain.change, gain.interval[0], gain.interval[1]].map(|x| 100.0 * x));
+        let (finding, next) = match level {
+            Level::Improved => (
+                format!("accuracy is {change:.1} points higher than the start model's"),
+                "export the model with coordinator export RUN_DIR --to DIR".into(),
+            ),
+            Level::Worse => (
+                format!("accuracy is {:.1} points lower than the start model's", -change),
+                "keep the start model; docs/troubleshooting.md lists the usual causes".into(),
+            ),
+            _ if gain.change == 0.0 => {
+                ("accuracy is the same on these questions".into(), format!("about {more} would narrow this down"))
+            }
+            _ => (
+                format!("accuracy changed by {change:+.1} points, which may be chance"),
+                format!("about {more} would show whether it is real"),
+            ),
+        };
+        let evidence = format!("on {questions}, the 95 % interval is {low:+.1} to {high:+.1} points");
+        Self { level, line: String::new(), finding, evidence, next }
+    }
+
+    /// Names the run in the next step.
+    #[must_use]
+    pub fn in_run(self, dir: &Path) -> Self {
+        Self { next: self.next.replacen("RUN_DIR", &quorum_core::shell::path(dir), 1), ..self }
+    }
+
+    /// The finding, the evidence and the next step, a line each.
+    pub fn lines(&self) -> Vec<String> {
+        match self.finding.is_empty() {
+            true => vec![self.to_string()],
+            false => vec![
+                format!("{}: {}", self.level, self.finding),
+                format!("evidence: {}", self.evidence),
+                format!("next: {}", self.next),
+            ],
+        }
+    }
+
+    /// The finding and its evidence.
+    pub fn in_brief(&self) -> String {
+        if self.finding.is_empty() { self.line.clone() } else { format!("{}; {}", self.finding, self.evidence) }
     }
 
     /// The latest of several measurements of one model. Mentions an earlier one that disagrees, so remeasuring hides nothing.
@@ -58,9 +123,11 @@ impl Outcome {
         let earlier_with =
             |level| between.iter().rev().chain([&self]).find(|one| one.level == level && level != last.level);
         match earlier_with(Level::Worse).or_else(|| earlier_with(Level::Improved)) {
-            Some(other) => {
-                Self { level: last.level, line: format!("{}. An earlier measurement said {other}", last.line) }
-            }
+            Some(other) => Self {
+                line: format!("{}. An earlier measurement said {other}", last.line),
+                evidence: format!("{}. An earlier measurement said {}", last.evidence, other.level),
+                ..last.clone()
+            },
             None => last.clone(),
         }
     }
@@ -148,5 +215,18 @@ mod tests {
         let unclear = of(&[73, 76]).to_string();
         assert!(unclear.starts_with("cannot tell: greedy accuracy changed by +3.0 [-2.1, 7.8]"), "{unclear}");
         assert!(unclear.contains("about 450 more labels"), "{unclear}");
+    }
+
+    #[test]
+    fn people_get_the_finding_the_evidence_and_the_next_step() {
+        let expected = [
+            "cannot tell: accuracy changed by +3.0 points, which may be chance",
+            "evidence: on 100 held-out questions, the 95 % interval is -2.1 to +7.8 points",
+            "next: about 450 more labelled questions would show whether it is real",
+        ];
+        assert_eq!(of(&[73, 76]).lines(), expected);
+        assert!(of(&[73, 90]).in_run("my run".as_ref()).lines()[2].ends_with("coordinator export 'my run' --to DIR"));
+        let stored: Outcome = serde_json::from_str(r#"{"level": "worse", "line": "so"}"#).unwrap();
+        assert_eq!(stored.lines(), ["worse: so"]);
     }
 }

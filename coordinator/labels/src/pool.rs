@@ -47,6 +47,14 @@ pub(super) struct Answer<'a> {
     pub responses: Vec<&'a Response>,
 }
 
+/// A note if the stage will take long for this many rows. It needs 1.5 CPU-milliseconds a row on a slow core.
+pub fn slow_note(rows: usize) -> Option<String> {
+    let seconds = 1.5e-3 * rows as f64 / std::thread::available_parallelism().map_or(1, usize::from) as f64;
+    (seconds > 5.0).then(|| {
+        format!("comparing the images of {rows} rows, which takes up to {} …", quorum_core::text::duration(seconds))
+    })
+}
+
 /// Pseudo-labels one teacher generation under `config`. `answered` must be in row order, which is preserved.
 ///
 /// # Errors

@@ -1,7 +1,7 @@
 //! The stored form of a teacher's answers to a question: their vote, the voters' ballots and a representative response. Pure.
 
 use super::scores::Scores;
-use quorum_core::pool::{PseudoLabel, Unpooled};
+use quorum_core::pool::{MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::VoteRecord;
 use serde::{Deserialize, Serialize};
@@ -154,7 +154,7 @@ impl TeacherAnswer {
             Pooled::Off => "the teacher's own answer".to_owned(),
             Pooled::Skipped(Unpooled::NoAnswer) => "the teacher gave no answer".to_owned(),
             Pooled::Skipped(Unpooled::RareQuestion) => {
-                "the teacher's own answer, as its question does not recur".to_owned()
+                format!("the teacher's own answer, as fewer than {MIN_ROWS} rows have its question")
             }
             Pooled::Skipped(Unpooled::RareAnswers) => "the teacher's own answer, as answers do not recur".to_owned(),
         };

@@ -215,7 +215,7 @@ fn those_who_spoilt_a_slot_are_barred_once_the_others_have_failed_at_it() {
     s.fail(0.0, "b", g.lease, g.fence, "no image").unwrap();
     let outcomes = [(); 3].map(|()| spoils(&mut s, 5.0, "a"));
     assert!(
-        matches!(&outcomes[2], InvalidGroupAction::Barred(why) if why.contains("teacher's questions of version 0")),
+        matches!(&outcomes[2], InvalidGroupAction::Barred(why) if why.contains("labelling with the start model")),
         "{outcomes:?}"
     );
     assert_eq!(s.members.workers().collect::<Vec<_>>(), ["b"]);

@@ -53,7 +53,7 @@ impl RunState {
             }
             // Workers cannot be late while there are no weights to sample from.
             (false, _) if self.served != Some(self.committed) => {
-                let whom = format!("version {} of the weights from the learner", self.committed);
+                let whom = format!("the learner to load {}", crate::model_after(self.committed));
                 of(whom, since(self.progress_at), step, true)
             }
             (false, true) => {

@@ -48,7 +48,7 @@ pub use learner::{CommitOutcome, PublishOutcome};
 pub use lease::{Admission, Grant, OVERTAKEN, Unusable};
 pub use meeting::{Formation, Meeting};
 pub use members::{Beat, Member, Refusal};
-pub use phase::{MISSED_HEARTBEATS, Phase, Recovered, Terms};
+pub use phase::{MISSED_HEARTBEATS, Phase, Recovered, Terms, model_after};
 pub use quorum_core::Task;
 pub use run::{Expired, Failure, RunState};
 pub use speed::Speed;

@@ -171,15 +171,20 @@ impl Phase {
     /// Describes the phase for messages and `/status`.
     pub fn describe(self) -> String {
         match self {
-            Phase::Evaluate { version } => format!("evaluating version {version}"),
-            Phase::Teach { version } => format!("version {version} answers as teacher"),
+            Phase::Evaluate { version } => format!("evaluating {}", model_after(version)),
+            Phase::Teach { version } => format!("labelling with {}", model_after(version)),
             Phase::Sample { step } => format!("sampling step {}", step + 1),
             Phase::Train { step } => format!("training step {}", step + 1),
-            Phase::Spell => "finding how the model spells answers".into(),
+            Phase::Spell => "checking the model's answer format".into(),
             Phase::Answer => "answering".into(),
             Phase::Complete => "complete".into(),
         }
     }
+}
+
+/// The model after this many steps, as messages name it.
+pub fn model_after(steps: u64) -> String {
+    if steps == 0 { "the start model".into() } else { format!("the model of step {steps}") }
 }
 
 /// State recovered from the ledger when a coordinator starts.

@@ -86,8 +86,8 @@ impl RunState {
         }
         let of = match task.purpose {
             kind if kind.is_of_step() => format!("step {}", task.step + 1),
-            TaskKind::Teach => format!("the teacher's questions of version {}", task.step),
-            _ => format!("the evaluation of version {}", task.step),
+            TaskKind::Teach => format!("the labelling with {}", crate::model_after(task.step)),
+            _ => format!("the evaluation of {}", crate::model_after(task.step)),
         };
         let (prompt_index, worker) = (task.slot, self.who(&last.worker));
         let reason = format!(

@@ -10,7 +10,7 @@ use super::doctor::DoctorOptions;
 use super::eval::EvalOptions;
 use super::export::{Dtype, ExportOptions};
 use super::extend::ExtendOptions;
-use super::help::{self, Ignored};
+use super::help::{self, ByTask, Ignored};
 use super::label::LabelOptions;
 use super::ledger::LedgerOptions;
 use super::options::RunOptions;
@@ -22,10 +22,10 @@ use clap::{Parser, Subcommand};
 use quorum_labels::sample_only::SampleOnly;
 use std::path::PathBuf;
 
-/// Improves a vision-language model on unlabelled images by training it on the majority of its own answers.
+/// Quorum improves a vision-language model on your images, without labels.
 #[derive(Debug, Parser)]
-#[command(name = "coordinator", version, max_term_width = 110, after_help = help::OVERVIEW)]
-#[command(mut_args(help::shared), mut_subcommands(|command| help::organize("", command)))]
+#[command(name = "coordinator", version, max_term_width = 110)]
+#[command(mut_args(help::shared), mut_subcommands(|command| help::organize("", command)), by_task())]
 pub struct Cli {
     // First, because reading the other fields consumes the matches.
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Train a model. Without --model, --data or --config, runs the bundled example.
+    /// Train a model on your images, or without options the bundled one.
     Train,
     /// Resume an interrupted run.
     Resume {
@@ -46,12 +46,12 @@ pub enum Command {
         #[arg(value_name = "RUN")]
         run: PathBuf,
     },
-    /// Inspect a data set.
+    /// Show how a data set is read.
     #[command(subcommand)]
     Data(DataCommand),
-    /// Check a run's settings and estimate its memory and disk use.
+    /// Check a run's settings, and estimate its time and memory.
     Plan(PlanOptions),
-    /// Check whether a model's votes give a training signal (exit status 3 if not).
+    /// Sample some votes, to see whether they give a training signal.
     Probe(ProbeOptions),
     /// Ask a model one question.
     #[command(
@@ -60,9 +60,9 @@ pub enum Command {
     Ask(AskOptions),
     /// Write a model's answer to every row of a data set.
     Answer(AnswerOptions),
-    /// Label a data set by the weighted vote of models, without training.
+    /// Label a data set by the weighted vote of models.
     Label(LabelOptions),
-    /// Check and correct the most doubtful pseudo-labels of a run, in a browser or a spreadsheet.
+    /// Correct the most doubtful labels of a run.
     Review(ReviewOptions),
     /// The child process of commands that sample without training.
     #[command(hide = true)]
@@ -84,7 +84,7 @@ pub enum Command {
     Table(TableOptions),
     /// Inspect a run's responses, votes and rewards.
     Ledger(LedgerOptions),
-    /// Check answers for equivalence, using the vote.* settings.
+    /// Check whether answers count as the same.
     #[command(group(clap::ArgGroup::new("lines").required(true).args(["pairs", "responses"])))]
     Grade {
         /// JSON lines with answers `a` and `b`, or `-` for stdin. Adds "equivalent" to each.
@@ -94,13 +94,13 @@ pub enum Command {
         #[arg(long, value_name = "FILE")]
         responses: Option<PathBuf>,
     },
-    /// Take the majority vote of groups of responses, using the vote.* settings.
+    /// Take the majority vote of groups of responses.
     Vote {
         /// JSON lines with a list of `responses` to one prompt, or `-` for stdin. Adds "extracted" and "vote".
         #[arg(long, value_name = "FILE")]
         groups: PathBuf,
     },
-    /// Export a run's checkpoint as a Hugging Face model.
+    /// Write a run's model for transformers, vLLM, llama.cpp or Ollama.
     Export(ExportOptions),
     /// Add steps to a run.
     Extend(ExtendOptions),
@@ -121,13 +121,13 @@ pub enum Command {
         /// New directory for the model.
         #[arg(long, value_name = "DIR")]
         to: PathBuf,
-        /// Number format of the weights.
+        /// Number format of the weights: bf16 or f32.
         #[arg(long, value_enum, default_value_t)]
         dtype: Dtype,
     },
-    /// Show a run's progress.
+    /// Show a running job's progress in the terminal.
     Status(StatusOptions),
-    /// Check that killing processes leaves the weights identical (exit status 4 if not).
+    /// Check that killing processes leaves the weights identical.
     Chaos(ChaosOptions),
     /// Create TLS certificates and a token for a cluster.
     Certs(CertsOptions),
@@ -169,7 +169,7 @@ pub enum Command {
         /// Shell to complete in.
         shell: clap_complete::Shell,
     },
-    /// Test this machine's GPUs, libraries and inference servers (exit status 1 on a failure).
+    /// Test this machine's GPUs, libraries and inference servers.
     Doctor(DoctorOptions),
 }
 

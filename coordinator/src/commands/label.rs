@@ -18,7 +18,7 @@ use quorum_core::{RunConfig, shell};
 use quorum_labels::fusion::Fusion;
 use quorum_labels::inputs::{Model, RunInputs};
 use quorum_labels::known::Summary;
-use quorum_labels::pool::{Labelled, pooled_and_fused};
+use quorum_labels::pool::{Labelled, pooled_and_fused, slow_note};
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_preflight::prepare::unusual::{of_choices, of_data};
 use quorum_preflight::prepare::{configuration, file_of, known, labelled_run, unlabelled_data};
@@ -144,6 +144,7 @@ fn labelled(
     let records = Vec::from_iter(run_inputs.train().records());
     let teacher_answers = panel.consult(run_inputs, &records, run, setup)?;
     let answered = Vec::from_iter(records.iter().map(|record| record.row).zip(teacher_answers));
+    slow_note(answered.len()).iter().for_each(|note| notify(note));
     let labelled = pooled_and_fused(run_inputs, &run_inputs.config, &answered)?;
     let dir = Path::new(&run_inputs.config.run.dir);
     work_dir::lock(dir, MARK).with_context(|| format!("cannot write to {}", dir.display()))?;

@@ -55,14 +55,15 @@ pub struct RunOptions {
     /// models.
     #[arg(long, value_name = "NAME")]
     pub preset: Option<String>,
-    /// Training method: mm_upt, mm_upt_lora, adapt, ensemble, grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic,
-    /// genixer or distillation. Overrides --config.
+    /// Training method: adapt for short answers that recur, ensemble with --voter, mm_upt (the default) or mm_upt_lora for long
+    /// reasoning. For comparisons: grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer, distillation.
+    /// Overrides --config.
     #[arg(long, value_name = "NAME")]
     pub recipe: Option<String>,
     /// TOML configuration file.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Set a configuration key, e.g. run.steps=3. Repeatable; overrides --config, --recipe and --short-answers.
+    /// Set a configuration key, e.g. run.steps=3. Repeatable, and overrides other options.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
     /// Rollout workers to start on this machine. With 0, training waits for a learner and workers that you start yourself.
@@ -101,13 +102,16 @@ pub struct RunOptions {
     /// Directory for passing weights to the servers. Default: the temporary directory.
     #[arg(long, value_name = "DIR")]
     pub engine_dir: Option<PathBuf>,
+    /// Directory of the run (run.dir). Default: a new one in runs/.
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
     /// Resume the run in this directory or at s3://BUCKET/PREFIX.
     #[arg(long, value_name = "RUN_DIR")]
     pub resume: Option<PathBuf>,
     /// Empty directory to restore a run from S3 into.
     #[arg(long = "run-dir", id = "restore_dir", value_name = "DIR")]
     pub run_dir: Option<PathBuf>,
-    /// Resume the run in run.dir if there is one, otherwise start it.
+    /// Resume the run in --out if there is one, otherwise start it.
     #[arg(long = "continue", conflicts_with = "resume")]
     pub go_on: bool,
     /// Keep serving the dashboard after the run ends, until SIGTERM.
@@ -274,7 +278,9 @@ impl RunOptions {
         // Insert these first, so that every other setting overrides them.
         set.splice(0..0, self.recipe.iter().map(|name| text("recipe", name)).chain(self.short_answer_settings()));
         set.extend(self.preset.iter().map(|name| text("preset", name)));
-        for (key, path) in [("model.path", &self.model), ("data.train", &self.data), ("data.test", &self.test)] {
+        for (key, path) in
+            [("model.path", &self.model), ("data.train", &self.data), ("data.test", &self.test), ("run.dir", &self.out)]
+        {
             set.extend(path.iter().map(|path| text(key, &path.to_string_lossy())));
         }
         set.extend(self.question.iter().map(|question| text("data.template", &Template::literal(question))));

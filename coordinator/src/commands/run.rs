@@ -12,6 +12,9 @@ use quorum_core::config::RunConfig;
 use quorum_core::{shell, text};
 use quorum_labels::choices::START_AGAIN;
 use quorum_labels::inputs::RunInputs;
+use quorum_model::{Arithmetic, ModelConfig};
+use quorum_preflight::plan::Model;
+use quorum_preflight::plan::time::Job;
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::{Prepared, RunRequest, configuration, prepare};
 use quorum_server::run::{Handle, RunEnd};
@@ -82,6 +85,12 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     let is_new = config.teacher.has_voters() && request.resume.is_none();
     let panel = is_new.then(|| Panel::of(&config, options)).transpose()?;
     let mut prepared = prepare(&request, config).await?;
+    if request.resume.is_none() {
+        // At once, so that the user can stop a run that would take days.
+        better_recipe(options, &request, &prepared.material)
+            .iter()
+            .for_each(|note| logging::notify(&format!("note: {note}")));
+    }
     if !voters::train::unanswered(&prepared).is_empty() {
         // Each voter's run listens at the same addresses.
         drop(sockets);
@@ -143,6 +152,19 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         conclude(&finish(&inputs, &dir)?, style);
     }
     cut_short(end, signal, &dir, &resuming(&dir, options))
+}
+
+fn better_recipe(options: &RunOptions, request: &RunRequest, inputs: &RunInputs) -> Option<String> {
+    let json = std::fs::read(std::path::Path::new(&inputs.config.model.path).join("config.json")).ok()?;
+    let shapes = ModelConfig::from_json(&json).ok().filter(|model| model.family.arithmetic > Arithmetic::Library)?;
+    let (model, test_questions) = (&Model::new(shapes, false), inputs.questions().into());
+    let on_cpus = options.engine_url.is_empty() && options.devices().are_cpus() && !inputs.config.learner.uses_torch();
+    Job { model, processor: inputs.processor()?, train: inputs.train(), test_questions }.better_recipe(
+        request,
+        &inputs.config,
+        on_cpus,
+        None,
+    )
 }
 
 /// Timeout for the final copy to the mirror. `notice` is the time that a preempted run has left, in seconds.
@@ -220,7 +242,7 @@ pub(super) fn begun(request: &RunRequest) -> anyhow::Result<Option<PathBuf>> {
     let dir = PathBuf::from(&config.run.dir);
     let named = quorum_core::config::load(request.config.as_deref(), &request.set).is_ok_and(|c| !c.run.dir.is_empty());
     if !named {
-        return Err(anyhow!("--continue needs a run directory: give --set run.dir=DIR"));
+        return Err(anyhow!("--continue needs a run directory: give --out DIR"));
     }
     Ok(RunDir::begun(&dir)?.then_some(dir))
 }
@@ -230,7 +252,7 @@ async fn from_mirror(options: &RunOptions, request: &mut RunRequest) -> anyhow::
     let Some(text) = request.resume.as_ref().and_then(|r| r.to_str()).filter(|r| Bucket::looks_like(r)) else {
         return match &options.run_dir {
             Some(_) => Err(anyhow!(
-                "--run-dir is only for resuming from s3://BUCKET/PREFIX; to name the directory of a new run, use --set run.dir=DIR"
+                "--run-dir is only for resuming from s3://BUCKET/PREFIX; to name the directory of a new run, use --out DIR"
             )),
             None => Ok(()),
         };

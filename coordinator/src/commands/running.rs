@@ -53,6 +53,12 @@ pub(super) fn begin(
     let page = install_metrics()?;
     let (grpc, http) = (sockets.grpc.local_addr()?, sockets.http.local_addr()?);
     show_start(&progress, &prepared, grpc, http);
+    let shown = Arc::downgrade(&progress);
+    tokio::spawn(async move {
+        while shown.upgrade().map(|progress| progress.tick()).is_some() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    });
     let Prepared { material: inputs, ledger, dir, recovery, run_id, epoch, .. } = prepared;
     let weights = WeightStore::new(inputs.config.rollout.max_lag);
     // Locate the child executables first, so that a missing one fails before the run starts.

@@ -17,7 +17,7 @@ pub(super) fn status(options: &StatusOptions) -> anyhow::Result<ExitCode> {
     let status = asking.ask();
     match status.as_ref().err().and_then(|e| e.downcast_ref::<Finished>()) {
         Some(Finished { status, .. }) if options.json => super::print::show(&format!("{status:#}\n"))?,
-        Some(Finished { outcome: Some(outcome), .. }) => quorum_cluster::logging::notify(&outcome.to_string()),
+        Some(Finished { outcome: Some(outcome), .. }) => quorum_cluster::logging::notify(&outcome.lines().join("\n")),
         _ => {}
     }
     let status = status?;

@@ -81,6 +81,8 @@ impl Subject {
         let export = ExportOptions {
             run_dir: run_dir.clone(),
             to: export_dir.join("model"),
+            format: Default::default(),
+            converter: None,
             dtype: Dtype::F32,
             step: Some(row.steps),
             adapter: false,

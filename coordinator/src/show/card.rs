@@ -48,6 +48,10 @@ pub struct Facts {
     pub fusion: Option<Fusion>,
     /// What a person's labels did, in a run that had any.
     pub known_labels: Option<Summary>,
+    /// Whether the prior correction, the neighbours and the selection each applied to any row, if that is known.
+    pub pool_steps: Option<[bool; 3]>,
+    /// For GGUF files: the commands that serve them with llama.cpp and Ollama.
+    pub served: Option<[String; 2]>,
     /// Whether the model takes images.
     pub images: bool,
     /// The directory holds low-rank adapters instead of a whole model.
@@ -83,8 +87,14 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     front_matter(&mut out, &base, config, facts);
     let base = markdown(&base);
     let _ = writeln!(out, "# {base}, trained with Quorum\n");
-    let Outcome { level, line } = facts.outcome();
-    let _ = writeln!(out, "Result: **{level}** ({line}).\n\n{}\n", method(config));
+    let outcome = facts.outcome();
+    let _ = writeln!(
+        out,
+        "Result: **{}**: {}.\n\n{}\n",
+        outcome.level,
+        outcome.in_brief(),
+        method(config, facts.pool_steps)
+    );
     let _ = writeln!(
         out,
         "**Licence: the same as the base model's.** This is a derivative of {base}; its licence and terms of use hold, and those of the data below. \
@@ -116,7 +126,11 @@ pub(crate) fn rounding(config: &RunConfig, facts: &Facts) -> Option<String> {
 
 fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts) {
     let task = if facts.images { "image-text-to-text" } else { "text-generation" };
-    let library = if facts.adapter { "peft" } else { "transformers" };
+    let library = match (facts.adapter, &facts.served) {
+        (true, _) => "peft",
+        (_, Some(_)) => "gguf",
+        _ => "transformers",
+    };
     let _ = writeln!(
         out,
         "---\nlibrary_name: {library}\npipeline_tag: {task}\nbase_model: {}",
@@ -141,8 +155,8 @@ fn front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts)
     let _ = writeln!(out, "---\n");
 }
 
-/// A YAML or Python string.
-fn quoted(text: &str) -> String {
+/// A string literal of YAML, Python, Jinja or Go.
+pub(crate) fn quoted(text: &str) -> String {
     quorum_cluster::foreign::inert(&serde_json::Value::from(text).to_string())
 }
 
@@ -165,8 +179,8 @@ fn results(out: &mut String, config: &RunConfig, facts: &Facts) {
     if let Some(loss) = rounding(config, facts) {
         let _ = writeln!(out, "**Warning:** {loss}.\n");
     }
-    for Outcome { level, line } in &facts.compared {
-        let _ = writeln!(out, "Compared with the base model: **{level}** ({line}).\n");
+    for outcome in &facts.compared {
+        let _ = writeln!(out, "Compared with the base model: **{}**: {}.\n", outcome.level, outcome.in_brief());
     }
     let (Some(before), Some(after)) = (&facts.before, &facts.after) else {
         if facts.compared.is_empty() {
@@ -266,7 +280,7 @@ fn provenance(out: &mut String, config: &RunConfig, facts: &Facts) {
     let rows = [
         ("weights_sha256 of what was trained, before it was saved", &facts.weights_sha256),
         ("saved as", &facts.dtype),
-        ("the same of version 0, before training", &facts.start_sha256),
+        ("the same before training", &facts.start_sha256),
         ("base model, BLAKE3 of its files", &facts.model_files),
         ("configuration digest", &facts.config_digest),
         ("steps", &steps),
@@ -289,6 +303,12 @@ fn limits(out: &mut String, config: &RunConfig) {
             out,
             "The training signal was the voters' answers, not correctness: the model learns their errors, too, and their licences and terms of \
              use may apply to it. Check it on questions of your own before use."
+        );
+    } else if config.imitates() && config.rollout.reward.rule().by_vote {
+        let _ = writeln!(
+            out,
+            "The training signal was the model's own pseudo-labels, not correctness: where they are wrong, training reinforces the error. \
+             Check it on questions of your own before use."
         );
     } else if config.objective.kind.uses_rewards() && config.rollout.reward.rule().by_vote {
         let _ = writeln!(

@@ -9,6 +9,7 @@ use quorum_core::text;
 use quorum_core::text::duration;
 use quorum_labels::evaluate::EvalMetrics;
 use quorum_labels::outcome::Outcome;
+use quorum_scheduler::Phase;
 use quorum_store::record::text::thousands;
 use serde_json::Value;
 
@@ -21,7 +22,8 @@ pub(crate) fn screen(status: &Value, width: usize, height: usize) -> Vec<String>
     let text = |key: &str| status.get(key).and_then(Value::as_str).unwrap_or_default();
     let seconds = status.get("seconds").and_then(Value::as_f64).unwrap_or(0.0);
     let mut lines = vec![format!("run {} · {} · {}", text("run_id"), inert(text("run_dir")), duration(seconds))];
-    lines.extend(outcome(status).iter().flat_map(|outcome| wrapped(&inert(&outcome.to_string()), width)));
+    lines
+        .extend(outcome(status).iter().flat_map(Outcome::lines).take(2).flat_map(|line| wrapped(&inert(&line), width)));
     lines.extend(wrapped(&judgement(status), width));
     let reasons = status.pointer("/verdict/reasons").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     let more = reasons.iter().skip(1).filter_map(|r| r.get("text")?.as_str());
@@ -118,9 +120,10 @@ fn doing(status: &Value) -> String {
         (all > 0).then(|| format!(", {} of {all}", all.saturating_sub(open)))
     };
     let done = done().unwrap_or_default();
-    let step = number("/doing/step").unwrap_or(1);
+    let (step, version) = (number("/doing/step").unwrap_or(1), number("/doing/version").unwrap_or(0));
     match status.pointer("/doing/phase").and_then(Value::as_str) {
-        Some("evaluate") => format!("evaluating version {}{done}", number("/doing/version").unwrap_or(0)),
+        Some("evaluate") => Phase::Evaluate { version }.describe() + &done,
+        Some("teach") => Phase::Teach { version }.describe() + &done,
         Some("sample") => format!("sampling step {step}{done}"),
         Some("train") => format!("training step {step}"),
         Some("complete") => "complete".into(),
@@ -141,7 +144,7 @@ fn waiting(status: &Value) -> Option<String> {
 fn pace(status: &Value) -> Option<Vec<String>> {
     let metrics = status.get("last_step").filter(|m| !m.is_null())?;
     let get = |key: &str| status.pointer(&format!("/pace/{key}")).and_then(Value::as_f64);
-    Some(step_metrics(metrics, get("tokens_per_second")?, get("seconds_left")?))
+    Some(step_metrics(metrics, [get("step_seconds")?, get("seconds_left")?], get("tokens_per_second")?))
 }
 
 /// Where the time of the newest step went.
@@ -159,7 +162,7 @@ fn newest_evaluation(status: &Value) -> Option<String> {
 
 /// The table of members, header first.
 fn fleet(status: &Value, width: usize) -> Vec<String> {
-    const HEAD: [&str; 8] = ["process", "role", "device", "version", "leases", "groups", "tokens/s", "last seen"];
+    const HEAD: [&str; 8] = ["process", "role", "device", "weights", "prompts", "groups", "tokens/s", "last seen"];
     let mut rows = vec![HEAD.map(str::to_owned)];
     rows.extend(members(status).iter().map(row));
     let mut widths: [usize; 8] =
@@ -208,7 +211,7 @@ mod tests {
             "doing": {"phase": "sample", "step": 8}, "tasks": {"all": 64, "open": 60},
             "pace": {"tokens_per_second": 2400.0, "seconds_left": 65.0, "step_seconds": 5.0,
                 "sample_seconds": 3.0, "wait_seconds": 0.25, "train_seconds": 1.75},
-            "last_step": {"reward_mean": 0.25, "agreement_mean": 0.75},
+            "last_step": {"reward_mean": 0.25, "agreement_mean": 0.75, "entropy_sampled": 1.0, "votes_used": 10},
             "verdict": {"level": "watch", "line": "responses shrank", "reasons": [{"text": "responses shrank"}, {"text": "a second one"}]},
             "evaluations": {"0": eval_metrics(0.5), "12": eval_metrics(0.6), "6": eval_metrics(0.1)},
             "members": [member("learner-0", "learner"), member("worker-0", "rollout_worker"), member("worker-1", "rollout_worker")],
@@ -229,17 +232,17 @@ mod tests {
             "Watch  responses shrank\n  a second one\n",
             "step 7/20 ━━━━━━━━━╌",
             "sampling step 8, 4 of 64",
-            "reward 0.250  agreement 0.750  1 min 5 s left  2400 tok/s",
+            "reward 0.250  agreement 0.750  1 min 5 s left  2.0 rows/s  2400 tok/s",
             "newest step 5.0 s = sampling 3.0 s + waiting 0.2 s + training 1.8 s",
-            "version 12 on 10 held-out questions: greedy 60.0 % [0.0, 100.0]  mean 50.0 % [",
-            "worker-1   rollout worker  cpu, avx512 and more        7       2      31      1234    0 s ago",
+            "the model of step 12 on 10 held-out questions: greedy 60.0 % [0.0, 100.0]  mean 50.0 % [",
+            "worker-1   rollout worker  cpu, avx512 and more        7        2      31      1234    0 s ago",
         ];
         expected.iter().for_each(|w| assert!(text.contains(w), "{w}: {text}"));
         let learner = lines.iter().find(|l| l.starts_with("learner-0")).unwrap();
         assert_eq!(learner.matches('–').count(), 3, "{learner}");
         let narrow = screen(&status(), 80, 50);
         assert!(narrow.iter().all(|l| measure_text_width(l) <= 80), "{narrow:#?}");
-        assert!(narrow.last().unwrap().contains("cpu, a… ") && narrow.last().unwrap().ends_with("ago"), "{narrow:#?}");
+        assert!(narrow.last().unwrap().contains("cpu, … ") && narrow.last().unwrap().ends_with("ago"), "{narrow:#?}");
         assert!(narrow.iter().any(|l| l.trim_start().ends_with("vote 50.0 % [0.0, 100.0]")), "{narrow:#?}");
         let low = screen(&status(), 80, 12);
         assert_eq!(low.len(), 12);
@@ -260,7 +263,7 @@ mod tests {
         assert_eq!(news(&now), news(&later));
         later["committed"] = 8.into();
         assert_ne!(news(&now), news(&later));
-        let line = "step 7/20  sampling step 8, 4 of 64  reward 0.250  agreement 0.750  1 min 5 s left  2400 tok/s  2 workers  Watch  responses shrank";
+        let line = "step 7/20  sampling step 8, 4 of 64  reward 0.250  agreement 0.750  1 min 5 s left  2.0 rows/s  2400 tok/s  2 workers  Watch  responses shrank";
         assert_eq!(sentence(&now), line);
     }
 }

@@ -3,9 +3,11 @@
 use super::line::{bar, columns, wrapped};
 use super::print::print;
 use quorum_cluster::logging::{flush, foot, is_json, line};
-use quorum_core::text::{count, duration};
+use quorum_core::TaskKind;
+use quorum_core::text::{count, duration, row_rate};
+use quorum_core::vote::Outcome;
 use quorum_labels::evaluate::EvalMetrics;
-use quorum_scheduler::{Phase, Waiting};
+use quorum_scheduler::{Phase, Waiting, model_after};
 use quorum_store::record::text::{json_line, lost, thousands};
 use quorum_store::record::{Event, Observer};
 use serde_json::{Value, json};
@@ -55,6 +57,8 @@ impl Style {
 
 /// Minimum interval between plain progress lines in a long phase.
 const QUIET: Duration = Duration::from_secs(15);
+/// A phase that takes longer than this shows its progress.
+const BRIEF: Duration = Duration::from_secs(5);
 
 /// Waits shorter than this many seconds are not reported, because local processes need a moment to start.
 const PATIENT: f64 = 3.0;
@@ -66,14 +70,14 @@ struct Shown {
     drawn: Option<Instant>,
     phase: Option<Phase>,
     last_line: Instant,
-    /// When the phase began; `tokens` counts the tokens generated since.
     phase_began: Instant,
-    tokens: u64,
     /// Tasks of the phase: done, all.
     tasks: (usize, usize),
     /// Tasks done before the phase's clock started. `unit` is the number of tasks displayed as one.
     done_before: Option<usize>,
     unit: usize,
+    /// Whether a task has finished since the last line.
+    is_fresh: bool,
     /// Mean seconds per task in this phase.
     each: Option<f64>,
     /// Committed and total steps. `step_metrics` holds the newest step's formatted metrics.
@@ -99,10 +103,10 @@ impl Progress {
             phase: None,
             last_line: now,
             phase_began: now,
-            tokens: 0,
             tasks: (0, 0),
             done_before: None,
             unit: 1,
+            is_fresh: false,
             each: None,
             steps: (0, 0),
             step_metrics: Vec::new(),
@@ -110,6 +114,18 @@ impl Progress {
             url: String::new(),
         };
         Self { style, shown: Mutex::new(shown) }
+    }
+
+    /// Shows the progress that has not been shown yet. Call it about once a second: answers arrive in bursts, and only the end of one gives a fair rate.
+    pub(crate) fn tick(&self) {
+        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_first = shown.last_line <= shown.phase_began && shown.phase_began.elapsed() > BRIEF;
+        if self.style == Style::Plain && shown.is_fresh && (is_first || shown.last_line.elapsed() > QUIET) {
+            report(&mut shown);
+        }
+        if shown.drawn.is_some() {
+            self.draw(&mut shown);
+        }
     }
 
     /// Removes the bar, so that what is printed next stands alone.
@@ -187,8 +203,7 @@ impl Progress {
     fn phase(&self, shown: &mut Shown, phase: Phase) {
         shown.phase = Some(phase);
         shown.phase_began = Instant::now();
-        shown.tokens = 0;
-        (shown.tasks, shown.done_before, shown.each) = ((0, 0), None, None);
+        (shown.tasks, shown.done_before, shown.each, shown.is_fresh) = ((0, 0), None, None, false);
         if self.style == Style::Plain && phase.asks() {
             line(&format!("{} …", phase.describe()));
         }
@@ -198,25 +213,22 @@ impl Progress {
         self.draw(shown);
     }
 
-    fn progress(&self, shown: &mut Shown, done: usize, all: usize, tokens: u64) {
-        shown.tokens += tokens;
+    fn progress(&self, shown: &mut Shown, done: usize, all: usize) {
         shown.tasks = (done, all);
         let before = *shown.done_before.get_or_insert(done.saturating_sub(1));
-        let last = done == all && shown.phase == Some(Phase::Answer);
-        if self.style == Style::Plain && (last || shown.last_line.elapsed() > QUIET) {
-            shown.last_line = Instant::now();
-            let what = shown.phase.map(Phase::describe).unwrap_or_default();
-            line(&format!("{what}: {}", pace(shown).join(", ")));
-        }
         if done == all || shown.drawn.is_none_or(|at| at.elapsed() > FRAME) {
             self.draw(shown);
         }
         // Update the estimate after drawing: answers come in batches, and the first of a batch would be charged the time of all.
         shown.each = Some(shown.phase_began.elapsed().as_secs_f64() / done.saturating_sub(before).max(1) as f64);
+        shown.is_fresh = true;
+        if self.style == Style::Plain && done == all && shown.phase == Some(Phase::Answer) {
+            report(shown);
+        }
     }
 
     fn step(&self, shown: &mut Shown, step: u64, steps: u64, step_metrics: Vec<String>) {
-        shown.last_line = Instant::now();
+        (shown.last_line, shown.is_fresh) = (Instant::now(), false);
         shown.steps = (step + 1, steps);
         if self.style == Style::Plain {
             line(&format!("step {}/{steps}  {}", step + 1, step_metrics.join("  ")));
@@ -249,6 +261,12 @@ impl Progress {
     }
 }
 
+/// Prints how far the phase is.
+fn report(shown: &mut Shown) {
+    (shown.last_line, shown.is_fresh) = (Instant::now(), false);
+    line(&format!("{}: {}", shown.phase.map(Phase::describe).unwrap_or_default(), pace(shown).join(", ")));
+}
+
 /// The line at the foot of the terminal.
 fn drawn(shown: &Shown, width: usize) -> String {
     if let Some(waiting) = &shown.waiting {
@@ -263,7 +281,9 @@ fn drawn(shown: &Shown, width: usize) -> String {
         }
         _ => {
             let doing = match shown.phase {
-                Some(Phase::Sample { step }) if all > 0 => format!("sampling step {}: {done} of {all}", step + 1),
+                Some(Phase::Sample { step }) if all > 0 => {
+                    format!("sampling step {}: {}", step + 1, pace(shown).join(", "))
+                }
                 Some(Phase::Train { step }) => format!("training step {}", step + 1),
                 _ => String::new(),
             };
@@ -273,18 +293,15 @@ fn drawn(shown: &Shown, width: usize) -> String {
     }
 }
 
-/// How far the phase is, the time left and the token rate.
+/// How far the phase is, the time left and the rate.
 fn pace(shown: &Shown) -> Vec<String> {
+    // An evaluation has several tasks for each question.
+    let unit =
+        if matches!(shown.phase, Some(Phase::Evaluate { .. })) { TaskKind::EVALUATION.len() } else { shown.unit };
     let (done, all) = shown.tasks;
-    let left = shown.each.map(|each| format!("{} left", duration(each * all.saturating_sub(done) as f64)));
-    // Scoring generates no tokens.
-    let estimates =
-        left.into_iter().flat_map(|left| [Some(left), (rate(shown) >= 0.5).then(|| tok(rate(shown)))]).flatten();
-    std::iter::once(format!("{} of {}", done / shown.unit, all / shown.unit)).chain(estimates).collect()
-}
-
-fn rate(shown: &Shown) -> f64 {
-    shown.tokens as f64 / shown.phase_began.elapsed().as_secs_f64().max(1e-3)
+    let left = |each: f64| format!("{} left", duration(each * all.saturating_sub(done) as f64));
+    let estimates = shown.each.into_iter().flat_map(|each| [left(each), row_rate(1.0, each * unit as f64)]);
+    std::iter::once(format!("{} of {}", done / unit, all / unit)).chain(estimates).collect()
 }
 
 /// The terminal width minus one, because some terminals wrap on writing to the last column.
@@ -310,9 +327,14 @@ impl Observer for Progress {
         }
         match event {
             Event::Phase(phase) => self.phase(&mut shown, *phase),
-            Event::Progress { done, all, tokens } => self.progress(&mut shown, *done, *all, *tokens),
-            Event::Step { step, steps, metrics, tokens_per_second, seconds_left, .. } => {
-                self.step(&mut shown, *step, *steps, step_metrics(metrics, *tokens_per_second, *seconds_left));
+            Event::Progress { done, all, .. } => self.progress(&mut shown, *done, *all),
+            Event::Step { step, steps, metrics, seconds, tokens_per_second, seconds_left, .. } => {
+                self.step(
+                    &mut shown,
+                    *step,
+                    *steps,
+                    step_metrics(metrics, [*seconds, *seconds_left], *tokens_per_second),
+                );
             }
             Event::Waiting(waiting) => self.waiting(&mut shown, waiting.as_ref()),
             Event::Evaluated { version, figures: eval_metrics } => self.print(&evaluated(*version, eval_metrics)),
@@ -323,22 +345,25 @@ impl Observer for Progress {
     }
 }
 
-/// Formats a step's line of metrics.jsonl, most important metric first. `left` is in seconds.
-pub(super) fn step_metrics(metrics: &Value, rate: f64, left: f64) -> Vec<String> {
+/// Formats a step's line of metrics.jsonl, most important metric first, with its seconds, the run's seconds left and its tokens a second.
+pub(super) fn step_metrics(metrics: &Value, [seconds, left]: [f64; 2], tokens: f64) -> Vec<String> {
     // A step may have no value for a metric.
-    let number = |key: &str, digits: usize| match metrics.get(key).and_then(Value::as_f64) {
-        Some(value) => format!("{value:.digits$}"),
-        None => "–".into(),
-    };
-    // A supervised step has no vote.
-    let mut parts = match metrics.get("agreement_mean") {
-        Some(_) => {
-            vec![format!("reward {}", number("reward_mean", 3)), format!("agreement {}", number("agreement_mean", 3))]
-        }
-        None => vec![format!("loss {}", number("loss", 4))],
-    };
-    parts.extend([format!("{} left", duration(left)), tok(rate)]);
-    parts
+    let value = |key: &str| metrics.get(key).and_then(Value::as_f64);
+    let number = |key: &str, digits: usize| value(key).map_or("–".into(), |value| format!("{value:.digits$}"));
+    let left = format!("{} left", duration(left));
+    // Only a step that samples has rewards and votes of its own.
+    if metrics.get("entropy_sampled").is_none() {
+        return vec![format!("loss {}", number("loss", 4)), left, row_rate(value("samples").unwrap_or(0.0), seconds)];
+    }
+    let rows = Outcome::ALL.iter().filter_map(|outcome| value(&format!("votes_{}", outcome.label()))).sum();
+    let (reward, agreement) = (number("reward_mean", 3), number("agreement_mean", 3));
+    vec![
+        format!("reward {reward}"),
+        format!("agreement {agreement}"),
+        left,
+        row_rate(rows, seconds),
+        format!("{} tok/s", thousands(tokens)),
+    ]
 }
 
 /// Formats the breakdown of a step's seconds; `[sampling, waiting, training]` sum to `step`.
@@ -346,15 +371,12 @@ pub(super) fn spent(step: f64, [sampling, waiting, training]: [f64; 3]) -> Strin
     format!("newest step {step:.1} s = sampling {sampling:.1} s + waiting {waiting:.1} s + training {training:.1} s")
 }
 
-fn tok(rate: f64) -> String {
-    format!("{} tok/s", thousands(rate))
-}
-
 pub(super) fn evaluated(version: u64, f: &EvalMetrics) -> String {
     let percent =
         |value: f64, [low, high]: [f64; 2]| format!("{:.1} % [{:.1}, {:.1}]", 100.0 * value, 100.0 * low, 100.0 * high);
     format!(
-        "version {version} on {} held-out questions: greedy {}  mean {}  mean at low temperature {}  vote {}",
+        "{} on {} held-out questions: greedy {}  mean {}  mean at low temperature {}  vote {}",
+        model_after(version),
         f.n,
         percent(f.greedy, f.greedy_interval),
         percent(f.mean, f.mean_interval),
@@ -380,16 +402,26 @@ mod tests {
         assert!(text.contains("learner --coordinator http://127.0.0.1:7070") && !text.contains('━'), "{text}");
         assert!(measure(&drawn(&shown, 79)) <= 79);
         shown.waiting = None;
-        assert_eq!(drawn(&shown, 79), "evaluating version 0");
-        (shown.tasks, shown.tokens) = ((3, 4), 100);
+        assert_eq!(drawn(&shown, 79), "evaluating the start model");
+        shown.tasks = (9, 12);
         assert!(drawn(&shown, 79).contains("━╌") && drawn(&shown, 79).contains("3 of 4"), "{}", drawn(&shown, 79));
         shown.phase = Some(Phase::Sample { step: 0 });
-        shown.steps = (0, 20);
+        (shown.steps, shown.tasks) = ((0, 20), (3, 4));
         assert!(drawn(&shown, 79).starts_with("step 0/20 ╌") && drawn(&shown, 79).ends_with("sampling step 1: 3 of 4"));
-        shown.step_metrics = step_metrics(&json!({"agreement_mean": 0.75, "reward_mean": 0.25}), 12_345.0, 7300.0);
+        shown.step_metrics =
+            step_metrics(&json!({"agreement_mean": 0.75, "reward_mean": 0.25}), [2.0, 7300.0], 12_345.0);
         for width in [40, 60, 79, 200] {
             assert!(measure(&drawn(&shown, width)) <= width);
         }
+    }
+
+    #[test]
+    fn a_step_shows_only_what_its_method_did() {
+        let mut metrics = json!({"agreement_mean": 0.9, "reward_mean": 1.0, "loss": 0.25, "samples": 4, "votes_used": 3, "votes_tie": 1});
+        assert_eq!(step_metrics(&metrics, [8.0, 70.0], 2.0), ["loss 0.2500", "1 min 10 s left", "30 rows/min"]);
+        (metrics["entropy_sampled"], metrics["samples"]) = (1.0.into(), 40.into());
+        let expected = ["reward 1.000", "agreement 0.900", "1 min 10 s left", "2.0 rows/s", "80 tok/s"];
+        assert_eq!(step_metrics(&metrics, [2.0, 70.0], 80.0), expected);
     }
 
     fn measure(text: &str) -> usize {

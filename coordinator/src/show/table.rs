@@ -2,9 +2,8 @@
 
 use super::line::wrapped;
 use super::report::Report;
-use quorum_core::text::count;
+use quorum_core::text::{count, duration};
 use quorum_labels::evaluate::{EvalMetrics, Gain, Gains};
-use quorum_labels::outcome::Level;
 use std::fmt::Write;
 
 /// Width at which prose is wrapped, in columns.
@@ -28,7 +27,8 @@ pub(crate) fn cell(metrics: &EvalMetrics, get: fn(&EvalMetrics) -> (f64, [f64; 2
 
 /// The table as text.
 pub fn table(report: &Report) -> String {
-    let mut out = wrapped(&report.outcome.to_string(), WIDTH).join("\n") + "\n\n";
+    let outcome = report.outcome.clone().in_run(report.run_dir.as_ref());
+    let mut out = Vec::from_iter(outcome.lines().iter().flat_map(|line| wrapped(line, WIDTH))).join("\n") + "\n\n";
     // Writing to a String cannot fail.
     if let (Some(before), Some(after)) = (&report.eval.before, &report.eval.after) {
         let _ = writeln!(out, "held-out accuracy, % [95 % interval], n = {}", after.n);
@@ -55,10 +55,10 @@ pub fn table(report: &Report) -> String {
     }
     let _ = writeln!(
         out,
-        "{}, {}, {:.0} s",
+        "{}, {}, {}",
         count(report.steps, "step"),
         count(report.samples, "response"),
-        report.seconds
+        duration(report.seconds)
     );
     if !report.extended_from.is_empty() {
         let from: Vec<String> = report.extended_from.iter().map(u64::to_string).collect();
@@ -67,7 +67,7 @@ pub fn table(report: &Report) -> String {
     if report.groups_used == Some(0.0) {
         let _ = writeln!(
             out,
-            "nothing was learned: no group in any step had a majority to reward;\nmetrics.jsonl counts why (votes_…)"
+            "nothing was learned: no question in any step had a pseudo-label;\nmetrics.jsonl counts why (votes_…)"
         );
     }
     write_skipped(&mut out, report);
@@ -78,9 +78,6 @@ pub fn table(report: &Report) -> String {
     let _ = writeln!(out, "metrics        {}/metrics.jsonl", report.run_dir);
     if !report.checkpoint.is_empty() {
         let _ = writeln!(out, "checkpoint     {}/{}", report.run_dir, report.checkpoint);
-        if report.outcome.level == Level::NotMeasured {
-            let _ = writeln!(out, "measure        coordinator compare {word} --data HELD_OUT");
-        }
         let _ = writeln!(out, "export         coordinator export {word} --to DIR");
     }
     out

@@ -201,7 +201,7 @@ fn a_plan_needs_no_weights_and_starts_nothing() {
     let text = String::from_utf8(out.stdout).unwrap();
     assert_eq!(out.status.code(), Some(0), "{text}");
     assert!(
-        text.contains("neither tokenizer.json") && text.contains("tokens are assumed") && text.contains("verdict"),
+        text.contains("neither tokenizer.json") && text.contains("tokens are assumed") && text.contains("this machine"),
         "{text}"
     );
 }

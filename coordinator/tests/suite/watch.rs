@@ -32,7 +32,7 @@ fn lonely_run(dir: &Path, more: &[&str]) -> Child {
 fn texts(output: &Output) -> (String, String) {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let stderr = text(&output.stderr);
-    let lines = stderr.split_inclusive('\n').filter(|line| !line.ends_with(" rows so far\n"));
+    let lines = stderr.split_inclusive('\n').filter(|line| !line.contains(" rows/"));
     (text(&output.stdout), lines.collect())
 }
 
@@ -73,7 +73,7 @@ fn a_bar_in_a_pipe_is_lines_without_colour_and_logs_are_quiet() {
     assert!(!stderr.contains(['\x1b', '\r']), "{stderr:?}");
     assert!(lines[0].starts_with("run directory") && lines[1].contains("training questions"), "{stderr}");
     assert!(lines[2].starts_with("preset digits: "), "{stderr}");
-    assert!(lines[3].starts_with("evaluating version 0"), "{stderr}");
+    assert!(lines[3].starts_with("evaluating the start model"), "{stderr}");
     assert!(lines.len() == 5 && lines[4].starts_with("error: "), "{stderr}");
 }
 

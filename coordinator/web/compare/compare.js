@@ -26,7 +26,8 @@
     if (outcome) {
       $('outcome').className = outcome.level;
       $('outcome').children[0].textContent = WORDS[outcome.level];
-      $('outcome').children[1].textContent = outcome.line;
+      const small = (textContent) => Object.assign(document.createElement('small'), { textContent });
+      $('outcome').children[1].replaceChildren(outcome.finding, small('Evidence: ' + outcome.evidence), small('Next: ' + outcome.next));
     }
   }
 

@@ -249,9 +249,9 @@ fn early(points: &[Point], summary: Option<String>) -> String {
 
 /// Summarises the change in agreement in one line. Accuracy is reported with the run's outcome instead.
 fn good_news(head: &[Point], tail: &[Point], config: &RunConfig) -> Option<String> {
-    let whose = if config.imitates() { "the teacher's agreement" } else { "agreement" };
-    match trend::pair(head, tail, |p| p.agreement) {
-        Some((a, b)) => Some(format!("{whose} {} → {}", percent(a), percent(b))),
+    // In self-training, the votes were cast beforehand and say nothing about the steps.
+    match trend::pair(head, tail, |p| p.agreement).filter(|_| !config.imitates()) {
+        Some((a, b)) => Some(format!("agreement {} → {}", percent(a), percent(b))),
         None => mean(tail, |p| p.length).map(|length| format!("responses of {length:.0} tokens")),
     }
 }

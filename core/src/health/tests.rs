@@ -100,7 +100,7 @@ fn a_teacher_is_told_of_as_one() {
     let points = line(40, &unanimous, &unanimous);
     assert!(assess_default(&points, &[]).reasons.iter().any(|r| r.rule == "unanimous"));
     let health = super::assess(&points, &[], &imitating);
-    assert!(health.level == Level::Healthy && health.line.contains("the teacher's agreement"), "{health:?}");
+    assert!(health.level == Level::Healthy && !health.line.contains("agreement"), "{health:?}");
     let tie = with(outcomes("tie", 120.0));
     let health = super::assess(&line(40, &tie, &tie), &[], &imitating);
     assert!(health.line.contains("teacher.samples") && health.reasons[0].keys[0] == "teacher.samples", "{health:?}");

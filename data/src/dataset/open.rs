@@ -42,6 +42,7 @@ impl Dataset {
         Template::check(&options.template).map_err(|e| DataError::Template { reason: e.to_string() })?;
         let (progress, source) = (Progress::new("reading", path), source::find(path, options)?);
         let is_image_folder = source::is_images(&source.files);
+        let progress = progress.of(is_image_folder.then_some(source.files.len()));
         let data = Self { options: Box::new(options.clone()), is_image_folder, ..Self::absent(path) };
         let mut all =
             Gathered { data, rows: 0, labels: Vec::new(), notes: Notes::default(), progress, named: HashSet::new() };

@@ -88,7 +88,7 @@ fn what_the_teacher_of_another_run_answered_is_learned_as_if_it_were_ones_own() 
     let learned = Cluster::fresh(&second, 1, &[&set[..], &[&of]].concat()).finish(LIMIT);
     assert!(end_state(&learned, &second) == end_state(&original, &first));
     let log = |dir: &Path| std::fs::read_to_string(format!("{}.log", dir.display())).expect("a log");
-    let teacher_line = "version 0 answers as teacher";
+    let teacher_line = "labelling with the start model";
     assert!(
         log(&first).contains(teacher_line) && !log(&second).contains(teacher_line),
         "nobody was asked again: {}",

@@ -71,7 +71,7 @@ fn a_run_is_asked_what_it_paid_and_would_have_paid() {
     assert!(right.contains(" 0.0 %") && right.ends_with(" %") && !right.ends_with(" 0.0 %"), "{short}");
 
     let shown = stdout_of(&ledger(&dir, &["show", "1", "0"]));
-    assert!(shown.starts_with("step 1, slot 0: row ") && shown.contains("\nresponse 0: "), "{shown}");
+    assert!(shown.starts_with("step 1, prompt 0: row ") && shown.contains("\nresponse 0: "), "{shown}");
     let row = shown.split("row ").nth(1).unwrap().split(' ').next().unwrap();
     let found = stdout_of(&ledger(&dir, &["find", "--question", &format!("row {row}"), "--step", "1"]));
     assert_eq!(found.lines().count(), 2, "a head and one group: {found}");

@@ -18,7 +18,9 @@ fn every_prompt_is_trained_once_and_no_token_is_older_than_the_lag() {
     for (step, prompt_index) in (1..=12u64).flat_map(|step| (0..10).map(move |prompt_index| (step, prompt_index))) {
         let line = ["ledger", dir.to_str().unwrap(), "show", &step.to_string(), &prompt_index.to_string()];
         let shown = String::from_utf8(coordinator(&line).output().unwrap().stdout).unwrap();
-        let number = |rest: &str| rest.split([' ', ',']).next().unwrap().parse::<u64>().unwrap();
+        let shown = shown.replacen("answered by the start model", "version 0", 1);
+        let shown = shown.replacen("answered by the model of step", "version", 1);
+        let number = |rest: &str| rest.split([' ', ',', '\n']).next().unwrap().parse::<u64>().unwrap();
         let versions: Vec<u64> = shown.split(", version ").skip(1).map(number).collect();
         let oldest = step.saturating_sub(3);
         assert!(versions[0] == oldest && versions[1..].iter().all(|v| (oldest + 1..step).contains(v)), "{shown}");

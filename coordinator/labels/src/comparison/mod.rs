@@ -112,11 +112,17 @@ impl Tally {
         if self.differing == 0 {
             return "only other rows could show a change".into();
         }
-        let (more, size) = shortfall(self.gain_at(look + 1), self.judged);
+        let size = shortfall(self.gain_at(look + 1), self.judged).1;
+        format!("about {} would show a change of {:.1} points", self.more(look), 100.0 * size)
+    }
+
+    /// The further judgements and rows that [`Self::advice`] asks for.
+    pub fn more(&self, look: u32) -> String {
+        let more = shortfall(self.gain_at(look + 1), self.judged).0;
         let beyond = more - (self.differing - self.judged) as f64;
-        let rows = (beyond * self.rows as f64 / self.differing as f64 / 10.0).ceil() * 10.0;
+        let rows = (beyond * self.rows as f64 / self.differing.max(1) as f64 / 10.0).ceil() * 10.0;
         let rows = if rows > 0.0 { format!(" and {rows:.0} more rows") } else { String::new() };
-        format!("about {more:.0} more judgements{rows} would show a change of {:.1} points", 100.0 * size)
+        format!("{more:.0} more judgements{rows}")
     }
 }
 

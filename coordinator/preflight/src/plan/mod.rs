@@ -14,8 +14,10 @@ mod shapes;
 #[cfg(test)]
 mod tests;
 mod text;
+pub mod time;
 mod torch;
 mod training;
+mod work;
 
 pub use batch::{Amounts, batch};
 pub use disk::{Disk, disk};
@@ -107,6 +109,13 @@ pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
     }
     if let Some(model) = model {
         resources(&mut plan, &found, model, setting);
+    }
+    if let (Some(model), Some(processor), Some(train), true) = (model, processor, train, plan.mistakes.is_empty()) {
+        let job = time::Job { model, processor, train, test_questions: plan.test_questions };
+        let on_cpus =
+            setting.room.is_none() && !setting.served && setting.devices.are_cpus() && !config.learner.uses_torch();
+        plan.time = plan.prompts.as_ref().filter(|_| on_cpus).and_then(|prompts| job.time(config, prompts));
+        plan.notes.splice(..0, job.better_recipe(request, config, on_cpus, plan.time.as_ref()));
     }
     plan
 }

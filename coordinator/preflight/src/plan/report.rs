@@ -7,6 +7,7 @@ use super::gpus::GpuPlan;
 use super::machine::Machine;
 use super::prompts::Prompts;
 use super::shapes::Parts;
+use super::time::TimePlan;
 use serde::Serialize;
 
 /// The model's parameter counts.
@@ -64,4 +65,6 @@ pub struct Plan {
     pub memory: Option<MemoryPlan>,
     pub gpus: Option<GpuPlan>,
     pub disk: Option<DiskPlan>,
+    /// Only for the built-in engine on this machine's CPUs.
+    pub time: Option<TimePlan>,
 }

@@ -2,6 +2,7 @@
 
 use super::batch::Amounts;
 use super::gpus::{GpuPlan, OnGpu};
+use super::time::{TimePlan, about};
 use super::{DiskPlan, Footprint, MemoryPlan, ModelPlan, Plan, Prompts, Spread};
 use quorum_core::text::{hanging, plural};
 use quorum_store::record::text::{grouped, millions};
@@ -74,6 +75,9 @@ pub fn text(plan: &Plan, width: usize) -> String {
     }
     if let Some(disk) = &plan.disk {
         disk_text(&mut out, disk);
+    }
+    if let Some(time) = &plan.time {
+        time_text(&mut out, time);
     }
     if !plan.notes.is_empty() {
         let _ = writeln!(out, "notes");
@@ -170,18 +174,30 @@ fn batch_text(out: &mut Sheet, b: &Amounts, questions: u64) {
     );
     line(out, "steps", format!("{} = {}", grouped(b.steps), count(b.optimizer_steps, "optimiser step")));
     line(out, "epochs over the data", format!("{:.2}", b.epochs));
-    let evaluated = format!("{} of {} × 3", count(b.evaluations, "evaluation"), count(questions, "question"));
-    let some = |n: u64, whom: &str| if n == 0 { String::new() } else { format!("{} for {whom}, ", grouped(n)) };
-    let beside = some(b.teacher_leases, "the teacher") + &some(b.anchor_leases, "anchors");
-    line(
-        out,
-        "leases",
-        format!(
-            "{} for training, {beside}{} for {evaluated}",
-            grouped(b.training_leases),
-            grouped(b.evaluation_leases)
-        ),
-    );
+    for (name, rows) in [("labelled beforehand", b.teacher_leases), ("asked as anchors", b.anchor_leases)] {
+        if rows > 0 {
+            line(out, name, count(rows, "question"));
+        }
+    }
+    if b.evaluations > 0 {
+        line(out, "evaluations", format!("{} of {}", grouped(b.evaluations), count(questions, "question")));
+    }
+    let _ = writeln!(out);
+}
+
+fn time_text(out: &mut Sheet, time: &TimePlan) {
+    let _ = writeln!(out, "time on this machine, from a short trial, with an empty cache");
+    for (name, seconds) in &time.phases {
+        // A voter's name may be long.
+        let (name, whose) =
+            name.split_once(' ').map_or((&**name, String::new()), |(name, whose)| (name, format!(" ({whose})")));
+        line(out, name, about(*seconds) + &whose);
+    }
+    let range =
+        if about(time.seconds).starts_with("about") { "" } else { ", from short responses to those at the limit" };
+    let without =
+        if time.uncounted.is_empty() { String::new() } else { format!(", without {}", time.uncounted.join(", ")) };
+    line(out, "all together", format!("{}{range}{without}", about(time.seconds)));
     let _ = writeln!(out);
 }
 
@@ -209,7 +225,7 @@ fn memory_text(out: &mut Sheet, m: &MemoryPlan) {
         (false, true) => "does not fit in the memory that is currently free",
         (false, false) => "does not fit",
     };
-    line(out, "verdict", status);
+    line(out, "this machine", status);
     if !m.remedies.is_empty() {
         let _ = writeln!(out, "  what would help");
         for r in &m.remedies {

@@ -57,7 +57,7 @@ pub fn stored(dir: &Path) -> Result<Stored, PrepareError> {
     let cut_off = || {
         let quoted_dir = quorum_core::shell::path(dir);
         PrepareError::Unfit(format!(
-            "run directory {quoted_dir} was interrupted before its run began; start it with `--set run.dir={quoted_dir}`"
+            "run directory {quoted_dir} was interrupted before its run began; start it with `--out {quoted_dir}`"
         ))
     };
     let History { meta, steps, .. } = match Ledger::inspect(&path) {

@@ -45,6 +45,11 @@ pub struct Devices {
 }
 
 impl Devices {
+    /// Whether everything runs on the CPU engine.
+    pub fn are_cpus(&self) -> bool {
+        self.workers.iter().chain(&self.learner).all(|device| device == "cpu")
+    }
+
     /// The devices of worker `i` of `n`: every n-th one, or a shared one if there are too few.
     pub fn of_worker(&self, n: usize, i: usize) -> Vec<String> {
         dealt(&self.workers, n, i)

@@ -315,7 +315,7 @@ impl Actor {
             }
         }
         if let Some(example) = (before == Some(Phase::Spell)).then(|| self.inputs.spelled_example()).flatten() {
-            self.observed.note(format!("choices are scored as the model spells them, such as {example:?}"));
+            self.observed.note(format!("the model answers in the form {example:?}"));
         }
         if let Err(error) = self.pool().await {
             return self.fail(error.to_string()).await;

@@ -6,7 +6,7 @@ use quorum_core::pool::{Alone, MIN_ROWS, PseudoLabel, Unpooled};
 use quorum_core::text::count;
 use quorum_labels::inputs::NoSuchTask;
 use quorum_labels::known::Summary;
-use quorum_labels::pool::{Labelled, pooled_and_fused};
+use quorum_labels::pool::{Labelled, pooled_and_fused, slow_note};
 use quorum_labels::scores::low_coverage;
 use quorum_labels::teacher_answer::{Pooled, TeacherAnswer};
 use quorum_scheduler::Phase;
@@ -26,13 +26,14 @@ impl Actor {
                 continue;
             }
             let inputs = self.inputs.clone();
+            slow_note(answered.len()).into_iter().for_each(|note| self.observed.note(note));
             let answers = tokio::task::spawn_blocking(move || pooled_and_fused(&inputs, &inputs.config, &answered));
             let labelled =
                 answers.await.map_err(|e| NoSuchTask::new(format!("the pool stage ended abnormally: {e}")))??;
             self.ledger.commit(pool_writes(version, &labelled)?).await?;
             let Labelled { lessons: answers, fusion, known } = labelled;
             self.forgive_stall();
-            let messages = fusion.iter().flat_map(voters::lines).chain(notes(version, &answers));
+            let messages = fusion.iter().flat_map(voters::lines).chain(notes(&answers));
             messages.chain(known.iter().flat_map(Summary::lines)).for_each(|note| self.observed.note(note));
             answers.into_iter().for_each(|(row, answer)| self.inputs.teacher.add(version, row, answer));
         }
@@ -41,14 +42,17 @@ impl Actor {
 }
 
 /// Messages that summarise the stage, and the rows for which parts of it were disabled.
-fn notes(version: u64, answers: &[(u64, TeacherAnswer)]) -> Vec<String> {
+fn notes(answers: &[(u64, TeacherAnswer)]) -> Vec<String> {
     let rows = |is: &dyn Fn(&TeacherAnswer) -> bool| answers.iter().filter(|(_, answer)| is(answer)).count() as u64;
     let labelled = |is: &dyn Fn(&PseudoLabel<String>) -> bool| rows(&|answer| answer.pseudo_label().is_some_and(is));
     let mut notes = vec![format!(
-        "pseudo-labels (version {version}): {} of {} kept; the pool changed the answer of {}",
+        "pseudo-labels: {} of {} kept for training{}",
         rows(&TeacherAnswer::is_trained_on),
         answers.len(),
-        rows(&|answer| answer.is_trained_on() && answer.is_overruled())
+        match rows(&|answer| answer.is_trained_on() && answer.is_overruled()) {
+            0 => String::new(),
+            changed => format!("; the prior correction and similar images changed {changed}"),
+        }
     )];
     let skipped = |why| rows(&|answer| answer.pool == Some(Pooled::Skipped(why)));
     let (all, own) = ("prior, neighbours and selection are", "; each keeps its own answer");

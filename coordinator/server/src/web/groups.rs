@@ -257,6 +257,7 @@ fn summary(source: &Source, row: &GroupRow, vote: &VoteRecord, question: Option<
         "version": row.version,
         "worker": row.worker,
         "question": question,
+        "name": source.inputs.training_record(row.prompt).and_then(|r| r.id.as_ref().or(r.images.first()?.path.as_ref())),
         "outcome": vote.outcome.label(),
         "agreement": vote.agreement,
         "margin": vote.margin,

@@ -27,7 +27,10 @@ impl Needle {
             return true;
         }
         let holds = |text: &str| text.to_lowercase().contains(&self.text);
-        let is_named = |path: &str| std::path::Path::new(&path.to_lowercase()).ends_with(&self.text);
+        let is_named = |path: &str| {
+            let path = std::path::PathBuf::from(path.to_lowercase());
+            path.ends_with(&self.text) || path.with_extension("").ends_with(&self.text)
+        };
         record.is_some_and(|r| holds(&r.question) || r.id.as_deref().is_some_and(|id| id.to_lowercase() == self.text))
             || record.is_some_and(|r| r.images.iter().filter_map(|image| image.path.as_deref()).any(is_named))
             || vote.clusters.iter().any(|c| holds(&c.example) || holds(&c.key))

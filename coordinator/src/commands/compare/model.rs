@@ -62,7 +62,8 @@ pub(super) fn judge(judge: Judge, mut sample: Sample) -> anyhow::Result<Sample> 
         }
         if let Some((pair, why)) = undecided.first() {
             let size = sample.pairs().len();
-            let outcome = format!("no verdict on {} of {size} rows; row {}: {why}", undecided.len(), pair.record.row);
+            let outcome =
+                format!("no clear reply on {} of {size} rows; row {}: {why}", undecided.len(), pair.record.row);
             ensure!(
                 undecided.len() * UNDECIDED <= size,
                 "{outcome}; take another --judge-model, one that accepts images"

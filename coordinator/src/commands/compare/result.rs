@@ -54,9 +54,15 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
     let tally = Tally::of(of.rows, of.pairs.len(), sample.judgements());
     let look = sample.is_finished().then(|| record(run_dir, of, sample, tally)).transpose()?;
     let unfinished = || {
-        let line =
-            format!("{} of {} judgements are made; the same command goes on", tally.judged, sample.pairs().len());
-        Outcome { level: Level::NotMeasured, line }
+        let made = format!("{} of {} judgements are made", tally.judged, sample.pairs().len());
+        let (finding, next) = ("the sample is not finished".into(), "repeat the command to go on".into());
+        Outcome {
+            level: Level::NotMeasured,
+            line: format!("{made}; the same command goes on"),
+            finding,
+            evidence: made,
+            next,
+        }
     };
     let accuracy = |right: fn(&Judgement) -> bool| {
         let scores = Vec::from_iter(of.labelled.iter().map(|judgement| f64::from(u8::from(right(judgement)))));
@@ -69,7 +75,7 @@ pub(super) fn conclude(run_dir: &Path, of: &Comparison, sample: &Sample) -> anyh
     };
     let [start_answers, candidate_answers] = of.files.clone();
     Ok(Found {
-        outcome: look.map_or_else(unfinished, |look| outcome(of, &sample.judged, tally, look)),
+        outcome: look.map_or_else(unfinished, |look| outcome(of, &sample.judged, tally, look).in_run(run_dir)),
         gain: look.map(|look| tally.gain_at(look)),
         wins: look.map(|_| tally.wins),
         losses: look.map(|_| tally.losses),
@@ -166,14 +172,27 @@ fn outcome(of: &Comparison, judged: &Judged, tally: Tally, look: u32) -> Outcome
     let repeated = count(of.repeated as u64, "repeated row");
     parts.extend((of.repeated > 0).then(|| format!("identical rows count once, which leaves out {repeated}")));
     parts.extend((look > 1).then(|| format!("the interval is widened, because this is look {look} at these models")));
-    let level = Level::of(gain);
-    parts.extend((level == Level::CannotTell).then(|| tally.advice(look)));
-    Outcome { level, line: parts.join("; ") }
+    let questions = count(tally.rows, if of.checkpoint.is_some() { "held-out question" } else { "training question" });
+    let mut outcome = Outcome::measured(gain, &questions, &tally.more(look));
+    outcome.evidence = [&[outcome.evidence], &parts[1..]].concat().join("; ");
+    parts.extend((outcome.level == Level::CannotTell).then(|| tally.advice(look)));
+    if of.checkpoint.is_none() {
+        outcome.finding.insert_str(0, "the pseudo-labels' ");
+    }
+    match outcome.level {
+        _ if tally.differing == 0 => outcome.next = tally.advice(look),
+        Level::Improved if of.checkpoint.is_none() => {
+            outcome.next = "train on them with --set teacher.run=RUN_DIR".into()
+        }
+        Level::Worse if of.checkpoint.is_none() => outcome.next = "correct them with coordinator review RUN_DIR".into(),
+        _ => {}
+    }
+    Outcome { line: parts.join("; "), ..outcome }
 }
 
 impl Found {
     pub fn text(&self) -> String {
-        let mut out = hanging("", &self.outcome.to_string(), 4, WIDTH) + "\n";
+        let mut out = String::from_iter(self.outcome.lines().iter().map(|line| hanging("", line, 4, WIDTH))) + "\n";
         let candidate = if self.step.is_some() { "trained model" } else { "pseudo-labels" };
         // Writing to a String cannot fail.
         for (name, accuracy) in [("start model", self.start_accuracy), (candidate, self.candidate_accuracy)] {

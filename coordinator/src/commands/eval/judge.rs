@@ -63,7 +63,7 @@ fn parse_judgement(reply: &str) -> Option<bool> {
     of(text.rsplit(['\n', ':']).next()?).or_else(|| of(text.split(['\n', ',', '.']).next()?))
 }
 
-/// Why a reachable judge gave no verdict on a response, e.g. a content filter or a reply in prose.
+/// Why a reachable judge gave no clear reply on a response, e.g. a content filter or a reply in prose.
 pub(in crate::commands) struct Undecided(pub String);
 
 pub(in crate::commands) struct Judge {
@@ -124,7 +124,8 @@ impl Judge {
         let undecided: Vec<_> =
             answers.iter().zip(&judgements).filter_map(|(a, v)| Some((a.row, v.as_ref().err()?))).collect();
         if let Some((row, Undecided(why))) = undecided.first() {
-            let outcome = format!("no verdict on {} of {} responses; row {row}: {why}", undecided.len(), answers.len());
+            let outcome =
+                format!("no clear reply on {} of {} responses; row {row}: {why}", undecided.len(), answers.len());
             ensure!(undecided.len() * UNDECIDED <= answers.len(), "{outcome}; take another --judge-model");
             quorum_cluster::logging::notify(&format!("{outcome}; the rules grade these"));
         }

@@ -4,36 +4,41 @@
 mod table;
 
 use super::options::RunOptions;
-use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Parser};
-use table::{GROUPS, Usage, names};
+use table::{FIRST_EXAMPLE, GROUPS, TASKS, Usage, names};
 
 /// Ends the top-level help.
-pub(super) const OVERVIEW: &str = "\
-Without a command, coordinator trains, but starts no local processes unless --workers is given.
-Run `coordinator COMMAND --help` for a command's own options.
+const OVERVIEW: &str = "\
+Run `coordinator COMMAND --help` for a command's options. Without a command,
+coordinator trains, but starts no local processes unless --workers is given.";
 
-Example:
-  coordinator train";
-
-/// The commands that the top-level help lists last, under a heading of their own.
-const RESEARCH: [&str; 4] = ["table", "synthesize", "peers", "chaos"];
-
-/// Parses the command line like [`Parser::parse`], and adds to the help the second heading of commands that clap lacks.
+/// Parses the command line like [`Parser::parse`].
 pub fn parse_or_exit<Cli: Parser>() -> Cli {
-    Cli::try_parse().unwrap_or_else(|error| {
-        let help =
-            if console::colors_enabled() { error.render().ansi().to_string() } else { error.render().to_string() };
-        let first = format!("  {} ", RESEARCH[0]);
-        let begins_research = |line: &&str| console::strip_ansi_codes(line).starts_with(&first);
-        let Some(line) = help.lines().find(begins_research).filter(|_| error.kind() == ErrorKind::DisplayHelp) else {
-            error.exit()
-        };
-        let heading = console::style("Research commands:").bold().underlined();
-        let printed = super::print::styled(&help.replacen(line, &format!("\n{heading}\n{line}"), 1));
-        std::process::exit(printed.is_err().into())
-    })
+    Cli::parse()
+}
+
+/// Gives the top-level help several headings of commands, which clap lacks.
+pub(super) trait ByTask {
+    fn by_task(self) -> Self;
+}
+
+impl ByTask for Command {
+    fn by_task(self) -> Self {
+        let (heading, literal) = (*self.get_styles().get_header(), *self.get_styles().get_literal());
+        let mut help = "{about}\n\n{usage-heading} coordinator COMMAND [OPTIONS]\n".to_owned();
+        for (at, (task, commands)) in TASKS.into_iter().enumerate() {
+            help += &format!("\n{heading}{task}:{heading:#}\n");
+            for command in commands.split(' ').filter_map(|name| self.find_subcommand(name)) {
+                let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+                help += &format!("  {literal}{:<12}{literal:#} {about}\n", command.get_name());
+            }
+            if at == 0 {
+                help += &format!("\n{heading}Example:{heading:#}\n{FIRST_EXAMPLE}\n");
+            }
+        }
+        self.help_template(format!("{help}\n{OVERVIEW}"))
+    }
 }
 
 /// Hidden flag of child processes. They get all of their parent's hardware options, so unused ones are no mistake.
@@ -62,10 +67,6 @@ fn shared_options() -> Vec<(&'static str, Arg)> {
 pub(super) fn organize(parent: &str, mut command: Command) -> Command {
     let path = format!("{parent} {}", command.get_name()).trim().to_owned();
     let Some(usage) = Usage::of(&path) else { return command };
-    if let Some(position) = RESEARCH.iter().position(|name| *name == path) {
-        // clap's own `help` command is at 999.
-        command = command.display_order(1000 + position);
-    }
     for (name, arg) in shared_options() {
         if command.get_arguments().any(|own| own.get_id() == arg.get_id()) {
             continue;

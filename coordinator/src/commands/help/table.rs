@@ -11,13 +11,27 @@ const MONITORING: &str = "progress trace otlp exec-on-step";
 /// Used by every sub-command.
 const ALWAYS: &str = "log";
 
-/// The headings of the help, in order, with their options.
+/// The headings of the top-level help, with their commands. The first is the main path, in order.
+pub const TASKS: [(&str, &str); 7] = [
+    ("From a folder of images to a model", "plan train resume compare export"),
+    ("Label images without training", "label review"),
+    ("Get and measure answers", "ask answer eval"),
+    ("Look at a run", "status view report ledger"),
+    ("Check before a run", "data config probe doctor"),
+    ("Manage runs and clusters", "extend rewind import certs completions"),
+    ("Research commands", "table synthesize peers chaos grade vote"),
+];
+pub const FIRST_EXAMPLE: &str = "  coordinator train --model HuggingFaceTB/SmolVLM-256M-Instruct --data photos \\
+      --question 'Which fruit is this?' --choices choices.txt \\
+      --voter google/siglip2-base-patch16-224 --out runs/mine";
+
+/// The headings of a command's help, in order, with their options.
 pub const GROUPS: [(&str, &[&str]); 6] = [
     ("Model and data", &[INPUTS, VOTERS]),
     ("Configuration", &[SETTINGS]),
     ("Hardware", &[SAMPLING, LEARNER]),
     ("Inference servers", &[SERVERS]),
-    ("Run control", &["resume run-dir continue", LIFETIME]),
+    ("Run control", &["out resume run-dir continue", LIFETIME]),
     ("Logging", &[MONITORING, ALWAYS]),
 ];
 
@@ -53,9 +67,9 @@ pub fn names(lists: &'static [&'static str]) -> impl Iterator<Item = &'static st
 const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     (
         "train",
-        &[INPUTS, VOTERS, SETTINGS, SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING, "continue"],
+        &[INPUTS, VOTERS, SETTINGS, SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING, "out continue"],
         &["resume run-dir"],
-        "train --model my-model --data questions.jsonl --set run.dir=runs/mine",
+        "train --recipe adapt --model my-model --data photos --question 'Which fruit is this?' --out runs/mine",
     ),
     (
         "resume",
@@ -67,8 +81,8 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     ("data show", &[INPUTS, SETTINGS], &[], "data show --model my-model --data questions.jsonl --limit 3"),
     (
         "plan",
-        &[INPUTS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
-        &[VOTERS, "resume answers-only insecure engine-launch"],
+        &[INPUTS, VOTERS, SETTINGS, SAMPLING, LEARNER, "engine-url"],
+        &["out resume answers-only insecure engine-launch"],
         "plan --model my-model --data questions.jsonl --device 8xH100-80GB",
     ),
     (
@@ -93,7 +107,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
         "label",
         &["model data question short-answers choices insecure progress", VOTERS, SETTINGS, SAMPLING, SERVERS],
         &["test"],
-        "label --voter google/siglip2-base-patch16-224 --data photos --choices choices.txt --to labels.csv",
+        "label --voter google/siglip2-base-patch16-224 --data photos --question 'What is this?' --choices choices.txt --to labels.csv",
     ),
     ("review", &["data"], &[], "review labels.csv.run"),
     (
@@ -128,7 +142,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     ("ledger export", &["data"], &[], "ledger runs/mine export --parquet responses.parquet"),
     ("grade", &["short-answers", SETTINGS], &["resume"], "grade --pairs pairs.jsonl --set vote.notation=common"),
     ("vote", &["short-answers", SETTINGS], &["resume"], "vote --groups groups.jsonl"),
-    ("export", &[], &[], "export runs/mine --to trained --dtype f32"),
+    ("export", &[], &[], "export runs/mine --to trained --format gguf"),
     (
         "extend",
         &["set", SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING],
@@ -141,7 +155,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     (
         "chaos",
         &[INPUTS, SETTINGS, SAMPLING, LEARNER],
-        &[VOTERS, "resume answers-only engine-url"],
+        &[VOTERS, "out resume answers-only engine-url"],
         "chaos --workers 2 --set run.steps=20 --kills 10",
     ),
     ("certs", &[], &[], "certs certs --host coordinator.example"),
@@ -150,7 +164,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     (
         "config",
         &[INPUTS, VOTERS, SETTINGS],
-        &["ranks resume answers-only insecure"],
+        &["out ranks resume answers-only insecure"],
         "config --explain rollout.group_size",
     ),
     (

@@ -63,14 +63,18 @@ pub(super) fn list(books: &Books, options: &FindOptions) -> anyhow::Result<Strin
     if found.is_empty() && !more {
         return Ok(format!("no such group in {}\n", count(books.steps.end, "step")));
     }
-    let mut out =
-        format!("{:>6} {:>5} {:>7}  {:<15} {:>9}  answer, question\n", "step", "slot", "row", "outcome", "agreement");
+    let mut out = format!(
+        "{:>6} {:>6} {:>7}  {:<15} {:>9}  answer, image, question\n",
+        "step", "prompt", "row", "outcome", "agreement"
+    );
     for Found { step, slot: prompt_index, row, outcome, agreement, answer, question } in found {
         let answer = excerpt(answer.as_deref().unwrap_or("(none)"));
-        let question = excerpt(question.unwrap_or("(question unavailable)"));
+        let image = books.inputs.training_record(row).and_then(|record| books.images(record));
+        let question = image.map_or_else(String::new, |name| excerpt(&name) + "  ")
+            + &excerpt(question.unwrap_or("(question unavailable)"));
         writeln!(
             out,
-            "{step:>6} {prompt_index:>5} {row:>7}  {outcome:<15} {:>7.0} %  {answer}  {question}",
+            "{step:>6} {prompt_index:>6} {row:>7}  {outcome:<15} {:>7.0} %  {answer}  {question}",
             100.0 * agreement
         )?;
     }

@@ -8,6 +8,7 @@ use quorum_core::text::count;
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::VoteRecord;
 use quorum_labels::teacher_answer::TeacherAnswer;
+use quorum_scheduler::model_after;
 use std::fmt::Write;
 
 // Writing to a String cannot fail.
@@ -21,9 +22,13 @@ pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Resu
     let entry =
         Entry::read(row.with_context(|| format!("there is no group in slot {prompt_index} of step {step} (yet)"))?)?;
     let mut out = format!(
-        "step {step}, slot {prompt_index}: row {} of the data, version {}{}\n",
+        "step {step}, prompt {prompt_index}: row {} of the data, answered by {}{}\n",
         entry.row,
-        entry.version,
+        if books.inputs.config.teacher.has_voters() && books.inputs.config.imitates() {
+            "the voters".into()
+        } else {
+            model_after(entry.version)
+        },
         if entry.worker.is_empty() { String::new() } else { format!(", sampled by {}", entry.worker) }
     );
     match books.inputs.training_record(entry.row) {
@@ -42,6 +47,12 @@ pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Resu
         return Ok(out);
     }
     votes(&mut out, books, &entry);
+    if books.inputs.config.imitates() {
+        for taught in entry.responses.iter().flatten().filter(|_| !entry.rewards.is_empty()) {
+            lines(&mut out, "\ntrained on: ", &taught.text);
+        }
+        return Ok(out);
+    }
     if entry.responses.is_none() {
         line!(
             out,
@@ -50,8 +61,7 @@ pub(super) fn group(books: &Books, step: u64, prompt_index: u32) -> anyhow::Resu
     }
     for (i, answer) in entry.vote.answers().into_iter().enumerate() {
         let completion = entry.response(i);
-        // Self-training does not store log-probs.
-        let logprob = completion.filter(|_| !books.inputs.config.imitates()).map(Completion::logprob);
+        let logprob = completion.map(Completion::logprob);
         response(&mut out, (i, answer), entry.reward(i), completion, logprob);
     }
     Ok(out)
@@ -67,12 +77,16 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
         if config.rewards_by_own_vote() { Some(&entry.vote) } else { teacher_vote };
     let answer = super::tally::rewarded_answer(&entry.vote, &entry.rewards);
     let vote = &entry.vote;
-    line!(out, "\nvote: {}, agreement {:.0} %", vote.outcome.label(), 100.0 * vote.agreement);
-    for cluster in &vote.clusters {
+    // Scores take no vote.
+    let is_scored = config.imitates() && teacher_answer.as_ref().is_some_and(|answer| answer.scores.is_some());
+    if !is_scored {
+        line!(out, "\nvote: {}, agreement {:.0} %", vote.outcome.label(), 100.0 * vote.agreement);
+    }
+    let chosen = if config.imitates() { "  <- pseudo-label" } else { "  <- rewarded" };
+    for cluster in vote.clusters.iter().filter(|_| !is_scored) {
         let rewarded = answer == Some(cluster.key.as_str());
         let right = truth.as_ref().is_some_and(|t| t.accepts_cluster(cluster));
-        let marks =
-            [(rewarded, "  <- rewarded"), (right, "  (the label's)")].map(|(on, mark)| if on { mark } else { "" });
+        let marks = [(rewarded, chosen), (right, "  (the label's)")].map(|(on, mark)| if on { mark } else { "" });
         line!(out, "{:>5}  {}{}", cluster.samples.len(), excerpt(&cluster.example), marks.concat());
     }
     if vote.missing > 0 {
@@ -84,6 +98,10 @@ fn votes(out: &mut String, books: &Books, entry: &Entry) {
         return pseudo_label(out, teacher_answer, &reason);
     }
     match (teacher_vote, deciding_vote) {
+        _ if config.imitates() && entry.rewards.is_empty() => {
+            line!(out, "it has no pseudo-label, and is not trained on")
+        }
+        _ if config.imitates() => {}
         (_, None) if !config.objective.kind.uses_rewards() => {
             line!(out, "no reward decides what is learned with this objective.kind");
         }

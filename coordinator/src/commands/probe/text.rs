@@ -48,7 +48,7 @@ pub(super) fn text(seen: &Seen, width: usize) -> String {
         Outlook::Doubtful => "doubtful",
         Outlook::Hopeless => "hopeless: with these settings, training cannot learn from this data",
     };
-    let _ = writeln!(out, "\nverdict: {outlook}");
+    let _ = writeln!(out, "\noutlook: {outlook}");
     for reason in &f.reasons {
         out += &hanging("- ", &format!("{} ({})", reason.text, reason.keys.join(", ")), 2, width);
     }

@@ -106,12 +106,19 @@ impl Endpoint {
         replies: &Mutex<Replies>,
     ) -> anyhow::Result<HashMap<&'a str, String>> {
         let (stopped, [done, failed]) = (AtomicBool::new(false), [0; 2].map(AtomicUsize::new));
+        // The second at which the next line of progress is due.
+        let (began, due) = (std::time::Instant::now(), AtomicUsize::new(5));
         let one = |&(hash, record): &(&'a str, &Record)| match self.ask(inputs, record)? {
             Ok(reply) => {
                 replies.lock().unwrap_or_else(PoisonError::into_inner).put(hash, reply)?;
                 let done = done.fetch_add(1, Ordering::Relaxed) + 1;
-                if done.is_multiple_of((new.len() / 10).max(50)) {
-                    notify(&format!("{}: {done} of {} requests answered", self.model, new.len()));
+                let (seconds, next) = (began.elapsed().as_secs_f64(), due.load(Ordering::Relaxed));
+                if seconds as usize >= next && due.swap(seconds as usize + 15, Ordering::Relaxed) == next {
+                    notify(&format!(
+                        "{}: {}",
+                        self.model,
+                        quorum_core::text::progress(done as u64, new.len() as u64, seconds)
+                    ));
                 }
                 Ok(None)
             }

@@ -2,13 +2,13 @@
 
 use quorum_core::config::{ObjectiveKind, RunConfig};
 
-/// Describes the training method in one paragraph.
-pub(super) fn method(config: &RunConfig) -> String {
+/// Describes the training method in one paragraph. `pool_steps` says which of the pool's steps applied, if that is known.
+pub(super) fn method(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> String {
     if config.objective.kind.needs_responses() {
         return "Supervised fine-tuning on worked responses.".into();
     }
     if config.pools() {
-        return pseudo_labelled(config);
+        return pseudo_labelled(config, pool_steps.unwrap_or([true; 3]));
     }
     if config.imitates() {
         return format!(
@@ -44,7 +44,7 @@ pub(super) fn method(config: &RunConfig) -> String {
 }
 
 /// Describes training on scored or pooled pseudo-labels.
-fn pseudo_labelled(config: &RunConfig) -> String {
+fn pseudo_labelled(config: &RunConfig, applied: [bool; 3]) -> String {
     let (pool, samples, choices) = (&config.pool, config.teacher.samples, config.data.choices.len());
     let source = match config.teacher.scores {
         _ if config.teacher.has_voters() => "the weighted vote of the start model and the voters below".to_owned(),
@@ -55,13 +55,13 @@ fn pseudo_labelled(config: &RunConfig) -> String {
         }
         false => format!("a vote of {samples} of its responses"),
     };
-    let unless = if pool.rules >= 2 && config.teacher.scores { " unless that split alike rows" } else { "" };
     let steps = [
-        (pool.prior > 0.0).then(|| format!("corrected for each answer's share of the data{unless}")),
+        (pool.prior > 0.0).then(|| "corrected for each answer's share of the data".to_owned()),
         (pool.neighbours > 0).then(|| format!("averaged over the {} most similar images", pool.neighbours)),
         (pool.keep < 1.0).then(|| format!("limited to the most confident {:.0} % of each answer", 100.0 * pool.keep)),
     ];
-    let steps = Vec::from_iter(steps.into_iter().flatten()).join(", then ");
+    let steps = Vec::from_iter(steps.into_iter().zip(applied).filter_map(|(step, applied)| step.filter(|_| applied)))
+        .join(", then ");
     let pooled =
         if steps.is_empty() { steps } else { format!(" Where questions and answers recur, they were {steps}.") };
     let how = if config.imitates() { "fine-tuned on" } else { "rewarded for giving" };

@@ -6,6 +6,14 @@ use quorum_data::template::Template;
 use quorum_store::record::escape::fenced;
 
 pub(super) fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
+    if let Some(commands) = &facts.served {
+        let (commands, question) = (fenced("sh", &commands.join("\n")), fenced("text", &question(config)));
+        *out += &format!(
+            "## Use\n\nIn this directory, run one of:\n\n{commands}\nPut any image first, and ask as in training:\n\n{question}\nThe chat \
+             template adds the run's system prompt and suffix. The results below were measured before the conversion.\n\n"
+        );
+        return;
+    }
     *out += &format!("## Use\n\n{}\n", fenced("python", &example(config, facts)));
     *out += "The processor and `generation_config.json` in this directory have the run's settings: image sizes, its system prompt as the \
              default, and greedy decoding without penalties.\n\n";
@@ -24,9 +32,13 @@ pub(super) fn usage(out: &mut String, config: &RunConfig, facts: &Facts) {
     }
 }
 
-fn example(config: &RunConfig, facts: &Facts) -> String {
+fn question(config: &RunConfig) -> String {
     let template = Template::parse(&config.data.template, |_| false);
-    let question = quoted(&if template.is_fixed() { template.render(|_| None) } else { "QUESTION".to_owned() });
+    if template.is_fixed() { template.render(|_| None) } else { "QUESTION".to_owned() }
+}
+
+fn example(config: &RunConfig, facts: &Facts) -> String {
+    let question = quoted(&question(config));
     let suffix = quoted(&quorum_data::prompt("", &config.data.suffix));
     let (model, processor, names, image, user, system) = match facts.images {
         true => (

@@ -82,15 +82,17 @@ impl Comparisons {
     /// Combines `own`, the outcome of the run's evaluations, with the comparisons of its newest version or checkpoint.
     pub fn of_run(&self, run_dir: &Path, weights_sha256: &str, own: Outcome) -> Outcome {
         let Some((last, weights)) = self.0.iter().rev().find_map(|one| Some((one, one.checkpoint.as_ref()?))) else {
-            return own;
+            return own.in_run(run_dir);
         };
         let manifest = newest_manifest(run_dir);
         let newest = |w: &Weights| w.weights_sha256 == weights_sha256 || Some(&w.manifest) == manifest.as_ref();
         let mut outcome = own.followed_by(&self.outcomes(newest));
         if outcome.level == Level::NotMeasured {
             outcome.line += &format!("; the checkpoint of step {} was compared: {}", weights.step, last.outcome.level);
+            outcome.evidence =
+                format!("only the checkpoint of step {} was compared: {}", weights.step, last.outcome.level);
         }
-        outcome
+        outcome.in_run(run_dir)
     }
 }
 
@@ -107,7 +109,7 @@ mod tests {
     fn compared(step: Option<u64>, level: Level) -> Compared {
         let of = |step| Weights { step, weights_sha256: format!("w{step}"), manifest: sha256_hex(&[step as u8]) };
         let (folder, judge, seed, tally) = Default::default();
-        let outcome = Outcome { level, line: "so".into() };
+        let outcome = Outcome { level, line: "so".into(), ..Outcome::default() };
         Compared { folder, checkpoint: step.map(of), judge, seed, tally, look: 1, outcome }
     }
 

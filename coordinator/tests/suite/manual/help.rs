@@ -16,6 +16,19 @@ fn every_help_wraps_and_ends_with_an_example_that_parses() {
 }
 
 #[test]
+fn the_top_help_has_every_command_and_the_main_path_on_the_first_screen() {
+    let help = parse("coordinator --help").unwrap_err().to_string();
+    let line_of = |name: &str| help.lines().position(|line| line.starts_with(&format!("  {name} ")));
+    for (name, _) in commands().iter().filter(|(name, _)| !name.contains(' ')) {
+        assert!(line_of(name).is_some(), "{name} is under no task: {help}");
+    }
+    let path = ["plan", "train", "compare", "export", "coordinator", "label"].map(|name| line_of(name).unwrap());
+    assert!(path.is_sorted() && path[5] < 24 && help.lines().all(|line| line.chars().count() <= 80), "{help}");
+    let example = Vec::from_iter(help.lines().skip(path[4]).take_while(|line| !line.is_empty())).concat();
+    assert!(parse(&example.replace('\\', "")).unwrap().ignored.warnings().is_empty(), "{example}");
+}
+
+#[test]
 fn help_shows_only_the_options_of_its_command() {
     for (command, shown, hidden) in [
         ("train", "Model and data:", "--resume"),

@@ -53,7 +53,7 @@ pub struct RolloutSection {
     /// sentinel detects drift from `anchor_kept_ratio`, the share of clear majorities that still hold. Anchors are never trained
     /// on; with `imitation` they use the teacher's settings.
     pub anchor_share: f32,
-    /// Allow a prompt twice in a step that spans two epochs. Only for compatibility with older runs.
+    /// Allow a prompt twice in a step that spans two epochs.
     pub repeats: bool,
 }
 

@@ -1,6 +1,7 @@
 //! Scored choices, the pool stage and `--recipe adapt`, in whole runs of the tiny SmolVLM fixture and of the bundled model.
 
 mod endpoint;
+mod first_use;
 mod lists;
 mod review;
 mod voters;
@@ -116,7 +117,7 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
     let desk = Desk::new();
     let whole = desk.train("whole", ADAPT);
     let log = desk.read("whole.log");
-    for expected in ["implies --short-answers and no tiles", "as the model spells them", "of 24 kept"] {
+    for expected in ["implies --short-answers and no tiles", "answers in the form", "of 24 kept"] {
         assert!(log.contains(expected), "{expected}: {log}");
     }
     for kind in ["spell", "teach", "pool"] {

@@ -116,13 +116,19 @@ fn labels_give_the_exact_change_and_it_becomes_the_runs_outcome() {
     let (run, line) = (scene.path("run"), all["outcome"]["line"].as_str().unwrap());
     assert!(line.contains("judged by labels"), "{line}");
     assert_eq!(report(&run)["outcome"], all["outcome"]);
-    assert!(refused(coordinator(&["status"]).arg(&run)).starts_with(&format!("worse: {line}")));
+    let [finding, evidence] = ["finding", "evidence"].map(|part| all["outcome"][part].as_str().unwrap());
+    assert!(
+        refused(coordinator(&["status"]).arg(&run)).starts_with(&format!("worse: {finding}\nevidence: {evidence}\n"))
+    );
     stdout(coordinator(&["report"]).arg(&run));
     assert!(fs::read_to_string(run.join("report.html")).unwrap().contains(line));
     let export = coordinator(&["export"]).arg(&run).arg("--to").arg(scene.path("model")).output().unwrap();
-    assert!(String::from_utf8_lossy(&export.stderr).contains(&format!("measured as worse: {line}")), "{export:?}");
+    assert!(String::from_utf8_lossy(&export.stderr).contains(&format!("measured as worse: {finding}")), "{export:?}");
     let card = fs::read_to_string(scene.path("model/README.md")).unwrap();
-    assert!(card.contains(&format!("Result: **worse** ({line})")) && !card.contains("nothing is claimed"), "{card}");
+    assert!(
+        card.contains(&format!("Result: **worse**: {finding}; {evidence}")) && !card.contains("nothing is claimed"),
+        "{card}"
+    );
 
     stdout(coordinator(&["extend", "--steps=2", "--workers=1"]).arg(&run));
     assert_eq!(report(&run)["outcome"]["level"], "not_measured", "the comparison was of other weights");

@@ -1,5 +1,8 @@
 //! `coordinator export`: verifies a checkpoint against the ledger and writes it as a model directory with a model card.
 
+mod gguf;
+mod prompt;
+
 use crate::show::card::{Facts, card, rounding};
 use crate::show::print;
 use anyhow::{Context, bail, ensure};
@@ -7,6 +10,7 @@ use clap::{Args, ValueEnum};
 use quorum_core::config::RunConfig;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_core::text::count;
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_model::rounding::retained_in_bf16;
 use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions, StoredWeights};
 use quorum_preflight::prepare::{MODEL_AS_GIVEN, hash_model};
@@ -16,6 +20,9 @@ use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
 use quorum_store::rundir::compared::Comparisons;
 use std::path::{Path, PathBuf};
 
+/// Parameters of a model that takes seconds to write.
+const SLOW_TO_WRITE: usize = 50_000_000;
+
 /// Number format of written weights.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Dtype {
@@ -24,13 +31,39 @@ pub enum Dtype {
     Bf16,
     /// Exact.
     F32,
+    /// For GGUF: the size of bf16, with eight times its precision.
+    F16,
+    /// For GGUF: a quarter of the size of f32.
+    #[value(name = "q8_0")]
+    Q8_0,
+}
+
+impl Dtype {
+    /// Whether a Hugging Face checkpoint can have it.
+    pub(super) fn check_for_transformers(self) -> anyhow::Result<()> {
+        ensure!(
+            matches!(self, Self::Bf16 | Self::F32),
+            "--dtype f16 and q8_0 are for `export --format gguf`; give bf16 or f32"
+        );
+        Ok(())
+    }
+}
+
+/// The kind of files that an export has.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// A Hugging Face checkpoint, for transformers and vLLM.
+    #[default]
+    Hf,
+    /// For llama.cpp and Ollama.
+    Gguf,
 }
 
 impl From<Dtype> for quorum_model::SaveDtype {
     fn from(dtype: Dtype) -> Self {
         match dtype {
             Dtype::Bf16 => Self::Bf16,
-            Dtype::F32 => Self::F32,
+            Dtype::F32 | Dtype::F16 | Dtype::Q8_0 => Self::F32,
         }
     }
 }
@@ -59,8 +92,15 @@ pub struct ExportOptions {
     /// New directory for the model.
     #[arg(long, value_name = "DIR")]
     pub to: PathBuf,
-    /// Number format of the weights.
+    /// hf is for transformers and vLLM, and gguf for llama.cpp and Ollama.
     #[arg(long, value_enum, default_value_t)]
+    pub format: Format,
+    /// llama.cpp's convert_hf_to_gguf.py, or its folder. Default: the one on the PATH, beside llama-server, or in ./llama.cpp or
+    /// ~/llama.cpp.
+    #[arg(long, value_name = "PATH")]
+    pub converter: Option<PathBuf>,
+    /// Number format of the weights; f16 and q8_0 are for gguf, whose default is f16.
+    #[arg(long, value_enum, default_value_t, default_value_if("format", "gguf", "f16"))]
     pub dtype: Dtype,
     /// Step of the checkpoint. Default: the newest.
     #[arg(long, value_name = "N")]
@@ -74,6 +114,11 @@ pub struct ExportOptions {
 }
 
 pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
+    if options.format == Format::Gguf {
+        return gguf::export(options);
+    }
+    options.dtype.check_for_transformers()?;
+    ensure!(options.converter.is_none(), "--converter is for --format gguf; give both, or neither");
     print(&write(options, Audience::User)?);
     Ok(())
 }
@@ -91,6 +136,24 @@ pub(super) enum Audience {
 
 /// Writes the model directory and returns a one-line summary.
 pub(super) fn write(options: &ExportOptions, audience: Audience) -> anyhow::Result<String> {
+    let Written { facts, from, .. } = written(options, audience)?;
+    Ok(format!(
+        "exported {} from {} to {} (weights_sha256 {}); README.md there is its model card",
+        count(facts.steps, "step"),
+        from.display(),
+        options.to.display(),
+        facts.weights_sha256
+    ))
+}
+
+/// What an export holds, and the checkpoint that it is from.
+struct Written {
+    facts: Facts,
+    config: RunConfig,
+    from: PathBuf,
+}
+
+fn written(options: &ExportOptions, audience: Audience) -> anyhow::Result<Written> {
     let (run, as_trained) = (&options.run_dir, audience == Audience::User);
     let (history, config) = super::at_rest::opened(run)?;
     let (row, dir) = choose(run, &history.checkpoints(), options.step)?;
@@ -98,6 +161,9 @@ pub(super) fn write(options: &ExportOptions, audience: Audience) -> anyhow::Resu
     let mut checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;
     // Frozen weights come from the base model, so a changed base would give a different model from the one evaluated.
     check_base(run, &history, &config.model.path, &checkpoint, "export")?;
+    if checkpoint.layout.total() > SLOW_TO_WRITE && !options.adapter {
+        quorum_cluster::logging::notify(&format!("writing the model of step {} …", row.steps));
+    }
     let parts = Partition::of(&checkpoint.config, &checkpoint.layout, &config.train)?;
     let weights = weights(&history, &config, &row, &dir, &parts)?;
     let dtype: SaveDtype = if options.adapter { SaveDtype::F32 } else { options.dtype.into() };
@@ -124,18 +190,12 @@ pub(super) fn write(options: &ExportOptions, audience: Audience) -> anyhow::Resu
         checkpoint.save_with(&to, &whole, &SaveOptions { dtype, shard_bytes: options.max_shard_size, extra })?;
     }
     if let Some(worse) = facts.worse().filter(|_| as_trained) {
-        quorum_cluster::logging::notify(&format!("warning: this model was measured as {worse}"));
+        quorum_cluster::logging::notify(&format!("warning: this model was measured as worse: {}", worse.in_brief()));
     }
     if let Some(loss) = rounding(&config, &facts) {
         quorum_cluster::logging::notify(&format!("warning: {loss}"));
     }
-    Ok(format!(
-        "exported {} from {} to {} (weights_sha256 {}); README.md there is its model card",
-        count(row.steps, "step"),
-        dir.display(),
-        options.to.display(),
-        facts.weights_sha256
-    ))
+    Ok(Written { facts, config, from: dir })
 }
 
 /// Fails if the start model (`checkpoint`, at `path`) has changed since the run began. `verb` is for the error message.
@@ -211,6 +271,15 @@ pub(super) fn choose(
     }
 }
 
+/// Whether the prior correction, the neighbours and the selection each applied to any row.
+fn pool_steps(history: &History) -> Option<[bool; 3]> {
+    let labels = history.teacher_answers().filter_map(|row| row.read::<TeacherAnswer>().ok());
+    let applied = |answer: TeacherAnswer| {
+        answer.pseudo_label().map_or([false; 3], |l| [!l.uncorrected, !l.neighbours.is_empty(), true])
+    };
+    labels.map(applied).reduce(|a, b| std::array::from_fn(|step| a[step] || b[step]))
+}
+
 /// Collects the facts for the model card.
 fn facts(
     run: &Path,
@@ -250,7 +319,9 @@ fn facts(
         compared: Comparisons::shown(run).of_weights(promised(history, row)),
         fusion: history.fusion(),
         known_labels: history.known_summary(),
+        pool_steps: pool_steps(history),
         adapter: false,
+        served: None,
         update_kept: None,
         row_system: meta("row_system"),
         images: checkpoint.config.sees(),

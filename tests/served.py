@@ -1,0 +1,76 @@
+"""Helpers of llama-server.sh.
+
+served.py photographs DIR            writes DIR/train/, DIR/test.jsonl and DIR/choices.txt
+served.py ask URL TEST ANSWERS NAME  asks a server the rows of `coordinator answer`, and compares the responses
+"""
+
+import base64
+import json
+import random
+import sys
+import time
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+QUESTION = "What is in this photograph? Answer with one word."
+# Photographs that come with scikit-image, by what they show.
+SUBJECTS = {"astronaut": "astronaut", "cat": "chelsea", "coffee": "coffee", "rocket": "rocket", "coins": "coins"}
+
+
+def photographs(folder):
+    """Random crops: 20 for training and 50 for the test."""
+    from PIL import Image
+    from skimage import data
+
+    draw, rows = random.Random(0), []
+    for part, count in (("train", 4), ("test", 10)):
+        (folder / part).mkdir(parents=True, exist_ok=True)
+        for n in range(count):
+            for subject, name in SUBJECTS.items():
+                whole = Image.fromarray(getattr(data, name)()).convert("RGB")
+                width, height = (int(side * draw.uniform(0.4, 0.9)) for side in whole.size)
+                left, top = draw.randrange(whole.width - width), draw.randrange(whole.height - height)
+                image = f"{part}/{n}-{name}.jpg"
+                whole.crop((left, top, left + width, top + height)).save(folder / image)
+                rows += [{"image": image, "question": QUESTION, "answer": [subject]}] * (part == "test")
+    (folder / "test.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    (folder / "choices.txt").write_text("\n".join(SUBJECTS))
+
+
+def reply(url, image, question):
+    """The server's greedy response, and its number of prompt tokens. Waits for a server that is starting."""
+    picture = {"url": "data:image/jpeg;base64," + base64.b64encode(image.read_bytes()).decode()}
+    content = [{"type": "image_url", "image_url": picture}, {"type": "text", "text": question}]
+    body = {"model": "mine", "temperature": 0, "max_tokens": 16, "messages": [{"role": "user", "content": content}]}
+    headers = {"content-type": "application/json", "authorization": "Bearer test-key"}
+    request = urllib.request.Request(f"{url}/v1/chat/completions", json.dumps(body).encode(), headers)
+    for _ in range(60):
+        try:
+            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=600) as response:
+                whole = json.load(response)
+            return whole["choices"][0]["message"]["content"], whole["usage"]["prompt_tokens"]
+        except urllib.error.URLError as error:
+            if getattr(error, "code", 503) != 503:
+                raise
+            time.sleep(1)
+    sys.exit(f"{url} did not start")
+
+
+def ask(url, test, answers, name):
+    """Prints a line of CSV: name, rows, equal responses, right ones, Quorum's right ones, most prompt tokens. At f16, 90 % must be equal."""
+    rows, own = ([json.loads(line) for line in path.read_text().splitlines()] for path in (test, answers))
+    replies = [reply(url, test.parent / row["image"], row["question"]) for row in rows]
+    served, own = [text.strip() for text, _ in replies], [row["response"].strip() for row in own]
+    equal = sum(a == b for a, b in zip(served, own, strict=True))
+    right = [sum(t.lower().rstrip(".") in row["answer"] for t, row in zip(texts, rows, strict=True)) for texts in (served, own)]
+    print(name, len(rows), equal, *right, max(tokens for _, tokens in replies), sep=",")
+    if name == "llama-server-f16" and equal < 0.9 * len(rows):
+        sys.exit(f"{name}: {[pair for pair in zip(served, own, strict=True) if pair[0] != pair[1]]}")
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "photographs":
+        photographs(Path(sys.argv[2]))
+    else:
+        ask(sys.argv[2], Path(sys.argv[3]), Path(sys.argv[4]), sys.argv[5])
