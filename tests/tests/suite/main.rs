@@ -18,6 +18,7 @@ mod hung;
 mod judge;
 mod layout;
 mod ledger;
+mod manual;
 mod newcomer;
 mod older;
 mod output;
