@@ -24,7 +24,8 @@ if [ -z "${RUN:-}" ]; then
     "$coordinator" train --recipe adapt --model HuggingFaceTB/SmolVLM-256M-Instruct --data data/train --choices data/choices.txt \
         --question "$(jq -rs '.[0].question' "$TEST")" --set run.epochs=3 --out "$RUN" --continue
 fi
-jq -cs --arg dir "$(dirname "$TEST")" ".[:${ROWS:-50}][] | {image: \"\(\$dir)/\(.image)\", question, answer}" "$TEST" > test.jsonl
+jq -cs ".[:${ROWS:-50}][] | {image, question, answer}" "$TEST" > test.jsonl
+jq -r .image test.jsonl | (cd "$(dirname "$TEST")" && xargs -d '\n' cp --parents -t "$OLDPWD")
 [ -f quorum.jsonl ] || "$coordinator" answer "$RUN" --data test.jsonl --to quorum.jsonl
 
 port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])')

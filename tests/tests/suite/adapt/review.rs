@@ -75,7 +75,7 @@ fn a_killed_review_loses_nothing_and_its_labels_are_used_without_asking_the_vote
     assert_eq!(page.send(&undo, "http://127.0.0.1:1", &page.token).0, 403);
     assert_eq!(page.send(&undo, &page.origin, "wrong").0, 401);
     assert_eq!(page.post(undo), first);
-    let last = (0..9).map(|_| page.label_next()).last().unwrap();
+    let last = Vec::from_iter((0..9).map(|_| page.label_next())).pop().unwrap();
     drop(page);
     assert_eq!(Page::open(&desk, "out.jsonl.run").state(), last);
 
