@@ -27,6 +27,7 @@ try {
   await until('a step is drawn', 240, () => Q.columns.step.length >= 2 && document.querySelectorAll('#curves canvas').length >= 6);
   const before = await page.evaluate(() => Q.columns.step.length);
   await until('the curves move', 60, (n) => Q.columns.step.length > n, before);
+  await until('the verdict has enough steps', 120, () => document.querySelector('#verdict b').textContent !== 'Starting');
   check((await page.locator('#verdict b').textContent()) !== 'Starting', 'the verdict is given: ' + (await page.locator('#verdict').textContent()));
   check((await page.locator('#outcome b').textContent()) === 'Not measured', 'no gain is claimed before a second evaluation');
 
