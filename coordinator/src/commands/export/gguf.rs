@@ -78,9 +78,10 @@ fn converted(options: &ExportOptions, converter: &Path, work: &Path) -> anyhow::
     let model = Checkpoint::open(&source)?;
     let image_flags = carry_images_over(&source, &model)?;
     let pieces = Pieces::of(&model.processor, &quorum_data::prompt("", &config.data.suffix))?;
-    fs::write(source.join("chat_template.jinja"), pieces.jinja())?;
+    let template = pieces.jinja();
+    fs::write(source.join("chat_template.jinja"), &template)?;
     for name in ["tokenizer_config.json", "chat_template.json"] {
-        edit(&source.join(name), |settings| settings["chat_template"] = pieces.jinja().into())?;
+        edit(&source.join(name), |settings| settings["chat_template"] = template.as_str().into())?;
     }
     // The converter would take the card's base model, which has no form that it knows, for the model's name.
     fs::remove_file(source.join("README.md"))?;

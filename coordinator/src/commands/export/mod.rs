@@ -169,6 +169,8 @@ fn written(options: &ExportOptions, audience: Audience) -> anyhow::Result<Writte
     let dtype: SaveDtype = if options.adapter { SaveDtype::F32 } else { options.dtype.into() };
     let mut facts = Facts { adapter: options.adapter, ..facts(run, &history, &row, &config, &checkpoint, dtype)? };
     if as_trained {
+        // This reads every pseudo-label, and only a user reads the card.
+        facts.pool_steps = config.pools().then(|| pool_steps(&history)).flatten();
         checkpoint = checkpoint.configured(&config)?.with_greedy_decoding(config.eval_tokens())?;
     }
     if options.adapter {
@@ -319,7 +321,7 @@ fn facts(
         compared: Comparisons::shown(run).of_weights(promised(history, row)),
         fusion: history.fusion(),
         known_labels: history.known_summary(),
-        pool_steps: pool_steps(history),
+        pool_steps: None,
         adapter: false,
         served: None,
         update_kept: None,
