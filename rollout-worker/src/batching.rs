@@ -6,6 +6,7 @@ use crate::error::PromptError;
 use crate::generator::{Generated, Generator, Prepared, to_message};
 use crate::metrics;
 use crate::sampler::{Answer, SampleError, Sampler, Served, WeightsSpec};
+use quorum_cluster::member::cores;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::reward::RewardSource;
 use quorum_core::task::TaskKind;
@@ -92,7 +93,7 @@ impl Generator {
 
     /// `size` is the number of tasks that fit in a part, going by the last one. No result depends on it.
     fn in_parts(&self, Job { weights, mut tasks }: Job, size: &mut usize) {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = cores();
         while !tasks.is_empty() {
             // Each core gets a question, and the tasks of one question stay together, as they share its prompt.
             let mut end = 0;

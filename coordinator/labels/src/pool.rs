@@ -6,6 +6,7 @@ use super::inputs::{NoSuchTask, RunInputs};
 use super::known::{self, Summary};
 use super::teacher_answer::{Pooled, Response, TeacherAnswer};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use quorum_cluster::member::cores;
 use quorum_core::RunConfig;
 use quorum_core::pool::{Candidate, Features, PseudoLabel, Row, pseudo_labels};
 use quorum_core::spelling::mode;
@@ -49,7 +50,7 @@ pub(super) struct Answer<'a> {
 
 /// A note if the stage will take long for this many rows. It needs 1.5 CPU-milliseconds a row on a slow core.
 pub fn slow_note(rows: usize) -> Option<String> {
-    let seconds = 1.5e-3 * rows as f64 / std::thread::available_parallelism().map_or(1, usize::from) as f64;
+    let seconds = 1.5e-3 * rows as f64 / cores() as f64;
     (seconds > 5.0).then(|| {
         format!("comparing the images of {rows} rows, which takes up to {} …", quorum_core::text::duration(seconds))
     })
@@ -85,7 +86,7 @@ pub fn pooled_and_fused(
     config: &RunConfig,
     answered: &[(u64, impl Borrow<TeacherAnswer>)],
 ) -> Result<Labelled, NoSuchTask> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = cores();
     let (lessons, fusion) = match config.teacher.has_voters() {
         false => (of_pool(inputs, config, answered, threads)?, None),
         true => {

@@ -5,6 +5,7 @@ use crate::show::{Progress, Start};
 use anyhow::Context;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use quorum_cluster::logging::{self, LogSpec};
+use quorum_cluster::member::cores;
 use quorum_core::config::ClusterSection;
 use quorum_core::metric;
 use quorum_labels::inputs::RunInputs;
@@ -206,7 +207,7 @@ fn launch_spec(options: &RunOptions, inputs: &RunInputs, grpc: SocketAddr, worke
         engine_launch: options.engine_launch.clone(),
         engine_flags: options.engine_flags(),
         url: url(cluster, grpc, here),
-        cores: std::thread::available_parallelism().map_or(1, usize::from),
+        cores: cores(),
         learner_threads: inputs.config.learner.threads,
         token_file: cluster.token_file.clone(),
         tls_ca: cluster.tls_ca.clone(),

@@ -3,6 +3,7 @@
 //! A row has several *sources*: its label-free pseudo-label, then each voter's ballot. They are mixed in the proportions that explain the known
 //! labels best. Each row then moves towards the labels of the most similar labelled images.
 
+use quorum_cluster::member::cores;
 use quorum_core::parallel::parallel;
 use quorum_core::pool::Similarity;
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,7 +96,7 @@ fn merged(terms: impl IntoIterator<Item = (usize, f64)>) -> Distribution {
 
 /// Runs `job` on consecutive ranges of `0..rows` on all cores, and joins the results in order.
 fn by_chunks<T: Send>(rows: usize, job: impl Fn(std::ops::Range<usize>) -> Vec<T> + Sync) -> Vec<T> {
-    let threads = if rows > CHUNK { std::thread::available_parallelism().map_or(1, usize::from) } else { 1 };
+    let threads = if rows > CHUNK { cores() } else { 1 };
     let chunk = |at: usize| Ok(job(at * CHUNK..rows.min((at + 1) * CHUNK)));
     // Only a bug can fail here.
     let chunks = parallel(threads, rows.div_ceil(CHUNK), |message| message, chunk).unwrap_or_else(|e| panic!("{e}"));

@@ -14,6 +14,6 @@ pub struct Machine {
 /// The resources available to this process, respecting container limits.
 pub fn machine() -> Machine {
     let memory = quorum_cluster::os::memory();
-    let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
+    let cores = quorum_cluster::member::cores() as u64;
     Machine { ram: memory.total, available: memory.available, cores }
 }
