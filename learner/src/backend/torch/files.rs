@@ -77,16 +77,17 @@ impl Torch {
         self.python.call("read", json!({"places": layout.entries().iter().map(found).collect::<Result<Value, _>>()?}))
     }
 
-    /// The trainable weights of version 0, if they are those that the run began with.
-    pub(super) fn read_start(&self, cx: &Context<'_>) -> Result<(), LearnerError> {
+    /// The trainable weights of version 0, if they are those that the run began with. They are hashed unless `checked`.
+    pub(super) fn read_start(&self, cx: &Context<'_>, checked: bool) -> Result<(), LearnerError> {
         let (layout, precision) = (&cx.parts.trainable, cx.parts.precision);
+        let check = |digest: &dyn Fn() -> String| if checked { Ok(()) } else { cx.same_start(digest) };
         if cx.parts.lora.is_none() {
             let stored = cx.model.stored()?;
-            cx.same_start(|| stored.sharded_digest(layout, precision))?;
+            check(&|| stored.sharded_digest(layout, precision))?;
             return self.read(&stored, layout);
         }
         let adapters = cx.parts.fresh_adapters(cx.config.run.seed);
-        cx.same_start(|| sharded_digest(layout, &adapters, precision))?;
+        check(&|| sharded_digest(layout, &adapters, precision))?;
         let locations: Value =
             layout.entries().iter().map(|e| tensor_location(e, None, 4 * e.range.start, SaveDtype::F32)).collect();
         self.python.exchange::<()>("read", &json!({"places": locations}), &f32_to_le(&adapters)).map(drop)

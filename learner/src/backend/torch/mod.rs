@@ -126,9 +126,10 @@ impl Backend for Torch {
         let origin = Origin { run_id: &cx.connection.session.reply.run_id, config_digests: &cx.config_digests() };
         let (dir, state) = distributed::newest(cx.run_dir, named, origin, cx.group)?.unzip();
         let (config, layout) = (cx.config, &cx.parts.trainable);
-        let read = |stem: Option<&str>| match dir.as_ref().zip(stem) {
+        let mut checked = false;
+        let mut read = |stem: Option<&str>| match dir.as_ref().zip(stem) {
             Some((dir, stem)) => self.read(&StoredWeights::of_shards(dir, stem, layout)?, layout),
-            None => self.read_start(&cx),
+            None => self.read_start(&cx, std::mem::replace(&mut checked, true)),
         };
         let reference = config.objective.keeps_reference().then_some(Teacher::Reference);
         for teacher in reference.into_iter().chain(config.teacher.averages().then_some(Teacher::Average)) {
