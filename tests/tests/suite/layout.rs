@@ -51,7 +51,7 @@ fn folders_use_each_other_in_one_direction() {
 }
 
 #[test]
-fn every_listed_mutation_applies() {
+fn every_listed_mutation_applies_and_names_a_test() {
     let list = std::fs::read_to_string(root().join("tests/mutations.txt")).unwrap();
     let field = |block: &str, name: &str| {
         let line = block.lines().find_map(|line| line.strip_prefix(name));
@@ -62,6 +62,20 @@ fn every_listed_mutation_applies() {
     for block in mutations {
         let source = std::fs::read_to_string(root().join(field(block, "file:"))).unwrap_or_default();
         assert_eq!(source.matches(&field(block, "find:")).count(), 1, "its text must stand once in the file:\n{block}");
+
+        let command = field(block, "test:");
+        let (package, filter) = (command.split(' ').nth(1).unwrap(), command.rsplit(' ').next().unwrap());
+        let package = package.trim_start_matches("quorum-");
+        let folder = [root().join(package), root().join("coordinator").join(package)].into_iter().find(|f| f.is_dir());
+        let mut files = Vec::new();
+        sources(&folder.unwrap(), &mut files);
+        let (module, name) = match filter.rsplit_once("::") {
+            Some((module, name)) => (module.trim_end_matches("::tests").replace("::", "/"), format!("fn {name}")),
+            None => (String::new(), filter.to_owned()),
+        };
+        files.retain(|file| file.to_string_lossy().contains(&format!("/{module}")));
+        let found = files.iter().any(|file| std::fs::read_to_string(file).unwrap().contains(&name));
+        assert!(found, "its test has moved or is gone:\n{block}");
     }
 }
 
