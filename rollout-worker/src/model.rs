@@ -224,3 +224,23 @@ fn hashes(session: &Session) -> Vec<(String, String)> {
     let frozen = ("frozen weights".to_owned(), session.reply.frozen_digest.clone());
     session.reply.model_files.iter().map(|f| (f.name.clone(), f.hash.clone())).chain([frozen]).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorum_core::reward::RewardSource;
+
+    #[test]
+    fn a_server_has_room_for_two_of_the_largest_leases() {
+        let mut c = quorum_core::RunConfig::default();
+        c.cluster.prompts_per_lease = 3;
+        (c.rollout.group_size, c.judge.samples, c.teacher.samples, c.eval.samples) = (5, 7, 1, 1);
+        assert_eq!(sequences(&c), 30);
+        c.teacher.samples = 6;
+        assert_eq!(sequences(&c), 36);
+        c.eval.samples = 8;
+        assert_eq!(sequences(&c), 48);
+        c.rollout.reward = RewardSource::Judge;
+        assert_eq!(sequences(&c), 210);
+    }
+}
