@@ -11,7 +11,7 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-TREE = ROOT / "target/planted"
+TREE = ROOT / "target/mutants/tree"
 SEEDS = 200
 # A promise that is broken, unlike a simulator that crashes or spins.
 BROKEN = re.compile(r"INV-\d|D4:|the run ends as Failed|did not answer")
@@ -37,12 +37,12 @@ def build(sources):
         if not copy.exists() or copy.read_bytes() != content:
             copy.parent.mkdir(parents=True, exist_ok=True)
             copy.write_bytes(content)
-    subprocess.run(["cargo", "build", "--release", "-p", "quorum-simulation", "--target-dir", "target"], cwd=TREE, check=True)
+    subprocess.run(["cargo", "build", "--profile", "mutants", "-p", "quorum-simulation", "--target-dir", "target"], cwd=TREE, check=True)
 
 
 def violation(bug):
     """What the search says of the first seed that fails, if one does."""
-    command = [TREE / "target/release/simulate", "search", "--seeds", str(SEEDS)]
+    command = [TREE / "target/mutants/simulate", "search", "--seeds", str(SEEDS)]
     search = subprocess.run(command, env={**os.environ, "QUORUM_PLANTED": bug}, capture_output=True, text=True)
     return search.stderr.partition("\n")[0] if search.returncode else None
 

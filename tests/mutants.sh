@@ -18,6 +18,7 @@ out=$PWD/target/mutants/$seed
 mkdir -p "$out"
 
 cargo mutants --list --json "${files[@]}" >"$out/list.json"
-cargo build --release --workspace --bin xtask
-CARGO_TARGET_DIR="${MUTANTS_TARGET:-$PWD/target/mutants/build}" target/release/xtask mutants "$out/list.json" \
+# Not `cargo run`, whose variables would make the builds that follow compile dependencies again.
+cargo build --profile test -p xtask
+"${CARGO_TARGET_DIR:-target}/debug/xtask" mutants "$out/list.json" \
   --tree target/mutants/tree --out "$out" --explained tests/mutants-explained.txt "${options[@]}"

@@ -3,8 +3,9 @@
 # usage: tests/mutations.sh [PART OF A NAME]    only those whose name holds it
 set -euo pipefail
 cd "$(dirname "$0")/.."
-tree=$PWD/target/mutations/tree
-rm -rf "$tree" && mkdir -p "$tree"
-git ls-files -z | tar --null -T - -cf - | tar -xf - -C "$tree"
-export CARGO_TARGET_DIR="${MUTATIONS_TARGET:-$PWD/target/mutations/build}"
+tree=$PWD/target/mutants/tree
+# Cargo goes by dates: a file that differs must get a new one, or the last mutation stays in the build.
+mkdir -p "$tree"
+git ls-files -z | while read -rd '' file; do cmp -s "$file" "$tree/$file" 2>/dev/null || printf '%s\0' "$file"; done |
+  tar --null -T - -cf - | tar -xmf - -C "$tree"
 exec python3 tests/mutations.py "$tree" "${1:-}"

@@ -53,9 +53,10 @@ pub fn executables() -> &'static Path {
     DIR.get_or_init(|| {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut build = Command::new(cargo);
-        let under_test =
-            std::env::current_exe().is_ok_and(|own| own.ancestors().nth(2).is_some_and(|dir| dir.ends_with("debug")));
-        let (profile, folder) = if under_test { ("test", "debug") } else { ("release", "release") };
+        // This program is TARGET/FOLDER/deps/NAME.
+        let own = std::env::current_exe().unwrap();
+        let folder = own.ancestors().nth(2).unwrap();
+        let profile = if folder.ends_with("debug") { "test" } else { folder.file_name().unwrap().to_str().unwrap() };
         // The tests enable this feature, so with it `cargo test --workspace` has already built the executables.
         build
             .args(["build", "--quiet", "--profile", profile, "--features", "quorum-engine/candle"])
@@ -66,8 +67,7 @@ pub fn executables() -> &'static Path {
             .for_each(|(name, _)| _ = build.env_remove(name));
         let status = build.status();
         assert!(status.is_ok_and(|s| s.success()), "cargo build --profile {profile} failed");
-        let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| repository().join("target"), PathBuf::from);
-        target.join(folder)
+        folder.to_owned()
     })
 }
 

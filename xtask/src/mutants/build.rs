@@ -36,9 +36,6 @@ pub(crate) fn mutant_is_on(number: u16) -> bool {
 }
 "#;
 
-/// Packages whose tests wait more than they compute: they are optimised less, to be compiled sooner.
-const COLD: &str = "bench cluster data labels learner proto scheduler server";
-
 /// Writes the sources with the branches of the `chosen` mutants and compiles them, without those that do not compile: their numbers.
 pub fn build(
     tree: &Path,
@@ -132,11 +129,8 @@ type Errors = Vec<(PathBuf, Range<usize>, String)>;
 
 /// Builds all tests. Returns the executables and the locations of any compile errors.
 fn compile(tree: &Path) -> Result<(Vec<Program>, Errors)> {
-    let command = "build --release --workspace --lib --bins --tests --keep-going --message-format json";
-    let cold = COLD.split(' ').map(|name| format!("--config=profile.release.package.quorum-{name}.opt-level=1"));
-    let mut cargo = Command::new("cargo");
-    cargo.args(command.split(' ')).args(cold).env("CARGO_INCREMENTAL", "1");
-    let run = cargo.current_dir(tree).stderr(Stdio::inherit()).output()?;
+    let command = "build --profile mutants --workspace --lib --bins --tests --keep-going --message-format json";
+    let run = Command::new("cargo").args(command.split(' ')).current_dir(tree).stderr(Stdio::inherit()).output()?;
     let (mut programs, mut errors) = (Vec::new(), Errors::new());
     for line in run.stdout.split(|b| *b == b'\n') {
         let Ok(event) = serde_json::from_slice::<serde_json::Value>(line) else { continue };
