@@ -53,10 +53,10 @@ pub fn executables() -> &'static Path {
     DIR.get_or_init(|| {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut build = Command::new(cargo);
-        // This program is TARGET/FOLDER/deps/NAME.
-        let own = std::env::current_exe().unwrap();
-        let folder = own.ancestors().nth(2).unwrap();
-        let profile = if folder.ends_with("debug") { "test" } else { folder.file_name().unwrap().to_str().unwrap() };
+        let own = std::env::current_exe().unwrap_or_default();
+        let folder = own.ancestors().nth(2).unwrap_or_else(|| panic!("{own:?} is not TARGET/PROFILE/deps/NAME"));
+        let name = folder.file_name().and_then(|name| name.to_str());
+        let profile = name.filter(|name| *name != "debug").unwrap_or("test");
         // The tests enable this feature, so with it `cargo test --workspace` has already built the executables.
         build
             .args(["build", "--quiet", "--profile", profile, "--features", "quorum-engine/candle"])
