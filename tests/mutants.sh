@@ -9,10 +9,11 @@ cd "$(dirname "$0")/.."
 seed=${1:-$(($(date +%s) / 86400))}
 options=("${@:2}")
 [ "$seed" = all ] || options+=(--seed "$seed")
-# --workspace: without it only default members count, and core is none. What another feature compiles would survive unseen.
+# --workspace: without it only default members count, and core is none. What another feature compiles would survive unseen,
+# and so would the torch backend, whose tests are in Python.
 files=(--workspace -f 'core/src/**' -f 'learner/src/**' -f 'rollout-worker/src/**' -f 'coordinator/scheduler/src/**'
   -e 'learner/src/broadcast.rs' -e 'rollout-worker/src/follow.rs' -e 'learner/src/collective/nccl/**' -e 'learner/src/collective/mpi*' -e 'learner/src/collective/mpi/**'
-  -e 'rollout-worker/src/sampler/transfer.rs' -E 'die_with_mpirun|Self::Nccl in Transport::new_id|replace forming |WeightStore::following'
+  -e 'learner/src/backend/torch/**' -e 'rollout-worker/src/sampler/transfer.rs' -E 'die_with_mpirun|Self::Nccl in Transport::new_id|replace forming |WeightStore::following'
   -E '(!adapters with \w+|delete !) in Model::samplers')
 out=$PWD/target/mutants/$seed
 mkdir -p "$out"

@@ -148,6 +148,7 @@ mod tests {
             (r#"["5", "7"]"#, vec!["5", "7"]),
             (r#"['5°', "it's", 'a\\b', 'it\'s',]"#, vec!["5°", "it's", "a\\b", "it's"]),
             (" [] ", vec![]),
+            (r"['a\tb\nc']", vec!["a\tb\nc"]),
             ("['$\\frac{1}{2}$']", vec!["$\\frac{1}{2}$"]),
         ];
         for (text, expected) in lists {

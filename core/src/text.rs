@@ -72,6 +72,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_rate_takes_the_shortest_time_that_has_a_row() {
+        let rates = [0.5, 4.0, 120.0].map(|seconds| row_rate(1.0, seconds));
+        assert_eq!(rates, ["2.0 rows/s", "15 rows/min", "30 rows/h"]);
+    }
+
+    #[test]
     fn nouns_follow_their_numbers() {
         assert_eq!([0, 1, 2].map(|n| count(n, "step")), ["0 steps", "1 step", "2 steps"]);
         assert_eq!([1, 3].map(|n| count(n, "gradient batch")), ["1 gradient batch", "3 gradient batches"]);

@@ -133,3 +133,27 @@ fn encode_item(
     }
     Ok(packs.into_values().collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::Sequence;
+    use quorum_proto::v1::PromptSpec;
+
+    #[test]
+    fn a_pack_is_estimated_by_its_images_its_text_and_its_own_responses() {
+        let sequence =
+            |view, n| Sequence { view, tokens: vec![0; n], sampler: Vec::new(), advantage: 1.0, truncated: false };
+        let item = Item {
+            prompt: PromptSpec { text: "x".repeat(40), images: vec![String::new(); 2], ..PromptSpec::default() },
+            usage: Usage::Train,
+            sequences: vec![sequence(0, 3), sequence(1, 20), sequence(0, 4)],
+            worker: String::new(),
+            instruction_set: String::new(),
+        };
+        let (expected_digest, items) = (String::new(), vec![item]);
+        let batch =
+            Batch { step: 0, expected_digest, checkpoint: false, rollback_to: None, rollbacks: 0, gated: 0, items };
+        assert_eq!(estimated_tokens(&batch, &[(0, 0, 0), (0, 1, 0)], &RunConfig::default()), [529, 542]);
+    }
+}

@@ -83,3 +83,15 @@ pub(crate) fn covers(vague: &str, exact: &str) -> bool {
         || exact.strip_suffix(vague).is_some_and(|before| before.is_empty() || before.ends_with(' '))
         || matches!((vague, exact), ("°", "°c" | "°f") | ("pound", "lb" | "£") | ("°c", "coulomb") | ("°f", "farad"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn powers_have_one_name_however_they_are_written() {
+        for (name, spellings) in [("m2", ["m^2", "m²", "square metres"]), ("m3", ["m^3", "m³", "metres cubed"])] {
+            assert_eq!(spellings.map(measure), [name; 3].map(|name| Some(name.to_owned())));
+        }
+    }
+}

@@ -127,6 +127,17 @@ async fn a_model_serves_until_its_files_differ_and_sglang_takes_no_nccl() {
 }
 
 #[tokio::test]
+async fn a_colocated_run_takes_only_vllm_without_nccl() {
+    let (_fake, running) = coordinator(|c| c.cluster.colocate = true).await;
+    let session = running.session().await;
+    let model = Model::fetch(&session).await.unwrap();
+    for flags in ["", "--engine-url http://a:1 --engine sglang", "--engine-url http://a:1 --engine-nccl cuda:0"] {
+        let refused = model.samplers(&session, &options(&running.url, flags), &RelayCache::default()).await;
+        assert!(matches!(refused, Err(WorkerError::Unserved(why)) if why.starts_with("--colocate")), "{flags}");
+    }
+}
+
+#[tokio::test]
 async fn two_versions_are_held_and_one_in_use_is_not_fetched_again() {
     let (fake, running) = coordinator(|_| {}).await;
     fake.inside().weights = (0..5).map(|version| (version, vec![version as f32])).collect();
