@@ -11,12 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Stands for the kernels in every key: the digest of the fixtures' outputs, which a test keeps current. Entries of a release that rounds differently
 /// are thus never read.
 const ARITHMETIC: &str = "1c14226b5d081e1e";
-/// The same for towers in 8 bits.
-const INT8_ARITHMETIC: &str = "0000000000000000";
 /// Elements of a tensor hashed at once.
 const PIECE: usize = 1 << 14;
-
-type Outputs = Result<Vec<Vec<f32>>, EngineError>;
 
 /// The frozen tower of an engine.
 #[derive(Debug)]
@@ -28,46 +24,47 @@ pub struct FrozenTower {
 }
 
 impl FrozenTower {
-    /// The tokens of all images, `[tokens, hidden]` for the main projector and then for each deepstack one. `run` computes the same for each
-    /// image that is not cached, projector after projector.
-    pub fn outputs(&self, images: &[&EncodedImage], run: impl FnOnce(&[&EncodedImage]) -> Outputs) -> Outputs {
-        let (v, projectors) = (&self.config, 1 + self.config.deepstack_blocks.len());
-        let tokens = |image: &EncodedImage| image.patches.numbers() / v.patch_dim() / v.spatial_merge_size.pow(2);
-        let mut outputs = vec![Vec::new(); projectors];
-        for values in self.cached(images, |image| tokens(image) * v.out_hidden_size * projectors, run)? {
-            let parts = values.chunks(values.len() / projectors);
-            outputs.iter_mut().zip(parts).for_each(|(all, own)| all.extend_from_slice(own));
+    /// The tokens of all images, `[tokens, hidden]` for the main projector and then for each deepstack one. `run` computes the same for one image
+    /// that is not cached, projector after projector.
+    pub fn outputs(
+        &self,
+        images: &[&EncodedImage],
+        mut run: impl FnMut(&EncodedImage) -> Result<Vec<f32>, EngineError>,
+    ) -> Result<Vec<Vec<f32>>, EngineError> {
+        let v = &self.config;
+        let mut outputs = vec![Vec::new(); 1 + v.deepstack_blocks.len()];
+        for image in images {
+            let each = image.patches.numbers() / v.patch_dim() / v.spatial_merge_size.pow(2) * v.out_hidden_size;
+            let entry = self.cache.as_ref().map(|(cache, tower)| (cache, image.key(tower)));
+            let values = match entry.and_then(|(cache, key)| cache.get(&key, each * outputs.len())) {
+                Some(values) => values,
+                None => {
+                    let values = run(image)?;
+                    self.passes.fetch_add(1, Ordering::Relaxed);
+                    entry.inspect(|(cache, key)| cache.put(key, &values));
+                    values
+                }
+            };
+            outputs.iter_mut().zip(values.chunks(each)).for_each(|(all, own)| all.extend_from_slice(own));
         }
         Ok(outputs)
     }
 
     /// The embedding of each image by a contrastive model. `run` computes those that are not cached.
-    pub fn embeddings(&self, images: &[&EncodedImage], run: impl FnOnce(&[&EncodedImage]) -> Outputs) -> Outputs {
-        self.cached(images, |_| self.config.out_hidden_size, run)
-    }
-
-    /// The `len` values of each image. `run` gets the images that the cache lacks, equal ones only once.
-    fn cached(
+    pub fn embeddings(
         &self,
         images: &[&EncodedImage],
-        len: impl Fn(&EncodedImage) -> usize,
-        run: impl FnOnce(&[&EncodedImage]) -> Outputs,
-    ) -> Outputs {
+        run: impl FnOnce(&[&EncodedImage]) -> Result<Vec<Vec<f32>>, EngineError>,
+    ) -> Result<Vec<Vec<f32>>, EngineError> {
         let entry = |image: &&EncodedImage| self.cache.as_ref().map(|(cache, tower)| (cache, image.key(tower)));
         let entries = Vec::from_iter(images.iter().map(entry));
-        let read = |i: usize| entries[i].and_then(|(cache, key)| cache.get(&key, len(images[i])));
-        let mut all = Vec::from_iter((0..images.len()).map(read));
-        let mut missing: Vec<Vec<usize>> = Vec::new();
-        for i in (0..all.len()).filter(|&i| all[i].is_none()) {
-            match missing.iter_mut().find(|equal| images[equal[0]] == images[i]) {
-                Some(equal) => equal.push(i),
-                None => missing.push(vec![i]),
-            }
-        }
-        for (equal, values) in missing.iter().zip(run(&Vec::from_iter(missing.iter().map(|equal| images[equal[0]])))?) {
+        let width = self.config.out_hidden_size;
+        let mut all = Vec::from_iter(entries.iter().map(|entry| entry.and_then(|(cache, key)| cache.get(&key, width))));
+        let missing = Vec::from_iter((0..all.len()).filter(|&i| all[i].is_none()));
+        for (&i, values) in missing.iter().zip(run(&Vec::from_iter(missing.iter().map(|&i| images[i])))?) {
             self.passes.fetch_add(1, Ordering::Relaxed);
-            entries[equal[0]].inspect(|(cache, key)| cache.put(key, &values));
-            equal.iter().for_each(|&i| all[i] = Some(values.clone()));
+            entries[i].inspect(|(cache, key)| cache.put(key, &values));
+            all[i] = Some(values);
         }
         Ok(all.into_iter().flatten().collect())
     }
@@ -83,8 +80,7 @@ pub struct TowerLoader {
     config: VisionConfig,
     pub cache: Option<FeatureCache>,
     /// Whether matrices are held as bf16.
-    pub bf16: bool,
-    pub int8: bool,
+    bf16: bool,
     backend: String,
     tensors: BTreeMap<String, Option<Key>>,
 }
@@ -102,7 +98,7 @@ impl TowerLoader {
             Device::Cuda(_) => format!("cuda {:?}", parts.precision),
             first => Devices::from(first).describe(),
         };
-        Some(Self { config, cache: None, bf16, int8: false, backend, tensors })
+        Some(Self { config, cache: None, bf16, backend, tensors })
     }
 
     /// Hashes the values as the engine holds them: a learner reads them from the model's files, and a worker gets them converted.
@@ -121,11 +117,10 @@ impl TowerLoader {
     }
 
     pub fn finish(self) -> FrozenTower {
-        let Self { config, cache, int8, backend, tensors, .. } = self;
+        let Self { config, cache, backend, tensors, .. } = self;
         // A cache attached after some tensors were loaded lacks their hashes, so it cannot distinguish this tower from another.
         let cache = cache.filter(|_| tensors.values().all(Option::is_some));
-        let arithmetic = if int8 { INT8_ARITHMETIC } else { ARITHMETIC };
-        let key = blake3::hash(format!("{arithmetic} {backend} {config:?} {tensors:?}").as_bytes());
+        let key = blake3::hash(format!("{ARITHMETIC} {backend} {config:?} {tensors:?}").as_bytes());
         FrozenTower { config, cache: cache.map(|cache| (cache, key)), passes: AtomicU64::new(0) }
     }
 }
@@ -134,30 +129,22 @@ impl TowerLoader {
 mod tests {
     use super::*;
     use crate::Engine;
-    use quorum_model::{Checkpoint, FrozenSource, Layout};
+    use quorum_model::Checkpoint;
     use std::path::Path;
 
-    fn digest_of_outputs(int8: bool) -> String {
+    #[test]
+    fn keys_change_with_the_arithmetic() {
         let mut hasher = blake3::Hasher::new();
         for family in ["qwen2_vl", "qwen2_5_vl", "qwen3_vl", "smolvlm", "internvl", "qwen3_5"] {
             let model = Checkpoint::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(family))
                 .unwrap();
             let image = image::RgbImage::from_fn(300, 280, |x, y| [x as u8, y as u8, (x * y) as u8].into());
             let image = model.processor.image_processor().unwrap().encode(&image).unwrap();
-            let parts = Partition { frozen: model.layout.clone(), ..Partition::full(Layout::new([]).into()) };
-            let source = FrozenSource::new(model.stored().unwrap(), &parts);
-            let mut loader = Engine::loader(&model.config, parts, false, 1).unwrap().with_int8(int8);
-            source.visit(|e, tensor| loader.put(&e.name, &tensor).map_err(Box::<dyn std::error::Error>::from)).unwrap();
-            for x in loader.finish().unwrap().image_features(&[], &[&image]).unwrap() {
+            let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
+            for x in engine.image_features(&model.load_weights().unwrap(), &[&image]).unwrap() {
                 hasher.update(&x.to_le_bytes());
             }
         }
-        hasher.finalize().to_hex()[..16].into()
-    }
-
-    #[test]
-    fn keys_change_with_the_arithmetic() {
-        let digests = [false, true].map(digest_of_outputs);
-        assert_eq!(digests, [ARITHMETIC, INT8_ARITHMETIC], "the towers give other bits: update the constant");
+        assert_eq!(&hasher.finalize().to_hex()[..16], ARITHMETIC, "the towers give other bits: update the constant");
     }
 }

@@ -2,7 +2,6 @@
 
 mod endpoint;
 mod first_use;
-mod int8;
 mod lists;
 mod review;
 mod voters;
