@@ -11,15 +11,13 @@ use crate::cpu::store::Frozen;
 use crate::device::{Device, Devices};
 use crate::error::EngineError;
 use crate::kernels::isa::{Isa, available};
-use crate::kernels::threads::with_threads;
 use crate::plan::Plan;
 use crate::plan::batch::{Sharing, TokenBatch, check_prompt};
 use crate::plan::frozen_tower::TowerLoader;
 use crate::sampling::check;
-use crate::schedule::packs_within;
+use crate::schedule::{packs_within, side_by_side};
 use crate::types::{GenRequest, Pack, PackScores, PolicyDist, Sample};
 use quorum_core::footprint::ROWS;
-use quorum_core::parallel::parallel;
 use quorum_model::{Arithmetic, FeatureCache, Layout, ModelConfig, Partition, RawTensor};
 use std::sync::Arc;
 
@@ -185,13 +183,11 @@ impl Engine {
         let rope = self.pool.rope(&self.plan, last);
         let order: Vec<usize> = (0..packs.len()).collect();
         let parts = packs_within(packs, &order, Sharing::Stems, ROWS);
-        let inner = self.threads / parts.len().clamp(1, self.threads);
-        let results = parallel(self.threads, parts.len(), EngineError::Thread, |i| {
+        let results = side_by_side(self.threads, parts.len(), |i| {
             let members = &order[parts[i].clone()];
             let (batch, mut scores) = self.batch(packs, members, Sharing::Stems, &rope);
             let w = panels.weights(weights);
-            let score = |ws: &mut _| self.plan.score(&w, &batch, &policy, &mut scores, ws);
-            with_threads(inner, || self.pool.with_workspace(score))?;
+            self.pool.with_workspace(|ws| self.plan.score(&w, &batch, &policy, &mut scores, ws))?;
             Ok(scores)
         })?;
         Ok(results.into_iter().flatten().collect())

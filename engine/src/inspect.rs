@@ -7,6 +7,7 @@ use crate::cpu::vision::Stage;
 use crate::engine::Backend;
 use crate::engine::Engine;
 use crate::error::EngineError;
+use crate::kernels::threads::with_threads;
 use crate::plan::VisionPlan;
 use crate::plan::batch::{TokenBatch, check_prompt};
 use crate::plan::vision_rows::VisionRows;
@@ -62,8 +63,9 @@ impl Engine {
             return backend.image_features(self, weights, images);
         }
         let panels = self.pool.panels(&self.plan, weights, self.threads)?;
+        let w = panels.weights(weights);
         self.pool.with_workspace(|ws| {
-            self.plan.see(&panels.weights(weights), images, &mut ws.vision, Keep::Nothing, &mut ws.scratch)?;
+            with_threads(self.threads, || self.plan.see(&w, images, &mut ws.vision, Keep::Nothing, &mut ws.scratch))?;
             Ok(ws.vision.main.out[..units * self.plan.hidden()].to_vec())
         })
     }

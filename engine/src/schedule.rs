@@ -1,8 +1,24 @@
 //! How work is cut. Results do not depend on it.
 
+use crate::error::EngineError;
+use crate::kernels::threads::with_threads;
 use crate::plan::batch::Sharing;
 use crate::types::{GenRequest, Pack};
+use quorum_core::parallel::parallel;
 use std::ops::Range;
+
+/// Runs jobs `0..n` on a thread each, which is faster than sharing every product. The last ones, which are fewer than the threads, get the
+/// spare threads too. Results are in job order.
+pub fn side_by_side<R: Send>(
+    threads: usize,
+    n: usize,
+    job: impl Fn(usize) -> Result<R, EngineError> + Sync,
+) -> Result<Vec<R>, EngineError> {
+    let last = n % threads;
+    parallel(threads, n, EngineError::Thread, |i| {
+        with_threads(if i < n - last { 1 } else { threads / last }, || job(i))
+    })
+}
 
 /// Cuts `order` into consecutive batches of at most `limit` rows, or a single pack.
 pub fn packs_within(packs: &[Pack], order: &[usize], sharing: Sharing, limit: usize) -> Vec<Range<usize>> {
@@ -61,6 +77,7 @@ impl Shards {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kernels::threads::allowed;
 
     #[test]
     fn few_rows_of_a_wide_model_share_its_weights_and_many_of_a_small_one_take_turns() {
@@ -79,5 +96,12 @@ mod tests {
         assert_eq!(cut([3, 4, 3, 1, 30, 2, 9].into_iter(), 10), [0..3, 3..4, 4..5, 5..6, 6..7]);
         assert_eq!(cut([2, 2, 2].into_iter(), 0), [0..1, 1..2, 2..3]);
         assert!(cut(std::iter::empty(), 10).is_empty());
+    }
+
+    #[test]
+    fn only_the_last_jobs_share_threads() {
+        let threads_of = |threads, n| side_by_side(threads, n, |_| Ok(allowed())).unwrap();
+        assert_eq!([threads_of(2, 0), threads_of(2, 1), threads_of(2, 3)], [vec![], vec![2], vec![1, 1, 2]]);
+        assert_eq!([threads_of(2, 4), threads_of(4, 6)], [vec![1; 4], vec![1, 1, 1, 1, 2, 2]]);
     }
 }

@@ -12,12 +12,11 @@ use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
-use crate::kernels::threads::{share_slices, with_threads};
+use crate::kernels::threads::share_slices;
 use crate::plan::batch::Sharing;
-use crate::schedule::packs_within;
+use crate::schedule::{packs_within, side_by_side};
 use crate::types::{AdamW, OptimState, Pack, PackScores, PolicyDist, StepStats};
 use quorum_core::footprint::ROWS;
-use quorum_core::parallel::parallel;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
@@ -126,10 +125,7 @@ impl Trainer {
         let w = panels.weights(weights);
         let rope = engine.pool.rope(&engine.plan, last);
         let lanes: Vec<Mutex<&mut Buffer>> = self.lanes.iter_mut().map(Mutex::new).collect();
-        let busy = count.min(packs.len());
-        // With fewer lanes than threads, the others help inside the products.
-        let inner = engine.threads / busy.clamp(1, engine.threads);
-        let done = parallel(engine.threads, busy, EngineError::Thread, |lane| {
+        let done = side_by_side(engine.threads, count.min(packs.len()), |lane| {
             let mut buffer = lanes[lane].lock().unwrap_or_else(PoisonError::into_inner);
             let mut grads = Grads::new(&mut buffer);
             let order: Vec<usize> = (lane..packs.len()).step_by(count).collect();
@@ -141,7 +137,7 @@ impl Trainer {
                 let train = |ws: &mut _| {
                     engine.plan.train(&w, &batch, &policy, &mut scores, &ask, &mut grads, self.checkpointing, ws)
                 };
-                with_threads(inner, || engine.pool.with_workspace(train))?;
+                engine.pool.with_workspace(train)?;
                 all.extend(scores);
             }
             Ok(all)

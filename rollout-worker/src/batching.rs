@@ -6,7 +6,6 @@ use crate::error::PromptError;
 use crate::generator::{Generated, Generator, Prepared, to_message};
 use crate::metrics;
 use crate::sampler::{Answer, SampleError, Sampler, Served, WeightsSpec};
-use quorum_cluster::member::cores;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::reward::RewardSource;
 use quorum_core::task::TaskKind;
@@ -75,7 +74,7 @@ impl Generator {
                 let annotated = grants.any(|grant| grant.features || !grant.candidates.is_empty());
                 match (if annotated { Batching::Whole } else { self.batching() }, &self.sampler) {
                     (Batching::Whole, Sampler::Own(engine)) if self.answers_in_parts(engine, &job) => {
-                        self.in_parts(job, &mut part)
+                        self.in_parts(job, engine.threads(), &mut part)
                     }
                     (Batching::Whole, _) => self.whole(&job.weights, job.tasks),
                     (_, Sampler::Own(engine)) => next = self.decode(engine, job, &mut batch, &mut inbox),
@@ -92,13 +91,13 @@ impl Generator {
     }
 
     /// `size` is the number of tasks that fit in a part, going by the last one. No result depends on it.
-    fn in_parts(&self, Job { weights, mut tasks }: Job, size: &mut usize) {
-        let cores = cores();
+    fn in_parts(&self, Job { weights, mut tasks }: Job, threads: usize, size: &mut usize) {
         while !tasks.is_empty() {
-            // Each core gets a question, and the tasks of one question stay together, as they share its prompt.
+            // Every thread gets as many questions, and the tasks of one question stay together, as they share its prompt.
+            let mut questions = tasks.chunk_by(|a, b| a.leased.grant.prompt == b.leased.grant.prompt);
             let mut end = 0;
-            for (questions, same) in tasks.chunk_by(|a, b| a.leased.grant.prompt == b.leased.grant.prompt).enumerate() {
-                end += if questions < cores || end < *size { same.len() } else { 0 };
+            while end < (*size).clamp(1, tasks.len()) {
+                end += questions.by_ref().take(threads).map(<[_]>::len).sum::<usize>();
             }
             let began = Instant::now();
             self.whole(&weights, tasks.drain(..end).collect());

@@ -69,7 +69,8 @@ impl OnDevice<'_> {
             self.weights.whole().see(v, images, keep, self.dtype, self.device, &mut |_, _| Ok(()))
         };
         let Some(frozen) = &self.plan.frozen_tower else { return run(images).map(|seen| (seen.outputs(), Some(seen))) };
-        let outputs = frozen.outputs(images, |image| host(&Tensor::cat(&run(&[image])?.outputs(), 0)?))?;
+        let one = |image: &&EncodedImage| host(&Tensor::cat(&run(&[image])?.outputs(), 0)?);
+        let outputs = frozen.outputs(images, |missing| missing.iter().map(one).collect())?;
         let upload = |values| Tensor::from_vec(values, ((), self.plan.hidden()), self.device)?.to_dtype(self.dtype);
         Ok((outputs.into_iter().map(upload).collect::<candle_core::Result<_>>()?, None))
     }

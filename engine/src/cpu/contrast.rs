@@ -10,11 +10,10 @@ use crate::error::EngineError;
 use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
 use crate::kernels::packs::{AttentionScratch, attend_packs};
-use crate::kernels::threads::with_threads;
 use crate::plan::contrast::{AttentionPool, Contrast};
 use crate::plan::vision_rows::{VisionRows, run};
 use crate::plan::{Block, Plan, VisionPlan};
-use quorum_core::parallel::parallel;
+use crate::schedule::side_by_side;
 use quorum_model::EncodedImage;
 
 /// Rows that pass the layers together: enough to outweigh reading the weights, and few enough to stay in the processor's cache.
@@ -85,9 +84,8 @@ impl Engine {
         let panels = self.pool.panels(&self.plan, &[], 1)?;
         let size = (BATCH_ROWS / rows).min(items.len().div_ceil(self.threads)).max(1);
         let batches = Vec::from_iter(items.chunks(size));
-        let inner = self.threads / batches.len().clamp(1, self.threads);
-        let all = parallel(self.threads, batches.len(), EngineError::Thread, |i| {
-            with_threads(inner, || self.pool.with_workspace(|ws| embed(&panels.weights(&[]), batches[i], ws)))
+        let all = side_by_side(self.threads, batches.len(), |i| {
+            self.pool.with_workspace(|ws| embed(&panels.weights(&[]), batches[i], ws))
         })?;
         let unit = |x: &[f32]| {
             let length = dot(x, x).sqrt();

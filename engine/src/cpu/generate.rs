@@ -14,7 +14,7 @@ use crate::plan::batch::TokenBatch;
 use crate::plan::rope_table::RopeTable;
 use crate::response::Row;
 use crate::sampling::DrawScratch;
-use crate::schedule::{Shards, prompts_within};
+use crate::schedule::{Shards, prompts_within, side_by_side};
 use crate::types::{GenRequest, Sample};
 use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
@@ -119,15 +119,14 @@ impl<'a> Decoder<'a> {
         let (policies, last) = self.engine.check_requests(requests)?;
         let rope = pool.rope(plan, last);
         let parts = prefill_batches(requests, *threads);
-        let inner = threads / parts.len().clamp(1, *threads);
         let read = |i: usize| {
             if cancel() {
                 return Err(EngineError::Cancelled);
             }
             let (requests, policies) = (&requests[parts[i].clone()], &policies[parts[i].clone()]);
-            with_threads(inner, || pool.with_workspace(|ws| self.read(requests, policies, &rope, ws)))
+            pool.with_workspace(|ws| self.read(requests, policies, &rope, ws))
         };
-        Ok(parallel(*threads, parts.len(), EngineError::Thread, read)?.into_iter().flatten().collect())
+        Ok(side_by_side(*threads, parts.len(), read)?.into_iter().flatten().collect())
     }
 
     fn read(

@@ -21,12 +21,28 @@ pub struct Panels {
     panels: Numbers,
     rounded: Option<Table>,
     frozen: Arc<Frozen>,
+    workspaces: Arc<Workspaces>,
 }
 
 impl Panels {
     /// Pairs these panels with the flat parameters that they were packed from.
     pub fn weights<'a>(&'a self, params: &'a [f32]) -> Weights<'a> {
-        Weights { flat: params, panels: &self.panels, rounded: self.rounded.as_ref(), frozen: &self.frozen }
+        let Self { panels, rounded, frozen, workspaces } = self;
+        Weights { flat: params, panels, rounded: rounded.as_ref(), frozen, workspaces }
+    }
+}
+
+/// The workspaces that no thread is using.
+#[derive(Default)]
+pub struct Workspaces(Mutex<Vec<Workspace>>);
+
+impl Workspaces {
+    /// Runs `f` with a workspace of its own.
+    pub fn with<R>(&self, f: impl FnOnce(&mut Workspace) -> R) -> R {
+        let mut ws = lock(&self.0).pop().unwrap_or_default();
+        let r = f(&mut ws);
+        lock(&self.0).push(ws);
+        r
     }
 }
 
@@ -39,7 +55,7 @@ pub struct Pool {
     bf16: bool,
     /// Trainable tensors that are neither linears nor the embedding.
     vectors: Vec<Range<usize>>,
-    workspaces: Mutex<Vec<Workspace>>,
+    workspaces: Arc<Workspaces>,
     rope: Mutex<Option<Arc<RopeTable>>>,
     /// Most recently used last.
     panels: Mutex<Vec<(u128, Arc<Panels>)>>,
@@ -63,7 +79,7 @@ impl Pool {
             frozen: Arc::new(frozen),
             bf16: parts.precision == Precision::Bf16,
             vectors,
-            workspaces: Mutex::default(),
+            workspaces: Arc::default(),
             rope: Mutex::default(),
             panels: Mutex::default(),
         }
@@ -71,10 +87,7 @@ impl Pool {
 
     /// Runs `f` with a workspace of its own.
     pub fn with_workspace<R>(&self, f: impl FnOnce(&mut Workspace) -> R) -> R {
-        let mut ws = lock(&self.workspaces).pop().unwrap_or_default();
-        let r = f(&mut ws);
-        lock(&self.workspaces).push(ws);
-        r
+        self.workspaces.with(f)
     }
 
     /// A rotary table that covers positions up to `last`.
@@ -126,7 +139,7 @@ impl Pool {
             table.fill(|start, out| through_bf16(&params[start..start + out.len()], out));
             table
         });
-        Panels { panels, rounded, frozen: self.frozen.clone() }
+        Panels { panels, rounded, frozen: self.frozen.clone(), workspaces: self.workspaces.clone() }
     }
 }
 

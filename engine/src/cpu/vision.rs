@@ -8,9 +8,12 @@ use crate::cpu::weights::{Grads, Weights};
 use crate::error::EngineError;
 use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
+use crate::kernels::threads;
 use crate::plan::vision_rows::VisionRows;
 use crate::plan::{Plan, VisionPlan};
+use crate::schedule::side_by_side;
 use quorum_model::EncodedImage;
+use std::sync::Mutex;
 
 /// Buffers of the tower; what the backward pass needs stays in them.
 #[derive(Default)]
@@ -44,13 +47,20 @@ impl Plan {
         s: &mut BlockScratch,
     ) -> Result<Option<VisionRows>, EngineError> {
         let (Some(v), false) = (&self.vision, images.is_empty()) else { return Ok(None) };
-        let mut run = |images: &[&EncodedImage], b: &mut VisionBuffers| {
+        let run = |images: &[&EncodedImage], b: &mut VisionBuffers, s: &mut BlockScratch| {
             VisionRows::new(v, images).inspect(|rows| v.forward(w, rows, images, b, keep, s, &mut |_, _| {}))
         };
-        let Some(frozen) = &self.frozen_tower else { return run(images, b).map(Some) };
-        let outputs = frozen.outputs(images, |image| {
-            let n = run(&[image], b)?.units() * self.hidden();
+        let Some(frozen) = &self.frozen_tower else { return run(images, b, s).map(Some) };
+        let one = |image: &EncodedImage, b: &mut VisionBuffers, s: &mut BlockScratch| {
+            let n = run(&[image], b, s)?.units() * self.hidden();
             Ok(b.outputs().flat_map(|out| &out[..n]).copied().collect())
+        };
+        let own = Mutex::new((&mut *b, s));
+        let outputs = frozen.outputs(images, |missing| {
+            side_by_side(threads::allowed(), missing.len(), |i| match own.try_lock().as_deref_mut() {
+                Ok((b, s)) => one(missing[i], b, s),
+                Err(_) => w.workspaces.with(|ws| one(missing[i], &mut ws.vision, &mut ws.scratch)),
+            })
         })?;
         b.deep.resize_with(v.deepstack.len(), ProjectorBuffers::default);
         b.outputs().zip(outputs).for_each(|(to, from)| to.reserve_slice(from.len()).copy_from_slice(&from));

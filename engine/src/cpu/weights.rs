@@ -1,5 +1,6 @@
 //! Access to weights and gradients by a tensor's range in the frozen or trainable parameters. No arithmetic.
 
+use crate::cpu::pool::Workspaces;
 use crate::cpu::store::{Frozen, Table};
 use crate::kernels::numbers::{Numbers, through_bf16};
 use crate::plan::Param;
@@ -16,6 +17,8 @@ pub struct Weights<'a> {
     /// Set where the policy computes with bf16 weights: the trainable vectors, rounded.
     pub(crate) rounded: Option<&'a Table>,
     pub(crate) frozen: &'a Frozen,
+    /// For further threads that a pass starts.
+    pub(crate) workspaces: &'a Workspaces,
 }
 
 impl<'a> Weights<'a> {

@@ -25,6 +25,11 @@ pub fn with_threads<R>(n: usize, f: impl FnOnce() -> R) -> R {
     f()
 }
 
+/// The threads that this thread may use, as set by [`with_threads`].
+pub fn allowed() -> usize {
+    THREADS.get()
+}
+
 /// Calls `job` with stretches that cover `0..n`, cut at multiples of `unit` among as many threads as `work` multiply-adds are worth.
 #[inline(always)]
 pub fn share(n: usize, unit: usize, work: usize, job: impl Fn(Range<usize>) + Sync) {

@@ -14,6 +14,8 @@ const ARITHMETIC: &str = "1c14226b5d081e1e";
 /// Elements of a tensor hashed at once.
 const PIECE: usize = 1 << 14;
 
+type Outputs = Result<Vec<Vec<f32>>, EngineError>;
+
 /// The frozen tower of an engine.
 #[derive(Debug)]
 pub struct FrozenTower {
@@ -24,47 +26,46 @@ pub struct FrozenTower {
 }
 
 impl FrozenTower {
-    /// The tokens of all images, `[tokens, hidden]` for the main projector and then for each deepstack one. `run` computes the same for one image
-    /// that is not cached, projector after projector.
-    pub fn outputs(
-        &self,
-        images: &[&EncodedImage],
-        mut run: impl FnMut(&EncodedImage) -> Result<Vec<f32>, EngineError>,
-    ) -> Result<Vec<Vec<f32>>, EngineError> {
-        let v = &self.config;
-        let mut outputs = vec![Vec::new(); 1 + v.deepstack_blocks.len()];
-        for image in images {
-            let each = image.patches.numbers() / v.patch_dim() / v.spatial_merge_size.pow(2) * v.out_hidden_size;
-            let entry = self.cache.as_ref().map(|(cache, tower)| (cache, image.key(tower)));
-            let values = match entry.and_then(|(cache, key)| cache.get(&key, each * outputs.len())) {
-                Some(values) => values,
-                None => {
-                    let values = run(image)?;
-                    self.passes.fetch_add(1, Ordering::Relaxed);
-                    entry.inspect(|(cache, key)| cache.put(key, &values));
-                    values
-                }
-            };
-            outputs.iter_mut().zip(values.chunks(each)).for_each(|(all, own)| all.extend_from_slice(own));
+    /// The tokens of all images, `[tokens, hidden]` for the main projector and then for each deepstack one. `run` computes the same for each
+    /// image that is not cached, projector after projector.
+    pub fn outputs(&self, images: &[&EncodedImage], run: impl FnOnce(&[&EncodedImage]) -> Outputs) -> Outputs {
+        let (v, projectors) = (&self.config, 1 + self.config.deepstack_blocks.len());
+        let tokens = |image: &EncodedImage| image.patches.numbers() / v.patch_dim() / v.spatial_merge_size.pow(2);
+        let mut outputs = vec![Vec::new(); projectors];
+        for values in self.cached(images, |image| tokens(image) * v.out_hidden_size * projectors, run)? {
+            let parts = values.chunks(values.len() / projectors);
+            outputs.iter_mut().zip(parts).for_each(|(all, own)| all.extend_from_slice(own));
         }
         Ok(outputs)
     }
 
     /// The embedding of each image by a contrastive model. `run` computes those that are not cached.
-    pub fn embeddings(
+    pub fn embeddings(&self, images: &[&EncodedImage], run: impl FnOnce(&[&EncodedImage]) -> Outputs) -> Outputs {
+        self.cached(images, |_| self.config.out_hidden_size, run)
+    }
+
+    /// The `len` values of each image. `run` gets the images that the cache lacks, equal ones only once.
+    fn cached(
         &self,
         images: &[&EncodedImage],
-        run: impl FnOnce(&[&EncodedImage]) -> Result<Vec<Vec<f32>>, EngineError>,
-    ) -> Result<Vec<Vec<f32>>, EngineError> {
+        len: impl Fn(&EncodedImage) -> usize,
+        run: impl FnOnce(&[&EncodedImage]) -> Outputs,
+    ) -> Outputs {
         let entry = |image: &&EncodedImage| self.cache.as_ref().map(|(cache, tower)| (cache, image.key(tower)));
         let entries = Vec::from_iter(images.iter().map(entry));
-        let width = self.config.out_hidden_size;
-        let mut all = Vec::from_iter(entries.iter().map(|entry| entry.and_then(|(cache, key)| cache.get(&key, width))));
-        let missing = Vec::from_iter((0..all.len()).filter(|&i| all[i].is_none()));
-        for (&i, values) in missing.iter().zip(run(&Vec::from_iter(missing.iter().map(|&i| images[i])))?) {
+        let read = |i: usize| entries[i].and_then(|(cache, key)| cache.get(&key, len(images[i])));
+        let mut all = Vec::from_iter((0..images.len()).map(read));
+        let mut missing: Vec<Vec<usize>> = Vec::new();
+        for i in (0..all.len()).filter(|&i| all[i].is_none()) {
+            match missing.iter_mut().find(|equal| images[equal[0]] == images[i]) {
+                Some(equal) => equal.push(i),
+                None => missing.push(vec![i]),
+            }
+        }
+        for (equal, values) in missing.iter().zip(run(&Vec::from_iter(missing.iter().map(|equal| images[equal[0]])))?) {
             self.passes.fetch_add(1, Ordering::Relaxed);
-            entries[i].inspect(|(cache, key)| cache.put(key, &values));
-            all[i] = Some(values);
+            entries[equal[0]].inspect(|(cache, key)| cache.put(key, &values));
+            equal.iter().for_each(|&i| all[i] = Some(values.clone()));
         }
         Ok(all.into_iter().flatten().collect())
     }

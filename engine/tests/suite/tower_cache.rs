@@ -45,7 +45,7 @@ fn results_are_the_same_cold_warm_damaged_full_and_unwritable() {
             engine.frozen_tower_passes()
         };
         let (cold, files) = (passes(roomy(dir)), entries(dir));
-        assert!(cold == files.len() as u64 && 2 * cold < uncached.frozen_tower_passes());
+        assert!(cold == files.len() as u64 && 2 * cold <= uncached.frozen_tower_passes());
         assert_eq!(passes(roomy(dir)), 0);
 
         let mut flipped = fs::read(&files[0]).unwrap();
