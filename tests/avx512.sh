@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a test executable on an emulated processor with AVX-512 (Bochs), for those who change kernels on a machine without it. Arithmetic is some
+# Runs a test executable on an emulated processor with AVX-512 and VNNI (Bochs), for those who change kernels on a machine without them. Arithmetic is some
 # thousand times slower there: choose small tests. It says nothing of speed. See docs/determinism.md.
 #   apt-get install bochs bochsbios bochs-term vgabios isolinux syslinux-common xorriso busybox-static cpio
 #   tests/avx512.sh target/release/deps/quorum_engine-HASH attention_tests::instruction_sets      # `cargo test --release --workspace --no-run` names it
@@ -44,7 +44,7 @@ echo "default linux initrd=initrd console=ttyS0 quiet nokaslr mitigations=off cr
 xorriso -as mkisofs -quiet -b isolinux.bin -no-emul-boot -boot-load-size 4 -boot-info-table -o disc.iso disc 2>/dev/null
 
 cat > bochsrc <<END
-cpu: model=corei7_skylake_x, ips=200000000, reset_on_triple_fault=0
+cpu: model=corei7_icelake_u, ips=200000000, reset_on_triple_fault=0
 memory: guest=1024, host=1024
 ata0-master: type=cdrom, path=disc.iso, status=inserted
 boot: cdrom

@@ -15,9 +15,16 @@ use std::process::{Command, Stdio};
 
 /// Steps between checkpoints, each of which is evaluated.
 const EVERY: u64 = 10;
+const COMMANDS: &str = r#"The rows of the table in docs/results.md:
+  c="quorum-bench collapse --first-seed 5"
+  $c --kinds rate,hard --set rollout.prompts_per_step=32 --set data.test=assets/data/test.parquet --set eval.every=0
+  $c --kinds narrow --seeds 6 --set rollout.prompts_per_step=32 --set rollout.anchor_share=0.5 --set eval.samples=1
+  $c --kinds healthy --seeds 10 --set rollout.anchor_share=0.125 --set eval.every=0 --set eval.samples=1
+  bench/miniature/sentinel.sh"#;
 
 /// Arguments of `collapse`.
 #[derive(clap::Args)]
+#[command(after_long_help = COMMANDS)]
 pub struct Args {
     /// RL seeds.
     #[arg(long, default_value_t = 3)]

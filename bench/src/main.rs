@@ -70,7 +70,7 @@ enum Command {
     Threads(peers::ThreadsArgs),
     /// Images a second from JPEG to patches, one thread.
     Images(images::Args),
-    /// CPU time of a frozen vision tower on one image: computed, and read from the cache.
+    /// Time of a frozen vision tower for an image: computed, and read from the cache.
     Tower(tower::Args),
     /// Peak memory of a training step at the shapes of Qwen2.5-0.5B: full training, bf16 weights, LoRA; and their ratio.
     Memory(memory::Args),

@@ -1,42 +1,69 @@
-//! Single-thread CPU time of a frozen vision tower on one augmentation of an image, computed and read from the cache.
+//! The time that a frozen vision tower takes for an image, computed and read from the cache.
 
 use crate::measure::cpu_seconds;
 use anyhow::{Context, ensure};
-use quorum_core::config::TrainSection;
 use quorum_data::{Limits, decode};
-use quorum_engine::Engine;
-use quorum_model::{Checkpoint, FeatureCache, FrozenSource, Partition};
+use quorum_engine::{Engine, instruction_set, int8_kernel};
+use quorum_model::{Checkpoint, FeatureCache, FrozenSource, Layout, Partition};
 use std::path::PathBuf;
+use std::time::Instant;
 
 /// Arguments of `tower`.
 #[derive(clap::Args)]
 pub struct Args {
     /// A checkpoint directory.
     model: PathBuf,
-    image: PathBuf,
+    /// Different images, each of which is seen whole.
+    #[arg(required = true)]
+    images: Vec<PathBuf>,
+    /// Compute in 8 bits.
+    #[arg(long)]
+    int8: bool,
+    #[arg(long, default_value_t = 1)]
+    threads: usize,
+    /// Write the features here, as little-endian f32.
+    #[arg(long)]
+    features: Option<PathBuf>,
 }
 
-/// Prints one JSON line, in seconds.
+/// Prints one JSON line of seconds an image: CPU time to decode and resize (`encode`), to compute (`cold`) and to read from the cache
+/// (`warm`), and the `wall` time to compute.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     quorum_engine::tune_allocator();
     let (model, dir) = (Checkpoint::open(&args.model)?, tempfile::tempdir()?);
-    let mut train = TrainSection::default();
-    train.lora.rank = 1;
-    let parts = Partition::of(&model.config, &model.layout, &train)?;
-    let (source, adapters) = (FrozenSource::new(model.stored()?, &parts), parts.fresh_adapters(0));
+    let parts = Partition { frozen: model.layout.clone(), ..Partition::full(Layout::new([]).into()) };
+    let source = FrozenSource::new(model.stored()?, &parts);
     let cache = FeatureCache::new(dir.path().into(), u64::MAX);
-    let mut loader = Engine::loader(&model.config, parts, source.bf16(), 1)?.with_cache(Some(cache));
+    let loader = Engine::loader(&model.config, parts, source.bf16(), args.threads)?;
+    let mut loader = loader.with_cache(Some(cache)).with_int8(args.int8);
     source.visit(|entry, tensor| loader.put(&entry.name, &tensor).map_err(anyhow::Error::from))?;
     let engine = loader.finish()?;
-    let bytes = std::fs::read(&args.image).with_context(|| format!("cannot read {}", args.image.display()))?;
     let processor = model.processor.image_processor().context("the model has no vision tower")?;
-    let image = processor.encode(&decode(&bytes, &Limits::default())?)?;
-    let timed = || {
-        let start = cpu_seconds();
-        engine.image_features(&adapters, &[&image]).map(|_| cpu_seconds() - start)
+    let encode = |path: &PathBuf| {
+        let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+        Ok(processor.encode(&decode(&bytes, &Limits::default())?)?)
     };
-    let (cold, warm) = (timed()?, timed()?);
-    ensure!(engine.frozen_tower_passes() == 1, "the cache in {} did not keep the image", dir.path().display());
-    println!("{}", serde_json::json!({"cold": cold, "warm": warm}));
+    let n = args.images.len();
+    let (images, encode, _) = timed(n, || args.images.iter().map(encode).collect::<anyhow::Result<Vec<_>>>())?;
+    let images = Vec::from_iter(&images);
+    let see = || match model.processor.is_contrastive() {
+        true => Ok(engine.embed_images(&images)?.concat()),
+        false => Ok(engine.image_features(&[], &images)?),
+    };
+    let ((features, cold, wall), (_, warm, _)) = (timed(n, see)?, timed(n, see)?);
+    ensure!(engine.frozen_tower_passes() == n as u64, "two images are equal, or the cache did not keep them");
+    if let Some(path) = &args.features {
+        let bytes = Vec::from_iter(features.iter().flat_map(|x| x.to_le_bytes()));
+        std::fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    let kernel = if args.int8 { int8_kernel() } else { instruction_set() };
+    println!("{}", serde_json::json!({"encode": encode, "cold": cold, "warm": warm, "wall": wall, "kernel": kernel}));
     Ok(())
+}
+
+/// The result of `work`, and its CPU and wall seconds divided by `n`.
+fn timed<T>(n: usize, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, f64, f64)> {
+    let (cpu, wall) = (cpu_seconds(), Instant::now());
+    let result = work()?;
+    Ok((result, (cpu_seconds() - cpu) / n as f64, wall.elapsed().as_secs_f64() / n as f64))
 }

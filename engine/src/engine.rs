@@ -282,6 +282,17 @@ impl Loader {
         self
     }
 
+    /// Has a frozen vision tower compute in 8 bits, on [`Device::Cpu`]. Call it before the first [`Loader::put`].
+    pub fn with_int8(mut self, on: bool) -> Self {
+        let parts = (&mut self.filler, self.tower.as_mut().filter(|_| on), &mut self.plan.vision);
+        if let (Holder::Panels(filler), Some(tower), Some(vision)) = parts {
+            vision.use_int8();
+            tower.int8 = true;
+            **filler = Filler::new(&self.plan, &self.parts, tower.bf16, self.threads);
+        }
+        self
+    }
+
     /// Takes a frozen tensor over; a name that is not among the frozen ones is left alone.
     ///
     /// # Errors

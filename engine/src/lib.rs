@@ -33,6 +33,7 @@ pub use device::{Device, Devices, LOCAL_RANK};
 pub use engine::{Engine, Loader};
 pub use error::EngineError;
 pub use inspect::VisionTrace;
+pub use kernels::int8::int8_kernel;
 pub use kernels::isa::instruction_set;
 pub use quorum_core::seed::SampleKey;
 pub use quorum_core::types::{Finish, Sampling};

@@ -140,7 +140,8 @@ impl Model {
         let parts = &self.partition(session)?;
         let on = |devices: &Devices| {
             let loader = Engine::loader_on(devices.clone(), &model.config, parts.clone(), bf16, threads);
-            loader.map(|loader| loader.with_cache(FeatureCache::configured(&session.config.cache)))
+            let cache = FeatureCache::configured(&session.config.cache);
+            loader.map(|loader| loader.with_cache(cache).with_int8(session.config.model.int8))
         };
         let new = || devices.iter().map(on).collect::<Result<Vec<_>, _>>();
         let finish = |loaders: Vec<Loader>| loaders.into_iter().map(Loader::finish).collect::<Result<Vec<_>, _>>();

@@ -3,7 +3,7 @@
 use crate::show::Style;
 use anyhow::{bail, ensure};
 use clap::Args;
-use quorum_cluster::logging::LogSpec;
+use quorum_cluster::logging::{LogSpec, notify};
 use quorum_core::config::{RunConfig, SHORT_ANSWERS, load_resolved};
 use quorum_core::text::count;
 use quorum_data::ChoiceList;
@@ -79,6 +79,9 @@ pub struct RunOptions {
     /// Default: the CPU.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub device: Vec<String>,
+    /// Compute frozen vision towers in 8 bits on the CPU: about twice as fast, with slightly different answers (model.int8).
+    #[arg(long)]
+    pub int8: bool,
     /// Separate devices for the learner. Default: those of --device.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub learner_device: Vec<String>,
@@ -166,6 +169,15 @@ impl ChoiceFile {
     }
 }
 
+/// Why no tower computes in 8 bits. `own_engine` has the devices of the learner and of the workers, if they use Quorum's own engine.
+fn idle_int8(config: &RunConfig, trains: bool, own_engine: [Option<&[String]>; 2]) -> Option<&'static str> {
+    if trains && config.train.lora.rank == 0 && !config.train.freeze.iter().any(|part| part == "vision") {
+        return Some("this run trains the vision tower; freeze it with --set 'train.freeze=[\"vision\"]', or use LoRA");
+    }
+    let on_cpu = |devices: &&[String]| devices.is_empty() || devices.iter().any(|device| device == "cpu");
+    (!own_engine.iter().flatten().any(on_cpu)).then_some("it needs Quorum's own engine on a CPU")
+}
+
 fn question(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() { Err("the question is empty") } else { Ok(text.to_owned()) }
 }
@@ -228,6 +240,10 @@ impl RunOptions {
         let learner = (trains && !config.learner.uses_torch()).then_some(&devices.learner[..]);
         // Remote workers may sample through inference servers, so their backend is unknown.
         let sampler = (self.engine_url.is_empty() && (self.workers > 0 || !trains)).then_some(&devices.workers[..]);
+        if config.model.int8 && config.teacher.voters.is_empty() {
+            let own_engine = [learner, self.engine_url.is_empty().then_some(&devices.workers[..])];
+            idle_int8(&config, trains, own_engine).inspect(|why| notify(&format!("note: --int8 has no effect: {why}")));
+        }
         hub::fetched(config, Part::For(Backends::on(learner, sampler)))
     }
 
@@ -287,6 +303,7 @@ impl RunOptions {
         if let Some(choices) = &self.choices {
             set.extend(ChoiceFile::settings(choices.list.clone()).into_iter().chain([format!("{key}=true")]));
         }
+        set.extend(self.int8.then(|| "model.int8=true".to_owned()));
         let reviewed = self.known_labels.iter().rfind(|source| Path::new(source).join(LEDGER).is_file());
         set.extend(reviewed.map(|run| text("teacher.run", run)));
         let lists = [

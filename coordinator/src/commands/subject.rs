@@ -9,6 +9,7 @@ use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, Precision, load_resolved, preset};
 use quorum_preflight::prepare::{RunRequest, configuration, with_resolved_paths};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
+use std::iter::once;
 use std::path::{Path, PathBuf};
 
 pub(super) struct Subject {
@@ -102,7 +103,8 @@ impl Subject {
 /// The run's configuration, with the request's overrides for test data and evaluation.
 fn of_run(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunConfig> {
     RunDir::check(run_dir)?;
-    let set: Vec<String> = request.set.iter().flat_map(|set| laid_out(set)).collect();
+    // A run that trained with --int8 is measured as it is exported, unless the flag is given again.
+    let set = Vec::from_iter(once("model.int8=false".into()).chain(request.set.iter().flat_map(|set| laid_out(set))));
     let config = with_resolved_paths(load_resolved(&run_dir.join(CONFIG), &set)?, request);
     let describes = config.rollout.reward.rule().between_views;
     ensure!(

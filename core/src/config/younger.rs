@@ -98,6 +98,7 @@ const YOUNGER: &[&[Younger]] = &[
     &[("pool.rules", "1")],
     &[("data.choice_ids", "[]")],
     &[("teacher.known_labels", "[]")],
+    &[("model.int8", "false")],
 ];
 
 /// Parses a legacy value.

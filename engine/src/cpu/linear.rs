@@ -4,6 +4,7 @@
 use crate::cpu::weights::{Grads, Weights};
 use crate::kernels::buffer::Buffer;
 use crate::kernels::gemm::{Init, Left, Panels, accumulate_transposed, gemm};
+use crate::kernels::int8;
 use crate::kernels::norm::add_columns;
 use crate::kernels::numbers::{Element, Values};
 use crate::kernels::panels::pack_transposed;
@@ -26,6 +27,9 @@ impl Matrix {
 
     /// y (rows `ld` apart) = init + x·Wᵀ.
     fn apply(&self, w: &Weights, x: &[f32], rows: usize, y: &mut [f32], ld: usize, init: Init) {
+        if let Some(weights) = w.frozen.int8(self) {
+            return int8::linear(rows, self.n_in, x, weights, y, init);
+        }
         let panels = Panels::of(self.panels(w), self.n_in);
         gemm(rows, self.n_out, self.n_in, Left::rows(x, self.n_in), panels, y, ld, init);
     }

@@ -9,6 +9,7 @@ use crate::kernels::act::{output_gate, output_gate_backward};
 use crate::kernels::attention::Heads;
 use crate::kernels::buffer::Buffer;
 use crate::kernels::head_norm::{head_norm, head_norm_backward_input, head_norm_backward_weight};
+use crate::kernels::int8;
 use crate::kernels::packs::{AttentionScratch, Geometry, attend_packs, attend_packs_backward};
 use crate::kernels::rope::rotate;
 use crate::plan::{Block, DeltaNet, Mixer};
@@ -96,6 +97,8 @@ impl Block {
             let prefill = !save && rows.packs.iter().all(|pack| pack.branches.is_empty());
             let (tree, ends) = (Tree::new(rows.packs, n), if prefill { rows.ends() } else { Vec::new() });
             m.memories = delta.forward(w, &tree, &m.projected[..n * self.qkv.n_out], &ends, &mut m.out);
+        } else if self.is_int8() {
+            int8::attend_packs(self.heads, rows.packs, &m.qkv, &mut m.out);
         } else {
             let stats = save.then(|| m.stats.reserve_slice(self.heads.heads * n * 2));
             attend_packs(&self.geometry(), rows.packs, n, &m.qkv, &mut m.out, stats, ends_only, s);

@@ -1,8 +1,9 @@
-//! A run's frozen weights, stored in one form only: linears as panels (bf16 or f32), vectors in f32. Filled tensor by tensor, so that
+//! A run's frozen weights, stored in one form only: linears as panels (f32, bf16 or int8), vectors in f32. Filled tensor by tensor, so that
 //! nothing is held twice.
 
 use crate::error::EngineError;
 use crate::kernels::gemm::NR;
+use crate::kernels::int8::{Basis, Columns};
 use crate::kernels::numbers::{Element, Numbers, Values};
 use crate::kernels::panels::pack_panel;
 use crate::plan::{Matrix, Plan};
@@ -59,7 +60,9 @@ impl Table {
 #[derive(Debug, Default)]
 pub struct Frozen {
     vectors: Table,
+    /// The part of a matrix that is held in `int8` is never written, so it takes no memory.
     panels: Numbers,
+    int8: Vec<Columns>,
     /// Rows of the token embedding where no linear layer shares it.
     rows: Numbers,
     embedding: Embedding,
@@ -80,6 +83,11 @@ impl Frozen {
     /// Panels of a frozen matrix.
     pub fn panels(&self, m: &Matrix) -> Values<'_> {
         self.panels.values().part(m.at, m.panel_len())
+    }
+
+    /// A matrix that is held in 8 bits.
+    pub fn int8(&self, m: &Matrix) -> Option<&Columns> {
+        m.int8.map(|i| &self.int8[i])
     }
 
     pub fn vector(&self, range: &Range<usize>) -> &[f32] {
@@ -127,6 +135,7 @@ impl Filler {
     /// Allocates storage for all frozen parameters, with matrices in bf16 if `bf16` is set.
     pub fn new(plan: &Plan, partition: &Partition, bf16: bool, threads: usize) -> Self {
         let mut linears: Vec<Matrix> = plan.matrices().filter(|m| m.param.part == Part::Frozen).cloned().collect();
+        let int8 = linears.iter().filter(|m| m.int8.is_some()).map(|m| Columns::new(m.n_out, m.n_in)).collect();
         linears.sort_by_key(|m| m.param.range.start);
         let embedding = if plan.embed.trained() { 0..0 } else { plan.embed.range.clone() };
         let within = |e: &Entry| linears.iter().any(|m| m.param.range.contains(&e.range.start));
@@ -142,6 +151,7 @@ impl Filler {
         let frozen = Frozen {
             vectors,
             panels: Numbers::zeros(plan.sizes.frozen_panels, bf16),
+            int8,
             rows: Numbers::zeros(rows, bf16),
             embedding: location,
             tokens: embedding,
@@ -158,9 +168,10 @@ impl Filler {
         let linear = self.linears.iter().find(|m| m.param.range.contains(&entry.range.start));
         if let Some(m) = linear {
             let first = (entry.range.start - m.param.range.start) / m.n_in;
-            match &mut self.frozen.panels {
-                Numbers::F32(v) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
-                Numbers::Bf16(v) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
+            match (m.int8, &mut self.frozen.panels) {
+                (Some(i), _) => quantise(m, first, tensor, self.bf16, &mut self.frozen.int8[i]),
+                (_, Numbers::F32(v)) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
+                (_, Numbers::Bf16(v)) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
             }
         } else if entry.range == self.frozen.tokens {
             match &mut self.frozen.rows {
@@ -195,6 +206,18 @@ impl Filler {
                 found: "no such frozen tensor".into(),
             }),
         }
+    }
+}
+
+/// Rows `first..` of a matrix into 8 bits. With `bf16` they are rounded to that first, as workers receive them.
+fn quantise(m: &Matrix, first: usize, tensor: &RawTensor, bf16: bool, columns: &mut Columns) {
+    let mut row = vec![0.0; m.n_in];
+    for i in 0..tensor.len() / m.n_in {
+        tensor.read(i * m.n_in, &mut row);
+        if bf16 {
+            row.iter_mut().for_each(|x| *x = u16::round(*x).widen());
+        }
+        columns.set(first + i, &row, Basis::Hadamard);
     }
 }
 

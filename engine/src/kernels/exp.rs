@@ -56,6 +56,17 @@ pub fn exp_in_place(x: &mut [f32]) {
     }
 }
 
+/// 2^x for x ≤ 0 with a relative error below 2e-3, clamped below −60; NaN for NaN.
+#[inline(always)]
+pub fn rough_exp2(x: f32) -> f32 {
+    /// As in [`exps`], with the exponent's bias.
+    const ROUNDER: f32 = 12_582_912.0 + 127.0;
+    let x = if x < -60.0 { -60.0 } else { x };
+    let biased = x + ROUNDER;
+    let r = x - (biased - ROUNDER);
+    0.238_429f32.mul_add(r, 0.703_448).mul_add(r, 1.000_443) * f32::from_bits(biased.to_bits() << 23)
+}
+
 /// 1 / (1 + e^−x).
 #[inline(always)]
 pub fn sigmoid(x: f32) -> f32 {
@@ -80,6 +91,14 @@ mod tests {
             let err = (f64::from(exp(x)) - want).abs() / want;
             assert!(err < 2e-7, "exp({x}) is off by {err:e}");
         }
+    }
+
+    #[test]
+    fn the_rough_one_is_within_its_bound() {
+        for x in (0..60_000).map(|i| i as f32 * -1e-3) {
+            assert!((rough_exp2(x) / x.exp2() - 1.0).abs() < 2e-3, "2^{x}");
+        }
+        assert!(rough_exp2(f32::NEG_INFINITY) < 1e-17 && rough_exp2(f32::NAN).is_nan());
     }
 
     #[test]

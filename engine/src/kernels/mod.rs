@@ -7,6 +7,7 @@ pub mod delta;
 pub mod exp;
 pub mod gemm;
 pub mod head_norm;
+pub mod int8;
 pub mod isa;
 pub mod layer_norm;
 pub mod micro;

@@ -1,6 +1,6 @@
 //! Row softmax in the two forms the engine needs: attention rows with masked tails, and the policy distribution over a vocabulary.
 
-use super::exp::exp_in_place;
+use super::exp::{exp_in_place, rough_exp2};
 use super::isa::simd;
 use super::norm::fold;
 
@@ -45,6 +45,16 @@ simd! {
                 *inverse = 1.0 / fold(lanes);
             }
         }
+    }
+}
+
+simd! {
+    /// x ← 2^(x − max x), precise enough to be rounded to 8 bits. Returns 1 / Σ.
+    pub fn rough_softmax(x: &mut [f32]) -> f32 {
+        let (max, mut lanes) = (largest(x), [0f32; LANES]);
+        x.iter_mut().for_each(|x| *x = rough_exp2(*x - max));
+        add_in_lanes(&mut lanes, x);
+        1.0 / fold(lanes)
     }
 }
 

@@ -30,15 +30,28 @@ pub fn allowed() -> usize {
     THREADS.get()
 }
 
+/// How many threads `work` multiply-adds are worth, of at most `parts`.
+#[inline(always)]
+fn worth(parts: impl FnOnce() -> usize, work: usize) -> usize {
+    if work < 2 * WORTH { 1 } else { THREADS.get().min(parts()).min(work / WORTH).max(1) }
+}
+
 /// Calls `job` with stretches that cover `0..n`, cut at multiples of `unit` among as many threads as `work` multiply-adds are worth.
 #[inline(always)]
 pub fn share(n: usize, unit: usize, work: usize, job: impl Fn(Range<usize>) + Sync) {
-    let threads = if work < 2 * WORTH { 1 } else { THREADS.get().min(n / unit).min(work / WORTH) };
+    let threads = worth(|| n / unit, work);
     if threads <= 1 {
         return job(0..n);
     }
     let share = n.div_ceil(threads).next_multiple_of(unit);
     all((0..n).step_by(share).map(|at| at..n.min(at + share)), &job);
+}
+
+/// As [`share`], for the rows of `width` elements in `out`. `job` gets the number of its first row, and its rows.
+pub fn share_rows(out: &mut [f32], width: usize, unit: usize, work: usize, job: impl Fn(usize, &mut [f32]) + Sync) {
+    let n = out.len() / width;
+    let rows = n.div_ceil(worth(|| n / unit, work)).max(1).next_multiple_of(unit);
+    all(out.chunks_mut(rows * width).enumerate(), &|(i, part)| job(i * rows, part));
 }
 
 /// Cuts several slices of equal length alike among `threads` threads; `job` sees the same stretch of each.

@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Stands for the kernels in every key: the digest of the fixtures' outputs, which a test keeps current. Entries of a release that rounds differently
 /// are thus never read.
 const ARITHMETIC: &str = "1c14226b5d081e1e";
+/// The same for towers in 8 bits.
+const INT8_ARITHMETIC: &str = "b25be854eabe7a65";
 /// Elements of a tensor hashed at once.
 const PIECE: usize = 1 << 14;
 
@@ -81,7 +83,8 @@ pub struct TowerLoader {
     config: VisionConfig,
     pub cache: Option<FeatureCache>,
     /// Whether matrices are held as bf16.
-    bf16: bool,
+    pub bf16: bool,
+    pub int8: bool,
     backend: String,
     tensors: BTreeMap<String, Option<Key>>,
 }
@@ -99,7 +102,7 @@ impl TowerLoader {
             Device::Cuda(_) => format!("cuda {:?}", parts.precision),
             first => Devices::from(first).describe(),
         };
-        Some(Self { config, cache: None, bf16, backend, tensors })
+        Some(Self { config, cache: None, bf16, int8: false, backend, tensors })
     }
 
     /// Hashes the values as the engine holds them: a learner reads them from the model's files, and a worker gets them converted.
@@ -118,10 +121,11 @@ impl TowerLoader {
     }
 
     pub fn finish(self) -> FrozenTower {
-        let Self { config, cache, backend, tensors, .. } = self;
+        let Self { config, cache, int8, backend, tensors, .. } = self;
         // A cache attached after some tensors were loaded lacks their hashes, so it cannot distinguish this tower from another.
         let cache = cache.filter(|_| tensors.values().all(Option::is_some));
-        let key = blake3::hash(format!("{ARITHMETIC} {backend} {config:?} {tensors:?}").as_bytes());
+        let arithmetic = if int8 { INT8_ARITHMETIC } else { ARITHMETIC };
+        let key = blake3::hash(format!("{arithmetic} {backend} {config:?} {tensors:?}").as_bytes());
         FrozenTower { config, cache: cache.map(|cache| (cache, key)), passes: AtomicU64::new(0) }
     }
 }
@@ -130,22 +134,30 @@ impl TowerLoader {
 mod tests {
     use super::*;
     use crate::Engine;
-    use quorum_model::Checkpoint;
+    use quorum_model::{Checkpoint, FrozenSource, Layout};
     use std::path::Path;
 
-    #[test]
-    fn keys_change_with_the_arithmetic() {
+    fn digest_of_outputs(int8: bool) -> String {
         let mut hasher = blake3::Hasher::new();
         for family in ["qwen2_vl", "qwen2_5_vl", "qwen3_vl", "smolvlm", "internvl", "qwen3_5"] {
             let model = Checkpoint::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(family))
                 .unwrap();
             let image = image::RgbImage::from_fn(300, 280, |x, y| [x as u8, y as u8, (x * y) as u8].into());
             let image = model.processor.image_processor().unwrap().encode(&image).unwrap();
-            let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
-            for x in engine.image_features(&model.load_weights().unwrap(), &[&image]).unwrap() {
+            let parts = Partition { frozen: model.layout.clone(), ..Partition::full(Layout::new([]).into()) };
+            let source = FrozenSource::new(model.stored().unwrap(), &parts);
+            let mut loader = Engine::loader(&model.config, parts, false, 1).unwrap().with_int8(int8);
+            source.visit(|e, tensor| loader.put(&e.name, &tensor).map_err(Box::<dyn std::error::Error>::from)).unwrap();
+            for x in loader.finish().unwrap().image_features(&[], &[&image]).unwrap() {
                 hasher.update(&x.to_le_bytes());
             }
         }
-        assert_eq!(&hasher.finalize().to_hex()[..16], ARITHMETIC, "the towers give other bits: update the constant");
+        hasher.finalize().to_hex()[..16].into()
+    }
+
+    #[test]
+    fn keys_change_with_the_arithmetic() {
+        let digests = [false, true].map(digest_of_outputs);
+        assert_eq!(digests, [ARITHMETIC, INT8_ARITHMETIC], "the towers give other bits: update the constant");
     }
 }

@@ -32,6 +32,8 @@ pub struct Matrix {
     pub n_in: usize,
     /// Where its panels start.
     pub at: usize,
+    /// Its number among the matrices that are held in 8 bits instead.
+    pub int8: Option<usize>,
 }
 
 impl Matrix {
@@ -169,6 +171,11 @@ impl Block {
     pub fn linears(&self) -> impl Iterator<Item = &Linear> {
         [&self.qkv, &self.out, &self.mlp.up, &self.mlp.down].into_iter()
     }
+
+    /// Whether its linear layers and its attention compute in 8 bits.
+    pub fn is_int8(&self) -> bool {
+        self.qkv.weight.int8.is_some()
+    }
 }
 
 /// From the encoder's states to tokens of the decoder's width.
@@ -203,6 +210,12 @@ pub struct VisionPlan {
 }
 
 impl VisionPlan {
+    /// Has the blocks compute in 8 bits, for which they must be frozen. The patch embedding and the projectors are a small part of the work.
+    pub fn use_int8(&mut self) {
+        let linears = self.blocks.iter_mut().flat_map(|b| [&mut b.qkv, &mut b.out, &mut b.mlp.up, &mut b.mlp.down]);
+        linears.enumerate().for_each(|(i, linear)| linear.weight.int8 = Some(i));
+    }
+
     /// The steps of all projectors.
     pub fn steps(&self) -> impl Iterator<Item = &Step> {
         std::iter::once(&self.projector).chain(self.deepstack.iter().map(|d| &d.1)).flat_map(|p| &p.steps)

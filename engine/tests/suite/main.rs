@@ -18,6 +18,7 @@ mod candle_support;
 mod checkpoints;
 mod common;
 mod contrastive;
+mod int8;
 mod invariance;
 #[cfg(feature = "candle")]
 mod oracle;

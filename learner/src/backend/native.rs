@@ -38,7 +38,8 @@ impl Native {
         let (config, share, source, at) = (cx.config, cx.group.share(), cx.frozen()?, |e| cx.engine(e));
         let (devices, threads) = (options.device.clone(), options.threads(config));
         let loader = Engine::loader_on(devices, &cx.model.config, cx.parts.clone(), source.bf16(), threads);
-        let mut loader = loader.map_err(at)?.with_cache(FeatureCache::configured(&config.cache));
+        let cache = FeatureCache::configured(&config.cache);
+        let mut loader = loader.map_err(at)?.with_cache(cache).with_int8(config.model.int8);
         source.visit(|entry, tensor| loader.put(&entry.name, &tensor).map_err(at))?;
         let zero = Zero::new(cx.parts.trainable.total(), share, config.learner.reduction);
         let trainer = Trainer::sharded(loader.finish().map_err(at)?, share.own_lanes(), optim, zero.owned())

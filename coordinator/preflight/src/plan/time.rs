@@ -53,7 +53,8 @@ impl Job<'_> {
     pub(super) fn time(&self, config: &RunConfig, prompts: &Prompts) -> Option<TimePlan> {
         let Self { model, train, test_questions, .. } = *self;
         let tower_learns = training(&config.train, &model.config, &model.layout, false).ok()?.vision_trained;
-        let (asked, rows) = (Asked::of(&model.shapes, prompts), [train.len() as u64, test_questions]);
+        let asked = Asked::of(&model.shapes, prompts, config.model.int8 && !tower_learns);
+        let rows = [train.len() as u64, test_questions];
         let [short, long] = lengths(config).map(|length| asked.phases(config, rows, tower_learns, length));
         let mut phases =
             Vec::from_iter(short.into_iter().zip(long).map(|((name, a), (_, b))| (name.to_owned(), [a, b])));
@@ -86,11 +87,13 @@ impl Job<'_> {
         let rows = super::batch(config, self.train.len() as u64, 0).teacher_leases as f64;
         let (patches, model) =
             (shapes.vision.as_ref().map_or(0, |v| v.num_position_embeddings as u64), Model::new(shapes, false));
+        let int8 = config.model.int8;
         let loads = match processor.is_contrastive() {
-            true => [(); 2].map(|()| Asked { shapes: &model.shapes, tokens: 0, patches }.matching(config, rows)),
+            true => [(); 2].map(|()| Asked { shapes: &model.shapes, tokens: 0, patches, int8 }.matching(config, rows)),
             false => {
                 let prompts = prompts::measure(config, &processor.with_bounds(&config.data).ok()?, self.train, SAMPLE);
-                lengths(config).map(|length| Asked::of(&model.shapes, &prompts).labelling(config, [rows; 2], length))
+                lengths(config)
+                    .map(|length| Asked::of(&model.shapes, &prompts, int8).labelling(config, [rows; 2], length))
             }
         };
         Some((model.shapes.elements, loads))

@@ -14,6 +14,8 @@ const SCORED: f64 = 3.0;
 const CAPTION: f64 = 64.0;
 /// Products with more rows than this are no faster.
 const MOST_ROWS: u64 = 1024;
+/// The time of a tower in 8 bits, as a share of its time in f32.
+const INT8_COST: f64 = 0.5;
 
 /// Floating-point operations in matrix products of about this shape: rows, inner dimension, columns.
 pub(super) type Load = ([u64; 3], f64);
@@ -24,6 +26,8 @@ pub(super) struct Asked<'a> {
     pub shapes: &'a Shapes,
     pub tokens: u64,
     pub patches: u64,
+    /// Whether the tower computes in 8 bits.
+    pub int8: bool,
 }
 
 fn product(blocks: &Blocks, rows: u64) -> [u64; 3] {
@@ -31,8 +35,8 @@ fn product(blocks: &Blocks, rows: u64) -> [u64; 3] {
 }
 
 impl<'a> Asked<'a> {
-    pub fn of(shapes: &'a Shapes, prompts: &Prompts) -> Self {
-        Self { shapes, tokens: prompts.tokens.median, patches: prompts.patches.median }
+    pub fn of(shapes: &'a Shapes, prompts: &Prompts, int8: bool) -> Self {
+        Self { shapes, tokens: prompts.tokens.median, patches: prompts.patches.median, int8 }
     }
 
     /// Forward passes of the vision tower over a prompt's images.
@@ -40,7 +44,8 @@ impl<'a> Asked<'a> {
         let Some(vision) = &self.shapes.vision else { return Load::default() };
         let together = vision.tile.unwrap_or(self.patches).min(self.patches);
         let each = 2 * self.shapes.parts.vision + 4 * vision.blocks.count * vision.blocks.attended() * together;
-        (product(&vision.blocks, together), passes * (self.patches * each) as f64)
+        let cost = if self.int8 { INT8_COST } else { 1.0 };
+        (product(&vision.blocks, together), cost * passes * (self.patches * each) as f64)
     }
 
     /// Forward passes of the decoder over `tokens`, `rows` at a time, of which `predicting` need logits.
@@ -150,10 +155,11 @@ mod tests {
     fn every_setting_that_costs_time_adds_to_its_phase() {
         let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/smolvlm");
         let model = Model::new(Checkpoint::open(&dir).unwrap().config, false);
-        let asked = Asked { shapes: &model.shapes, tokens: 50, patches: 16 };
         let cost = |phase: &str, set: &str| {
             let set = ["model.path=m", "data.train=d", "recipe=adapt", "run.steps=20", set].map(String::from);
-            let phases = asked.phases(&quorum_core::config::load(None, &set).unwrap(), [60, 10], false, 4);
+            let config = quorum_core::config::load(None, &set).unwrap();
+            let asked = Asked { shapes: &model.shapes, tokens: 50, patches: 16, int8: config.model.int8 };
+            let phases = asked.phases(&config, [60, 10], false, 4);
             phases
                 .iter()
                 .filter(|(name, _)| *name == phase)
@@ -164,6 +170,7 @@ mod tests {
         let usual = |phase| cost(phase, "run.seed=1");
         assert_eq!((cost("training", "run.steps=40"), usual("sampling")), (2.0 * usual("training"), 0.0));
         assert_eq!(cost("labelling", "run.steps=40"), usual("labelling"), "each row is labelled once");
+        assert!(cost("labelling", "model.int8=true") < usual("labelling"));
         for (phase, set) in [
             ("labelling", "teacher.samples=32"),
             ("labelling", "teacher.views=2"),

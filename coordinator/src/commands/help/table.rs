@@ -3,7 +3,7 @@
 const INPUTS: &str = "model data test question short-answers choices";
 const VOTERS: &str = "voter voter-weight known-labels";
 const SETTINGS: &str = "recipe preset config set";
-const SAMPLING: &str = "workers device";
+const SAMPLING: &str = "workers device int8";
 const LEARNER: &str = "learner-device ranks group-seconds colocate";
 const SERVERS: &str = "engine-url engine engine-launch engine-dir engine-nccl";
 const LIFETIME: &str = "stay answers-only insecure";
@@ -73,8 +73,8 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     ),
     (
         "resume",
-        &["set run-dir", SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING],
-        &[INPUTS, VOTERS, SETTINGS, "resume"],
+        &["set run-dir workers device", LEARNER, SERVERS, LIFETIME, MONITORING],
+        &[INPUTS, VOTERS, SETTINGS, "resume int8"],
         "resume runs/mine",
     ),
     ("data", &[INPUTS, SETTINGS], &[], "data show --model my-model --data questions.jsonl"),
@@ -93,7 +93,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     ),
     (
         "ask",
-        &["model short-answers choices config set device", SERVERS],
+        &["model short-answers choices config set device int8", SERVERS],
         &[SETTINGS, "data question workers progress"],
         "ask --model my-model --image photo.jpg 'Which fruit is this?'",
     ),
@@ -134,7 +134,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
         &["resume answers-only engine-url insecure"],
         "peers --config self-training.toml --model first --with second --to runs/peers",
     ),
-    ("table", &[SAMPLING, "learner-device", SERVERS], &[INPUTS, SETTINGS], "table table.toml"),
+    ("table", &["workers device learner-device", SERVERS], &[INPUTS, SETTINGS, "int8"], "table table.toml"),
     ("ledger", &["data"], &[], "ledger runs/mine find"),
     ("ledger show", &["data"], &[], "ledger runs/mine show 3 0"),
     ("ledger find", &["data question"], &[], "ledger runs/mine find --outcome tie --limit 5"),
@@ -145,8 +145,8 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     ("export", &[], &[], "export runs/mine --to trained --format gguf"),
     (
         "extend",
-        &["set", SAMPLING, LEARNER, SERVERS, LIFETIME, MONITORING],
-        &[INPUTS, SETTINGS, "run-dir continue"],
+        &["set workers device", LEARNER, SERVERS, LIFETIME, MONITORING],
+        &[INPUTS, SETTINGS, "run-dir continue int8"],
         "extend runs/mine --steps 400 --workers 1",
     ),
     ("rewind", &[], &[], "rewind runs/mine"),
@@ -164,7 +164,7 @@ const COMMANDS: &[(&str, &[&str], &[&str], &str)] = &[
     (
         "config",
         &[INPUTS, VOTERS, SETTINGS],
-        &["out ranks resume answers-only insecure"],
+        &["out ranks resume answers-only insecure int8"],
         "config --explain rollout.group_size",
     ),
     (

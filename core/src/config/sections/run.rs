@@ -34,6 +34,8 @@ impl Default for RunSection {
 pub struct ModelSection {
     /// Hugging Face checkpoint directory or hub name (`--model`). On resume the path may change, but not the content.
     pub path: String,
+    /// Compute frozen vision towers, those of voters too, in 8 bits on CPUs (`--int8`). About twice as fast; answers change slightly.
+    pub int8: bool,
 }
 
 /// A switch that may be left to the chat template.

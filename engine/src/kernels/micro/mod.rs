@@ -1,13 +1,22 @@
 //! The register tiles of the matrix product: one loop, which `x86.rs` and `neon.rs` instantiate with their vectors.
 //! Unsafe and unchecked: `gemm.rs` checks the bounds, `strip.rs` walks them.
 
+pub mod int8;
 #[cfg(target_arch = "aarch64")]
 mod neon;
+#[cfg(target_arch = "aarch64")]
+mod neon_int8;
 #[cfg(target_arch = "x86_64")]
 mod x86;
+#[cfg(target_arch = "x86_64")]
+mod x86_int8;
 
 use super::buffer::LINE;
+#[cfg(target_arch = "aarch64")]
+use neon_int8::integer_kernels;
 use quorum_core::footprint::PANEL;
+#[cfg(target_arch = "x86_64")]
+use x86_int8::integer_kernels;
 
 #[cfg(target_arch = "aarch64")]
 pub use neon::{Load, prefetch, shape, tiles, transpose};

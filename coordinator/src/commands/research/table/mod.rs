@@ -41,7 +41,7 @@ pub fn table(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
     let paths = [&run.model, &run.data, &run.test];
     let has_settings =
         run.preset.is_some() || run.recipe.is_some() || !run.set.is_empty() || paths.iter().any(|p| p.is_some());
-    let has_settings = has_settings || run.short_answers || run.question.is_some() || run.choices.is_some();
+    let has_settings = has_settings || run.short_answers || run.int8 || run.question.is_some() || run.choices.is_some();
     ensure!(!has_settings, "a table's settings belong in {}: model, config, set", file.display());
     let spec = program::with_stored_rules(TableSpec::read(file)?);
     let subruns = Subruns::new(run, (run.workers == 0).then_some(spec.workers));
