@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# A trained SmolVLM-256M, exported as GGUF, answers 50 photographs in the real llama-server and Ollama as it does in Quorum. Then the
-# server votes: it needs its key, and is not asked twice.
+# A trained SmolVLM-256M, exported as GGUF, answers in the real llama-server as it does in transformers, and is served by Ollama. Their
+# responses are compared with Quorum's. The server also votes: it needs its key, and is not asked twice.
 # Needs llama-server and ollama on the PATH, jq, and a python3 with torch, transformers, sentencepiece and scikit-image.
-# Optional: RUN and TEST (a trained run, and JSONL with image, question and a list of answers), ROWS (50), CONVERTER (downloaded),
+# Optional: RUN and TEST (a trained run, and JSONL with image, question and a list of answers), ROWS (at most 50), CONVERTER (downloaded),
 # OUT (keeps the results, so that a second call resumes), QUORUM_BIN (target/release).
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -27,6 +27,11 @@ fi
 jq -cs ".[:${ROWS:-50}][] | {image, question, answer}" "$TEST" > test.jsonl
 jq -r .image test.jsonl | (cd "$(dirname "$TEST")" && xargs -d '\n' cp --parents -t "$OLDPWD")
 [ -f quorum.jsonl ] || "$coordinator" answer "$RUN" --data test.jsonl --to quorum.jsonl
+if [ ! -s expected.jsonl ]; then
+    [ -d hf ] || "$coordinator" export "$RUN" --dtype f32 --to hf
+    python3 "$root/tests/served.py" expect hf test.jsonl > draft.jsonl
+    mv draft.jsonl expected.jsonl
+fi
 
 port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])')
 ask() {
@@ -52,7 +57,7 @@ rm -rf cache {refused,first,second}.jsonl*
 if QUORUM_VOTER_KEY=wrong label refused.jsonl 2> refused.log; then fail "a wrong key was accepted"; fi
 grep -q "401.*QUORUM_VOTER_KEY" refused.log || fail "$(cat refused.log)"
 QUORUM_VOTER_KEY=test-key label first.jsonl || fail "it did not vote"
-[ "$(jq -r '.label | ascii_downcase | rtrimstr(".")' first.jsonl)" = "$(head -3 quorum.jsonl | jq -r '.answer | ascii_downcase | rtrimstr(".")')" ] || fail "$(cat first.jsonl)"
+[ "$(jq -r '.label | ascii_downcase | rtrimstr(".")' first.jsonl)" = "$(head -3 expected.jsonl | jq -r '.response | ltrimstr(" ") | ascii_downcase | rtrimstr(".")')" ] || fail "$(cat first.jsonl)"
 stop
 label second.jsonl
 cmp first.jsonl second.jsonl
