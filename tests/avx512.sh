@@ -39,8 +39,8 @@ chmod +x root/init
 (cd root && find . | cpio --quiet -o -H newc) > disc/initrd
 cp "$kernel" disc/linux
 cp /usr/lib/ISOLINUX/isolinux.bin /usr/lib/syslinux/modules/bios/ldlinux.c32 disc
-# Bochs 2.7 gives wrong sizes for the compacted form of saved registers, upon which Linux would turn AVX off.
-echo "default linux initrd=initrd console=ttyS0 quiet nokaslr mitigations=off cryptomgr.notests clearcpuid=xsaves,xsavec panic=-1" > disc/isolinux.cfg
+# Bochs 2.7 gives wrong sizes for the compacted form of saved registers, upon which Linux would turn AVX off. Its Ice Lake hangs unless fsrm and pku are hidden.
+echo "default linux initrd=initrd console=ttyS0 quiet nokaslr mitigations=off cryptomgr.notests clearcpuid=xsaves,xsavec,fsrm,pku panic=-1" > disc/isolinux.cfg
 xorriso -as mkisofs -quiet -b isolinux.bin -no-emul-boot -boot-load-size 4 -boot-info-table -o disc.iso disc 2>/dev/null
 
 cat > bochsrc <<END
