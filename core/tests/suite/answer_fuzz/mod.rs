@@ -1,12 +1,12 @@
-//! Fuzzes answer comparison: work is bounded by input length, nothing panics, equivalence is symmetric and transitive, and equivalent answers
-//! agree to 200 digits wherever both are real. `ANSWERS` sets the number of answers (10,000,000 in the long checks), and `ANSWERS_SEED` sets
-//! the seed.
+//! Fuzzes answer comparison: work is bounded by input length, nothing panics, equivalence is symmetric and, apart from units, transitive, and
+//! equivalent answers agree to 200 digits wherever both are real. `ANSWERS` sets the number of answers (10,000,000 in the long checks),
+//! and `ANSWERS_SEED` sets the seed.
 
 mod hostile;
 mod real;
 
 use hostile::hostile;
-use quorum_core::answer::{Canonical, Notation, canonical_counted, canonical_in, equivalent, most_steps};
+use quorum_core::answer::{Canonical, Grader, Notation, canonical_counted, canonical_in, equivalent, most_steps};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use real::{Fixed, Tree, agree, whole};
@@ -80,12 +80,7 @@ fn keys_of_random_answers_stay() {
             for (answer, notation) in
                 [(&last, Notation::Common), (&last, Notation::Wide), (&expression, Notation::Wide)]
             {
-                hash.update(
-                    quorum_core::answer::Grader::new(notation, 1)
-                        .read(answer)
-                        .map_or(String::new(), |read| read.key)
-                        .as_bytes(),
-                );
+                hash.update(Grader::new(notation, 1).read(answer).map_or(String::new(), |read| read.key).as_bytes());
                 hash.update(&[0]);
             }
         }
@@ -100,18 +95,27 @@ fn assert_none(mut wrong: Vec<String>) {
     assert!(wrong.is_empty(), "{} failures, among them\n{}", wrong.len(), wrong[..wrong.len().min(40)].join("\n"));
 }
 
-/// Asserts that equivalence is symmetric and transitive on five answers, including an equal pair if there is one.
+#[test]
+fn a_bare_number_may_equal_two_answers_whose_units_conflict() {
+    assert!(equivalent("1%", "1") && equivalent("1", "1% km/h") && !equivalent("1%", "1% km/h"));
+    equivalence(&mut ["1%", "1", "1% km/h", "1.0", "2"].map(|answer| (None, answer.to_owned())));
+}
+
+/// Asserts that equivalence is symmetric on five answers, including an equal pair if there is one, and transitive unless units conflict.
 fn equivalence(answers: &mut [(Option<Canonical>, String)]) {
     answers.sort();
     let equal = answers.windows(2).position(|pair| pair[0].0.is_some() && pair[0].0 == pair[1].0);
     let start = equal.unwrap_or(0).min(answers.len() - 5);
     let some: Vec<&String> = answers[start..start + 5].iter().map(|(_, answer)| answer).collect();
     let same: Vec<Vec<bool>> = some.iter().map(|a| some.iter().map(|b| equivalent(a, b)).collect()).collect();
+    let unit = |i: usize| Grader::from(Notation::default()).read(some[i]).map_or(String::new(), |answer| answer.unit);
+    let has_other_unit = |i: usize, than: usize| !unit(i).is_empty() && unit(i) != unit(than);
     for (i, row) in same.iter().enumerate() {
         for (j, ij) in row.iter().enumerate() {
             assert_eq!(*ij, same[j][i], "{:?} and {:?}", some[i], some[j]);
             for k in 0..some.len() {
-                assert!(!(*ij && same[j][k]) || same[i][k], "{:?}, {:?}, {:?}", some[i], some[j], some[k]);
+                let holds = !(*ij && same[j][k]) || same[i][k] || [i, k].iter().all(|&end| has_other_unit(end, j));
+                assert!(holds, "{:?}, {:?}, {:?}", some[i], some[j], some[k]);
             }
         }
     }
