@@ -1,7 +1,7 @@
 //! A run's inputs: questions, images, labels and the model's side files. Maps tasks to rows as a pure function of configuration and data.
 
 use crate::choices::Scoring;
-use crate::known::KnownLabel;
+use crate::known::{EarlierRow, KnownLabel};
 use crate::sample_only::SampleOnly;
 use crate::teacher::Votes;
 use crate::vocabulary::Vocabulary;
@@ -65,6 +65,8 @@ pub struct RunInputs {
     pub teacher: Votes,
     /// A person's labels, oldest first.
     pub known_labels: Vec<KnownLabel>,
+    /// Rows of the runs that gave known labels, as far as the data lacks them.
+    pub earlier_rows: Vec<EarlierRow>,
     pub anchors: Anchors,
     /// Training-data indices of the anchors.
     anchor_indices: Vec<usize>,
@@ -160,6 +162,7 @@ impl RunInputs {
             questions_by_teacher: teacher_questions,
             teacher,
             known_labels: Vec::new(),
+            earlier_rows: Vec::new(),
             anchors,
             anchor_indices,
             greys,

@@ -1,12 +1,12 @@
 //! Known labels on synthetic pools, in which row i shows class i % 4.
 
 use super::*;
-use crate::inputs::Model;
+use crate::inputs::{Model, RunInputs};
 use crate::pool::{Labelled, encoded, pooled_and_fused};
 use crate::teacher_answer::{Ballot, TeacherAnswer};
 use quorum_core::seed::Stream;
 use quorum_core::{config, vote};
-use quorum_data::{Dataset, OpenOptions};
+use quorum_data::{Dataset, OpenOptions, Record};
 
 const NAMES: [&str; 4] = ["apple", "pear", "plum", "kiwi"];
 

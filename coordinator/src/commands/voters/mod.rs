@@ -1,6 +1,7 @@
 //! Collects each voter's ballots in turn. Answers are saved, so the same command resumes.
 
 mod endpoint;
+mod file;
 mod local;
 mod recorded;
 mod stored;
@@ -106,7 +107,7 @@ impl Panel {
             };
             let answers_before = answers(&before);
             let ballots = match kind {
-                Kind::File => recorded::of_file(&voter.source, inputs),
+                Kind::File => file::of_file(&voter.source, inputs),
                 Kind::Run => recorded::of_run(Path::new(&voter.source), inputs),
                 Kind::Endpoint(endpoint) => endpoint.ballots(inputs, records, &setup.work),
                 Kind::Local(model) => {

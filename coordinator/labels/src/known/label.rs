@@ -1,0 +1,46 @@
+//! A person's decision on a row, as journals and ledgers store it.
+
+use quorum_data::Record;
+use serde::{Deserialize, Serialize};
+
+/// What a person writes for a row that no answer fits.
+pub const NONE_OF_THESE: &str = "none of these";
+
+/// How a row came to be labelled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Origin {
+    /// In a file, a column or a folder.
+    Given,
+    /// The review showed it because it was in doubt.
+    Doubtful,
+    /// The review drew it at random.
+    Random,
+    /// The person picked it.
+    Picked,
+}
+
+/// A person's decision on one row. A later one replaces it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownLabel {
+    /// The row's [`Record::content`], so that the label outlasts added and reordered rows.
+    pub item: String,
+    /// The row's number and id, for people who read the file.
+    pub row: u64,
+    pub id: Option<String>,
+    /// `None` if no answer fits, or if the row was skipped.
+    pub answer: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skipped: bool,
+    pub origin: Origin,
+    /// The pseudo-label that a review showed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shown: Option<String>,
+}
+
+impl KnownLabel {
+    pub fn new(record: &Record, answer: Option<String>, origin: Origin) -> Self {
+        let (item, id) = (record.content(), record.id.clone());
+        Self { item, row: record.row, id, answer, skipped: false, origin, shown: None }
+    }
+}
