@@ -78,6 +78,16 @@ impl Record {
         format!("{:.16}", blake3::hash(seen.to_string().as_bytes()).to_hex())
     }
 
+    /// A short digest of its images alone, or `None` if it has none. It is `img-` and 16 hex digits, so that no
+    /// spreadsheet takes it for a number and no other tool's hash is taken for it.
+    pub fn image_hash(&self) -> Option<String> {
+        if self.images.is_empty() {
+            return None;
+        }
+        let hashes: String = self.images.iter().map(ImageBytes::hash).collect();
+        Some(format!("img-{:.16}", blake3::hash(hashes.as_bytes()).to_hex()))
+    }
+
     /// Whether it is no more than its images.
     pub fn asks_nothing(&self) -> bool {
         without_images(&self.question).is_empty()
