@@ -56,16 +56,36 @@ pub fn decode(bytes: &[u8], limits: &Limits) -> Result<RgbImage, DecodeError> {
     decode_noting(bytes, limits).map(|(image, _)| image)
 }
 
-/// As [`decode`]; beside it, whether grey levels above 255 became white.
-pub(crate) fn decode_noting(bytes: &[u8], limits: &Limits) -> Result<(RgbImage, bool), DecodeError> {
+/// What an image lost on its way to RGB.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Loss {
+    /// Grey levels above 255 became white.
+    ClippedGrey,
+    /// It is white on a transparent ground, so nothing shows on white.
+    BlankOnWhite,
+}
+
+/// Levels from here on can hardly be told from white.
+const NEARLY_WHITE: u8 = 240;
+
+/// As [`decode`], and what the image lost.
+pub(crate) fn decode_noting(bytes: &[u8], limits: &Limits) -> Result<(RgbImage, Option<Loss>), DecodeError> {
     guarded(|| {
         few_enough(bytes, limits)?;
         let usable = png::usable(bytes);
         let mut picture = DynamicImage::from_decoder(open(&usable, limits)?).map_err(unreadable)?;
         picture.apply_orientation(orientation::of_file(bytes));
         let clipped = picture.as_luma16().is_some_and(|p| p.as_raw().iter().any(|v| *v > 255));
-        Ok((to_rgb(picture), clipped))
+        let may_vanish = picture.color().has_alpha() && is_white_on_transparent(&picture);
+        let loss = clipped.then_some(Loss::ClippedGrey).or(may_vanish.then_some(Loss::BlankOnWhite));
+        Ok((to_rgb(picture), loss))
     })
+}
+
+fn is_white_on_transparent(picture: &DynamicImage) -> bool {
+    let pixels = || image::GenericImageView::pixels(picture).map(|(_, _, pixel)| pixel.0);
+    pixels().all(|[r, g, b, alpha]| on_white(r.min(g).min(b), alpha) >= NEARLY_WHITE)
+        && pixels().any(|[.., alpha]| alpha < u8::MAX)
 }
 
 /// Checks size and header alone.

@@ -163,8 +163,9 @@ impl ChoiceFile {
     /// Lets a resumed run keep the list that earlier `data.rules` read from this file.
     pub(super) fn keep_for(&self, request: &mut RunRequest) {
         let stored = request.resume.as_ref().and_then(|dir| load_resolved(&dir.join(CONFIG), &[]).ok());
-        let Some(then) = stored.map(|config| config.data).filter(|data| !data.speaks_choices()) else { return };
-        let same = ChoiceList::read_literally(&self.path).ok().filter(|list| list.answers == then.choices);
+        let Some(then) = stored.map(|config| config.data) else { return };
+        let read = if then.speaks_choices() { ChoiceList::read_with_decorations } else { ChoiceList::read_literally };
+        let same = read(&self.path).ok().filter(|list| list.answers == then.choices);
         request.set.extend(same.into_iter().flat_map(Self::settings));
     }
 }

@@ -96,8 +96,8 @@ impl Builder<'_> {
         }
         let mut loaded = Vec::new();
         for (index, cell) in cells.into_iter().enumerate() {
-            let (image, clipped) = self.loader.load(cell, index, self.reread)?;
-            notes.extend(clipped.then_some(Note::ClippedGrey));
+            let (image, loss) = self.loader.load(cell, index, self.reread)?;
+            notes.extend(loss.map(Note::Lost));
             loaded.push(image);
         }
         let images = order.into_iter().map(|i: usize| loaded[i].clone()).collect();

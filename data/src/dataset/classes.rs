@@ -16,8 +16,10 @@ use std::path::Path;
 /// Folders that say what kind of file they hold, not what it shows.
 const NO_CLASSES: [&str; 8] = ["images", "imgs", "jpegimages", "labels", "masks", "annotations", "thumbnails", "data"];
 /// Folders for the images that nobody has sorted yet.
-const UNSORTED: [&str; 12] =
-    ["unlabelled", "unlabeled", "unsorted", "unknown", "todo", "rest", "new", "pool", "misc", "all", "raw", "inbox"];
+const UNSORTED: &str = "unlabelled unlabeled unsorted unclassified uncategorized uncategorised notsorted todo tosort \
+                        tolabel toreview inbox rest all";
+/// Names of such folders that may as well be classes, as `new` is beside `used`.
+const PERHAPS_UNSORTED: &str = "unknown new pool misc raw";
 /// Classes that a note names.
 const SHOWN: usize = 6;
 /// Levels of folders through which the classes of `--choices` are looked for.
@@ -25,6 +27,23 @@ const DEPTH: usize = 4;
 
 fn is_class(folder: &str) -> bool {
     !NO_CLASSES.contains(&folded(folder).as_str())
+}
+
+fn is_among(names: &str, folder: &str) -> bool {
+    let folder = folded(folder);
+    let word = folder.trim_matches(|c: char| !c.is_alphabetic());
+    names.split(' ').any(|name| name == word)
+}
+
+/// Whether a folder of this name often holds images that nobody has sorted yet.
+pub fn may_be_unsorted(folder: &str) -> bool {
+    is_among(UNSORTED, folder) || is_among(PERHAPS_UNSORTED, folder)
+}
+
+/// Leaves out the folders of unsorted images, unless that leaves no choice, as with `sorted` and `unsorted`.
+pub(super) fn without_unsorted(folders: Vec<String>) -> Vec<String> {
+    let classes = Vec::from_iter(folders.iter().filter(|folder| !is_among(UNSORTED, folder)).cloned());
+    if classes.len() < 2 { folders } else { classes }
 }
 
 /// The class folders of `dir`: of the requested split, or of all its splits together.
@@ -64,11 +83,17 @@ impl Dataset {
     /// only listed folders are classes.
     pub fn sorted_into(&self) -> Vec<Option<&str>> {
         let listed = names_and_ids(&self.options.choices);
-        let is_sorted = |dir: &&str| match listed.is_empty() {
-            true => is_class(dir) && !is_named_like_a_split(dir),
-            false => listed.contains(&folded(dir)),
+        self.sorted_by((!listed.is_empty()).then_some(|dir: &str| listed.contains(&folded(dir))))
+    }
+
+    /// As [`Self::sorted_into`], with the caller's test of whether a folder names a listed answer.
+    pub fn sorted_by(&self, is_listed: Option<impl Fn(&str) -> bool>) -> Vec<Option<&str>> {
+        let is_sorted = |dir: &&str| match &is_listed {
+            None => is_class(dir) && !is_named_like_a_split(dir),
+            Some(is_listed) => is_listed(dir),
         };
-        let is_unsorted = |dir: &&str| !listed.contains(&folded(dir)) && UNSORTED.contains(&folded(dir).as_str());
+        let is_unsorted =
+            |dir: &&str| may_be_unsorted(dir) && !is_listed.as_ref().is_some_and(|is_listed| is_listed(dir));
         let decisive = |dirs: Vec<_>| dirs.into_iter().rfind(|dir| is_unsorted(dir) || is_sorted(dir));
         self.folders().into_iter().map(|dirs| decisive(dirs).filter(|dir| !is_unsorted(dir))).collect()
     }

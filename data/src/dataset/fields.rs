@@ -3,6 +3,7 @@
 use super::cells::Cell;
 use super::columns::spelled;
 use super::kinds::{Kind, kind_of};
+use super::name::folded;
 use super::{OpenOptions, formats};
 use crate::error::DataError;
 use std::ops::ControlFlow;
@@ -15,14 +16,51 @@ pub struct Field {
     pub text: Option<String>,
     /// The keys and values of an object, also of one that was written out as text.
     pub entries: Vec<(String, String)>,
+    /// The labels of a list or of a tool's object, also of one that was written out as text.
+    pub items: Vec<FieldItem>,
+    /// Whether it holds something that has no text, such as NaN or an object.
+    pub is_opaque: bool,
+}
+
+/// One of the labels in a cell.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FieldItem {
+    pub text: String,
+    /// As in the `{"label": "cat", "score": 0.9}` of a transformers pipeline.
+    pub score: Option<String>,
 }
 
 impl Field {
-    fn of(cell: &Cell) -> Self {
+    fn from_cell(cell: &Cell, kind: Kind) -> Self {
+        let parsed = cell.parsed();
         let entry = |(key, value): &(String, Cell)| Some((key.clone(), value.as_str()?.to_owned()));
-        let entries = cell.parsed().fields().iter().filter_map(entry).collect();
         let text = cell.items().first().unwrap_or(cell).as_str().map(str::trim).filter(|text| !text.is_empty());
-        Self { text: text.map(str::to_owned), entries }
+        let is_spreadsheet = matches!(kind, Kind::Csv | Kind::Sheet);
+        Self {
+            text: text.map(|text| if is_spreadsheet { strip_formula_guard(text) } else { text }.to_owned()),
+            entries: parsed.fields().iter().filter_map(entry).collect(),
+            items: if parsed.is_scalar() { Vec::new() } else { list_items(&parsed, None) },
+            is_opaque: text.is_none() && (*cell == Cell::NaN || !cell.is_missing()),
+        }
+    }
+}
+
+/// Removes the apostrophe that keeps a spreadsheet from computing a cell such as `+ve`.
+fn strip_formula_guard(text: &str) -> &str {
+    text.strip_prefix('\'').filter(|rest| rest.trim_start().starts_with(['=', '+', '-', '@'])).unwrap_or(text)
+}
+
+fn list_items(cell: &Cell, score: Option<&str>) -> Vec<FieldItem> {
+    match cell {
+        Cell::List(items) => items.iter().flat_map(|item| list_items(item, None)).collect(),
+        Cell::Map(_) => {
+            let score = cell.any(&["score", "confidence", "probability", "prob"]).and_then(Cell::as_str);
+            cell.any(&["label", "labels", "choices", "class"]).map(|inner| list_items(inner, score)).unwrap_or_default()
+        }
+        _ => {
+            let text = cell.as_str().map(str::trim).filter(|text| !text.is_empty());
+            Vec::from_iter(text.map(|text| FieldItem { text: text.to_owned(), score: score.map(str::to_owned) }))
+        }
     }
 }
 
@@ -34,6 +72,8 @@ pub struct Fields<const N: usize> {
     /// The names of all its columns.
     pub columns: Vec<String>,
     pub rows: Vec<[Field; N]>,
+    /// Each row's line in the file, counted from 1.
+    pub lines: Vec<usize>,
 }
 
 /// Reads, for each list of names, the first column that the file has; case and spacing do not count.
@@ -41,27 +81,35 @@ pub struct Fields<const N: usize> {
 /// # Errors
 /// The file or one of its rows cannot be read.
 pub fn read_fields<const N: usize>(path: &Path, requested: [&[&str]; N]) -> Result<Fields<N>, DataError> {
-    let (table, header) = formats::open(path, kind_of(path).unwrap_or(Kind::Jsonl), &OpenOptions::default())?;
-    let found = requested.map(|names| names.iter().find_map(|name| spelled(name, &header.columns, true)));
-    let (mut rows, mut error) = (Vec::new(), None);
-    table.scan(&Vec::from_iter(found.iter().flatten().map(|name| (name.as_str(), formats::IMPLIED))), &mut |row| {
+    let kind = kind_of(path).unwrap_or(Kind::Jsonl);
+    let (table, header) = formats::open(path, kind, &OpenOptions::default())?;
+    let columns = Vec::from_iter(header.columns.iter().map(|column| column.name.clone()));
+    let find = |name: &&str| {
+        let loosely = || columns.iter().find(|column| folded(column) == folded(name)).cloned();
+        spelled(name, &header.columns, true).or_else(loosely)
+    };
+    let found = requested.map(|names| names.iter().find_map(find));
+    let projection = Vec::from_iter(found.iter().flatten().map(|name| (name.as_str(), formats::IMPLIED)));
+    let mut rows = Vec::new();
+    let mut lines = Vec::new();
+    let mut failure = None;
+    table.scan(&projection, &mut |row| {
         let line = row.line.unwrap_or(row.number + 1) as usize;
         match row.cells {
-            Ok(cells) => rows.push(
-                found
-                    .each_ref()
-                    .map(|name| name.as_ref().map(|name| Field::of(cells.column(name))).unwrap_or_default()),
-            ),
+            Ok(cells) => {
+                let field = |name: &String| Field::from_cell(cells.column(name), kind);
+                rows.push(found.each_ref().map(|name| name.as_ref().map(field).unwrap_or_default()));
+                lines.push(line);
+                ControlFlow::Continue(())
+            }
             Err(fault) => {
-                error = Some(DataError::Format {
-                    path: path.into(),
-                    format: "a table",
-                    reason: format!("line {line}: {}", fault.reason),
-                })
+                failure = Some(format!("line {line}: {}", fault.reason));
+                ControlFlow::Break(())
             }
         }
-        if error.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
-    let columns = header.columns.into_iter().map(|column| column.name).collect();
-    error.map_or(Ok(Fields { found, columns, rows }), Err)
+    match failure {
+        Some(reason) => Err(DataError::Format { path: path.into(), format: "a table", reason }),
+        None => Ok(Fields { found, columns, rows, lines }),
+    }
 }

@@ -5,7 +5,7 @@ use super::name::quoted;
 use super::picture::ImageCell;
 use super::stored::{MAX_INLINE_BYTES, StoredImage, read_file};
 use super::{ImageCheck, OpenOptions};
-use crate::decode::{DecodeError, decode_noting, dimensions};
+use crate::decode::{DecodeError, Loss, decode_noting, dimensions};
 use crate::fault::Fault;
 use crate::record::ImageBytes;
 use std::collections::{HashMap, HashSet};
@@ -16,8 +16,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// Tried in this order where a name leaves its extension out.
 const EXTENSIONS: [&str; 7] = ["jpg", "jpeg", "png", "webp", "JPG", "JPEG", "PNG"];
 
-/// An image, and whether it lost grey levels.
-type Checked = (ImageBytes, bool);
+/// An image, and what it lost in decoding.
+type Checked = (ImageBytes, Option<Loss>);
 
 /// Loads the images that one file names or holds.
 pub(super) struct Loader<'a> {
@@ -53,7 +53,7 @@ impl<'a> Loader<'a> {
     /// Loads image number `index` of a row.
     pub fn load(&self, cell: ImageCell, index: usize, row: Option<&Reread>) -> Result<Checked, Fault> {
         match cell {
-            ImageCell::Loaded(image) => Ok((image, false)),
+            ImageCell::Loaded(image) => Ok((image, None)),
             ImageCell::Bytes(bytes, name) => {
                 let origin =
                     row.filter(|_| bytes.len() > MAX_INLINE_BYTES).map(|row| (self.file.clone(), Some(row.clone())));
@@ -90,17 +90,17 @@ impl<'a> Loader<'a> {
         origin: Option<(Arc<Path>, Option<Reread>)>,
     ) -> Result<Checked, DecodeError> {
         let limits = &self.options.limits;
-        let (dimensions, clipped) = match self.options.check {
-            ImageCheck::Full => decode_noting(&bytes, limits).map(|(image, clipped)| (image.dimensions(), clipped))?,
-            ImageCheck::Header => (dimensions(&bytes, limits)?, false),
+        let (dimensions, loss) = match self.options.check {
+            ImageCheck::Full => decode_noting(&bytes, limits).map(|(image, loss)| (image.dimensions(), loss))?,
+            ImageCheck::Header => (dimensions(&bytes, limits)?, None),
         };
         // The header alone may be unreadable where the whole decodes. Such an image has no entry to answer for it.
         let origin =
             origin.filter(|_| self.options.lazy && crate::decode::dimensions(&bytes, limits) == Ok(dimensions));
-        let Some((file, row)) = origin else { return Ok((ImageBytes::new(bytes, name), clipped)) };
+        let Some((file, row)) = origin else { return Ok((ImageBytes::new(bytes, name), loss)) };
         let (hash, size) = (blake3::hash(&bytes), bytes.len() as u64);
         let stored = StoredImage { hash, size, dimensions, file, row: AssertUnwindSafe(row) };
-        Ok((ImageBytes { bytes: Arc::default(), path: name, stored: Some(Arc::new(stored)) }, clipped))
+        Ok((ImageBytes { bytes: Arc::default(), path: name, stored: Some(Arc::new(stored)) }, loss))
     }
 }
 

@@ -43,7 +43,9 @@ mod walk;
 
 pub use account::{FileCounts, LeftOut};
 pub use choice_list::{ChoiceList, read_choices};
-pub use fields::{Field, Fields, read_fields};
+pub use classes::may_be_unsorted;
+pub use fields::{Field, FieldItem, Fields, read_fields};
+pub use formats::workbook_as_csv;
 pub(crate) use implied::SHOWN_CHOICES;
 pub use options::{ImageCheck, OpenOptions};
 pub use select::select_files;

@@ -1,12 +1,13 @@
 //! Notes for the user about how rows were interpreted, counted over a data set.
 
+use crate::decode::Loss;
 use quorum_core::text::count;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Note {
     LaterQuestions,
-    ClippedGrey,
+    Lost(Loss),
     TextOnly,
     Rendered,
     /// With the column.
@@ -31,7 +32,10 @@ impl Note {
     fn text(&self) -> String {
         match self {
             Self::LaterQuestions => "conversations with several questions: the first of each is read".into(),
-            Self::ClippedGrey => "images of 16-bit grey: levels above 255 become white; convert them to 8 bits".into(),
+            Self::Lost(Loss::BlankOnWhite) => {
+                "images are blank, because their transparent ground becomes white; put them on a dark ground".into()
+            }
+            Self::Lost(Loss::ClippedGrey) => "images of 16-bit grey: levels above 255 become white; convert them to 8 bits".into(),
             Self::TextOnly => "rows without an image are asked as text questions".into(),
             Self::Rendered => "prompts hold a chat template already; it is replaced by the model's own".into(),
             Self::Replaced(column) => format!(

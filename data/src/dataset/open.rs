@@ -166,10 +166,10 @@ fn add_new<T: PartialEq>(to: &mut Vec<T>, mut items: Vec<T>) {
 
 fn lone_image(path: &Path, name: &str, question: &str, loader: &Loader) -> Result<Built, Fault> {
     let absolute = std::path::absolute(path).map_err(|e| Fault::new(Fault::IMAGE_PATH, e.to_string()))?;
-    let (image, clipped) = loader.load_file(&absolute.display().to_string(), name)?;
+    let (image, loss) = loader.load_file(&absolute.display().to_string(), name)?;
     let choices =
         if loader.options.rules().prompts { quorum_core::answer::options::in_text(question) } else { Vec::new() };
     let question = place_images(question, 1, ImagePlacement::FirstIfNone)?;
     let record = Record { id: Some(name.to_owned()), question, images: vec![image], choices, ..Record::default() };
-    Ok(Built { record, notes: Vec::from_iter(clipped.then_some(Note::ClippedGrey)), ..Built::default() })
+    Ok(Built { record, notes: Vec::from_iter(loss.map(Note::Lost)), ..Built::default() })
 }

@@ -1,13 +1,15 @@
 //! What `--choices` names: a text file with one answer a line, a table, JSON or YAML, or a folder of class sub-folders.
 
+mod decorated;
 pub(super) mod ids;
 mod lines;
 mod structured;
 #[cfg(test)]
 mod tests;
 
-use super::classes::class_folders;
-use super::formats::TextFile;
+use super::classes::{class_folders, without_unsorted};
+use super::formats::{TextFile, workbook_as_csv};
+use super::kinds::{Kind, kind_of};
 use super::rules::Rules;
 use crate::error::DataError;
 use std::collections::{HashMap, HashSet};
@@ -41,16 +43,34 @@ impl ChoiceList {
     /// # Errors
     /// Why it is no such list, without its path.
     pub fn read(path: &Path) -> Result<Self, String> {
-        let split = path.to_str().and_then(|path| path.rsplit_once('#')).filter(|_| !path.exists());
-        let folder = split.map_or(path, |(folder, _)| folder.as_ref());
-        if folder.is_dir() {
-            let list = Self::of_names(Vec::from_iter(class_folders(folder, split.map(|(_, split)| split))));
+        if let Some(names) = folder_names(path) {
+            let list = Self::of_names(without_unsorted(names));
             let few = || format!("the folder has fewer than two class sub-folders; {FORMAT}");
             return Some(list).filter(|list| list.answers.len() > 1).ok_or_else(few);
         }
-        let (text, ending) = (text(path)?, path.extension().unwrap_or_default().to_string_lossy().to_lowercase());
-        let list = structured::read(&text, &ending).unwrap_or_else(|| lines::read(&text, &ending))?;
-        if list.answers.len() < 2 { Err(format!("it lists fewer than two answers; {FORMAT}")) } else { Ok(list) }
+        let text = text(path)?;
+        let ending = ending(path);
+        let list = match structured::read(&text, &ending) {
+            Some(list) => list?,
+            None => lines::read(&decorated::keep_names(&text)?, &ending)?,
+        };
+        if list.answers.len() < 2 {
+            return Err(format!("it lists fewer than two answers; {FORMAT}"));
+        }
+        Ok(decorated::name_scenes(list))
+    }
+
+    /// Reads a list with its bullets, headings, colours and unsorted folders, as a stored run may have it.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn read_with_decorations(path: &Path) -> Result<Self, String> {
+        if let Some(names) = folder_names(path) {
+            return Ok(Self::of_names(names));
+        }
+        let text = text(path)?;
+        let ending = ending(path);
+        structured::read(&text, &ending).unwrap_or_else(|| lines::read(&text, &ending))
     }
 
     /// Reads a file as `data.rules` 1 and 2 do: every line is an answer, whatever it holds.
@@ -84,6 +104,21 @@ impl ChoiceList {
     }
 }
 
+/// The class folders, if the path is a folder or `FOLDER#SPLIT`.
+fn folder_names(path: &Path) -> Option<Vec<String>> {
+    let split = path.to_str().and_then(|path| path.rsplit_once('#')).filter(|_| !path.exists());
+    let folder = split.map_or(path, |(folder, _)| folder.as_ref());
+    folder.is_dir().then(|| Vec::from_iter(class_folders(folder, split.map(|(_, split)| split))))
+}
+
+/// The ending that says how to read the file's [`text`], in lower case.
+fn ending(path: &Path) -> String {
+    match kind_of(path) {
+        Some(Kind::Sheet) => "csv".to_owned(),
+        _ => path.extension().unwrap_or_default().to_string_lossy().to_lowercase(),
+    }
+}
+
 fn text(path: &Path) -> Result<String, String> {
     let why = |error| match error {
         DataError::Io { source, .. } => source.to_string(),
@@ -96,6 +131,9 @@ fn text(path: &Path) -> Result<String, String> {
     }
     if size > MOST_BYTES {
         return Err(format!("it has {size} bytes, and a list may have 1 MiB; {FORMAT}"));
+    }
+    if kind_of(path) == Some(Kind::Sheet) {
+        return workbook_as_csv(path).map_err(why);
     }
     let (file, mut text) = (TextFile::open(path, Rules::of(2)).map_err(why)?, String::new());
     let read = file.reader(0).and_then(|mut reader| reader.read_to_string(&mut text));

@@ -1,5 +1,6 @@
 //! Lists in JSON, YAML or Python's syntax: YOLO's `data.yaml`, a model's `id2label`, COCO's `categories`, TensorFlow's label map, or a bare list or map.
 
+use super::decorated::check_synonyms;
 use super::ids::is_id;
 use super::{ChoiceList, FORMAT, tidy};
 use crate::dataset::card::is_plain;
@@ -40,8 +41,23 @@ pub(super) fn read(text: &str, ending: &str) -> Option<Result<ChoiceList, String
             Err(error) => return declared.then(|| Err(format!("it is neither JSON nor YAML: {error}"))),
         },
     };
+    if let Err(why) = check_synonyms(&keyed_lists(&document).unwrap_or_default()) {
+        return Some(Err(why));
+    }
     let unknown = || format!("it has no list of names, neither alone nor under {}; {FORMAT}", KEYS.join(", "));
     Some(entries(&document).map(list).ok_or_else(unknown))
+}
+
+/// Each key followed by its values, if the document maps names to lists of names.
+fn keyed_lists(document: &Value) -> Option<Vec<Vec<String>>> {
+    let inner = KEYS.iter().find_map(|key| document.get(key)?.as_object());
+    let keyed = |(key, values): (&String, &Value)| {
+        let values = values.as_array()?.iter().map(scalar);
+        std::iter::once(Some(tidy(key))).chain(values).collect()
+    };
+    // A list under one of `KEYS` is the answers, whatever stands beside it.
+    let map = inner.or(document.as_object()).filter(|map| !KEYS.iter().any(|key| map.contains_key(*key)))?;
+    map.iter().map(keyed).collect()
 }
 
 /// TensorFlow's label map: blocks of `item { id: 1 name: "cat" }`, with one field a line.
@@ -89,13 +105,7 @@ fn entries(document: &Value) -> Option<Vec<Entry>> {
             let entries = Vec::from_iter(map.iter().map(|(name, id)| (scalar(id), vec![tidy(name)])));
             Some(entries).filter(|all| HashSet::<_>::from_iter(all.iter().map(|(id, _)| id)).len() == all.len())
         }
-        (None, Value::Object(map)) => {
-            let synonyms = |(name, synonyms): (&String, &Value)| {
-                let synonyms = synonyms.as_array()?.iter().map(scalar);
-                Some((None, std::iter::once(Some(tidy(name))).chain(synonyms).collect::<Option<_>>()?))
-            };
-            map.iter().map(synonyms).collect()
-        }
+        (None, Value::Object(_)) => Some(keyed_lists(document)?.into_iter().map(|names| (None, names)).collect()),
         _ => None,
     }
 }

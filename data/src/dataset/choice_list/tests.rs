@@ -127,3 +127,46 @@ fn earlier_rules_take_every_line_as_it_is_and_the_size_limit_is_named() {
     assert_eq!(described(&ChoiceList::read_literally(file.path()).unwrap()), "id/name|0/oak|1/elm");
     assert!(read(&b"oak\n".repeat(300_000)).unwrap_err().contains("1 MiB"));
 }
+
+#[test]
+fn bullets_headings_and_colours_are_not_answers() {
+    for text in [
+        "* oak\n• red pine",
+        "Trees:\n  - oak\n\n## More\nConifers:\n•\tred pine",
+        "# label:color_rgb:parts:actions\noak:0,0,0::\nred pine:128,0,0::",
+        "oak:::\nred pine:::",
+        "64 128 64\toak\n192 0 128\tred pine",
+        "oak,#00ff00\nred pine,#ff0000",
+    ] {
+        assert_eq!(shown("a.txt", text), "oak|red pine", "{text}");
+    }
+    assert_eq!(shown("a.txt", "/b/bakery/shop 0\n/o/orchard 1"), "0=bakery shop|1=orchard");
+    assert_eq!(shown("a.txt", "Date:\nTotal:"), "Date:|Total:");
+    assert_eq!(shown("a.txt", "+ ve\n- ve"), "+ ve|- ve");
+}
+
+#[test]
+fn attributes_are_not_taken_for_answers_with_synonyms() {
+    for text in [
+        r#"{"kind": ["oak", "elm"], "bark": ["rough", "smooth"]}"#,
+        r#"{"tree": ["oak", "elm"], "felled": [true, false]}"#,
+        "Kind:\noak\nelm\nColour:\nred\ngrey",
+        "kind: oak, elm\ncolour: red, grey",
+    ] {
+        assert!(read(text.as_bytes()).unwrap_err().contains("several attributes"), "{text}");
+    }
+    assert_eq!(
+        shown("a.json", r#"{"car": ["auto", "sedan"], "bus": ["coach", "omnibus"]}"#),
+        "car/auto/sedan|bus/coach/omnibus"
+    );
+}
+
+#[test]
+fn a_folder_of_unsorted_images_is_no_class() {
+    let dir = tempfile::tempdir().unwrap();
+    for folder in ["new", "used", "_Unsorted", "to sort"] {
+        std::fs::create_dir(dir.path().join(folder)).unwrap();
+    }
+    assert_eq!(described(&ChoiceList::read(dir.path()).unwrap()), "new|used");
+    assert_eq!(ChoiceList::read_with_decorations(dir.path()).unwrap().answers.len(), 4);
+}

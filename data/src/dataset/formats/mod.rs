@@ -16,6 +16,7 @@ mod webdataset;
 mod whole;
 
 pub(super) use encoding::TextFile;
+pub use sheet::workbook_as_csv;
 
 use super::OpenOptions;
 use super::available::Available;

@@ -16,6 +16,9 @@ use std::path::{Path, PathBuf};
 /// Bytes that a workbook may unpack to, and that a sheet's cells may take in memory.
 const MAX_BYTES: u64 = 128 << 20;
 
+/// The most rows that Excel gives a sheet.
+const MAX_ROWS: u32 = 1 << 20;
+
 /// Rows by their numbers, counted from 0.
 type Rows = BTreeMap<u32, Vec<Cell>>;
 
@@ -38,6 +41,26 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     rows.iter_mut().filter(|_| options.rules().rows).for_each(|(_, cells)| grid::trim(cells));
     let columns = names.columns(rows.first().map_or(&[], |(_, cells)| cells));
     Ok((Box::new(Sheet { path: path.to_path_buf(), names, rows }), Header { columns, notes, decimal_comma: false }))
+}
+
+/// A workbook's sheet as CSV. Empty rows are kept, so that lines have the numbers of their rows.
+///
+/// # Errors
+/// The file is no workbook, or too large.
+pub fn workbook_as_csv(path: &Path) -> Result<String, DataError> {
+    guarded(path, "an Excel workbook", || {
+        check_archive(path, &mut Vec::new())?;
+        let rows = first_sheet(path, &OpenOptions::default(), &mut Vec::new())?;
+        let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(Vec::new());
+        let last = rows.keys().next_back().copied().unwrap_or(0);
+        for number in 0..=last.min(MAX_ROWS) {
+            let cells = rows.get(&number).into_iter().flatten();
+            writer.write_record(
+                cells.map(|cell| if *cell == Cell::NaN { "#VALUE!" } else { cell.as_str().unwrap_or_default() }),
+            )?;
+        }
+        Ok(String::from_utf8(writer.into_inner()?)?)
+    })
 }
 
 impl Table for Sheet {
