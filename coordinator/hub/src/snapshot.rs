@@ -17,8 +17,9 @@ use std::time::Duration;
 /// Files that are downloaded at once.
 const AT_ONCE: usize = 8;
 const LOCK_POLL: Duration = Duration::from_millis(100);
-/// Hex digits of a SHA-256. Git's own ids are shorter.
+/// Hex digits of a SHA-256, which names a large file, and of Git's id, which names a small one.
 const SHA256_DIGITS: usize = 64;
+const GIT_ID_DIGITS: usize = 40;
 
 #[derive(Serialize, Deserialize)]
 struct Listed {
@@ -186,8 +187,25 @@ fn fault(path: &Path, size: u64, id: &str) -> io::Result<Option<String>> {
     if bytes != size {
         return Ok(Some(format!("{bytes} bytes instead of {size}")));
     }
-    let damaged = id.len() == SHA256_DIGITS && sha256_of(&mut File::open(path)?)? != id;
+    let damaged = match id.len() {
+        SHA256_DIGITS => sha256_of(&mut File::open(path)?)? != id,
+        GIT_ID_DIGITS => git_id(File::open(path)?, size)? != id,
+        _ => false,
+    };
     Ok(damaged.then(|| "the wrong checksum".to_owned()))
+}
+
+/// The id that Git gives `size` bytes of content.
+pub(super) fn git_id(mut content: impl io::Read, size: u64) -> io::Result<String> {
+    let mut hash = ring::digest::Context::new(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY);
+    hash.update(format!("blob {size}\0").as_bytes());
+    let mut buffer = [0; 1 << 14];
+    loop {
+        match content.read(&mut buffer)? {
+            0 => return Ok(hash.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect()),
+            read => hash.update(&buffer[..read]),
+        }
+    }
 }
 
 fn create_parent(path: &Path) -> io::Result<()> {
@@ -197,4 +215,20 @@ fn create_parent(path: &Path) -> io::Result<()> {
 fn write(path: &Path, text: &str) -> io::Result<()> {
     create_parent(path)?;
     durable::write(path, text.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_file_is_checked_against_its_git_id() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        // From `echo hello | git hash-object --stdin`.
+        let id = "ce013625030ba8dba906f756967f9e9ca394464a";
+        for (text, expected) in [("hello\n", None), ("hallo\n", Some("the wrong checksum"))] {
+            fs::write(&file, text).unwrap();
+            assert_eq!(fault(file.path(), 6, id).unwrap().as_deref(), expected);
+        }
+    }
 }

@@ -90,7 +90,7 @@ fn answer(mut stream: TcpStream, seen: &Mutex<Vec<String>>, silent: bool) -> Opt
         .filter(|(file, _)| !path.contains("/sharded") || *file != "model.safetensors")
         .map(|(path, text)| {
             let lfs = path.ends_with(".safetensors").then(|| serde_json::json!({"oid": sha256_hex(text.as_bytes())}));
-            let oid = &blake3::hash(text.as_bytes()).to_hex()[..40];
+            let oid = crate::snapshot::git_id(text.as_bytes(), text.len() as u64).unwrap();
             serde_json::json!({"type": "file", "oid": oid, "size": text.len(), "path": path, "lfs": lfs})
         })
         .collect();

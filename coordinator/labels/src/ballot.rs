@@ -3,6 +3,7 @@
 use super::evaluate::Graded;
 use super::inputs::RunInputs;
 pub use super::teacher_answer::Ballot;
+use quorum_cluster::foreign::printable;
 use quorum_core::answer::Grader;
 use quorum_data::Record;
 use std::collections::{BTreeMap, HashMap};
@@ -11,6 +12,8 @@ use std::collections::{BTreeMap, HashMap};
 const PROPOSED: usize = 256;
 /// An answer that no voter ranks first is proposed if its probabilities over all rows sum to at least this.
 const SUPPORT: f32 = 0.25;
+/// Last words of names whose full stop belongs to them.
+const ABBREVIATIONS: [&str; 11] = ["inc", "ltd", "co", "corp", "bros", "bhd", "jr", "sr", "st", "rd", "ave"];
 
 impl Ballot {
     pub fn abstention(why: impl Into<String>) -> Self {
@@ -22,31 +25,35 @@ impl Ballot {
         self.answers.first().map(|(answer, _)| answer.as_str())
     }
 
-    /// Builds a ballot from raw answers. Sums the spellings of one answer and, if there are choices, drops other answers.
+    /// The ballot of a response that the token limit cut off.
+    pub fn cut_off() -> Self {
+        Self::abstention("its response was cut off by the token limit; raise rollout.max_new_tokens")
+    }
+
+    /// Builds a ballot from raw answers. Sums the spellings of one answer under the likeliest of them and, if there
+    /// are choices, drops other answers.
     pub fn of(inputs: &RunInputs, record: &Record, raw_answers: impl IntoIterator<Item = (String, f32)>) -> Self {
-        let (grader, listed) = (inputs.grader(Some(record)), !inputs.choices(record).is_empty());
-        let (mut answers, mut keys, mut unlisted) = (Vec::<(String, f32)>::new(), Vec::new(), None);
-        for (text, p) in raw_answers {
-            let text = text.trim().trim_end_matches('.').trim_end().to_owned();
-            let name = if listed { grader.choice(&text) } else { Some(text.clone()) };
+        let grader = inputs.grader(Some(record));
+        let has_choices = !inputs.choices(record).is_empty();
+        let mut tallies = Vec::<Tally>::new();
+        let mut unlisted = None;
+        for (text, probability) in raw_answers {
+            let text = strip_full_stop(&text);
+            let name = if has_choices { find_choice(&grader, text) } else { Some(text.to_owned()) };
             let Some((key, name)) = name.and_then(|name| Some((grader.read(&name)?.key, name))) else {
-                unlisted = unlisted.or((listed && !text.is_empty()).then_some(text));
+                unlisted = unlisted.or((has_choices && !text.is_empty()).then(|| printable(text, 80)));
                 continue;
             };
-            match keys.iter().position(|known| *known == key) {
-                Some(at) => answers[at].1 += p,
-                None => {
-                    keys.push(key);
-                    answers.push((name, p));
-                }
+            match tallies.iter_mut().find(|tally| tally.key == key) {
+                Some(tally) => tally.add(name, probability),
+                None => tallies.push(Tally { key, total: probability, spellings: vec![(name, probability)] }),
             }
         }
+        let mut answers = Vec::from_iter(tallies.into_iter().filter_map(Tally::into_answer));
         answers.sort_by(|a, b| b.1.total_cmp(&a.1));
         match unlisted {
             _ if !answers.is_empty() => Self { answers, ..Self::default() },
-            Some(text) => {
-                Self::abstention(format!("`{}` is none of the choices", quorum_cluster::foreign::printable(&text, 80)))
-            }
+            Some(text) => Self::abstention(format!("`{text}` is none of the choices")),
             None => Self::abstention("it gave no answer"),
         }
     }
@@ -59,19 +66,74 @@ impl Ballot {
 
     /// Builds a ballot from a voter's run: its choice scores, or else the frequencies of its greedy and sampled answers.
     pub fn of_run(inputs: &RunInputs, record: &Record, greedy: Graded, sampled: Option<Graded>) -> Self {
-        let Graded { answers, scores, features, tail, truncated, .. } = greedy;
-        let all = Vec::from_iter(answers.into_iter().chain(sampled.into_iter().flat_map(|sampled| sampled.answers)));
-        let share = 1.0 / all.len() as f32;
-        let raw_answers =
-            scores.map_or_else(|| all.into_iter().flatten().map(|answer| (answer, share)).collect(), |s| s.answers);
-        Self { features, ..Self::of(inputs, record, raw_answers) }
-            .with_response(inputs, tail.filter(|_| truncated == 0))
+        let responses = || std::iter::once(&greedy).chain(&sampled);
+        let share = 1.0 / responses().map(|graded| graded.answers.len()).sum::<usize>() as f32;
+        let raw_answers = match &greedy.scores {
+            Some(scores) => scores.answers.clone(),
+            None => responses().flat_map(finished_answers).map(|answer| (answer.clone(), share)).collect(),
+        };
+        let is_cut_off = raw_answers.is_empty() && responses().any(|graded| graded.truncated > 0);
+        let ballot = if is_cut_off { Self::cut_off() } else { Self::of(inputs, record, raw_answers) };
+        let response = greedy.tail.filter(|_| greedy.truncated == 0);
+        Self { features: greedy.features, ..ballot }.with_response(inputs, response)
     }
 
     fn with_response(self, inputs: &RunInputs, text: Option<String>) -> Self {
         let reasons = inputs.config.imitates() && !inputs.config.vote.extract.whole;
         Self { response: text.filter(|_| reasons), ..self }
     }
+}
+
+/// One answer of a ballot, with the probability of each way in which the voter wrote it.
+struct Tally {
+    key: String,
+    total: f32,
+    spellings: Vec<(String, f32)>,
+}
+
+impl Tally {
+    fn add(&mut self, spelling: String, probability: f32) {
+        self.total += probability;
+        match self.spellings.iter_mut().find(|(known, _)| *known == spelling) {
+            Some((_, sum)) => *sum += probability,
+            None => self.spellings.push((spelling, probability)),
+        }
+    }
+
+    /// The first spelling wins a tie.
+    fn into_answer(self) -> Option<(String, f32)> {
+        let (likeliest, _) = self.spellings.into_iter().rev().max_by(|a, b| a.1.total_cmp(&b.1))?;
+        Some((likeliest, self.total))
+    }
+}
+
+/// Removes the full stop that ends a sentence, but not that of `Inc.` or `U.S.A.`.
+fn strip_full_stop(text: &str) -> &str {
+    let text = text.trim();
+    let bare = text.trim_end_matches('.').trim_end();
+    let last = bare.rsplit(' ').next().unwrap_or_default().to_lowercase();
+    let is_initial = |part: &str| part.len() == 1 && part.chars().all(char::is_alphabetic);
+    let has_initials = last.contains('.') && last.split('.').all(is_initial);
+    if has_initials || bare.contains(' ') && ABBREVIATIONS.contains(&last.as_str()) { text } else { bare }
+}
+
+/// The choice that a text names, also by several of its names, as in `aubergine / eggplant`.
+fn find_choice(grader: &Grader, text: &str) -> Option<String> {
+    let by_parts = |separators: &str| {
+        let mut choices = text.split(separators).map(|part| grader.choice(part.trim()));
+        let first = choices.next()??;
+        choices.all(|choice| choice.as_ref() == Some(&first)).then_some(first)
+    };
+    let has_words = text.contains(char::is_alphabetic);
+    let mut separators = [" / ", "/", ", "].into_iter().filter(|separator| has_words && text.contains(separator));
+    grader.choice(text).or_else(|| separators.find_map(by_parts))
+}
+
+/// A voter's run stores no answer for a response that was cut off. If a stored result does have such answers, they
+/// cannot be told from the others, so none counts.
+fn finished_answers(graded: &Graded) -> impl Iterator<Item = &String> {
+    let missing = graded.answers.iter().filter(|answer| answer.is_none()).count();
+    graded.answers.iter().flatten().filter(move |_| missing >= graded.truncated as usize)
 }
 
 /// System message, question and choices. Rows with the same key form one pool.
@@ -139,3 +201,45 @@ impl<'a> Proposals<'a> {
 
 /// A voter's ballots by row.
 pub type Ballots = HashMap<u64, Ballot>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::inputs::Model;
+    use quorum_core::RunConfig;
+    use quorum_data::Dataset;
+
+    fn with_list(choices: Vec<Vec<String>>) -> RunInputs {
+        let mut config = RunConfig::default();
+        config.vote.notation = quorum_core::answer::Notation::Text;
+        config.data.choices = choices;
+        RunInputs::new(config, String::new(), Dataset::absent("rows".as_ref()), None, Model::default())
+    }
+
+    #[test]
+    fn a_line_of_the_list_votes_for_its_answer() {
+        let inputs = with_list(vec![vec!["aubergine".into(), "eggplant".into()], vec!["leek".into()]]);
+        let ballot = |text: &str| Ballot::of(&inputs, &Record::default(), [(text.to_owned(), 1.0)]);
+        assert_eq!(ballot("Aubergine / eggplant.").answer(), Some("aubergine"));
+        assert_eq!(ballot("aubergine / leek").answer(), None);
+    }
+
+    #[test]
+    fn free_text_keeps_its_likeliest_spelling() {
+        let answers =
+            [("William", 0.125), ("Williams.", 0.5), ("Acme Inc.", 0.25)].map(|(text, p)| (text.to_owned(), p));
+        let ballot = Ballot::of(&with_list(Vec::new()), &Record::default(), answers);
+        assert_eq!(ballot.answers, [("Williams".to_owned(), 0.625), ("Acme Inc.".to_owned(), 0.25)]);
+    }
+
+    #[test]
+    fn a_response_that_was_cut_off_does_not_vote() {
+        let cut = |answers| Graded { answers, truncated: 1, ..Graded::failed(0) };
+        let ballot = |sampled| {
+            Ballot::of_run(&with_list(Vec::new()), &Record::default(), cut(vec![Some("a lo".into())]), sampled)
+        };
+        assert_eq!(ballot(None), Ballot::cut_off());
+        let sampled = cut(vec![None, Some("leek".into()), Some("leek".into())]);
+        assert_eq!(ballot(Some(sampled)).answers, [("leek".to_owned(), 0.5)]);
+    }
+}

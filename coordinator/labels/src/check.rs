@@ -104,6 +104,11 @@ pub fn voted(
 pub fn settle(inputs: &RunInputs, task: Task, group: Group, answers: Vec<Option<String>>) -> Result<Checked, Wrong> {
     let record = inputs.record(task)?;
     let grader = inputs.grader(Some(record));
+    let answers = match inputs.sample_only.is_some_and(SampleOnly::votes) {
+        // A response that was cut off must not become a label.
+        true => vote::counted(&group.completions, answers, vote::Truncated::Punish),
+        false => answers,
+    };
     let group = Group { vote: vote::vote_with(&answers, &inputs.config.vote, &grader), ..group };
     let label = record.answer.as_deref().map(|label| grader.resolve_label(label));
     let due = |vote, teacher_vote| Due {

@@ -1,6 +1,7 @@
 //! Which questions of a run are scored instead of sampled, and with which tokens.
 
 use super::inputs::{NoSuchTask, RunInputs};
+use super::known::{AnswersInUse, ListedNames};
 use super::speller::{Candidates, SPELLED, Speller};
 use super::teacher_answer::Response;
 use quorum_core::answer::Choices;
@@ -18,6 +19,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 pub const START_AGAIN: &str = "and start again";
 
 /// A run's state for scoring choices.
+#[derive(Default)]
 pub(super) struct Scoring {
     /// `data.choices`.
     listed: Choices,
@@ -29,6 +31,9 @@ pub(super) struct Scoring {
     speller: OnceLock<Speller>,
     /// Cached candidates for `listed`.
     candidates: OnceLock<Arc<Candidates>>,
+    /// `data.choices` as people write them.
+    pub(super) names: OnceLock<ListedNames>,
+    pub(super) in_use: OnceLock<AnswersInUse>,
 }
 
 /// The options of the row itself, from a column or from the question's text.
@@ -98,8 +103,7 @@ impl Scoring {
         }
         let count = if model.is_some_and(Processor::is_contrastive) { 0 } else { SPELLED.min(all.len()) };
         let spelled = (0..count).map(|i| all[i * all.len() / count]).collect();
-        let (responses, speller, candidates) = Default::default();
-        Self { listed, spelled, responses, speller, candidates }
+        Self { listed, spelled, ..Self::default() }
     }
 }
 

@@ -3,14 +3,17 @@
 use super::output::{Inputs, Output};
 use anyhow::{Context, ensure};
 use quorum_data::Record;
+use quorum_data::dataset::workbook_as_csv;
+pub(super) use quorum_preflight::prepare::matching::ITEM_LETTERS as LETTERS;
 use quorum_store::record::escape::csv;
 use std::fs;
 use std::path::Path;
 
-/// The alphabet of item ids, chosen so that no spreadsheet parses an id as a number or a date.
-pub(super) const LETTERS: &[u8; 16] = b"bcdfghkmnpqrstvz";
 /// The column that names a row.
 pub(super) const ITEM: &str = "item";
+
+/// How a workbook begins.
+const ZIP: &[u8] = b"PK\x03\x04";
 
 /// The file of `--csv`.
 pub(super) enum File {
@@ -20,10 +23,12 @@ pub(super) enum File {
 
 impl File {
     pub fn open(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
-        match fs::metadata(path).is_ok_and(|found| found.is_file() && found.len() > 0) {
-            true => fs::read(path).map(Self::Filled).with_context(|| format!("cannot read {}", path.display())),
-            false => Output::fresh(path, inputs).map(Self::New).context("--csv"),
+        if !fs::metadata(path).is_ok_and(|found| found.is_file() && found.len() > 0) {
+            return Output::fresh(path, inputs).map(Self::New).context("--csv");
         }
+        let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+        let converted = bytes.starts_with(ZIP).then(|| workbook_as_csv(path).ok()).flatten();
+        Ok(Self::Filled(converted.map_or(bytes, String::into_bytes)))
     }
 }
 
@@ -50,7 +55,7 @@ type Cells = (usize, Vec<String>);
 
 /// The line numbers and cells of the rows below the header. Each column has its name, then other spellings; the first column is [`ITEM`].
 pub(super) fn read<const N: usize>(bytes: &[u8], columns: [&[&str]; N]) -> anyhow::Result<Vec<(usize, [String; N])>> {
-    ensure!(!bytes.starts_with(b"PK\x03\x04"), "this is a workbook; save it as CSV");
+    ensure!(!bytes.starts_with(ZIP), "this workbook cannot be read; save it as CSV");
     let text = decoded(bytes).replace("\r\n", "\n").replace('\r', "\n");
     let table = b",;\t|".iter().find_map(|delimiter| below_header(rows(&text, *delimiter), &columns));
     let (indices, rows) = table.with_context(|| {

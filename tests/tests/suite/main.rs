@@ -16,6 +16,7 @@ mod fanout;
 mod full_disk;
 mod hung;
 mod judge;
+mod label_files;
 mod layout;
 mod ledger;
 mod manual;

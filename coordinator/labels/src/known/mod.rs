@@ -18,3 +18,5 @@ pub use estimate::Estimate;
 pub use label::*;
 pub use review::{Guess, Review};
 pub use summary::Summary;
+pub(crate) use written::ListedNames;
+pub use written::{AnswersInUse, is_same_spelling, may_be_spreadsheet_date, strip_new_marker};

@@ -29,6 +29,7 @@ impl Desk {
         let decisions = reviewed::decisions(dir)?;
         let mut desk = Self { dir: dir.into(), inputs, review, decisions, random, next_step, is_finished: false };
         desk.suppose(&[]);
+        desk.inputs.set_answers_in_use(desk.review.guesses().filter_map(|guess| guess.answer));
         Ok(desk)
     }
 

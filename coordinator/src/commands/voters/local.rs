@@ -1,6 +1,6 @@
 //! A voter on Quorum's own workers: a sample-only run of its own, whose ledger holds the ballots.
 
-use super::VotingSetup;
+use super::{VotingSetup, captions};
 use crate::commands::options::RunOptions;
 use crate::commands::scratch::without_steps;
 use crate::commands::subrun::{Subruns, run_visibly};
@@ -54,6 +54,9 @@ impl Local {
         for name in config.data.choices.iter().flatten().filter(|_| contrastive) {
             caption(&config.teacher.caption, name, &processor).with_context(about)?;
         }
+        if contrastive {
+            captions::announce(&voter.name, config, &config.data.choices);
+        }
         Ok(Self {
             voter: voter.clone(),
             dir: std::path::absolute(hub::voter(&voter.source, Part::Whole)?)?,
@@ -105,6 +108,7 @@ impl Local {
             let kind = if samples { SampleOnly::SampledBallots } else { SampleOnly::Ballots };
             return self.run(inputs, records, (&config, kind), options, turn);
         }
+        captions::announce_options(&self.voter.name, inputs, records);
         let ballots_of = |record: &Record| Vec::from_iter(others.iter().filter_map(|ballots| ballots.get(&record.row)));
         let open = records.iter().filter(|record| is_open(record));
         let mut proposals =
@@ -126,6 +130,7 @@ impl Local {
                 self.voter.name,
                 count(proposed.len() as u64, "answer")
             ));
+            captions::announce(&self.voter.name, &config, &proposed);
             config.data.choices = proposed;
         }
         if queried.is_empty() {

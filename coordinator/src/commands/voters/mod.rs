@@ -1,5 +1,6 @@
 //! Collects each voter's ballots in turn. Answers are saved, so the same command resumes.
 
+mod captions;
 mod endpoint;
 mod file;
 mod local;
@@ -130,6 +131,7 @@ impl Panel {
                 answered(&all[v], records, began).with_context(|| format!("voter {}", voter.name))?
             ));
         }
+        quorum_preflight::prepare::known::check_for_slips(inputs, &all)?;
         let teacher_answer = |record: &&Record| TeacherAnswer {
             ballots: all.iter_mut().map(|ballots| ballots.remove(&record.row).unwrap_or_else(unasked)).collect(),
             ..TeacherAnswer::of(vote::vote(&[], &inputs.config.vote))

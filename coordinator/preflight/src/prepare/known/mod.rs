@@ -2,6 +2,8 @@
 
 mod tables;
 
+pub use tables::check_for_slips;
+
 use super::error::PrepareError;
 use super::file_of;
 use quorum_cluster::foreign::printable;

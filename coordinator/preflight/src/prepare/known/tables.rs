@@ -2,61 +2,148 @@
 
 use super::Found;
 use crate::prepare::data::open;
-use crate::prepare::matching::{KEYS, matched};
+use crate::prepare::error::PrepareError;
+use crate::prepare::matching::{Matches, RowKeys, match_lines, read_keys};
 use quorum_cluster::foreign::printable;
 use quorum_core::answer::Label;
 use quorum_core::config::DataSection;
-use quorum_data::dataset::read_fields;
-use quorum_data::{ImageBytes, Record};
+use quorum_core::text::count;
+use quorum_data::dataset::{Field, may_be_unsorted, read_fields};
+use quorum_data::{Dataset, Record};
+use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::{KnownLabel, Origin};
-use std::collections::{HashMap, HashSet};
+use quorum_labels::known::{KnownLabel, Origin, is_same_spelling, strip_new_marker};
+use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
+
+/// What a person wrote about a row.
+struct Written {
+    text: String,
+    /// Where it stands, for messages.
+    place: String,
+    /// A folder is made on purpose, so its name is never taken for a slip.
+    is_folder: bool,
+}
 
 pub(super) fn of_column(inputs: &RunInputs, column: &str) -> Result<Found, String> {
     let section =
         DataSection { answer_column: column.into(), response_column: "none".into(), ..inputs.config.data.clone() };
     let data = open(&section.train, &section).map_err(|e| e.to_string())?;
-    let first = |label: &String| Label::references(label, inputs.config.vote.notation).into_iter().next();
-    let cell = |record: &'_ Record| Some((inputs.training_record(record.row)?, first(record.answer.as_ref()?)?));
-    Ok(Found { labels: given(inputs, data.records().iter().filter_map(cell))?, ..Found::default() })
+    let mut cells = Vec::new();
+    let mut several = 0;
+    for row in data.records() {
+        let (Some(record), Some(label)) = (inputs.training_record(row.row), &row.answer) else { continue };
+        let references = Label::references(label, inputs.config.vote.notation);
+        several += u64::from(references.len() > 1);
+        let place = data.describe_row(row.row, "").trim_end_matches([':', ' ']).to_owned();
+        cells.extend(
+            references
+                .first()
+                .map(|text| (record, Written { text: name_in(inputs, record, column, text), place, is_folder: false })),
+        );
+    }
+    let note = (several > 0)
+        .then(|| format!("warning: several labels stand in {}; only the first is used", count(several, "cell")));
+    Ok(Found { labels: read_labels(inputs, &cells)?, notes: Vec::from_iter(note), ..Found::default() })
+}
+
+fn name_in(inputs: &RunInputs, record: &Record, column: &str, text: &str) -> String {
+    inputs.listed_name_in(column, text).filter(|_| inputs.uses_list(record)).unwrap_or(text).to_owned()
 }
 
 pub(super) fn of_file(inputs: &RunInputs, path: &Path, named: Option<&str>) -> Result<Found, String> {
     let answer = named.as_ref().map_or(&["answer", "label"][..], std::slice::from_ref);
-    let table = read_fields(path, [KEYS[0], KEYS[1], KEYS[2], KEYS[3], answer]).map_err(|e| e.to_string())?;
-    let [.., Some(column)] = &table.found else {
-        let (wanted, has) = (answer.join(" or "), printable(&table.columns.join(", "), 200));
+    let table = read_fields(path, [answer]).map_err(|e| e.to_string())?;
+    let [Some(column)] = &table.found else {
+        let wanted = answer.join(" or ");
+        let has = printable(&table.columns.join(", "), 200);
         return Err(format!("it has no column {wanted}, only {has}; name the one with the labels as FILE#COLUMN"));
     };
     let has = |name: &str| table.columns.iter().any(|column| column == name);
     if named.is_none() && (column == "label" && has("confidence") && has("source") || has("finish_reason")) {
         return Err(format!(
-            "its column `{column}` was written by a model. Put your own labels in a new column and name it as FILE#COLUMN, or give the \
-             run that you reviewed"
+            "its column `{column}` was written by a model. Put your own labels in a new column and name it as \
+             FILE#COLUMN, or give the run that you reviewed"
         ));
     }
-    let lines = Vec::from_iter(table.rows.into_iter().filter(|[.., answer]| answer.text.is_some()));
-    if lines.is_empty() {
-        return Ok(Found::default());
+    let texts = Vec::from_iter(table.rows.iter().map(|[field]| labels_in(inputs, field)));
+    let unclear = Vec::from_iter(texts.iter().zip(&table.lines).filter(|(texts, _)| texts.len() > 1));
+    let left_out = unclear.first().map(|(_, line)| {
+        let cells = count(unclear.len() as u64, "cell");
+        format!("left out {cells} with several labels, first on line {line}; a row has one label, so keep one")
+    });
+    if texts.iter().all(|texts| texts.len() != 1) {
+        return left_out.map_or_else(|| Ok(Found::default()), Err);
     }
-    let (_, matches) = matched(&lines, inputs.train())?;
-    let keys = |line: &[quorum_data::dataset::Field; 5]| {
-        Vec::from_iter(line[..KEYS.len()].iter().filter_map(|key| key.text.clone()))
-    };
-    let used = HashSet::<_>::from_iter(matches.iter().map(|(_, line)| keys(line)));
-    let strays = lines
-        .iter()
-        .map(keys)
-        .filter(|keys| !used.contains(keys))
-        .map(|keys| keys.into_iter().next().unwrap_or_default());
-    let labels =
-        given(inputs, matches.iter().filter_map(|(record, [.., answer])| Some((*record, answer.text.clone()?))))?;
-    Ok(Found { labels, strays: strays.collect(), ..Found::default() })
+    // Lines without a label are matched too, since they show which folder the file is about.
+    let keys = read_keys(path)?;
+    let mut matches = match_lines(&keys, inputs.train(), Some(path)).require_any()?;
+    matches.strays.retain(|stray| texts.get(stray.line).is_some_and(|texts| texts.len() == 1));
+    let mut found = read_matches(inputs, matches, |record, at| {
+        let [text] = texts.get(at)?[..] else { return None };
+        let place = format!("line {} ({})", table.lines[at], printable(&keys[at].name(), 80));
+        Some(Written { text: name_in(inputs, record, column, text), place, is_folder: false })
+    })?;
+    found.notes.extend(left_out.map(|note| format!("warning: {note}")));
+    Ok(found)
+}
+
+/// The different labels in a cell.
+fn labels_in<'a>(inputs: &RunInputs, field: &'a Field) -> Vec<&'a str> {
+    let text = field.text.as_deref().filter(|text| *text != "[]");
+    let items = BTreeSet::from_iter(field.items.iter().map(|item| item.text.as_str()));
+    match text {
+        Some(text) if items.is_empty() => vec![text],
+        // `[1, 2]` and `[other]` may be answers as they stand.
+        Some(text) if !items.contains(text) && is_one_answer(inputs, text) => vec![text],
+        // An object of another shape, such as one label for each attribute.
+        None if items.is_empty() && field.entries.len() > 1 => {
+            field.entries.iter().map(|(_, value)| value.as_str()).collect()
+        }
+        _ => items.into_iter().collect(),
+    }
+}
+
+fn is_one_answer(inputs: &RunInputs, text: &str) -> bool {
+    inputs.listed_name(text).is_some() || inputs.config.data.choices.is_empty() && !text.contains(['\'', '"'])
 }
 
 /// Images in class sub-folders label the rows that have the same image.
 pub(super) fn of_folder(inputs: &RunInputs, dir: &str) -> Result<Found, String> {
+    let folder = open_folder(inputs, dir)?;
+    let has_list = !inputs.config.data.choices.is_empty();
+    let classes = folder.sorted_by(has_list.then_some(|dir: &str| inputs.listed_name(dir).is_some()));
+    let sorted =
+        Vec::from_iter(folder.records().iter().zip(&classes).filter_map(|(image, class)| Some((image, (*class)?))));
+    if sorted.is_empty() {
+        return Err("it has no image in a sub-folder that is named after an answer".into());
+    }
+    let keys = Vec::from_iter(
+        sorted.iter().map(|(image, _)| RowKeys { image_hash: image.image_hash(), ..RowKeys::default() }),
+    );
+    let name = |at: usize| printable(sorted[at].0.id.as_deref().unwrap_or_default(), 200);
+    let mut matches = match_lines(&keys, inputs.train(), None);
+    for stray in &mut matches.strays {
+        stray.name = name(stray.line);
+        if stray.reason.is_some() {
+            return Err(format!(
+                "several questions are asked about {}; give a file with the columns `id` and `answer`",
+                stray.name
+            ));
+        }
+    }
+    if matches.rows.is_empty() {
+        return Err("none of its images is in the data; put the folder inside --data".into());
+    }
+    let mut found = read_matches(inputs, matches, |_, at| {
+        let (_, class) = sorted[at];
+        Some(Written { text: class.to_owned(), place: name(at), is_folder: true })
+    })?;
+    found.notes.extend(check_folders(&folder, &classes, has_list));
+    Ok(found)
+}
+
+fn open_folder(inputs: &RunInputs, dir: &str) -> Result<Dataset, String> {
     let DataSection { choices, choice_ids, max_image_pixels, max_image_bytes, .. } = inputs.config.data.clone();
     let section = DataSection {
         template: "?".into(),
@@ -66,45 +153,92 @@ pub(super) fn of_folder(inputs: &RunInputs, dir: &str) -> Result<Found, String> 
         max_image_bytes,
         ..DataSection::default()
     };
-    let folder = open(dir, &section).map_err(|e| e.to_string())?;
-    let images = |record: &Record| Vec::from_iter(record.images.iter().map(ImageBytes::hash));
-    let mut by_image = HashMap::<_, Vec<&Record>>::new();
-    inputs.train().records().iter().for_each(|record| by_image.entry(images(record)).or_default().push(record));
-    let (mut cells, mut strays) = (Vec::new(), Vec::new());
-    for (sorted, class) in folder.records().iter().zip(folder.sorted_into()).filter_map(|(r, class)| Some((r, class?)))
-    {
-        let name = sorted.id.clone().unwrap_or_default();
-        match by_image.get(&images(sorted)) {
-            None => strays.push(name),
-            Some(rows) if rows.iter().any(|row| row.question != rows[0].question) => {
-                return Err(format!(
-                    "several questions are asked about {name}; give a file with the columns `id` and `answer`"
-                ));
-            }
-            Some(rows) => cells.push((rows[0], class.to_owned())),
-        }
-    }
-    match (cells.is_empty(), strays.is_empty()) {
-        (false, _) => Ok(Found { labels: given(inputs, cells)?, strays, ..Found::default() }),
-        (true, false) => Err("none of its images is in the data; put the folder inside --data".into()),
-        (true, true) => Err("it has no image in a sub-folder that is named after an answer".into()),
-    }
+    open(dir, &section).map_err(|e| e.to_string())
 }
 
-fn given<'a>(
+/// Warns of folders that may wrongly count as classes, or wrongly not.
+fn check_folders(folder: &Dataset, classes: &[Option<&str>], has_list: bool) -> Vec<String> {
+    let doubtful = classes.iter().flatten().find(|class| may_be_unsorted(class)).map(|class| {
+        let class = printable(class, 60);
+        format!("warning: the folder `{class}` is taken for a class; if its images are not sorted, name it `unsorted`")
+    });
+    let plain_classes = folder.sorted_by(None::<fn(&str) -> bool>);
+    let unlisted = plain_classes.iter().zip(classes).filter(|(_, class)| has_list && class.is_none());
+    let unlisted = Vec::from_iter(unlisted.filter_map(|(name, _)| *name));
+    let passed_over = unlisted.first().map(|first| {
+        let images = count(unlisted.len() as u64, "image");
+        format!(
+            "warning: no label is taken for {images} in folders that --choices lacks, such as `{}`",
+            printable(first, 60)
+        )
+    });
+    doubtful.into_iter().chain(passed_over).collect()
+}
+
+/// `cell` gives what the line with an index says about a record.
+fn read_matches(
     inputs: &RunInputs,
-    cells: impl IntoIterator<Item = (&'a Record, String)>,
-) -> Result<Vec<KnownLabel>, String> {
-    let (mut labels, mut seen) = (Vec::new(), HashMap::new());
-    for (record, text) in cells {
-        let at = |why: &str| inputs.train().describe_row(record.row, why);
-        let Some(label) = inputs.known_label(record, &text, Origin::Given).map_err(|why| at(&why))? else { continue };
-        let earlier = seen.entry(label.item.clone()).or_insert_with(|| text.clone());
-        if *earlier != text && !inputs.grader(Some(record)).same(earlier, &text) {
-            let [a, b] = [&*earlier, &text].map(|text| printable(text, 60));
-            return Err(at(&format!("the same image and question is labelled both `{a}` and `{b}`; remove one")));
+    matches: Matches,
+    cell: impl Fn(&Record, usize) -> Option<Written>,
+) -> Result<Found, String> {
+    let mut cells = Vec::new();
+    for (record, lines) in &matches.rows {
+        cells.extend(lines.iter().filter_map(|&at| Some((*record, cell(record, at)?))));
+    }
+    let mut found = Found { labels: read_labels(inputs, &cells)?, ..Found::default() };
+    found.notes.push(matches.describe_keys());
+    found.notes.extend(matches.warnings());
+    found.strays.extend(matches.strays.into_iter().map(|stray| stray.name));
+    Ok(found)
+}
+
+/// Without a list, a slip in the known labels shows only beside the voters' answers, so this checks them again.
+///
+/// # Errors
+/// A table has a word that may be a mark or a slip.
+pub fn check_for_slips(inputs: &RunInputs, voters: &[Ballots]) -> Result<(), PrepareError> {
+    if inputs.known_labels.is_empty() || !inputs.config.data.choices.is_empty() {
+        return Ok(());
+    }
+    let answers = |record: &Record| {
+        BTreeSet::from_iter(voters.iter().filter_map(|ballots| ballots.get(&record.row)).filter_map(Ballot::answer))
+    };
+    inputs.set_answers_in_use(inputs.train().records().iter().flat_map(answers));
+    let is_doubtful = |label: &KnownLabel| {
+        let written = inputs.training_record(label.row).zip(label.answer.as_ref());
+        written.is_some_and(|(record, answer)| inputs.known_label(record, answer, label.origin).is_err())
+    };
+    // Only its source tells whether such an answer was asked for, and on which line it stands.
+    if inputs.known_labels.iter().filter(|label| label.origin == Origin::Given).any(is_doubtful) {
+        super::read(inputs)?;
+    }
+    Ok(())
+}
+
+/// One label for each record. A record's cells follow one another.
+fn read_labels(inputs: &RunInputs, cells: &[(&Record, Written)]) -> Result<Vec<KnownLabel>, String> {
+    let mut in_use = inputs.answers_in_use().clone();
+    for answer in
+        cells.iter().filter_map(|(_, cell)| strip_new_marker(&cell.text).or(cell.is_folder.then_some(&cell.text)))
+    {
+        in_use.allow(answer);
+    }
+    let mut labels = Vec::<KnownLabel>::new();
+    let mut seen = HashMap::new();
+    for (record, cell) in cells {
+        let read = inputs.known_label_among(&in_use, record, &cell.text, Origin::Given);
+        let Some(label) = read.map_err(|why| format!("{}: {why}", cell.place))? else { continue };
+        let answer = label.answer.clone().unwrap_or_default();
+        let (first, first_answer) = seen.entry(label.item.clone()).or_insert((cell, answer.clone()));
+        if !is_same_spelling(first_answer, &answer) {
+            let [a, b] = [*first, cell].map(|cell| format!("`{}` in {}", printable(&cell.text, 60), cell.place));
+            return Err(format!(
+                "a label is ambiguous: the same image and question is labelled both {a} and {b}; remove one"
+            ));
         }
-        labels.push(label);
+        if labels.last().is_none_or(|last| last.row != label.row) {
+            labels.push(label);
+        }
     }
     Ok(labels)
 }

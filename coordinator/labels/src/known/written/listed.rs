@@ -1,0 +1,93 @@
+//! Finds a listed answer by its name, a synonym or its id. Stricter than a grader, to which `B-` is `B`.
+
+use quorum_core::config::DataSection;
+use std::collections::HashMap;
+use unicode_normalization::UnicodeNormalization;
+
+/// A text without case, spacing, quote marks, a full stop, or the zeros that spreadsheets add to and take from numbers.
+pub(super) fn fold(text: &str) -> String {
+    let text = text.trim_matches(|c: char| c.is_whitespace() || "\"'`“”‘’\u{200b}\u{feff}".contains(c));
+    let text = text.trim_end_matches('.').to_lowercase();
+    let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
+    if !whole.is_empty() && whole.chars().chain(fraction.chars()).all(|c| c.is_ascii_digit()) {
+        return format!("0{}.{}", whole.trim_start_matches('0'), fraction.trim_end_matches('0'));
+    }
+    let chars = Vec::from_iter(text.nfkc().map(|c| if c == '’' { '\'' } else { c }));
+    let is_between = |at: usize, class: fn(char) -> bool| {
+        at > 0 && class(chars[at - 1]) && chars.get(at + 1).is_some_and(|c| class(*c))
+    };
+    let counts = |at: &usize| match chars[*at] {
+        ' ' | '_' => is_between(*at, char::is_numeric),
+        '-' => !is_between(*at, char::is_alphabetic),
+        _ => true,
+    };
+    (0..chars.len()).filter(counts).map(|at| chars[at]).collect()
+}
+
+/// Whether two texts differ only in case, spacing, quote marks, a full stop or a number's zeros.
+pub fn is_same_spelling(a: &str, b: &str) -> bool {
+    fold(a) == fold(b)
+}
+
+/// Answers by a text. `None` where several have it.
+type Names = HashMap<String, Option<String>>;
+
+fn insert(names: &mut Names, text: String, name: &String) {
+    names.entry(text).or_insert_with(|| Some(name.clone())).take_if(|other| other != name);
+}
+
+#[derive(Default)]
+pub(crate) struct ListedNames {
+    exact: Names,
+    folded: Names,
+    by_id: Names,
+    /// Whether one answer's id is another's name, as in the list 1 to 6 with the ids 0 to 5.
+    ids_clash: bool,
+}
+
+impl ListedNames {
+    pub(super) fn new(data: &DataSection) -> Self {
+        let mut listed = Self::default();
+        for names in &data.choices {
+            for text in names {
+                insert(&mut listed.exact, text.clone(), &names[0]);
+                insert(&mut listed.folded, fold(text), &names[0]);
+            }
+        }
+        for (id, name) in data.choice_ids.iter().zip(data.choices.iter().filter_map(|names| names.first())) {
+            listed.ids_clash |= listed.find_name(id).is_some_and(|other| other != name);
+            insert(&mut listed.by_id, fold(id), name);
+        }
+        listed
+    }
+
+    pub(super) fn find(&self, text: &str) -> Option<&str> {
+        let by_id = || self.find_id(text).filter(|_| !self.ids_clash);
+        self.find_name(text).or_else(by_id).or_else(|| self.find_in_phrase(text))
+    }
+
+    pub(super) fn find_name(&self, text: &str) -> Option<&str> {
+        self.exact.get(text).or_else(|| self.folded.get(&fold(text)))?.as_deref()
+    }
+
+    pub(super) fn find_id(&self, text: &str) -> Option<&str> {
+        self.by_id.get(&fold(text))?.as_deref()
+    }
+
+    /// A name after its id, as in `002.Banana`, after an article, or as the path `/b/bakery/shop`.
+    fn find_in_phrase(&self, text: &str) -> Option<&str> {
+        const GAPS: [char; 7] = [' ', '.', ':', ')', '-', '_', '='];
+        if let Some((_, scene)) = text.strip_prefix('/').and_then(|path| path.split_once('/')) {
+            return self.find_name(&scene.replace('/', " "));
+        }
+        let (first, rest) = text.trim_start_matches('(').split_once(GAPS)?;
+        let rest = rest.trim_start_matches(GAPS);
+        let name = self.find_name(rest).filter(|_| rest.contains(char::is_alphabetic))?;
+        let is_article = ["a", "an", "the"].contains(&first.to_lowercase().as_str())
+            && rest.len() > 2
+            && rest.starts_with(char::is_lowercase);
+        // A numbered folder also counts if the list has no ids of its own.
+        let is_number = self.by_id.is_empty() && first.parse::<u32>().is_ok() && !text.contains(&format!("{first} "));
+        (is_article || is_number && first.starts_with('0') || self.find_id(first) == Some(name)).then_some(name)
+    }
+}

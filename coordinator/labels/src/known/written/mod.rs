@@ -1,0 +1,111 @@
+//! Reads what a person wrote as a row's label.
+
+mod listed;
+mod slips;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use listed::ListedNames;
+pub use listed::is_same_spelling;
+pub use slips::{AnswersInUse, may_be_spreadsheet_date};
+
+use super::{KnownLabel, NONE_OF_THESE, Origin};
+use crate::inputs::RunInputs;
+use quorum_cluster::foreign::printable;
+use quorum_data::Record;
+
+/// What tables have in a cell that nobody has filled in.
+const PLACEHOLDERS: [&str; 14] =
+    ["", "?", "??", "???", "-", "-1", "nan", "null", "n/a", "#n/a", "<na>", "todo", "unlabelled", "unlabeled"];
+/// Before an answer that is meant just as it is written.
+const NEW: &str = "new:";
+
+/// The answer in `new: ANSWER`.
+pub fn strip_new_marker(text: &str) -> Option<&str> {
+    let (marker, answer) = text.trim().split_at_checked(NEW.len())?;
+    marker.eq_ignore_ascii_case(NEW).then(|| answer.trim())
+}
+
+impl RunInputs {
+    /// Reads what a person wrote for a row. A name, a synonym or an id gives the listed name, and any other text is a
+    /// new answer. `None` for a blank.
+    ///
+    /// # Errors
+    /// The text is no answer, names none of the row's own options, or may be a mark or a slip and is not written as
+    /// `new: ANSWER`.
+    pub fn known_label(&self, record: &Record, text: &str, origin: Origin) -> Result<Option<KnownLabel>, String> {
+        self.known_label_among(self.answers_in_use(), record, text, origin)
+    }
+
+    /// As [`Self::known_label`], with other answers in use than the run's.
+    ///
+    /// # Errors
+    /// As [`Self::known_label`].
+    pub fn known_label_among(
+        &self,
+        in_use: &AnswersInUse,
+        record: &Record,
+        text: &str,
+        origin: Origin,
+    ) -> Result<Option<KnownLabel>, String> {
+        let label = |answer: Option<String>| Ok(Some(KnownLabel::new(record, answer, origin)));
+        let meant = strip_new_marker(text).filter(|_| self.listed_names().find_name(text).is_none());
+        let text = meant.unwrap_or(text).trim();
+        let shown = printable(text, 60);
+        let grader = self.grader(Some(record));
+        let has_options = !self.choices(record).is_empty() && !self.uses_list(record);
+        let listed = match meant {
+            _ if has_options => grader.choice(text),
+            Some(_) => self.listed_names().find_name(text).map(str::to_owned),
+            None => self.listed_name(text).map(str::to_owned),
+        };
+        if listed.is_some() {
+            return label(listed);
+        }
+        if meant.is_none() && PLACEHOLDERS.contains(&text.to_lowercase().as_str()) {
+            return Ok(None);
+        }
+        if meant.is_none() && is_same_spelling(text, NONE_OF_THESE) {
+            return label(None);
+        }
+        if has_options {
+            return Err(format!("`{shown}` is none of the question's options; give an option's letter or text"));
+        }
+        if let Some(question) = meant.is_none().then(|| slips::query(self, in_use, record, text, origin)).flatten() {
+            return Err(format!("`{shown}` {question} If it is an answer of its own, write `{NEW} {shown}`"));
+        }
+        if grader.read(text).is_none() {
+            return Err(format!("`{shown}` is no answer; use letters or digits"));
+        }
+        label(Some(text.to_owned()))
+    }
+
+    /// The answer of `data.choices` that has this name, synonym or id. Case and spacing do not count, but plurals and
+    /// signs do.
+    pub fn listed_name(&self, text: &str) -> Option<&str> {
+        self.listed_names().find(text)
+    }
+
+    /// As [`Self::listed_name`] for a table's cell. In a column such as `label_id`, an id wins over a name.
+    pub fn listed_name_in(&self, column: &str, text: &str) -> Option<&str> {
+        let column = column.to_lowercase();
+        let holds_ids = matches!(column.rsplit(['_', ' ', '-', '.']).next(), Some("id" | "idx" | "index"));
+        self.listed_names().find_id(text).filter(|_| holds_ids).or_else(|| self.listed_name(text))
+    }
+
+    fn listed_names(&self) -> &ListedNames {
+        self.scoring.names.get_or_init(|| ListedNames::new(&self.config.data))
+    }
+
+    /// Records the models' answers, one for each row that has it. Without a list, only they show what is a slip.
+    /// The first call counts.
+    pub fn set_answers_in_use<'a>(&self, answers: impl IntoIterator<Item = &'a str>) {
+        self.scoring.in_use.get_or_init(|| AnswersInUse::count(answers));
+    }
+
+    /// Empty until [`Self::set_answers_in_use`].
+    pub fn answers_in_use(&self) -> &AnswersInUse {
+        static NONE: AnswersInUse = AnswersInUse::none();
+        self.scoring.in_use.get().unwrap_or(&NONE)
+    }
+}

@@ -1,0 +1,185 @@
+//! Tells a clearly new answer from a word that may be a reviewer's mark, a slip or a spreadsheet's doing.
+
+use super::listed::fold;
+use crate::inputs::RunInputs;
+use crate::known::{NONE_OF_THESE, Origin};
+use quorum_cluster::foreign::printable;
+use quorum_data::Record;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What people write to judge a label rather than to give one, without spaces.
+const MARKS: &str = "ok okay o.k k yes y yep yeah yup true t correct right good fine same ditto agree agreed accept \
+                     accepted approve approved confirm confirmed checked done keep valid verified ja oui si sí v x xx \
+                     no n nope false f wrong incorrect bad nok notok ng reject rejected nein non none neither nothing \
+                     noneoftheabove noneofthem na unsure notsure uncertain unclear maybe idk dunno don'tknow dontknow \
+                     can'ttell skip tbd delete remove looksgood lgtm +1";
+/// Where one of a group is an answer, the others are answers too.
+const OPPOSITES: [&[&str]; 8] = [
+    &["yes", "no"],
+    &["y", "n"],
+    &["true", "false"],
+    &["ok", "ng", "nok", "notok"],
+    &["good", "bad"],
+    &["left", "right"],
+    &["correct", "incorrect", "wrong"],
+    &["accept", "reject"],
+];
+/// Nouns that look like plurals but name another thing.
+const NO_PLURALS: &str = "glasses spectacles shorts tights jeans pants trunks scales goods greens grounds woods arms \
+                          customs news darts checkers ruins remains works";
+/// A sign makes another grade, blood group or note.
+const SIGNS: [char; 6] = ['+', '-', '−', '–', '#', '*'];
+/// Without a list, a text is compared with this many of the commonest answers.
+const MOST_CLASSES: usize = 256;
+
+/// The answers that rows already have.
+#[derive(Debug, Clone)]
+pub struct AnswersInUse {
+    folded: BTreeSet<String>,
+    /// Those that recur, as classes do and readings do not. `None` until the models have answered.
+    classes: Option<Vec<String>>,
+}
+
+impl AnswersInUse {
+    pub(super) const fn none() -> Self {
+        Self { folded: BTreeSet::new(), classes: None }
+    }
+
+    pub(super) fn count<'a>(answers: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut rows = BTreeMap::<&str, usize>::new();
+        for answer in answers {
+            *rows.entry(answer).or_default() += 1;
+        }
+        let mut recurring = Vec::from_iter(rows.iter().filter(|(_, rows)| **rows > 1));
+        recurring.sort_by_key(|(_, rows)| std::cmp::Reverse(**rows));
+        let classes = recurring.into_iter().take(MOST_CLASSES).map(|(answer, _)| (*answer).to_owned());
+        Self { classes: Some(classes.collect()), folded: rows.keys().map(|answer| fold(answer)).collect() }
+    }
+
+    /// Adds an answer that a person has asked for.
+    pub fn allow(&mut self, answer: &str) {
+        self.folded.insert(fold(answer));
+    }
+
+    /// Whether a row has this answer, or its opposite.
+    pub fn has(&self, answer: &str) -> bool {
+        let answer = fold(answer);
+        let groups = OPPOSITES.iter().filter(|group| group.contains(&answer.as_str()));
+        self.folded.contains(&answer) || groups.copied().flatten().any(|word| self.folded.contains(*word))
+    }
+}
+
+/// What to ask before an unlisted text becomes an answer; `None` if it is clearly meant as one.
+pub(super) fn query(
+    inputs: &RunInputs,
+    in_use: &AnswersInUse,
+    record: &Record,
+    text: &str,
+    origin: Origin,
+) -> Option<String> {
+    let list = &inputs.config.data.choices;
+    let is_in_use = if list.is_empty() { in_use.has(text) } else { in_use.folded.contains(&fold(text)) };
+    if is_in_use {
+        return None;
+    }
+    let names = match list.is_empty() {
+        true => Vec::from_iter(in_use.classes.as_ref()?),
+        false => Vec::from_iter(list.iter().flatten()),
+    };
+    let suggest = |what: &str, name: &str| format!("{what}; did you mean `{}`?", printable(name, 60));
+    if is_mark(text) {
+        return Some(format!(
+            "looks like a mark, not an answer; did you mean the row's present label, or `{NONE_OF_THESE}`?"
+        ));
+    }
+    if let Some(name) = inputs.listed_names().find_id(text) {
+        return Some(suggest("is an id, but other ids of the list are names", name));
+    }
+    let is_error = text.starts_with('#') && text.ends_with(['?', '!']);
+    let is_like_a_date = |name: &&String| name.contains(['-', '/']) && !name.contains(char::is_alphabetic);
+    if is_error
+        || may_be_spreadsheet_date(text)
+            && names.iter().any(is_like_a_date)
+            && !names.iter().any(|name| may_be_spreadsheet_date(name))
+    {
+        return Some(
+            "may have been rewritten by a spreadsheet; did you mean another answer? Type it after an apostrophe."
+                .into(),
+        );
+    }
+    if let Some(first) = first_of_several(inputs, text) {
+        return Some(suggest("names several answers, but a row has one", first));
+    }
+    let folded = fold(text);
+    let is_signed = |name: &&String| folded.trim_matches(SIGNS) == fold(name).trim_matches(SIGNS);
+    if names.iter().any(is_signed) || NO_PLURALS.split(' ').any(|noun| noun == folded) {
+        return None;
+    }
+    let is_plural = |name: &&String| is_plural_of(&folded, &fold(name)) || is_plural_of(&fold(name), &folded);
+    if let Some(name) =
+        inputs.grader(Some(record)).choice(text).or_else(|| names.iter().copied().find(is_plural).cloned())
+    {
+        // The page shows the listed form beside a new answer. In a file, nothing tells which of them is meant.
+        let is_unclear = origin == Origin::Given && !list.is_empty();
+        return is_unclear.then(|| suggest("is not in --choices, even as a synonym", &name));
+    }
+    let mut names = names.into_iter().map(String::as_str).chain([NONE_OF_THESE, "confirm"]);
+    names.find(|name| is_misspelling(text, name)).map(|name| suggest("may be misspelt", name))
+}
+
+fn is_mark(text: &str) -> bool {
+    let folded = fold(text);
+    let word = folded.trim_end_matches(|c: char| !c.is_alphanumeric() && !SIGNS.contains(&c));
+    !text.contains(char::is_alphanumeric) || MARKS.split(' ').any(|mark| mark == word)
+}
+
+fn is_plural_of(plural: &str, singular: &str) -> bool {
+    matches!(plural.strip_prefix(singular), Some("s" | "es"))
+}
+
+/// Whether it is a date as spreadsheets write what they make of `4-6` or `1/2`.
+pub fn may_be_spreadsheet_date(text: &str) -> bool {
+    const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+    let text = text.to_lowercase();
+    let parts = Vec::from_iter(text.split(['-', '/', '.', ' ']).filter(|part| !part.is_empty()));
+    let numbers = parts.iter().filter(|part| part.parse::<u16>().is_ok()).count();
+    let months = parts.iter().filter(|part| MONTHS.contains(part)).count();
+    numbers + months == parts.len() && matches!((numbers, months), (1 | 2, 1) | (3, 0))
+}
+
+/// The first answer of a text such as `lime, lemon`.
+fn first_of_several<'a>(inputs: &'a RunInputs, text: &str) -> Option<&'a str> {
+    let text = text.replace(" and ", ",").replace(" or ", ",");
+    let parts = text.split([',', ';', '|', '/', '+', '&', '\n']);
+    let names = parts.map(|part| inputs.listed_name(part.trim())).collect::<Option<Vec<_>>>()?;
+    (names.len() > 1).then(|| names[0])
+}
+
+/// Whether the text is a key or two from the name. Numbers and short words, as in `type B`, differ on purpose.
+fn is_misspelling(text: &str, name: &str) -> bool {
+    if text.len().abs_diff(name.len()) > 4 {
+        return false;
+    }
+    let words = |text: &str| Vec::from_iter(text.split([' ', '_', '-']).map(fold));
+    let mut typed = words(text);
+    let mut listed = words(name);
+    let shared = Vec::from_iter(typed.iter().filter(|word| listed.contains(word)).cloned());
+    typed.retain(|word| !shared.contains(word));
+    listed.retain(|word| !shared.contains(word));
+    let typed = typed.concat();
+    let listed = listed.concat();
+    let is_negation = ["un", "in", "ab", "no"]
+        .iter()
+        .any(|not| format!("{not}{listed}") == typed || format!("{not}{typed}") == listed);
+    if listed.contains(char::is_numeric) || is_negation {
+        return false;
+    }
+    let distance = strsim::osa_distance(&typed, &listed);
+    match typed.chars().count().max(listed.chars().count()) {
+        0..=2 => false,
+        // Only swapped letters, since `cat`, `car` and `cap` are all words.
+        3 => distance == 1 && strsim::levenshtein(&typed, &listed) == 2,
+        4..=7 => distance == 1,
+        _ => distance <= 2,
+    }
+}

@@ -1,0 +1,84 @@
+//! Shows what a contrastive voter compares images with, since it never sees the question.
+
+use quorum_cluster::foreign::printable;
+use quorum_cluster::logging::notify;
+use quorum_core::RunConfig;
+use quorum_core::spelling::names::natural;
+use quorum_data::Record;
+use quorum_labels::inputs::RunInputs;
+use std::collections::BTreeSet;
+
+/// Answers that mean something only after a question.
+const REPLIES: &str = "yes,no,true,false,ok,okay,not ok,nok,ng,pass,fail,passed,failed,good,bad,positive,negative,pos,\
+                       neg,present,absent,correct,incorrect,wrong,valid,invalid,accept,reject,accepted,rejected,maybe,\
+                       ja,nein,oui,non,si,sí,是,否,both,neither,all of the above,none of the above";
+/// Answers that a warning names.
+const SHOWN: usize = 4;
+
+/// Shows a caption of these answers, each a name with its synonyms, and warns if they describe no image.
+pub(super) fn announce(voter: &str, config: &RunConfig, answers: &[Vec<String>]) {
+    for note in describe(voter, &config.teacher.caption, answers) {
+        notify(&note);
+    }
+}
+
+/// The same for the options that rows have of their own.
+pub(super) fn announce_options(voter: &str, inputs: &RunInputs, records: &[&Record]) {
+    let with_options = records.iter().filter(|record| !inputs.uses_list(record));
+    let options = with_options.flat_map(|record| inputs.choices(record).synonyms());
+    // An option's first name is its letter, which gets no caption.
+    let texts = BTreeSet::from_iter(options.filter_map(|mut names| Some(vec![names.pop()?])));
+    announce(voter, &inputs.config, &Vec::from_iter(texts));
+}
+
+fn describe(voter: &str, template: &str, answers: &[Vec<String>]) -> Vec<String> {
+    let Some(first) = answers.iter().flatten().next() else { return Vec::new() };
+    let caption = printable(&template.replace("{}", &natural(first)), 200);
+    let mut notes = vec![format!("{voter} compares each image with captions such as \"{caption}\" (teacher.caption)")];
+    // A caption of the user's own, such as `the digit {}`, can give a number or a letter its meaning.
+    let are_codes =
+        template == RunConfig::default().teacher.caption && answers.iter().flatten().all(|name| is_code(name));
+    let blind = answers.iter().filter(|names| are_codes || names.iter().all(|name| is_reply(name)));
+    let blind = Vec::from_iter(
+        blind.filter_map(|names| names.first()).take(SHOWN).map(|name| format!("`{}`", printable(name, 40))),
+    );
+    if !blind.is_empty() {
+        notes.push(format!(
+            "warning: {voter} never sees the question, and answers such as {} describe no image, so its labels may \
+             mean nothing; name what is seen, as in `cracked tile` and `intact tile`, or use a VLM as the voter",
+            blind.join(", ")
+        ));
+    }
+    notes
+}
+
+fn is_reply(name: &str) -> bool {
+    let name = natural(name).to_lowercase();
+    REPLIES.split(',').any(|reply| reply == name.trim_end_matches(['.', '!']))
+}
+
+/// A number, a letter, or a name such as `class_3`.
+fn is_code(name: &str) -> bool {
+    let letters = String::from_iter(name.to_lowercase().chars().filter(|c| c.is_alphabetic()));
+    letters.len() < 2 || ["class", "label", "category", "type"].contains(&letters.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_answers_that_describe_no_image_get_a_warning() {
+        let notes = |list: &str| {
+            let answers = Vec::from_iter(list.split('|').map(|names| names.split(',').map(String::from).collect()));
+            describe("clip", &RunConfig::default().teacher.caption, &answers)
+        };
+        for list in ["Yes|No", "true|false", "OK|NG", "ok|scratch", "0|1", "y|n", "class_0|class_1"] {
+            assert!(notes(list)[1].contains("never sees the question"), "{list}");
+        }
+        for list in ["banana|other", "yes,banana|no,other fruit", "猫|犬"] {
+            assert_eq!(notes(list).len(), 1, "{list}");
+        }
+        assert!(notes("red_apple|pear")[0].contains("\"a photo of a red apple.\""));
+    }
+}

@@ -1,0 +1,40 @@
+//! Tables and folders as `--known-labels`.
+
+use super::{Folder, assert_says};
+
+const KNOWN: &str = "--voter model.csv --known-labels mine.csv";
+
+#[test]
+fn a_slip_is_refused_with_and_without_a_list_until_it_is_asked_for() {
+    let folder = Folder::new(&["lime"; 2]);
+    for flags in [KNOWN.to_owned(), format!("{KNOWN} --choices fruit.txt")] {
+        for word in ["lmie", "ok"] {
+            folder.write("mine.csv", &format!("image,label\n0.png,lime\n1.png,{word}"));
+            assert_says(&folder.label(&flags).unwrap_err(), &format!("line 3 (1.png): `{word}`"));
+        }
+        folder.write("mine.csv", "image,label\n0.png,line\n1.png,new: line");
+        assert_says(&folder.label(&flags).unwrap(), "matched by image");
+        assert_eq!(folder.column("label"), "line line");
+    }
+}
+
+#[test]
+fn several_labels_for_one_image_are_named() {
+    let folder = Folder::new(&["apple"; 2]);
+    folder.write("mine.csv", "image,label\n0.png,['apple']\n1.png,\"{'choices': ['lime', 'pear']}\"");
+    assert_says(&folder.label(KNOWN).unwrap(), "left out 1 cell with several labels, first on line 3");
+    assert_eq!(folder.column("label"), "apple apple");
+    folder.write("mine.csv", "image,label\n0.png,pear\n0.png,Pear\n1.png,pear\n1.png,lime");
+    assert_says(&folder.label(KNOWN).unwrap_err(), "`pear` in line 4 (1.png) and `lime` in line 5");
+}
+
+#[test]
+fn a_partly_sorted_folder_gives_the_list_and_the_labels() {
+    let folder = Folder::new(&[]);
+    for (number, name) in (0..).zip(["001.Red_apple/a.png", "002.Lime/b.png", "unsorted/c.png"]) {
+        folder.add_photo(name, [number, 0, 0, 255]);
+    }
+    folder.write("model.csv", "image,label\nc.png,002.Lime");
+    assert_says(&folder.label("--voter model.csv --choices photos --known-labels photos").unwrap(), "2 answers");
+    assert_eq!(folder.column("label"), "Red_apple Lime Lime");
+}

@@ -1,0 +1,136 @@
+//! `coordinator review --csv`.
+
+use super::{Folder, LABEL, assert_says};
+use std::fs;
+
+const JOURNAL: &str = "out.jsonl.run/review/labels.jsonl";
+const PSEUDO_LABEL: usize = 3;
+const ANSWER: usize = 5;
+
+impl Folder {
+    /// Labelled with these answers, and with the new sheet `a.csv`.
+    fn with_sheet(answers: &[&str]) -> Self {
+        let folder = Self::new(answers);
+        folder.label("--voter model.csv").unwrap();
+        folder.review("a.csv").unwrap();
+        folder
+    }
+
+    fn review(&self, sheet: &str) -> Result<String, String> {
+        self.run(&format!("review out.jsonl --csv {sheet}"))
+    }
+
+    fn edit(&self, sheet: &str, change: impl Fn(&mut Vec<String>)) {
+        let edit = |line: &str| {
+            let mut cells = Vec::from_iter(line.split(',').map(String::from));
+            change(&mut cells);
+            cells.join(",") + "\n"
+        };
+        self.write(sheet, &String::from_iter(self.read(sheet).lines().map(edit)));
+    }
+
+    /// Fills a column with one text for each photograph.
+    fn fill(&self, sheet: &str, column: usize, texts: &[&str]) {
+        self.edit(sheet, |cells| {
+            if let Ok(number) = cells.last().unwrap().trim_end_matches(".png").parse::<usize>() {
+                cells[column] = texts[number].into();
+            }
+        });
+    }
+
+    fn answer(&self, sheet: &str, texts: &[&str]) -> Result<String, String> {
+        self.fill(sheet, ANSWER, texts);
+        self.review(sheet)
+    }
+
+    /// The last decision on each photograph that has one.
+    fn decisions(&self) -> String {
+        let lines = self.lines(JOURNAL);
+        let last = std::collections::BTreeMap::from_iter(
+            lines.iter().map(|line| (line["id"].as_str(), line["answer"].as_str().unwrap())),
+        );
+        Vec::from_iter(last.into_values()).join(" ")
+    }
+}
+
+#[test]
+fn ok_confirms_what_was_written_whatever_a_spreadsheet_made_of_it() {
+    let folder = Folder::with_sheet(&["4-6", "007", "7"]);
+    folder.fill("a.csv", PSEUDO_LABEL, &["6-Apr", "7", "7"]);
+    let expected = folder.column("label");
+    assert!(!folder.answer("a.csv", &["ok"; 3]).unwrap().contains("warning"));
+    assert_eq!(folder.decisions(), expected);
+}
+
+#[test]
+fn another_word_confirms_where_ok_is_an_answer() {
+    let folder = Folder::with_sheet(&["ok", "dented", "dented"]);
+    assert_says(&folder.review("b.csv").unwrap(), "write confirm,");
+    assert_says(&folder.answer("b.csv", &["confirm", "confirm", "ok"]).unwrap(), "replaced the pseudo-label of 1 row");
+    assert_eq!(folder.decisions(), "ok dented ok");
+}
+
+#[test]
+fn a_mark_or_a_slip_saves_nothing() {
+    let folder = Folder::with_sheet(&["lime"; 2]);
+    for word in ["yes", "✓", "1", "okk", "lmie"] {
+        assert_says(&folder.answer("a.csv", &["ok", word]).unwrap_err(), "did you mean");
+        assert!(!folder.at(JOURNAL).exists());
+    }
+    folder.answer("a.csv", &["quince", "new: yes"]).unwrap();
+    assert_eq!(folder.decisions(), "quince yes");
+}
+
+#[test]
+fn no_sheet_undoes_a_later_decision_or_an_undo() {
+    let folder = Folder::with_sheet(&["lime"; 2]);
+    folder.review("b.csv").unwrap();
+    folder.answer("b.csv", &["fig", ""]).unwrap();
+    assert_says(&folder.answer("a.csv", &["ok", "0025"]).unwrap(), "kept the later decision on 1 row");
+    assert_eq!(folder.decisions(), "fig 0025");
+
+    let before = folder.read("a.csv");
+    folder.answer("a.csv", &["plum", "25"]).unwrap();
+    folder.write("copy.csv", &before);
+    for sheet in ["b.csv", "copy.csv"] {
+        assert_says(&folder.review(sheet).unwrap(), "read 0 new labels");
+    }
+    assert_eq!(folder.decisions(), "plum 0025");
+
+    // As if every decision had been undone.
+    folder.write(JOURNAL, "");
+    assert_says(&folder.review("a.csv").unwrap(), "read 0 new labels");
+}
+
+#[test]
+fn typing_over_the_pseudo_label_is_not_ignored() {
+    let folder = Folder::with_sheet(&["lime", "pear"]);
+    folder.fill("a.csv", PSEUDO_LABEL, &["pear", "quince"]);
+    assert_says(&folder.answer("a.csv", &["ok", ""]).unwrap_err(), "unclear what is confirmed");
+    assert_says(&folder.answer("a.csv", &["", ""]).unwrap(), "`pseudo_label` has changed in 1 row");
+    assert_eq!(folder.decisions(), "pear");
+}
+
+#[test]
+fn a_sheet_that_the_run_has_no_record_of_still_reads() {
+    let folder = Folder::with_sheet(&["007", "4-6"]);
+    fs::remove_file(folder.at("out.jsonl.run/review/sheets.jsonl")).unwrap();
+    folder.fill("a.csv", PSEUDO_LABEL, &["7", "6-Apr"]);
+    folder.fill("a.csv", ANSWER, &["ok"; 2]);
+    folder.edit("a.csv", |cells| cells.truncate(7));
+    assert_says(&folder.review("a.csv").unwrap_err(), "changed to `6-Apr`");
+    folder.write("a.csv", &folder.read("a.csv").replace("6-Apr", "4-6"));
+    folder.review("a.csv").unwrap();
+    assert_eq!(folder.decisions(), "007 4-6");
+}
+
+#[test]
+fn a_removed_photograph_costs_its_line_alone() {
+    let folder = Folder::with_sheet(&["lime", "pear"]);
+    for file in ["photos/0.png", "out.jsonl"] {
+        fs::remove_file(folder.at(file)).unwrap();
+    }
+    folder.run(&format!("{LABEL} --voter model.csv --to out.jsonl")).unwrap();
+    assert_says(&folder.answer("a.csv", &["fig", "ok"]).unwrap(), "left out 1 row");
+    assert_eq!(folder.decisions(), "pear");
+}

@@ -1,0 +1,61 @@
+//! Files as voters, and what a run says of a contrastive voter.
+
+use super::{Folder, LABEL, assert_says};
+use quorum_tests::repository;
+
+#[test]
+fn answers_and_confidences_are_read_as_classifiers_write_them() {
+    let folder = Folder::new(&["apple"; 2]);
+    let pipeline = r#"{"image": "0.png", "label": [{"label": "apple", "score": 0.1}, {"label": "lime", "score": 0.9}]}
+        {"image": "1.png", "label": {"label": "LABEL_2", "score": 0.6}}"#;
+    let edited = r#"{"image": "0.png", "label": "lime", "probabilities": {"apple": 0.9, "lime": 0.1}}
+        {"image": "1.png", "label": "pear", "probabilities": {"apple": 0.4, "pear": 0.6}}"#;
+    for (source, table, confidences) in [
+        ("v.csv", "filename,label,score\n0.png,1,0.9\n1.png,2.0,60%", "0.90 0.60"),
+        ("v.csv#guess", "image,guess,confidence\n0.png,lime,0.9\n1.png,pear,#DIV/0!", "0.90 0.90"),
+        ("v.csv", "image,label,score\n0.png,lime,7.5\n1.png,pear,0.6", "1.00 1.00"),
+        ("v.csv", "image,label,prob\n0.png,apple,0.1\n1.png,pear,0.6\n0.png,lime,0.9", "0.90 0.60"),
+        ("v.jsonl", pipeline, "0.90 0.60"),
+        ("v.jsonl", edited, "1.00 0.60"),
+    ] {
+        folder.write(source.split('#').next().unwrap(), table);
+        folder.label(&format!("--choices fruit.txt --voter {source}")).unwrap();
+        assert_eq!([folder.column("label"), folder.column("confidence")], ["lime pear", confidences], "{table}");
+    }
+}
+
+#[test]
+fn the_apostrophes_that_guard_a_csv_are_not_read_back() {
+    let folder = Folder::new(&["+ve"]);
+    folder.add_photo("-a.png", [9, 9, 9, 255]);
+    folder.write("model.csv", "image,label\n0.png,+ve\n'-a.png,=x");
+    folder.run(&format!("{LABEL} --voter model.csv --to first.csv")).unwrap();
+    folder.label("--voter first.csv").unwrap();
+    assert_eq!(folder.column("label"), "=x +ve");
+}
+
+#[test]
+fn a_response_that_was_cut_off_is_no_label() {
+    let folder = Folder::new(&["apple"; 2]);
+    folder.write("v.csv", "image,answer,finish_reason\n0.png,a ripe,length\n1.png,pear,stop");
+    folder.label("--voter v.csv").unwrap();
+    assert_eq!(folder.column("label"), "- pear");
+    assert_says(&folder.column("error"), "raise rollout.max_new_tokens");
+    std::os::unix::fs::symlink(repository().join("tests/fixtures/smolvlm"), folder.at("vlm")).unwrap();
+    let refusal = folder.label("--voter vlm --set rollout.max_new_tokens=2 --set teacher.samples=2").unwrap_err();
+    assert_says(&refusal, "raise rollout.max_new_tokens");
+}
+
+#[test]
+fn blank_images_and_captions_without_meaning_are_named_before_the_vote() {
+    let folder = Folder::new(&["yes"]);
+    folder.add_photo("icon.png", [255, 255, 255, 128]);
+    folder.add_photo("paper.png", [255; 4]);
+    folder.write("list.txt", "yes\nno");
+    std::os::unix::fs::symlink(repository().join("tests/fixtures/clip"), folder.at("clip")).unwrap();
+    let output = folder.label("--choices list.txt --voter clip").unwrap();
+    let (before, _) = output.split_once("clip votes").unwrap();
+    for expected in ["\"a photo of a yes.\"", "never sees the question", "1 row: images are blank"] {
+        assert_says(before, expected);
+    }
+}
